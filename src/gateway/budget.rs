@@ -1,7 +1,7 @@
 //! The memory limit of all connections together (`--buffer-bytes`), and which clients are read near it.
 //!
 //! The sum has four parts: unfinished requests, unsent output, the largest possible reply to each request in flight,
-//! and the memory of TLS, which leaves a quarter of the limit to the others.
+//! and the memory of TLS, which may take at most three quarters of the limit.
 //!
 //! Replies. Above half of the limit, a client's next request is taken only while little output waits for that client, so
 //! each client gets its turn. `large-replies-leave-space`: large replies may fill three quarters. Beyond that, a write is
@@ -51,7 +51,7 @@ pub(crate) enum Pressure {
 #[derive(Debug, Default)]
 pub struct Budget {
     bytes_max: usize,
-    /// A lower limit for [`Budget::spare_reply_bytes`].
+    /// An additional cap on [`Budget::spare_reply_bytes`], which only the simulator sets.
     spare_bytes_max: Option<usize>,
     held: Held,
     /// Clients that are read again when the sum is below the limit.
@@ -70,8 +70,8 @@ impl Budget {
         Budget { bytes_max, ..Budget::default() }
     }
 
-    /// For a simulator, whose short values must meet the limits: replaces that of all connections, and lowers that of a
-    /// write's reply at its first attempt.
+    /// Lowers the limits, so that the short values of a simulation reach them. `bytes_max` replaces the limit for all
+    /// connections. `spare_bytes_max` caps the memory that the first attempt of a write reserves for its reply.
     pub fn scale_down(&mut self, bytes_max: usize, spare_bytes_max: Option<usize>) {
         (self.bytes_max, self.spare_bytes_max) = (bytes_max, spare_bytes_max);
     }
@@ -127,7 +127,7 @@ impl Budget {
         }
     }
 
-    /// The most that counts of one reply.
+    /// The maximum number of bytes that a single reply counts towards the limit.
     pub(crate) fn counted_bytes_max(&self) -> usize {
         self.bytes_max / 2
     }
@@ -136,7 +136,8 @@ impl Budget {
         bytes <= SMALL_ANSWER_BYTES || self.outgoing() + bytes.min(self.counted_bytes_max()) <= self.bytes_max / 4 * 3
     }
 
-    /// The most that a write may reserve for a reply of unknown size. Such guesses take only the first quarter.
+    /// The maximum that a write may reserve for a reply of unknown size. Such reservations use only the first quarter
+    /// of the limit.
     pub(crate) fn spare_reply_bytes(&self) -> usize {
         let spare = (self.bytes_max / 4).saturating_sub(self.outgoing()).max(SMALL_ANSWER_BYTES);
         self.spare_bytes_max.map_or(spare, |most| most.min(spare))

@@ -27,14 +27,15 @@ pub(crate) struct Client {
     pub(crate) port: Option<Port>,
     pub(crate) channel: Channel,
     pub(crate) identity: Identity,
-    /// The connection closes then, unless the client has authenticated. `None`: it need not.
+    /// The time at which the connection is closed unless the client has authenticated. `None`: it need not
+    /// authenticate.
     pub(crate) authenticate_by: Option<Time>,
     pub(crate) buffers: Buffers,
     pub(crate) in_flight: InFlight,
     pub(crate) limits: Limits,
     /// Since when the socket may have had unread input, by the service clock. An overloaded node leaves clients unread for several turns.
     pub(crate) unread_since: Option<Time>,
-    /// The stalls of the node through which a request may have waited that has not ended.
+    /// The stalls of the node through which an unfinished request of this client may have waited.
     pub(crate) stalled: StalledInput,
     /// No input is processed for now.
     pub(crate) is_paused: bool,
@@ -45,7 +46,8 @@ pub(crate) struct Client {
     pub(crate) state: State,
     /// Its part of the budget's sums.
     pub(crate) counted: Held,
-    /// By how much its longest expected or unsent reply exceeds what counts of one, bytes.
+    /// The bytes by which its longest expected or unsent reply exceeds [`Budget::counted_bytes_max`]. They do not count
+    /// towards the limit.
     pub(crate) uncounted_bytes: usize,
     pub(crate) timer: Timer,
 }

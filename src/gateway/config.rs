@@ -73,7 +73,7 @@ pub struct Config {
     pub redis_listen: Option<String>,
     /// `host:port`. `None`: the node does not answer like a Sentinel.
     pub sentinel_listen: Option<String>,
-    /// Where clients reach the two.
+    /// The addresses at which clients reach the Redis port and the Sentinel port.
     pub redis_advertise: RedisAddresses,
     pub redis_timeout: Duration,
     pub redis_bytes: usize,

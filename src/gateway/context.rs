@@ -57,7 +57,8 @@ pub(crate) struct Cost {
     pub(crate) reply_bytes: usize,
     /// How much of the request's deadline has already passed in the socket.
     pub(crate) waited: Duration,
-    /// The session has found the memory for the request's operation already, so it is not refused for lack of any.
+    /// Whether the session has already reserved memory for this operation. If so, the request is not refused for lack
+    /// of memory.
     pub(crate) has_memory: bool,
 }
 
@@ -69,7 +70,8 @@ impl Cost {
         Cost { reply_bytes: bytes, waited: Duration::ZERO, has_memory: false }
     }
 
-    /// The memory that a request takes beside its reply. The machine's queues count only the beginning of a large one.
+    /// The memory to reserve for a request itself, in addition to its reply. Only a large one needs any, because the
+    /// machine's queues count only its beginning.
     pub(crate) fn request_bytes(op: &RequestOp) -> usize {
         if op.is_large() { op.payload_bytes() } else { 0 }
     }
@@ -84,7 +86,8 @@ impl Context<'_> {
         }
     }
 
-    /// Passes on the release of a local client's replies. It frees memory and has no reply, so only rights can stop it.
+    /// Passes on a local client's request to free its cached replies. It needs no memory and has no reply, so only
+    /// missing rights can stop it.
     pub(crate) fn release(&mut self, release: Option<Request>) {
         if let Some(request) = release.filter(|request| self.authorize_request(&request.op).is_ok()) {
             self.pass_on(RELEASE_ID, request);
@@ -120,8 +123,8 @@ impl Context<'_> {
         Now { real: self.now, clock: self.shared.service_clock }
     }
 
-    /// What remains of `timeout` for an operation whose request has no deadline of its own, and has `waited` to be read.
-    /// Only the first write of a request loses that time.
+    /// The time left for an operation whose request has no deadline of its own. The time that the request has `waited`
+    /// to be read is taken off `timeout` for its first write only.
     ///
     /// # Errors
     /// The refusal of a write that its client may have given up (`given-up-write-runs-soon-or-never`).
@@ -135,7 +138,7 @@ impl Context<'_> {
         if !op.has_effect() || op.read_only_txn().is_some() {
             return Ok(timeout);
         }
-        // No poll has noticed a stall of the present turn.
+        // The last term covers a stall within the current turn, which no poll has noticed yet.
         let late = (*waited).max(self.client.stalled.longest()).max(self.shared.stalls.of_input(self.service_time()));
         if late < timeout {
             return Ok(timeout - std::mem::take(waited));
@@ -155,7 +158,8 @@ impl Context<'_> {
             return false;
         }
         self.shared.monitor.request(at, id, op);
-        // A watch has any number of replies, which wait in the machine until there is room for them.
+        // A watch reserves no memory. It can have any number of replies, which wait in the machine until there is space
+        // for them.
         if let RequestOp::Watch { .. } | RequestOp::Unwatch { .. } = op {
             self.client.has_watched = true;
             return true;
@@ -186,7 +190,8 @@ impl Context<'_> {
         }
     }
 
-    /// Adds the remedy to the denial of a new lease, whose id is random unless the client has chosen a prefix for it.
+    /// Adds advice to the denial of a new lease. Its id is random unless the client has chosen a prefix, so the user
+    /// may have no right to write it.
     #[cold]
     fn advise(&self, op: &RequestOp, denied: Denied) -> Denied {
         let user = self.shared.users.as_ref().and_then(|users| users.user(&self.client.identity));

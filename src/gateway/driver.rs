@@ -26,12 +26,13 @@ pub(crate) struct Driver<'a> {
 }
 
 impl Driver<'_> {
-    /// Takes requests from the input until it has no complete one. Returns `false` if the client is paused: the end of the
-    /// pause has it served again (`no-readiness-is-lost`).
+    /// Takes requests from the input until no complete one is left. Returns `false` if the client is paused. It is then
+    /// served again when the pause ends (`no-readiness-is-lost`).
     pub(crate) fn process(&mut self, node: &Node<'_>) -> bool {
         let mut taken = 0;
         while self.context.client.state == State::Open && !self.session.has_quit() {
-            // The last step has counted the replies and the output, on which the pressure depends. This one ends with a count.
+            // The pressure depends on the counted memory. The previous step has counted it for the first request, and
+            // the end of this step counts it again, so it needs counting here only between requests.
             if taken > 0 && !self.session.must_pause(self.context.client, Pressure::Low) {
                 self.count_memory();
             }
@@ -140,7 +141,8 @@ impl Driver<'_> {
         if !self.context.client.is_paused {
             return;
         }
-        // At the limit it is served all the same, and then joins the clients that wait for memory.
+        // Ask at most about `Pressure::High`. At the memory limit the client is still served, which adds it to the
+        // clients that wait for memory.
         if self.session.must_pause(self.context.client, Pressure::High) {
             self.count_memory();
             let is_crowded = self.context.shared.budget.pressure() != Pressure::Low;

@@ -77,7 +77,8 @@ pub(crate) fn foreign_beginning(part: &[u8]) -> Option<Foreign> {
     if is_redis(line) {
         return Some(Foreign::Redis);
     }
-    // A line that begins with a capital letter may be an HTTP request. Its end shows that, or its length.
+    // A line that begins with a capital letter may be an HTTP request. Wait for its end, or until it is too long to
+    // wait for.
     if !line.first().is_some_and(u8::is_ascii_uppercase) {
         return Some(Foreign::Other);
     }

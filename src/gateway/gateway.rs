@@ -34,7 +34,8 @@ use synod_proto::name::Name;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Frame, Hello, Reply, SubscriberReport, Transfer};
 
-/// Lowest id of a command that another node has sent. Connections do not get this far, and JavaScript can count it.
+/// The first id for the sessions that run commands of other nodes. The ids of connections never get this high, and
+/// JavaScript numbers still hold it exactly.
 const FIRST_COMMAND: u64 = 1 << 40;
 
 /// The client sessions of one node. The [crate documentation](crate) shows how it is driven.
@@ -45,7 +46,7 @@ const FIRST_COMMAND: u64 = 1 << 40;
 pub struct Gateway {
     table: Table,
     pub(crate) shared: Shared,
-    /// The unsent bytes of all connections when a watch last waited for room in this turn.
+    /// The unsent bytes of all connections at the last moment in this turn at which a watch had to wait for space.
     watch_waits_at: Option<usize>,
 }
 
@@ -287,7 +288,8 @@ impl Gateway {
     /// The owner has stopped reading a socket for this turn. `is_left`: the socket may have more.
     pub fn on_read(&mut self, id: u64, is_left: bool, now: Time) {
         if let Some(Connection { client, session }) = self.table.get_mut(id) {
-            // A client that is read in every turn is not late, however much it sends.
+            // Restart the waiting time, so that a client that is read in every turn never counts as late, however much
+            // it sends.
             client.unread_since = is_left.then(|| self.shared.service_clock.read(now));
             if client.is_silent() && !client.is_paused {
                 session.on_idle();
@@ -347,8 +349,8 @@ impl Gateway {
         }
     }
 
-    /// [`Gateway::on_readable`] was called for all input that arrived before `began`. The connections from before then were
-    /// accepted, except at the ports that have a backlog.
+    /// Reports that a poll is complete: [`Gateway::on_readable`] has been called for all input that arrived before
+    /// `began`, and all connections from before then have been accepted, except at the ports that have a backlog.
     pub fn on_polled(&mut self, began: Time, now: Time, has_backlog: impl Fn(Port) -> bool) {
         let Shared { stalls, service_clock, .. } = &mut self.shared;
         let stall = stalls.of_input(service_clock.read(now));
@@ -395,7 +397,7 @@ impl Gateway {
         self.shared.inputs.extend(faults.into_iter().map(TurnInput::from));
     }
 
-    /// Opens or closes a port. With the port, its idle connections close; the others first get their replies.
+    /// Opens or closes a port. Closing it also closes its idle connections. The others first get their replies.
     fn keep_port(&mut self, port: Port, is_open: bool, now: Time) {
         self.shared.actions.push(Action::Listen(port, is_open));
         if is_open {
@@ -440,7 +442,8 @@ impl Gateway {
             || budget.can_resume()
             || queries.collector.is_ready()
             || queries.joiner.is_busy()
-            // Output that left after a watch was refused room may have made that room, and no event reports it.
+            // A watch is waiting for space, and output has been written since. That may have freed the space, and no
+            // event would report it.
             || self.watch_waits_at.is_some_and(|unsent| budget.outgoing() < unsent)
     }
 
@@ -461,7 +464,8 @@ impl Gateway {
 impl Gateway {
     /// Delivers the reply to a request.
     pub fn reply(&mut self, id: RequestId, reply: Reply, now: Time) {
-        // A binary client chooses its own ids, and may have taken this one.
+        // Drop the reply to a release of cached replies, unless a binary client has chosen the same id for a request of
+        // its own.
         let is_awaited = |client: &Client| client.in_flight.contains(id.request);
         if id.request == RELEASE_ID && !self.table.client(id.connection).is_some_and(is_awaited) {
             return;
@@ -477,7 +481,7 @@ impl Gateway {
         });
     }
 
-    /// Whether a connection takes further changes that it watches. If not, they wait in the machine.
+    /// Whether a connection has space for further changes from its watches. If not, they wait in the machine.
     pub fn has_room(&mut self, id: u64) -> bool {
         let budget = &self.shared.budget;
         let reads = |client: &Client| client.unsent_bytes() <= CLIENT_OUTPUT_LOW_BYTES;
@@ -499,7 +503,7 @@ impl Gateway {
     pub fn transfer(&mut self, id: u64, transfer: Transfer, now: Time) {
         self.step(id, now, |driver| {
             if driver.context.shared.budget.is_full() {
-                // A client cannot be told to ask for a single chunk again.
+                // End the connection, because the protocol has no way to make a client ask for a single chunk again.
                 let detail = "no room for a piece of a snapshot: other connections hold all of --buffer-bytes";
                 driver.refuse(ErrorCode::SlowReader, detail);
             } else if driver.context.client.port == Some(Port::Binary) {

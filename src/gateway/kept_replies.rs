@@ -1,8 +1,9 @@
-//! Frees the replies that the cluster keeps for a local client, without waiting for its next write or their expiry.
+//! Frees the replies that the cluster caches for a local client, without waiting for its next write or their expiry.
 //!
-//! A *release* is a settle whose time limit has long passed. Every version applies it in the same way: it raises the low
-//! mark, which drops the replies below, and is then refused. So it keeps no reply, uses no number and creates no record.
-//! The client's record stays, and refuses late copies of its writes. If a release is lost, the replies expire as usual.
+//! A *release* is a settle request whose time limit has long passed. Every version applies it in the same way: it
+//! raises the client's low mark, which drops the replies with lower numbers, and is then refused. So it caches no
+//! reply, uses no number and creates no record. The client's record stays, and refuses late copies of its writes. If a
+//! release is lost, the replies expire as usual.
 
 use crate::reply_size::answer_bytes;
 use synod_engine::machine::SMALL_REPLY_BYTES;
@@ -20,12 +21,12 @@ const RELEASED_BYTES_MIN: usize = 64 << 10;
 pub(crate) enum Occasion {
     /// An operation has ended, and the connection may now be idle.
     Answered,
-    /// A connection closes that often carries a single request.
+    /// A connection closes, and it is of a kind that often carries only a single request.
     ShortConnectionCloses,
     ConnectionCloses,
 }
 
-/// What the cluster may keep for one client.
+/// The replies that the cluster may have cached for one client.
 #[derive(Debug, Default)]
 pub(crate) struct KeptReplies {
     /// The client, and the number of its last write. `None`: nothing may be released.
@@ -54,12 +55,13 @@ impl KeptReplies {
         }
     }
 
-    /// The outcome of the last write is unknown, and somebody may ask for it.
+    /// Prevents a release, because the outcome of the last write is unknown and the user may still ask for it.
     pub(crate) fn retain(&mut self) {
         self.last = None;
     }
 
-    /// The release of all replies, if it is worth it. `is_crowded`: the cluster is short of room for replies.
+    /// The request that releases all cached replies, if that is worth a write. `is_crowded`: the cluster is short of
+    /// space for cached replies.
     pub(crate) fn release(&mut self, occasion: Occasion, is_crowded: bool) -> Option<Request> {
         let is_large = self.bytes as u64 > SMALL_REPLY_BYTES;
         let is_due = match occasion {

@@ -50,7 +50,7 @@
 //! | modules | subject |
 //! |---|---|
 //! | `session`, `context` | what a protocol implements, and what it may call |
-//! | `protocols` | the sessions. `binary` is the shortest |
+//! | `protocols` | the sessions. Begin with `binary` |
 //! | `driver`, `table`, `gateway` | one step of a session; all connections; the interface for the host |
 //! | `client`, `in_flight`, `shared`, `host`, `port` | the state of one client and of all; what the host provides |
 //! | `budget`, `reply_size`, [`buffers`], [`timers`], `stalls`, [`limits`] | memory and deadlines |

@@ -3,8 +3,8 @@
 use std::time::Duration;
 use synod_proto::kv::command::SMALL_VALUE_BYTES_MAX;
 
-/// Maximum bytes read from one client connection at a time. The rest is read the next time, which the current turn does
-/// not wait for.
+/// Maximum bytes read from one client connection at a time. The rest is read later, and the current turn does not wait
+/// for it.
 pub const READ_BUDGET_BYTES: usize = 256 * 1024;
 /// Maximum bytes written to one connection in one turn.
 pub const WRITE_BUDGET_BYTES: usize = 4 << 20;
@@ -52,7 +52,8 @@ pub const CLIENT_ANSWERS_CROWDED_BYTES: usize = 256 * 1024;
 pub const SMALL_READ_BYTES: usize = 4 * 1024;
 /// Maximum number of connections of the debug port.
 pub const DEBUG_CONNECTIONS_MAX: usize = 512;
-/// Maximum number of connections that speak HTTP, on both ports. A new one closes the oldest, so that silent ones keep no probe away.
+/// Maximum number of connections that speak HTTP, on both ports. A new one closes the oldest, so that idle connections
+/// cannot lock out probes.
 pub const HTTP_CONNECTIONS_MAX: usize = 64;
 /// Time for an HTTP request to arrive, and then for its response to be read.
 pub const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -68,7 +69,8 @@ pub const PAGE_COMMAND_TIMEOUT: Duration = Duration::from_secs(8);
 pub const QUESTIONS_MAX: usize = 8;
 /// The same for the questions of Redis clients, whose replies are usually short.
 pub const REDIS_QUESTIONS_MAX: usize = 256;
-/// A peer has `--redis-timeout` divided by this to answer one of those, if the reply is right without its answer.
+/// If the reply to a Redis client is correct even without a peer's answer, the peer gets only `--redis-timeout` divided
+/// by this.
 pub const REDIS_QUESTION_TIMEOUT_DIVISOR: u32 = 3;
 /// Maximum number of commands that a node carries out for others in one turn.
 pub const NODE_COMMANDS_PER_TURN: usize = 8;

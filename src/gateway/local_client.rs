@@ -4,7 +4,8 @@
 //! is this node, whose machine serves or forwards each request. Time is an argument; nothing here waits.
 //!
 //! Operations time out by the service clock (`pause-is-no-overload`). The machine ends every attempt, because only it sees a
-//! transfer advance (`progress-is-no-timeout`). The deadline of a repeat in doubt is the time to settle its write.
+//! transfer advance (`progress-is-no-timeout`). If an earlier attempt of a write may have run, its retry gets a shorter
+//! deadline, which leaves time to find out the outcome (to *settle* the write).
 //!
 //! `number-names-one-write`: No client id is used with the same number for two requests, or the second would get the reply
 //! of the first without running. So a client and its id are made together, and last as long as the connection. No
@@ -22,11 +23,11 @@ use synod_proto::wire::{Code, Frame, Outcome, Reply, Request, RequestOp, Served}
 
 /// During a pause, the timer of an operation fires at most this often.
 const PAUSED_TIMER_EVERY: Duration = Duration::from_millis(20);
-/// However long the cluster pauses, no attempt of a write starts more than this after its timeout, in real time. So a client
-/// whose connection has broken knows how long to wait.
+/// No attempt of a write starts later than this after its timeout, in real time, however long the cluster pauses. So a
+/// client whose connection has broken knows how long to wait.
 const PAUSED_WRITE_MAX: Duration = Duration::from_secs(5);
 
-/// The present time.
+/// The current real time, and the service clock with which to convert it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Now {
     pub(crate) real: Time,
@@ -80,9 +81,11 @@ pub(crate) struct LocalClient {
     cluster: ClusterView,
     /// Made for the first operation.
     client: Option<ClientMachine>,
-    /// Whether the user gets the token of an unknown write, and may settle it after further writes.
+    /// Whether a write with an unknown outcome can still be settled after further writes. This is needed if the user is
+    /// given its token.
     keeps_unknown_writes: bool,
-    /// The operation, until `client` has to take it over.
+    /// The first attempt of the operation, which bypasses `client`. Only if it does not succeed does `client` take
+    /// over.
     first: Option<FirstAttempt>,
     /// Number of operations so far.
     operations: u64,
@@ -96,7 +99,8 @@ pub(crate) struct LocalClient {
     attempts_until: Time,
     /// See [`LocalClient::limit_delay`].
     latest_end: Option<Time>,
-    /// What turns a deadline into real time. If a pause follows, the timer fires early and is set again.
+    /// The total time of pauses, which is added to a deadline of the service clock to get real time. If another pause
+    /// follows, the timer fires early and is set again.
     paused: Duration,
     /// The last reply to the operation, if it was a refusal.
     refusal: Option<Outcome>,
@@ -127,8 +131,8 @@ impl LocalClient {
         self.first.is_some() || self.client.as_ref().is_some_and(|client| client.open_operations() > 0)
     }
 
-    /// Sets the present view of the cluster, before [`LocalClient::begin`] and [`LocalClient::on_deadline`]: both may
-    /// name a write by its log time. Without a view, writes use version 1 of the protocol.
+    /// Sets the current view of the cluster. Call it before [`LocalClient::begin`] and [`LocalClient::on_deadline`],
+    /// because both may put the log time into a write. Without a view, writes use version 1 of the protocol.
     pub(crate) fn set_cluster(&mut self, cluster: ClusterView) {
         self.cluster = cluster;
     }
@@ -136,7 +140,7 @@ impl LocalClient {
     /// The last write, if its outcome is unknown and can be decided with [`Task::Settle`].
     pub(crate) fn unknown_write(&self) -> Option<WriteId> {
         let write = self.client.as_ref()?.unknown_write(self.operations)?;
-        let cluster = self.cluster.id; // a client within a node does not know it
+        let cluster = self.cluster.id; // the local client does not know the cluster's id
         Some(WriteId { cluster, ..write })
     }
 
@@ -180,8 +184,8 @@ impl LocalClient {
         self.step(now, input)
     }
 
-    /// The write that has just begun makes no further attempt once pauses have moved its deadline past `latest_end`, in real
-    /// time. This bounds its time limit, which follows the deadline.
+    /// Stops the retries of the write that has just begun once pauses have moved its deadline past `latest_end`, in
+    /// real time. This also bounds how long the write stays valid, which depends on its deadline.
     pub(crate) fn limit_delay(&mut self, latest_end: Time) {
         self.latest_end = Some(latest_end);
     }
@@ -222,7 +226,7 @@ impl LocalClient {
         self.refusal = None;
         let mut final_code = None;
         match &reply.outcome {
-            Outcome::Done(_) => self.lost = None, // of the session's OPEN, or the operation ends with it
+            Outcome::Done(_) => self.lost = None, // the session is open now, or the operation is over
             Outcome::NotDone { code, .. } => {
                 final_code = Some(*code).filter(|code| is_final_here(*code));
                 self.refusal = Some(reply.outcome.clone());
@@ -260,7 +264,7 @@ impl LocalClient {
         self.kept.release(occasion, self.cluster.are_replies_crowded)
     }
 
-    /// The request that closes the session when the connection ends. Nobody waits for its answer.
+    /// The request that closes the session when the connection ends. Its answer is ignored.
     pub(crate) fn close(&mut self, timeout: Duration) -> Option<(u64, Request)> {
         self.first = None;
         let session = self.client.take()?.session()?;
@@ -320,7 +324,8 @@ impl LocalClient {
         })
     }
 
-    /// The end in the node's own words: the client's name the last failure, and speak of connections.
+    /// Converts the client library's result to an outcome. It prefers the node's own refusal, because the library's
+    /// messages name only the last failure and talk about connections, which do not exist here.
     fn outcome(&mut self, end: End) -> Outcome {
         if self.keeps_unknown_writes && matches!(end, End::Unknown(_)) {
             self.kept.retain();
@@ -340,7 +345,7 @@ fn may_change_keys(op: &RequestOp) -> bool {
     op.write().is_some_and(|op| *op != Op::Settle)
 }
 
-/// Whether this is the result of an operation. A write that another client has settled has none.
+/// Whether the outcome shows that the operation has run. A write that another client has settled as never run has not.
 fn is_carried_out(outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Done(Served::Done(done)) => !matches!(done.answer, Answer::Never),
@@ -431,7 +436,7 @@ mod tests {
         (client, id, request)
     }
 
-    /// Refuses every attempt, or leaves its fate open, until the operation ends; the time and the outcome.
+    /// Answers every attempt with `reply` until the operation ends. Returns the time and the outcome of that end.
     fn end_of(client: &mut LocalClient, mut id: u64, reply: &Reply) -> (Time, Outcome) {
         let mut now = at(1);
         let mut next = client.on_reply(unpaused(now), id, reply.clone());

@@ -45,7 +45,7 @@ fn of_query<'a, E>(query: &'a Query, check: &mut dyn FnMut(Right<'a>) -> Result<
             check(Right::ReadRange(range))
         }
         Query::Leases(LeaseQuery::Keys { lease, start: _ }) => check(Right::Read(lease)),
-        Query::RevisionAt(_) => Ok(()), // every answer has a revision
+        Query::RevisionAt(_) => Ok(()), // no secret: every answer shows a revision
         Query::At { query, revision: _ } => of_query(query, check),
     }
 }

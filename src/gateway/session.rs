@@ -34,7 +34,8 @@ pub(crate) trait ProtocolSession: Debug + Send {
     /// Whether the client still expects a reply.
     fn is_waiting(&self, client: &Client) -> bool;
 
-    /// Whether a session that is not waiting still has the last request that it took from the input, or is blocked by it.
+    /// Whether the last request that was taken from the input is still unfinished, even though the session is not
+    /// waiting for a reply. A blocked Redis command is an example.
     fn holds_request(&self) -> bool {
         false
     }
@@ -60,8 +61,8 @@ pub(crate) trait ProtocolSession: Debug + Send {
     /// Some output was written.
     fn on_written(&mut self, _: &mut Context<'_>) {}
 
-    /// Whether a write can concern the session: by [`ProtocolSession::on_written`], or because it has quit. If not, that
-    /// saves a step.
+    /// Whether the session must take a step after output is written, either for [`ProtocolSession::on_written`] or
+    /// because it has quit. If not, the gateway skips that step.
     fn follows_output(&self) -> bool {
         true
     }

@@ -2,8 +2,8 @@
 //!
 //! `given-up-write-runs-soon-or-never`: Redis and HTTP requests carry no deadline, and their clients may have given up and
 //! repeated them elsewhere. So the time of a write counts from the last moment at which the node knew that it had not arrived,
-//! or from the end of the request before it. And after a stall as long as its timeout, every write is refused that may have
-//! waited through that stall. Times are those of the service clock, so announced pauses do not count.
+//! or from the end of the request before it. A write is also refused if it may have waited through a stall that lasted
+//! as long as its timeout. Times are those of the service clock, so announced pauses do not count.
 //!
 //! A request has waited through a stall if its last byte has, so each connection knows up to which position its input is old.
 //!
@@ -23,13 +23,14 @@ use synod_paxos::time::Time;
 const ACCEPT_QUEUE_MAX: u64 = 4_097;
 /// The largest receive buffer that Linux gives a socket by default. Input beyond it has arrived after the stall.
 const SOCKET_BYTES_MAX: u64 = 32 << 20;
-/// So much input may have filled the window of its connection, and then the sender has held more back.
+/// This much input may have filled the connection's TCP window, so the sender may still hold bytes that are just as
+/// old.
 const WINDOW_BYTES_MIN: u64 = 32 << 10;
 /// The time after a stall in which those bytes are expected. Later ones were delayed by the network.
 const HELD_BACK_TIME: Duration = Duration::from_secs(1);
 /// Maximum stalls that a connection tells apart.
 const STALLS_MAX: usize = 4;
-/// Longer input is not searched for anything but blank lines.
+/// Input is checked for being only blank lines up to this length. Longer input counts as not blank.
 const BLANK_BYTES_MAX: usize = 64;
 
 /// What the node knows of its sockets.
@@ -49,7 +50,8 @@ struct AcceptQueue {
     accepted_until: Option<Time>,
     /// Number of accepted connections.
     count: u64,
-    /// The later polls, which left a backlog, each with the count by which that backlog is gone.
+    /// The polls after `accepted_until` that left connections waiting. Each has its time, and the value of `count` at
+    /// which all of those connections must have been accepted.
     backlogs: VecDeque<(Time, u64)>,
 }
 
@@ -63,7 +65,7 @@ struct Stall {
     noticed_at: Time,
     /// The position up to which the input had been read then.
     from: u64,
-    /// The input behind this position has arrived after the stall.
+    /// The input after this position arrived after the stall.
     until: u64,
 }
 
@@ -163,7 +165,8 @@ fn forget_passed(client: &mut Client, session: &dyn ProtocolSession, service_tim
     // Some HTTP clients send a blank line after each body, which stays in the input.
     let is_blank = input.len() <= BLANK_BYTES_MAX && input.trim_ascii().is_empty();
     let taken = received.saturating_sub(input.len() as u64);
-    // The earliest position at which the next request can end. Only a pause leaves whole requests in the input.
+    // The earliest position at which the next request can end. Whole requests stay in the input only while the client
+    // is paused.
     let end = match session.holds_request() {
         true => taken,
         false if client.is_paused && !is_blank => taken + 1,
@@ -212,7 +215,8 @@ mod tests {
         }
     }
 
-    /// Each leaves a tenth of its time for the reply, or 100 ms if that is less.
+    /// The deadlines of the requests that were sent. Each leaves a tenth of its time for the reply, or 100 ms if that
+    /// is less.
     fn deadlines_ms(bench: &mut Bench) -> Vec<u32> {
         bench.whole_requests().iter().map(|(_, request)| request.deadline_ms).collect()
     }

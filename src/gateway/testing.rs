@@ -75,7 +75,7 @@ impl Bench {
         self.serve(id);
     }
 
-    /// The same while the socket has more.
+    /// Like `send`, but the socket still has more input afterwards.
     pub(crate) fn send_part(&mut self, id: u64, bytes: &[u8]) {
         self.gateway.buffers(id).unwrap().append(bytes);
         self.gateway.process(id, &Node { machine: &self.machine, host: &self.host }, self.now);
@@ -141,7 +141,7 @@ impl Bench {
         all.map(|(id, request)| (id, request.op)).collect()
     }
 
-    /// The same with the names of writes.
+    /// Like `requests`, but returns whole requests, with the client id and the number of each write.
     pub(crate) fn whole_requests(&mut self) -> Vec<(RequestId, Request)> {
         let request = |input| match input {
             TurnInput::Machine(Input::Client { id, request }) => Some((id, request)),

@@ -58,9 +58,9 @@ pub struct CommandContext<'a> {
     reply_bytes: usize,
     /// Set by a blocking command that found nothing: the arguments for its next attempt.
     pub(crate) blocked: Option<Vec<Bytes>>,
-    /// The lowest allowance of the commands so far.
+    /// How far the unit may go beyond the quota: the lowest allowance of its commands so far.
     pub(crate) allowance: Allowance,
-    /// The allowance of a command that is denied at the quota. Only a script raises it.
+    /// The allowance for a command that is normally refused at the quota (`denyoom`). Only a script raises it.
     pub(crate) denied_allowance: Allowance,
     /// The keys that the unit has used, if its client tracks them.
     pub(crate) accesses: Option<Box<Accesses>>,
@@ -169,7 +169,8 @@ impl<'a> CommandContext<'a> {
         }
         self.reply_bytes = 0;
         let reply = (spec.run)(self, spec.arguments(words));
-        // A script's own flag is never set: each command that it calls takes the flag here.
+        // A script that fails after a write is not undone here: each command that it calls has already reset
+        // `has_emitted`.
         match (reply, std::mem::take(&mut self.has_emitted)) {
             (Err(error), true) => Err(self.halt(Halt::Failed(error))), // a command is never half done
             (reply, _) => reply,
@@ -288,7 +289,7 @@ impl<'a> CommandContext<'a> {
         self.view.heap_bytes()
     }
 
-    /// Ends the unit, because a script needs more than that.
+    /// Ends the unit, because a script needs more memory than [`CommandContext::heap_bytes`].
     pub(crate) fn halt_at_heap_limit(&mut self) -> Error {
         self.halt(self.view.heap_limit().into())
     }
@@ -377,7 +378,7 @@ impl CommandContext<'_> {
             let mut visit_stored = |stored: &[u8], found: Found<'_>| match database::split(stored) {
                 (owner, name) if owner == db => visit(name, found),
                 (other, _) => {
-                    // Database 0 continues after the other's keys.
+                    // A scan of database 0 has met a key of another database. Continue after that database's keys.
                     next = Some(synod_proto::kv::Range::of_prefix(database::prefix(other)).end.into());
                     ControlFlow::Break(())
                 }
@@ -405,7 +406,7 @@ impl CommandContext<'_> {
         }
         let created = match effect {
             _ if !self.options.subscribers.wants_new_keys() => None,
-            Effect::Copy { to, .. } => Some(to), // also if it replaces a key, as in Redis
+            Effect::Copy { to, .. } => Some(to), // as in Redis, it is `new` even if it replaces a key
             Effect::Put { key, .. } | Effect::Write { key, .. } | Effect::Create { key, .. } => {
                 self.get(&Key(Bytes::copy_from_slice(key)))?.is_none().then_some(key)
             }

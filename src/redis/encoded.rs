@@ -18,7 +18,7 @@ const COMMAND_HEAD_BYTES: usize = 2;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Strings<'a> {
     count: u32,
-    /// It may go on beyond the list.
+    /// The encoded strings, which may be followed by bytes that are not part of the list.
     bytes: &'a [u8],
 }
 

@@ -1,5 +1,5 @@
 //! Error replies with the texts of Redis. Clients compare some of them, so they must stay as they are.
-//! Only a limit that Redis does not have is added, after a colon.
+//! Where Synod has a limit that Redis lacks, the text names that limit at its end, after a colon.
 
 use bytes::Bytes;
 use std::borrow::Cow;
@@ -8,7 +8,7 @@ use std::borrow::Cow;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error(pub Cow<'static, str>);
 
-/// Most bytes of a client's own words in an error.
+/// Maximum bytes of a client's own words that an error quotes.
 const QUOTED_BYTES_MAX: usize = 128;
 
 /// An option is unknown, stands in conflict with another one, or lacks its value.

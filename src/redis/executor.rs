@@ -87,7 +87,8 @@ impl Executor {
         self.reply.finish().map(decode).unwrap_or_default()
     }
 
-    /// Fails if the first unit cannot be read. A later one ends the program, and is the first of the next one.
+    /// Fails if the first unit cannot be decoded. If a later one cannot, the program ends before it, so that it is sent
+    /// again as the first unit of the next program.
     fn decode_and_run(
         &mut self,
         head: &Program,
@@ -137,7 +138,8 @@ impl Executor {
                 view.charge((REPLY_COPIES * (self.reply.len() - before) / BYTES_PER_STEP) as u64);
                 match self.reply.len() {
                     bytes if bytes - before > UNIT_REPLY_BYTES_MAX => Err(Halt::Failed(error::REPLY_TOO_LONG)),
-                    // A unit with a reply that is too large for the log goes alone, so that the other replies survive a repeat.
+                    // A unit whose reply is too large for the log runs in a program of its own, so that a retry can
+                    // still get the replies of the other units.
                     bytes if !is_first && bytes > ANSWER_BYTES_MAX => Err(Halt::Later),
                     // `write-that-ran-is-answered`
                     bytes if bytes > reserved_bytes => {
@@ -153,7 +155,8 @@ impl Executor {
             }
             ran
         });
-        // A slow unit runs alone, so the next one is only left for later.
+        // Record a slow unit in the slow log. It runs alone, so the unit after it is only postponed, and must not be
+        // recorded.
         if let Some(timer) = view.timer().filter(|_| !matches!(ended, Err(Halt::Later | Halt::NeedsScript(_)))) {
             self.options.slow_log.push(SlowEntry {
                 unix_ms: view.unix_ms(),

@@ -14,8 +14,9 @@ use std::collections::{BTreeMap, VecDeque};
 use synod_proto::kv::query::next_key;
 
 const HASH_BITS: u32 = 40;
-/// The bits above the hash are the *lane*, which is the same in all cursors of one scan. A cursor then has at most 14
-/// digits, which is all that `tostring` and `cjson` keep of a Lua number. A prime spreads round seeds over the lanes.
+/// The number of lanes. The *lane* is the part of a cursor above the hash. It is the same in all cursors of one scan,
+/// and tells concurrent scans apart. With this many, a cursor has at most 14 digits, which is all that `tostring` and
+/// `cjson` keep of a Lua number. The number is prime, so that seeds that are round numbers spread over all lanes.
 const LANES: u64 = 89;
 /// Maximum number of cursors that a node remembers.
 const CURSORS_MAX: usize = 4096;

@@ -7,7 +7,8 @@ use synod_engine::program::Clocks;
 /// What an executor knows of its node.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// With them, a script is also charged for the time that it takes. A real node needs that; the simulator does not.
+    /// If there are clocks, a script is also charged for the time that it takes. A real node needs that; the simulator
+    /// does not.
     pub clocks: Option<Clocks>,
     /// Whether every script fails (`--redis-scripts off`).
     pub refuses_scripts: bool,

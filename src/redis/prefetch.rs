@@ -1,6 +1,6 @@
-//! Tells the view which elements the next commands of a pipeline will search for.
+//! Tells the view in advance which elements the next commands of a pipeline will look up, so that it can prefetch them.
 //!
-//! A search in a large collection mostly waits for memory. The view lets several searches wait together.
+//! A lookup in a large collection spends most of its time on cache misses. The view overlaps those of several lookups.
 
 use crate::layout::sorted_set::{Subkey, member_subkey, score_subkey};
 use crate::program::{Body, RedisUnit};
@@ -9,14 +9,15 @@ use crate::{database, number};
 use std::borrow::Cow;
 use synod_engine::program::View;
 
-/// Units that are announced together.
+/// The number of units whose elements are prefetched together, in one call of [`announce`].
 pub(crate) const UNITS: usize = 8;
 /// Commands whose third word is a subkey.
 const BY_SUBKEY: [&str; 7] = ["sadd", "srem", "sismember", "hset", "hget", "hdel", "hincrby"];
 /// Longer words are not copied for this purpose.
 const WORD_BYTES_MAX: usize = 1024;
 
-/// Announces the first element of each command that names one.
+/// Asks the view to prefetch the element that each command names. If a command names several, only the first is
+/// prefetched.
 pub(crate) fn announce(units: &[RedisUnit], view: &dyn View) {
     let mut elements: Vec<(Cow<'_, [u8]>, &[u8])> = Vec::new();
     let mut members: Vec<(Cow<'_, [u8]>, [Subkey; 2])> = Vec::new();

@@ -79,7 +79,8 @@ pub enum Body {
 /// How a unit ended. A program may have fewer outcomes than units: the other units did not run, and are sent again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The reply in RESP. For a transaction it is an error, and no command had an effect.
+    /// The reply of a command, in RESP. A transaction ends this way only with an error, and then none of its commands
+    /// had an effect.
     Reply(Bytes),
     /// A transaction ran. The reply of each command, in RESP.
     Committed(Vec<Bytes>),
@@ -261,12 +262,12 @@ impl OutcomeWriter {
     }
 
     pub(crate) fn push_item(&mut self, reply: &Reply, protocol: Protocol) {
-        // At once, or the line end after a large string would double the buffer.
+        // Reserve all space at once. Otherwise the line end after a large string would double the buffer.
         self.0.reserve(32 + reply.bytes());
         self.0.extend_from_slice(&[0; 4]);
         let start = self.0.len();
         reply.write(protocol, &mut self.0);
-        // The caller undoes a unit with a much shorter reply than that.
+        // An overflow does no harm, because the caller undoes any unit whose reply is anywhere near 4 GiB.
         let length = u32::try_from(self.0.len() - start).unwrap_or(u32::MAX);
         self.0[start - 4..start].copy_from_slice(&length.to_be_bytes());
     }

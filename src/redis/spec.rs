@@ -196,7 +196,7 @@ fn option_values<'a, W: AsRef<[u8]>>(
     &[]
 }
 
-/// A timeout that is given in seconds, in milliseconds; 0: none.
+/// Parses a timeout in seconds, and returns it in milliseconds. 0 means no timeout.
 pub(crate) fn timeout_ms(word: &[u8]) -> Result<i64, Error> {
     let seconds = number::double(word).map_err(|_| Error::new("ERR timeout is not a float or out of range"))?;
     match (seconds * 1000.0).ceil() {

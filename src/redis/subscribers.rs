@@ -95,7 +95,8 @@ impl SubscriberCounts {
         let patterns = &self.0.borrow().by_kind[Kind::Pattern as usize];
         let matching = patterns.iter().filter(|(pattern, _)| kind == Kind::Channel && glob::matches(pattern, channel));
         let known = matching.map(|(_, count)| count).sum::<usize>() + self.count(kind, channel);
-        // Libraries take 0 to mean that they can stop publishing.
+        // If some subscribers are not counted, report at least 1, because libraries take 0 to mean that they can stop
+        // publishing.
         known.max(self.0.borrow().is_partial.into())
     }
 }

@@ -79,7 +79,7 @@ impl Access<'_> {
     }
 }
 
-/// The row of a command of this module, or the error for another one.
+/// The spec of one of this module's commands. Any other command gets the error `unknown`.
 #[cold]
 pub(crate) fn find(words: &[Bytes], unknown: Error) -> Result<&'static Spec, Error> {
     [&OBSERVE, &REPORT, &FLUSHED].into_iter().find(|spec| words == [spec.name]).ok_or(unknown)

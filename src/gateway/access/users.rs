@@ -1,4 +1,4 @@
-//! The users file, and the judgement of an operation by it.
+//! The users file, and the authorization of operations against it.
 //!
 //! Each line has a user: the name, `sha256:` and the hash of the secret (or no-secret, for a user with a certificate),
 //! and the rights. Words are split as in a shell, and `#` begins a comment. `docs/reference/security.md` has more.
@@ -19,7 +19,7 @@ const HASH_BEGINNING: &str = "sha256:";
 /// What a user without a secret has in place of the hash.
 const NO_SECRET: &str = "no-secret";
 
-/// The SHA-256 of a secret's text. The secret has 160 random bits, so nobody finds it by its hash.
+/// The SHA-256 of a secret's text. The secret has 160 random bits, so it cannot be guessed from its hash.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SecretHash([u8; 32]);
 

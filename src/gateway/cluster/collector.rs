@@ -1,4 +1,5 @@
-//! Questions to several nodes at once, for traces and for the page: who has answered, and why the others have not.
+//! Questions to several nodes at once, for traces, the web UI and Redis clients: who has answered, and why the others
+//! have not.
 //!
 //! Each question belongs to the connection that waits for it. It is complete when every node has answered, has been
 //! given up, or has had enough time. Agreement never waits for any of this. Invariants:
@@ -24,7 +25,7 @@ pub(crate) const CONNECTION_LOST: &str = "the connection closed before it answer
 /// The beginning of the reason if a connected node has not answered in time.
 pub(crate) const NO_ANSWER: &str = "no answer within";
 
-/// Whom a question serves. Each purpose has its own limit, so that Redis clients cannot crowd out an operator.
+/// What a question is for. Each purpose has its own limit, so that Redis clients cannot crowd out an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Debug,

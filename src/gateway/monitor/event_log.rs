@@ -32,7 +32,7 @@ pub struct Position(u64);
 /// The ring buffer.
 #[derive(Debug, Default)]
 pub struct EventLog {
-    /// What it remembers of requests and slots for longer than their events.
+    /// Keeps details of requests and slots for longer than their events stay in the buffer.
     pub recorder: Recorder,
     /// Event number `n` is at `n % EVENTS_MAX`.
     events: Vec<LoggedEvent>,
@@ -45,7 +45,7 @@ pub struct EventLog {
 impl EventLog {
     /// Records one event.
     pub fn push(&mut self, at: Time, event: Event) {
-        // Reports between all pairs of nodes would soon displace everything else.
+        // Skip the periodic reports. All pairs of nodes exchange them, so they would soon displace everything else.
         if let Event::Sent(_, frame) | Event::Received(_, frame) | Event::Dropped(_, frame, _) = &event
             && matches!(frame.name, "PROGRESS" | "FREE_MEMORY")
         {
@@ -55,10 +55,12 @@ impl EventLog {
         *self.next_event(at) = event;
     }
 
-    /// Makes room for an event, which the caller writes in place: events are large, and each request has two.
+    /// Returns the place for the next event, which the caller overwrites. That saves a copy: events are large, and each
+    /// request has two.
     #[inline]
     pub(crate) fn next_event(&mut self, at: Time) -> &mut Event {
-        // Frames have the exact time, and other events that of their part of the turn.
+        // Keep the times from falling. Frames have their exact time, but other events only that of their phase of the
+        // turn.
         self.newest = self.newest.max(at);
         if self.events.len() < EVENTS_MAX {
             self.events.reserve_exact(EVENTS_MAX - self.events.len()); // growing would copy a megabyte
@@ -71,7 +73,7 @@ impl EventLog {
         &mut logged.event
     }
 
-    /// Passes on the events that are steps of a slot.
+    /// Passes the events that advance a slot to the recorder: proposals, votes and syncs.
     fn record(&mut self, at: Time, event: &Event) {
         match event {
             Event::Dropped(_, frame, _) if frame.place.is_some() => {} // on its arrival

@@ -38,7 +38,7 @@ pub struct SecurityStatus {
 /// The resources of a node's process. `None`: the system does not report it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Usage {
-    /// Of all threads, user and system.
+    /// The CPU time of all threads, in user mode and in the kernel.
     pub cpu_time: Duration,
     /// Resident memory.
     pub resident_bytes: Option<u64>,

@@ -37,7 +37,8 @@ struct BinarySession {
     version_3: Option<Version3>,
     /// The longest frame of its version, if it has a user.
     long_frame_bytes_max: usize,
-    /// Replies that wait for room in the output, with their request ids. Unencoded, they share their values with the store.
+    /// Replies that wait for space in the output, with their request ids. They are not encoded yet, so they share their
+    /// values with the store.
     backlog: VecDeque<(u64, Reply)>,
     backlog_bytes: usize,
     /// The client has asked for a snapshot, whose frames may come at any time.
@@ -185,7 +186,8 @@ impl ProtocolSession for BinarySession {
             Some(Delivery::Drop) => return,
         }
         match reply.outcome {
-            // A refusal counts towards the limits of the client, which may send any number of such watches.
+            // Treat a refusal as an ordinary reply, which counts towards the client's limits. Otherwise a client could
+            // pile up refusals by sending forbidden watches.
             Outcome::NotDone { code: Code::Forbidden, .. } => self.on_reply(context, request, reply),
             _ => send(context, request, &Frame::Reply(reply)),
         }
@@ -210,7 +212,8 @@ impl ProtocolSession for BinarySession {
 }
 
 impl BinarySession {
-    /// The limit for the frame that the input begins with. Strangers may not make the node hold a long one.
+    /// The size limit for the frame at the start of the input. Only a client with a valid user may make the node hold a
+    /// long one.
     fn frame_bytes_max(&self, context: &Context<'_>) -> usize {
         let length = context.client.buffers.input.first_chunk().map_or(0, |field| u32::from_be_bytes(*field) as usize);
         let is_long = length > FRAME_BYTES_MAX && context.authorize(Right::User).is_ok();
@@ -221,7 +224,7 @@ impl BinarySession {
     fn await_frame(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         let buffers = &mut context.client.buffers;
         let bytes = buffers.input.len() + frame::bytes_missing(&buffers.input);
-        // Memory for a frame is reserved once `missing` is set.
+        // Check only once per frame. When `missing` is set, the memory for the frame has already been reserved.
         let checked = if buffers.missing() == 0 { node.machine.check_long_request(bytes) } else { Ok(()) };
         match (checked, frame::peek_header(&buffers.input)) {
             (Err(refusal), Some(Ok(Header { frame_type: FrameType::Request, request_id, .. }))) => {
@@ -272,7 +275,8 @@ impl BinarySession {
             context.admit_local(id, &request.op, status);
             return Step::Taken;
         }
-        // A client could otherwise answer in advance for the idempotency key of another user.
+        // Only the HTTP API may send requests with an idempotency key. Otherwise a client could plant the reply for the
+        // key of another user.
         if request.is_keyed() {
             let refusal = |_: &Context<'_>| Outcome::NotDone {
                 code: Code::BadRequest,
@@ -286,7 +290,8 @@ impl BinarySession {
         self.version_3.iter_mut().for_each(|client| client.on_request(id, &request.op));
         let bytes = match answer_size(&request.op) {
             AnswerSize::Bytes(bytes) => bytes,
-            // A lone request may reserve the largest reply, which saves a lookup.
+            // A client's only request in flight reserves the largest possible reply, which saves looking up the value's
+            // size.
             AnswerSize::Value(_)
                 if !self.is_waiting(context.client) && context.shared.budget.has_plenty_for(ANSWER_BYTES_MAX) =>
             {

@@ -192,7 +192,7 @@ fn users() -> Users {
 
 const NOBODY: Identity = Identity::Nobody;
 
-/// A store that knows by itself what it may be asked.
+/// Stands in for the store. It asserts that `user` may make this request, independently of the code under test.
 fn serve(user: u8, op: &RequestOp) {
     let is_admin = user == 4;
     assert!((1..=4).contains(&user), "{op:?} of a stranger");
@@ -306,7 +306,8 @@ fn next_command(last: Option<&Command>) -> Option<Command> {
 fn the_debug_port_is_for_admins_except_for_a_few_commands() {
     let users = users();
     for (place, command) in all(next_command).into_iter().enumerate() {
-        // The first six show nothing, or are judged as a request. `status` is for every user.
+        // The first six commands show nothing private, or are authorized later as a request. Every user may run
+        // `status`.
         let expected = match place {
             0..6 => [true; 4],
             6 => [false, false, true, true],

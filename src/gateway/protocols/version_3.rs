@@ -1,4 +1,5 @@
-//! Replies to clients before version 4, which know no large value and close the connection at a long frame.
+//! Replies to clients before protocol version 4, which cannot read large values and close the connection when they get
+//! a long frame.
 //!
 //! `old-clients-get-truth-or-error`: An answer that would hold a large value is refused whole, so nothing stands in for the
 //! value and no key is left out. Only a read, or a write that changed nothing, has such an answer. A transaction may have
@@ -32,7 +33,7 @@ pub(super) enum Delivery {
     Send,
     /// Send it, and pass an *unwatch* to the machine under the watch's own id.
     SendAndUnwatch,
-    /// The watch has ended before it.
+    /// Drop it, because the watch has already ended.
     Drop,
 }
 
@@ -129,7 +130,7 @@ mod tests {
 
     const MAX: usize = SMALL_VALUE_BYTES_MAX;
 
-    /// It begins like a tagged string.
+    /// A value of zeros, which is also a valid tagged string.
     fn value(bytes: usize) -> Versioned {
         Versioned { value: vec![0; bytes].into(), created: 1, version: 1 }
     }

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use std::net::SocketAddr;
 use synod_proto::wire::frame::DEBUG_REPLY_BYTES_MAX;
 
-/// With this, the ids of all nodes are below 2^53, so JavaScript can count them.
+/// The size of each node's range of client ids. It keeps all ids below 2^53, so that JavaScript numbers hold them
+/// exactly.
 pub(super) const IDS_PER_NODE: u64 = 100_000_000_000;
 /// The last line of a list that does not fit into one answer.
 pub(super) const MORE: &str = "more";
@@ -40,7 +41,8 @@ pub struct ClientQuestion {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Action {
-    /// The lines of the clients. A node continues after that one of these ids which is its own.
+    /// The answer is a page of CLIENT LIST. The ids are the last ones listed so far, at most one per node. Each node
+    /// continues after its own.
     List(Vec<u64>),
     /// The answer is the number of closed connections.
     Kill(KillFilter),
@@ -62,7 +64,7 @@ impl ClientInfo {
 }
 
 impl ClientQuestion {
-    /// The arguments of its line.
+    /// The arguments of the DEBUG line that carries this question.
     pub(super) fn words(&self) -> Vec<Bytes> {
         let mut words = vec![self.user.clone().unwrap_or_default()];
         match &self.action {

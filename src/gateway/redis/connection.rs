@@ -38,8 +38,8 @@ pub(crate) struct RedisSession {
     active_at: Time,
     /// How long the commands in progress have waited to be read.
     waited: Duration,
-    /// The memory that the current operation has reserved for its reply, bytes. `None`: it has found none yet, so no
-    /// attempt has reached the machine.
+    /// The bytes that the current operation has reserved for its reply. It is `None` until a reservation succeeds, and
+    /// until then no attempt has reached the machine.
     reserved_bytes: Option<usize>,
 }
 
@@ -97,15 +97,19 @@ impl RedisSession {
         None
     }
 
-    /// `write-that-ran-is-answered`: a reservation lasts until the operation ends. An earlier attempt may have run, so a
-    /// repeat must not have to compete for the memory again. A read reserves none, and is judged by its real reply.
+    /// Reserves memory for the reply, and admits the request. A read reserves none: it is checked against the size of
+    /// its real reply.
+    ///
+    /// `write-that-ran-is-answered`: a reservation lasts until the operation ends. An earlier attempt may have run, so
+    /// a retry must not have to compete for the memory again.
     fn admit(&mut self, context: &mut Context<'_>, id: u64, request: Request) {
         if self.reserved_bytes.is_none() {
             if self.is_abandoned(context.client) {
                 return context.close();
             }
             let budget = &context.shared.budget;
-            // The commands and their reply count as one, so that a large command is never in the way of its own reply.
+            // The commands and their reply share one limit, so that a large command never uses up the memory for its
+            // own reply.
             let counted_max = budget.counted_bytes_max().saturating_sub(self.commands.held_bytes());
             let bytes = self.commands.reply_bytes_max().min(counted_max);
             if !budget.has_room_for_answer(bytes.max(Cost::request_bytes(&request.op))) {
@@ -127,14 +131,16 @@ impl RedisSession {
         self.commands.end_of_wait().filter(|_| self.reserved_bytes.is_none() && self.cluster.is_busy())
     }
 
-    /// Runs a step that no input has caused. If it ends a wait, the input that was read meanwhile is due.
+    /// Runs a step that was caused by something other than input. If it ends a wait, the input that was read meanwhile
+    /// is processed next.
     fn wake(&mut self, context: &mut Context<'_>, step: impl FnOnce(&mut Self, &mut Context<'_>) -> Option<Ask>) {
         let was_waiting = self.commands.is_waiting();
         let ask = step(self, context);
         self.go_on(context, ask);
         if was_waiting && !self.commands.is_waiting() {
             context.client.is_paused = true;
-            // The client could not finish its next request while it was not read.
+            // Restart the time limit for the next request. The client could not finish sending it while the node was
+            // not reading.
             context.client.buffers.frame_taken();
             self.active_at = context.now;
         }
@@ -362,7 +368,7 @@ fn prepare(commands: &CommandProcessor, context: &mut Context<'_>, node: &Node<'
         return false;
     }
     let has_commands = !commands.needs_input() || !context.client.buffers.input.is_empty();
-    // The machine takes no step while the connections of one poll are read.
+    // One look at the machine per poll is enough, because it takes no step while the connections of that poll are read.
     if has_commands && context.shared.redis.observed_at.replace(context.now) != Some(context.now) {
         observe(context.shared, node, context.now);
     }
@@ -376,7 +382,8 @@ pub(crate) fn observe(shared: &mut Shared, node: &Node<'_>, now: Time) {
     shared.redis.observe(&shared.config, node.machine, clients, now);
 }
 
-/// No question has the number 0, so the answers are dropped.
+/// Sends this node's claims to its peers. They go out as question number 0, which no open question has, so the answers
+/// are dropped.
 pub(crate) fn send_claims(shared: &mut Shared, node: &Node<'_>) {
     let Some(question) = shared.redis.shared.take_claims(shared.config.node) else { return };
     let line = Bytes::from(question.line());
@@ -385,7 +392,7 @@ pub(crate) fn send_claims(shared: &mut Shared, node: &Node<'_>) {
     }
 }
 
-/// Shows the exchange of subscriber counts the peers, if its next step is due.
+/// Gives the exchange of subscriber counts the current state of the peers, if its next step is due.
 pub(crate) fn observe_peers(shared: &mut Shared, node: &Node<'_>, now: Time) {
     let exchange = &mut shared.redis.shared.subscribers.exchange;
     if !exchange.is_due(now) {
@@ -435,7 +442,8 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
             position: port.position,
             version: port.version,
             spare_reply_bytes: shared.budget.spare_reply_bytes(),
-            free_large_bytes: shared.budget.free_large_bytes() + client.counted.answers, // with its own
+            // The memory that this client's own answers hold is available to it, too.
+            free_large_bytes: shared.budget.free_large_bytes() + client.counted.answers,
             users: shared.users.as_ref(),
             others: *others,
         },

@@ -1,8 +1,10 @@
 //! How nodes keep each other informed of their numbers of subscribers, with SUBSCRIBERS frames.
 //!
-//! Every node has a copy of every table, so commands count without asking. A node asks for them when it starts.
-//! After that, no frame is sent without subscribers and PUBSUB.
-//! Frames may be lost, repeated and reordered. Invariants:
+//! Each node has a *table* of its subscriber counts, and a copy of every peer's table, so commands can count without
+//! asking the peers. A node requests the tables when it starts. After that, frames are sent only if there are
+//! subscribers or a PUBSUB command. A frame is a *report*, and its *stamp* is a time that rises with each step of the
+//! sender. A *run* is a number that identifies one start of a node. Frames may be lost, repeated and reordered.
+//! Invariants:
 //! * `subscription-is-counted`: A subscription is confirmed only after the leader and a majority count it. Any other peer is
 //!   awaited too, unless it has stopped answering.
 //! * `silent-subscribers-count`: A node drops a silent peer's copy only after that peer's lease. A node closes its
@@ -22,11 +24,11 @@ use synod_paxos::time::Time;
 use synod_proto::wire::{SubscriberReport, TableVersion};
 use synod_redis::subscribers::SubscriberCounts;
 
-/// Time between two steps while there is something to watch, and between two reports to a peer that a command waits for.
+/// The interval between steps while the exchange is active, and between reports to a peer for which a command waits.
 const RETRY_EVERY: Duration = Duration::from_millis(100);
 /// Time between two reports that renew the lease. A peer that takes this long to answer is *late*.
 const RENEW_EVERY: Duration = Duration::from_millis(500);
-/// The lease exceeds the time for which subscribers wait for a leader by this, so that it outlasts an announced pause.
+/// How much longer the lease lasts than subscribers wait for a leader. The margin lets it outlast an announced pause.
 const LEASE_MARGIN: Duration = Duration::from_secs(7);
 
 /// How this node can reach a peer.
@@ -59,7 +61,7 @@ pub(super) enum Verdict {
     Done,
     /// The totals lack subscribers of an older build or of a partial table, so the peers must be asked.
     AskPeers,
-    /// This node may have subscribers that are not counted here.
+    /// The named node may have subscribers that are missing from this node's totals.
     Unreachable(NodeId),
 }
 
@@ -76,11 +78,12 @@ enum Wait {
 #[derive(Debug, Default)]
 struct Contact {
     link: Link,
-    /// Of its last report.
+    /// The run and the stamp of the peer's last report.
     run: u64,
     stamp: u64,
     copy: CopiedTable,
-    /// This node may have confirmed subscriptions of the peer before its own start, and has not learned of them again.
+    /// Whether this node lacks the peer's table since its own start. It may have acknowledged subscriptions of the peer
+    /// in an earlier run, and forgotten them.
     is_unknown: bool,
     expires_at: Time,
     has_gap: bool,
@@ -90,13 +93,15 @@ struct Contact {
     /// The version of the own table that was sent to it, and the one that it has.
     sent: u64,
     held: u64,
-    /// The first stamp since changes were last repeated. A gap that an earlier report has met needs no further repeat.
+    /// The first stamp after this node last resent changes to the peer. If the peer reports a gap in answer to an
+    /// earlier stamp, that resend already covers it.
     repeated_at: u64,
     /// The time and stamp of the last report that wanted an answer.
     asked: Option<(Time, u64)>,
     unanswered_since: Option<Time>,
-    /// The last own stamp that it has answered; the last with which its copy was complete; and the last after which this
-    /// node's copy was.
+    /// Three stamps of this node. `answered` is the last one that the peer has answered. `renewed` is the last at which
+    /// the peer's copy of this node's table had no gap, and `current` the last at which this node's copy of its table
+    /// had none.
     answered: u64,
     renewed: u64,
     current: u64,
@@ -107,7 +112,7 @@ struct Contact {
 pub(crate) struct Exchange {
     /// Differs for every start.
     run: u64,
-    /// As of the last step.
+    /// The cluster as it was seen for the last step.
     pub(super) peers: Peers,
     /// The reports to send, with their connections. The owner takes them out.
     pub(super) outbox: Vec<(u64, SubscriberReport)>,
@@ -117,7 +122,7 @@ pub(crate) struct Exchange {
     contacts: BTreeMap<NodeId, Contact>,
     /// The time of the first step.
     started_at: Option<Time>,
-    /// That of the last step.
+    /// The stamp of the last step.
     stamp: u64,
     /// When the lease was last renewed; `None`: there are no subscribers.
     lease_from: Option<Time>,
@@ -138,7 +143,8 @@ pub(super) struct Stepped {
     pub(super) has_lost_lease: bool,
 }
 
-/// Stands among the copies of a report for a node that [is unknown](Contact::is_unknown) to the sender. No run is 0.
+/// The entry that a report lists among its copies for a node whose table the sender [lacks](Contact::is_unknown). It
+/// cannot be mistaken for a real copy, because no run is 0.
 fn unknown(node: NodeId) -> TableVersion {
     TableVersion { node, run: 0, version: 0 }
 }
@@ -170,7 +176,7 @@ impl Exchange {
         self.step_at = Some(Time::ZERO);
     }
 
-    /// Lets a name that was just set use the reserve of the table.
+    /// Lets a name that was just set use the table's reserved space, if the rest of the table is full.
     pub(super) fn prefer(&mut self, topic: &Topic) {
         self.table.prefer(topic, &self.totals);
     }
@@ -198,8 +204,8 @@ impl Exchange {
         self.peers.links.values().any(|link| *link == Link::Older)
     }
 
-    /// Waits until the peers count this node's subscribers as they are now. Unless the wait `may_give_up` after the timeout,
-    /// only the end of the lease limits it.
+    /// Waits until the peers count this node's subscribers as they are now. With `may_give_up`, the wait ends at the
+    /// command timeout. Otherwise only the end of the lease limits it.
     pub(super) fn await_counted(&mut self, connection: u64, may_give_up: bool, now: Time) {
         self.waits.insert(connection, (Wait::Counted { version: self.table.version, may_give_up }, now));
         self.step_at = Some(Time::ZERO);
@@ -223,7 +229,8 @@ impl Exchange {
 
 /// What peers and time do.
 impl Exchange {
-    /// Begins a run, which is not 0. Its first step asks the peers for their tables.
+    /// Starts the exchange. `run` identifies this start of the node, and must not be 0. The first step asks the peers
+    /// for their tables.
     pub(crate) fn start(&mut self, run: u64) {
         (self.run, self.step_at) = (run, Some(Time::ZERO));
     }
@@ -275,7 +282,8 @@ impl Exchange {
         self.step_at = Some(Time::ZERO);
     }
 
-    /// Does what is due, with the current [`Exchange::peers`]. `timeout`: that of a command.
+    /// Renews the lease, ends waits and sends the reports that are due. [`Exchange::peers`] must be up to date, and
+    /// `timeout` is the command timeout.
     pub(super) fn step(&mut self, now: Time, timeout: Duration) -> Stepped {
         let lease = timeout.max(SUBSCRIBER_LEADERLESS_MAX) + LEASE_MARGIN;
         self.stamp = now.0.max(self.stamp + 1);
@@ -339,7 +347,8 @@ impl Exchange {
         self.totals.set_unknown_node(self.has_unknown_peers());
     }
 
-    /// The highest value that a majority of the voters has reached. This node and older builds have reached any.
+    /// The highest value that a majority of the voters has reached. This node and older builds count as having reached
+    /// every value.
     fn at_majority(&self, value: impl Fn(&Contact) -> u64) -> u64 {
         let mut values: Vec<u64> = self.peers.voters.iter().map(|node| self.at(*node, &value)).collect();
         values.sort_unstable();

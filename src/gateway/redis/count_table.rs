@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use synod_proto::wire::SubscriberCount;
 use synod_redis::subscribers::{Kind, SubscriberCounts};
 
-/// Maximum size of a table, which fits into one frame. Peers learn only that there are further names.
+/// Maximum size of a table, so that it fits into one frame. If names are left out, peers learn only that the table is
+/// partial.
 const TABLE_BYTES_MAX: usize = 3 << 20;
 /// The part of it that is kept for connections with few subscriptions, so that one with many cannot crowd them out.
 const RESERVE_BYTES: usize = 512 << 10;
@@ -17,7 +18,7 @@ const RESERVE_BYTES: usize = 512 << 10;
 const RECENT_BYTES_MAX: usize = 1 << 20;
 /// The size of a row in addition to its name.
 const ROW_BYTES: usize = 32;
-/// By their numbers in a frame.
+/// The kinds of subscription, indexed by their numbers in a frame.
 const KINDS: [Kind; 3] = [Kind::Channel, Kind::Pattern, Kind::Shard];
 
 /// Names with their numbers of subscribers, none of which is 0.
@@ -87,12 +88,12 @@ impl OwnTable {
         {}
     }
 
-    /// Lists a name in the reserve, if it has found no other room.
+    /// Moves a name that did not fit into the table, using the reserve if necessary.
     pub(super) fn prefer(&mut self, topic: &Topic, totals: &SubscriberCounts) {
         self.promote(topic, TABLE_BYTES_MAX, totals);
     }
 
-    /// Returns whether the name was unlisted, and has found room.
+    /// Moves an unlisted name into the table, if that then stays within `bytes_max`. Returns whether it has moved.
     fn promote(&mut self, topic: &Topic, bytes_max: usize, totals: &SubscriberCounts) -> bool {
         let Some(&count) = self.unlisted.counts.get(topic).filter(|_| self.listed.has_room_for(topic, bytes_max))
         else {
@@ -113,7 +114,8 @@ impl OwnTable {
         }
     }
 
-    /// The rows that have changed after a version, with that version; or the whole table, with 0.
+    /// Returns `base` and the rows that have changed since that version. If those are not known, returns 0 and the
+    /// whole table.
     pub(super) fn changes_after(&self, base: u64) -> (u64, Vec<SubscriberCount>) {
         let row = |topic: &Topic| SubscriberCount {
             kind: topic.kind as u8,
@@ -146,7 +148,7 @@ impl CopiedTable {
     pub(super) fn update(&mut self, counts: Vec<SubscriberCount>, totals: &SubscriberCounts) {
         for SubscriberCount { kind, name, count } in counts {
             let topic = Topic { kind: KINDS[usize::from(kind)], name };
-            // Within one report, additions may come before the removals that have made room for them.
+            // Allow some excess, because a report may list additions before the removals that have made space for them.
             if self.rows.has_room_for(&topic, TABLE_BYTES_MAX + RECENT_BYTES_MAX) {
                 self.rows.set(&topic, count, totals);
             }

@@ -23,9 +23,10 @@ use synod_redis::spec::is;
 use synod_redis::tracking::FLUSHED;
 use synod_redis::{ScanOptions, check_flush, database};
 
-/// Most bytes of keys in the answer of KEYS.
+/// Maximum bytes of keys in the reply to KEYS.
 const KEYS_BYTES_MAX: usize = 64 << 20;
-/// The search for a cursor's key first reads this many pages of the scan, which other nodes may have served meanwhile.
+/// The first read of a search for a cursor's key covers this many pages of the scan, because other nodes may have
+/// served a few pages meanwhile.
 const SEARCHED_PAGES: u32 = 4;
 
 /// A command in progress.
@@ -56,12 +57,12 @@ enum Kind {
     Flush {
         ranges: Ranges,
         current: Option<Removal>,
-        /// Whether tracking clients have yet to be told, which is the last request.
+        /// Whether the flush must still be announced to tracking clients. That is done by the command's last request.
         must_announce: bool,
     },
 }
 
-/// The keys of a database that may match a pattern, as far as they were not read.
+/// The keys of a database that may match a pattern, and have not been read yet.
 #[derive(Debug)]
 struct Pages {
     db: u8,
@@ -69,7 +70,7 @@ struct Pages {
     range: Option<Range>,
 }
 
-/// The ranges that make up a database, as far as they were not begun.
+/// The key ranges of a database on which work has not begun yet.
 #[derive(Debug)]
 enum Ranges {
     /// Database 0 is one range if the others are empty, which the next request finds out.
@@ -85,7 +86,7 @@ struct Scan {
     seed: u64,
     /// `None`: the start of the page is known.
     search: Option<Search>,
-    /// The keys so far; the matches once the page `is_read`.
+    /// The keys that have been read so far. Once the page `is_read`, only those that match remain.
     keys: Vec<Bytes>,
     is_read: bool,
     /// The key at which the next page begins; `None`: there is no other.
@@ -117,7 +118,7 @@ pub fn is_paged(command: &RedisCommand) -> bool {
 /// Calls `judge` for the right that such a command needs.
 pub fn judge<E>(command: &RedisCommand, db: u8, mut judge: impl FnMut(Right<'_>) -> Result<(), E>) -> Result<(), E> {
     let pattern = match (command.spec.name, &command.words[1..]) {
-        // Only the prefix of all keys covers the empty one.
+        // FLUSHALL needs the right to write all keys. Only that right covers the empty key, so ask for that key.
         ("flushall", _) => return judge(Right::Write(b"")),
         ("flushdb", _) => return judge(Right::Write(database::prefix(db))),
         ("scan", args) => match ScanOptions::parse(args) {
@@ -357,7 +358,7 @@ impl Scan {
     fn add(&mut self, keys: Vec<Bytes>) {
         self.keys.extend(keys);
         let has_more = self.pages.range.is_some();
-        // The last key belongs to the next page, so the scan advances only with two.
+        // The last key that was read begins the next page, so the scan needs at least two keys to advance.
         self.is_read = !has_more || self.keys.len() >= 2;
         if self.is_read {
             self.next = self.keys.pop_if(|_| has_more);

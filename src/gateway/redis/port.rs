@@ -68,7 +68,8 @@ impl RedisPort {
         facts.has_had_leader |= facts.has_leader;
     }
 
-    /// Updates the Sentinel view if that is due. A node without a leader has elections, so its turns come often enough.
+    /// Updates the Sentinel view if that is due, and then returns which ports should be open. It needs no timer,
+    /// because a node without a leader holds elections, and so takes turns often enough.
     pub(crate) fn look(&mut self, config: &Config, machine: &Machine, is_ending: bool, now: Time) -> Option<OpenPorts> {
         self.switch = None;
         let is_on = config.redis_listen.is_some() || config.sentinel_listen.is_some();
@@ -81,7 +82,7 @@ impl RedisPort {
         self.facts.has_had_leader |= has_leader;
         self.next_look = now + LOOK_EVERY;
         self.leaderless_since = self.leaderless_since.or(Some(now)).filter(|_| !has_leader);
-        // For as long as commands wait for a majority, so do connections.
+        // Connections stay open for at least as long as commands wait for a majority.
         let leaderless = self.leaderless_since.map_or(Duration::ZERO, |since| now.since(since));
         let is_past = |limit: Duration| leaderless >= limit.max(self.shared.timeout());
         let (is_lost, is_cut_off) = (is_past(REDIS_LEADERLESS_MAX), is_past(SUBSCRIBER_LEADERLESS_MAX));
@@ -103,7 +104,7 @@ impl RedisPort {
             service: config.cluster_name.clone(),
             is_voter: machine.replica().membership().contains(config.node),
             is_serving: !is_lost && !is_lagging && !is_ending && machine.is_member(),
-            // The others also have a leader after this node has ended.
+            // A node that shuts down reports a leader, because the others will still have one afterwards.
             has_leader: leader.is_some() || is_ending,
             leader: leader.or(self.view.leader),
             places,

@@ -48,7 +48,7 @@ pub enum Question {
     Patterns,
     /// The slow log, which is first cleared for SLOWLOG RESET.
     SlowLog(SlowLogCommand),
-    /// Leave elements to these waiters. Nobody awaits the answer.
+    /// Asks the peers to leave elements for these blocked clients. The answer is ignored.
     Claims(ClaimList),
     /// [`Question::Channels`] for shard channels.
     ShardChannels(Bytes),
@@ -242,12 +242,12 @@ fn matching(pattern: &[u8], rows: impl Iterator<Item = (Bytes, usize)>) -> Optio
     Some(matching)
 }
 
-/// What stands for a missing answer without which the reply would be wrong.
+/// The placeholder for the missing answer of a peer, if the reply would be wrong without that answer.
 pub(crate) fn silence(node: NodeId) -> Bytes {
     format!("{SILENT}{}", node.0).into()
 }
 
-/// The first such peer.
+/// The first peer whose answer is a [`silence`].
 pub(super) fn silent_node(answers: &[Bytes]) -> Option<NodeId> {
     let number = answers.iter().find_map(|answer| answer.strip_prefix(SILENT.as_bytes()))?;
     str::from_utf8(number).ok()?.parse().ok().map(NodeId)

@@ -10,7 +10,7 @@ use synod_redis::lua;
 
 /// Memory of a script in addition to its text.
 const ENTRY_BYTES: usize = 256;
-/// Checks of new scripts take one part in this many of a node's time.
+/// Checking that new scripts compile may take at most 1/`CHECK_SHARE` of a node's time.
 const CHECK_SHARE: u32 = 4;
 /// After a quiet time, they may take this long at once.
 const CHECK_BURST: Duration = Duration::from_millis(20);
@@ -25,9 +25,9 @@ pub struct Scripts {
     bytes: usize,
     /// The memory of the node, bytes; `None`: it is not known.
     pub(crate) memory_bytes: Option<u64>,
-    /// The checks so far have used their share of the time until then.
+    /// The time until which the checks so far have used up their share of the node's time.
     checked_until: Time,
-    /// With them, a check counts for the time that it has taken, if that exceeds the estimate.
+    /// If there are clocks, a check is charged for the time that it really took, when that exceeds the estimate.
     pub(super) clocks: Option<lua::Clocks>,
 }
 

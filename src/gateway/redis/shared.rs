@@ -46,7 +46,7 @@ pub struct Shared {
     pub runner: Runner,
     /// What the connections have done.
     pub counts: Counts,
-    /// The first command that was denied since the node last took this for its log, with the reason.
+    /// The first denied command that has not been logged yet, with the reason. The owner takes it out.
     pub denial: Option<String>,
     /// Connections that the owner must close now, and take out of here.
     pub killed: Vec<u64>,
@@ -92,7 +92,7 @@ pub struct Process {
 pub(super) enum Signal {
     /// CLIENT UNBLOCK, with the error that the client gets instead of a timeout.
     Unblock(Option<Error>),
-    /// The port has closed, so the connection ends as soon as its blocked command has no attempt.
+    /// The port has closed, so the connection ends as soon as its blocked command has no attempt in flight.
     Dismiss,
     /// Its subscriptions and its tracking cannot go on, for this reason.
     EndSubscriptions(&'static str),
@@ -199,7 +199,8 @@ impl Shared {
         decided
     }
 
-    /// Drops what is left for a connection after its notice, which happens if it has closed.
+    /// Drops the signals and messages that a connection has not taken at its notice. There are some only if it has
+    /// closed.
     pub fn after_notice(&mut self, connection: u64) {
         self.signals.remove(&connection);
         self.subscribers.take(connection);

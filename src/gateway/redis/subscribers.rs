@@ -17,7 +17,7 @@ use synod_engine::kv::{Notice, Recorded, State, What};
 use synod_paxos::Slot;
 use synod_redis::subscribers::{Kind, SubscriberCounts};
 
-/// A turn goes on to no further entry after this many matches and deliveries.
+/// After this many matches and deliveries, the remaining log entries are left for the next turn.
 const TURN_WORK_MAX: usize = 50_000;
 /// Delivering this many bytes counts as one more delivery.
 const BYTES_PER_WORK: usize = 256;
@@ -109,7 +109,8 @@ impl Subscribers {
         self.by_kind.iter().flat_map(BTreeMap::values).flat_map(Connections::keys).copied().collect()
     }
 
-    /// Begins a subscription to the messages after `since`, which is not before what the node has `applied`.
+    /// Begins a subscription to the messages after `since`. That position must be at least `applied`, the last one that
+    /// the node has applied.
     pub(super) fn add(&mut self, connection: u64, topic: &Topic, since: Position, applied: Position) {
         if self.is_empty() {
             self.position = applied;
@@ -150,7 +151,8 @@ impl Subscribers {
         self.position.slot >= position.slot && self.position.revision >= position.revision
     }
 
-    /// Has [`advance`](Self::advance) return a connection once a position is passed.
+    /// Makes [`advance`](Self::advance) return this connection once all messages up to `position` have been
+    /// distributed.
     pub(super) fn await_position(&mut self, connection: u64, position: Position) {
         self.awaited.insert(connection, position);
     }
@@ -228,7 +230,7 @@ impl Subscribers {
         self.work += 1;
         let event = match change.value() {
             _ if change.has_expired() => Event::EXPIRED,
-            _ if change.is_by_program() => return, // it has notices
+            _ if change.is_by_program() => return, // the program's notices report it instead
             Some(_) => Event::SET,
             None => Event::DEL,
         };
@@ -258,7 +260,7 @@ impl Subscribers {
         if self.flags.is_some() {
             return self.notify(event, key, &is_new);
         }
-        // SET with a TTL has two events, but was always one `set`.
+        // SET with a TTL has two events. Unless `notify-keyspace-events` is set, subscribers get only one `set` for it.
         let follows_set = |previous: &Notice| match &previous.what {
             What::Event { key: other, code } => other == key && event_of(*code) == Some(Event::SET),
             What::Message { .. } | What::ShardMessage { .. } => false,

@@ -13,7 +13,7 @@ use synod_paxos::Slot;
 use synod_redis::database;
 use synod_redis::event::Event;
 
-/// A turn goes on to no further change after this many look-ups and matches.
+/// After this many lookups and matches, the remaining changes are left for the next turn.
 const TURN_WORK_MAX: usize = 50_000;
 /// With more bytes of changed keys, a connection is told to drop its whole cache.
 const STALE_BYTES_MAX: usize = 1 << 20;
@@ -46,11 +46,12 @@ pub(super) struct Trackers {
     /// The changes up to this revision were handled, and this many after it.
     position: (u64, usize),
     stale: BTreeMap<u64, Stale>,
-    /// The new interests that may have begun before `position`.
+    /// Keys that were added recently, with a starting revision that may lie before `position`. The changes since then
+    /// must be searched again for them.
     late: BTreeMap<Bytes, Connections>,
     /// The changes after `position` that a connection with NOLOOP has made itself, by revision and connection.
     own_changes: BTreeMap<(u64, u64), BTreeSet<Bytes>>,
-    /// The flushes up to this slot were announced. It is valid while a connection tracks.
+    /// The flushes up to this slot have been announced. The value is valid only while some connection has tracking on.
     pub(super) flushes_after: Slot,
     /// The open connections that were named by REDIRECT.
     pub(super) targets: BTreeSet<u64>,
@@ -94,7 +95,8 @@ impl Trackers {
         }
     }
 
-    /// Reports the changes after the revision `since`, which is not before what the node has `applied`.
+    /// Registers a connection's interest in the changes after the revision `since`. That revision must be at least
+    /// `applied`, the last one that the node has applied.
     pub(super) fn add(&mut self, connection: u64, interest: &Interest, since: u64, applied: u64) {
         if self.is_empty() {
             self.position = (applied, 0);

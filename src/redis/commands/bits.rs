@@ -137,7 +137,8 @@ fn bitfield(cx: &mut CommandContext<'_>, args: &[Bytes], may_write: bool) -> Res
     Ok(Reply::Array(replies))
 }
 
-/// The position of a bit. `field`: the width of a field, whose positions may also be multiples of it.
+/// Parses the position of a bit. If `field` gives the width of a bit field, `#n` is allowed too, and means n times that
+/// width.
 fn bit_offset(word: &[u8], field: Option<u32>) -> Result<usize, Error> {
     let (word, unit) = match (word, field) {
         ([b'#', number @ ..], Some(bits)) => (number, i64::from(bits)),
@@ -151,7 +152,8 @@ fn bit_offset(word: &[u8], field: Option<u32>) -> Result<usize, Error> {
     }
 }
 
-/// `start [end [BYTE|BIT]]`; `None`: all. `checks_unit`: an unknown unit is the error if the end is wrong, too.
+/// Parses `start [end [BYTE|BIT]]`. Returns `None` for the whole string. If both the end and the unit are invalid,
+/// `checks_unit` makes the unit's error the one that is reported.
 fn part(words: &[Bytes], checks_unit: bool) -> Result<Option<Part>, Error> {
     let (start, end, unit) = match words {
         [] => return Ok(None),

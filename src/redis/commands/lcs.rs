@@ -8,7 +8,7 @@ use crate::reply::Reply;
 use crate::spec::is;
 use bytes::Bytes;
 
-/// Most memory for the table of lengths, which also bounds the time.
+/// Maximum memory for the table of lengths, which also bounds the time.
 const TABLE_BYTES_MAX: usize = 1 << 20;
 
 /// What LCS returns of the longest common subsequence.

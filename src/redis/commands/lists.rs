@@ -1,4 +1,4 @@
-//! Lists, with the single attempts of their blocking commands.
+//! List commands. A blocking command makes only one attempt here, and the gateway does the waiting.
 
 use super::common::End::{self, First, Last};
 use super::common::{self, MultiPop, element, open};

@@ -35,7 +35,8 @@ pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind
     }
     let is_small = length <= SMALL_LENGTH_MAX && elements.bytes() <= PAGE_BYTES_MAX as u64;
     let ranks = match kind {
-        // Pages follow the members, whose order no new score changes. A single page can be ordered by score.
+        // Pages are in the order of the members, which a change of score does not affect. A set that fits into one page
+        // can be returned in the order of its scores.
         Kind::SortedSet if is_small => length..2 * length,
         _ if is_small => 0..length,
         _ => {

@@ -33,7 +33,7 @@ impl Words {
         for value in values {
             let word = match (value, number(value)) {
                 (Value::String(text), _) => self.copy(&text.as_bytes()),
-                // Also takes the sign from zero.
+                // Whole numbers are written as integers, which also turns -0 into 0.
                 (_, Some(number)) if number.abs() < 1e15 && number as i64 as f64 == number => {
                     self.copy(itoa::Buffer::new().format(number as i64).as_bytes())
                 }
@@ -66,7 +66,7 @@ impl Words {
 pub(super) fn strings(env: Env<'_>, words: &[Bytes]) -> Result<Table, Failure> {
     env.meter.count_value(0)?;
     words.iter().try_for_each(|word| env.meter.count_value(word.len()))?;
-    // `mlua` pushes text at once, but first makes a reference for other bytes.
+    // Pass short words as text if possible. `mlua` pushes text directly, but first creates a reference for other bytes.
     let strings = words.iter().map(|word| match (word.len() <= SHORT_BYTES_MAX).then(|| str::from_utf8(word)) {
         Some(Ok(text)) => Either::Left(text),
         _ => Either::Right(LuaString::wrap(word)),

@@ -36,8 +36,8 @@ pub(super) struct Host<'h, 'a> {
 }
 
 impl Host<'_, '_> {
-    /// `request`: 2 or 3 and a command, to run it with that protocol; 0 and a command, to check the rights for it; or 1,
-    /// a level and a line for the log.
+    /// Serves one request of a script. Its first value says what is wanted: 2 or 3 runs the following command with that
+    /// RESP version, 0 checks the rights for the following command, and 1 logs the following level and line.
     pub(super) fn serve(
         &mut self,
         env: Env<'_>,
@@ -82,7 +82,8 @@ impl Host<'_, '_> {
 
     fn run(&mut self, spec: &Spec, words: &[Bytes]) -> Result<Reply, Error> {
         match self.at_quota {
-            // Many scripts that only add data begin with a DEL, so they must not take all of the reserve.
+            // Such a script gets only half of the reserve beyond the quota, because many scripts that only add data
+            // begin with a DEL.
             AtQuota::Allowed => self.cx.denied_allowance = Allowance::HalfReserve,
             AtQuota::AllowedAfterWrite if spec.is_write() => self.at_quota = AtQuota::Allowed,
             AtQuota::AllowedAfterWrite | AtQuota::Denied => {}

@@ -2,14 +2,15 @@
 //!
 //! Steps are counted for calls, loop iterations and the work of the libraries. What an instruction costs also depends on
 //! its operands, which Luau does not report. So a real node also measures the time, and charges whichever is more.
-//! In a slow unit, only its timer counts.
+//! If the unit has a timer, as a slow one does, only that timer can exhaust the budget.
 
 use std::cell::Cell;
 use std::time::Duration;
 use synod_engine::program::{BYTES_PER_STEP, Clocks, STEP_NANOS_MAX, Timer};
 
-/// After the time for its budget, a script is ended once it has had the CPU for one part in this many of it. On a busy machine, a long
-/// script must not cost the leadership, and a short one must not fail because other processes ran.
+/// Once the wall time for its budget has passed, a script is ended only if it has also used 1/`CPU_SHARE` of that time
+/// on the CPU. On a busy machine, a long script must not cost the leadership, and a short one must not fail because
+/// other processes ran.
 const CPU_SHARE: u32 = 10;
 /// A shorter time is not worth another reading of the CPU clock.
 const SHORT: Duration = Duration::from_millis(1);
@@ -61,7 +62,8 @@ impl Meter {
         self.check_at.set(Timer::CHECK_STEPS.min(budget));
         self.halt.set(None);
         if let Some(clocks) = self.clocks {
-            // The CPU clock takes a system call. An old reading charges the script too much, but by less than its age.
+            // Reuse a recent reading of the CPU clock, because each one takes a system call. That overcharges the
+            // script by less than the reading's age.
             let now = (clocks.wall)();
             let recent = self.cpu_reading.get().filter(|(at, _)| now.saturating_sub(*at) < SHORT);
             let reading = recent.unwrap_or_else(|| (now, (clocks.cpu)()));
@@ -75,7 +77,7 @@ impl Meter {
         Duration::from_nanos(self.budget.get().saturating_mul(STEP_NANOS_MAX))
     }
 
-    /// Spends steps for work that may take much longer than they say, so it reads the clock.
+    /// Spends steps and checks the clock. Use it for work that may take much longer than its steps suggest.
     pub(super) fn spend(&self, steps: u64) -> Result<(), Halt> {
         let spent = self.spent.get().saturating_add(steps);
         self.spent.set(spent);
@@ -93,7 +95,8 @@ impl Meter {
         self.halt.get().map_or(Ok(()), Err)
     }
 
-    /// Spends steps that bound their work. Only [`Timer::CHECK_STEPS`] of them are worth a reading of the clock.
+    /// Spends steps for work whose time they bound. It checks the clock only once per [`Timer::CHECK_STEPS`] steps, or
+    /// at the end of the budget.
     #[inline]
     pub(super) fn count(&self, steps: u64) -> Result<(), Halt> {
         let spent = self.spent.get().saturating_add(steps);

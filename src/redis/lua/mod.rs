@@ -206,7 +206,7 @@ fn memory_for(cx: &CommandContext<'_>) -> usize {
 /// Ends the unit without effect, with an error that names the limit.
 fn halt(cx: &mut CommandContext<'_>, failure: Failure) -> Error {
     let why = match failure {
-        // The unit's own error names its budget, or what else has ended it.
+        // Overspend the budget to get the unit's own error, which names its budget or whatever else has ended it.
         Failure::Halt(Halt::Steps | Halt::Unit) => match cx.spend(cx.steps_left().saturating_add(1)) {
             Err(error) => return error,
             Ok(()) => "the script exceeds the limit of one operation".into(),

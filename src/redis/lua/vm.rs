@@ -24,7 +24,8 @@ const COLLECTION_GAP_BYTES: usize = 1 << 20;
 /// Bytes of live memory that a collection visits in one step.
 const COLLECTED_BYTES_PER_STEP: usize = 64;
 
-/// Luau's compiler calls built-in functions directly, even if the sandbox has replaced or removed them.
+/// The globals and functions that Luau's compiler must not treat as built-ins. It would call them directly, even though
+/// the sandbox has replaced or removed them.
 const HIDDEN_GLOBALS: [&str; 8] = ["bit32", "buffer", "integer", "rawlen", "tostring", "typeof", "unpack", "vector"];
 const HIDDEN_FUNCTIONS: [&str; 9] = [
     "math.clamp",
@@ -73,7 +74,8 @@ fn collect_if_due(lua: &Lua, pacing: &Cell<Option<(usize, usize)>>) -> u64 {
     (live / COLLECTED_BYTES_PER_STEP) as u64
 }
 
-/// What a script asks of the node: the name of the request, and its arguments. The answer says whether it is an error reply.
+/// What a script asks of the node: a number that selects the request, and its arguments. The answer says whether it is
+/// an error reply.
 pub(super) type Host<'a> = dyn FnMut(Env<'_>, &[Value]) -> Result<(Value, bool), Failure> + 'a;
 
 /// How a script ended, other than at a bound.
@@ -151,7 +153,8 @@ impl Vm {
                         Ok((answer, is_error)) => Ok((true, answer, is_error)),
                         Err(failure) => Ok((false, library::message(env, failure)?, false)),
                     })?;
-                // The keys and arguments count, but the length of a request bounds them.
+                // The keys and arguments count towards the limit, but were created without one. That is safe, because
+                // the length of a request bounds them.
                 self.lua.set_memory_limit(limit)?;
                 self.run.call((script, keys, arguments, seed, host))
             })?;

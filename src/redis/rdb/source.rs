@@ -84,7 +84,7 @@ impl<R: BufRead> Source<R> {
         (self.steps <= self.steps_max).then_some(()).ok_or_else(|| "the value is too large".into())
     }
 
-    /// Keeps the first reason why the present value cannot be stored.
+    /// Records why the current value cannot be stored, unless a reason has already been recorded.
     pub(super) fn note_unsupported(&mut self, why: String) {
         self.unsupported.get_or_insert(why);
     }

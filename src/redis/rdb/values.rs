@@ -13,7 +13,7 @@ use synod_proto::kv::command::VALUE_BYTES_MAX;
 const MODULE: &str = "the value belongs to a Redis module, which Synod does not support";
 const FIELD_TTLS: &str = "fields of the hash have TTLs, which Synod does not support; HPERSIST removes them";
 
-/// Steps for each byte of a packed string, in which a word has at least two.
+/// The work that is charged for unpacking each byte of a packed string, in steps. An element takes at least two bytes.
 const PACKED_BYTE_STEPS: usize = 4;
 /// Steps for adding an element, beside those for its bytes.
 const ELEMENT_STEPS: usize = 40;
@@ -27,13 +27,15 @@ const PLAIN_NODE: u64 = 1;
 type Unpack = fn(&[u8]) -> Option<Words>;
 
 enum Encoding {
-    /// A count, and a string for each word.
+    /// The number of elements, followed by one string per element, or two for a field of a hash and its value.
     Plain,
-    /// The same, but a score is 8 bytes, or else text after a length of one byte.
+    /// The number of members, followed by each member and its score. A score is an 8-byte float if `is_binary`, and
+    /// otherwise text with a one-byte length.
     Scores { is_binary: bool },
     /// One packed string.
     Packed(Unpack),
-    /// A count of packed strings. From Redis 7 on, each follows its kind.
+    /// A quicklist: the number of nodes, followed by one string per node, which packs several items. From Redis 7 on
+    /// (`has_kinds`), a number before each node says whether it is a listpack or a single large item.
     Nodes { has_kinds: bool },
     /// Fields with values and TTLs.
     ExpiringFields,
@@ -43,7 +45,7 @@ enum Encoding {
     Stream { version: u8 },
 }
 
-/// The error for a hash in the form that DUMP gives to one with a template.
+/// The error for a hash that includes its template of field names, as DUMP writes it, instead of referring to it by id.
 pub(crate) const INLINE_TEMPLATE: &str = "the hash carries its own template of Redis 8.10, which Synod cannot read; \
     copy it with HGETALL and HSET, or import a file that SAVE has written";
 

@@ -17,7 +17,7 @@ pub trait Side {
     fn unix_ms(&self) -> u64;
 }
 
-/// What is compared, and between whom.
+/// The two sides of a comparison, and the requests on which they are compared.
 pub trait Comparison: Sized {
     type Synod: Side;
     type Redis: Side;

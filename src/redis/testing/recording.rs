@@ -9,7 +9,8 @@ use std::path::PathBuf;
 const ARROW: &str = "  ->  ";
 /// A longer answer is written as its beginning, its length and its checksum.
 const ANSWER_BYTES_MAX: usize = 400;
-/// In a selection, a command's first success, and the first with certain options, are worth this many new errors.
+/// The weight of a command's first success, and of its first success with certain options, when sequences are selected.
+/// A new kind of error has weight 1.
 const SUCCESS_WEIGHT: usize = 20;
 const OPTIONS_WEIGHT: usize = 4;
 
@@ -60,8 +61,8 @@ impl Recording {
         assert!(differences.is_empty(), "{}{advice}", differences.concat());
     }
 
-    /// Checks the answers against `redis`. If `RECORD` is set, records its answers to `requests` instead, which gets the
-    /// present text.
+    /// Checks the recorded answers against `redis`. If `RECORD` is set, rewrites the file with the answers of `redis`
+    /// instead. `requests` then turns the current text into the requests to record.
     pub(super) fn check_or_record(&self, redis: &Section<'_>, requests: impl FnOnce(&str) -> String) {
         match std::env::var_os("RECORD") {
             Some(_) => std::fs::write(&self.path, answered(&requests(&self.text), redis)).unwrap(),

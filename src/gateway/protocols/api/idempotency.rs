@@ -13,8 +13,9 @@ use synod_proto::wire::{Request, RequestOp};
 const KEY_BYTES_MAX: usize = 255;
 /// Maximum time for the node's attempts, by the service clock.
 pub(super) const TIMEOUT_MAX: Duration = Duration::from_secs(10);
-/// The same in real time, with pauses. A time limit ends a second after the deadline, and so within the 15 s of grace of a
-/// client record. So the last attempt of a request that arrives within the minute still finds the record.
+/// The same maximum in real time, including pauses. A write's time limit ends a second after its deadline, which is
+/// still within the 15 s grace period of a client record. So if a request arrives within the minute, even its last
+/// attempt finds the record.
 pub(super) const PAUSED_TIMEOUT_MAX: Duration = Duration::from_secs(13);
 
 /// The name under which the cluster knows a write.

@@ -23,7 +23,7 @@ pub(super) struct Item {
 }
 
 impl Item {
-    /// `entry` has its type.
+    /// The value of `entry` must begin with its type tag, which this removes.
     pub(super) fn new(details: Details, mut entry: Entry) -> Item {
         let mut collection = None;
         match entry.typed_value() {
@@ -189,9 +189,10 @@ impl Call for Get {
 struct Write {
     key: Bytes,
     conditions: Vec<Condition>,
-    /// That of a PUT. `None`: it is a DELETE.
+    /// The expiry that a PUT sets. It is `None` for a DELETE.
     expiry: Option<Expiry>,
-    /// The versions of an `If-Match` with several. A condition names only one, so a read finds out which.
+    /// The versions of an `If-Match` that lists several. A condition can name only one, so a read first finds out which
+    /// of them is current.
     choices: Option<Vec<u64>>,
     value: Bytes,
 }

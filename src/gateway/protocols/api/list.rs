@@ -3,7 +3,8 @@
 //! A flat page is one read. Grouping and counting take several small ones, each in its own turn, and skip over every group.
 //! So their cost depends on the size of the response and not on the number of keys. Only the first read needs a quorum.
 //!
-//! A search takes several reads too. It passes over names without their values, and reads types and values only from a match on.
+//! A search takes several reads too. It scans names alone until one matches, and only then reads a few keys with their
+//! types and values.
 
 use super::arguments::Arguments;
 use super::at::At;
@@ -19,7 +20,8 @@ use synod_proto::kv::{Done, Page, Query, Range, RangeContent};
 pub(super) const PARAMETERS: &[&str] =
     &["prefix", "start", "end", "limit", "keys_only", "count_only", "reverse", "delimiter", "contains", "stale", "at"];
 const LIMIT_DEFAULT: u64 = 1000;
-/// Keys in one read of a grouped page, or from a match on. Those that the page leaves out are read in vain.
+/// The number of keys per read when a page is grouped, or when a search has found a match. It is small because these
+/// reads fetch values, which is wasted for keys that fall into a group or do not match.
 const SHORT_READ_KEYS: usize = 32;
 /// Names in one read of a search, which bounds its work in one turn.
 const SEARCH_READ_KEYS: usize = 1000;
@@ -47,7 +49,7 @@ struct List {
     kept_bytes: usize,
     reads: usize,
     read_bytes: usize,
-    /// That of the first read. A watch after it misses no change of the page.
+    /// The revision of the first read. A watch that starts after this revision misses no change to the page.
     revision: Option<u64>,
 }
 
@@ -138,7 +140,7 @@ impl List {
         self.items.len() + self.groups.len()
     }
 
-    /// Asks for one key more than it takes, which shows whether and where the range continues.
+    /// Starts the next read. It asks for one extra key, which shows whether and where the range continues.
     fn read(&mut self) -> Progress {
         self.reads += 1;
         self.range.limit = match self.delimiter {

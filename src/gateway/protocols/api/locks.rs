@@ -22,7 +22,8 @@ use synod_proto::wire::{Code, Served};
 /// The longest name that leaves space for the keys of its queue.
 const NAME_BYTES_MAX: usize = KEY_BYTES_MAX - QUEUE_PREFIX.len() - 1 - lease::ID_DIGITS;
 const HOLDER_BYTES_MAX: usize = 4096;
-/// The node renews the lease during a wait, perhaps for a client that has died.
+/// The maximum wait of one request. It is bounded because the node renews the lease meanwhile, even if the client has
+/// died.
 const WAIT_MS_MAX: u64 = 60_000;
 
 #[derive(Debug, Deserialize)]
@@ -41,7 +42,7 @@ pub(super) struct Wanted {
     lease: Bytes,
     holder: String,
     wait: Duration,
-    /// Without the lock, the request gives up its place in the queue.
+    /// Whether the request gives up its place in the queue if it does not get the lock.
     leaves: bool,
 }
 
@@ -58,7 +59,7 @@ struct Acquire {
     until: Time,
     /// When the last operation began.
     sent: Time,
-    /// That of the last answer.
+    /// The revision of the last answer.
     revision: u64,
 }
 
@@ -93,7 +94,7 @@ pub(super) fn parse(key: &[u8], body: &[u8]) -> Result<Wanted, ApiError> {
 impl Call for Acquire {
     fn begin(&mut self, body: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
         self.wanted = parse(&self.key, &body)?;
-        facts.name = None; // the lease names the claim
+        facts.name = None; // the lease identifies a retry, so no idempotency key is needed
         self.until = facts.context.now + self.wanted.wait;
         let actions = [Action::keep_alive(self.wanted.lease.clone()), Action::get(self.key.clone())];
         Ok(Progress::txn(Txn::default().then(actions)))
@@ -123,7 +124,8 @@ impl Call for Acquire {
         self.next(now)
     }
 
-    /// A user without the right to the queue competes without it. After any other failure, another node may do better.
+    /// A user who may not use the queue competes for the lock without queueing. Any other failure ends the request,
+    /// because another node may do better.
     fn on_refused(&mut self, code: Code, detail: String) -> Result<Progress, ApiError> {
         let end = End::NotDone(Failure { cause: Cause::Code(code), tries: 1, detail: String::new() });
         let claim = self.claim.as_mut().filter(|_| code == Code::Forbidden && !self.is_leaving);

@@ -75,9 +75,10 @@ use watch::Stream;
 
 /// The request id of a connection's watch. The local client counts from 1.
 const WATCH_ID: u64 = 1 << 52;
-/// That of the watch for a call that waits. Its late replies must not reach the watch of a later request.
+/// The request id of the watch for a call that waits. It differs from [`WATCH_ID`], so that its late replies cannot
+/// reach the watch of a later request.
 const WAIT_ID: u64 = WATCH_ID + 1;
-/// That of the request that ends it. Nobody waits for the reply.
+/// The id of the request that ends the watch of a waiting call. Its reply is ignored.
 const UNWATCH_ID: u64 = WATCH_ID + 2;
 
 /// One connection.
@@ -91,11 +92,11 @@ struct ApiSession {
     hosts: Option<Hosts>,
     cluster: LocalClient,
     phase: Phase,
-    /// How the response to the present request is sent.
+    /// How the response to the current request is sent.
     delivery: Delivery,
     /// The end of the wait for the next request, for the first reply to a watch, or of a call.
     until: Time,
-    /// How long the present request has waited to be read.
+    /// How long the current request has waited to be read.
     waited: Duration,
 }
 
@@ -136,7 +137,7 @@ impl ProtocolSession for ApiSession {
         match std::mem::replace(&mut self.phase, Phase::Idle) {
             Phase::Idle => self.read_head(context, node),
             Phase::Receiving(received) => self.read_body(context, node, received),
-            // Only a watch or a wait is read meanwhile, to notice when its client leaves.
+            // While a request is open, the socket is read only for a watch or a wait, to notice when the client leaves.
             phase @ (Phase::Running(_) | Phase::Waiting(_) | Phase::Watching(_)) => {
                 self.phase = phase;
                 context.client.buffers.discard_input();
@@ -165,7 +166,7 @@ impl ProtocolSession for ApiSession {
 
     fn refusal(&self, code: ErrorCode, detail: &str) -> Bytes {
         let error = match code {
-            // It would end up behind, or inside, a response that the client has not read.
+            // Send no error, because it would end up after, or inside, a response that the client has not read.
             ErrorCode::SlowReader => return Bytes::new(),
             _ if !matches!(self.phase, Phase::Idle | Phase::Receiving(_)) => return Bytes::new(),
             ErrorCode::TooSlow => ApiError::too_slow(),
@@ -190,7 +191,7 @@ impl ProtocolSession for ApiSession {
             (Phase::Waiting(_), WAIT_ID, Outcome::NotDone { code, detail, .. }) => {
                 self.wake(context, Err(ApiError::of_code(code, detail)));
             }
-            (Phase::Waiting(_), WAIT_ID, _) => self.wake(context, Ok(None)), // compacted
+            (Phase::Waiting(_), WAIT_ID, _) => self.wake(context, Ok(None)), // the history was compacted
             _ => {}
         }
     }
@@ -242,8 +243,8 @@ impl ProtocolSession for ApiSession {
 
 /// The session for a connection, and the port whose limit it counts towards.
 ///
-/// The form of a refusal depends on the request. So a connection beyond the limit is read too, as one of the few
-/// connections of [`Port::Http`], of which a new one closes the oldest.
+/// A connection beyond the limit is read too, because the form of its refusal depends on the request. It counts among
+/// the few connections of [`Port::Http`], where a new one closes the oldest.
 pub(super) fn open(
     shared: &mut Shared,
     client: &mut Client,
@@ -319,7 +320,7 @@ impl ApiSession {
         match &accepted {
             Ok(_) if head.expects_continue => context.client.buffers.output.push_copy(response::CONTINUE),
             Ok(_) => {}
-            // Nothing marks the beginning of the next request.
+            // The body stays unread, so the next request could not be found. Close the connection after the response.
             Err(_) => self.delivery.is_last |= head.has_body(),
         }
         accepted.map_err(|error| (error, head.bytes))
@@ -356,11 +357,13 @@ impl ApiSession {
     fn read_body(&mut self, context: &mut Context<'_>, node: &Node<'_>, mut received: Received) -> Step {
         let buffers = &mut context.client.buffers;
         let taken = received.body.take(&mut buffers.input, received.head_bytes).and_then(|body| match body {
-            // Memory for a body of known length is reserved once `missing` is set.
+            // Check only once per body. When `missing` is set, the memory for a body of known length is already
+            // reserved.
             None if buffers.missing() == 0 => {
                 let bytes = buffers.input.len() + received.body.missing(buffers.input.len() - received.head_bytes);
                 match node.machine.check_long_request(bytes) {
-                    // Without the body, the node cannot tell whether this is a repeat.
+                    // Without the body, the node cannot tell whether this is a retry of a write that has run. So the
+                    // outcome is unknown.
                     Err(Outcome::NotDone { code, detail, .. }) if received.name.is_some() => {
                         let advice = "an earlier request with this Idempotency-Key may have run, so repeat it later or elsewhere";
                         Err(ApiError::unknown(code, &format!("{detail}; {advice}")))
@@ -435,7 +438,8 @@ impl ApiSession {
                 self.until = context.now + context.shared.config.request_timeout;
                 self.continue_stream(context);
             }
-            // Escaping may have made it larger than the memory that was reserved. A write must get its answer.
+            // JSON escaping may have made the response larger than the memory that was reserved. Only a read is refused
+            // for that, because a write must get its answer.
             Ok(Progress::Respond(response))
                 if !running.is_write
                     && response.body_bytes() > SMALL_ANSWER_BYTES
@@ -544,8 +548,8 @@ impl ApiSession {
     }
 }
 
-/// What the local client is told about the cluster. A named write never uses a session of version 1, even if this node is
-/// behind: the leader decides whether the cluster supports it.
+/// The view of the cluster for the local client. A write with an idempotency key never uses a session of version 1,
+/// even if this node is behind. The leader decides whether the cluster supports such a write.
 fn cluster_view(context: &Context<'_>, node: &Node<'_>, name: Option<WriteName>) -> ClusterView {
     let view = ClusterView::of(node.machine, context.now);
     ClusterView {

@@ -13,7 +13,7 @@ use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::txn::TXN_BYTES_MAX;
 
 pub(super) const OPENAPI: &str = include_str!("openapi.json");
-/// Maximum bytes of a JSON body: the largest transaction, with room for base64 and field names.
+/// Maximum bytes of a JSON body: the largest transaction, with space for base64 and field names.
 const JSON_BYTES_MAX: usize = 2 * TXN_BYTES_MAX;
 
 /// One method on one path.

@@ -3,8 +3,8 @@
 //! An event holds all changes of one revision, and its id is that revision. So a client that resumes after the last id
 //! that it has seen, at any node, neither misses nor repeats a change (`watch-without-gaps`).
 //!
-//! The current values come page by page, with the corrections of a [`Scan`]. Their events have no id, because nothing can
-//! resume before the last of them.
+//! The current values are read page by page with a [`Scan`], which also sends corrections for keys that change
+//! meanwhile. Their events have no id, because a client cannot resume until it has all of them.
 
 use super::arguments::{Arguments, decimal};
 use super::at::At;
@@ -22,7 +22,8 @@ use synod_proto::kv::{
 };
 use synod_proto::wire::{Outcome, RequestOp, Served};
 
-/// A watch before its stream: a linearizable read finds the present revision, which this node alone may not know.
+/// A watch whose stream has not begun. A linearizable read first finds the current revision, because this node may be
+/// behind.
 #[derive(Debug)]
 struct Start {
     range: Range,
@@ -211,7 +212,8 @@ impl Stream {
         }
         // A quiet watch repeats its position, which also keeps proxies from closing it.
         let is_quiet = report.changes.is_empty() && (!is_first || report.revision > self.position);
-        // A reader of the history must learn that it has all of it.
+        // A watch with `prev` also gets its position after changes, so that a client that reads the history knows when
+        // it has all of it.
         if is_quiet || (self.has_previous() && report.revision > self.position) {
             self.position = self.position.max(report.revision);
             push_progress(&mut events, self.position);
@@ -236,7 +238,7 @@ impl Stream {
         object.bytes("key", &change.key);
         match change.typed_value().filter(|_| self.range.content != RangeContent::Keys) {
             Some(TypedValue::String(value)) => object.bytes("value", &value),
-            // Clients may rely on a value in every put.
+            // A collection gets an empty value, because clients may rely on a value in every put.
             Some(TypedValue::Collection(name)) => {
                 object.value("value", "");
                 object.value("type", name);

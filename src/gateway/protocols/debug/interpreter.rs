@@ -33,9 +33,9 @@ use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Secret, Served
 const REPORT_BYTES_MAX: usize = DEBUG_REPLY_BYTES_MAX - 64;
 /// An escaped value has at most this many bytes for each of its own.
 const TEXT_FACTOR: usize = 4;
-/// In the ids of requests that begin a watch. Those of data commands are lower.
+/// This bit is set in the ids of requests that begin a watch. The ids of data commands are lower.
 const WATCH_BIT: u64 = 1 << 62;
-/// In the ids of requests that end one.
+/// This bit is set in the ids of requests that end a watch.
 const UNWATCH_BIT: u64 = 1 << 63;
 
 /// The command that is running, and its output so far.
@@ -366,7 +366,8 @@ impl Interpreter {
         }
     }
 
-    /// Ends `on` with the node's reply and `json trace` with the reports of the nodes, or has them joined for `trace`.
+    /// Handles the answers of other nodes. `on` ends with the node's reply, and `json trace` with the reports. For a
+    /// plain `trace`, the reports are first passed to the joiner.
     pub(crate) fn on_answers(&mut self, context: &mut Context<'_>, answers: BTreeMap<NodeId, Answer>) {
         if std::mem::take(&mut self.is_relaying) {
             answers.values().for_each(|answer| relay::show(&mut self.out, answer));

@@ -41,7 +41,8 @@ use synod_proto::wire::{Outcome, Reply};
 const LINE_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX + (1 << 20);
 /// The same for a client that has yet to authenticate.
 const STRANGER_LINE_BYTES_MAX: usize = 5 << 20;
-/// A follower receives no events while it has this many unsent bytes. Events that it misses are counted.
+/// A client of `tail -f` gets no events while it has more than this many unsent bytes. Events that it misses are
+/// counted.
 const FOLLOW_OUTPUT_MAX_BYTES: usize = 64 * 1024;
 
 pub(super) const LIMITS: Limits = Limits { requests_per_turn: DEBUG_LINES_PER_TURN, ..Limits::TEXT };
@@ -119,7 +120,7 @@ impl ProtocolSession for DebugSession {
                 }
                 return Step::NeedsInput;
             }
-            // No further line can end `tail -f` or `watch`.
+            // The input has ended, so no further line will come to end `tail -f` or `watch`. End them now.
             None if buffers.input.is_empty() => {
                 self.interpreter.end_follow(context);
                 self.flush(context);

@@ -19,9 +19,9 @@ use synod_proto::kv::Command;
 use synod_proto::units::format_duration;
 use synod_proto::wire::hello::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 
-/// Most accepted entries that `ballots` shows.
+/// Maximum number of accepted entries that `ballots` shows.
 const ACCEPTED_MAX: usize = 100;
-/// Most commands of a slot that `slots` shows.
+/// Maximum number of commands that `slots` shows for one slot.
 const OPS_MAX: usize = 4;
 
 pub(super) fn help() -> Value {

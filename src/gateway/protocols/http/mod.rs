@@ -267,8 +267,8 @@ fn index(config: &Config) -> Response {
     ))
 }
 
-/// The address of the web UI of a node, for a reader at the node `own`. A loopback address, or one such as 0.0.0.0,
-/// leads a browser to its own machine.
+/// The address of a node's web UI, for a browser that shows the UI of the node `own`. Returns `None` for a loopback
+/// address, or one such as 0.0.0.0, on another host, because that would lead the browser to its own machine.
 fn page_address<'a>(member: &'a NodeRecord, own: &NodeRecord) -> Option<&'a str> {
     let host = |address: &'a str| split_port(address).map(|(host, _)| host.trim_matches(['[', ']']));
     let is_local = host(&member.debug)?.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified());

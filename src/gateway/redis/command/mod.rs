@@ -84,7 +84,7 @@ pub enum ConnectionCommand {
     Subscribe {
         channels: Vec<Channel>,
     },
-    /// Without names: from all.
+    /// UNSUBSCRIBE or PUNSUBSCRIBE. Without names, it ends all subscriptions of that kind.
     Unsubscribe {
         names: Vec<Bytes>,
         is_pattern: bool,

@@ -81,7 +81,7 @@ pub(super) fn command_docs(words: Words<'_>) -> Parsed {
     Ok(ConnectionCommand::CommandDocs { names: command_names(words)? }.into())
 }
 
-/// A short name can have a reply of some kilobytes.
+/// Limits the number of command names, because each short name can add some kilobytes to the reply.
 fn command_names(words: Words<'_>) -> Parsed<Vec<Bytes>> {
     match words.len() <= COMMAND_NAMES_MAX {
         true => Ok(words.to_vec()),

@@ -210,7 +210,8 @@ impl LastRow {
     }
 }
 
-/// Whether a command is in the other table only for scripts and transactions.
+/// Whether the gateway answers a command itself, although the table of data commands also has it for scripts and
+/// transactions.
 fn is_shared(name: &str) -> bool {
     matches!(name, "echo" | "hello" | "info" | "ping" | "select" | "time") || name.starts_with("pubsub|")
 }
@@ -236,7 +237,8 @@ fn container(name: &[u8]) -> Option<&'static str> {
     CONTAINERS.into_iter().find(|container| is(name, container))
 }
 
-/// The command of a request without a row, if there is more to say than this error.
+/// Handles a request that has no row in the table. HELP and the cluster commands get replies of their own, and anything
+/// else fails with `error`.
 fn unlisted(words: &[Bytes], error: Error) -> Parsed<Request> {
     let command = match (container(&words[0]).or_else(|| data::container(&words[0])), &words[1..]) {
         (Some(container), [help]) if is(help, "HELP") => ConnectionCommand::Help { container },

@@ -1,7 +1,7 @@
 //! Requests from bytes, however these arrive.
 //!
 //! A request is an array of byte strings, or a line of text. Lengths are checked before memory is allocated for them, and
-//! a request that is too large is read away without being kept, so that the connection can go on.
+//! a request that is too large is read and discarded, so that the connection can go on.
 //!
 //! A short request that has arrived whole can be read in place. [`Reader::next`] reads any request, and collects its words.
 
@@ -15,7 +15,7 @@ use synod_proto::kv::command::VALUE_BYTES_MAX;
 pub const LINE_BYTES_MAX: usize = 64 * 1024;
 /// Memory for the words of one request that is always available. A larger one needs [`Reader::set_limit`].
 pub const REQUEST_BYTES_MAX: usize = 4 << 20;
-/// Most words of a request, and the length of a word, beyond which clients err: the limits of Redis.
+/// Redis' limits on the number of words in a request, and on the length of a word. Exceeding one is a protocol error.
 const WORDS_MAX: i64 = i32::MAX as i64;
 const WORD_BYTES_MAX: i64 = 512 << 20;
 /// The same before a client has shown who it is.
@@ -37,7 +37,7 @@ pub enum Request {
     TooLarge,
 }
 
-/// The bytes are no requests. The connection must be closed.
+/// The input is not a valid request. The connection must be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the texts say it")]
 pub enum ProtocolError {
@@ -178,7 +178,7 @@ impl Reader {
         !matches!(self.state, State::Start)
     }
 
-    /// How many bytes of the present word are missing, if the input has `held` bytes; 0: unknown.
+    /// How many bytes of the current word are missing, if the input has `held` bytes; 0: unknown.
     pub fn missing(&self, held: usize) -> usize {
         match self.state {
             State::Word { length, .. } => (length + 2).saturating_sub(held),
@@ -238,8 +238,8 @@ impl Reader {
     }
 }
 
-/// The number on a line that begins with `kind`, and the input behind that line. `None`: there is no such line, or its number is
-/// not plainly written or above [`SHORT_NUMBER_MAX`].
+/// The number on a line that begins with `kind`, and the input after that line. Returns `None` if there is no such
+/// line, or if its number has a sign or leading zeros, or exceeds [`SHORT_NUMBER_MAX`].
 #[inline]
 fn short_number(input: &[u8], kind: u8) -> Option<(usize, &[u8])> {
     let (mut number, mut rest) = match input {
@@ -292,7 +292,7 @@ fn take_inline(input: &mut BytesMut) -> Result<Option<Vec<Bytes>>, ProtocolError
 }
 
 impl fmt::Display for ProtocolError {
-    /// The words of Redis.
+    /// Uses the same wording as Redis.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             ProtocolError::LongLine => "too big inline request",

@@ -30,7 +30,7 @@ use synod_redis::rights::User;
 /// Maximum bytes and units of a batch, unless it has only one unit.
 const BYTES_MAX: usize = 1 << 20;
 const UNITS_MAX: usize = 1024;
-/// After a request of which only some units ran, the next one has at most this many times as many.
+/// If only n units of a request ran, the next request carries at most n times this many.
 const RESENT_FACTOR: usize = 32;
 /// The reply that a first request reserves, if the buffers can spare it. Bytes.
 const FIRST_REPLY_BYTES: usize = 64 << 10;
@@ -42,16 +42,18 @@ pub struct Batch {
     run: Run,
 }
 
-/// How far the units have come, and what their requests have taught.
+/// The progress of a batch, and the limits that it has learned from earlier requests.
 #[derive(Debug, Default)]
 struct Run {
-    /// The head of their program. It has scripts only if they are sent, and units only for `version2`.
+    /// The head of the batch's program. Its scripts are filled in only if they must be sent, and its units only for
+    /// `version2`.
     program: Program,
     /// The number of units in the current request.
     part: usize,
     /// A limit for `part`, after a request was too large or has met other writes.
     part_max: Option<usize>,
-    /// A limit for the next request alone, so that a long batch is not encoded again for each of its units.
+    /// A limit on `part` for the next request only. It keeps a long batch whose units run one at a time from being
+    /// encoded in full for each of them.
     resent_max: Option<usize>,
     is_one_command: bool,
     /// The executor has asked for a script. The texts can be long, so they are sent only on request.
@@ -64,7 +66,7 @@ struct Run {
     last_reply_bytes: usize,
     /// A native request could not answer these commands.
     avoids_native: bool,
-    /// `None`: the cluster runs programs.
+    /// The state for running commands at this node, before the upgrade. It is `None` if the cluster runs programs.
     version2: Option<version2::State>,
     request: Request,
     has_changed_keys: bool,
@@ -84,7 +86,7 @@ enum Request {
 /// What a batch needs next.
 #[derive(Debug)]
 pub(crate) enum BatchStep {
-    /// The outcome of this request, for [`Batch::on_outcome`].
+    /// Send this request, and pass its outcome to [`Batch::on_outcome`].
     Ask(RequestOp),
     /// The first units have ended. If there are more, [`Batch::ask`] continues with them.
     Ended(Ends),
@@ -95,7 +97,7 @@ pub(crate) enum BatchStep {
 /// Why a request has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// The code of the node.
+    /// The error code that the node has returned.
     pub code: Code,
     /// Its explanation; may be empty.
     pub detail: String,
@@ -109,7 +111,8 @@ impl Failure {
         Failure { code, detail: String::new(), is_unknown: true }
     }
 
-    /// The error, if a repeat of the request would get the same. It concerns only its own command, as an error in Redis.
+    /// The error to reply with, if a retry of the request would fail in the same way. Like an error in Redis, it fails
+    /// only its own command, and not the rest of the pipeline.
     pub fn final_error(&self) -> Option<Error> {
         let (detail, cause) = (&self.detail, RefusalCause::of(self.code, &self.detail));
         Some(match self.code {
@@ -172,7 +175,8 @@ impl Batch {
         (self.run.part_max, self.run.is_one_command) = (Some(1), true);
     }
 
-    /// Sets for whom the units run. `watched`: the keys of the connection's WATCH, if the cluster runs no programs.
+    /// Sets the protocol and the user with which the units run. `watched` has the keys of the connection's WATCH if the
+    /// cluster does not run programs yet, and is otherwise `None`.
     pub fn prepare(&mut self, protocol: Protocol, user: Option<User>, watched: Option<Vec<Watched>>) {
         (self.run.program.protocol, self.run.program.user) = (protocol, user);
         self.run.version2 = watched.map(version2::State::new);
@@ -284,7 +288,7 @@ impl Batch {
                 self.refuse(Error::new(text))
             }
             (Request::Native(_), Answer::Page(page)) if page.next.is_some() => {
-                self.run.avoids_native = true; // two pages would be two reads
+                self.run.avoids_native = true; // reading two pages would not be atomic
                 self.ask(unix_ms)
             }
             (Request::Native(native), answer) => match native.replies(&self.units, self.run.part, answer) {

@@ -62,14 +62,14 @@ impl Route {
     }
 }
 
-/// About the memory of a request, and at least the bytes that it adds to a program.
+/// The approximate memory of a request, which is also an upper bound on the bytes that it adds to a program.
 #[inline]
 pub(crate) fn request_bytes(words: &[impl AsRef<[u8]>]) -> usize {
     words.iter().map(|word| size_of::<Bytes>() + word.as_ref().len()).sum()
 }
 
 impl RedisCommand {
-    /// About its memory, and at least the bytes that it adds to a program.
+    /// Its approximate memory, which is also an upper bound on the bytes that it adds to a program.
     pub fn bytes(&self) -> usize {
         request_bytes(&self.words)
     }

@@ -10,7 +10,7 @@ use synod_proto::wire::RequestOp;
 use synod_redis::reply::{OK, Reply};
 use synod_redis::{database, encoded};
 
-/// What a unit is as a part of a native request.
+/// The kind of native request in which a unit can be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Native {
     Get,
@@ -27,7 +27,7 @@ impl Native {
         }
     }
 
-    /// What all of the first `count` units are.
+    /// The kind that the first `count` units have in common, if there is one.
     pub(super) fn of_all(units: &Units, count: usize) -> Option<Native> {
         let (first, others) = units.list[..count].split_first()?;
         first.native.filter(|_| others.iter().all(|unit| unit.native == first.native))

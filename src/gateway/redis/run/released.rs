@@ -7,7 +7,7 @@ use synod_proto::wire::{Outcome, RequestOp};
 /// What a batch needs next.
 #[derive(Debug, PartialEq)]
 pub enum Next {
-    /// The outcome of this request, for [`Batch::receive`].
+    /// Send this request, and pass its outcome to [`Batch::receive`].
     Ask(RequestOp),
     /// The first units have ended. If there are more, [`Batch::begin`] continues with them.
     Ended(Vec<Ended>),

@@ -27,13 +27,14 @@ pub struct Watched {
 #[derive(Debug, Default)]
 pub(super) struct Units {
     pub(super) list: Vec<Unit>,
-    /// Their bytes until the first request, and from then on. One of the two is empty.
+    /// The encoded units. They are in `open` while units are added, and in `sealed` once a request uses them. One of
+    /// the two is always empty.
     open: BytesMut,
     pub(super) sealed: Bytes,
     expected_bytes: usize,
     /// The scripts that they call.
     pub(super) scripts: Scripts,
-    /// About their memory, with that of the units that have ended.
+    /// The approximate memory of all units since the batch was cleared, including those that have ended.
     pub(super) bytes: usize,
 }
 
@@ -207,7 +208,7 @@ impl Units {
         self.bytes = 0;
     }
 
-    /// How an operator knows the unit at this place. Arguments may be secret, so it has none.
+    /// The name of the unit at this index, for messages to operators. It omits the arguments, which may be secret.
     pub(super) fn name(&self, place: usize) -> String {
         let (unit, bytes) = self.iter(place + 1).last().expect("the unit exists");
         let spec = match unit.form {

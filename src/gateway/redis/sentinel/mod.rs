@@ -1,4 +1,4 @@
-//! A view of the cluster in the words of a Redis Sentinel: clients ask it for the address of a node that serves them.
+//! The Sentinel port, which answers like a Redis Sentinel. Clients ask it for the address of a node that serves them.
 //!
 //! Every node serves every command, so there are no replicas and no votes here. `view`: which node clients are sent to.
 //! `switches`: when subscribers are told to move.
@@ -25,7 +25,7 @@ use view::host_and_port;
 
 /// The channel with the messages about another address.
 const SWITCH_CHANNEL: &str = "+switch-master";
-/// Most channels and patterns of one connection.
+/// Maximum number of channels and patterns of one connection.
 const SUBSCRIPTIONS_MAX: usize = 100;
 /// Longest name of a channel, bytes.
 const CHANNEL_BYTES_MAX: usize = 256;
@@ -64,7 +64,7 @@ impl Sentinel {
         }
     }
 
-    /// The message that clients go to another address from now on, if the client has subscribed to it.
+    /// The `+switch-master` messages that send the client to another address. They are empty unless it has subscribed.
     pub fn announce(&self, service: &str, from: &str, to: &str) -> Vec<u8> {
         let ((old_host, old_port), (host, port)) = (host_and_port(from), host_and_port(to));
         let text = format!("{service} {old_host} {old_port} {host} {port}");

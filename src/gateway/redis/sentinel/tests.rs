@@ -1,4 +1,4 @@
-//! Conversations with a Sentinel that is none, without sockets.
+//! Tests of the Sentinel port, without sockets.
 
 use super::*;
 use crate::access::{Identity, Users};
@@ -50,7 +50,7 @@ fn talk(view: &View, lines: &str) -> String {
     talk_as(&TestNode(None), &mut sentinel, view, lines)
 }
 
-/// Node 1 as it sees itself, the leader and one that is down.
+/// The view of node 1, in which node 3 leads and node 2 is down.
 fn view() -> View {
     let place = |node, is_connected| Place {
         node,

@@ -26,7 +26,7 @@ pub(super) struct Blocked {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// Its first trial is due.
+    /// The node has yet to check for the first time whether an attempt is worth making.
     New,
     Waiting,
     Attempting,

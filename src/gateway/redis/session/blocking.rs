@@ -164,8 +164,9 @@ impl CommandProcessor {
         self.request_trial(trial, context);
     }
 
-    /// An attempt has found an element, but no memory for its reply. Returns `false` if no command is blocked, or its time is
-    /// over: it must not say that there was no element.
+    /// Keeps the command waiting after an attempt has found an element, but no memory for its reply. Returns `false` if
+    /// no command is blocked, or if its time is over. It must then fail, because a timeout would claim that there was
+    /// no element.
     pub(super) fn wait_for_space(&mut self, context: &mut ProcessorContext<'_>) -> bool {
         let blocked = self.blocked.as_ref().filter(|blocked| blocked.until.is_none_or(|until| context.now < until));
         let Some(words) = blocked.map(|blocked| blocked.command.words.clone()) else { return false };
@@ -173,7 +174,7 @@ impl CommandProcessor {
         true
     }
 
-    /// The cluster had this revision after the timeout.
+    /// Checks for an element one last time. `revision` is the cluster's revision at a moment after the timeout.
     pub(super) fn try_last_time(&mut self, revision: u64, context: &mut ProcessorContext<'_>) {
         match self.blocked.as_mut().and_then(|blocked| blocked.unblocked.take()) {
             Some(reply) => self.give_up(&reply, context),

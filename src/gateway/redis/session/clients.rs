@@ -65,7 +65,8 @@ impl CommandProcessor {
         (!self.is_sentinel).then_some(Question::Clients(ClientQuestion { user, action }))
     }
 
-    /// One question for each page, as far as the answers show that there are more.
+    /// The questions of CLIENT LIST, one for each page. The last one is for the first page that has not been fetched
+    /// yet, unless the answers show that the list is complete.
     fn list_questions(&self, ids: Option<&[u64]>, context: &ProcessorContext<'_>) -> Vec<Question> {
         let (mut questions, mut after) = (Vec::new(), Vec::new());
         let mut has_more = ids.is_none_or(|ids| ids.iter().any(|id| self.is_of_other_node(*id)));

@@ -31,7 +31,8 @@ pub(super) fn published(command: &CommandRef<'_>) -> Option<Topic> {
     })
 }
 
-/// The reply to PUBLISH in place of the leader's, if an older build may have counted only its own subscribers.
+/// A corrected reply to PUBLISH, if a peer runs an older build. As the leader, it may have counted only its own
+/// subscribers.
 pub(super) fn receivers(channel: &Topic, reply: &[u8], context: &ProcessorContext<'_>) -> Option<Reply> {
     let exchange = Some(&context.shared.subscribers.exchange).filter(|exchange| exchange.has_older_peers())?;
     let at_leader: usize = str::from_utf8(reply.strip_prefix(b":")?).ok()?.trim_end().parse().ok()?;
@@ -155,7 +156,7 @@ impl CommandProcessor {
                 self.abandon_batch(0, (error::UNREAD, error::UNREAD), context);
                 return None;
             }
-            // Each part has its own time.
+            // The next request of the batch gets a full timeout again.
             self.deadline = context.service_time() + context.shared.timeout();
             next = self.batch.ask(context.unix_ms());
         };
@@ -172,7 +173,7 @@ impl CommandProcessor {
         None
     }
 
-    /// Ends all units with an error: the first `failed` ones with one, and the others with the other.
+    /// Ends all units with an error. The first `failed` of them get `error`, and the others get `rest`.
     fn abandon_batch(&mut self, mut failed: usize, (error, rest): (Error, Error), context: &mut ProcessorContext<'_>) {
         while let Some(pending) = self.pending.pop_front() {
             let reply = match pending {
@@ -187,7 +188,7 @@ impl CommandProcessor {
         }
         self.batch.clear();
         self.end_block(context.shared);
-        // It was opened behind the failed commands, and must not run without them.
+        // An open transaction began after the failed commands, and must not run without them.
         self.break_transaction();
     }
 
@@ -274,7 +275,8 @@ impl CommandProcessor {
         self.pipeline.has_changed_keys |= task.has_changed_keys();
         match received {
             Ok(()) => self.go_on_keyspace(task, context),
-            // Tracking clients still hear of each key.
+            // Only the announcement of the flush has failed. Tracking clients still get an invalidation for each
+            // deleted key.
             Err(_) if task.is_announcing() => {
                 self.reply(&crate::redis::resp::reply::OK, context);
                 None
@@ -287,7 +289,7 @@ impl CommandProcessor {
         }
     }
 
-    /// Each request of a command on all keys has its own time.
+    /// Sends the next request of a command on all keys, or writes its reply. Each request gets a full timeout.
     fn go_on_keyspace(&mut self, task: Box<Task>, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let Some(op) = task.next_op() else {
             let reply = task.into_reply(&mut context.shared.cursors);

@@ -76,7 +76,7 @@ fn zeros(names: &[&str]) -> String {
     names.iter().map(|name| format!("{name}:0\n")).collect()
 }
 
-/// A node starts no other processes.
+/// The CPU section. The times of child processes are 0, because a node starts none.
 fn cpu(process: Option<Process>) -> String {
     let Some([user, system]) = process.and_then(|process| process.cpu_times) else {
         return String::new();

@@ -159,7 +159,7 @@ impl CommandProcessor {
         match item {
             Item::Data(command) => self.run_data(command, context),
             Item::Command(_, command) => self.run(command, context),
-            Item::Refused(_) => None, // it has a refusal
+            Item::Refused(_) => None, // `refusal` has already answered it above
             Item::Broken(error) => {
                 self.has_ended = true;
                 if error != ProtocolError::Http {

@@ -1,8 +1,8 @@
 //! The units of a tracking connection whose words do not show which keys they read or change.
 //!
 //! Such a unit is *observed*: it runs as a transaction that ends with a [report](synod_redis::tracking) of its keys. This concerns
-//! scripts, and writes whose own invalidations NOLOOP leaves out. It also concerns a write behind an observed unit, because all
-//! units of a request share a revision, and only the reports show their order.
+//! scripts, and writes whose own invalidations NOLOOP leaves out. It also concerns a write that follows an observed
+//! unit, because all units of a request share a revision, and only the reports show their order.
 //!
 //! Not here: what the connection then tracks (`tracking`).
 
@@ -21,7 +21,7 @@ impl CommandProcessor {
     #[cold]
     pub(super) fn track_command(&mut self, command: &CommandRef<'_>, context: &mut ProcessorContext<'_>) -> bool {
         if blocking::may_block(command) {
-            return false; // each attempt is tracked
+            return false; // `blocking` tracks a read before each of its attempts
         }
         let kept = command.keep();
         let is_observed = !runs_alone(command) && self.must_observe(&kept, context);

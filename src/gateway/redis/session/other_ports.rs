@@ -1,5 +1,5 @@
-//! Connections of a port with commands of its own. It reads requests like the port for keys, and has the same commands
-//! on the connection itself.
+//! Support for a port that has commands of its own, such as the Sentinel port. It reads requests as the Redis port
+//! does, and has the same connection commands.
 
 use super::context::ProcessorContext;
 use super::item::{Item, OwnedItem};
@@ -39,7 +39,8 @@ impl CommandProcessor {
             true => OwnedItem::of(words.to_vec()),
             false => OwnedItem::Other(Item::Refused(Error::unknown_command(words))),
         };
-        // None of them asks the cluster. SELECT would, to find out whether it has other databases.
+        // Mark the node as caught up, so that no command asks the cluster. SELECT otherwise would, to find out whether
+        // other databases are supported.
         self.prepared.cluster_position = Some(context.node.position());
         item.lend(|item| self.take(item, context));
     }

@@ -28,7 +28,8 @@ impl CommandProcessor {
                 self.work_for(command, context)
             }
             (Item::Command(_, Command::Transaction(TransactionCommand::Exec)), Some(transaction)) => {
-                // A transaction that may not run must have no effect beforehand. A broken one has dropped its commands.
+                // A transaction with watched keys may be aborted, so it must not change anything at the peers
+                // beforehand. A broken transaction needs no check, because it has dropped its commands.
                 let is_conditional = !self.watched.is_empty() || self.has_failed_watch;
                 let mut works = transaction.local_commands().filter_map(|command| self.work_for(command, context));
                 works.find(|work| !(is_conditional && matches!(work, Work::Peers(question) if question.has_effect())))
@@ -88,7 +89,7 @@ impl CommandProcessor {
         }
     }
 
-    /// The error for a reply that would lack the part of this node.
+    /// The error for a reply that would be incomplete because the peer `node` does not answer.
     pub(super) fn unreachable(&self, node: NodeId) -> Error {
         // `no-blind-repeat`
         let code = if self.pipeline.has_changed_keys { "NOTDONE" } else { "TRYAGAIN" };
@@ -100,7 +101,7 @@ impl CommandProcessor {
 pub(super) fn question_of(command: &ConnectionCommand, context: &ProcessorContext<'_>) -> Option<Question> {
     match command {
         ConnectionCommand::SlowLog(command) => Some(Question::SlowLog(*command)),
-        // All users share the scripts, and not every client loads one again after NOSCRIPT.
+        // Only admins may flush the scripts: all users share them, and not every client loads one again after NOSCRIPT.
         ConnectionCommand::ScriptFlush if context.is_admin() => Some(Question::FlushScripts),
         ConnectionCommand::SetNotifications(flags) if context.is_admin() => Some(Question::Notify(*flags)),
         _ => None,

@@ -30,8 +30,8 @@ use synod_proto::kv::Query;
 use synod_proto::kv::command::VALID_MS_MAX;
 use synod_proto::wire::{Code, RequestOp};
 
-/// Longest time for a request. A write is valid for a second beyond its deadline, and for a minute at most. A repeat after
-/// that might no longer find out whether an earlier attempt has run.
+/// The maximum timeout of a request. A write stays valid for a second beyond its deadline, and for a minute at most. A
+/// retry after that might not find out whether an earlier attempt has run.
 pub const TIMEOUT_MAX: Duration = Duration::from_millis(VALID_MS_MAX - 1_000);
 /// While a connection has this many bytes of unread replies, its commands are refused.
 pub const OUTPUT_BYTES_MAX: usize = 64 << 20;
@@ -68,17 +68,19 @@ pub struct CommandProcessor {
     pub(super) is_watch_broken: bool,
     /// A WATCH has failed, so some keys that the client relies on are not watched.
     pub(super) has_failed_watch: bool,
-    /// A WATCH has met a collection. So the cluster runs programs, even if this node has not applied the upgrade.
+    /// Whether a WATCH has found a collection. That proves that the cluster runs programs, even if this node has not
+    /// applied the upgrade yet.
     pub(super) has_met_collection: bool,
     /// Whether the cluster has all commands, as of the last [`CommandProcessor::receive`].
     pub(super) is_upgraded: bool,
     /// Memory of the last request that was read.
     pub(super) request_bytes: usize,
     pub(super) reservation: Reservation,
-    /// A request that was read, and waits for the end of the ones before it or for its preparation.
+    /// A request that has been read but cannot run yet, because earlier requests or its own preparation must end first.
     pub(super) ahead: Option<OwnedItem>,
     pub(super) prepared: Prepared,
-    /// The units that have not ended, and the replies that are due for them and between them.
+    /// The units that have not ended. `pending` has the replies that are due, in order: theirs, and those of the
+    /// commands between them.
     pub(super) batch: Batch,
     pub(super) pending: VecDeque<Pending>,
     pub(super) blocked: Option<Box<Blocked>>,
@@ -184,7 +186,8 @@ impl CommandProcessor {
             + self.blocked.as_ref().map_or(0, |blocked| blocked.held_bytes())
     }
 
-    /// Ends every step that may change [`CommandProcessor::command_bytes`], or finish the request for which the peers were asked.
+    /// Updates the memory reservation, and drops the peers' answers once their request has ended. It must be called
+    /// after every step that may end a request or change [`CommandProcessor::command_bytes`].
     pub(super) fn count_commands(&mut self, shared: &mut Shared) {
         self.prepared.learned.take_if(|_| self.ahead.is_none() && self.batch.is_empty());
         let bytes = self.command_bytes();
@@ -201,8 +204,8 @@ impl CommandProcessor {
         self.reader.missing(held)
     }
 
-    /// Nothing more has arrived: the client has sent what follows after it could read the replies so far. Returns `false`
-    /// if there is something to do all the same.
+    /// Notes that no more input has arrived. The client could read all replies so far before it sends more, so its next
+    /// command starts a new pipeline. Returns `false` if the connection still has work to do.
     pub fn on_pause(&mut self) -> bool {
         let rests = self.needs_input();
         // TCP may split a pipeline anywhere, but no client waits for replies in the middle of a command.
@@ -212,14 +215,14 @@ impl CommandProcessor {
         rests
     }
 
-    /// A read of no key finds the end of the log. This node has then applied it, unless it is so far behind that it has
-    /// forwarded the read.
+    /// Starts a linearizable read of no keys, which finds the end of the log. When it is answered, this node has
+    /// applied the log up to there, unless it is so far behind that it has forwarded the read.
     pub(super) fn catch_up(&mut self, context: &ProcessorContext<'_>) -> Ask {
         self.work = Work::CatchUp;
         Ask::Cluster { op: RequestOp::Query(Query::Keys(Vec::new())), timeout: context.shared.timeout() }
     }
 
-    /// The errors for commands whose request has failed, and for those behind them.
+    /// Returns two errors: one for the commands whose request has failed, and one for the commands after them.
     pub(super) fn fail(&mut self, failure: &Failure, now: Time) -> (Error, Error) {
         self.has_ended |= failure.code == Code::Diverged;
         self.pipeline.fail(failure, now)

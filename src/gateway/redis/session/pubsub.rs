@@ -27,7 +27,7 @@ use crate::redis::subscribers::Delivery;
 use bytes::Bytes;
 use synod_redis::subscribers::Kind;
 
-/// A subscriber with more unread bytes, beside its largest burst, is disconnected.
+/// A subscriber is disconnected if its unread output exceeds its largest burst by more than this many bytes.
 const UNREAD_BYTES_MAX: usize = 32 << 20;
 
 /// Where RESP2 clients get redirected invalidations.
@@ -68,7 +68,8 @@ impl CommandProcessor {
     pub(super) fn begin_wait(&mut self, wait: Wait, context: &mut ProcessorContext<'_>) {
         let subscribers = &mut context.shared.subscribers;
         match wait {
-            // The end of the lease closes only connections that have a subscription.
+            // A connection with subscriptions is closed when the lease ends. One without any is not, so its wait needs
+            // a timeout.
             Wait::Counted(_) => subscribers.exchange.await_counted(self.id, self.subscriptions.is_empty(), context.now),
             Wait::Messages(position) => subscribers.await_position(self.id, position),
             Wait::Totals => subscribers.exchange.await_current(self.id, context.now),
@@ -114,7 +115,8 @@ impl CommandProcessor {
         context.unread_bytes() + if let Work::Pubsub(wait) = &self.work { wait.held_bytes() } else { 0 }
     }
 
-    /// Ends these subscriptions, or all of this kind. Each has a confirmation, and there is at least one.
+    /// Ends these subscriptions, or all of this kind if `names` is empty. The client gets a confirmation for each, or a
+    /// single one if there are none.
     pub(super) fn unsubscribe(&mut self, names: Vec<Bytes>, kind: Kind, context: &mut ProcessorContext<'_>) {
         let topics: Vec<Topic> = match names.is_empty() {
             true => self.subscriptions.iter().filter(|topic| topic.kind == kind).cloned().collect(),
@@ -138,7 +140,8 @@ impl CommandProcessor {
             self.burst_bytes = 0;
         }
         for Delivery { to, channel, message } in context.shared.subscribers.take(self.id) {
-            // `large-entry-ends-no-watch`: nobody can read the messages of one unit before all of them are written.
+            // `large-entry-ends-no-watch`: a burst does not count against the client, which cannot read any message of
+            // a unit before all of them are written.
             let burst_bytes = (self.unread_bytes(context) - unread_before).min(context.shared.burst_bytes_max);
             self.burst_bytes = self.burst_bytes.max(burst_bytes);
             if !self.keeps_up(message.len(), context) {
@@ -156,7 +159,7 @@ impl CommandProcessor {
         // At the node's memory limit, only clients that keep up get more, and only a little.
         let is_over_budget = context.is_memory_full && unread_bytes + message_bytes > SMALL_ANSWER_BYTES;
         if !self.has_ended && (is_over_budget || unread_bytes > UNREAD_BYTES_MAX + self.burst_bytes) {
-            // It would not read an error either.
+            // Close the connection without an error message, which the client would not read either.
             context.shared.killed.push(self.id);
             self.has_ended = true;
         }
@@ -218,7 +221,8 @@ impl CommandProcessor {
         }
     }
 
-    /// An older client can take one only while it expects messages.
+    /// Sends an invalidation of these keys. A RESP2 client gets it only if it has subscriptions, because otherwise it
+    /// does not expect messages.
     pub(super) fn push_invalidation(&mut self, keys: Reply, context: &mut ProcessorContext<'_>) {
         let message = match self.protocol {
             Protocol::Resp3 => vec![Reply::text("invalidate"), keys],
@@ -257,7 +261,7 @@ impl CommandProcessor {
         }
         self.subscriptions.clear(self.id, context.shared);
         self.has_ended = true;
-        // Otherwise the next reply belongs to a command.
+        // While a command is in progress, the client would take this error for that command's reply.
         if !self.is_waiting() {
             self.push(&Error::new(format!("ERR the subscription has ended: {why}")).into(), context);
         }
@@ -281,8 +285,8 @@ impl CommandProcessor {
         }
     }
 
-    /// Why a command may not run while the connection has subscriptions. Older clients could not tell its reply from a
-    /// message.
+    /// The error for a command that may not run while the connection has subscriptions. RESP2 clients could not tell
+    /// its reply from a message.
     pub(super) fn subscriber_refusal(&self, name: &str) -> Option<Error> {
         const ALLOWED: [&str; 3] = ["ping", "quit", "reset"];
         let is_allowed = || name.ends_with("subscribe") || ALLOWED.contains(&name);
@@ -295,7 +299,7 @@ impl CommandProcessor {
         })
     }
 
-    /// The answer to PING, which is a message to older clients with subscriptions.
+    /// The reply to PING. For a RESP2 client with subscriptions, it has the form of a message.
     pub(super) fn pong(&self, message: Option<Bytes>) -> Reply {
         let is_subscriber = self.protocol == Protocol::Resp2 && !self.subscriptions.is_empty();
         match (is_subscriber, message) {

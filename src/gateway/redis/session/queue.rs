@@ -36,7 +36,8 @@ impl Transaction {
         Reply::Status("QUEUED")
     }
 
-    /// Keeps a command of the connection that also concerns the later data commands. The unit gets it in a short form.
+    /// Queues SELECT or HELLO, which affects both the connection and the later commands of the transaction. The unit
+    /// gets only its name and one argument.
     pub(super) fn queue_both(
         &mut self,
         command: ConnectionCommand,
@@ -46,7 +47,7 @@ impl Transaction {
         self.queue_words(Slot::Both(Box::new(command)), name, &[argument.to_string().as_bytes()], bytes)
     }
 
-    /// Keeps a command of the connection that the unit runs.
+    /// Queues a connection command as `name` and `arguments`, to run within the transaction's unit.
     pub(super) fn queue_words(&mut self, slot: Slot, name: &str, arguments: &[&[u8]], bytes: usize) -> Reply {
         let spec = synod_redis::table::by_name(name.as_bytes()).expect("programs know this command");
         let words = [&[name.as_bytes()], arguments].concat();

@@ -15,7 +15,7 @@ const HASH_BYTES: usize = 40;
 /// Maximum number of scripts for which one request asks the peers.
 const ASKED_MAX: usize = 64;
 
-/// Lends `run` the call of a script as one by its hash, with the text attached.
+/// Converts a script call to its EVALSHA form, attaches the script's text, and passes the result to `run`.
 pub(super) fn resolve<T>(
     call: &CommandRef<'_>,
     context: &mut ProcessorContext<'_>,

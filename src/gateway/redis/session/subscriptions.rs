@@ -13,7 +13,8 @@ use synod_redis::subscribers::Kind;
 const BYTES_MAX: usize = 32 << 20;
 /// A connection may subscribe up to this many bytes even if others have filled the buffers.
 const SURE_BYTES: usize = 16 << 10;
-/// The subscriptions within this much memory of a connection may use the reserve of the node's table of counts.
+/// While a connection's subscriptions take at most this much memory, they may use the reserve in the node's table of
+/// counts.
 const SHARE_BYTES: usize = 64 << 10;
 /// Memory of a subscription in addition to its name.
 const SUBSCRIPTION_BYTES: usize = 512;
@@ -75,7 +76,8 @@ impl Subscriptions {
         if self.bytes + bytes > BYTES_MAX {
             return Err(Error::new("ERR too many subscriptions: at most 32 MiB, with 512 bytes of overhead for each"));
         }
-        // The buffers count a command's subscriptions only after it, so all of this connection's must fit what is free.
+        // The budget counts new subscriptions only after the command has ended. So require that all of this
+        // connection's subscriptions fit into the free memory.
         if self.bytes + bytes > context.node.free_large_bytes().max(SURE_BYTES) {
             return Err(Error::new("ERR too many subscriptions: this node's --buffer-bytes are nearly used up"));
         }

@@ -2,9 +2,9 @@
 //!
 //! `cached-read-is-invalidated`: If a key changes after a tracked read, the client gets an invalidation after the read's
 //! reply, or the connection ends. A read may run at the leader, so this node can apply a later change before the reply
-//! arrives. Therefore a key is tracked before its read is sent, and invalidations wait while replies are due. One that is
-//! too cautious only costs the client a read. The keys of a script are known only from its reply, so the node then looks for
-//! changes after that reply's revision.
+//! arrives. Therefore a key is tracked before its read is sent, and invalidations wait while replies are due. A
+//! needless invalidation only costs the client a read. The keys of a script are known only from its reply, so the node
+//! then looks for changes after that reply's revision.
 //!
 //! Not here: finding the keys that have changed (`redis::trackers`).
 
@@ -35,15 +35,17 @@ pub(super) struct Tracking {
     connection: u64,
     /// The connection that REDIRECT names.
     target: Option<u64>,
-    /// Without the prefixes, which are among the interests.
+    /// The options of CLIENT TRACKING ON. Their list of prefixes is empty, because the prefixes are stored in
+    /// `interests`.
     options: TrackingOptions,
     interests: BTreeSet<Interest>,
     bytes: usize,
     /// CLIENT CACHING has made the next command or transaction an exception from OPTIN or OPTOUT.
     pub(super) is_exception: bool,
-    /// The latest revision of a reply. Later reads see it, even if this node has yet to apply it.
+    /// The highest revision that a reply to this connection has shown. Later reads see at least that revision, even if
+    /// this node has not applied it yet.
     pub(super) revision_seen: u64,
-    /// Whether the batch may have an observed unit.
+    /// Whether the batch may contain a unit that reports its keys in its reply (see `observed`).
     pub(super) has_observed: bool,
 }
 
@@ -125,8 +127,8 @@ impl Tracking {
 
     /// Tracks the keys of a read that is about to be sent.
     ///
-    /// The keys of a write are invalidated now. So the client hears of its own change right behind the reply, even if this
-    /// node applies it later.
+    /// The keys of a write are invalidated now. So the client hears of its own change right after the reply, even if
+    /// this node applies it later.
     pub(super) fn on_command(&mut self, command: &RedisCommand, db: u8, context: &mut ProcessorContext<'_>) {
         let (is_cached, is_no_loop) = (self.caches_next(), self.options.is_no_loop);
         for named in command.spec.keys(&command.words) {
@@ -150,7 +152,8 @@ impl Tracking {
         }
     }
 
-    /// Tracks the keys that an observed unit has read, as of its reply. `None`: they were too many to report.
+    /// Tracks the keys that a unit has reported in its reply (see `observed`), from that reply's revision on.
+    /// `accesses` is `None` if the unit used too many keys to report them.
     pub(super) fn on_report(
         &mut self,
         accesses: Option<Vec<Access<'_>>>,
@@ -192,8 +195,8 @@ impl Tracking {
         self.interests.insert(interest);
     }
 
-    /// Takes the keys that the client must drop: for each message an array, or null for all. They are not tracked any more,
-    /// so no reply of a read may be due.
+    /// Returns the invalidation messages that are due. Each is an array of keys, or null for all keys. These keys are
+    /// no longer tracked afterwards, so this must not be called while the reply to a read is outstanding.
     pub(super) fn take_stale(&mut self, context: &mut ProcessorContext<'_>) -> Vec<Reply> {
         let (forgotten, messages): (Vec<Interest>, _) = match context.shared.trackers.take(self.connection) {
             None => return Vec::new(),

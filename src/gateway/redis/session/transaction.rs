@@ -76,7 +76,7 @@ impl CommandProcessor {
             {
                 transaction.queue_both(command, ("hello", protocol.number()), self.request_bytes)
             }
-            // The transaction's scripts see the same time.
+            // TIME runs within the unit, so that it agrees with the time that the transaction's scripts see.
             ConnectionCommand::Time if context.node.has_programs() => {
                 transaction.queue_words(Slot::Data, "time", &[], self.request_bytes)
             }
@@ -245,7 +245,8 @@ impl CommandProcessor {
             let error = Error::new("EXECABORT Transaction discarded because of previous errors.");
             self.reply(&error.into(), context);
         } else if self.is_watch_broken || self.has_failed_watch {
-            // A client that watches keys expects a null reply and starts over. Any other might overlook it.
+            // A client that watches keys expects a null reply, and retries. Any other client might overlook that, and
+            // so gets the error above.
             self.reply(&Reply::NullArray, context);
         } else if !is_watching && slots.iter().all(|slot| matches!(slot, Slot::Both(_) | Slot::Local(_))) {
             let reply = self.committed(slots, Strings::default(), context);

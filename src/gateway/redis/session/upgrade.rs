@@ -69,8 +69,8 @@ impl CommandProcessor {
     #[inline]
     pub(super) fn must_catch_up(&self, item: &Item<'_>, context: &ProcessorContext<'_>) -> bool {
         let has_programs = self.is_upgraded || context.node.has_programs();
-        // A node learns the cluster's version from its peers. Until its first leader, it may not have met any. A new
-        // cluster changes its version before the first write.
+        // A node learns the cluster's version from its peers, and may not have met any before it has had a leader.
+        // Also, a new cluster raises its version before its first write.
         let is_unsure = || !context.node.facts().has_had_leader || context.node.position().revision == 0;
         match item {
             // Otherwise a subscriber could get messages from before its subscription.
@@ -79,7 +79,8 @@ impl CommandProcessor {
                 Command::Connection(ConnectionCommand::Subscribe { .. } | ConnectionCommand::ShardSubscribe { .. }),
             ) => (has_programs || is_unsure()) && self.transaction.is_none(),
             Item::Command(_, Command::Connection(command)) if self.ends_subscription(command) => has_programs,
-            // These and scripts always ask, because the upgrade may have ended just now.
+            // Catch up before a request is refused for needing the upgrade, which may have just finished. The same goes
+            // for scripts below.
             _ if self.upgrade_refusal(item, context).is_some() => true,
             _ if has_programs => false,
             // The replies to GET and SET do not depend on the version.

@@ -52,7 +52,8 @@ pub(super) struct Prepared {
 /// What a connection waits for, until a notice.
 #[derive(Debug)]
 pub(super) enum Wait {
-    /// The peers count its change of subscriptions. The confirmations, and the messages behind them, are held back meanwhile.
+    /// It waits until the peers count its change of subscriptions. The bytes are the confirmations and the messages
+    /// after them, which are held back meanwhile.
     Counted(Vec<u8>),
     /// It has the messages up to here.
     Messages(Position),
@@ -71,7 +72,7 @@ impl Wait {
 pub(super) struct Watching {
     pub(super) query: Query,
     pub(super) watched: Vec<Watched>,
-    /// That of the first page.
+    /// The revision at which the first page was read.
     pub(super) revision: Option<u64>,
 }
 

@@ -65,7 +65,7 @@ pub(super) struct Requests {
     /// The places of the last requests.
     last: VecDeque<u32>,
     slowest: Vec<SlowRecord>,
-    /// A faster request is not among the slowest, while there are [`SLOWEST_MAX`].
+    /// Once [`SLOWEST_MAX`] slow requests are kept, a request must take longer than this to join them.
     slow_from: Duration,
     /// When the oldest of the slowest is forgotten.
     forget_at: Time,
@@ -177,7 +177,8 @@ impl Requests {
         if self.slowest.len() < SLOWEST_MAX {
             self.slowest.push(SlowRecord::default());
         }
-        // An unused place has the time of the start, and took no time.
+        // Replace an expired record if there is one, and otherwise the fastest. A record that was just added took no
+        // time, so it counts as the fastest.
         let rank = |slow: &SlowRecord| (!is_over(slow, now), slow.request.took);
         let Some(place) = self.slowest.iter_mut().min_by_key(|slow| rank(slow)) else {
             return;

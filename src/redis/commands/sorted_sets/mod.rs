@@ -129,8 +129,9 @@ fn sort_by_score(members: &mut [Scored<'_>]) {
     members.sort_by(|one, other| (one.1 + 0.0).total_cmp(&(other.1 + 0.0)));
 }
 
-/// Writes one index after the other, each in its order, so that neighbours go into one leaf. `members` have the order of one
-/// of them, which comes first: a result that exceeds a limit is then never sorted.
+/// Stores `members` as a sorted set. It writes one index after the other, each in its own order, so that neighbours go
+/// into the same leaf. `members` must be in the order of one index. That index is written first, so a result that
+/// exceeds a limit fails before any sorting.
 fn store(
     cx: &mut CommandContext<'_>,
     name: &Bytes,

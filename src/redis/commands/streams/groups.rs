@@ -13,7 +13,8 @@ use crate::spec::is;
 use bytes::Bytes;
 use std::ops::Range;
 
-/// A consumer that polls an empty stream changes it at most this often.
+/// A consumer's seen time is updated at most this often while it gets no entries, so that polling an empty stream
+/// rarely writes.
 const SEEN_PRECISION_MS: u64 = 1000;
 
 const NO_STREAM: Error = error::fixed(

@@ -36,7 +36,8 @@ impl<'a> Request<'a> {
         loop {
             match words {
                 [name, timeout, rest @ ..] if is(name, "block") => match number::parse(timeout) {
-                    // Redis adds the Unix time to it, and no date is later than this.
+                    // Redis adds the current Unix time to the timeout, and refuses an overflow. `DATE_MS_MAX` is a
+                    // bound on that time.
                     Some(ms) if ms > i64::MAX - DATE_MS_MAX as i64 => {
                         return Err(error::fixed("ERR timeout is out of range"));
                     }

@@ -37,7 +37,8 @@ pub(super) enum Form {
 }
 
 impl Direct {
-    /// `None`: the command needs a copy, also to report what is wrong with its arguments.
+    /// Returns `None` if the command must run on a copy of its keys (`key_copy`). That includes commands with invalid
+    /// arguments, so that they report their own error.
     pub(super) fn of(words: &[Bytes]) -> Option<Direct> {
         let name = words[0].to_ascii_lowercase();
         let key = valid_key(0, words.get(1)?)?;
@@ -70,7 +71,8 @@ impl Direct {
             }
             (b"append", [suffix]) => (vec![Action::Append { key, suffix: suffix.clone() }], Form::First),
             (b"setrange", [offset, part]) => {
-                // No upgrade would help beyond this, so the command itself gives the error.
+                // Beyond the largest value, let the command itself report the error. The error here advises an upgrade,
+                // which would not help.
                 let fits = |offset: &u32| *offset as usize + part.len() <= VALUE_BYTES_MAX;
                 let (offset, part) = (u32::try_from(number::parse(offset)?).ok().filter(fits)?, part.clone());
                 (vec![Action::SetRange { key, offset, part }], Form::First)

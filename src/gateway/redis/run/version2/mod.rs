@@ -34,7 +34,8 @@ pub(super) const TOO_MUCH: Error = error::fixed(
 );
 /// Units that read more bytes than this run in smaller parts.
 const READ_BYTES_MAX: usize = 4 << 20;
-/// Reads among the actions of one transaction. Two of the largest values do not fit into its answer.
+/// Maximum number of reads among the actions of one transaction. Two values of the largest size would not fit into its
+/// answer.
 const DIRECT_READS_MAX: usize = 1;
 
 /// The requests of one batch.
@@ -114,7 +115,8 @@ impl State {
     /// The units as one transaction, if they need nothing else.
     fn direct(&mut self, units: &[RedisUnit]) -> Option<Txn> {
         let is_command = |unit: &RedisUnit| matches!(unit.body, Body::Command(_));
-        // Commands between WATCH and EXEC read the watched keys, to notice one that comes and goes.
+        // Commands between WATCH and EXEC must use a copy, which also reads the watched keys. That reveals a key that
+        // is created and deleted again.
         if self.has_watched_keys() && units.iter().any(is_command) {
             return None;
         }
@@ -177,7 +179,8 @@ impl State {
         let outcomes = runner.executor.run_program(program, copy);
         self.saw_watched_change |= is_broken(copy);
         let (part, then) = (outcomes.len(), copy.changes());
-        // Several pages are several reads. Only a transaction shows that they fit together.
+        // If the keys came in several pages, even a read needs a transaction, to check that none changed between the
+        // pages.
         if then.is_empty() && is_one_read {
             return Step::Ended(outcomes);
         }

@@ -68,9 +68,9 @@ impl Node for TestNode {
 pub(super) struct Store {
     pub(super) log: ClientLog,
     pub(super) shared: Shared,
-    /// The same of another node, which answers questions.
+    /// The shared state of another node, which answers questions.
     pub(super) peer: Shared,
-    /// That of the leader.
+    /// The leader's executor.
     pub(super) executor: Executor,
     pub(super) requests: usize,
     pub(super) writes: usize,

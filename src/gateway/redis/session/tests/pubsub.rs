@@ -159,7 +159,7 @@ fn beside_an_older_build_pubsub_asks_all_nodes() {
     let replies =
         Client::new().talk(&mut store, "PUBSUB NUMSUB a c | PUBSUB CHANNELS | PUBSUB CHANNELS b | PUBSUB NUMPAT");
     assert_eq!(replies, "*4 $1 a :2 $1 c :0 *2 $1 a $1 b *1 $1 b :2");
-    // Such a leader counts only its own subscribers.
+    // A leader of an older build counts only its own subscribers.
     store.executor = store.peer.executor(None);
     assert_eq!(Client::new().talk(&mut store, "PUBLISH a 1 | PUBLISH q 1 | PUBLISH c 1"), ":1 :1 :0");
 }
