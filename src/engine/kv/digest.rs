@@ -13,9 +13,9 @@
 use super::command::{
     Answer, Applied, Command, Done, Expect, Op, Previous, Refusal, SessionRef, Stamp, ValueRef, Versioned, Writer,
 };
-use super::expiry::{Expiry, LeaseNumber};
-use super::item::{ClientHead, CollectionHead, ItemRef, LeaseHead, SessionHead, Summary};
-use super::mark::Mark;
+use super::data::expiry::{Expiry, LeaseNumber};
+use super::data::item::{ClientHead, CollectionHead, ItemRef, LeaseHead, SessionHead, Summary};
+use super::data::mark::Mark;
 use super::txn::{Action, ActionAnswer, Condition, Test, Ttl, Txn, TxnAnswer};
 use synod_paxos::ids::LogTime;
 use synod_paxos::{Ballot, Configuration};

@@ -6,13 +6,13 @@
 //!
 //! Not here: how the HTTP API derives the id and the number (`synod_gateway`).
 
+use super::records::Record;
+use super::replies::{Mark, Replies};
+use super::session::{Admission, Admitted, changed};
 use super::{Client, ClientRecords, GRACE_MS, KEYED_CLIENTS_MAX, REPLIES_BYTES_MAX, late, move_group};
-use crate::kv::command::{Command, Refusal, Writer};
-use crate::kv::records::Record;
-use crate::kv::replies::{Mark, Replies};
-use crate::kv::session::{Admission, Admitted, changed};
 use synod_paxos::ids::{LogTime, Slot};
 use synod_paxos::rules::Rules;
+use synod_proto::kv::command::{Command, Refusal, Writer};
 
 /// A key is remembered for this many milliseconds of log time, and then for the grace of every record.
 const KEY_KEPT_MS: u64 = 60_000;
@@ -82,8 +82,8 @@ impl ClientRecords {
 mod tests {
     use super::super::GROUP_MS;
     use super::*;
-    use crate::kv::command::{Applied, Op};
     use crate::kv::testing::{ClientLog, put};
+    use synod_proto::kv::command::{Applied, Op};
 
     const REUSED: Applied = Applied::Refused(Refusal::NumberReused);
 

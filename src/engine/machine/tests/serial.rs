@@ -1,7 +1,7 @@
 //! A leader runs programs beside native writes of the same keys, while its open slots are chosen one at a time. The replies
 //! must be those of a map that runs the requests in the order of their revisions.
 //!
-//! Not here: collections, leases and every kind of native write (`kv::serial_tests`).
+//! Not here: collections, leases and every kind of native write (`kv::tests::serial`).
 
 use super::cluster::Cluster;
 use crate::kv::testing::put_of;

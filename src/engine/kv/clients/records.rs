@@ -1,0 +1,270 @@
+//! A table of clients by id, each with the replies that are kept for it. Sessions and clients are such tables.
+//!
+//! While a snapshot is written, a record is kept as it was before its first change ([`Cut`]).
+//!
+//! Not here: when a record begins and ends ([`super::session`], [`super`]).
+
+use super::holdings::Holdings;
+use super::replies::{Kept, Mark, Replies, reply_bytes};
+use crate::kv::data::item::ItemRef;
+use crate::kv::digest;
+use crate::kv::tables::ordered_map::{OrderedMap, Place};
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use synod_paxos::ids::Slot;
+use synod_proto::kv::UserNumber;
+use synod_proto::kv::command::Done;
+
+/// Tables up to this size are not prefetched. Larger ones leave the cache between entries if processes share the core.
+const CACHED_RECORDS: usize = 8;
+/// Shards of the hash table: few, so that their headers stay in the cache.
+const SHARDS: usize = 16;
+
+/// What the state keeps for one client.
+pub(in crate::kv) trait Record: Clone {
+    /// The slot of its last change. Every change sets it, so it identifies a version of the record.
+    fn changed_in(&self) -> Slot;
+
+    /// Its kept replies.
+    fn replies(&self) -> &Replies;
+
+    /// As [`Record::replies`], mutable.
+    fn replies_mut(&mut self) -> &mut Replies;
+
+    /// Everything else, as an item of a snapshot.
+    fn head(&self, id: u128) -> ItemRef<'static>;
+
+    /// The part of everything else in the digest of the content.
+    fn head_digest(&self, id: u128) -> u64;
+
+    /// The whole part in the digest of the content.
+    fn digest(&self, id: u128) -> u64 {
+        self.head_digest(id).wrapping_add(self.replies().digest(id))
+    }
+}
+
+/// Records by id.
+#[derive(Clone, Debug)]
+pub(in crate::kv) struct Records<R> {
+    by_id: OrderedMap<u128, R, SHARDS>,
+    /// The sum of [`Record::digest`] over all records.
+    content: u64,
+    cut: Option<Cut<R>>,
+}
+
+/// A snapshot of the table that is being read. Records up to `passed` were read or are being read. `kept` has the old
+/// versions of later records that have changed since. They share the bytes of replies, and are at most the whole old
+/// table.
+#[derive(Clone, Debug)]
+struct Cut<R> {
+    /// The last slot applied at the beginning. A record that a later command changed has changed since.
+    slot: Slot,
+    passed: Option<u128>,
+    kept: BTreeMap<u128, R>,
+    /// The record that is being read, and the number of replies read so far.
+    writing: Option<(u128, R, usize)>,
+}
+
+impl<R> Default for Records<R> {
+    fn default() -> Records<R> {
+        Records::seeded(0)
+    }
+}
+
+impl<R> Records<R> {
+    /// An empty table that hashes ids with `seed`.
+    pub(in crate::kv) fn seeded(seed: u64) -> Records<R> {
+        Records { by_id: OrderedMap::seeded(seed), content: 0, cut: None }
+    }
+}
+
+impl<R: Record> Records<R> {
+    pub(in crate::kv) fn len(&self) -> usize {
+        self.by_id.len()
+    }
+
+    pub(in crate::kv) fn is_empty(&self) -> bool {
+        self.by_id.is_empty()
+    }
+
+    /// All records in order of their ids.
+    pub(in crate::kv) fn iter(&self) -> impl Iterator<Item = (u128, &R)> {
+        self.by_id.iter().map(|(id, record)| (*id, record))
+    }
+
+    pub(in crate::kv) fn get(&self, id: u128) -> Option<&R> {
+        self.by_id.get(&id)
+    }
+
+    /// A record that is about to change, and the digest of the table, which the caller keeps up to date.
+    pub(in crate::kv) fn get_mut(&mut self, id: u128) -> Option<(&mut R, &mut u64)> {
+        self.keep_for_cut(id);
+        self.by_id.get_mut(&id).map(|record| (record, &mut self.content))
+    }
+
+    /// The place of a record, until the next removal.
+    pub(in crate::kv) fn find(&self, id: u128) -> Option<Place> {
+        self.by_id.find(&id)
+    }
+
+    /// As [`Records::get_mut`], without a search.
+    pub(in crate::kv) fn at_mut(&mut self, place: Place) -> (&mut R, &mut u64) {
+        if self.cut.is_some() {
+            self.keep_for_cut(*self.by_id.at(place).0);
+        }
+        (self.by_id.at_mut(place), &mut self.content)
+    }
+
+    /// The digest of the table, whatever its history.
+    pub(in crate::kv) fn content(&self) -> u64 {
+        self.content
+    }
+
+    /// Inserts a new record.
+    pub(in crate::kv) fn insert(&mut self, id: u128, record: R) {
+        self.content = self.content.wrapping_add(record.digest(id));
+        self.by_id.insert(id, record);
+    }
+
+    /// Removes a record.
+    pub(in crate::kv) fn remove(&mut self, id: u128) -> Option<R> {
+        self.keep_for_cut(id);
+        let (record, _) = self.by_id.remove(&id)?;
+        self.content = self.content.wrapping_sub(record.digest(id));
+        Some(record)
+    }
+
+    /// Prefetches records in parallel ([`OrderedMap::prefetch`]). Changes nothing.
+    pub(in crate::kv) fn prefetch<'a>(&self, ids: impl Iterator<Item = &'a u128>) {
+        if self.len() <= CACHED_RECORDS {
+            return;
+        }
+        self.by_id.prefetch(
+            ids,
+            |_, record| record.changed_in().0 ^ record.replies().low() ^ record.replies().bytes() as u64,
+            |record| record.replies().get(0).map_or(0, Kept::touch),
+        );
+    }
+
+    /// Loads a kept reply of record `id`. Returns false if the record cannot have it.
+    pub(in crate::kv) fn load_reply(
+        &mut self,
+        id: u128,
+        number: u64,
+        (mark, done): (Mark, Done),
+        holdings: &mut Holdings,
+    ) -> bool {
+        let Some(record) = self.by_id.get_mut(&id) else {
+            return false;
+        };
+        let part = digest::of_reply(id, number, mark.valid_until(), &done);
+        holdings.add(record.replies().owner(), reply_bytes(&done));
+        if !record.replies_mut().load(number, mark, done, part) {
+            return false;
+        }
+        self.content = self.content.wrapping_add(part);
+        true
+    }
+
+    /// Loads the owner of record `id`.
+    pub(in crate::kv) fn load_owner(&mut self, id: u128, owner: UserNumber, holdings: &mut Holdings) {
+        if let Some(record) = self.by_id.get_mut(&id) {
+            change_owner((id, record.replies_mut()), owner, holdings, &mut self.content);
+        }
+    }
+
+    /// Frees a part of a table that is no longer used. Returns whether anything is left.
+    pub(in crate::kv) fn discard(&mut self, records: usize) -> bool {
+        self.by_id.discard(records, &mut drop)
+    }
+
+    /// Keeps the old version of a record that is about to change, if the snapshot has not read it yet.
+    fn keep_for_cut(&mut self, id: u128) {
+        let Some(cut) = &mut self.cut else { return };
+        let is_written = cut.passed.is_some_and(|passed| id <= passed);
+        if is_written {
+            return;
+        }
+        if let Some(record) = self.by_id.get(&id).filter(|record| record.changed_in() <= cut.slot) {
+            cut.kept.insert(id, record.clone());
+        }
+    }
+
+    /// Begins a snapshot of the table as of `slot`. Ends an earlier one.
+    pub(in crate::kv) fn begin_cut(&mut self, slot: Slot) {
+        self.cut = Some(Cut { slot, passed: None, kept: BTreeMap::new(), writing: None });
+    }
+
+    /// Passes the next records of the snapshot to `give`, each followed by its owner and replies, until the sizes that it returns
+    /// reach `bytes_max`. Adds their digests to `content`. Returns whether there are more.
+    pub(in crate::kv) fn next_of_cut(
+        &mut self,
+        bytes_max: usize,
+        content: &mut u64,
+        give: &mut dyn FnMut(ItemRef<'_>) -> usize,
+    ) -> bool {
+        let Some(cut) = &mut self.cut else { return false };
+        let mut bytes = 0;
+        while bytes < bytes_max {
+            if let Some((id, record, written)) = &mut cut.writing
+                && let Some(kept) = record.replies().get(*written)
+            {
+                *written += 1;
+                *content = content.wrapping_add(kept.digest(*id));
+                bytes += give(ItemRef::Reply {
+                    number: kept.number,
+                    valid_until: kept.mark.valid_until(),
+                    done: &kept.done,
+                });
+                continue;
+            }
+            let Some((id, record)) = cut.next(&self.by_id) else {
+                self.cut = None;
+                return false;
+            };
+            *content = content.wrapping_add(record.head_digest(id));
+            bytes += give(record.head(id));
+            let owner = record.replies().owner();
+            if owner != UserNumber::NOBODY {
+                *content = content.wrapping_add(digest::of_owner(id, owner));
+                bytes += give(ItemRef::Owner(owner));
+            }
+            (cut.passed, cut.writing) = (Some(id), Some((id, record, 0)));
+        }
+        true
+    }
+
+    /// Ends a snapshot early.
+    pub(in crate::kv) fn end_cut(&mut self) {
+        self.cut = None;
+    }
+}
+
+/// Gives record `id` to another user. `holdings` and `content` are those of its table.
+pub(super) fn change_owner(
+    (id, replies): (u128, &mut Replies),
+    owner: UserNumber,
+    holdings: &mut Holdings,
+    content: &mut u64,
+) {
+    *content = content.wrapping_sub(digest::of_owner(id, replies.owner())).wrapping_add(digest::of_owner(id, owner));
+    holdings.subtract_record(replies);
+    replies.set_owner(owner);
+    holdings.add_record(replies);
+}
+
+impl<R: Record> Cut<R> {
+    /// The next record as it was at the beginning.
+    fn next(&mut self, living: &OrderedMap<u128, R, SHARDS>) -> Option<(u128, R)> {
+        let from = self.passed.map_or(Bound::Unbounded, Bound::Excluded);
+        // Changed records are in `kept`. So the search ends there, and skips only newer records.
+        let upto = self.kept.first_key_value();
+        let upto = upto.map_or(Bound::Unbounded, |(kept, _)| Bound::Excluded(*kept));
+        let mut unchanged = living.range((from.as_ref(), upto.as_ref()));
+        let unchanged = unchanged.find(|(_, record)| record.changed_in() <= self.slot);
+        match unchanged {
+            Some((id, record)) => Some((*id, record.clone())),
+            None => self.kept.pop_first(),
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! A collection: the value of a key that is a type tag and an ordered map of byte strings.
+//!
+//! It keeps the sum of its elements' digests, so the digest of the state depends neither on the shape of the tree nor on
+//! the order in which the elements came.
+//!
+//! Not here: the map itself (`tree`), and what the tags and subkeys mean (`synod-redis`).
+
+pub(super) mod tree;
+
+use crate::kv::digest;
+use bytes::Bytes;
+use tree::{Garbage, Tree};
+
+/// A collection with more elements, or more bytes in them, is freed over several turns.
+const DROPPED_AT_ONCE_MAX: usize = 1024;
+const DROPPED_AT_ONCE_BYTES_MAX: u64 = 1 << 20;
+
+/// A type tag and an ordered map. Clones take constant time.
+#[derive(Clone, Debug, Default)]
+pub struct Collection {
+    kind: u8,
+    elements: Tree,
+    /// The sum of [`digest::of_element`] over all elements.
+    sum: u64,
+}
+
+/// A read has asked for the string at this key, which holds a collection.
+#[derive(Debug, PartialEq, Eq)]
+pub struct HoldsCollection(pub Bytes);
+
+impl PartialEq for Collection {
+    fn eq(&self, other: &Collection) -> bool {
+        (self.kind, self.sum, &self.elements) == (other.kind, other.sum, &other.elements)
+    }
+}
+
+impl Eq for Collection {}
+
+impl Collection {
+    /// A collection without elements.
+    pub(super) fn new(kind: u8) -> Collection {
+        Collection { kind, ..Collection::default() }
+    }
+
+    /// The tag that it was created with.
+    pub fn kind(&self) -> u8 {
+        self.kind
+    }
+
+    /// Subkeys and their values.
+    pub fn elements(&self) -> &Tree {
+        &self.elements
+    }
+
+    /// For the overlay, which has no use for the sum.
+    pub(super) fn elements_mut(&mut self) -> &mut Tree {
+        &mut self.elements
+    }
+
+    pub(super) fn sum(&self) -> u64 {
+        self.sum
+    }
+
+    pub(super) fn insert(&mut self, subkey: &[u8], value: &[u8]) {
+        let sum = &mut self.sum;
+        *sum = sum.wrapping_add(digest::of_element(subkey, value));
+        self.elements.insert_with(subkey, value, |old| *sum = sum.wrapping_sub(digest::of_element(subkey, old)));
+    }
+
+    pub(super) fn cut(&mut self, rank: usize, count: usize) {
+        let sum = &mut self.sum;
+        self.elements.cut(rank, count, |subkey, value| *sum = sum.wrapping_sub(digest::of_element(subkey, value)));
+    }
+
+    /// Drops it, or leaves that to `garbage` if it is large.
+    pub(crate) fn retire(self, garbage: &mut Garbage) {
+        if self.elements.len() > DROPPED_AT_ONCE_MAX || self.elements.bytes() > DROPPED_AT_ONCE_BYTES_MAX {
+            garbage.push(self.elements);
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! A leaf of the tree. Only its slots are in order, so an insertion neither reads nor moves other elements. Small elements
+//! are packed into one buffer. A large one has an allocation of its own, which copies of the leaf share.
+
+use super::prefix::Prefix;
+use crate::kv::tables::ordered_map::CACHE_LINE_BYTES;
+use std::hint::black_box;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// Maximum number of elements of a leaf.
+pub(super) const ELEMENTS_MAX: usize = 64;
+/// Maximum number of packed bytes of a leaf. This bounds the cost of copying it.
+const PACKED_BYTES_MAX: usize = 4096;
+/// An element is large if its key and value have at least this many bytes together.
+const LARGE: u8 = u8::MAX;
+/// The buffer grows by this much beyond its need, or by two more such elements. Doubling it would waste a third of all memory.
+const GROWTH_BYTES: usize = 256;
+/// Removed elements take at most this fraction of each buffer.
+const SIZE_PER_GAP: usize = 4;
+
+/// Elements in the order of their keys.
+#[derive(Clone, Default)]
+pub(super) struct Leaf {
+    prefix: Prefix,
+    slots: Vec<Slot>,
+    /// The key and the value of each small element, and the bytes that belong to removed ones.
+    packed: Vec<u8>,
+    packed_gaps: u16,
+    /// The large elements, and the number of removed ones, which are `None`.
+    large: Vec<Option<Large>>,
+    large_gaps: u16,
+}
+
+#[derive(Clone, Copy)]
+struct Slot {
+    head: u32,
+    /// An offset in `packed`, or an index in `large`.
+    start: u16,
+    key_bytes: u8,
+    /// Bytes of key and value, or [`LARGE`].
+    bytes: u8,
+}
+
+impl Slot {
+    /// `None`: the element is large.
+    fn packed(self) -> Option<Range<usize>> {
+        let start = usize::from(self.start);
+        (self.bytes != LARGE).then_some(start..start + usize::from(self.bytes))
+    }
+
+    fn packed_bytes(&self) -> usize {
+        self.packed().map_or(0, |range| range.len())
+    }
+}
+
+#[derive(Clone)]
+struct Large {
+    key_and_value: Arc<[u8]>,
+    key_bytes: usize,
+}
+
+/// Takes one allocation and one copy, where a `Vec` would take two of each.
+fn joined(key: &[u8], value: &[u8]) -> Arc<[u8]> {
+    let mut both: Arc<[u8]> = std::iter::repeat_n(0, key.len() + value.len()).collect();
+    let (first, second) = Arc::get_mut(&mut both).expect("it is new").split_at_mut(key.len());
+    first.copy_from_slice(key);
+    second.copy_from_slice(value);
+    both
+}
+
+fn start_after<T>(buffer: &[T]) -> u16 {
+    u16::try_from(buffer.len()).expect("a leaf is split or compacted long before")
+}
+
+impl Leaf {
+    pub(super) fn len(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// The size of each large element that no copy of this leaf shares.
+    pub(super) fn unshared_sizes(&self) -> impl Iterator<Item = usize> {
+        let elements = self.large.iter().flatten().map(|large| &large.key_and_value);
+        elements.filter(|element| Arc::strong_count(element) == 1).map(|element| element.len())
+    }
+
+    fn packed_bytes(&self) -> usize {
+        self.packed.len() - usize::from(self.packed_gaps)
+    }
+
+    #[inline]
+    pub(super) fn at(&self, index: usize) -> (&[u8], &[u8]) {
+        let slot = self.slots[index];
+        match slot.packed() {
+            Some(range) => self.packed[range].split_at(slot.key_bytes.into()),
+            None => {
+                let large = self.large[usize::from(slot.start)].as_ref().expect("no slot refers to a gap");
+                large.key_and_value.split_at(large.key_bytes)
+            }
+        }
+    }
+
+    /// Reads the slots, and the end of the buffer. Each step of a search would wait for memory. These reads do not depend
+    /// on each other, so they wait together.
+    pub(super) fn touch(&self) -> u32 {
+        let end = self.packed.last().map_or(0, |byte| u32::from(*byte));
+        let (lines, rest) = self.slots.as_chunks::<{ CACHE_LINE_BYTES / size_of::<Slot>() }>();
+        lines.iter().fold(end, |sum, line| sum ^ line[0].head) ^ rest.first().map_or(0, |slot| slot.head)
+    }
+
+    /// The index of `key`, or as the error the index that it would get.
+    pub(super) fn find(&self, key: &[u8]) -> Result<usize, usize> {
+        black_box(self.touch());
+        self.prefix.search(key, &self.slots, |slot| slot.head, |index| self.at(index).0)
+    }
+
+    /// The leaf may be too full afterwards.
+    pub(super) fn insert(&mut self, index: usize, key: &[u8], value: &[u8]) {
+        let (head, bytes) = (self.prefix.head(key), key.len() + value.len());
+        let slot = if bytes < usize::from(LARGE) {
+            let (start, old_len) = (start_after(&self.packed), self.packed.len());
+            if self.packed.capacity() < old_len + bytes {
+                self.packed.reserve_exact(bytes + old_len.min(GROWTH_BYTES.max(2 * bytes)));
+            }
+            self.packed.extend_from_slice(key);
+            self.packed.extend_from_slice(value);
+            Slot { head, start, key_bytes: key.len() as u8, bytes: bytes as u8 }
+        } else {
+            let start = start_after(&self.large);
+            reserve_one(&mut self.large);
+            self.large.push(Some(Large { key_and_value: joined(key, value), key_bytes: key.len() }));
+            Slot { head, start, key_bytes: 0, bytes: LARGE }
+        };
+        reserve_one(&mut self.slots);
+        self.slots.insert(index, slot);
+    }
+
+    /// Sets the value of the element `index`, whose key is `key`. The leaf may be too full afterwards.
+    pub(super) fn replace(&mut self, index: usize, key: &[u8], value: &[u8]) {
+        if let Some(range) = self.slots[index].packed().filter(|range| range.len() == key.len() + value.len()) {
+            self.packed[range][key.len()..].copy_from_slice(value);
+        } else {
+            self.remove(index..index + 1);
+            self.insert(index, key, value);
+        }
+    }
+
+    pub(super) fn remove(&mut self, indexes: Range<usize>) {
+        for slot in self.slots.drain(indexes) {
+            if slot.bytes == LARGE {
+                self.large[usize::from(slot.start)] = None;
+                self.large_gaps += 1;
+            } else {
+                self.packed_gaps += u16::from(slot.bytes);
+            }
+        }
+        let is_sparse = |gaps: u16, size: usize| usize::from(gaps) * SIZE_PER_GAP > size;
+        if is_sparse(self.packed_gaps, self.packed.len()) || is_sparse(self.large_gaps, self.large.len()) {
+            *self = self.take(0..self.len());
+        }
+    }
+
+    pub(super) fn is_too_full(&self) -> bool {
+        self.len() > ELEMENTS_MAX || self.packed_bytes() > PACKED_BYTES_MAX
+    }
+
+    pub(super) fn is_half_empty(&self) -> bool {
+        self.len() <= ELEMENTS_MAX / 2 && self.packed_bytes() <= PACKED_BYTES_MAX / 2
+    }
+
+    /// An index that divides a leaf that is too full into two that are not.
+    pub(super) fn middle(&self) -> usize {
+        if self.packed_bytes() <= PACKED_BYTES_MAX {
+            return self.len() / 2;
+        }
+        let mut bytes = 0;
+        let is_in_first_half = |slot: &&Slot| {
+            bytes += slot.packed_bytes();
+            bytes <= self.packed_bytes() / 2
+        };
+        self.slots.iter().take_while(is_in_first_half).count()
+    }
+
+    /// Moves the elements from `index` on to a new leaf.
+    pub(super) fn split_off(&mut self, index: usize) -> Leaf {
+        let mut right = self.take(index..self.len());
+        *self = self.take(0..index);
+        for leaf in [self, &mut right] {
+            // One key says nothing about those that will follow it.
+            if leaf.len() > 1 {
+                leaf.fit_prefix();
+            }
+        }
+        right
+    }
+
+    /// Whether both fit into one leaf with space to spare, so that the next insertion does not split it again.
+    pub(super) fn can_merge(&self, right: &Leaf) -> bool {
+        self.len() + right.len() <= ELEMENTS_MAX * 3 / 4
+            && self.packed_bytes() + right.packed_bytes() <= PACKED_BYTES_MAX * 3 / 4
+    }
+
+    pub(super) fn append(&mut self, mut right: Leaf) {
+        let prefix = Prefix::between(self.at(0).0, right.at(right.len() - 1).0);
+        self.set_prefix(prefix);
+        right.set_prefix(prefix);
+        right.move_to(0..right.len(), self);
+    }
+
+    fn fit_prefix(&mut self) {
+        self.set_prefix(Prefix::between(self.at(0).0, self.at(self.len() - 1).0));
+    }
+
+    fn set_prefix(&mut self, prefix: Prefix) {
+        if std::mem::replace(&mut self.prefix, prefix) != prefix {
+            for index in 0..self.len() {
+                self.slots[index].head = prefix.head(self.at(index).0);
+            }
+        }
+    }
+
+    /// [`Leaf::move_to`] a new leaf, which has no gaps.
+    fn take(&mut self, indexes: Range<usize>) -> Leaf {
+        let mut leaf = Leaf { prefix: self.prefix, ..Leaf::default() };
+        self.move_to(indexes, &mut leaf);
+        leaf
+    }
+
+    /// Appends elements to a leaf with the same prefix. Their slots here must not be used again.
+    fn move_to(&mut self, indexes: Range<usize>, to: &mut Leaf) {
+        let slots = &self.slots[indexes];
+        to.slots.reserve_exact(slots.len());
+        to.packed.reserve_exact(slots.iter().map(Slot::packed_bytes).sum());
+        to.large.reserve_exact(slots.iter().filter(|slot| slot.bytes == LARGE).count());
+        for slot in slots {
+            if let Some(range) = slot.packed() {
+                to.slots.push(Slot { start: start_after(&to.packed), ..*slot });
+                to.packed.extend_from_slice(&self.packed[range]);
+            } else {
+                to.slots.push(Slot { start: start_after(&to.large), ..*slot });
+                to.large.push(self.large[usize::from(slot.start)].take());
+            }
+        }
+    }
+}
+
+/// Grows a list in steps that take a half-full leaf to its split in two.
+fn reserve_one<T>(list: &mut Vec<T>) {
+    if list.len() == list.capacity() {
+        list.reserve_exact(list.len().clamp(2, ELEMENTS_MAX / 4 + 1));
+    }
+}

@@ -1,0 +1,290 @@
+//! The nodes of the tree: searching, splitting and merging. All leaves have the same depth, and no node is empty.
+
+use super::leaf::Leaf;
+use super::prefix::common_len;
+use super::separators::Separators;
+use crate::kv::tables::key::Key;
+use crate::kv::tables::ordered_map::CACHE_LINE_BYTES;
+use std::hint::black_box;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// Maximum number of children of a branch. A copy of the branch updates a reference count for each.
+pub(super) const CHILDREN_MAX: usize = 32;
+
+#[derive(Clone)]
+pub(super) enum Node {
+    Leaf(Leaf),
+    Branch(Vec<Child>, Separators),
+}
+
+#[derive(Clone)]
+pub(super) struct Child {
+    /// The number of elements below `node`.
+    pub(super) len: usize,
+    pub(super) node: Arc<Node>,
+}
+
+/// The new right neighbour of a node, and the key between the two.
+type Split = (Key, Child);
+
+/// Whether a node holds the lowest and the highest key of the tree.
+#[derive(Clone, Copy)]
+pub(super) struct Edges {
+    first: bool,
+    last: bool,
+}
+
+impl Edges {
+    pub(super) const BOTH: Edges = Edges { first: true, last: true };
+}
+
+impl Default for Node {
+    fn default() -> Node {
+        Node::Leaf(Leaf::default())
+    }
+}
+
+impl Child {
+    fn new(node: Arc<Node>) -> Child {
+        let len = match &*node {
+            Node::Leaf(leaf) => leaf.len(),
+            Node::Branch(children, _) => children.iter().map(|child| child.len).sum(),
+        };
+        Child { len, node }
+    }
+}
+
+/// Follows all `paths` to their leaves, one level at a time. The reads of a step do not depend on each other.
+pub(super) fn prefetch(paths: &mut Vec<(&Arc<Node>, &[u8])>) {
+    while !paths.is_empty() {
+        let head = |node: &Arc<Node>| Arc::strong_count(node) + node.width();
+        black_box(paths.iter().fold(0, |sum, (node, _)| sum ^ head(node)));
+        let body = |node: &Node| match node {
+            Node::Leaf(leaf) => leaf.touch() as usize,
+            Node::Branch(children, separators) => {
+                let (lines, rest) = children.as_chunks::<{ CACHE_LINE_BYTES / size_of::<Child>() }>();
+                let end = rest.first().map_or(0, |child| child.len) ^ separators.touch() as usize;
+                lines.iter().fold(end, |sum, line| sum ^ line[0].len)
+            }
+        };
+        black_box(paths.iter().fold(0, |sum, (node, _)| sum ^ body(node)));
+        paths.retain_mut(|(node, key)| match &***node {
+            Node::Leaf(_) => false,
+            Node::Branch(children, separators) => {
+                *node = &children[separators.child_for(key)].node;
+                true
+            }
+        });
+    }
+}
+
+impl Node {
+    /// The new root above a root that was split.
+    pub(super) fn above(left: Arc<Node>, (between, right): Split) -> Node {
+        Node::Branch(vec![Child::new(left), right], Separators::new(vec![between]))
+    }
+
+    fn width(&self) -> usize {
+        match self {
+            Node::Leaf(leaf) => leaf.len(),
+            Node::Branch(children, _) => children.len(),
+        }
+    }
+
+    pub(super) fn only_child(&self) -> Option<Arc<Node>> {
+        match self {
+            Node::Branch(children, _) if children.len() == 1 => Some(children[0].node.clone()),
+            _ => None,
+        }
+    }
+
+    /// The leaf that covers `key`.
+    pub(super) fn leaf_for(&self, key: &[u8]) -> &Leaf {
+        match self {
+            Node::Leaf(leaf) => leaf,
+            Node::Branch(children, separators) => children[separators.child_for(key)].node.leaf_for(key),
+        }
+    }
+
+    /// The leaf with the element at `rank`, which must exist, and the element's index in it.
+    pub(super) fn leaf_at(&self, mut rank: usize) -> (&Leaf, usize) {
+        match self {
+            Node::Leaf(leaf) => (leaf, rank),
+            Node::Branch(children, _) => {
+                let mut index = 0;
+                while rank >= children[index].len {
+                    rank -= children[index].len;
+                    index += 1;
+                }
+                children[index].node.leaf_at(rank)
+            }
+        }
+    }
+
+    pub(super) fn find(&self, key: &[u8]) -> Result<usize, usize> {
+        match self {
+            Node::Leaf(leaf) => leaf.find(key),
+            Node::Branch(children, separators) => {
+                let index = separators.child_for(key);
+                // Without checks, the loop is unrolled.
+                let before = children[..index].iter().fold(0, |sum, child| child.len.wrapping_add(sum));
+                let found = children[index].node.find(key);
+                found.map(|rank| before + rank).map_err(|rank| before + rank)
+            }
+        }
+    }
+
+    /// Returns whether the key is new, and the new right neighbour if the node had to be split.
+    pub(super) fn insert(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        edges: Edges,
+        replaced: &mut dyn FnMut(&[u8]),
+    ) -> (bool, Option<Split>) {
+        let (children, separators) = match self {
+            Node::Leaf(leaf) => return insert_into_leaf(leaf, key, value, edges, replaced),
+            Node::Branch(children, separators) => (children, separators),
+        };
+        let index = separators.child_for(key);
+        let edges = Edges { first: edges.first && index == 0, last: edges.last && index == children.len() - 1 };
+        let child = &mut children[index];
+        let (is_new, split) = Arc::make_mut(&mut child.node).insert(key, value, edges, replaced);
+        child.len += usize::from(is_new);
+        let Some((between, right)) = split else { return (is_new, None) };
+        child.len -= right.len;
+        children.insert(index + 1, right);
+        separators.insert(index, between);
+        (is_new, (children.len() > CHILDREN_MAX).then(|| split_branch(children, separators)))
+    }
+
+    /// Removes the elements at `ranks`, which must exist.
+    pub(super) fn cut(&mut self, ranks: Range<usize>, removed: &mut dyn FnMut(&[u8], &[u8])) {
+        let (children, separators) = match self {
+            Node::Leaf(leaf) => {
+                show(leaf, ranks.clone(), removed);
+                return leaf.remove(ranks);
+            }
+            Node::Branch(children, separators) => (children, separators),
+        };
+        let (mut index, mut start) = (0, ranks.start);
+        while start >= children[index].len {
+            start -= children[index].len;
+            index += 1;
+        }
+        let (first, mut left, mut may_merge) = (index, ranks.len(), false);
+        while left > 0 {
+            let child = &mut children[index];
+            let count = left.min(child.len - start);
+            if count == child.len {
+                separators.remove_beside(index);
+                children.remove(index).node.show_all(removed);
+                may_merge = true;
+            } else {
+                Arc::make_mut(&mut child.node).cut(start..start + count, removed);
+                child.len -= count;
+                may_merge |= child.node.is_half_empty();
+                index += 1;
+            }
+            (start, left) = (0, left - count);
+        }
+        // Checking the neighbours costs cache misses.
+        if may_merge {
+            for right in (first.max(1)..=index).rev() {
+                merge_if_small(children, separators, right);
+            }
+        }
+    }
+
+    fn is_half_empty(&self) -> bool {
+        match self {
+            Node::Leaf(leaf) => leaf.is_half_empty(),
+            Node::Branch(children, _) => children.len() <= CHILDREN_MAX / 2,
+        }
+    }
+
+    fn show_all(&self, to: &mut dyn FnMut(&[u8], &[u8])) {
+        match self {
+            Node::Leaf(leaf) => show(leaf, 0..leaf.len(), to),
+            Node::Branch(children, _) => children.iter().for_each(|child| child.node.show_all(to)),
+        }
+    }
+}
+
+fn show(leaf: &Leaf, indexes: Range<usize>, to: &mut dyn FnMut(&[u8], &[u8])) {
+    for index in indexes {
+        let (key, value) = leaf.at(index);
+        to(key, value);
+    }
+}
+
+fn insert_into_leaf(
+    leaf: &mut Leaf,
+    key: &[u8],
+    value: &[u8],
+    edges: Edges,
+    replaced: &mut dyn FnMut(&[u8]),
+) -> (bool, Option<Split>) {
+    let found = match leaf.len() {
+        len @ 1.. if edges.last && key > leaf.at(len - 1).0 => Err(len),
+        1.. if edges.first && key < leaf.at(0).0 => Err(0),
+        _ => leaf.find(key),
+    };
+    let index = found.unwrap_or_else(|index| index);
+    if found.is_ok() {
+        replaced(leaf.at(index).1);
+        leaf.replace(index, key, value);
+    } else {
+        leaf.insert(index, key, value);
+    }
+    (found.is_err(), leaf.is_too_full().then(|| split_leaf(leaf, index, edges)))
+}
+
+/// `index`: the element that was inserted last.
+fn split_leaf(leaf: &mut Leaf, index: usize, edges: Edges) -> Split {
+    // Lists and snapshots add at the ends. Splitting there leaves full leaves behind instead of half-empty ones.
+    let right = leaf.split_off(match index {
+        0 if edges.first => 1,
+        _ if edges.last && index == leaf.len() - 1 => index,
+        _ => leaf.middle(),
+    });
+    // The shortest key that separates the two, because keys may be megabytes long.
+    let (below, above) = (leaf.at(leaf.len() - 1).0, right.at(0).0);
+    (above[..=common_len(below, above)].into(), Child::new(Arc::new(Node::Leaf(right))))
+}
+
+fn split_branch(children: &mut Vec<Child>, separators: &mut Separators) -> Split {
+    let right = children.split_off(children.len() / 2);
+    children.shrink_to_fit();
+    let (between, of_right) = separators.split_off(children.len());
+    (between, Child::new(Arc::new(Node::Branch(right, of_right))))
+}
+
+/// Merges the child at `right`, if there is one, into its left neighbour if both are small.
+fn merge_if_small(children: &mut Vec<Child>, separators: &mut Separators, right: usize) {
+    let Some([left, next]) = children.get_mut(right - 1..=right) else {
+        return;
+    };
+    let is_small = match (&*left.node, &*next.node) {
+        (Node::Leaf(left), Node::Leaf(next)) => left.can_merge(next),
+        (Node::Branch(left, _), Node::Branch(next, _)) => left.len() + next.len() <= CHILDREN_MAX * 3 / 4,
+        _ => unreachable!("all leaves have the same depth"),
+    };
+    if !is_small {
+        return;
+    }
+    let (next, left) = (children.remove(right), &mut children[right - 1]);
+    let between = separators.remove_beside(right).expect("there were two children");
+    left.len += next.len;
+    match (Arc::make_mut(&mut left.node), Arc::unwrap_or_clone(next.node)) {
+        (Node::Leaf(left), Node::Leaf(next)) => left.append(next),
+        (Node::Branch(left, of_left), Node::Branch(moved, of_moved)) => {
+            let seam = left.len();
+            left.extend(moved);
+            of_left.append(between, &of_moved);
+            merge_if_small(left, of_left, seam);
+        }
+        _ => unreachable!("all leaves have the same depth"),
+    }
+}

@@ -1,0 +1,58 @@
+//! What a write takes from the cluster.
+//!
+//! Not here: whether the cluster has that much (`machine::admission`).
+
+pub(super) mod footprint;
+pub(super) mod open_values;
+pub(super) mod usage;
+pub(super) mod work;
+
+use crate::kv::state::State;
+use open_values::OpenLength;
+use std::ops::Add;
+use synod_proto::kv::command::Command;
+use synod_proto::wire::body::command_bytes;
+use usage::growth_max;
+
+/// The most that one or more writes take, in bytes. A unit is measured when it runs; any other write gets an upper bound.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WriteCost {
+    /// In the log.
+    pub log_bytes: u64,
+    /// In memory, as the quota counts data. 0: it adds no data.
+    pub data_bytes: u64,
+    /// Among the replies that are kept for repeats.
+    pub reply_bytes: u64,
+}
+
+impl WriteCost {
+    /// The bound for a write that is no program. `open`: what the open entries may do to the length of a value.
+    pub(crate) fn of(command: &Command, state: &State, open: impl Fn(&[u8]) -> OpenLength) -> WriteCost {
+        WriteCost {
+            log_bytes: command_bytes(command) as u64,
+            data_bytes: growth_max(&command.op),
+            reply_bytes: state.reply_bytes_max(&command.op, open),
+        }
+    }
+
+    /// The higher of each part.
+    pub(crate) fn max(self, other: WriteCost) -> WriteCost {
+        WriteCost {
+            log_bytes: self.log_bytes.max(other.log_bytes),
+            data_bytes: self.data_bytes.max(other.data_bytes),
+            reply_bytes: self.reply_bytes.max(other.reply_bytes),
+        }
+    }
+}
+
+impl Add for WriteCost {
+    type Output = WriteCost;
+
+    fn add(self, other: WriteCost) -> WriteCost {
+        WriteCost {
+            log_bytes: self.log_bytes + other.log_bytes,
+            data_bytes: self.data_bytes + other.data_bytes,
+            reply_bytes: self.reply_bytes + other.reply_bytes,
+        }
+    }
+}

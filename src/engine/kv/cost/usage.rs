@@ -1,0 +1,227 @@
+//! The memory that a state takes, as the quota counts it, and the most that a write can add.
+//!
+//! Applying never looks at these numbers, so they may change between versions.
+//!
+//! Not here: which quota counts, and which writes are refused (`machine::admission::quota`).
+
+use super::open_values::OpenLength;
+use crate::kv::clients::replies::{ACTION_OVERHEAD_BYTES, REPLY_OVERHEAD_BYTES, Replies};
+use crate::kv::collection::tree::Tree;
+use crate::kv::state::State;
+use crate::program::Value;
+use std::collections::BTreeMap;
+use synod_proto::kv::command::{Command, Op, VALUE_BYTES_MAX, Writer};
+use synod_proto::kv::elements::elements_bytes;
+use synod_proto::kv::txn::{ANSWER_BYTES_MAX, Action, Description, Operation, Written};
+
+/// Memory of a key beside its name and value: the map's entry, its indexes, and the allocator's overhead.
+pub(crate) const KEY_OVERHEAD_BYTES: u64 = 160;
+/// Further memory of a key that holds a collection: its head, and the root of its tree.
+const COLLECTION_OVERHEAD_BYTES: u64 = 192;
+const ELEMENT_OVERHEAD_BYTES: u64 = Tree::ELEMENT_OVERHEAD_BYTES;
+/// Memory of a lease beside its id.
+const LEASE_OVERHEAD_BYTES: u64 = 160;
+/// Memory of a key's place in its lease.
+const ATTACHMENT_OVERHEAD_BYTES: u64 = 56;
+/// Longest result of an addition, in text.
+const NUMBER_BYTES_MAX: usize = 40;
+
+impl State {
+    /// Bytes of keys, values, lease ids and kept replies, and an overhead for each key, element and lease.
+    pub fn usage(&self) -> u64 {
+        self.data_usage() + self.kept_reply_bytes()
+    }
+
+    /// [`State::usage`] without the kept replies, which have a limit of their own.
+    pub fn data_usage(&self) -> u64 {
+        self.bytes() + KEY_OVERHEAD_BYTES * self.keys() as u64 + self.collection_overhead_bytes() + self.lease_usage()
+    }
+
+    /// The part of [`State::usage`] that collections take beside their keys and the bytes of their elements.
+    pub fn collection_overhead_bytes(&self) -> u64 {
+        COLLECTION_OVERHEAD_BYTES * self.store().collections() + ELEMENT_OVERHEAD_BYTES * self.store().elements()
+    }
+
+    fn lease_usage(&self) -> u64 {
+        let leases = self.store().leases();
+        let attachments = ATTACHMENT_OVERHEAD_BYTES * leases.attached_keys() as u64;
+        leases.id_bytes() + LEASE_OVERHEAD_BYTES * leases.len() as u64 + attachments
+    }
+
+    /// The largest reply that is kept for `op`, in bytes. A value that it repeats counts with the length that it may have
+    /// after the `open` writes of its key, and what `op` adds to it.
+    pub(crate) fn reply_bytes_max(&self, op: &Op, open: impl Fn(&[u8]) -> OpenLength) -> u64 {
+        let value_bytes = |key: &[u8]| open(key).bytes_max(self.value_bytes(key));
+        let carried = match op {
+            Op::Open | Op::Close => return 0,
+            // If the condition fails, the reply has the current value.
+            Op::Put { key, if_absent: true, .. }
+            | Op::Put { key, want_previous: true, .. }
+            | Op::Del { key, want_previous: true }
+            | Op::Cas { key, .. } => value_bytes(key),
+            // The reply of a program is known only when it runs.
+            Op::Put { .. } | Op::Del { .. } | Op::Settle | Op::Load(_) | Op::Program(_) => 0,
+            Op::Effects(effects) => effects.kept_reply().map_or(0, <[u8]>::len),
+            Op::Txn(txn) => usize::max(
+                Self::answers_bytes_max(&txn.then, value_bytes),
+                Self::answers_bytes_max(&txn.otherwise, value_bytes),
+            ),
+        };
+        (REPLY_OVERHEAD_BYTES + carried) as u64
+    }
+
+    fn answers_bytes_max(actions: &[Action], value_bytes: impl Fn(&[u8]) -> usize) -> usize {
+        let has_get = actions.iter().any(|action| action.describe().operation == Operation::ReadKey);
+        let (mut added, mut bytes) = (BTreeMap::<&[u8], usize>::new(), 0);
+        for action in actions {
+            let key = &**action.key();
+            match action.describe().operation {
+                Operation::ReadKey => bytes += value_bytes(key) + added.get(key).unwrap_or(&0),
+                Operation::WriteValue(Written::DecimalSum) => bytes += NUMBER_BYTES_MAX,
+                _ => {}
+            }
+            if has_get && let Some(written) = written_bytes_max(action) {
+                *added.entry(key).or_default() += written;
+            }
+        }
+        bytes.min(ANSWER_BYTES_MAX) + actions.len() * ACTION_OVERHEAD_BYTES
+    }
+
+    /// The replies that are kept for the client or session with this id.
+    fn replies_of(&self, id: u128) -> impl Iterator<Item = &Replies> {
+        self.clients().replies_of(id).into_iter().chain(self.session_replies_of(id))
+    }
+
+    /// Bytes of the replies that are kept for client `id`, with numbers below `end`.
+    pub fn kept_bytes_of(&self, id: u128, end: u64) -> u64 {
+        self.replies_of(id).map(|replies| replies.bytes_below(end) as u64).sum()
+    }
+
+    /// Whether applying `command` will keep no further reply: it is a repeat, or too late.
+    pub(crate) fn keeps_no_reply_for(&self, command: &Command) -> bool {
+        match command.writer {
+            Writer::Client { .. } if command.is_keyed() => self.clients().is_key_used(command),
+            Writer::Client { id, valid_until } => {
+                self.clients().is_decided((id, valid_until), command.number, self.log_time())
+            }
+            Writer::Session(session) => {
+                let replies = self.session_replies_of(session.id);
+                replies.is_some_and(|replies| command.number < replies.low() || replies.find(command.number).is_some())
+            }
+        }
+    }
+}
+
+/// The most that `op` adds to [`State::data_usage`], whichever writes run before it.
+pub(in crate::kv) fn growth_max(op: &Op) -> u64 {
+    match op {
+        Op::Put { key, value, .. } | Op::Cas { key, value, .. } => new_key(key, value.len()),
+        Op::Load(load) => {
+            let overhead = COLLECTION_OVERHEAD_BYTES + ELEMENT_OVERHEAD_BYTES * load.elements.len() as u64;
+            new_key(&load.key, elements_bytes(&load.elements)) + overhead
+        }
+        Op::Txn(txn) => {
+            let branch = |actions: &[Action]| actions.iter().map(action_growth_max).sum();
+            u64::max(branch(&txn.then), branch(&txn.otherwise))
+        }
+        // The leader measures the growth of a program when it runs.
+        Op::Open | Op::Close | Op::Settle | Op::Del { .. } | Op::Program(_) | Op::Effects(_) => 0,
+    }
+}
+
+fn action_growth_max(action: &Action) -> u64 {
+    let Description { operation, target, lease, .. } = action.describe();
+    let of_lease = match operation {
+        Operation::CreateLease => target.len() as u64 + LEASE_OVERHEAD_BYTES,
+        Operation::WriteValue(_) | Operation::ChangeKey => lease.map_or(0, |_| ATTACHMENT_OVERHEAD_BYTES),
+        Operation::ReadKey | Operation::ChangeLease => 0,
+    };
+    of_lease + written_bytes_max(action).map_or(0, |bytes| new_key(target, bytes))
+}
+
+/// The most that `action` adds to the value of its key; `None`: it writes no value.
+pub(super) fn written_bytes_max(action: &Action) -> Option<usize> {
+    let Description { operation: Operation::WriteValue(written), value, .. } = action.describe() else {
+        return None;
+    };
+    let carried = value.map_or(0, |value| value.len());
+    Some(match written {
+        Written::Whole | Written::Suffix => carried,
+        Written::Part { offset } => (offset as usize).saturating_add(carried).min(VALUE_BYTES_MAX),
+        Written::Sum { .. } | Written::DecimalSum => NUMBER_BYTES_MAX,
+    })
+}
+
+/// The share of a key in [`State::usage`]. A copy of a collection counts in full, since it may come to share nothing.
+pub fn key_usage(key: &[u8], value: Value<'_>) -> u64 {
+    match value {
+        Value::String(value) => new_key(key, value.len()),
+        Value::Collection { elements, .. } => {
+            let overhead = COLLECTION_OVERHEAD_BYTES + ELEMENT_OVERHEAD_BYTES * elements.len() as u64;
+            new_key(key, 0) + elements.bytes() + overhead
+        }
+    }
+}
+
+fn new_key(key: &[u8], value_bytes: usize) -> u64 {
+    (key.len() + value_bytes) as u64 + KEY_OVERHEAD_BYTES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::{Expect, SessionRef, Ttl, Txn};
+    use bytes::Bytes;
+    use synod_paxos::ids::{LogTime, Slot};
+
+    fn run(state: &mut State, writer: Writer, number: u64, op: Op) {
+        let command = Command { writer, number, low: number.min(1), op };
+        state.apply(state.applied().next(), LogTime(1), &[command], &mut Vec::new());
+    }
+
+    fn put(value: Bytes, if_absent: bool) -> Op {
+        Op::Put { key: "k".into(), value, if_absent, want_previous: true }
+    }
+
+    #[test]
+    fn no_write_adds_more_than_its_bound() {
+        let (key, value) = (|| Bytes::from_static(b"k"), |bytes| Bytes::from(vec![b'1'; bytes]));
+        let txn = |action| Op::Txn(Box::new(Txn::of(action)));
+        let (offset, ttl) = (100_000, Ttl::After(5));
+        let ops = [
+            put(value(5_000), false),
+            put(value(1), true),
+            Op::Del { key: key(), want_previous: true },
+            Op::Cas { key: key(), expect: Expect::Version(77), value: value(1), want_previous: true },
+            txn(Action::Get { key: key() }),
+            Op::Txn(Box::new(Txn::default().then([Action::put(key(), value(700)), Action::get(key())]))),
+            txn(Action::Expire { key: key(), ttl }),
+            txn(Action::Add { key: key(), by: i64::MIN }),
+            txn(Action::AddDecimal { key: key(), by: "-99999999999999999999.99999999999999999".into() }),
+            txn(Action::Append { key: key(), suffix: value(300) }),
+            txn(Action::SetRange { key: key(), offset, part: value(1) }),
+        ];
+        let (id, valid_until) = (7, LogTime(1_000));
+        for (first, second) in ops.iter().flat_map(|first| ops.iter().map(move |second| (first, second))) {
+            let mut state = State::new();
+            for (number, op) in [(1, first), (2, second)] {
+                let data_max = state.data_usage() + growth_max(op);
+                let replies_max = state.kept_reply_bytes() + state.reply_bytes_max(op, |_| OpenLength::default());
+                run(&mut state, Writer::Client { id, valid_until }, number, op.clone());
+                assert!(state.data_usage() <= data_max && state.kept_reply_bytes() <= replies_max, "{op:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_replies_of_a_session_count_until_it_is_closed() {
+        let mut state = State::new();
+        let session = |opened| Writer::from(SessionRef { id: 7, opened });
+        run(&mut state, session(Slot::ZERO), 0, Op::Open);
+        run(&mut state, session(Slot(1)), 1, put("first".into(), false));
+        run(&mut state, session(Slot(1)), 2, put("v".into(), false));
+        assert_eq!(state.usage(), 2 + 160 + 2 * 128 + 5);
+        run(&mut state, session(Slot(1)), 0, Op::Close);
+        assert_eq!(state.usage(), 2 + 160);
+    }
+}

@@ -1,0 +1,44 @@
+//! The work of applying entries. Changing any part of a string copies and hashes all of it, so a short entry can take long.
+//!
+//! No result depends on these numbers, so they may change between versions.
+//!
+//! Not here: how much of it a turn does (`machine::work`).
+
+use super::open_values::OpenLength;
+use crate::kv::state::State;
+use synod_proto::kv::command::Op;
+use synod_proto::kv::effect::Effect;
+use synod_proto::kv::txn::Action;
+
+/// What the store has done.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Work {
+    /// Keys that were set, removed or expired.
+    pub(crate) keys: u64,
+    /// Bytes of the strings that were stored, or built and replaced within one command.
+    pub(crate) bytes: u64,
+}
+
+impl State {
+    /// About the bytes of values that `op` copies although it does not carry them.
+    pub(crate) fn rebuilt_bytes<B: AsRef<[u8]>>(&self, op: &Op<B>, open: impl Fn(&[u8]) -> OpenLength) -> usize {
+        let length = |key: &[u8]| open(key).estimate(self.value_bytes(key));
+        let of_action = |action: &Action<B>| match action {
+            Action::Append { key, .. } | Action::Expire { key, .. } | Action::Attach { key, .. } => {
+                length(key.as_ref())
+            }
+            Action::SetRange { key, offset, .. } => length(key.as_ref()).max(*offset as usize),
+            _ => 0,
+        };
+        let of_effect = |effect: Effect<'_>| match effect {
+            Effect::SetDeadline { key, .. } | Effect::Copy { from: key, .. } => length(key),
+            Effect::Write { key, offset, .. } => length(key).max(offset as usize),
+            _ => 0,
+        };
+        match op {
+            Op::Txn(txn) => usize::max(txn.then.iter().map(of_action).sum(), txn.otherwise.iter().map(of_action).sum()),
+            Op::Effects(effects) => effects.iter().map(of_effect).sum(),
+            _ => 0,
+        }
+    }
+}

@@ -1,0 +1,320 @@
+//! The recent changes with what they have replaced. Like `changes`, it is local to a node, and no write depends on it.
+//!
+//! A record is one change of a key, with the state of the key that it ended. Records are ordered by revision and then by
+//! key, and are allocated and dropped in whole chunks.
+//!
+//! `history-lists-what-it-shows`: Every change after the oldest revision that the node can show has a record. No record has
+//! the new value: that is in the map, or in the record of the key's next change. Finding that one would slow every write, so
+//! records get their *link* to it only when a reader asks ([`History::link`]).
+//!
+//! Not here: reading them (`old_read`, `past`).
+
+use crate::kv::data::mark::Mark;
+use crate::kv::data::stored::Stored;
+use bytes::Bytes;
+use std::collections::VecDeque;
+use synod_proto::kv::command::ValueRef;
+use synod_proto::kv::history::KeyState;
+
+/// The default of `--history-bytes` on a node with enough memory.
+pub const HISTORY_BYTES: usize = crate::memory_shares::Share::History.bytes(None);
+/// A chunk ends at this size, or at this fraction of a small budget.
+const CHUNK_BYTES: usize = 32 << 10;
+const CHUNKS_MIN: usize = 16;
+
+/// The records of a node.
+#[derive(Clone, Debug, Default)]
+pub(in crate::kv) struct History {
+    /// Oldest first. None is empty.
+    sealed: VecDeque<Chunk>,
+    open: Chunk,
+    /// Memory of `sealed`.
+    sealed_bytes: usize,
+    budget_bytes: usize,
+    /// Every change after this revision is here.
+    complete_after: u64,
+    /// The time of the last change up to that revision; 0: it has none.
+    complete_unix_ms: u64,
+    /// The position of the first record that its predecessor may have no link to.
+    unlinked: (u64, Vec<u8>),
+}
+
+/// A change of a key, without its values.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::kv) struct Event {
+    pub(in crate::kv) revision: u64,
+    pub(in crate::kv) mark: Mark,
+    pub(in crate::kv) kind: EventKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::kv) enum EventKind {
+    Set,
+    Removal,
+}
+
+/// How a state of a key expires, in a form that stays valid when log time stands still or the lease ends.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::kv) enum Term<'a> {
+    Never,
+    /// At this Unix time in milliseconds.
+    Date(u64),
+    /// With the lease that has this [serial](crate::kv::store::leases::Lease::serial) and id.
+    Lease(u64, &'a [u8]),
+}
+
+/// One state of a key, now or in the past.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::kv) struct Version<'a> {
+    pub(in crate::kv) state: KeyState<'a>,
+    pub(in crate::kv) mark: Mark,
+    pub(in crate::kv) term: Term<'a>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Chunk {
+    heads: Vec<Head>,
+    /// Each key, followed by its term, and by its value if that is small.
+    text: Vec<u8>,
+    /// Larger values, taken over from the map.
+    shared: Vec<Bytes>,
+    bytes: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Head {
+    revision: u64,
+    mark: Mark,
+    /// The revision of the key's next change; 0: there is none, or it is not linked yet.
+    link: u64,
+    /// These three are of the state that has ended.
+    created: u64,
+    version: u64,
+    old_mark: Mark,
+    /// Of the key in the chunk's text. It fits, because a record begins below [`CHUNK_BYTES`].
+    offset: u16,
+    key_bytes: u16,
+    /// None for [`Term::Never`]. Otherwise the term's number, and the id of a lease.
+    term_bytes: u16,
+    value: Kept,
+    kind: EventKind,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Kept {
+    Absent,
+    Text { bytes: u16 },
+    Shared { index: u16 },
+    Collection { kind: u8 },
+}
+
+/// One change of a key.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::kv) struct Record<'a> {
+    chunk: &'a Chunk,
+    head: &'a Head,
+}
+
+impl<'a> Record<'a> {
+    /// The revision of the change, and its key.
+    pub(in crate::kv) fn position(self) -> (u64, &'a [u8]) {
+        (self.head.revision, &self.chunk.text[self.head.offset.into()..][..self.head.key_bytes.into()])
+    }
+
+    pub(in crate::kv) fn event(self) -> Event {
+        Event { revision: self.head.revision, mark: self.head.mark, kind: self.head.kind }
+    }
+
+    /// Whether the state that the change has ended began at or before `revision`.
+    pub(in crate::kv) fn existed_at(self, revision: u64) -> bool {
+        !matches!(self.head.value, Kept::Absent) && self.head.version <= revision
+    }
+
+    /// The revision of the key's next change, if that is linked.
+    pub(in crate::kv) fn link(self) -> Option<u64> {
+        Some(self.head.link).filter(|link| *link > 0)
+    }
+
+    /// The state that the change has ended; `None`: the key was absent.
+    pub(in crate::kv) fn previous(self) -> Option<Version<'a>> {
+        let Head { created, version, old_mark, offset, key_bytes, term_bytes, value, .. } = *self.head;
+        let (term, rest) = self.chunk.text[(offset + key_bytes).into()..].split_at(term_bytes.into());
+        let (value, collection) = match value {
+            Kept::Absent => return None,
+            Kept::Text { bytes } => (&rest[..bytes.into()], None),
+            Kept::Shared { index } => (&self.chunk.shared[usize::from(index)][..], None),
+            Kept::Collection { kind } => (&[][..], Some(kind)),
+        };
+        let term = match term.split_first_chunk() {
+            None => Term::Never,
+            Some((date, [])) => Term::Date(u64::from_le_bytes(*date)),
+            Some((serial, id)) => Term::Lease(u64::from_le_bytes(*serial), id),
+        };
+        let state = KeyState { value: ValueRef { value, created, version }, collection };
+        Some(Version { state, mark: old_mark, term })
+    }
+}
+
+impl Chunk {
+    /// Keeps what `head` does not hold of a state that has ended.
+    #[inline]
+    fn keep(&mut self, head: &mut Head, old: &Stored, term: Term<'_>) {
+        (head.created, head.version, head.old_mark) = (old.created(), old.version(), old.mark());
+        if let Term::Date(number) | Term::Lease(number, _) = term {
+            let id = if let Term::Lease(_, id) = term { id } else { &[] };
+            self.text.extend_from_slice(&number.to_le_bytes());
+            self.text.extend_from_slice(id);
+            head.term_bytes = (size_of::<u64>() + id.len()) as u16;
+        }
+        let string = old.value();
+        head.value = match (old.kind(), old.shared_value()) {
+            (Some(kind), _) => Kept::Collection { kind },
+            (None, Some(shared)) => {
+                self.shared.push(shared.clone());
+                self.bytes += 2 * size_of::<Bytes>(); // with its reference count
+                Kept::Shared { index: self.shared.len() as u16 - 1 }
+            }
+            (None, None) => {
+                self.text.extend_from_slice(string);
+                Kept::Text { bytes: string.len() as u16 }
+            }
+        };
+        self.bytes += usize::from(head.term_bytes) + string.len();
+    }
+}
+
+impl History {
+    /// Drops all records, and begins after this revision, whose last change was at `unix_ms`.
+    pub(in crate::kv) fn begin_after(&mut self, revision: u64, unix_ms: u64) {
+        let budget_bytes = self.budget_bytes;
+        *self = History { complete_after: revision, complete_unix_ms: unix_ms, budget_bytes, ..History::default() };
+    }
+
+    /// The lowest revision that a store at `revision` can show.
+    pub(in crate::kv) fn oldest(&self, revision: u64) -> u64 {
+        if self.budget_bytes == 0 { revision } else { self.complete_after }
+    }
+
+    pub(in crate::kv) fn bytes(&self) -> usize {
+        self.sealed_bytes + self.open.bytes
+    }
+
+    pub(in crate::kv) fn set_budget(&mut self, bytes: usize) {
+        self.budget_bytes = bytes;
+        self.trim();
+    }
+
+    /// Notes a change of `key`. `old`: what it replaces or removes.
+    #[inline]
+    pub(in crate::kv) fn push(
+        &mut self,
+        Event { revision, mark, kind }: Event,
+        key: &[u8],
+        old: Option<(&Stored, Term<'_>)>,
+    ) {
+        if self.budget_bytes == 0 {
+            (self.complete_after, self.complete_unix_ms) = (revision, mark.unix_ms());
+            return;
+        }
+        let open = &mut self.open;
+        let mut head = Head {
+            revision,
+            mark,
+            link: 0,
+            created: 0,
+            version: 0,
+            old_mark: Mark::NONE,
+            offset: open.text.len() as u16,
+            key_bytes: key.len() as u16,
+            term_bytes: 0,
+            value: Kept::Absent,
+            kind,
+        };
+        open.text.extend_from_slice(key);
+        if let Some((old, term)) = old {
+            open.keep(&mut head, old, term);
+        }
+        open.heads.push(head);
+        open.bytes += size_of::<Head>() + key.len();
+        if self.is_open_full() || self.bytes() > self.budget_bytes {
+            self.trim();
+        }
+    }
+
+    fn is_open_full(&self) -> bool {
+        self.open.bytes > CHUNK_BYTES.min(self.budget_bytes / CHUNKS_MIN)
+    }
+
+    /// Seals a full chunk, and drops the oldest ones until the rest is within the budget.
+    #[cold]
+    fn trim(&mut self) {
+        if self.is_open_full() {
+            // The next records are probably like these.
+            let (heads, text) = (Vec::with_capacity(self.open.heads.len()), Vec::with_capacity(self.open.text.len()));
+            let mut full = std::mem::replace(&mut self.open, Chunk { heads, text, ..Chunk::default() });
+            full.heads.shrink_to_fit();
+            full.text.shrink_to_fit();
+            full.bytes += size_of::<Chunk>();
+            self.sealed_bytes += full.bytes;
+            self.sealed.push_back(full);
+        }
+        while self.bytes() > self.budget_bytes {
+            let oldest = self.sealed.pop_front().expect("the open chunk alone is within the budget");
+            self.sealed_bytes -= oldest.bytes;
+            let last = &oldest.heads[oldest.heads.len() - 1];
+            (self.complete_after, self.complete_unix_ms) = (last.revision, last.mark.unix_ms());
+        }
+    }
+
+    /// The chunk and the index of the first record that `is_before` rejects, or else the end of the open chunk.
+    fn partition(&self, is_before: impl Fn(Record<'_>) -> bool) -> (usize, usize) {
+        let is_before = |chunk: &Chunk, head: &Head| is_before(Record { chunk, head });
+        let first = self.sealed.partition_point(|chunk| is_before(chunk, &chunk.heads[chunk.heads.len() - 1]));
+        let chunk = self.chunk(first);
+        (first, chunk.heads.partition_point(|head| is_before(chunk, head)))
+    }
+
+    fn chunk(&self, index: usize) -> &Chunk {
+        self.sealed.get(index).unwrap_or(&self.open)
+    }
+
+    /// The records from this [position](Record::position) on.
+    pub(in crate::kv) fn since<'a>(&'a self, position: (u64, &[u8])) -> impl Iterator<Item = Record<'a>> + use<'a> {
+        let (first, mut skipped) = self.partition(|record| record.position() < position);
+        self.sealed.range(first..).chain([&self.open]).flat_map(move |chunk| {
+            chunk.heads[std::mem::take(&mut skipped)..].iter().map(move |head| Record { chunk, head })
+        })
+    }
+
+    /// The change of `key` in this revision; `None`: there was none, or the record is dropped.
+    pub(in crate::kv) fn record(&self, revision: u64, key: &[u8]) -> Option<Record<'_>> {
+        self.since((revision, key)).next().filter(|record| record.position() == (revision, key))
+    }
+
+    /// The time of the last change up to `unix_ms`, and the revision of the first change after it. A change without a time
+    /// counts as 0. `None`: that part of the history is dropped.
+    pub(in crate::kv) fn around(&self, unix_ms: u64) -> Option<(u64, Option<u64>)> {
+        let (chunk, index) = self.partition(|record| record.head.mark.unix_ms() <= unix_ms);
+        let heads = &self.chunk(chunk).heads;
+        let last = heads[..index].last().or_else(|| self.sealed.get(chunk.checked_sub(1)?)?.heads.last());
+        let last_ms = last.map_or(self.complete_unix_ms, |head| head.mark.unix_ms());
+        (last_ms <= unix_ms).then(|| (last_ms, heads.get(index).map(|head| head.revision)))
+    }
+
+    /// Links the predecessors of up to `records_max` further records to them.
+    pub(in crate::kv) fn link(&mut self, records_max: usize) {
+        let (mut links, mut last) = (Vec::new(), None);
+        for record in self.since((self.unlinked.0, &self.unlinked.1)).take(records_max) {
+            let (revision, key) = *last.insert(record.position());
+            if record.head.version > self.complete_after {
+                links.push((self.partition(|other| other.position() < (record.head.version, key)), revision));
+            }
+        }
+        if let Some((revision, key)) = last {
+            self.unlinked = (revision, [key, &[0]].concat());
+        }
+        for ((chunk, index), revision) in links {
+            self.sealed.get_mut(chunk).unwrap_or(&mut self.open).heads[index].link = revision;
+        }
+    }
+}

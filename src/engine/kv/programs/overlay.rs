@@ -1,0 +1,182 @@
+//! What a leader expects of its open entries: the keys as their programs left them, and the keys that their native writes
+//! may change.
+//!
+//! A program sees the applied state through the overlay, so it can run while earlier entries are open. A key leaves when
+//! the entry of its last change is applied.
+//!
+//! A collection here is the stored one under [layers](crate::kv::collection::tree) of changes. Invariants:
+//! * `layers-rest-on-the-state`: Once the entry that has set a collection is applied, the stored collection is what lies below
+//!   the layers of the open entries. The overlay holds its nodes only while a program runs, so applying copies none.
+//! * `overlay-is-bounded`: A collection has a limited number of layers, since each slows its searches. Copies that leave are freed in steps.
+//!
+//! Not here: a running program ([`super::run`]), and why the expectation holds (`machine::clients::programs`).
+
+use super::journal::Journal;
+use crate::kv::collection::tree::{Garbage, LAYER_BYTES};
+use crate::kv::store::draft::{self, Draft};
+use crate::kv::tables::key::Key;
+use crate::kv::tables::key_table::KeyTable;
+use crate::kv::tables::ordered_map::Place;
+use crate::limits::OVERLAY_BYTES;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
+use synod_paxos::Slot;
+use synod_proto::kv::command::Op;
+use synod_proto::kv::txn::{Action, Operation};
+use synod_proto::wire::effect::EffectWriter;
+
+/// Keys for which an overlay keeps memory when they have left.
+const KEPT_KEYS: usize = 2048;
+
+/// The expected changes of the entries after the applied state.
+#[derive(Debug, Default)]
+pub struct Overlay {
+    pub(in crate::kv) keys: KeyTable<Pending>,
+    /// Keys that an open native write may change, each with the last slot that has one.
+    marks: BTreeMap<Key, Slot>,
+    /// The last slot with a native write that may renew or revoke a lease. It marks every key that has a lease.
+    lease_mark: Option<Slot>,
+    /// The keys of both maps, with each slot that put them there. Each list is ascending.
+    changed: VecDeque<(Slot, Key)>,
+    marked: VecDeque<(Slot, Key)>,
+    /// `None`: [`OVERLAY_BYTES`].
+    layer_bytes_max: Option<usize>,
+    /// Those of the running program. All programs share its memory.
+    pub(in crate::kv) effects: EffectWriter,
+    pub(in crate::kv) journal: Journal,
+    /// The places of the keys whose collections rest on the stored ones while this program runs.
+    pub(super) resting: Vec<Place>,
+    pub(in crate::kv) garbage: Garbage,
+}
+
+/// A key that a program of an open entry has changed.
+#[derive(Clone, Debug)]
+pub(in crate::kv) struct Pending {
+    /// `None`: it is removed.
+    pub(in crate::kv) draft: Option<Draft>,
+    /// The slot of its last change before the running unit; `None`: that unit has added it.
+    pub(in crate::kv) slot: Option<Slot>,
+    /// The slot that has set the nodes below its collection's layers, by creating or copying them; zero: they are stored.
+    pub(in crate::kv) base_slot: Slot,
+    /// Whether it is in [`Overlay::resting`].
+    pub(super) is_resting: bool,
+    /// `None`: the running unit has not changed it.
+    pub(in crate::kv) undo: Option<Undo>,
+}
+
+/// How the running unit would take back its changes of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::kv) enum Undo {
+    /// It keeps each element that it replaces.
+    ByElement,
+    /// It can restore the whole key, so later changes need no record.
+    Whole,
+}
+
+impl Overlay {
+    /// An empty overlay that hashes keys with `seed`. `layer_bytes_max`: see [`OVERLAY_BYTES`].
+    pub(crate) fn new(seed: u64, layer_bytes_max: usize) -> Overlay {
+        Overlay { keys: KeyTable::seeded(seed), layer_bytes_max: Some(layer_bytes_max), ..Overlay::default() }
+    }
+
+    /// The most layers of a collection.
+    pub(super) fn layers_max(&self) -> usize {
+        (self.layer_bytes_max.unwrap_or(OVERLAY_BYTES) / LAYER_BYTES).max(1)
+    }
+
+    /// Whether nothing is expected.
+    pub fn is_empty(&self) -> bool {
+        self.keys.is_empty() && self.marks.is_empty() && self.lease_mark.is_none()
+    }
+
+    /// Frees a small part of the copies that have left. Returns whether any are still there.
+    pub(crate) fn free_garbage(&mut self) -> bool {
+        self.garbage.step()
+    }
+
+    /// An empty overlay that frees the collections of this one in later turns.
+    pub(crate) fn into_empty(mut self, seed: u64) -> Overlay {
+        let mut garbage = self.garbage;
+        self.keys.drain().for_each(|(_, pending)| draft::retire(pending.draft, &mut garbage));
+        Overlay { garbage, layer_bytes_max: self.layer_bytes_max, ..Overlay::new(seed, 0) }
+    }
+
+    /// `programs-wait-for-native-writes`: marks the keys that `op`, which is proposed in `slot`, may change.
+    pub fn mark(&mut self, slot: Slot, op: &Op<impl AsRef<[u8]>>) {
+        match op {
+            Op::Put { key, .. } | Op::Del { key, .. } | Op::Cas { key, .. } => self.mark_key(slot, key.as_ref()),
+            Op::Load(load) => self.mark_key(slot, load.key.as_ref()),
+            Op::Txn(txn) => txn.actions().for_each(|action| self.mark_action(slot, action)),
+            Op::Open | Op::Close | Op::Settle | Op::Program(_) | Op::Effects(_) => {}
+        }
+    }
+
+    fn mark_action(&mut self, slot: Slot, action: &Action<impl AsRef<[u8]>>) {
+        match action.describe().operation {
+            Operation::ReadKey | Operation::CreateLease => {}
+            Operation::ChangeLease => self.lease_mark = Some(slot),
+            Operation::WriteValue(_) | Operation::ChangeKey => self.mark_key(slot, action.key().as_ref()),
+        }
+    }
+
+    fn mark_key(&mut self, slot: Slot, key: &[u8]) {
+        let key = Key::from(key);
+        if self.marks.insert(key.clone(), slot) != Some(slot) {
+            self.marked.push_back((slot, key));
+        }
+    }
+
+    /// The last open slot with a native write that may change `key`.
+    #[inline]
+    pub(super) fn mark_of(&self, key: &[u8]) -> Option<Slot> {
+        self.marks.get(key).copied()
+    }
+
+    /// The last open slot with a native write that may change the keys that have a lease.
+    pub(super) fn lease_mark(&self) -> Option<Slot> {
+        self.lease_mark
+    }
+
+    /// The first marked key within the bounds, and its slot.
+    pub(super) fn first_mark(&self, bounds: (Bound<&[u8]>, Bound<&[u8]>)) -> Option<(&[u8], Slot)> {
+        let (key, slot) = self.marks.range::<[u8], _>(bounds).next()?;
+        Some((key, *slot))
+    }
+
+    /// Keeps the changes of the running unit, for the entry of `slot`.
+    pub(in crate::kv) fn commit(&mut self, slot: Slot) {
+        for changed in &self.journal.keys {
+            let pending = self.keys.at_mut(changed.place);
+            pending.undo = None;
+            if pending.slot.replace(slot) != Some(slot) {
+                self.changed.push_back((slot, self.keys.at(changed.place).0.clone()));
+            }
+        }
+        self.journal.clear(&mut self.garbage);
+    }
+
+    /// Forgets what the state shows by itself, now that it has applied `applied`.
+    pub fn on_applied(&mut self, applied: Slot) {
+        self.lease_mark.take_if(|slot| *slot <= applied);
+        if self.changed.back().is_some_and(|(slot, _)| *slot <= applied) {
+            self.changed.clear();
+            self.keys.drain().for_each(|(_, pending)| draft::retire(pending.draft, &mut self.garbage));
+        }
+        while let Some(key) = pop_applied(&mut self.changed, applied) {
+            if let Some(place) = self.keys.find(&key).filter(|place| self.keys.at(*place).1.slot <= Some(applied)) {
+                draft::retire(self.keys.remove(place).draft, &mut self.garbage);
+            }
+        }
+        self.keys.shrink(KEPT_KEYS);
+        while let Some(key) = pop_applied(&mut self.marked, applied) {
+            if self.marks.get(&key).is_some_and(|slot| *slot <= applied) {
+                self.marks.remove(&key);
+            }
+        }
+    }
+}
+
+fn pop_applied(keys: &mut VecDeque<(Slot, Key)>, applied: Slot) -> Option<Key> {
+    keys.front().filter(|(slot, _)| *slot <= applied)?;
+    keys.pop_front().map(|(_, key)| key)
+}

@@ -1,0 +1,174 @@
+//! The space that a leader has for one program: in the quota, in the entry, and among the kept replies. And the
+//! limits of each unit, at any node.
+//!
+//! `removals-keep-their-reply`: A unit that removes a key or an element takes effect only if the log holds its reply. *Else*
+//! only the leader's memory would have the popped elements, and a failover would lose them.
+//!
+//! `units-fit-memory`: A unit is stopped before its changes take more memory than any member can spare, or its script or its
+//! reply more than the node that runs it can.
+
+use crate::kv::clients::replies::REPLY_OVERHEAD_BYTES;
+use crate::kv::cost::WriteCost;
+use crate::program::{Allowance, HEAP_BYTES, REMOVING_UNREAD, Stop, UNIT_BYTES};
+use synod_paxos::NodeId;
+use synod_proto::kv::effect::EFFECTS_BYTES_MAX;
+use synod_proto::kv::txn::ANSWER_BYTES_MAX;
+use synod_proto::units::round_size;
+use synod_proto::wire::body::BODY_BYTES_MAX;
+
+/// Upper bound on the bytes of a command beside its effects and its reply.
+pub(crate) const COMMAND_HEAD_BYTES: usize = 128;
+/// Maximum bytes of effects and reply in an entry that holds nothing else.
+pub(crate) const UNIT_BYTES_MAX: usize = BODY_BYTES_MAX - 1024;
+
+/// A script's heap may be this many times as large as the limit of its changes.
+const HEAP_PER_UNIT: usize = 4;
+/// However little memory is free, a script's heap and a reply may each take this much.
+const WORKING_BYTES_MIN: usize = 4 << 20;
+
+/// How large one unit may be.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct UnitLimits {
+    /// `--redis-bytes`.
+    pub(crate) bytes: usize,
+    /// Whether the version in force has chains. Without them, the changes must fit one entry.
+    pub(crate) has_chains: bool,
+    /// That of the member that has least.
+    pub(crate) memory: UnitMemory,
+    /// That of this node.
+    pub(crate) own_memory: UnitMemory,
+}
+
+/// The memory that a member can spare for one unit. Less memory compares as lower.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct UnitMemory {
+    pub(crate) bytes: u64,
+    pub(crate) node: NodeId,
+    /// Whether it follows from the member's real memory, instead of its quota.
+    pub(crate) is_measured: bool,
+}
+
+impl UnitLimits {
+    /// Those of one entry, with unlimited memory.
+    pub(crate) const DEFAULT: UnitLimits = UnitLimits {
+        bytes: UNIT_BYTES,
+        has_chains: false,
+        memory: UnitMemory::UNLIMITED,
+        own_memory: UnitMemory::UNLIMITED,
+    };
+
+    /// Whether a unit may have effects of this many bytes.
+    pub(super) fn check_effects(&self, bytes: usize) -> Result<(), Stop> {
+        match self.has_chains {
+            true if bytes > self.bytes => Err(Stop::UnitBytes(self.bytes)),
+            false if bytes > EFFECTS_BYTES_MAX => Err(Stop::EffectBytes),
+            _ => Ok(()),
+        }
+    }
+
+    /// `units-fit-memory`: whether a unit may take this many bytes until it is applied.
+    pub(super) fn check_memory(&self, bytes: u64) -> Result<(), Stop> {
+        if bytes <= self.memory.bytes { Ok(()) } else { Err(self.memory.refusal()) }
+    }
+
+    /// What a script's heap and a reply may each take. Only this node holds them, so the other members do not count.
+    fn working_bytes(&self) -> usize {
+        let half = usize::try_from(self.own_memory.bytes / 2).unwrap_or(usize::MAX);
+        half.max(if self.own_memory.is_measured { WORKING_BYTES_MIN } else { HEAP_BYTES })
+    }
+
+    /// `units-fit-memory`: whether a reply may grow to this many bytes. It is copied several times on its way to the client.
+    pub(super) fn check_reply(&self, bytes: usize) -> Result<(), Stop> {
+        if bytes <= self.working_bytes() { Ok(()) } else { Err(self.own_memory.refusal()) }
+    }
+
+    /// The limit of a script's heap.
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.bytes.saturating_mul(HEAP_PER_UNIT).min(self.working_bytes())
+    }
+
+    /// Why a script gets no more than that.
+    pub(super) fn heap_limit(&self) -> Stop {
+        match self.heap_bytes() {
+            bytes if bytes / HEAP_PER_UNIT < self.bytes => self.own_memory.refusal(),
+            bytes => Stop::HeapBytes(bytes),
+        }
+    }
+}
+
+impl UnitMemory {
+    pub(crate) const UNLIMITED: UnitMemory = UnitMemory { bytes: u64::MAX, node: NodeId(0), is_measured: false };
+
+    fn refusal(self) -> Stop {
+        let (bytes, node) = (round_size(self.bytes), self.node);
+        let more = if self.is_measured { "more memory" } else { "a higher --quota" };
+        Stop::OverQuota(format!(
+            "it needs more memory than the {bytes} that {node} can spare; work in smaller steps, delete keys, or give {node} \
+             {more}. {REMOVING_UNREAD}"
+        ))
+    }
+}
+
+/// What the leader has left for a program.
+#[derive(Clone, Copy)]
+pub(crate) struct EntryRoom<'a> {
+    /// Decides whether the program may have this cost.
+    pub(crate) admit: &'a dyn Fn(WriteCost, Allowance) -> Result<(), Stop>,
+    /// Bytes that the entry has left for effects and reply, at most [`UNIT_BYTES_MAX`].
+    pub(crate) entry_bytes: usize,
+    /// Whether the program has its turn in the slow queue, which a chain needs.
+    pub(crate) may_chain: &'a dyn Fn() -> bool,
+}
+
+/// A program up to the end of its present unit.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::kv) struct Progress {
+    pub(super) effect_bytes: usize,
+    pub(in crate::kv) reply_bytes: usize,
+    /// What the program adds to the usage; 0 if the present unit adds nothing.
+    pub(in crate::kv) data_bytes: u64,
+    pub(super) allowance: Allowance,
+    /// Whether an earlier unit has a part in the reply.
+    pub(super) has_earlier_units: bool,
+    /// Whether the present unit removes a key or an element, or is [marked](crate::program::View::mark_consuming).
+    pub(super) removes_data: bool,
+}
+
+impl EntryRoom<'_> {
+    /// Whether the log takes a reply beside these effects. If not, only the leader holds it.
+    pub(crate) fn logs_reply(&self, effect_bytes: usize, reply_bytes: usize, limits: &UnitLimits) -> bool {
+        fits(effect_bytes, reply_bytes, self.entry_bytes)
+            || (limits.has_chains && effect_bytes > 0 && effect_bytes + reply_bytes <= limits.bytes)
+    }
+
+    /// Decides whether the present unit may end.
+    pub(super) fn check(&self, progress: Progress, limits: &UnitLimits) -> Result<(), Stop> {
+        let Progress { effect_bytes, reply_bytes, data_bytes, .. } = progress;
+        let is_logged = self.logs_reply(effect_bytes, reply_bytes, limits);
+        let logged_bytes = if is_logged { reply_bytes } else { 0 };
+        let needs_own_entry = progress.has_earlier_units && !fits(effect_bytes, reply_bytes, self.entry_bytes);
+        let needs_chain = effect_bytes + logged_bytes > self.entry_bytes && limits.has_chains;
+        if needs_own_entry || needs_chain && !(self.may_chain)() {
+            Err(Stop::Later)
+        } else if is_logged || !progress.removes_data || effect_bytes == 0 {
+            // Nodes hold a longer reply beside the state.
+            let kept_bytes = if logged_bytes <= ANSWER_BYTES_MAX { logged_bytes } else { 0 };
+            let cost = WriteCost {
+                log_bytes: (COMMAND_HEAD_BYTES + effect_bytes + logged_bytes) as u64,
+                data_bytes,
+                reply_bytes: (REPLY_OVERHEAD_BYTES + kept_bytes) as u64,
+            };
+            (self.admit)(cost, progress.allowance)
+        } else if limits.has_chains {
+            Err(Stop::UnitBytes(limits.bytes))
+        } else if fits(effect_bytes, reply_bytes, UNIT_BYTES_MAX) {
+            Err(Stop::Later)
+        } else {
+            Err(Stop::ReplyBytes)
+        }
+    }
+}
+
+fn fits(effect_bytes: usize, reply_bytes: usize, entry_bytes: usize) -> bool {
+    reply_bytes <= ANSWER_BYTES_MAX && effect_bytes + reply_bytes <= entry_bytes
+}

@@ -1,0 +1,120 @@
+//! Large values in the answers of writes.
+//!
+//! `kept-replies-hold-no-large-value`: The reply that is kept for a repeat has a note in place of a large value, so its
+//! limits are those of version 3. Only a write that leaves the key unchanged may answer with such a value. So the node that
+//! sends the answer can take the value from the map, unless a later write has replaced it. No client gets a note.
+
+use crate::kv::data::stored::Stored;
+use crate::kv::state::State;
+use crate::kv::{ActionAnswer, ActionError, Answer, Op, Versioned};
+use synod_proto::kv::command::{SMALL_VALUE_BYTES_MAX, VALUE_BYTES_MAX};
+
+impl Stored {
+    pub(in crate::kv) fn is_large(&self) -> bool {
+        self.value().len() > SMALL_VALUE_BYTES_MAX
+    }
+
+    /// The value for a reply that is kept. The text of the note is part of the replicated state.
+    pub(in crate::kv) fn to_kept(&self) -> Versioned {
+        let mut kept = self.to_versioned();
+        if self.is_large() {
+            kept.value = format!("(synod: a value of {} bytes: read the key)", kept.value.len()).into();
+            kept.created = 0;
+        }
+        kept
+    }
+}
+
+impl State {
+    /// Replaces the notes in the answer to `op` by the values that are still current, up to [`VALUE_BYTES_MAX`] in all. A
+    /// `get` with any other note fails. Returns false if a note is left: the answer must not be sent then.
+    pub(crate) fn restore_large_values(&self, op: &Op<impl AsRef<[u8]>>, answer: &mut Answer) -> bool {
+        let current = |key: Option<&[u8]>, kept: &Versioned| {
+            self.store().get(key?).filter(|stored| stored.is_large() && stored.version() == kept.version)
+        };
+        match answer {
+            Answer::Exists { current: kept } | Answer::CasFailed { current: Some(kept) } if is_note(kept) => {
+                let Some(stored) = current(op.key().map(|key| key.as_ref()), kept) else { return false };
+                *kept = stored.to_versioned();
+            }
+            Answer::Txn(done) => {
+                let actions = match op {
+                    Op::Txn(txn) if done.held => &txn.then[..],
+                    Op::Txn(txn) => &txn.otherwise[..],
+                    _ => &[], // a settle names no key
+                };
+                let mut bytes = 0;
+                for (index, answer) in done.answers.iter_mut().enumerate() {
+                    if let ActionAnswer::Found { value, .. } = answer
+                        && is_note(value)
+                    {
+                        let stored = current(actions.get(index).map(|action| action.key().as_ref()), value);
+                        bytes += stored.map_or(0, |stored| stored.value().len());
+                        match stored.filter(|_| bytes <= VALUE_BYTES_MAX) {
+                            Some(stored) => *value = stored.to_versioned(),
+                            None => *answer = ActionAnswer::Failed(ActionError::TooLarge),
+                        }
+                    }
+                }
+            }
+            _ => {}
+        }
+        true
+    }
+}
+
+/// No key is created at revision 0.
+fn is_note(kept: &Versioned) -> bool {
+    kept.created == 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::testing::ClientLog;
+    use crate::kv::{Action, Refusal, Ttl, Txn};
+
+    /// Runs `actions` on values of `bytes` in `a` and in `k`, which has a lease. Returns the refusal, if any,
+    /// and checks that it has changed nothing.
+    fn refusal_of(version: u16, bytes: usize, actions: Vec<Action>) -> Option<Refusal> {
+        let txn = |actions: Vec<Action>| Op::Txn(Box::new(Txn::default().then(actions)));
+        let (mut log, value) = (ClientLog::new(), bytes::Bytes::from(vec![b'1'; bytes]));
+        log.upgrade(version);
+        log.write(txn(vec![
+            Action::Grant { lease: "lease".into(), ttl_ms: 60_000 },
+            Action::PutWithLease { key: "k".into(), value: value.clone(), lease: "lease".into() },
+            Action::put("a", value),
+        ]));
+        let revision = log.state.revision();
+        let refusal = log.try_write(txn(actions)).err();
+        assert!(refusal.is_none() || log.state.revision() == revision);
+        refusal
+    }
+
+    #[test]
+    fn a_transaction_that_would_destroy_a_value_which_it_cannot_return_is_refused_whole() {
+        let (key, lease) = (|| "k".into(), || "lease".into());
+        for (action, destroys) in [
+            (Action::del("k"), true),
+            (Action::put("k", ""), true),
+            (Action::PutWithLease { key: key(), value: key(), lease: lease() }, true),
+            (Action::SetRange { key: key(), offset: 0, part: key() }, true),
+            (Action::Expire { key: key(), ttl: Ttl::At(1) }, true),
+            (Action::Revoke { lease: lease() }, true),
+            (Action::Expire { key: key(), ttl: Ttl::Never }, false),
+            (Action::SetRange { key: key(), offset: 0, part: "".into() }, false),
+            (Action::Append { key: key(), suffix: key() }, false),
+            (Action::Add { key: key(), by: 1 }, false),
+            (Action::del("a"), false),
+        ] {
+            // A value above 1 MiB never fits, and the second one of 1 MiB no longer does.
+            for bytes in [SMALL_VALUE_BYTES_MAX + 1, SMALL_VALUE_BYTES_MAX] {
+                let first = (bytes == SMALL_VALUE_BYTES_MAX).then(|| Action::get("a"));
+                let actions = || first.iter().cloned().chain([Action::get("k"), action.clone()]).collect();
+                assert_eq!(refusal_of(5, bytes, actions()), destroys.then_some(Refusal::TooLarge), "{action:?}");
+                assert!(!destroys || refusal_of(4, bytes, actions()).is_none(), "old logs replay as they ran");
+            }
+        }
+        assert_eq!(refusal_of(5, SMALL_VALUE_BYTES_MAX, vec![Action::get("k"), Action::del("k")]), None);
+    }
+}

@@ -1,0 +1,13 @@
+//! The answers that a node takes from its state, without an entry in the log.
+//!
+//! * `pages`: the answers to queries. `txn`: transactions that only read.
+//! * `old_read`: queries at an old revision. `past`: changes with their previous values, times and authors.
+//! * `large_values`: the large values in the answer to a write, which its kept reply leaves out.
+//!
+//! Not here: when a node may answer a read (`machine::clients`).
+
+mod large_values;
+pub(super) mod old_read;
+pub(super) mod pages;
+pub(super) mod past;
+mod txn;

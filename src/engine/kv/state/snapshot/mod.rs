@@ -1,0 +1,516 @@
+//! A snapshot of the state as of one slot, taken in slices while later slots are applied.
+//!
+//! [`State::begin_snapshot`] fixes the slot. [`State::next_of_snapshot`] gives the items: configurations, the time of the last
+//! change, users, sessions by id, each with its owner and replies, then clients in the same way, then leases, then keys with
+//! their marks, each collection with its elements.
+//! `crate::kv::store` and [`crate::kv::clients::session`] keep what changes before it was given (copy on write).
+//! [`Loader`] builds a state from the items. Invariants:
+//! * `snapshot-is-one-slot`: The items are the state as of the slot in the summary, whatever is applied meanwhile.
+//!   Their digest is compared with the digest that the state had then, when they are given and when they are loaded.
+//! * `same-state-same-snapshot`: The same state gives the same items in the same order.
+//!
+//! Not here: bytes (`wire::state`), files (`storage::snapshot`).
+
+pub(super) mod cursor;
+mod take;
+
+use super::State;
+use crate::kv::clients::ClientRecords;
+use crate::kv::clients::session::Sessions;
+use crate::kv::clients::users::Users;
+use crate::kv::collection::Collection;
+use crate::kv::data::expiry::{Expiry, LeaseNumber};
+use crate::kv::data::item::{ClientHead, CollectionHead, Item, LeaseHead, Mismatch, SessionHead, Summary};
+use crate::kv::data::mark::Mark;
+use crate::kv::data::stored::Stored;
+use crate::kv::digest::{self, DataParts, content_of};
+use crate::kv::store::calendar::Calendar;
+use crate::kv::store::{Store, stored};
+use crate::kv::tables::key::Key;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+use synod_paxos::ids::LogTime;
+use synod_paxos::rules::Rules;
+use synod_paxos::{Configuration, Configurations};
+use synod_proto::kv::UserNumber;
+use synod_proto::kv::command::{Done, ValueRef};
+
+/// Keys that are inserted together.
+const KEYS_TOGETHER: usize = 256;
+
+/// Why items are not a valid state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LoadError {
+    /// An item that cannot follow the previous one.
+    Order,
+    /// More or fewer items than the summary states.
+    Count {
+        /// Such as `keys`, `sessions` or `replies`.
+        what: &'static str,
+        /// The stated number.
+        stated: u64,
+        /// The actual number.
+        found: u64,
+    },
+    /// Another digest than the stated one.
+    Content(Mismatch),
+}
+
+/// The session or client that replies belong to, in the order of a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum RecordId {
+    Session(u128),
+    Client(u128),
+}
+
+/// The times that a snapshot has named so far.
+#[derive(Debug, Default)]
+struct Marks {
+    last_change_ms: u64,
+    /// That of the next keys.
+    next: Mark,
+}
+
+impl Marks {
+    fn set_last_change(&mut self, unix_ms: u64) -> bool {
+        std::mem::replace(&mut self.last_change_ms, unix_ms) == 0
+    }
+
+    /// Returns false if no earlier change can have made this mark.
+    fn set_next(&mut self, mark: Mark, users: &Users) -> bool {
+        self.next = mark;
+        mark.unix_ms() <= self.last_change_ms && usize::from(mark.user().0) <= users.len()
+    }
+}
+
+/// Builds a state from items.
+#[derive(Debug)]
+pub struct Loader {
+    summary: Summary,
+    store: Store,
+    sessions: Sessions,
+    clients: ClientRecords,
+    configurations: Configurations,
+    users: Users,
+    /// The last session or client, and the number of its replies that are missing.
+    open: Option<(RecordId, usize)>,
+    marks: Marks,
+    /// Keys that are not inserted yet.
+    keys: Vec<(Key, Stored)>,
+    /// The last collection, while elements are missing.
+    collection: Option<(Box<[u8]>, CollectionHead, Collection)>,
+    /// Keys that the store reserves space for.
+    keys_expected: usize,
+    rules: Rules,
+}
+
+/// Checks order, number and digest of items without keeping them.
+#[derive(Debug)]
+pub struct Checker {
+    summary: Summary,
+    sum: u64,
+    configurations: Configurations,
+    users: Users,
+    keys: u64,
+    sessions: u64,
+    clients: u64,
+    bytes: u64,
+    /// The last session or client, the number of its replies that are missing, and the number of its last reply.
+    open: Option<(RecordId, usize, Option<u64>)>,
+    last_key: Option<Box<[u8]>>,
+    marks: Marks,
+    /// The numbers of the leases, ascending.
+    leases: Vec<LeaseNumber>,
+    lease_ids: BTreeSet<Box<[u8]>>,
+    parts: DataParts,
+    /// The number of missing elements of the last collection, and its last subkey.
+    elements: (u64, Option<Box<[u8]>>),
+}
+
+impl Loader {
+    /// Begins to load the state that `summary` describes into `empty`, a state without any changes.
+    pub fn new(summary: Summary, empty: State) -> Loader {
+        let (store, sessions, clients, rules) = empty.into_parts();
+        Loader {
+            summary,
+            store,
+            sessions,
+            clients,
+            configurations: Configurations::default(),
+            users: Users::default(),
+            open: None,
+            marks: Marks::default(),
+            keys: Vec::new(),
+            collection: None,
+            keys_expected: 0,
+            rules,
+        }
+    }
+
+    /// Reserves space for this number of keys, in steps of some hundred keys. There may be fewer or more.
+    #[must_use]
+    pub fn expecting(mut self, keys: usize) -> Loader {
+        self.keys_expected = keys;
+        self
+    }
+
+    /// The summary of the state.
+    pub fn summary(&self) -> &Summary {
+        &self.summary
+    }
+
+    /// Adds the next item.
+    ///
+    /// # Errors
+    /// [`LoadError::Order`], [`LoadError::Count`]. The loader must not be used after one.
+    pub fn add(&mut self, item: Item) -> Result<(), LoadError> {
+        match item {
+            Item::Element { subkey, value } => self.add_element(&subkey, &value),
+            _ if self.collection.is_some() => Err(LoadError::Order),
+            Item::Collection { key, head } => {
+                self.collection = Some((key, head, Collection::new(head.kind)));
+                self.close_collection()
+            }
+            Item::Configuration(configuration) => self.add_configuration(configuration),
+            Item::User { number, name } => self.add_user(number, &name),
+            Item::Owner(owner) => self.add_owner(owner),
+            Item::LastChange { unix_ms } => self.marks.set_last_change(unix_ms).then_some(()).ok_or(LoadError::Order),
+            Item::Mark(mark) => self.marks.set_next(mark, &self.users).then_some(()).ok_or(LoadError::Order),
+            Item::Session(head) => self.add_session(&head),
+            Item::Client(head) => self.add_client(&head),
+            Item::Reply { number, valid_until, done } => self.add_reply(number, valid_until, done),
+            Item::Lease { id, head } => self.add_lease(&id, head),
+            Item::Key { key, value, expiry } => self.add_key(&key, value.view(), None, expiry),
+        }
+    }
+
+    fn add_configuration(&mut self, configuration: Arc<Configuration>) -> Result<(), LoadError> {
+        let is_first = self.open.is_none() && !self.has_data();
+        let is_loaded = is_first && self.configurations.load(self.summary.slot, configuration);
+        if is_loaded { Ok(()) } else { Err(LoadError::Order) }
+    }
+
+    fn add_user(&mut self, number: UserNumber, name: &str) -> Result<(), LoadError> {
+        let is_loaded = self.open.is_none() && !self.has_data() && self.users.load(number, name);
+        if is_loaded { Ok(()) } else { Err(LoadError::Order) }
+    }
+
+    fn add_owner(&mut self, owner: UserNumber) -> Result<(), LoadError> {
+        match self.open.filter(|_| self.users.name(owner).is_some() && !self.has_data()) {
+            Some((RecordId::Session(id), _)) => self.sessions.load_owner(id, owner),
+            Some((RecordId::Client(id), _)) => self.clients.load_owner(id, owner),
+            None => return Err(LoadError::Order),
+        }
+        Ok(())
+    }
+
+    fn add_session(&mut self, head: &SessionHead) -> Result<(), LoadError> {
+        self.open(RecordId::Session(head.session.id), head.replies)?;
+        self.sessions.load(head);
+        Ok(())
+    }
+
+    fn add_client(&mut self, head: &ClientHead) -> Result<(), LoadError> {
+        self.open(RecordId::Client(head.id), head.replies)?;
+        self.clients.load(head, self.summary.slot);
+        Ok(())
+    }
+
+    /// Begins the replies of a session or client.
+    fn open(&mut self, record: RecordId, replies: usize) -> Result<(), LoadError> {
+        let last = self.open.map(|(last, _)| last);
+        self.close_replies()?;
+        if self.has_data() || last.is_some_and(|last| record <= last) {
+            return Err(LoadError::Order);
+        }
+        self.open = Some((record, replies));
+        Ok(())
+    }
+
+    fn add_reply(&mut self, number: u64, valid_until: Option<LogTime>, done: Done) -> Result<(), LoadError> {
+        let Some((record, left)) = self.open.as_mut().filter(|(_, left)| *left > 0) else {
+            return Err(LoadError::Order);
+        };
+        *left -= 1;
+        let is_loaded = match (*record, valid_until) {
+            (RecordId::Session(id), None) => self.sessions.load_reply(id, number, done),
+            (RecordId::Client(id), Some(until)) => self.clients.load_reply(id, number, until, done),
+            _ => false,
+        };
+        if is_loaded { Ok(()) } else { Err(LoadError::Order) }
+    }
+
+    fn add_lease(&mut self, id: &[u8], head: LeaseHead) -> Result<(), LoadError> {
+        self.close_replies()?;
+        let is_loaded = self.last_key().is_none() && self.store.load_lease(id, head);
+        if is_loaded { Ok(()) } else { Err(LoadError::Order) }
+    }
+
+    fn has_data(&self) -> bool {
+        self.last_key().is_some() || self.store.leases().len() > 0
+    }
+
+    fn add_element(&mut self, subkey: &[u8], value: &[u8]) -> Result<(), LoadError> {
+        let (_, _, collection) = self.collection.as_mut().ok_or(LoadError::Order)?;
+        if collection.elements().last().is_some_and(|(last, _)| last >= subkey) {
+            return Err(LoadError::Order);
+        }
+        collection.insert(subkey, value);
+        self.close_collection()
+    }
+
+    /// Adds the last collection if it has all its elements.
+    fn close_collection(&mut self) -> Result<(), LoadError> {
+        let complete =
+            self.collection.take_if(|(_, head, collection)| collection.elements().len() as u64 == head.elements);
+        let Some((key, head, collection)) = complete else {
+            return Ok(());
+        };
+        let revisions = ValueRef { value: b"", created: head.created, version: head.version };
+        self.add_key(&key, revisions, Some(collection), head.expiry)
+    }
+
+    fn add_key(
+        &mut self,
+        key: &[u8],
+        value: ValueRef<'_>,
+        collection: Option<Collection>,
+        expiry: Option<Expiry>,
+    ) -> Result<(), LoadError> {
+        self.close_replies()?;
+        let is_behind = self.last_key().is_none_or(|last| last < key);
+        let is_sane = value.created <= value.version && value.version <= self.summary.revision;
+        let lease = expiry.and_then(|expiry| expiry.lifetime().lease());
+        let lacks_lease = lease.is_some_and(|number| self.store.leases().get(number).is_none());
+        if !is_behind || !is_sane || lacks_lease {
+            return Err(LoadError::Order);
+        }
+        self.keys.push((key.into(), stored(key, value, collection, expiry, self.marks.next)));
+        if self.keys.len() == KEYS_TOGETHER {
+            self.insert_keys();
+        }
+        Ok(())
+    }
+
+    /// The highest key so far.
+    fn last_key(&self) -> Option<&[u8]> {
+        let last = self.keys.last().map(|(key, _)| &**key);
+        last.or_else(|| self.store.last_key())
+    }
+
+    /// Inserts the collected keys. Also reserves the next part of the space, so that no turn reserves all of it.
+    fn insert_keys(&mut self) {
+        let part = self.store.keys() / KEYS_TOGETHER;
+        self.store.reserve(part, self.keys_expected);
+        self.store.load(self.keys.drain(..));
+    }
+
+    fn close_replies(&self) -> Result<(), LoadError> {
+        match self.open {
+            Some((_, left)) if left > 0 => Err(LoadError::Count { what: "replies", stated: left as u64, found: 0 }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the state after the last item.
+    pub fn finish(mut self) -> Result<State, LoadError> {
+        self.close_replies()?;
+        self.insert_keys();
+        let counts = [
+            ("keys", self.summary.keys, self.store.keys() as u64),
+            ("sessions", self.summary.sessions, self.sessions.len() as u64),
+            ("clients", self.summary.clients, self.clients.len() as u64),
+            ("bytes", self.summary.bytes, self.store.bytes()),
+        ];
+        for (what, stated, found) in counts {
+            if stated != found {
+                return Err(LoadError::Count { what, stated, found });
+            }
+        }
+        let stated = self.summary.content;
+        let today = (self.summary.log_time, self.summary.timeline.unix_ms);
+        self.store.calendar = Calendar::loaded(self.marks.last_change_ms, today);
+        let state = State::loaded(
+            &self.summary,
+            self.store,
+            self.sessions,
+            self.clients,
+            (self.configurations, self.users),
+            self.rules,
+        );
+        match state.content() {
+            found if found == stated => Ok(state),
+            found => Err(LoadError::Content(Mismatch { stated, found })),
+        }
+    }
+}
+
+impl Checker {
+    /// Begins to check the items of the state that `summary` describes.
+    pub fn new(summary: Summary) -> Checker {
+        Checker {
+            summary,
+            sum: 0,
+            configurations: Configurations::default(),
+            users: Users::default(),
+            keys: 0,
+            sessions: 0,
+            clients: 0,
+            bytes: 0,
+            open: None,
+            last_key: None,
+            marks: Marks::default(),
+            leases: Vec::new(),
+            lease_ids: BTreeSet::new(),
+            parts: DataParts::default(),
+            elements: (0, None),
+        }
+    }
+
+    /// Checks the next item.
+    ///
+    /// # Errors
+    /// [`LoadError::Order`]. The checker must not be used after one.
+    pub fn add(&mut self, item: &Item) -> Result<(), LoadError> {
+        self.sum = self.sum.wrapping_add(self.parts.next(item.as_ref()));
+        let is_in_place = match item {
+            Item::Element { subkey, value } => self.add_element(subkey, value),
+            _ if self.elements.0 > 0 => false,
+            Item::Collection { key, head } => {
+                self.elements = (head.elements, None);
+                self.add_key(key, 0, (head.created, head.version)) && self.has_lease_of(head.expiry)
+            }
+            Item::Configuration(configuration) => {
+                self.sum = self.sum.wrapping_add(digest::of_configuration(configuration));
+                let is_first = self.open.is_none() && !self.has_data();
+                is_first && self.configurations.load(self.summary.slot, Arc::clone(configuration))
+            }
+            Item::User { number, name } => self.open.is_none() && !self.has_data() && self.users.load(*number, name),
+            Item::Owner(owner) => self.add_owner(*owner),
+            Item::LastChange { unix_ms } => self.marks.set_last_change(*unix_ms),
+            Item::Mark(mark) => self.marks.set_next(*mark, &self.users),
+            Item::Session(head) => {
+                self.sessions += 1;
+                self.open(RecordId::Session(head.session.id), head.replies, digest::of_session(head))
+            }
+            Item::Client(head) => {
+                self.clients += 1;
+                self.open(RecordId::Client(head.id), head.replies, digest::of_client(head))
+            }
+            Item::Reply { number, valid_until, done } => self.add_reply(*number, *valid_until, done),
+            Item::Lease { id, head } => self.add_lease(id, head.number),
+            Item::Key { key, value, expiry } => {
+                self.add_key(key, value.value.len(), (value.created, value.version)) && self.has_lease_of(*expiry)
+            }
+        };
+        if is_in_place { Ok(()) } else { Err(LoadError::Order) }
+    }
+
+    fn open(&mut self, record: RecordId, replies: usize, digest: u64) -> bool {
+        let is_behind = self.open.is_none_or(|(last, left, _)| left == 0 && last < record);
+        self.open = Some((record, replies, None));
+        self.sum = self.sum.wrapping_add(digest);
+        is_behind && !self.has_data()
+    }
+
+    fn has_data(&self) -> bool {
+        self.last_key.is_some() || !self.leases.is_empty()
+    }
+
+    fn add_owner(&mut self, owner: UserNumber) -> bool {
+        let Some((RecordId::Session(id) | RecordId::Client(id), ..)) = self.open else {
+            return false;
+        };
+        self.sum = self.sum.wrapping_add(digest::of_owner(id, owner));
+        self.users.name(owner).is_some() && !self.has_data()
+    }
+
+    fn add_lease(&mut self, id: &[u8], number: LeaseNumber) -> bool {
+        let is_behind = self.leases.last().is_none_or(|last| *last < number);
+        self.leases.push(number);
+        let is_new = self.lease_ids.insert(id.into());
+        is_behind && is_new && self.last_key.is_none() && self.open.is_none_or(|(_, left, _)| left == 0)
+    }
+
+    fn has_lease_of(&self, expiry: Option<Expiry>) -> bool {
+        let lease = expiry.and_then(|expiry| expiry.lifetime().lease());
+        lease.is_none_or(|number| self.leases.binary_search(&number).is_ok())
+    }
+
+    fn add_reply(&mut self, number: u64, valid_until: Option<LogTime>, done: &Done) -> bool {
+        let Some((record, left, last)) = self.open.as_mut().filter(|(_, left, _)| *left > 0) else {
+            return false;
+        };
+        *left -= 1;
+        let is_behind = last.replace(number).is_none_or(|last| last < number);
+        let (id, is_of_record) = match *record {
+            RecordId::Session(id) => (id, valid_until.is_none()),
+            RecordId::Client(id) => (id, valid_until.is_some()),
+        };
+        self.sum = self.sum.wrapping_add(digest::of_reply(id, number, valid_until, done));
+        is_behind && is_of_record && self.last_key.is_none()
+    }
+
+    fn add_element(&mut self, subkey: &[u8], value: &[u8]) -> bool {
+        let (left, last) = &mut self.elements;
+        let is_in_place = *left > 0 && last.as_deref().is_none_or(|last| last < subkey);
+        (*left, *last) = (left.saturating_sub(1), Some(subkey.into()));
+        self.bytes += (subkey.len() + value.len()) as u64;
+        is_in_place
+    }
+
+    fn add_key(&mut self, key: &[u8], value_bytes: usize, (created, version): (u64, u64)) -> bool {
+        let is_behind = self.last_key.as_ref().is_none_or(|last| **last < *key);
+        let has_all_replies = self.open.is_none_or(|(_, left, _)| left == 0);
+        let is_sane = created <= version && version <= self.summary.revision;
+        self.last_key = Some(key.into());
+        self.keys += 1;
+        self.bytes += (key.len() + value_bytes) as u64;
+        is_behind && has_all_replies && is_sane
+    }
+
+    /// The summary of the items, after the last one: counts and digest are computed, and the position in the log is the
+    /// stated one.
+    pub fn found(&self) -> Summary {
+        let stated = self.summary;
+        Summary {
+            content: content_of(self.sum, &stated),
+            keys: self.keys,
+            sessions: self.sessions,
+            clients: self.clients,
+            bytes: self.bytes,
+            ..stated
+        }
+    }
+
+    /// Checks, after the last item, that the items match the summary.
+    pub fn finish(&self) -> Result<(), LoadError> {
+        let (stated, found) = (self.summary, self.found());
+        let counts = [
+            ("keys", stated.keys, found.keys),
+            ("sessions", stated.sessions, found.sessions),
+            ("clients", stated.clients, found.clients),
+            ("bytes", stated.bytes, found.bytes),
+        ];
+        for (what, stated, found) in counts {
+            if stated != found {
+                return Err(LoadError::Count { what, stated, found });
+            }
+        }
+        let (stated, found) = (stated.content, found.content);
+        if stated == found { Ok(()) } else { Err(LoadError::Content(Mismatch { stated, found })) }
+    }
+}
+
+impl fmt::Display for LoadError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            LoadError::Order => f.write_str("an item that cannot stand behind the one before it"),
+            LoadError::Count { what, stated, found } => write!(f, "{found} {what}, stated are {stated}"),
+            LoadError::Content(mismatch) => mismatch.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for LoadError {}

@@ -1,0 +1,133 @@
+//! A snapshot of the map that is being read while the map changes.
+//!
+//! The store hands over the old version of each key that it changes before the snapshot has reached it. A collection is
+//! read from a clone, element by element, so no slice depends on its size.
+
+use crate::kv::collection::Collection;
+use crate::kv::collection::tree::Garbage;
+use crate::kv::data::item::ItemRef;
+use crate::kv::data::mark::Mark;
+use crate::kv::data::stored::Stored;
+use crate::kv::tables::key::Key;
+use crate::kv::tables::ordered_map::OrderedMap;
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+/// The number of bytes that a skipped key counts in a slice of a snapshot, so that no slice skips too many keys.
+const SKIP_BYTES: usize = 64;
+
+/// Keys up to `passed` were read. `kept` has the old versions of later keys that have changed since: at most the whole
+/// old map.
+#[derive(Clone, Debug)]
+pub(in crate::kv) struct MapCut {
+    /// The store's revision at the beginning. Keys with a higher version have changed since.
+    revision: u64,
+    passed: Option<Key>,
+    kept: BTreeMap<Key, Stored>,
+    /// The collection of the last key, and the rank of its next element, until all of them were read.
+    open: Option<(Collection, usize)>,
+    /// That of the last key.
+    mark: Mark,
+}
+
+/// One slice of a snapshot.
+struct Slice<'g> {
+    give: &'g mut dyn FnMut(ItemRef<'_>) -> usize,
+    bytes_left: usize,
+    mark: &'g mut Mark,
+}
+
+impl MapCut {
+    pub(in crate::kv) fn new(revision: u64) -> MapCut {
+        MapCut { revision, passed: None, kept: BTreeMap::new(), open: None, mark: Mark::NONE }
+    }
+
+    /// Whether the snapshot contains this version of a key, and has not read it yet.
+    pub(in crate::kv) fn needs(&self, key: &[u8], stored: &Stored) -> bool {
+        self.passed.as_deref().is_none_or(|passed| key > passed) && stored.version() <= self.revision
+    }
+
+    /// Keeps a version that the snapshot [needs](MapCut::needs).
+    pub(in crate::kv) fn keep(&mut self, key: &[u8], old: Stored) {
+        self.kept.insert(key.into(), old);
+    }
+
+    /// Passes the next items to `give`, in order, until the sizes that it returns reach `bytes_max`. Returns whether there
+    /// are more.
+    pub(in crate::kv) fn next(
+        &mut self,
+        map: &OrderedMap<Key, Stored>,
+        garbage: &mut Garbage,
+        bytes_max: usize,
+        give: &mut dyn FnMut(ItemRef<'_>) -> usize,
+    ) -> bool {
+        let bytes_left = bytes_max;
+        let mut slice = Slice { give, bytes_left, mark: &mut self.mark };
+        let from = self.passed.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        let mut present = map.range::<[u8]>((from, Bound::Unbounded)).peekable();
+        loop {
+            if let Some((collection, rank)) = &mut self.open
+                && slice.add_elements(collection, rank)
+                && let Some((collection, _)) = self.open.take()
+            {
+                collection.retire(garbage);
+            }
+            if slice.bytes_left == 0 {
+                return true;
+            }
+            let is_kept = match (present.peek(), self.kept.first_key_value()) {
+                (None, None) => return false,
+                (Some((key, _)), Some((kept, _))) => kept <= *key,
+                (present, _) => present.is_none(),
+            };
+            if is_kept && let Some((key, stored)) = self.kept.pop_first() {
+                present.next_if(|(present, _)| **present == key);
+                self.open = slice.add_key(&key, &stored);
+                self.passed = Some(key);
+            } else if let Some((key, stored)) = present.next() {
+                match stored.version() <= self.revision {
+                    true => self.open = slice.add_key(key, stored),
+                    false => slice.count(SKIP_BYTES),
+                }
+                self.passed = Some(key.clone());
+            }
+        }
+    }
+
+    /// Ends the snapshot early.
+    pub(in crate::kv) fn retire(self, garbage: &mut Garbage) {
+        let kept = self.kept.into_values().filter_map(Stored::into_collection);
+        let open = self.open.map(|(collection, _)| collection);
+        kept.chain(open).for_each(|collection| collection.retire(garbage));
+    }
+}
+
+impl Slice<'_> {
+    fn count(&mut self, bytes: usize) {
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+    }
+
+    /// Returns the collection whose elements must follow.
+    fn add_key(&mut self, key: &[u8], stored: &Stored) -> Option<(Collection, usize)> {
+        if std::mem::replace(self.mark, stored.mark()) != stored.mark() {
+            let bytes = (self.give)(ItemRef::Mark(stored.mark()));
+            self.count(bytes);
+        }
+        let bytes = (self.give)(stored.item(key));
+        self.count(bytes);
+        stored.collection().map(|collection| (collection.clone(), 0))
+    }
+
+    /// Adds elements from `rank` on, and advances it. Returns whether the last one was added.
+    fn add_elements(&mut self, collection: &Collection, rank: &mut usize) -> bool {
+        for (subkey, value) in collection.elements().ranks(*rank..usize::MAX) {
+            if self.bytes_left == 0 {
+                return false;
+            }
+            let bytes = (self.give)(ItemRef::Element { subkey, value });
+            self.count(bytes);
+            *rank += 1;
+        }
+        true
+    }
+}

@@ -1,0 +1,204 @@
+//! What an effect does to its key.
+//!
+//! `effects-have-one-meaning`: [`apply`] is the only function that interprets effects. The leader's overlay and every
+//! node's state both use it, so they agree. It skips an effect that does not fit, and never panics.
+//!
+//! Not here: where drafts are kept ([`crate::kv::programs::overlay`] at the leader, [`super::staged`] while an entry is applied).
+
+use super::leases::Leases;
+use crate::kv::collection::Collection;
+use crate::kv::collection::tree::Garbage;
+use crate::kv::data::expiry::Lifetime;
+use crate::kv::data::stored::Stored;
+use crate::kv::tables::ordered_map::Place;
+use crate::program::{Found, Value};
+use bytes::{Bytes, BytesMut};
+use synod_paxos::LogTime;
+use synod_proto::kv::effect::{Deadline, Effect};
+
+/// A key that effects are changing. It has no revisions yet.
+#[derive(Clone, Debug)]
+pub(in crate::kv) struct Draft {
+    pub(in crate::kv) content: Content,
+    pub(in crate::kv) lifetime: Option<Lifetime>,
+}
+
+#[derive(Clone, Debug)]
+pub(in crate::kv) enum Content {
+    String(Bytes),
+    Collection(Collection),
+}
+
+/// A key while the effects of one program are applied to the store.
+#[derive(Clone, Debug)]
+pub(in crate::kv) struct Staging {
+    pub(in crate::kv) draft: Option<Draft>,
+    /// An effect removed the key, so it counts as created now, also if the store has it.
+    pub(super) was_removed: bool,
+}
+
+/// A key that has been searched for among the drafts. It is valid until the next change.
+#[derive(Clone, Copy)]
+pub(in crate::kv) struct Located<'k> {
+    pub(in crate::kv) key: &'k [u8],
+    /// `None`: it has no draft, so the store decides.
+    pub(in crate::kv) place: Option<Place>,
+}
+
+/// Keys that effects can change.
+pub(in crate::kv) trait Drafts {
+    fn locate<'k>(&mut self, key: &'k [u8]) -> Located<'k>;
+
+    /// The key, unless it is absent or due.
+    fn find(&self, at: Located<'_>) -> Option<Found<'_>>;
+
+    /// A copy of a key that [`Drafts::find`] finds.
+    fn copy(&self, at: Located<'_>) -> Option<Draft>;
+
+    /// A key that [`Drafts::find`] finds, to change it in place.
+    fn edit(&mut self, at: Located<'_>) -> Option<&mut Draft>;
+
+    /// Replaces or removes a key.
+    fn set(&mut self, at: Located<'_>, draft: Option<Draft>);
+
+    /// Sets an element of a collection that [`Drafts::find`] finds.
+    fn insert(&mut self, at: Located<'_>, subkey: &[u8], value: &[u8]);
+
+    /// Removes elements that exist in such a collection.
+    fn cut(&mut self, at: Located<'_>, rank: usize, count: usize);
+}
+
+/// Drops a draft, or leaves that to `garbage` if it is a large collection.
+pub(in crate::kv) fn retire(draft: Option<Draft>, garbage: &mut Garbage) {
+    if let Some(Content::Collection(collection)) = draft.map(|draft| draft.content) {
+        collection.retire(garbage);
+    }
+}
+
+/// Applies `effect`, which has passed [`Effect::check`], to its [changed key](Effect::changed_key).
+#[inline]
+pub(in crate::kv) fn apply(effect: Effect<'_>, key: Located<'_>, keys: &mut impl Drafts) {
+    let found = keys.find(key);
+    let kept = found.and_then(|found| found.lifetime());
+    let resolve = |deadline| match deadline {
+        Deadline::Never => None,
+        Deadline::At(time) => Some(Lifetime::Until(time)),
+        Deadline::Keep => kept,
+    };
+    let new = |content, lifetime| Some(Draft { content, lifetime });
+    match (effect, found.map(|found| found.value)) {
+        (Effect::Put { value, deadline, .. }, _) => {
+            let value = Bytes::copy_from_slice(value);
+            keys.set(key, new(Content::String(value), resolve(deadline)));
+        }
+        (Effect::Write { offset, part, .. }, None) => {
+            keys.set(key, new(Content::String(written(Bytes::new(), offset, part)), None));
+        }
+        (Effect::Write { offset, part, .. }, Some(Value::String(_))) => {
+            if let Some(Content::String(value)) = keys.edit(key).map(|draft| &mut draft.content) {
+                *value = written(std::mem::take(value), offset, part);
+            }
+        }
+        (Effect::SetDeadline { deadline, .. }, Some(_)) => {
+            if let Some(draft) = keys.edit(key) {
+                draft.lifetime = resolve(deadline);
+            }
+        }
+        (Effect::Remove { .. }, Some(_)) => keys.set(key, None),
+        (Effect::Copy { from, .. }, _) => {
+            let from = keys.locate(from);
+            // The copy gets the present deadline of a lease, but does not join it: that takes a right to the lease.
+            if let Some(deadline) = keys.find(from).map(|found| found.deadline)
+                && let Some(copy) = keys.copy(from)
+            {
+                keys.set(key, new(copy.content, deadline.map(Lifetime::Until)));
+            }
+        }
+        (Effect::Create { kind, .. }, _) => keys.set(key, new(Content::Collection(Collection::new(kind)), None)),
+        (Effect::Insert { subkey, value, .. }, Some(Value::Collection { .. })) => keys.insert(key, subkey, value),
+        (Effect::Cut { rank, count, .. }, Some(Value::Collection { elements, .. })) => {
+            let count = count.min((elements.len() as u64).saturating_sub(rank));
+            if count > 0 {
+                keys.cut(key, rank as usize, count as usize);
+            }
+        }
+        (
+            Effect::Write { .. }
+            | Effect::SetDeadline { .. }
+            | Effect::Remove { .. }
+            | Effect::Insert { .. }
+            | Effect::Cut { .. }
+            | Effect::Publish { .. }
+            | Effect::ShardPublish { .. }
+            | Effect::Event { .. },
+            _,
+        ) => {}
+    }
+}
+
+/// `value` with `part` at `offset`. Copies `value` only if it is shared.
+fn written(value: Bytes, offset: u32, part: &[u8]) -> Bytes {
+    let mut value = BytesMut::from(value);
+    let (start, end) = (offset as usize, offset as usize + part.len());
+    value.resize(value.len().max(end), 0);
+    value[start..end].copy_from_slice(part);
+    value.freeze()
+}
+
+impl Draft {
+    /// A copy of a stored key.
+    pub(in crate::kv) fn of(stored: &Stored) -> Draft {
+        Draft {
+            content: match stored.collection() {
+                Some(collection) => Content::Collection(collection.clone()),
+                None => Content::String(stored.to_versioned().value),
+            },
+            lifetime: stored.lifetime(),
+        }
+    }
+
+    pub(in crate::kv) fn collection(&mut self) -> Option<&mut Collection> {
+        match &mut self.content {
+            Content::Collection(collection) => Some(collection),
+            Content::String(_) => None,
+        }
+    }
+
+    pub(in crate::kv) fn value(&self) -> Value<'_> {
+        match &self.content {
+            Content::String(value) => Value::String(value),
+            Content::Collection(collection) => collection.into(),
+        }
+    }
+
+    #[inline]
+    pub(in crate::kv) fn found(&self, leases: &Leases) -> Found<'_> {
+        Found::new(self.value(), self.lifetime, leases)
+    }
+}
+
+impl<'a> From<&'a Collection> for Value<'a> {
+    fn from(collection: &'a Collection) -> Value<'a> {
+        Value::Collection { kind: collection.kind(), elements: collection.elements() }
+    }
+}
+
+impl<'a> Found<'a> {
+    #[inline]
+    pub(in crate::kv) fn new(value: Value<'a>, lifetime: Option<Lifetime>, leases: &Leases) -> Found<'a> {
+        Found {
+            value,
+            deadline: lifetime.map(|lifetime| leases.deadline(lifetime)),
+            lease: lifetime.and_then(Lifetime::lease),
+        }
+    }
+
+    fn lifetime(&self) -> Option<Lifetime> {
+        self.lease.map(Lifetime::Leased).or(self.deadline.map(Lifetime::Until))
+    }
+
+    /// Whether its deadline has passed at `now`.
+    pub(in crate::kv) fn is_due(&self, now: LogTime) -> bool {
+        self.deadline.is_some_and(|deadline| deadline <= now)
+    }
+}

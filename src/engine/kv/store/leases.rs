@@ -1,0 +1,229 @@
+//! The leases of a store, and the keys that are attached to each. Invariants:
+//! * `lease-ends-whole`: A lease and all of its keys are removed together, in one revision. Until then they have one
+//!   deadline, so they also become absent together.
+//! * An attached key stores the number of its lease in place of a deadline. So a keep-alive changes no key.
+//!
+//! Not here: the actions on leases ([`super::txn::lease_actions`]), and the removal of their keys ([`super`]).
+
+use crate::kv::data::expiry::{Expiry, LeaseNumber, Lifetime};
+use crate::kv::data::item::{ItemRef, LeaseHead};
+use crate::kv::digest;
+use crate::kv::tables::key::Key;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use synod_paxos::LogTime;
+
+/// The bytes that a skipped lease counts in a slice of a snapshot, so that no slice skips too many.
+const SKIP_BYTES: usize = 64;
+
+/// One lease.
+#[derive(Clone, Debug)]
+pub(in crate::kv) struct Lease {
+    pub(in crate::kv) id: Key,
+    pub(in crate::kv) head: LeaseHead,
+    pub(in crate::kv) size: Size,
+    /// Tells it from every earlier lease in this node's history. Ids and numbers may be used again. It is not replicated.
+    pub(in crate::kv) serial: u64,
+}
+
+/// The number of some keys, and the bytes of their names.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::kv) struct Size {
+    pub(in crate::kv) keys: usize,
+    pub(in crate::kv) bytes: usize,
+}
+
+/// All leases.
+#[derive(Clone, Debug, Default)]
+pub(in crate::kv) struct Leases {
+    by_number: BTreeMap<LeaseNumber, Lease>,
+    numbers: BTreeMap<Key, LeaseNumber>,
+    /// The order of expiry.
+    deadlines: BTreeSet<(LogTime, LeaseNumber)>,
+    attached: BTreeSet<(LeaseNumber, Key)>,
+    id_bytes: u64,
+    /// The sum of their digests. Those of the keys cover the attachments.
+    content: u64,
+    cut: Option<Cut>,
+    last_serial: u64,
+}
+
+/// A snapshot that is being read.
+#[derive(Clone, Debug, Default)]
+struct Cut {
+    /// Leases below this number were read.
+    next: LeaseNumber,
+    /// What the snapshot has for later numbers that have changed since; `None`: no lease.
+    kept: BTreeMap<LeaseNumber, Option<Lease>>,
+}
+
+impl Leases {
+    pub(in crate::kv) fn len(&self) -> usize {
+        self.by_number.len()
+    }
+
+    /// Number of keys that have a lease.
+    pub(in crate::kv) fn attached_keys(&self) -> usize {
+        self.attached.len()
+    }
+
+    pub(in crate::kv) fn id_bytes(&self) -> u64 {
+        self.id_bytes
+    }
+
+    pub(in crate::kv) fn content(&self) -> u64 {
+        self.content
+    }
+
+    pub(in crate::kv) fn get(&self, number: LeaseNumber) -> Option<&Lease> {
+        self.by_number.get(&number)
+    }
+
+    pub(in crate::kv) fn find(&self, id: &[u8]) -> Option<&Lease> {
+        self.get(*self.numbers.get(id)?)
+    }
+
+    /// The leases whose ids are within the bounds, in order.
+    pub(in crate::kv) fn range(&self, bounds: (Bound<&[u8]>, Bound<&[u8]>)) -> impl DoubleEndedIterator<Item = &Lease> {
+        let numbers = self.numbers.range::<[u8], _>(bounds);
+        numbers.map(|(_, number)| &self.by_number[number])
+    }
+
+    /// The keys of a lease from `start` on, in order.
+    pub(in crate::kv) fn keys(&self, number: LeaseNumber, start: &[u8]) -> impl Iterator<Item = &Key> + use<'_> {
+        let later = self.attached.range((number, Key::from(start))..);
+        later.map_while(move |(of, key)| (*of == number).then_some(key))
+    }
+
+    /// A number above those of all leases. It depends only on the present ones, so snapshots need no counter.
+    pub(super) fn next_number(&self) -> LeaseNumber {
+        let last = self.by_number.last_key_value();
+        last.map_or_else(LeaseNumber::default, |(number, _)| number.next())
+    }
+
+    /// When a key with this lifetime expires. Only a leader's overlay can name a lease that is gone.
+    #[inline]
+    pub(in crate::kv) fn deadline(&self, lifetime: Lifetime) -> LogTime {
+        match lifetime {
+            Lifetime::Until(time) => time,
+            Lifetime::Leased(number) => self.get(number).map_or(LogTime(0), |lease| lease.head.deadline),
+        }
+    }
+
+    /// The lease that expires first.
+    pub(in crate::kv) fn first(&self) -> Option<(LogTime, LeaseNumber)> {
+        self.deadlines.first().copied()
+    }
+
+    /// The number of keys of the leases that are due at `now`, or at least `limit`. A lease without keys counts as one.
+    pub(in crate::kv) fn count_due(&self, now: LogTime, limit: usize) -> usize {
+        let mut count = 0;
+        for (deadline, number) in &self.deadlines {
+            if *deadline > now || count >= limit {
+                break;
+            }
+            count += self.by_number[number].size.keys.max(1);
+        }
+        count
+    }
+
+    /// Adds a lease, or renews it. A new one takes the id from a lease that is about to be removed.
+    pub(in crate::kv) fn set(&mut self, id: &[u8], head: LeaseHead) {
+        self.keep_for_cut(head.number);
+        if let Some(lease) = self.by_number.get_mut(&head.number) {
+            self.content = self.content.wrapping_sub(digest::of_lease(id, &lease.head));
+            self.deadlines.remove(&(lease.head.deadline, head.number));
+            lease.head = head;
+        } else {
+            let (id, size) = (Key::from(id), Size::default());
+            self.id_bytes += id.len() as u64;
+            self.numbers.insert(id.clone(), head.number);
+            self.last_serial += 1;
+            self.by_number.insert(head.number, Lease { id, head, size, serial: self.last_serial });
+        }
+        self.content = self.content.wrapping_add(digest::of_lease(id, &head));
+        self.deadlines.insert((head.deadline, head.number));
+    }
+
+    /// Removes a lease whose keys are gone, if it is there.
+    pub(in crate::kv) fn remove(&mut self, number: LeaseNumber) {
+        self.keep_for_cut(number);
+        let Some(Lease { id, head, size, .. }) = self.by_number.remove(&number) else {
+            return;
+        };
+        assert!(size.keys == 0, "lease-ends-whole: {} keys are left", size.keys);
+        self.content = self.content.wrapping_sub(digest::of_lease(&id, &head));
+        self.id_bytes -= id.len() as u64;
+        self.deadlines.remove(&(head.deadline, number));
+        if self.numbers.get(&id) == Some(&number) {
+            self.numbers.remove(&id);
+        }
+    }
+
+    /// A key's expiry has changed: moves it between leases if necessary.
+    pub(super) fn reattach(&mut self, key: &Key, before: Option<Expiry>, after: Option<Expiry>) {
+        let [before, after] = [before, after].map(|expiry| expiry?.lifetime().lease());
+        if before == after {
+            return;
+        }
+        if let Some(number) = before {
+            self.attached.remove(&(number, key.clone()));
+            let size = self.size_mut(number);
+            (size.keys, size.bytes) = (size.keys - 1, size.bytes - key.len());
+        }
+        if let Some(number) = after {
+            self.attached.insert((number, key.clone()));
+            let size = self.size_mut(number);
+            (size.keys, size.bytes) = (size.keys + 1, size.bytes + key.len());
+        }
+    }
+
+    fn size_mut(&mut self, number: LeaseNumber) -> &mut Size {
+        let lease = self.by_number.get_mut(&number);
+        &mut lease.expect("lease-ends-whole: no key outlives its lease").size
+    }
+
+    /// Begins a snapshot of the present leases.
+    pub(in crate::kv) fn begin_cut(&mut self) {
+        self.cut = Some(Cut::default());
+    }
+
+    pub(in crate::kv) fn end_cut(&mut self) {
+        self.cut = None;
+    }
+
+    fn keep_for_cut(&mut self, number: LeaseNumber) {
+        if let Some(cut) = self.cut.as_mut().filter(|cut| number >= cut.next) {
+            let present = || self.by_number.get(&number).cloned();
+            cut.kept.entry(number).or_insert_with(present);
+        }
+    }
+
+    /// Passes the next leases of the snapshot to `give`, until the sizes that it returns reach `bytes_max`. Returns
+    /// whether it has found any. The snapshot ends after the last one.
+    pub(in crate::kv) fn next_of_cut(&mut self, bytes_max: usize, give: &mut dyn FnMut(ItemRef<'_>) -> usize) -> bool {
+        let Some(cut) = &mut self.cut else { return false };
+        let mut bytes = 0;
+        while bytes < bytes_max {
+            let present = self.by_number.range(cut.next..).next().map(|(number, _)| number);
+            let Some(&number) = present.into_iter().chain(cut.kept.keys().next()).min() else {
+                self.cut = None;
+                break;
+            };
+            let kept = cut.kept.remove(&number);
+            let lease = kept.as_ref().map_or(self.by_number.get(&number), Option::as_ref);
+            bytes += lease.map_or(SKIP_BYTES, |Lease { id, head, .. }| give(ItemRef::Lease { id, head: *head }));
+            cut.next = number.next();
+        }
+        bytes > 0
+    }
+
+    /// Frees a part of a table that is no longer used. Returns whether anything is left.
+    pub(in crate::kv) fn discard(&mut self, items: usize) -> bool {
+        (0..items).all(|_| {
+            self.numbers.pop_first();
+            self.deadlines.pop_first();
+            self.by_number.pop_first().is_some() | self.attached.pop_first().is_some()
+        })
+    }
+}

@@ -1,0 +1,195 @@
+//! Applies the effects of one program, or a load of elements, to the store.
+//!
+//! The effects first change drafts. Only the final value of each key gets a version, so a watch sees no intermediate one.
+//!
+//! `effects-split-revisions`: A program takes a new revision after every 1,024 keys, and before their values exceed what
+//! a watch can report at once. [`Expiry`] has only eleven bits to order the keys of one revision. Reads still see all of
+//! a program or none of it.
+
+use super::Store;
+use super::draft::{self, Content, Draft, Drafts, Located, Staging};
+use super::txn::actions::Clock;
+use crate::kv::collection::Collection;
+use crate::kv::collection::tree::Tree;
+use crate::kv::data::expiry::{Expiry, Lifetime};
+use crate::kv::data::stored::Stored;
+use crate::program::Found;
+use synod_paxos::LogTime;
+use synod_proto::kv::command::SMALL_VALUE_BYTES_MAX;
+use synod_proto::kv::command::{Answer, Command, Op, Previous, Versioned};
+use synod_proto::kv::effect::Effect;
+use synod_proto::kv::elements::Load;
+use synod_proto::kv::txn::ACTIONS_MAX;
+
+/// Maximum bytes of keys and strings in one revision, unless it has one key.
+const REVISION_BYTES_MAX: usize = 2 * SMALL_VALUE_BYTES_MAX;
+
+/// Effects that are prefetched at once. The leaves for more would displace each other from the cache.
+const PREFETCHED_EFFECTS: usize = 2048;
+
+/// Keys for which the staging table keeps memory between programs.
+const KEPT_KEYS: usize = 64;
+
+/// The store, seen through its staging table.
+struct Staged<'s> {
+    store: &'s mut Store,
+    now: LogTime,
+}
+
+impl Store {
+    /// Applies `effects` at log time `now`. Returns the latest own deadline of the keys that they changed.
+    pub(in crate::kv) fn apply_effects<'e>(
+        &mut self,
+        effects: impl Iterator<Item = Effect<'e>>,
+        now: LogTime,
+    ) -> Option<LogTime> {
+        let mut staged = Staged { store: self, now };
+        for effect in effects {
+            if let Some(key) = effect.changed_key() {
+                draft::apply(effect, staged.locate(key), &mut staged);
+            }
+        }
+        let (mut index, mut bytes, mut latest) = (0, 0, None);
+        let mut keys = std::mem::take(&mut self.staging);
+        for (key, Staging { draft, was_removed }) in keys.drain_sorted() {
+            let size = key.len()
+                + match draft.as_ref().map(|draft| &draft.content) {
+                    Some(Content::String(value)) => value.len(),
+                    Some(Content::Collection(_)) | None => 0,
+                };
+            if index == ACTIONS_MAX || bytes + size > REVISION_BYTES_MAX {
+                (index, bytes) = (0, 0);
+            }
+            let changed = draft.map(|Draft { content, lifetime }| {
+                latest = latest.max(lifetime.and_then(Lifetime::own_deadline));
+                (content, lifetime.map(|lifetime| Expiry::of(lifetime, index)))
+            });
+            self.commit_draft(&key, changed, was_removed, index == 0);
+            self.note_program();
+            (index, bytes) = (index + 1, bytes + size);
+        }
+        keys.shrink(KEPT_KEYS);
+        self.staging = keys;
+        latest
+    }
+
+    /// Prefetches the places of the first elements that `commands` insert.
+    pub(in crate::kv) fn prefetch_insertions<B: AsRef<[u8]>>(&self, commands: &[Command<B>]) {
+        let programs = commands.iter().filter_map(|command| match &command.op {
+            Op::Effects(effects) => Some(effects.iter()),
+            _ => None,
+        });
+        self.prefetch_elements(programs.flatten().take(PREFETCHED_EFFECTS).filter_map(|effect| match effect {
+            Effect::Insert { key, subkey, .. } => Some((key, subkey)),
+            _ => None,
+        }));
+    }
+
+    /// Prefetches the places of these subkeys in the collections at their keys ([`Tree::prefetch`]).
+    pub(in crate::kv) fn prefetch_elements<'q>(&'q self, elements: impl Iterator<Item = (&'q [u8], &'q [u8])>) {
+        let mut last: (&[u8], Option<&Collection>) = (b"", None);
+        Tree::prefetch(elements.filter_map(|(key, subkey)| {
+            if key != last.0 {
+                last = (key, self.get(key).and_then(Stored::collection));
+            }
+            Some((last.1?.elements(), subkey))
+        }));
+    }
+
+    /// The answer to `load`. Only [`Answer::Written`] means that it changes its key.
+    pub(in crate::kv) fn decide_load(&self, load: &Load<impl AsRef<[u8]>>) -> Answer {
+        let may_change = |stored: &Stored| match load.continues {
+            Some(version) => {
+                stored.version() == version.get() && stored.collection().map(Collection::kind) == Some(load.kind)
+            }
+            None => !load.if_absent,
+        };
+        match self.get(load.key.as_ref()) {
+            Some(stored) if !may_change(stored) => Answer::Exists {
+                current: Versioned { value: bytes::Bytes::new(), created: stored.created(), version: stored.version() },
+            },
+            None if load.continues.is_some() => Answer::NotFound,
+            _ => Answer::Written { previous: Previous::NotAsked },
+        }
+    }
+
+    /// Applies a load that [`Store::decide_load`] has accepted.
+    pub(in crate::kv) fn commit_load(&mut self, load: &Load<impl AsRef<[u8]>>, clock: Clock) {
+        let key = load.key.as_ref();
+        let kept = self.get(key).and_then(Stored::lifetime);
+        let Ok(lifetime) = clock.lifetime(load.ttl, kept) else {
+            return self.commit_draft(key, None, false, true);
+        };
+        let mut collection = match load.continues.and_then(|_| self.lend(key)).map(|draft| draft.content) {
+            Some(Content::Collection(collection)) => collection,
+            _ => Collection::new(load.kind),
+        };
+        for (subkey, value) in &load.elements {
+            collection.insert(subkey.as_ref(), value.as_ref());
+            self.garbage.note_element(subkey.as_ref(), value.as_ref());
+        }
+        let expiry = lifetime.map(|lifetime| Expiry::of(lifetime, 0));
+        self.commit_draft(key, Some((Content::Collection(collection), expiry)), false, true);
+    }
+}
+
+impl Staged<'_> {
+    /// The staged key. If it is new, `first` makes its draft.
+    fn stage(&mut self, at: Located<'_>, first: impl FnOnce(&mut Store) -> Option<Draft>) -> &mut Staging {
+        let place = at.place.unwrap_or_else(|| {
+            let draft = first(self.store);
+            self.store.staging.insert(at.key, Staging { draft, was_removed: false })
+        });
+        self.store.staging.at_mut(place)
+    }
+}
+
+impl Drafts for Staged<'_> {
+    #[inline]
+    fn locate<'k>(&mut self, key: &'k [u8]) -> Located<'k> {
+        Located { key, place: self.store.staging.find(key) }
+    }
+
+    #[inline]
+    fn find(&self, at: Located<'_>) -> Option<Found<'_>> {
+        let found = match at.place {
+            Some(place) => self.store.staging.at(place).1.draft.as_ref()?.found(self.store.leases()),
+            None => self.store.found(self.store.get(at.key)?),
+        };
+        (!found.is_due(self.now)).then_some(found)
+    }
+
+    fn copy(&self, at: Located<'_>) -> Option<Draft> {
+        match at.place {
+            Some(place) => self.store.staging.at(place).1.draft.clone(),
+            None => self.store.get(at.key).map(Draft::of),
+        }
+    }
+
+    fn edit(&mut self, at: Located<'_>) -> Option<&mut Draft> {
+        self.stage(at, |store| store.lend(at.key)).draft.as_mut()
+    }
+
+    fn set(&mut self, at: Located<'_>, draft: Option<Draft>) {
+        let staging = self.stage(at, |_| None);
+        staging.was_removed |= draft.is_none();
+        let old = std::mem::replace(&mut staging.draft, draft);
+        if let Some(Draft { content: Content::String(value), .. }) = &old {
+            self.store.work.bytes += value.len() as u64;
+        }
+        draft::retire(old, &mut self.store.garbage);
+    }
+
+    fn insert(&mut self, at: Located<'_>, subkey: &[u8], value: &[u8]) {
+        if let Some(collection) = self.edit(at).and_then(Draft::collection) {
+            collection.insert(subkey, value);
+        }
+        self.store.garbage.note_element(subkey, value);
+    }
+
+    fn cut(&mut self, at: Located<'_>, rank: usize, count: usize) {
+        if let Some(collection) = self.edit(at).and_then(Draft::collection) {
+            collection.cut(rank, count);
+        }
+    }
+}

@@ -1,0 +1,4 @@
+//! Transactions.
+
+pub(in crate::kv) mod actions;
+pub(super) mod lease_actions;

@@ -1,0 +1,345 @@
+//! Leases in the state: their schedules, limits, snapshots and programs.
+
+use crate::kv::data::item::Item;
+use crate::kv::state::snapshot::{Checker, LoadError, Loader};
+use crate::kv::testing::{Programs, put};
+use crate::kv::*;
+use crate::program::{Stop, View};
+use crate::storage::state_codec::{put_item, take_item};
+use ActionAnswer::{Absent, Done, Failed, Number};
+use bytes::Bytes;
+use fastrand::Rng;
+use std::ops::{Bound, ControlFlow};
+use std::time::Duration;
+use synod_paxos::{LogTime, Slot};
+use synod_proto::kv::lease::{LEASE_KEY_BYTES_MAX, LEASE_KEYS_MAX};
+use synod_proto::wire::bytes::Reader;
+
+fn grant(lease: impl Into<Bytes>, ttl_ms: u64) -> Action {
+    Action::grant(lease, Duration::from_millis(ttl_ms))
+}
+
+fn attached(key: impl Into<Bytes>, lease: impl Into<Bytes>) -> Action {
+    Action::put_with_lease(key, "1", lease)
+}
+
+fn op(actions: impl IntoIterator<Item = Action>) -> Op {
+    Op::Txn(Box::new(Txn::default().then(actions)))
+}
+
+fn run(log: &mut Programs, actions: impl IntoIterator<Item = Action>) -> Vec<ActionAnswer> {
+    match log.write(op(actions)).answer {
+        Answer::Txn(answer) => answer.answers,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// The lease `l` of 100 ms, with the keys `a` and `b`.
+fn with_lease() -> Programs {
+    let mut log = Programs::new();
+    run(&mut log, [grant("l", 100), attached("a", "l"), attached("b", "l")]);
+    log
+}
+
+/// Makes keys due at the present time that one entry cannot remove.
+fn add_backlog(log: &mut Programs, ttl_ms: u64) {
+    let put = |key| Action::put_with_ttl(format!("backlog{key}"), "", Ttl::After(ttl_ms));
+    run(log, (0..1024).map(put));
+    run(log, (1024..2048).map(put));
+}
+
+fn pass(log: &mut Programs, ms: u64) {
+    log.now.0 += ms;
+    log.entry(&[]);
+}
+
+fn entries(log: &Programs, query: LeaseQuery) -> Vec<Entry> {
+    let (mut next, mut all) = (Some(Query::from(query)), Vec::new());
+    while let Some(query) = next {
+        let page = log.state.query_page(&query, log.now, 1).page;
+        next = query.after(&page);
+        all.extend(page.entries);
+    }
+    all
+}
+
+fn keys_of(log: &Programs, lease: &'static str) -> Vec<Bytes> {
+    let entries = entries(log, LeaseQuery::keys(lease));
+    entries.into_iter().map(|entry| entry.key).collect()
+}
+
+/// The revision of each change of `a` and `b` after `revision`, and whether it is an expiry.
+fn changes(log: &Programs, revision: u64) -> Vec<(u64, bool)> {
+    let changes = log.state.changes_after(revision).unwrap();
+    let changes = changes.filter(|change| change.key().len() == 1);
+    changes.map(|change| (change.revision(), change.has_expired())).collect()
+}
+
+#[test]
+fn a_keep_alive_that_races_with_expiry_keeps_all_keys_or_none() {
+    for has_backlog in [false, true] {
+        for (after_ms, answer) in [(99, Number(100)), (100, Failed(ActionError::NoLease))] {
+            let mut log = with_lease();
+            if has_backlog {
+                add_backlog(&mut log, 99);
+            }
+            log.now.0 += after_ms;
+            let is_kept = answer == Number(100);
+            assert_eq!(run(&mut log, [Action::keep_alive("l")]), [answer]);
+            let revision = log.state.revision();
+            let expected = if is_kept { vec![] } else { vec![(revision, true); 2] };
+            assert_eq!(changes(&log, 1), expected);
+            pass(&mut log, 99);
+            assert_eq!(["a", "b"].map(|key| log.state.get(key.as_bytes()).is_some()), [is_kept; 2]);
+            pass(&mut log, 1);
+            assert_eq!(["a", "b"].map(|key| log.state.get(key.as_bytes())), [None, None]);
+        }
+    }
+}
+
+#[test]
+fn a_due_lease_is_absent_before_it_is_removed_and_a_command_on_one_key_removes_all() {
+    let mut log = with_lease();
+    assert!(log.state.is_due_by(b"a", LogTime(log.now.0 + 100)));
+    add_backlog(&mut log, 99);
+    pass(&mut log, 100);
+    assert_eq!((log.state.leases(), log.state.get(b"b")), (1, None));
+    for query in [LeaseQuery::Range(Range::default()), LeaseQuery::keys("l"), LeaseQuery::OfKeys(vec!["a".into()])] {
+        assert_eq!(entries(&log, query), []);
+    }
+    let revision = log.write(put("a", "new")).revision;
+    let ended = (revision - 1, true);
+    assert_eq!(changes(&log, 1), [ended, ended, (revision, false)]);
+    assert_eq!(log.state.leases(), 0);
+}
+
+#[test]
+fn only_changes_of_keys_take_a_revision() {
+    let mut log = Programs::new();
+    let actions = [grant("l", 100), grant("l", 5), grant("m", 5), Action::revoke("m"), Action::attach("a", "l")];
+    let exists = Failed(ActionError::LeaseExists);
+    assert_eq!(run(&mut log, actions), [Done, exists, Done, Number(0), Absent]);
+    assert_eq!(run(&mut log, [attached("a", "m")]), [Failed(ActionError::NoLease)]);
+    assert!(log.state.needs_time() && !log.state.is_untouched());
+    log.now.0 += 50;
+    run(&mut log, [Action::keep_alive("l")]);
+    assert_eq!(log.state.timeline().guarded_until, LogTime(log.now.0 + 100));
+    pass(&mut log, 100);
+    assert_eq!((log.state.revision(), log.state.leases(), log.state.keys()), (0, 0, 0));
+}
+
+#[test]
+fn a_write_that_keeps_the_ttl_keeps_the_lease() {
+    let effect = |effect: Effect<'static>| move |log: &mut Programs| log.run(|view| view.emit(effect).unwrap());
+    let action = |action: Action| move |log: &mut Programs| drop(run(log, [action.clone()]));
+    let (key, value) = (&b"a"[..], &b"2"[..]);
+    let put_until = |deadline| effect(Effect::Put { key, value, deadline });
+    let deadline = Deadline::At(LogTime(1_100));
+    type Write<'a> = &'a dyn Fn(&mut Programs);
+    let table: [(Write, &[&str]); 11] = [
+        (&action(Action::incr("a", 1)), &["a", "b"]),
+        (&action(Action::put_with_ttl("a", "2", Ttl::Keep)), &["a", "b"]),
+        (&action(Action::expire("a", Ttl::After(100))), &["b"]),
+        (&action(Action::del("a")), &["b"]),
+        (&|log| drop(log.write(put("a", "2"))), &["b"]),
+        (&put_until(Deadline::Keep), &["a", "b"]),
+        (&put_until(Deadline::Never), &["b"]),
+        (&effect(Effect::Write { key, offset: 1, part: value }), &["a", "b"]),
+        (&effect(Effect::SetDeadline { key, deadline }), &["b"]),
+        (&effect(Effect::Copy { from: key, to: b"c" }), &["a", "b"]),
+        (&effect(Effect::Create { key, kind: 1 }), &["b"]),
+    ];
+    for (row, (write, kept)) in table.into_iter().enumerate() {
+        let mut log = with_lease();
+        write(&mut log);
+        assert_eq!(keys_of(&log, "l"), kept, "row {row}");
+        let keys = log.state.keys();
+        assert_eq!(run(&mut log, [Action::revoke("l")]), [Number(kept.len() as i64)]);
+        assert_eq!(log.state.keys(), keys - kept.len(), "row {row}");
+    }
+}
+
+#[test]
+fn actions_see_the_revoke_before_them_and_an_id_can_be_granted_again() {
+    let mut log = with_lease();
+    let usage = log.state.usage();
+    let actions = [
+        attached("c", "l"),
+        Action::put("b", "own"),
+        Action::revoke("l"),
+        Action::get("a"),
+        Action::keep_alive("l"),
+        grant("l", 7),
+        attached("a", "l"),
+    ];
+    let gone = Failed(ActionError::NoLease);
+    assert_eq!(run(&mut log, actions), [Done, Done, Number(2), Absent, gone, Done, Done]);
+    assert_eq!(log.state.get(b"a").unwrap().created, 2);
+    let leases = entries(&log, LeaseQuery::Range(Range::default()));
+    assert_eq!(leases, [LeaseInfo::new("l".into(), 7, 7, 1).into_entry()]);
+    let of_keys = entries(&log, LeaseQuery::OfKeys(["b", "a", "c"].map(Bytes::from).into()));
+    assert_eq!((of_keys.len(), &*of_keys[0].value.value), (1, &b"l"[..]));
+    pass(&mut log, 7);
+    assert_eq!((log.state.keys(), log.state.expiring_keys(), log.state.leases()), (1, 0, 0));
+    assert!(log.state.usage() - log.state.kept_reply_bytes() < usage / 2);
+}
+
+#[test]
+fn a_lease_and_the_revokes_of_one_transaction_are_bounded() {
+    for (count, length) in [(LEASE_KEYS_MAX, 5), (LEASE_KEY_BYTES_MAX / 1024, 1024)] {
+        let mut log = with_lease();
+        run(&mut log, [grant("big", 100)]);
+        let keys: Vec<String> = (0..count).map(|key| format!("{key:0length$}")).collect();
+        for keys in keys.chunks(1000) {
+            run(&mut log, keys.iter().map(|key| attached(key.clone(), "big")));
+        }
+        let more = [Action::attach("a", "big"), attached(keys[0].clone(), "big")];
+        assert_eq!(run(&mut log, more), [Failed(ActionError::LeaseFull), Done]);
+        let both = ["big", "l"].map(Action::revoke);
+        assert_eq!(run(&mut log, both), [Number(count as i64), Failed(ActionError::TooLarge)]);
+        assert_eq!(keys_of(&log, "l"), ["a", "b"]);
+    }
+}
+
+#[test]
+fn the_quota_knows_the_growth_of_each_action() {
+    let mut log = Programs::new();
+    log.write(put("a", "1"));
+    for action in [grant("l", 9), Action::attach("a", "l"), attached("b", "l")] {
+        let (op, before) = (op([action]), log.state.data_usage());
+        let growth_max = cost::usage::growth_max(&op);
+        assert!(op.adds_data());
+        log.write(op);
+        assert!((before + 1..=before + growth_max).contains(&log.state.data_usage()));
+    }
+    assert!(!op([Action::keep_alive("l"), Action::revoke("l")]).adds_data());
+}
+
+#[test]
+fn numbers_are_compared_and_an_absent_key_is_zero() {
+    use Comparison::*;
+    let mut log = Programs::new();
+    run(&mut log, [Action::put("n", "-3"), Action::put("text", "07")]);
+    for (key, value, expected) in [
+        ("n", -3, &[LessOrEqual, Equal, GreaterOrEqual][..]),
+        ("n", -4, &[NotEqual, GreaterOrEqual, Greater]),
+        ("absent", 1, &[Less, LessOrEqual, NotEqual]),
+        ("text", 7, &[]),
+    ] {
+        let holds = |comparison: &Comparison| {
+            let txn = Txn::when([Condition::number(key, *comparison, value)]);
+            matches!(log.write(Op::Txn(Box::new(txn))).answer, Answer::Txn(answer) if answer.held)
+        };
+        assert_eq!(Vec::from_iter(Comparison::ALL.into_iter().filter(holds)), expected);
+    }
+}
+
+#[test]
+fn a_program_waits_for_an_open_renewal_of_a_lease_that_looks_due() {
+    let mut log = with_lease();
+    log.write(put("own", "1"));
+    let attempt = |open: Action, access: &dyn Fn(&mut dyn View) -> Result<bool, Stop>| {
+        let mut overlay = Overlay::default();
+        overlay.mark(Slot(3), &op([open]));
+        let terms = Terms::after(&log.state, LogTime(log.now.0 + 100), 0);
+        access(&mut Run::new(&log.state, overlay, terms))
+    };
+    let scan = |view: &mut dyn View| {
+        let all = (Bound::Unbounded, Bound::Unbounded);
+        view.scan(all, &mut |_, _| ControlFlow::Continue(())).map(|()| true)
+    };
+    let get = |key: &'static [u8]| move |view: &mut dyn View| view.get(key).map(|found| found.is_some());
+    for open in [Action::keep_alive("l"), Action::revoke("l")] {
+        assert_eq!(attempt(open.clone(), &get(b"a")), Err(Stop::Later));
+        assert_eq!(attempt(open.clone(), &scan), Err(Stop::Later));
+        assert_eq!(attempt(open, &get(b"own")), Ok(true));
+    }
+    assert_eq!(attempt(grant("m", 1), &get(b"a")), Ok(false));
+}
+
+#[test]
+fn a_program_that_changes_a_key_of_a_due_lease_ends_the_whole_lease_first() {
+    let mut log = with_lease();
+    add_backlog(&mut log, 99);
+    log.now.0 += 100;
+    let (key, value, deadline) = (&b"a"[..], &b"2"[..], Deadline::Keep);
+    log.run(|view| view.emit(Effect::Put { key, value, deadline }).unwrap());
+    let revision = log.state.revision();
+    let ended = (revision - 1, true);
+    assert_eq!(changes(&log, 1), [ended, ended, (revision, false)]);
+    assert_eq!(log.state.visible(key).unwrap().lifetime(), None);
+}
+
+fn random_step(log: &mut Programs, rng: &mut Rng) {
+    log.now.0 += rng.u64(..6);
+    let action = |_| {
+        let (key, lease) = (format!("k{}", rng.u8(..12)), format!("l{}", rng.u8(..6)));
+        match rng.u8(..8) {
+            0 | 1 => grant(lease, rng.u64(1..80)),
+            2 => Action::keep_alive(lease),
+            3 => Action::revoke(lease),
+            4 => Action::put_with_ttl(key, "", Ttl::After(rng.u64(1..80))),
+            _ => attached(key, lease),
+        }
+    };
+    run(log, (0..4).map(action));
+}
+
+/// The items of a snapshot, through their encoding. `between` runs after each.
+fn snapshot(log: &mut Programs, mut between: impl FnMut(&mut Programs)) -> Vec<Item> {
+    let mut bytes = Vec::new();
+    log.state.begin_snapshot();
+    while log.state.next_of_snapshot(1, &mut |item| put_item(item, &mut bytes)).unwrap() {
+        between(log);
+    }
+    let mut from = Reader::copying(&bytes);
+    std::iter::from_fn(|| (from.left() > 0).then(|| take_item(&mut from).unwrap())).collect()
+}
+
+#[test]
+fn a_snapshot_has_the_leases_of_its_slot_and_continues_like_the_original() {
+    for seed in 0..20 {
+        println!("seed {seed}");
+        let (mut log, mut rng) = (Programs::new(), Rng::with_seed(seed));
+        (0..20).for_each(|_| random_step(&mut log, &mut rng));
+        let (summary, still) = (log.state.summary(), snapshot(&mut log, |_| {}));
+        let (mut loader, mut checker) = (Loader::new(summary, State::new()), Checker::new(summary));
+        for item in &still {
+            checker.add(item).and(loader.add(item.clone())).unwrap();
+        }
+        checker.finish().unwrap();
+        let mut copy = log.clone();
+        copy.state = loader.finish().unwrap();
+        let (mut same, mut steps) = (rng.clone(), 0);
+        let changing = snapshot(&mut log, |log| {
+            random_step(log, &mut rng);
+            steps += 1;
+        });
+        assert_eq!(changing, still);
+        (0..steps).for_each(|_| random_step(&mut copy, &mut same));
+        assert_eq!(copy.state.summary(), log.state.summary());
+        assert_eq!(copy.state.usage(), log.state.usage());
+    }
+}
+
+#[test]
+fn a_key_without_its_lease_is_refused_in_a_snapshot() {
+    let mut log = with_lease();
+    let (summary, items) = (log.state.summary(), snapshot(&mut log, |_| {}));
+    let key = items.last().unwrap();
+    assert_eq!(Checker::new(summary).add(key), Err(LoadError::Order));
+    assert_eq!(Loader::new(summary, State::new()).add(key.clone()), Err(LoadError::Order));
+}
+
+#[test]
+fn two_leases_with_one_id_are_refused_in_a_snapshot() {
+    let summary = with_lease().state.summary();
+    let (mut loader, mut checker) = (Loader::new(summary, State::new()), Checker::new(summary));
+    for (number, expected) in [(1, Ok(())), (2, Err(LoadError::Order))] {
+        let (id, number, deadline) = (b"id".as_slice().into(), LeaseNumber(number), LogTime(9_000));
+        let head = item::LeaseHead { number, ttl_ms: 5, deadline };
+        let lease = Item::Lease { id, head };
+        assert_eq!(checker.add(&lease), expected);
+        assert_eq!(loader.add(lease), expected);
+    }
+}
