@@ -6,14 +6,15 @@
 //! Not here: the meaning of a program's bytes (`synod-redis`), the view of a real node ([`crate::kv::Overlay`]), and
 //! when programs run (`machine::clients`).
 
+use crate::kv::UNIT_BYTES_MAX;
 use crate::kv::effect::{EFFECTS_BYTES_MAX, Effect, EffectError};
 use crate::kv::txn::ANSWER_BYTES_MAX;
-use crate::kv::{LeaseNumber, Tree, UNIT_BYTES_MAX};
 use bytes::Bytes;
 use std::fmt;
 use std::ops::{Bound, ControlFlow};
 use synod_paxos::LogTime;
 
+pub use crate::kv::{Found, Value};
 pub use crate::timer::{Clocks, TimeLimit, Timer};
 
 /// Default budget of a unit: about 100 ms, a third of the election timeout. A step is worth about 10 ns. In an announced
@@ -176,31 +177,6 @@ pub enum Allowance {
 
 /// The callback of [`View::scan`].
 pub type Visitor<'v> = dyn FnMut(&[u8], Found<'_>) -> ControlFlow<()> + 'v;
-
-/// A key that is present.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Found<'a> {
-    /// Its value.
-    pub value: Value<'a>,
-    /// When it expires; `None`: never. In a read-only program, this may be slightly before [`View::now`].
-    pub deadline: Option<LogTime>,
-    /// The lease whose deadline that is. Effects keep it only with `Deadline::Keep`, or by leaving the deadline alone.
-    pub lease: Option<LeaseNumber>,
-}
-
-/// The value of a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Value<'a> {
-    /// Bytes.
-    String(&'a [u8]),
-    /// An ordered map. Clone it to keep it while effects are emitted.
-    Collection {
-        /// The tag that it was created with.
-        kind: u8,
-        /// Subkeys and their values.
-        elements: &'a Tree,
-    },
-}
 
 /// The way out for an element that cannot be popped.
 pub(crate) const REMOVING_UNREAD: &str =

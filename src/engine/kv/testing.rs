@@ -1,14 +1,13 @@
 //! For tests: short forms of commands, and a state that is written and read without a cluster.
 
-use super::command::{
-    Answer, Applied, Command, Done, EntryContent, Expect, Op, Refusal, SessionRef, Versioned, Writer,
-};
+use super::command::EntryContent;
 use super::query::PAGE_BYTES;
 use super::state::State;
 use super::{Overlay, Run, TIMELINE_VERSION, Terms};
 use crate::program::{Executor, View};
 use bytes::Bytes;
 use synod_paxos::{LogTime, Slot};
+use synod_proto::kv::command::{Answer, Applied, Command, Done, Expect, Op, Refusal, SessionRef, Versioned, Writer};
 use synod_proto::wire::body::{self, Batch};
 use synod_proto::wire::{Code, Outcome, Request, RequestOp, Served};
 

@@ -25,8 +25,8 @@ pub(super) mod users;
 pub use ClientRecords as Clients;
 pub use synod_proto::kv::command::VALID_MS_MAX;
 
+use crate::kv::data::content;
 use crate::kv::data::item::{ClientHead, ItemRef};
-use crate::kv::digest;
 use holdings::Holdings;
 use records::{Record, Records};
 use replies::{Mark, Replies, is_in_span};
@@ -335,7 +335,7 @@ impl Record for Client {
     }
 
     fn head_digest(&self, id: u128) -> u64 {
-        digest::of_client(&self.client_head(id))
+        content::of_client(&self.client_head(id))
     }
 }
 

@@ -6,8 +6,8 @@
 
 use super::holdings::Holdings;
 use super::replies::{Kept, Mark, Replies, reply_bytes};
+use crate::kv::data::content;
 use crate::kv::data::item::ItemRef;
-use crate::kv::digest;
 use crate::kv::tables::ordered_map::{OrderedMap, Place};
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -157,7 +157,7 @@ impl<R: Record> Records<R> {
         let Some(record) = self.by_id.get_mut(&id) else {
             return false;
         };
-        let part = digest::of_reply(id, number, mark.valid_until(), &done);
+        let part = content::of_reply(id, number, mark.valid_until(), &done);
         holdings.add(record.replies().owner(), reply_bytes(&done));
         if !record.replies_mut().load(number, mark, done, part) {
             return false;
@@ -226,7 +226,7 @@ impl<R: Record> Records<R> {
             bytes += give(record.head(id));
             let owner = record.replies().owner();
             if owner != UserNumber::NOBODY {
-                *content = content.wrapping_add(digest::of_owner(id, owner));
+                *content = content.wrapping_add(content::of_owner(id, owner));
                 bytes += give(ItemRef::Owner(owner));
             }
             (cut.passed, cut.writing) = (Some(id), Some((id, record, 0)));
@@ -247,7 +247,7 @@ pub(super) fn change_owner(
     holdings: &mut Holdings,
     content: &mut u64,
 ) {
-    *content = content.wrapping_sub(digest::of_owner(id, replies.owner())).wrapping_add(digest::of_owner(id, owner));
+    *content = content.wrapping_sub(content::of_owner(id, replies.owner())).wrapping_add(content::of_owner(id, owner));
     holdings.subtract_record(replies);
     replies.set_owner(owner);
     holdings.add_record(replies);

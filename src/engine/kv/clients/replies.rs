@@ -5,7 +5,7 @@
 //!
 //! Not here: the tables of sessions ([`super::session`]) and clients ([`super`]).
 
-use crate::kv::digest;
+use crate::kv::data::content;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::num::NonZeroU32;
@@ -219,7 +219,7 @@ impl Replies {
 
     /// The part of the replies and their owner in the digest of the content.
     pub(in crate::kv) fn digest(&self, id: u128) -> u64 {
-        self.kept.iter().fold(digest::of_owner(id, self.owner), |sum, kept| sum.wrapping_add(kept.digest(id)))
+        self.kept.iter().fold(content::of_owner(id, self.owner), |sum, kept| sum.wrapping_add(kept.digest(id)))
     }
 }
 
@@ -235,7 +235,7 @@ impl Kept {
 
     /// Its part in the digest of the content, computed again.
     pub(in crate::kv) fn digest(&self, id: u128) -> u64 {
-        digest::of_reply(id, self.number, self.mark.valid_until(), &self.done)
+        content::of_reply(id, self.number, self.mark.valid_until(), &self.done)
     }
 }
 

@@ -19,8 +19,8 @@ pub use synod_proto::kv::command::{IDLE_EXPIRY_MS, IN_FLIGHT_MAX};
 use super::holdings::Holdings;
 use super::records::{Record, Records, change_owner};
 use super::replies::{Mark, Replies, Verdict, fingerprint};
+use crate::kv::data::content;
 use crate::kv::data::item::{ItemRef, Position, SessionHead};
-use crate::kv::digest;
 use std::collections::BTreeMap;
 use synod_paxos::ids::{LogTime, Slot};
 use synod_paxos::rules::Rules;
@@ -334,7 +334,7 @@ impl Admitted<'_> {
     /// # Errors
     /// [`Refusal::Busy`] if there is no space. Then nothing has changed, and the write must not run.
     pub fn keep(self, number: u64, done: &Done) -> Result<(), Refusal> {
-        let part = digest::of_reply(self.id, number, self.mark.valid_until(), done);
+        let part = content::of_reply(self.id, number, self.mark.valid_until(), done);
         let kept = self.replies.keep(number, self.mark, done, part)?;
         self.holdings.add(self.replies.owner(), kept);
         *self.content = self.content.wrapping_add(part);
@@ -360,7 +360,7 @@ impl Record for Session {
     }
 
     fn head_digest(&self, id: u128) -> u64 {
-        digest::of_session(&self.session_head(id))
+        content::of_session(&self.session_head(id))
     }
 }
 

@@ -7,11 +7,12 @@
 //!
 //! Not here: who may connect (`synod_gateway`), and what each user holds (`holdings`).
 
-use crate::kv::digest;
+use crate::kv::data::content;
+use crate::kv::data::mark::Mark;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use synod_proto::kv::author::USER_NAME_BYTES_MAX;
-use synod_proto::kv::{Author, UserNumber};
+use synod_proto::kv::{Author, Provenance, UserNumber};
 
 /// The table. It has at most [`UserNumber::MAX`] names.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +35,11 @@ impl Users {
 
     pub(in crate::kv) fn name(&self, number: UserNumber) -> Option<&str> {
         self.names.get(usize::from(number.0).checked_sub(1)?).map(|name| &**name)
+    }
+
+    /// The time, user and cause of a change as clients get them; `None`: it has no time.
+    pub(in crate::kv) fn provenance(&self, mark: Mark) -> Option<Provenance> {
+        (mark.unix_ms() > 0).then(|| Provenance::new(mark.unix_ms(), self.name(mark.user()), mark.cause()))
     }
 
     /// The shortest way to name this user. A name that no entry could hold counts as nobody (`entries-decode`).
@@ -60,7 +66,7 @@ impl Users {
             Author::Number(number) => self.name(number).map_or(UserNumber::NOBODY, |_| number),
             Author::Name(name) => {
                 let number = UserNumber(self.names.len() as u16 + 1);
-                self.content = self.content.wrapping_add(digest::of_user(number, &name));
+                self.content = self.content.wrapping_add(content::of_user(number, &name));
                 self.numbers.insert(Arc::clone(&name), number);
                 self.names.push(name);
                 number

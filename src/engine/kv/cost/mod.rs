@@ -5,14 +5,19 @@
 pub(super) mod footprint;
 pub(super) mod open_values;
 pub(super) mod usage;
-pub(super) mod work;
+mod work;
 
 use crate::kv::state::State;
 use open_values::OpenLength;
 use std::ops::Add;
 use synod_proto::kv::command::Command;
-use synod_proto::wire::body::command_bytes;
+use synod_proto::wire::body::{BODY_BYTES_MAX, command_bytes};
 use usage::growth_max;
+
+/// Upper bound on the bytes of a command beside its effects and its reply.
+pub(crate) const COMMAND_HEAD_BYTES: usize = 128;
+/// Maximum bytes of effects and reply in an entry that holds nothing else.
+pub(crate) const UNIT_BYTES_MAX: usize = BODY_BYTES_MAX - 1024;
 
 /// The most that one or more writes take, in bytes. A unit is measured when it runs; any other write gets an upper bound.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

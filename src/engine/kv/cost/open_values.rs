@@ -2,17 +2,18 @@
 //!
 //! A reply can repeat a value that an earlier write has yet to store, so the applied length is no bound for it.
 
-use super::usage::written_bytes_max;
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 use synod_proto::kv::Effect;
-use synod_proto::kv::command::{Op, SMALL_VALUE_BYTES_MAX};
-use synod_proto::kv::txn::{Operation, Written};
+use synod_proto::kv::command::{Op, SMALL_VALUE_BYTES_MAX, VALUE_BYTES_MAX};
+use synod_proto::kv::txn::{Action, Description, Operation, Written};
 
 /// Shorter values are not noted by key, which would cost most writes more than the exact bound is worth.
 const NOTED_BYTES_MIN: usize = 64;
 /// Maximum keys of one group. They take about 8 MiB.
 const KEYS_MAX: usize = 128 << 10;
+/// Longest result of an addition, in text.
+pub(super) const NUMBER_BYTES_MAX: usize = 40;
 
 /// What a group of writes may do to the lengths of values, in any order.
 #[derive(Debug, Default)]
@@ -98,6 +99,19 @@ impl OpenLength {
 
 fn hash(key: &[u8]) -> u64 {
     foldhash::fast::FixedState::default().hash_one(key)
+}
+
+/// The most that `action` adds to the value of its key; `None`: it writes no value.
+pub(super) fn written_bytes_max(action: &Action) -> Option<usize> {
+    let Description { operation: Operation::WriteValue(written), value, .. } = action.describe() else {
+        return None;
+    };
+    let carried = value.map_or(0, |value| value.len());
+    Some(match written {
+        Written::Whole | Written::Suffix => carried,
+        Written::Part { offset } => (offset as usize).saturating_add(carried).min(VALUE_BYTES_MAX),
+        Written::Sum { .. } | Written::DecimalSum => NUMBER_BYTES_MAX,
+    })
 }
 
 #[cfg(test)]

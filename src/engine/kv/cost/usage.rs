@@ -4,13 +4,13 @@
 //!
 //! Not here: which quota counts, and which writes are refused (`machine::admission::quota`).
 
-use super::open_values::OpenLength;
+use super::open_values::{NUMBER_BYTES_MAX, OpenLength, written_bytes_max};
 use crate::kv::clients::replies::{ACTION_OVERHEAD_BYTES, REPLY_OVERHEAD_BYTES, Replies};
 use crate::kv::collection::tree::Tree;
+use crate::kv::data::found::Value;
 use crate::kv::state::State;
-use crate::program::Value;
 use std::collections::BTreeMap;
-use synod_proto::kv::command::{Command, Op, VALUE_BYTES_MAX, Writer};
+use synod_proto::kv::command::{Command, Op, Writer};
 use synod_proto::kv::elements::elements_bytes;
 use synod_proto::kv::txn::{ANSWER_BYTES_MAX, Action, Description, Operation, Written};
 
@@ -23,8 +23,6 @@ const ELEMENT_OVERHEAD_BYTES: u64 = Tree::ELEMENT_OVERHEAD_BYTES;
 const LEASE_OVERHEAD_BYTES: u64 = 160;
 /// Memory of a key's place in its lease.
 const ATTACHMENT_OVERHEAD_BYTES: u64 = 56;
-/// Longest result of an addition, in text.
-const NUMBER_BYTES_MAX: usize = 40;
 
 impl State {
     /// Bytes of keys, values, lease ids and kept replies, and an overhead for each key, element and lease.
@@ -137,19 +135,6 @@ fn action_growth_max(action: &Action) -> u64 {
         Operation::ReadKey | Operation::ChangeLease => 0,
     };
     of_lease + written_bytes_max(action).map_or(0, |bytes| new_key(target, bytes))
-}
-
-/// The most that `action` adds to the value of its key; `None`: it writes no value.
-pub(super) fn written_bytes_max(action: &Action) -> Option<usize> {
-    let Description { operation: Operation::WriteValue(written), value, .. } = action.describe() else {
-        return None;
-    };
-    let carried = value.map_or(0, |value| value.len());
-    Some(match written {
-        Written::Whole | Written::Suffix => carried,
-        Written::Part { offset } => (offset as usize).saturating_add(carried).min(VALUE_BYTES_MAX),
-        Written::Sum { .. } | Written::DecimalSum => NUMBER_BYTES_MAX,
-    })
 }
 
 /// The share of a key in [`State::usage`]. A copy of a collection counts in full, since it may come to share nothing.

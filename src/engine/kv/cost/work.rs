@@ -10,15 +10,6 @@ use synod_proto::kv::command::Op;
 use synod_proto::kv::effect::Effect;
 use synod_proto::kv::txn::Action;
 
-/// What the store has done.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Work {
-    /// Keys that were set, removed or expired.
-    pub(crate) keys: u64,
-    /// Bytes of the strings that were stored, or built and replaced within one command.
-    pub(crate) bytes: u64,
-}
-
 impl State {
     /// About the bytes of values that `op` copies although it does not carry them.
     pub(crate) fn rebuilt_bytes<B: AsRef<[u8]>>(&self, op: &Op<B>, open: impl Fn(&[u8]) -> OpenLength) -> usize {

@@ -4,8 +4,7 @@
 //!
 //! Not here: the form that clients get (`synod_proto::kv::details`), and the names of users (`users`).
 
-use crate::kv::clients::users::Users;
-use synod_proto::kv::{ChangeCause, Provenance, UserNumber};
+use synod_proto::kv::{ChangeCause, UserNumber};
 
 const CAUSE_BITS: u32 = 2;
 const TIME_SHIFT: u32 = CAUSE_BITS + u16::BITS;
@@ -60,9 +59,5 @@ impl Mark {
             1 => ChangeCause::Expiry,
             _ => ChangeCause::LeaseEnd,
         }
-    }
-
-    pub(in crate::kv) fn provenance(self, users: &Users) -> Option<Provenance> {
-        (self.unix_ms() > 0).then(|| Provenance::new(self.unix_ms(), users.name(self.user()), self.cause()))
     }
 }

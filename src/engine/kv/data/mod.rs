@@ -2,9 +2,12 @@
 //!
 //! * `stored`: a value in the map. `expiry`: when its key expires. `mark`: the time and author of its last change.
 //! * `timeline`: what the state knows about leaders and real time.
-//! * [`item`]: the items of a snapshot.
+//! * `found`: a key as a program sees it.
+//! * [`item`]: the items of a snapshot. `content`: the digest of each.
 
+pub(super) mod content;
 pub(super) mod expiry;
+pub(super) mod found;
 pub mod item;
 pub(super) mod mark;
 pub(super) mod stored;

@@ -10,14 +10,14 @@
 //! * Reading a large value does not copy it.
 
 use super::expiry::{Expiry, Lifetime};
+use super::found::Value;
 use super::item::{CollectionHead, ItemRef};
 use super::mark::Mark;
 use crate::kv::collection::Collection;
 use crate::kv::tables::ordered_map::CACHE_LINE_BYTES;
-use crate::program::Value;
 use bytes::Bytes;
 use std::fmt;
-use synod_proto::kv::command::{ValueRef, Versioned};
+use synod_proto::kv::command::{SMALL_VALUE_BYTES_MAX, ValueRef, Versioned};
 use synod_proto::kv::history::KeyState;
 
 /// Longest value that a read copies. The frame of the answer copies it again, and sharing it would cost as much.
@@ -246,6 +246,20 @@ impl Stored {
                 Versioned { value: large.value.clone(), created: self.created(), version: large.version }
             }
         }
+    }
+
+    pub(in crate::kv) fn is_large(&self) -> bool {
+        self.value().len() > SMALL_VALUE_BYTES_MAX
+    }
+
+    /// The value for a reply that is kept: a note if it is large. The text of the note is part of the replicated state.
+    pub(in crate::kv) fn to_kept(&self) -> Versioned {
+        let mut kept = self.to_versioned();
+        if self.is_large() {
+            kept.value = format!("(synod: a value of {} bytes: read the key)", kept.value.len()).into();
+            kept.created = 0;
+        }
+        kept
     }
 }
 

@@ -8,18 +8,12 @@
 //! reply more than the node that runs it can.
 
 use crate::kv::clients::replies::REPLY_OVERHEAD_BYTES;
-use crate::kv::cost::WriteCost;
+use crate::kv::cost::{COMMAND_HEAD_BYTES, UNIT_BYTES_MAX, WriteCost};
 use crate::program::{Allowance, HEAP_BYTES, REMOVING_UNREAD, Stop, UNIT_BYTES};
 use synod_paxos::NodeId;
 use synod_proto::kv::effect::EFFECTS_BYTES_MAX;
 use synod_proto::kv::txn::ANSWER_BYTES_MAX;
 use synod_proto::units::round_size;
-use synod_proto::wire::body::BODY_BYTES_MAX;
-
-/// Upper bound on the bytes of a command beside its effects and its reply.
-pub(crate) const COMMAND_HEAD_BYTES: usize = 128;
-/// Maximum bytes of effects and reply in an entry that holds nothing else.
-pub(crate) const UNIT_BYTES_MAX: usize = BODY_BYTES_MAX - 1024;
 
 /// A script's heap may be this many times as large as the limit of its changes.
 const HEAP_PER_UNIT: usize = 4;

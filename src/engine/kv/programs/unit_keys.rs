@@ -9,11 +9,11 @@ use super::journal::{Changed, Replaced};
 use super::overlay::{Overlay, Pending, Undo};
 use crate::kv::collection::tree::{PATH_BYTES, Tree};
 use crate::kv::cost::usage::key_usage;
+use crate::kv::data::found::{Found, Value};
 use crate::kv::data::stored::Stored;
 use crate::kv::state::State;
 use crate::kv::store::draft::{self, Draft, Drafts, Located};
 use crate::kv::tables::ordered_map::Place;
-use crate::program::{Found, Value};
 use synod_paxos::{LogTime, Slot};
 
 /// Maximum elements that one effect removes in place. For more, a clone is cheaper than keeping each.

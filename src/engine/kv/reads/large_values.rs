@@ -4,26 +4,9 @@
 //! limits are those of version 3. Only a write that leaves the key unchanged may answer with such a value. So the node that
 //! sends the answer can take the value from the map, unless a later write has replaced it. No client gets a note.
 
-use crate::kv::data::stored::Stored;
 use crate::kv::state::State;
 use crate::kv::{ActionAnswer, ActionError, Answer, Op, Versioned};
-use synod_proto::kv::command::{SMALL_VALUE_BYTES_MAX, VALUE_BYTES_MAX};
-
-impl Stored {
-    pub(in crate::kv) fn is_large(&self) -> bool {
-        self.value().len() > SMALL_VALUE_BYTES_MAX
-    }
-
-    /// The value for a reply that is kept. The text of the note is part of the replicated state.
-    pub(in crate::kv) fn to_kept(&self) -> Versioned {
-        let mut kept = self.to_versioned();
-        if self.is_large() {
-            kept.value = format!("(synod: a value of {} bytes: read the key)", kept.value.len()).into();
-            kept.created = 0;
-        }
-        kept
-    }
-}
+use synod_proto::kv::command::VALUE_BYTES_MAX;
 
 impl State {
     /// Replaces the notes in the answer to `op` by the values that are still current, up to [`VALUE_BYTES_MAX`] in all. A
@@ -73,6 +56,7 @@ mod tests {
     use super::*;
     use crate::kv::testing::ClientLog;
     use crate::kv::{Action, Refusal, Ttl, Txn};
+    use synod_proto::kv::command::SMALL_VALUE_BYTES_MAX;
 
     /// Runs `actions` on values of `bytes` in `a` and in `k`, which has a lease. Returns the refusal, if any,
     /// and checks that it has changed nothing.

@@ -1,13 +1,14 @@
 //! The answers that a node takes from its state, without an entry in the log.
 //!
-//! * `pages`: the answers to queries. `txn`: transactions that only read.
+//! * `pages`: the answers to queries. `filling`: one page of them. `txn`: transactions that only read.
 //! * `old_read`: queries at an old revision. `past`: changes with their previous values, times and authors.
 //! * `large_values`: the large values in the answer to a write, which its kept reply leaves out.
 //!
 //! Not here: when a node may answer a read (`machine::clients`).
 
+pub(super) mod filling;
 mod large_values;
 pub(super) mod old_read;
-pub(super) mod pages;
+mod pages;
 pub(super) mod past;
 mod txn;

@@ -5,7 +5,7 @@
 //! any number of turns, and merges them with the map in the turn in which it reaches the newest. If the node has dropped
 //! one of them by then, the read fails.
 
-use super::pages::{Filled, Filling, bounds_of, range_order};
+use super::filling::{Filled, Filling, bounds_of, range_order};
 use crate::kv::history::old_values::{Record, Version};
 use crate::kv::state::State;
 use crate::kv::tables::key::Key;

@@ -93,7 +93,7 @@ impl State {
         let mut details = Vec::new();
         if has_details {
             let expires = current.map(|version| self.expires(version.term));
-            Details::new(event.mark.provenance(self.users()), expires).encode(&mut details);
+            Details::new(self.users().provenance(event.mark), expires).encode(&mut details);
             record.previous().map(|version| self.details(version)).unwrap_or_default().encode(&mut details);
         }
         Some(Step { record, current, details })
@@ -120,7 +120,7 @@ impl State {
 
     /// The value of a change in a watch with details, but without previous values.
     pub(crate) fn detailed_change(&self, change: &Recorded) -> Bytes {
-        let details = Details::new(change.mark().provenance(self.users()), None);
+        let details = Details::new(self.users().provenance(change.mark()), None);
         with_details(&details, change.value().map(|value| (change.collection(), &value[..])))
     }
 
@@ -135,7 +135,7 @@ impl State {
     }
 
     fn details(&self, version: Version<'_>) -> Details {
-        Details::new(version.mark.provenance(self.users()), Some(self.expires(version.term)))
+        Details::new(self.users().provenance(version.mark), Some(self.expires(version.term)))
     }
 
     fn expires(&self, term: Term<'_>) -> Expires {

@@ -9,11 +9,10 @@ use super::leases::Leases;
 use crate::kv::collection::Collection;
 use crate::kv::collection::tree::Garbage;
 use crate::kv::data::expiry::Lifetime;
+use crate::kv::data::found::{Found, Value};
 use crate::kv::data::stored::Stored;
 use crate::kv::tables::ordered_map::Place;
-use crate::program::{Found, Value};
 use bytes::{Bytes, BytesMut};
-use synod_paxos::LogTime;
 use synod_proto::kv::effect::{Deadline, Effect};
 
 /// A key that effects are changing. It has no revisions yet.
@@ -173,32 +172,6 @@ impl Draft {
 
     #[inline]
     pub(in crate::kv) fn found(&self, leases: &Leases) -> Found<'_> {
-        Found::new(self.value(), self.lifetime, leases)
-    }
-}
-
-impl<'a> From<&'a Collection> for Value<'a> {
-    fn from(collection: &'a Collection) -> Value<'a> {
-        Value::Collection { kind: collection.kind(), elements: collection.elements() }
-    }
-}
-
-impl<'a> Found<'a> {
-    #[inline]
-    pub(in crate::kv) fn new(value: Value<'a>, lifetime: Option<Lifetime>, leases: &Leases) -> Found<'a> {
-        Found {
-            value,
-            deadline: lifetime.map(|lifetime| leases.deadline(lifetime)),
-            lease: lifetime.and_then(Lifetime::lease),
-        }
-    }
-
-    fn lifetime(&self) -> Option<Lifetime> {
-        self.lease.map(Lifetime::Leased).or(self.deadline.map(Lifetime::Until))
-    }
-
-    /// Whether its deadline has passed at `now`.
-    pub(in crate::kv) fn is_due(&self, now: LogTime) -> bool {
-        self.deadline.is_some_and(|deadline| deadline <= now)
+        leases.found(self.value(), self.lifetime)
     }
 }

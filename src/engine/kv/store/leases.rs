@@ -5,9 +5,10 @@
 //!
 //! Not here: the actions on leases ([`super::txn::lease_actions`]), and the removal of their keys ([`super`]).
 
+use crate::kv::data::content;
 use crate::kv::data::expiry::{Expiry, LeaseNumber, Lifetime};
+use crate::kv::data::found::{Found, Value};
 use crate::kv::data::item::{ItemRef, LeaseHead};
-use crate::kv::digest;
 use crate::kv::tables::key::Key;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -110,6 +111,16 @@ impl Leases {
         }
     }
 
+    /// A key with this value and lifetime, as a program sees it.
+    #[inline]
+    pub(in crate::kv) fn found<'a>(&self, value: Value<'a>, lifetime: Option<Lifetime>) -> Found<'a> {
+        Found {
+            value,
+            deadline: lifetime.map(|lifetime| self.deadline(lifetime)),
+            lease: lifetime.and_then(Lifetime::lease),
+        }
+    }
+
     /// The lease that expires first.
     pub(in crate::kv) fn first(&self) -> Option<(LogTime, LeaseNumber)> {
         self.deadlines.first().copied()
@@ -131,7 +142,7 @@ impl Leases {
     pub(in crate::kv) fn set(&mut self, id: &[u8], head: LeaseHead) {
         self.keep_for_cut(head.number);
         if let Some(lease) = self.by_number.get_mut(&head.number) {
-            self.content = self.content.wrapping_sub(digest::of_lease(id, &lease.head));
+            self.content = self.content.wrapping_sub(content::of_lease(id, &lease.head));
             self.deadlines.remove(&(lease.head.deadline, head.number));
             lease.head = head;
         } else {
@@ -141,7 +152,7 @@ impl Leases {
             self.last_serial += 1;
             self.by_number.insert(head.number, Lease { id, head, size, serial: self.last_serial });
         }
-        self.content = self.content.wrapping_add(digest::of_lease(id, &head));
+        self.content = self.content.wrapping_add(content::of_lease(id, &head));
         self.deadlines.insert((head.deadline, head.number));
     }
 
@@ -152,7 +163,7 @@ impl Leases {
             return;
         };
         assert!(size.keys == 0, "lease-ends-whole: {} keys are left", size.keys);
-        self.content = self.content.wrapping_sub(digest::of_lease(&id, &head));
+        self.content = self.content.wrapping_sub(content::of_lease(&id, &head));
         self.id_bytes -= id.len() as u64;
         self.deadlines.remove(&(head.deadline, number));
         if self.numbers.get(&id) == Some(&number) {

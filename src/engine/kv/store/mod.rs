@@ -17,29 +17,31 @@ pub(super) mod calendar;
 mod cut;
 pub mod databases;
 pub(super) mod draft;
+mod expiries;
 pub(super) mod leases;
 mod staged;
 pub(super) mod txn;
 
 use crate::kv::collection::Collection;
 use crate::kv::collection::tree::Garbage;
-use crate::kv::cost::work::Work;
-use crate::kv::data::expiry::{Expiries, Expiry, LeaseNumber};
+use crate::kv::data::content;
+use crate::kv::data::expiry::{Expiry, LeaseNumber};
+use crate::kv::data::found::Found;
 use crate::kv::data::item::{CollectionHead, ItemRef, LeaseHead};
 use crate::kv::data::mark::Mark;
 use crate::kv::data::stored::Stored;
-use crate::kv::digest::{self, Digest};
+use crate::kv::digest::Digest;
 use crate::kv::history::changes::{Changes as RecentChanges, Recorded};
 use crate::kv::history::old_values::{Event, EventKind, History, Version};
 use crate::kv::tables::key::Key;
 use crate::kv::tables::key_table::KeyTable;
 use crate::kv::tables::ordered_map::{OrderedMap, Place};
-use crate::program::Found;
 use bytes::Bytes;
 use calendar::Calendar;
 use cut::MapCut;
 use databases::{KeyCount, KeyCounts};
 use draft::{Content, Draft, Staging};
+use expiries::Expiries;
 use leases::Leases;
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -68,6 +70,15 @@ pub(super) struct Store {
     pub(super) work: Work,
     /// Always empty. Each program reuses its allocation.
     pub(super) staging: KeyTable<Staging>,
+}
+
+/// What the store has done.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Work {
+    /// Keys that were set, removed or expired.
+    pub(crate) keys: u64,
+    /// Bytes of the strings that were stored, or built and replaced within one command.
+    pub(crate) bytes: u64,
 }
 
 /// Sums over all keys.
@@ -171,7 +182,7 @@ impl Store {
 
     /// A key of this store as a program sees it.
     pub(super) fn found<'s>(&self, stored: &'s Stored) -> Found<'s> {
-        Found::new(stored.content(), stored.lifetime(), &self.leases)
+        self.leases.found(stored.content(), stored.lifetime())
     }
 
     /// A key of this store as the history would keep it.
@@ -239,7 +250,7 @@ impl Store {
 
     /// The digest of the map and the leases, whatever its history.
     pub(super) fn content(&self) -> u64 {
-        let last_change = digest::of_last_change(self.calendar.last_change_ms());
+        let last_change = content::of_last_change(self.calendar.last_change_ms());
         self.totals.content.wrapping_add(self.leases.content()).wrapping_add(last_change)
     }
 
@@ -423,7 +434,7 @@ impl Store {
 
     /// `lease-ends-whole`.
     fn end_lease(&mut self, number: LeaseNumber, digest: &mut Digest) -> Expired {
-        digest.lease_expired(number);
+        digest.lease_expired(number.0);
         let keys: Vec<Key> = self.leases.keys(number, b"").cloned().collect();
         self.revision += u64::from(!keys.is_empty());
         let mut bytes = 0;
@@ -541,7 +552,7 @@ impl Store {
                     let (head, digest) = head_and_digest(key, &collection, new, expiry, mark);
                     present.replace_by_collection(collection, &head, digest);
                 }
-                None => present.replace(new, expiry, digest::of_key(key, new, expiry, mark)),
+                None => present.replace(new, expiry, content::of_key(key, new, expiry, mark)),
             }
             present.set_mark(mark);
             return self.totals.add(key, present);
@@ -670,7 +681,7 @@ pub(super) fn stored(
     mark: Mark,
 ) -> Stored {
     let mut stored = match collection {
-        None => Stored::new(value, expiry, digest::of_key(key, value, expiry, mark)),
+        None => Stored::new(value, expiry, content::of_key(key, value, expiry, mark)),
         Some(collection) => {
             let (head, digest) = head_and_digest(key, &collection, value, expiry, mark);
             Stored::of_collection(collection, &head, digest)
@@ -688,7 +699,7 @@ fn head_and_digest(
     mark: Mark,
 ) -> (CollectionHead, u64) {
     let head = CollectionHead::of(of, value, expiry);
-    let digest = digest::of_collection(key, &head, mark, of.sum());
+    let digest = content::of_collection(key, &head, mark, of.sum());
     (head, digest)
 }
 

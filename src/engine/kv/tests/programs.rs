@@ -20,7 +20,7 @@ const ALL: (Bound<&[u8]>, Bound<&[u8]>) = (Bound::Unbounded, Bound::Unbounded);
 /// Every key with its value and deadline, as text.
 fn dump(view: &mut dyn View) -> Vec<String> {
     let mut keys = Vec::new();
-    let mut visit = |key: &[u8], found: crate::program::Found<'_>| {
+    let mut visit = |key: &[u8], found: Found<'_>| {
         keys.push(format!("{} {found:?}", key.escape_ascii()));
         ControlFlow::Continue(())
     };

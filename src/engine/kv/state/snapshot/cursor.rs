@@ -5,8 +5,9 @@
 use crate::kv::clients::ClientRecords;
 use crate::kv::clients::session::Sessions;
 use crate::kv::clients::users::Users;
+use crate::kv::data::content::{self, DataParts, content_of};
 use crate::kv::data::item::{ItemRef, Mismatch, Summary};
-use crate::kv::digest::{self, DataParts, content_of};
+use crate::kv::digest;
 use crate::kv::store::Store;
 use std::ops::Range;
 use synod_paxos::Configurations;
@@ -52,7 +53,7 @@ impl SnapshotCursor {
             given += give(ItemRef::Configuration(configuration));
         }
         if let unix_ms @ 1.. = std::mem::take(&mut self.last_change_ms) {
-            self.sum = self.sum.wrapping_add(digest::of_last_change(unix_ms));
+            self.sum = self.sum.wrapping_add(content::of_last_change(unix_ms));
             given += give(ItemRef::LastChange { unix_ms });
         }
         given > 0
@@ -70,7 +71,7 @@ impl SnapshotCursor {
             && let Some(number) = self.users.next().map(UserNumber)
         {
             let name = users.name(number).expect("user-numbers-are-final: the table only grows");
-            self.sum = self.sum.wrapping_add(digest::of_user(number, name));
+            self.sum = self.sum.wrapping_add(content::of_user(number, name));
             given += give(ItemRef::User { number, name });
         }
         given > 0

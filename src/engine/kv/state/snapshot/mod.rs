@@ -19,11 +19,12 @@ use crate::kv::clients::ClientRecords;
 use crate::kv::clients::session::Sessions;
 use crate::kv::clients::users::Users;
 use crate::kv::collection::Collection;
+use crate::kv::data::content::{self, DataParts, content_of};
 use crate::kv::data::expiry::{Expiry, LeaseNumber};
 use crate::kv::data::item::{ClientHead, CollectionHead, Item, LeaseHead, Mismatch, SessionHead, Summary};
 use crate::kv::data::mark::Mark;
 use crate::kv::data::stored::Stored;
-use crate::kv::digest::{self, DataParts, content_of};
+use crate::kv::digest;
 use crate::kv::store::calendar::Calendar;
 use crate::kv::store::{Store, stored};
 use crate::kv::tables::key::Key;
@@ -392,11 +393,11 @@ impl Checker {
             Item::Mark(mark) => self.marks.set_next(*mark, &self.users),
             Item::Session(head) => {
                 self.sessions += 1;
-                self.open(RecordId::Session(head.session.id), head.replies, digest::of_session(head))
+                self.open(RecordId::Session(head.session.id), head.replies, content::of_session(head))
             }
             Item::Client(head) => {
                 self.clients += 1;
-                self.open(RecordId::Client(head.id), head.replies, digest::of_client(head))
+                self.open(RecordId::Client(head.id), head.replies, content::of_client(head))
             }
             Item::Reply { number, valid_until, done } => self.add_reply(*number, *valid_until, done),
             Item::Lease { id, head } => self.add_lease(id, head.number),
@@ -422,7 +423,7 @@ impl Checker {
         let Some((RecordId::Session(id) | RecordId::Client(id), ..)) = self.open else {
             return false;
         };
-        self.sum = self.sum.wrapping_add(digest::of_owner(id, owner));
+        self.sum = self.sum.wrapping_add(content::of_owner(id, owner));
         self.users.name(owner).is_some() && !self.has_data()
     }
 
@@ -448,7 +449,7 @@ impl Checker {
             RecordId::Session(id) => (id, valid_until.is_none()),
             RecordId::Client(id) => (id, valid_until.is_some()),
         };
-        self.sum = self.sum.wrapping_add(digest::of_reply(id, number, valid_until, done));
+        self.sum = self.sum.wrapping_add(content::of_reply(id, number, valid_until, done));
         is_behind && is_of_record && self.last_key.is_none()
     }
 

@@ -1,0 +1,180 @@
+//! The digest of the state's content, whatever its history.
+//!
+//! It is a sum of one number for each key, session and kept reply ([`of_key`], [`of_session`], [`of_reply`]). Every change
+//! updates it, and it does not depend on the order of reading. So a snapshot can be checked against it.
+
+use super::expiry::Expiry;
+use super::item::{ClientHead, CollectionHead, ItemRef, LeaseHead, SessionHead, Summary};
+use super::mark::Mark;
+use crate::kv::digest::{Digest, MULTIPLIER, of_element};
+use synod_paxos::ids::LogTime;
+use synod_proto::kv::UserNumber;
+use synod_proto::kv::command::{Answer, Done, ValueRef};
+use synod_proto::kv::txn::ActionAnswer;
+use synod_proto::versions::Capability;
+
+/// The part of a key and its value in the digest of the content.
+pub(in crate::kv) fn of_key(key: &[u8], found: ValueRef<'_>, expiry: Option<Expiry>, mark: Mark) -> u64 {
+    let mut digest = Digest::default();
+    digest.bytes(key);
+    digest.word(found.created);
+    digest.word(found.version);
+    digest.bytes(found.value);
+    if let Some(expiry) = expiry {
+        digest.word(expiry.word());
+    }
+    add_mark(&mut digest, mark);
+    digest.value()
+}
+
+/// The part of the time of the last change; 0 without one, as before changes had times.
+pub(in crate::kv) fn of_last_change(unix_ms: u64) -> u64 {
+    unix_ms.wrapping_mul(MULTIPLIER)
+}
+
+/// The part of a collection whose elements have this `sum` of [`of_element`].
+pub(in crate::kv) fn of_collection(key: &[u8], head: &CollectionHead, mark: Mark, sum: u64) -> u64 {
+    let mut digest = Digest::default();
+    digest.bytes(key);
+    let expiry = head.expiry.map_or(0, Expiry::word);
+    for word in [head.kind.into(), head.created, head.version, expiry, head.elements] {
+        digest.word(word);
+    }
+    add_mark(&mut digest, mark);
+    // An odd factor ties the elements to this key, and still lets a reader add them one by one.
+    (digest.value() | 1).wrapping_mul(sum.wrapping_add(1))
+}
+
+/// The part of a lease without its keys.
+pub(in crate::kv) fn of_lease(id: &[u8], head: &LeaseHead) -> u64 {
+    let mut digest = Digest::default();
+    for word in [u64::MAX - 7, head.number.0, head.ttl_ms, head.deadline.0] {
+        digest.word(word);
+    }
+    digest.bytes(id);
+    digest.value()
+}
+
+/// Computes the parts of the users, leases, keys and elements of a snapshot, in its order.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::kv) struct DataParts {
+    /// The part of the last collection without its elements.
+    factor: u64,
+    /// That of the next keys.
+    mark: Mark,
+}
+
+impl DataParts {
+    /// The part of the next item; 0 if it is of another kind.
+    pub(in crate::kv) fn next(&mut self, item: ItemRef<'_>) -> u64 {
+        match item {
+            ItemRef::Lease { id, head } => of_lease(id, &head),
+            ItemRef::Key { key, value, expiry } => of_key(key, value, expiry, self.mark),
+            ItemRef::Collection { key, head } => {
+                self.factor = of_collection(key, &head, self.mark, 0);
+                self.factor
+            }
+            ItemRef::Element { subkey, value } => self.factor.wrapping_mul(of_element(subkey, value)),
+            ItemRef::User { number, name } => of_user(number, name),
+            ItemRef::LastChange { unix_ms } => of_last_change(unix_ms),
+            ItemRef::Mark(mark) => {
+                self.mark = mark;
+                0
+            }
+            ItemRef::Configuration(_)
+            | ItemRef::Session(_)
+            | ItemRef::Client(_)
+            | ItemRef::Owner(_)
+            | ItemRef::Reply { .. } => 0,
+        }
+    }
+}
+
+/// The part of a session, without its kept replies.
+pub(in crate::kv) fn of_session(head: &SessionHead) -> u64 {
+    let mut digest = Digest::default();
+    digest.session(head.session);
+    digest.word(head.opened_revision);
+    digest.word(head.last.slot.0);
+    digest.word(head.last.index as u64);
+    digest.word(head.last_time.0);
+    digest.word(head.low);
+    digest.value()
+}
+
+/// The part of a client, without its kept replies.
+pub(in crate::kv) fn of_client(head: &ClientHead) -> u64 {
+    let mut digest = Digest::default();
+    digest.id(head.id);
+    digest.word(head.until.0);
+    digest.word(head.low);
+    digest.value()
+}
+
+/// The part of a user in the table of names.
+pub(in crate::kv) fn of_user(number: UserNumber, name: &str) -> u64 {
+    let mut digest = Digest::default();
+    digest.author(number);
+    digest.bytes(name.as_bytes());
+    digest.value()
+}
+
+/// The part of the owner of a session or client; 0 without one, as before there were owners.
+pub(in crate::kv) fn of_owner(id: u128, owner: UserNumber) -> u64 {
+    if owner == UserNumber::NOBODY {
+        return 0;
+    }
+    let mut digest = Digest::default();
+    digest.id(id);
+    digest.author(owner);
+    digest.value()
+}
+
+/// The part of a kept reply of a session or, with the time until which the write could run, of a client.
+pub(in crate::kv) fn of_reply(id: u128, number: u64, valid_until: Option<LogTime>, done: &Done) -> u64 {
+    let mut digest = Digest::default();
+    digest.id(id);
+    digest.word(number);
+    if let Some(valid_until) = valid_until {
+        digest.word(valid_until.0);
+    }
+    digest.done(done);
+    if let Some(carried) = done.answer.carried() {
+        digest.bytes(&carried.value);
+    }
+    if let Answer::Program(reply) = &done.answer {
+        digest.bytes(reply);
+    }
+    if let Answer::Txn(txn) = &done.answer {
+        let carried = txn.answers.iter().filter_map(ActionAnswer::carried);
+        carried.for_each(|carried| digest.bytes(&carried.value));
+    }
+    digest.value()
+}
+
+/// The digest of the content that `summary` describes, whose parts have this `sum`.
+pub(in crate::kv) fn content_of(sum: u64, summary: &Summary) -> u64 {
+    let mut digest = Digest::default();
+    digest.word(sum);
+    digest.word(summary.revision);
+    digest.word(summary.log_time.0);
+    if Capability::Upgrades.is_in(summary.version) {
+        digest.word(summary.version.into());
+    }
+    if Capability::Timeline.is_in(summary.version) {
+        let timeline = &summary.timeline;
+        digest.ballot(timeline.ballot);
+        digest.word(timeline.unix_ms);
+        digest.word(timeline.guarded_until.0);
+        digest.word(timeline.is_restored.into());
+        digest.word(timeline.floor.0);
+    }
+    digest.value()
+}
+
+/// Adds nothing for a key from before there were marks, so that old logs give the same digests.
+fn add_mark(digest: &mut Digest, mark: Mark) {
+    if mark != Mark::NONE {
+        digest.word(mark.word());
+    }
+}
