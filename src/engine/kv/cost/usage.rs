@@ -5,12 +5,12 @@
 //! Not here: which quota counts, and which writes are refused (`machine::admission::quota`).
 
 use super::open_values::{NUMBER_BYTES_MAX, OpenLength, written_bytes_max};
-use crate::kv::clients::replies::{ACTION_OVERHEAD_BYTES, REPLY_OVERHEAD_BYTES, Replies};
+use crate::kv::clients::replies::{ACTION_OVERHEAD_BYTES, REPLY_OVERHEAD_BYTES};
 use crate::kv::collection::tree::Tree;
 use crate::kv::data::found::Value;
 use crate::kv::state::State;
 use std::collections::BTreeMap;
-use synod_proto::kv::command::{Command, Op, Writer};
+use synod_proto::kv::command::Op;
 use synod_proto::kv::elements::elements_bytes;
 use synod_proto::kv::txn::{ANSWER_BYTES_MAX, Action, Description, Operation, Written};
 
@@ -84,30 +84,6 @@ impl State {
         }
         bytes.min(ANSWER_BYTES_MAX) + actions.len() * ACTION_OVERHEAD_BYTES
     }
-
-    /// The replies that are kept for the client or session with this id.
-    fn replies_of(&self, id: u128) -> impl Iterator<Item = &Replies> {
-        self.clients().replies_of(id).into_iter().chain(self.session_replies_of(id))
-    }
-
-    /// Bytes of the replies that are kept for client `id`, with numbers below `end`.
-    pub fn kept_bytes_of(&self, id: u128, end: u64) -> u64 {
-        self.replies_of(id).map(|replies| replies.bytes_below(end) as u64).sum()
-    }
-
-    /// Whether applying `command` will keep no further reply: it is a repeat, or too late.
-    pub(crate) fn keeps_no_reply_for(&self, command: &Command) -> bool {
-        match command.writer {
-            Writer::Client { .. } if command.is_keyed() => self.clients().is_key_used(command),
-            Writer::Client { id, valid_until } => {
-                self.clients().is_decided((id, valid_until), command.number, self.log_time())
-            }
-            Writer::Session(session) => {
-                let replies = self.session_replies_of(session.id);
-                replies.is_some_and(|replies| command.number < replies.low() || replies.find(command.number).is_some())
-            }
-        }
-    }
 }
 
 /// The most that `op` adds to [`State::data_usage`], whichever writes run before it.
@@ -158,6 +134,8 @@ mod tests {
     use crate::kv::{Expect, SessionRef, Ttl, Txn};
     use bytes::Bytes;
     use synod_paxos::ids::{LogTime, Slot};
+    use synod_proto::kv::command::Command;
+    use synod_proto::kv::command::Writer;
 
     fn run(state: &mut State, writer: Writer, number: u64, op: Op) {
         let command = Command { writer, number, low: number.min(1), op };

@@ -33,7 +33,7 @@ pub(in crate::kv) fn of_last_change(unix_ms: u64) -> u64 {
 }
 
 /// The part of a collection whose elements have this `sum` of [`of_element`].
-pub(in crate::kv) fn of_collection(key: &[u8], head: &CollectionHead, mark: Mark, sum: u64) -> u64 {
+pub(super) fn of_collection(key: &[u8], head: &CollectionHead, mark: Mark, sum: u64) -> u64 {
     let mut digest = Digest::default();
     digest.bytes(key);
     let expiry = head.expiry.map_or(0, Expiry::word);

@@ -9,6 +9,7 @@
 //! * Replacing a small value by one of the same length reads nothing of the old bytes, if neither expires.
 //! * Reading a large value does not copy it.
 
+use super::content;
 use super::expiry::{Expiry, Lifetime};
 use super::found::Value;
 use super::item::{CollectionHead, ItemRef};
@@ -72,8 +73,27 @@ impl Stored {
         }
     }
 
+    /// The entry for `collection`, or else for the string in `value`. Computes its part in the digest of the content.
+    pub(in crate::kv) fn with_digest(
+        key: &[u8],
+        value: ValueRef<'_>,
+        collection: Option<Collection>,
+        expiry: Option<Expiry>,
+        mark: Mark,
+    ) -> Stored {
+        let mut stored = match collection {
+            None => Stored::new(value, expiry, content::of_key(key, value, expiry, mark)),
+            Some(collection) => {
+                let (head, digest) = head_and_digest(key, &collection, value, expiry, mark);
+                Stored::of_collection(collection, &head, digest)
+            }
+        };
+        stored.set_mark(mark);
+        stored
+    }
+
     /// A key that holds `collection`. `digest`: as in [`Stored::new`].
-    pub(in crate::kv) fn of_collection(collection: Collection, head: &CollectionHead, digest: u64) -> Stored {
+    pub(super) fn of_collection(collection: Collection, head: &CollectionHead, digest: u64) -> Stored {
         Stored {
             block: Block::Large(Box::new(Large::of_collection(collection, head))),
             created: with_expires_bit(head.created, head.expiry),
@@ -305,6 +325,18 @@ impl fmt::Debug for Stored {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.view().fmt(f)
     }
+}
+
+pub(in crate::kv) fn head_and_digest(
+    key: &[u8],
+    of: &Collection,
+    value: ValueRef<'_>,
+    expiry: Option<Expiry>,
+    mark: Mark,
+) -> (CollectionHead, u64) {
+    let head = CollectionHead::of(of, value, expiry);
+    let digest = content::of_collection(key, &head, mark, of.sum());
+    (head, digest)
 }
 
 #[cfg(test)]

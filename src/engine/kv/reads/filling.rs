@@ -13,12 +13,12 @@ use synod_proto::kv::typed::tagged;
 
 /// A page that is being filled.
 pub(in crate::kv) struct Filling {
-    pub(super) page: Page,
+    pub(in crate::kv) page: Page,
     bytes: usize,
     /// The page ends when it reaches this size.
     bytes_max: usize,
     /// Due keys that were passed over. They count towards the keys of a page, which bounds the work for it.
-    pub(super) skipped: u64,
+    pub(in crate::kv) skipped: u64,
     /// The first expiry among its keys.
     first_expiry: Option<LogTime>,
     /// The first key whose value was asked for, and that holds a collection.
@@ -62,7 +62,7 @@ impl Filling {
         self.bytes_max = 0;
     }
 
-    pub(super) fn is_full(&self) -> bool {
+    pub(in crate::kv) fn is_full(&self) -> bool {
         self.bytes >= self.bytes_max || self.page.count + self.skipped >= PAGE_KEYS_MAX as u64
     }
 
@@ -73,14 +73,20 @@ impl Filling {
     }
 
     /// Counts a key or lease with this deadline. Returns its remaining TTL at `now`.
-    pub(super) fn count(&mut self, deadline: Option<LogTime>, now: LogTime) -> Option<u64> {
+    pub(in crate::kv) fn count(&mut self, deadline: Option<LogTime>, now: LogTime) -> Option<u64> {
         self.page.count += 1;
         let deadline = deadline?;
         self.first_expiry = Some(self.first_expiry.map_or(deadline, |first| first.min(deadline)));
         Some(deadline.0.saturating_sub(now.0))
     }
 
-    pub(super) fn push(&mut self, state: &State, (key, stored): (&[u8], &Stored), content: RangeContent, now: LogTime) {
+    pub(in crate::kv) fn push(
+        &mut self,
+        state: &State,
+        (key, stored): (&[u8], &Stored),
+        content: RangeContent,
+        now: LogTime,
+    ) {
         let ttl_ms = self.count(state.deadline(stored), now);
         if content == RangeContent::Count {
             return;
@@ -156,7 +162,7 @@ impl Filling {
         }
     }
 
-    pub(super) fn value_of(&mut self, key: &[u8], stored: &Stored) -> Versioned {
+    pub(in crate::kv) fn value_of(&mut self, key: &[u8], stored: &Stored) -> Versioned {
         if stored.collection().is_some() && self.collection.is_none() {
             self.collection = Some(Bytes::copy_from_slice(key));
         }

@@ -42,7 +42,7 @@ impl State {
     /// A due key that is not removed yet is no change, so this query must wait until there is none
     /// ([`State::has_expiry_backlog`]).
     fn query_changes(&self, range: &Range, after: u64, now: LogTime, filling: &mut Filling) {
-        let changed = self.store().changed_after(after);
+        let changed = self.store().recent.after(after);
         let Some(changed) = changed.filter(|changed| changed.len() <= CHANGES_MAX) else {
             return filling.mark_compacted();
         };

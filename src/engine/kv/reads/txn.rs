@@ -3,7 +3,7 @@
 //! Not here: what conditions and actions mean (`actions`), and when a read may be answered (`machine::clients`).
 
 use crate::kv::state::State;
-use crate::kv::store::txn::actions::Clock;
+use crate::kv::store::clock::Clock;
 use synod_paxos::LogTime;
 use synod_proto::kv::command::Refusal;
 use synod_proto::kv::txn::{Action, Test, Txn, TxnAnswer};
@@ -14,7 +14,7 @@ impl State {
         assert!(!txn.may_write(), "a transaction that may write needs an entry");
         let clock = Clock { log_time: now, ..Clock::default() };
         let absent_by = self.has_expiry_backlog().then(|| self.log_time());
-        let (answer, _) = self.store().decide_txn_without(txn, clock, absent_by)?;
+        let (answer, _) = self.store().decide_txn(txn, clock, absent_by)?;
         Ok(answer)
     }
 

@@ -2,21 +2,143 @@
 //!
 //! Deciding changes nothing. So a write whose reply cannot be kept is refused without any effect.
 
+use super::State;
 use crate::kv::clients::ClientRecords;
+use crate::kv::clients::replies::shared_copy;
 use crate::kv::clients::session::{Admission, Admitted, Sessions};
 use crate::kv::data::item::Position;
 use crate::kv::data::timeline::Timeline;
 use crate::kv::digest::Digest;
-use crate::kv::store::txn::actions::{Changes, Clock};
-use crate::kv::store::{Change, Store};
+use crate::kv::store::Store;
+use crate::kv::store::clock::Clock;
+use crate::kv::store::single::Change;
+use crate::kv::store::txn::changes::Changes;
 use synod_paxos::ids::LogTime;
 use synod_paxos::rules::Rules;
 use synod_proto::kv::UserNumber;
-use synod_proto::kv::command::{Answer, Applied, Command, Op, Refusal, Writer};
+use synod_proto::kv::command::{Answer, Applied, Command, Done, Op, Refusal, Writer};
+use synod_proto::kv::effect::{Effect, Effects};
 use synod_proto::kv::elements::Load;
+use synod_proto::versions::Capability;
+
+impl State {
+    /// Runs a command. Returns its effect, which goes into the digest, and the refusal that the client gets instead if
+    /// it used a number twice. A node that started from a snapshot may not notice such a reuse, so the effect must not
+    /// depend on it.
+    pub(super) fn run<B: AsRef<[u8]>>(
+        &mut self,
+        (command, author): (&Command<B>, UserNumber),
+        at: Position,
+        clock: Clock,
+    ) -> (Applied, Option<Refusal>) {
+        let effect = match (&command.op, command.writer) {
+            (Op::Open, writer) => {
+                let revision = self.store.revision();
+                let (done, evicted) = self.sessions.open(writer.id(), at, self.log_time, revision);
+                if let Some(evicted) = evicted {
+                    self.digest.gone(evicted);
+                }
+                Applied::Done(done)
+            }
+            (Op::Close, Writer::Session(session)) => {
+                self.sessions.close(session);
+                Applied::Done(Done { slot: at.slot, revision: self.store.revision(), answer: Answer::Closed })
+            }
+            (Op::Close, Writer::Client { .. }) => Applied::Refused(Refusal::SessionExpired),
+            (Op::Put { .. } | Op::Del { .. } | Op::Cas { .. } | Op::Txn(_) | Op::Settle | Op::Load(_), _) => {
+                return self.write((command, author), at, clock);
+            }
+            (Op::Effects(effects), _) => self.run_effects((command, author), effects, at, clock),
+            (Op::Program(_), _) => unreachable!("no entry decodes to a program"),
+        };
+        (effect, None)
+    }
+
+    /// `effects-need-their-base`. The client's record decides first, so a repeat gets the kept reply.
+    fn run_effects<B: AsRef<[u8]>>(
+        &mut self,
+        (command, author): (&Command<B>, UserNumber),
+        effects: &Effects<B>,
+        at: Position,
+        clock: Clock,
+    ) -> Applied {
+        if self.has_expiry_backlog() {
+            self.expired_keys += expire_keys_of(&command.op, &mut self.store, self.log_time, &mut self.digest);
+        }
+        // With a stamp below log time, the program may have used a key that has expired since.
+        let is_expected = effects.base >= self.timeline.floor && clock.stamp == clock.log_time;
+        let is_valid = self.has(Capability::Timeline) && (is_expected || !self.rules.effects_need_their_base);
+        let mut done = Done {
+            slot: at.slot,
+            revision: 0,
+            answer: match effects.kept_reply() {
+                Some(reply) => Answer::Program(shared_copy(reply)),
+                None => Answer::ReplyLost,
+            },
+        };
+        let admitted = admit(&mut self.sessions, &mut self.clients, (command, author), at, clock, self.rules);
+        let client = match admitted {
+            Ok(client) if is_valid && client.has_space(command.number, &done) => client,
+            not_run => {
+                let applied = not_run.map_or_else(|(applied, _)| applied, |_| Applied::Refused(Refusal::Busy));
+                // Later programs of this leader have seen these effects.
+                if self.has(Capability::Timeline) && !effects.encoded.as_ref().is_empty() {
+                    self.timeline.floor = at.slot;
+                }
+                return applied;
+            }
+        };
+        let mut has_messages = false;
+        let noted = effects.iter().inspect(|effect| {
+            has_messages |= matches!(effect, Effect::Publish { .. } | Effect::ShardPublish { .. });
+            self.notices.push(at.slot, *effect);
+        });
+        let latest = self.store.apply_effects(noted, clock.log_time);
+        if let Some(latest) = latest.filter(|_| effects.is_conditional) {
+            self.timeline.guard(latest);
+        }
+        done.revision = self.store.revision();
+        client.keep(command.number, &done).expect("there is space for the reply");
+        self.notices.end_program(done.revision);
+        // No sum of the content covers a message.
+        if has_messages && self.has(Capability::ContentDigest) {
+            self.digest.command(command);
+        }
+        Applied::Done(done)
+    }
+
+    fn write<B: AsRef<[u8]>>(
+        &mut self,
+        (command, author): (&Command<B>, UserNumber),
+        at: Position,
+        clock: Clock,
+    ) -> (Applied, Option<Refusal>) {
+        if self.has_expiry_backlog() {
+            self.expired_keys += expire_keys_of(&command.op, &mut self.store, self.log_time, &mut self.digest);
+        }
+        let has_timeline = self.has(Capability::Timeline);
+        let client = match admit(&mut self.sessions, &mut self.clients, (command, author), at, clock, self.rules) {
+            Ok(client) => client,
+            Err(not_run) => return not_run,
+        };
+        let (answer, change) = match PendingChange::decide(&self.store, &command.op, clock) {
+            Ok(decided) => decided,
+            Err(refusal) => return (Applied::Refused(refusal), None),
+        };
+        let done = Done { slot: at.slot, revision: change.revision_after(&self.store), answer };
+        if let Err(refusal) = client.keep(command.number, &done) {
+            return (Applied::Refused(refusal), None);
+        }
+        let guards_keys = has_timeline && matches!(&command.op, Op::Txn(txn) if !txn.conditions.is_empty());
+        change.commit(&mut self.store, &mut self.timeline, clock, guards_keys);
+        let revision = self.store.revision();
+        assert!(done.revision == revision, "answers-fit-slot: answered revision {}, made {revision}", done.revision);
+        (Applied::Done(done), None)
+    }
+}
 
 /// The change of the map that a write has decided on. It is committed only after the reply was kept.
-pub(super) enum PendingChange<'a, B> {
+enum PendingChange<'a, B> {
     Load(&'a Load<B>),
     One(Change<'a>),
     Many(Changes<'a>),
@@ -25,7 +147,7 @@ pub(super) enum PendingChange<'a, B> {
 impl<'a, B: AsRef<[u8]>> PendingChange<'a, B> {
     /// The answer to `op`, and the change that it implies.
     #[inline]
-    pub(in crate::kv) fn decide(store: &Store, op: &'a Op<B>, clock: Clock) -> Result<(Answer, Self), Refusal> {
+    fn decide(store: &Store, op: &'a Op<B>, clock: Clock) -> Result<(Answer, Self), Refusal> {
         match op {
             Op::Settle => Ok((Answer::Never, PendingChange::One(Change::Nothing))),
             Op::Load(load) => Ok(match store.decide_load(load) {
@@ -33,7 +155,7 @@ impl<'a, B: AsRef<[u8]>> PendingChange<'a, B> {
                 other => (other, PendingChange::One(Change::Nothing)),
             }),
             Op::Txn(txn) => {
-                let decided = store.decide_txn(txn, clock);
+                let decided = store.decide_txn(txn, clock, None);
                 decided.map(|(answer, changes)| (Answer::Txn(answer), PendingChange::Many(changes)))
             }
             op => store.decide(op).map(|(answer, change)| (answer, PendingChange::One(change))),
@@ -42,7 +164,7 @@ impl<'a, B: AsRef<[u8]>> PendingChange<'a, B> {
 
     /// The revision that `store` will have after the commit.
     #[inline]
-    pub(in crate::kv) fn revision_after(&self, store: &Store) -> u64 {
+    fn revision_after(&self, store: &Store) -> u64 {
         match self {
             PendingChange::Load(_) => store.revision() + 1,
             PendingChange::One(change) => store.revision_after(*change),
@@ -53,7 +175,7 @@ impl<'a, B: AsRef<[u8]>> PendingChange<'a, B> {
     /// Changes the map, and reports the deadlines that locks and leases rely on to `timeline`. `guards_keys`: the write
     /// is conditional, so a key that it gives a TTL may be a lock.
     #[inline]
-    pub(in crate::kv) fn commit(self, store: &mut Store, timeline: &mut Timeline, clock: Clock, guards_keys: bool) {
+    fn commit(self, store: &mut Store, timeline: &mut Timeline, clock: Clock, guards_keys: bool) {
         match self {
             PendingChange::Load(load) => store.commit_load(load, clock),
             PendingChange::One(change) => store.commit(change),
@@ -75,7 +197,7 @@ impl<'a, B: AsRef<[u8]>> PendingChange<'a, B> {
 /// The record that will keep the reply of a write, or the result of a write that does not run, with the refusal
 /// that its client gets instead if it used a number twice.
 #[inline]
-pub(in crate::kv) fn admit<'r, B: AsRef<[u8]>>(
+fn admit<'r, B: AsRef<[u8]>>(
     sessions: &'r mut Sessions,
     clients: &'r mut ClientRecords,
     (command, author): (&Command<B>, UserNumber),
@@ -100,7 +222,7 @@ pub(in crate::kv) fn admit<'r, B: AsRef<[u8]>>(
 
 /// `due-keys-are-absent`: removes the due keys and leases that `op` names, before the regular expiry reaches them.
 /// Returns the number of keys removed.
-pub(super) fn expire_keys_of<B: AsRef<[u8]>>(op: &Op<B>, store: &mut Store, now: LogTime, digest: &mut Digest) -> u64 {
+fn expire_keys_of<B: AsRef<[u8]>>(op: &Op<B>, store: &mut Store, now: LogTime, digest: &mut Digest) -> u64 {
     let effects = match op {
         Op::Effects(effects) => Some(effects.iter().filter_map(|effect| effect.changed_key())),
         _ => None,

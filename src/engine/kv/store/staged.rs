@@ -1,4 +1,4 @@
-//! Applies the effects of one program, or a load of elements, to the store.
+//! Applies the effects of one program to the store.
 //!
 //! The effects first change drafts. Only the final value of each key gets a version, so a watch sees no intermediate one.
 //!
@@ -7,17 +7,16 @@
 //! a program or none of it.
 
 use super::Store;
+use super::calendar::Calendar;
 use super::draft::{self, Content, Draft, Drafts, Located, Staging};
-use super::txn::actions::Clock;
 use crate::kv::collection::Collection;
 use crate::kv::collection::tree::Tree;
 use crate::kv::data::expiry::{Expiry, Lifetime};
 use crate::kv::data::found::Found;
 use crate::kv::data::stored::Stored;
 use synod_paxos::LogTime;
-use synod_proto::kv::command::{Answer, Command, Op, Previous, SMALL_VALUE_BYTES_MAX, Versioned};
+use synod_proto::kv::command::{Command, Op, SMALL_VALUE_BYTES_MAX};
 use synod_proto::kv::effect::Effect;
-use synod_proto::kv::elements::Load;
 use synod_proto::kv::txn::ACTIONS_MAX;
 
 /// Maximum bytes of keys and strings in one revision, unless it has one key.
@@ -64,12 +63,47 @@ impl Store {
                 (content, lifetime.map(|lifetime| Expiry::of(lifetime, index)))
             });
             self.commit_draft(&key, changed, was_removed, index == 0);
-            self.note_program();
+            self.recent.note_program();
             (index, bytes) = (index + 1, bytes + size);
         }
         keys.shrink(KEPT_KEYS);
         self.staging = keys;
         latest
+    }
+
+    /// A draft of `key`, which must be followed by [`Store::commit_draft`]. A collection is moved out of the map, so that
+    /// changing it copies nothing, unless a snapshot needs it.
+    pub(super) fn lend(&mut self, key: &[u8]) -> Option<Draft> {
+        let stored = self.map.get_mut(key)?;
+        if stored.collection().is_none() || self.cut.as_ref().is_some_and(|cut| cut.needs(key, stored)) {
+            return Some(Draft::of(stored));
+        }
+        self.totals.subtract(key, stored);
+        let content = Content::Collection(stored.take_collection()?);
+        self.totals.add(key, stored);
+        let lifetime = stored.lifetime();
+        Some(Draft { content, lifetime })
+    }
+
+    /// Makes one change of a program or a load. `None` removes the key. `is_new`: as in [`Store::set`].
+    pub(super) fn commit_draft(
+        &mut self,
+        key: &[u8],
+        changed: Option<(Content, Option<Expiry>)>,
+        is_new: bool,
+        takes_revision: bool,
+    ) {
+        self.revision += u64::from(takes_revision);
+        match changed {
+            Some((Content::String(value), expiry)) => self.set(key, &value, None, expiry, is_new),
+            Some((Content::Collection(collection), expiry)) => self.set(key, b"", Some(collection), expiry, is_new),
+            None if self.remove(key, Calendar::mark_write) => {}
+            // The program created the key and removed it. A transaction that watches it must notice that.
+            None => {
+                let mark = self.calendar.mark_write();
+                self.note_removal(key, mark, None);
+            }
+        }
     }
 
     /// Prefetches the places of the first elements that `commands` insert.
@@ -93,42 +127,6 @@ impl Store {
             }
             Some((last.1?.elements(), subkey))
         }));
-    }
-
-    /// The answer to `load`. Only [`Answer::Written`] means that it changes its key.
-    pub(in crate::kv) fn decide_load(&self, load: &Load<impl AsRef<[u8]>>) -> Answer {
-        let may_change = |stored: &Stored| match load.continues {
-            Some(version) => {
-                stored.version() == version.get() && stored.collection().map(Collection::kind) == Some(load.kind)
-            }
-            None => !load.if_absent,
-        };
-        match self.get(load.key.as_ref()) {
-            Some(stored) if !may_change(stored) => Answer::Exists {
-                current: Versioned { value: bytes::Bytes::new(), created: stored.created(), version: stored.version() },
-            },
-            None if load.continues.is_some() => Answer::NotFound,
-            _ => Answer::Written { previous: Previous::NotAsked },
-        }
-    }
-
-    /// Applies a load that [`Store::decide_load`] has accepted.
-    pub(in crate::kv) fn commit_load(&mut self, load: &Load<impl AsRef<[u8]>>, clock: Clock) {
-        let key = load.key.as_ref();
-        let kept = self.get(key).and_then(Stored::lifetime);
-        let Ok(lifetime) = clock.lifetime(load.ttl, kept) else {
-            return self.commit_draft(key, None, false, true);
-        };
-        let mut collection = match load.continues.and_then(|_| self.lend(key)).map(|draft| draft.content) {
-            Some(Content::Collection(collection)) => collection,
-            _ => Collection::new(load.kind),
-        };
-        for (subkey, value) in &load.elements {
-            collection.insert(subkey.as_ref(), value.as_ref());
-            self.garbage.note_element(subkey.as_ref(), value.as_ref());
-        }
-        let expiry = lifetime.map(|lifetime| Expiry::of(lifetime, 0));
-        self.commit_draft(key, Some((Content::Collection(collection), expiry)), false, true);
     }
 }
 

@@ -164,9 +164,9 @@ fn pages_are_bounded_among_many_deleted_and_newer_keys() {
 fn the_gap_of_a_restore_has_no_history() {
     let mut store = store::Store::default();
     store.history.set_budget(HISTORY_BYTES);
-    (0..2).for_each(|_| store.commit(store::Change::Set { key: b"k", value: b"v" }));
+    (0..2).for_each(|_| store.commit(store::single::Change::Set { key: b"k", value: b"v" }));
     store.set_revision(REVISION_GAP);
     assert_eq!(store.history.bytes(), 0);
-    store.commit(store::Change::Remove { key: b"k" });
+    store.commit(store::single::Change::Remove { key: b"k" });
     assert_eq!(store.history.oldest(store.revision()), REVISION_GAP);
 }

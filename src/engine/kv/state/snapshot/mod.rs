@@ -25,8 +25,8 @@ use crate::kv::data::item::{ClientHead, CollectionHead, Item, LeaseHead, Mismatc
 use crate::kv::data::mark::Mark;
 use crate::kv::data::stored::Stored;
 use crate::kv::digest;
+use crate::kv::store::Store;
 use crate::kv::store::calendar::Calendar;
-use crate::kv::store::{Store, stored};
 use crate::kv::tables::key::Key;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -287,7 +287,7 @@ impl Loader {
         if !is_behind || !is_sane || lacks_lease {
             return Err(LoadError::Order);
         }
-        self.keys.push((key.into(), stored(key, value, collection, expiry, self.marks.next)));
+        self.keys.push((key.into(), Stored::with_digest(key, value, collection, expiry, self.marks.next)));
         if self.keys.len() == KEYS_TOGETHER {
             self.insert_keys();
         }

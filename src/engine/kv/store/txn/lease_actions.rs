@@ -126,7 +126,7 @@ impl<'a> LeaseDrafts<'a> {
     }
 
     /// The leases that were revoked.
-    pub(in crate::kv) fn revoked(&self) -> impl Iterator<Item = LeaseNumber> {
+    pub(super) fn revoked(&self) -> impl Iterator<Item = LeaseNumber> {
         let revoked = self.drafts.values().filter(|draft| draft.is_revoked);
         revoked.map(|draft| draft.head.number)
     }

@@ -1,0 +1,247 @@
+//! The steps of one entry.
+//!
+//! Log time advances first. Then idle sessions, unneeded clients and due keys are removed, and then the commands run.
+
+use super::chain::Chain;
+use super::{EXPIRED_KEYS_MAX, PREFETCHED_COMMANDS, State};
+use crate::kv::data::item::Position;
+use crate::kv::data::timeline::revision_after_restore;
+use crate::kv::store::clock::Clock;
+use synod_paxos::ids::{LogTime, Slot};
+use synod_paxos::{Entry, EntryKind};
+use synod_proto::kv::command::{Answer, Applied, Command, Done, EntryContent, Part, Stamp};
+use synod_proto::kv::{Author, UserNumber};
+use synod_proto::versions::Capability;
+use synod_proto::wire::{DecodeError, body};
+
+/// No further key expires in an entry after the values of this many bytes.
+const EXPIRED_BYTES_MAX: usize = 16 << 20;
+
+impl State {
+    /// Applies the entry of `slot`: pushes one [`Applied`] for each command, in order. A no-op has no commands.
+    ///
+    /// # Panics
+    /// If `slot` does not follow the last one. Applying across a gap would make replicas differ for good.
+    pub fn apply<B: AsRef<[u8]>>(
+        &mut self,
+        slot: Slot,
+        stamp: LogTime,
+        commands: &[Command<B>],
+        applied: &mut Vec<Applied>,
+    ) {
+        self.apply_at(slot, stamp.into(), 0, (commands, &[]), applied);
+    }
+
+    /// As [`State::apply`], for an entry of any kind: a change of the version in force has one [`Applied`], too. A
+    /// configuration, a part and a void entry have none. [`State::complete_chain`] must see each entry first.
+    ///
+    /// # Panics
+    /// As [`State::apply`].
+    pub fn apply_entry<B: AsRef<[u8]>>(
+        &mut self,
+        slot: Slot,
+        stamp: impl Into<Stamp>,
+        content: &EntryContent<B>,
+        applied: &mut Vec<Applied>,
+    ) {
+        let stamp = stamp.into();
+        let chain = self.chain.take();
+        if self.is_void(stamp) {
+            return self.apply_void(slot);
+        }
+        match content {
+            EntryContent::Commands { unix_ms, commands } => {
+                self.apply_at(slot, stamp, unix_ms.unwrap_or(0), (commands, &[]), applied);
+            }
+            EntryContent::Authored { unix_ms, commands, authors } => {
+                self.apply_at(slot, stamp, *unix_ms, (commands, authors), applied);
+            }
+            EntryContent::Version(version) => applied.push(self.apply_version(slot, stamp, *version)),
+            EntryContent::Config(next) => {
+                self.begin_entry(slot, stamp, 0);
+                let takes_effect = self.configurations.apply(slot, next);
+                self.digest.configuration(next, takes_effect);
+            }
+            EntryContent::Part(part) => self.apply_part(slot, stamp, part, chain),
+        }
+    }
+
+    fn apply_void(&mut self, slot: Slot) {
+        self.advance_slot(slot);
+        self.timeline.floor = slot;
+        self.digest.void();
+    }
+
+    /// `chain-is-atomic`, `snapshot-precedes-chain`. No chain goes on after the last slot of a configuration.
+    fn apply_part(&mut self, slot: Slot, stamp: Stamp, part: &Part<impl AsRef<[u8]>>, before: Option<Chain>) {
+        let ends_configuration = self.configurations.pending().is_some_and(|next| next.first <= slot.next());
+        self.chain = Chain::after(before, slot, stamp.ballot, part).filter(|_| !ends_configuration);
+        match &self.chain {
+            Some(chain) => {
+                assert!(slot < chain.last(), "chain-is-atomic: the chain that ends in slot {slot} was not completed");
+                self.applied = slot;
+            }
+            None => self.apply_void(slot),
+        }
+    }
+
+    /// If the entry of the next slot is the last part of the collected chain: the batch to apply in its place. The
+    /// state keeps the batch until then, so the caller may wait and ask again.
+    ///
+    /// # Errors
+    /// The part cannot be decoded, or the chain holds no batch.
+    pub fn complete_chain(&mut self, entry: &Entry) -> Result<Option<Entry>, DecodeError> {
+        let slot = self.applied.next();
+        if entry.kind != EntryKind::Part || self.chain.as_ref().is_none_or(|chain| chain.last() != slot) {
+            return Ok(None);
+        }
+        if self.chain.as_ref().and_then(Chain::batch).is_none() {
+            let (stamp, EntryContent::Part(part)) = body::decode::<&[u8]>(entry)? else {
+                unreachable!("an entry of the kind part decodes to a part");
+            };
+            let whole = Chain::after(self.chain.take(), slot, stamp.ballot, &part).filter(|chain| chain.last() == slot);
+            self.chain = whole.map(Chain::join).transpose()?;
+        }
+        Ok(self.chain.as_ref().and_then(Chain::batch).cloned())
+    }
+
+    /// Bytes of the collected parts, if only the last one of their chain is missing.
+    pub(crate) fn completing_bytes(&self) -> usize {
+        self.chain.as_ref().filter(|chain| chain.last() == self.applied.next()).map_or(0, Chain::bytes)
+    }
+
+    /// The slot of a snapshot that begins now: the applied one, or the one before an incomplete chain.
+    pub fn snapshot_slot(&self) -> Slot {
+        self.chain.as_ref().map_or(self.applied, Chain::base)
+    }
+
+    /// Whether an entry with this stamp only advances the slot (`void-older-ballots`).
+    pub fn is_void(&self, stamp: Stamp) -> bool {
+        self.timeline.voids(stamp)
+    }
+
+    fn apply_at<B: AsRef<[u8]>>(
+        &mut self,
+        slot: Slot,
+        stamp: Stamp,
+        unix_ms: u64,
+        (commands, authors): (&[Command<B>], &[Author]),
+        applied: &mut Vec<Applied>,
+    ) {
+        self.begin_entry(slot, stamp, unix_ms);
+        let clock = Clock {
+            log_time: self.log_time,
+            stamp: stamp.time,
+            unix_ms,
+            takes_large_values: self.has(Capability::LargeValues),
+            keeps_unread_values: self.has(Capability::UnreadValues),
+        };
+        let mut index = 0;
+        for together in commands.chunks(PREFETCHED_COMMANDS) {
+            self.prefetch(together);
+            for command in together {
+                let author = authors.get(index).map_or(UserNumber::NOBODY, |author| self.enter_author(author));
+                self.store.calendar.begin_write(author);
+                let (effect, refusal) = self.run((command, author), Position { slot, index }, clock);
+                self.note_in_digest(command, &effect);
+                applied.push(refusal.map_or(effect, Applied::Refused));
+                index += 1;
+            }
+        }
+    }
+
+    fn prefetch<B: AsRef<[u8]>>(&self, commands: &[Command<B>]) {
+        if !self.sessions.is_empty() {
+            self.sessions.prefetch(commands);
+        }
+        if !self.clients.is_empty() {
+            self.clients.prefetch(commands);
+        }
+        self.store.prefetch(commands);
+        if !self.is_prefetched {
+            self.store.prefetch_insertions(commands);
+        }
+    }
+
+    /// The sums of the content already cover the keys, the writer and its kept reply. Before version 5, a command is hashed
+    /// a second time.
+    fn note_in_digest<B: AsRef<[u8]>>(&mut self, command: &Command<B>, effect: &Applied) {
+        let takes_sums = self.has(Capability::ContentDigest);
+        if takes_sums {
+            let writers = self.clients.content().wrapping_add(self.sessions.content());
+            self.digest.word(self.store.content().wrapping_add(writers));
+            self.digest.word(self.store.revision());
+            self.digest.word(self.timeline.floor.0.wrapping_add(self.timeline.guarded_until.0));
+        }
+        if !takes_sums || matches!(effect, Applied::Refused(_)) {
+            self.digest.command(command);
+            self.digest.applied(effect);
+        }
+    }
+
+    fn enter_author(&mut self, author: &Author) -> UserNumber {
+        let number = self.users.enter(author);
+        self.digest.author(number);
+        number
+    }
+
+    /// A lower version than the present one changes nothing.
+    fn apply_version(&mut self, slot: Slot, stamp: Stamp, version: u16) -> Applied {
+        self.begin_entry(slot, stamp, 0);
+        self.raise_version(version);
+        self.digest.version(self.version);
+        Applied::Done(Done { slot, revision: self.store.revision(), answer: Answer::Version(self.version) })
+    }
+
+    /// Puts a version in force. Only a salvage, if that entry is lost, and the playground do so without an entry.
+    pub(crate) fn raise_version(&mut self, version: u16) {
+        if !self.has(Capability::Timeline) && Capability::Timeline.is_in(version) {
+            self.timeline.begin(self.log_time, self.store.last_expiry());
+        }
+        self.version = self.version.max(version);
+    }
+
+    fn advance_slot(&mut self, slot: Slot) {
+        assert!(
+            slot == self.applied.next() || !self.rules.apply_without_holes,
+            "apply-without-holes: slot {slot} applied behind slot {}",
+            self.applied
+        );
+        self.applied = slot;
+        self.digest.word(slot.0);
+        self.configurations.advance(slot);
+    }
+
+    /// The part of an entry before its commands: log time, and what expires by it.
+    fn begin_entry(&mut self, slot: Slot, stamp: Stamp, unix_ms: u64) {
+        self.advance_slot(slot);
+        self.log_time = self.log_time.max(stamp.time);
+        self.digest.stamp(stamp);
+        self.store.calendar.begin_entry(self.log_time, unix_ms, self.has(Capability::Details));
+        if self.timeline.advance(slot, stamp) {
+            let revision = revision_after_restore(self.store.revision(), unix_ms);
+            assert!(
+                revision > self.store.revision(),
+                "restore-raises-revision: {revision} after {}",
+                self.store.revision()
+            );
+            self.store.set_revision(revision);
+            self.digest.word(revision);
+        }
+        let now = if self.rules.expire_by_log_time { self.log_time } else { self.clock };
+        while let Some(expired) = self.sessions.pop_idle(now) {
+            self.digest.gone(expired);
+        }
+        for client in self.clients.remove_expired(now, self.rules) {
+            self.digest.client_gone(client);
+        }
+        let (mut keys, mut bytes) = (0, 0);
+        while keys < EXPIRED_KEYS_MAX
+            && bytes < EXPIRED_BYTES_MAX
+            && let Some(expired) = self.store.expire_next(now, &mut self.digest)
+        {
+            (keys, bytes) = (keys + expired.keys.max(1), bytes + expired.bytes);
+            self.expired_keys += expired.keys;
+        }
+    }
+}

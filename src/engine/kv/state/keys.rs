@@ -1,0 +1,70 @@
+//! Looking up a key and its deadline. A key that is due counts as absent, even before an entry has removed it.
+
+use super::{PREFETCHED_COMMANDS, State};
+use crate::kv::collection::HoldsCollection;
+use crate::kv::data::stored::Stored;
+use bytes::Bytes;
+use synod_paxos::ids::LogTime;
+use synod_proto::kv::command::Versioned;
+use synod_proto::versions::Capability;
+
+impl State {
+    /// The entry of `key`, unless it counts as absent.
+    pub fn visible(&self, key: &[u8]) -> Option<&Stored> {
+        self.store.get(key).filter(|stored| !self.hides(stored))
+    }
+
+    /// The value of `key`, which is empty for a collection.
+    pub fn get(&self, key: &[u8]) -> Option<Versioned> {
+        self.visible(key).map(Stored::to_versioned)
+    }
+
+    /// The value of `key`, as a client may see it.
+    pub fn read(&self, key: &[u8]) -> Result<Option<Versioned>, HoldsCollection> {
+        match self.visible(key) {
+            Some(stored) if stored.collection().is_some() => Err(HoldsCollection(Bytes::copy_from_slice(key))),
+            stored => Ok(stored.map(Stored::to_versioned)),
+        }
+    }
+
+    /// Length of the value at `key`; 0 if there is none.
+    pub fn value_bytes(&self, key: &[u8]) -> usize {
+        self.store.get(key).map_or(0, |stored| stored.value().len())
+    }
+
+    /// Prefetches the first of these keys in parallel, before they are read one by one. Changes nothing.
+    pub(crate) fn prefetch_keys<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
+        self.store.prefetch_keys(keys.take(PREFETCHED_COMMANDS));
+    }
+
+    /// Whether a key that is still stored counts as absent (`due-keys-are-absent`).
+    pub(in crate::kv) fn hides(&self, stored: &Stored) -> bool {
+        self.store.is_due(stored, self.log_time) && self.has(Capability::Timeline)
+    }
+
+    /// When a key of this state expires, by itself or with its lease; `None`: never.
+    pub fn deadline(&self, stored: &Stored) -> Option<LogTime> {
+        self.store.deadline(stored)
+    }
+
+    /// The remaining TTL of a key of this state at `now`, in milliseconds; `None`: it does not expire.
+    pub fn ttl_ms(&self, stored: &Stored, now: LogTime) -> Option<u64> {
+        self.deadline(stored).map(|deadline| deadline.0.saturating_sub(now.0))
+    }
+
+    /// Whether `key` is present, and will be absent once log time reaches `clock`.
+    pub(crate) fn is_due_by(&self, key: &[u8], clock: LogTime) -> bool {
+        self.next_expiry().is_some_and(|expiry| expiry <= clock)
+            && self.visible(key).is_some_and(|stored| self.store.is_due(stored, clock))
+    }
+
+    /// Whether keys count as absent that are not removed yet (`due-keys-are-absent`).
+    pub(crate) fn has_expiry_backlog(&self) -> bool {
+        self.has(Capability::Timeline) && self.next_expiry().is_some_and(|expiry| expiry <= self.log_time)
+    }
+
+    /// The number of keys that are due at `now`, or `limit` if there are more.
+    pub(crate) fn count_due(&self, now: LogTime, limit: usize) -> usize {
+        self.store.count_due(now, limit)
+    }
+}

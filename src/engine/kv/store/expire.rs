@@ -1,0 +1,92 @@
+//! Removing the keys and leases whose time has passed.
+
+use super::Store;
+use crate::kv::data::expiry::LeaseNumber;
+use crate::kv::digest::Digest;
+use crate::kv::tables::key::Key;
+use synod_paxos::ids::LogTime;
+use synod_proto::kv::ChangeCause;
+
+/// What the expiry of a key or lease has removed.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::kv) struct Expired {
+    pub(in crate::kv) keys: u64,
+    /// Bytes of their strings.
+    pub(in crate::kv) bytes: usize,
+}
+
+impl Store {
+    /// Number of keys that expire, by themselves or with a lease.
+    pub(in crate::kv) fn expiring_keys(&self) -> usize {
+        self.expiries.len() + self.leases.attached_keys()
+    }
+
+    /// When the first key or lease expires.
+    pub(crate) fn first_expiry(&self) -> Option<LogTime> {
+        match (self.expiries.first_time(), self.leases.first()) {
+            (Some(key), Some((lease, _))) => Some(key.min(lease)),
+            (key, lease) => key.or(lease.map(|(deadline, _)| deadline)),
+        }
+    }
+
+    /// When the last key without a lease expires.
+    pub(in crate::kv) fn last_expiry(&self) -> Option<LogTime> {
+        self.expiries.last_time()
+    }
+
+    /// The number of keys that are due at `now`, or `limit` if there are more.
+    pub(in crate::kv) fn count_due(&self, now: LogTime, limit: usize) -> usize {
+        (self.expiries.count_due(now, limit) + self.leases.count_due(now, limit)).min(limit)
+    }
+
+    /// Removes the first key or lease that is due at `now`, and adds that to `digest`. A key goes before a lease with the
+    /// same deadline.
+    pub(in crate::kv) fn expire_next(&mut self, now: LogTime, digest: &mut Digest) -> Option<Expired> {
+        let lease = self.leases.first().filter(|(deadline, _)| *deadline <= now);
+        match self.expiries.due(lease.map_or(now, |(deadline, _)| deadline)) {
+            Some(place) => {
+                let key = self.map.at(place).0.clone();
+                let expired = self.expire_key(&key, now, digest);
+                assert!(expired.is_some(), "expire-in-order: a key is listed as due at {}, and is not", now.0);
+                expired
+            }
+            None => lease.map(|(_, number)| self.end_lease(number, digest)),
+        }
+    }
+
+    /// As [`Store::expire_next`], for this key, or for its lease with all keys.
+    pub(in crate::kv) fn expire_key(&mut self, key: &[u8], now: LogTime, digest: &mut Digest) -> Option<Expired> {
+        let stored = self.get(key).filter(|stored| self.is_due(stored, now))?;
+        if let Some(number) = stored.lifetime().and_then(|lifetime| lifetime.lease()) {
+            return Some(self.end_lease(number, digest));
+        }
+        let bytes = stored.value().len();
+        digest.key_expired(key);
+        self.revision += 1;
+        self.remove(key, |calendar| calendar.mark_expiry(ChangeCause::Expiry));
+        self.recent.note_expiry();
+        Some(Expired { keys: 1, bytes })
+    }
+
+    /// As [`Store::expire_next`], for the lease with this id.
+    pub(in crate::kv) fn expire_lease(&mut self, id: &[u8], now: LogTime, digest: &mut Digest) -> Option<Expired> {
+        let head = self.leases.find(id).map(|lease| lease.head)?;
+        (head.deadline <= now).then(|| self.end_lease(head.number, digest))
+    }
+
+    /// `lease-ends-whole`.
+    fn end_lease(&mut self, number: LeaseNumber, digest: &mut Digest) -> Expired {
+        digest.lease_expired(number.0);
+        let keys: Vec<Key> = self.leases.keys(number, b"").cloned().collect();
+        self.revision += u64::from(!keys.is_empty());
+        let mut bytes = 0;
+        for key in &keys {
+            bytes += self.get(key).map_or(0, |stored| stored.value().len());
+            self.remove(key, |calendar| calendar.mark_expiry(ChangeCause::LeaseEnd));
+            self.recent.note_expiry();
+        }
+        self.leases.remove(number);
+        let keys = keys.len() as u64;
+        Expired { keys, bytes }
+    }
+}

@@ -1,0 +1,84 @@
+//! The store as a whole: reading it into a snapshot, loading it from one, and freeing the one that was replaced.
+
+use super::Store;
+use super::cut::MapCut;
+use crate::kv::data::item::{ItemRef, LeaseHead};
+use crate::kv::data::stored::Stored;
+use crate::kv::tables::key::Key;
+use crate::kv::tables::ordered_map::Place;
+
+impl Store {
+    /// Begins a snapshot of the present leases and keys. Ends an earlier one.
+    pub(in crate::kv) fn begin_cut(&mut self) {
+        self.end_cut();
+        self.cut = Some(MapCut::new(self.revision));
+        self.leases.begin_cut();
+    }
+
+    /// The leases, and then the keys as by [`MapCut::next`]. The snapshot ends after its last item.
+    pub(in crate::kv) fn next_of_cut(&mut self, bytes_max: usize, give: &mut dyn FnMut(ItemRef<'_>) -> usize) -> bool {
+        if self.leases.next_of_cut(bytes_max, give) {
+            return true;
+        }
+        let Some(cut) = &mut self.cut else { return false };
+        let has_more = cut.next(&self.map, &mut self.garbage, bytes_max, give);
+        if !has_more {
+            self.cut = None;
+        }
+        has_more
+    }
+
+    /// Ends a snapshot early.
+    pub(in crate::kv) fn end_cut(&mut self) {
+        self.leases.end_cut();
+        if let Some(cut) = self.cut.take() {
+            cut.retire(&mut self.garbage);
+        }
+    }
+
+    /// Loads a lease from a snapshot. Returns false if it cannot follow the earlier ones.
+    pub(in crate::kv) fn load_lease(&mut self, id: &[u8], head: LeaseHead) -> bool {
+        let is_new = head.number >= self.leases.next_number() && self.leases.find(id).is_none();
+        if is_new {
+            self.leases.set(id, head);
+        }
+        is_new
+    }
+
+    /// Loads keys from a snapshot, after their leases.
+    pub(in crate::kv) fn load(&mut self, keys: impl Iterator<Item = (Key, Stored)>) {
+        let (totals, expiries, leases) = (&mut self.totals, &mut self.expiries, &mut self.leases);
+        let first = self.map.len();
+        self.map.extend(keys.enumerate().map(|(at, (key, value))| {
+            totals.add(&key, &value);
+            if let Some(expiry) = value.expiry() {
+                expiries.set(expiry, value.version(), (first + at) as Place);
+                leases.reattach(&key, None, Some(expiry));
+            }
+            (key, value)
+        }));
+    }
+
+    /// Reserves space for `keys` keys in one part of the table ([`OrderedMap::reserve`]).
+    pub(in crate::kv) fn reserve(&mut self, part: usize, keys: usize) {
+        self.map.reserve(part, keys);
+    }
+
+    /// The highest key.
+    pub(in crate::kv) fn last_key(&self) -> Option<&[u8]> {
+        self.map.last_key().map(|key| &**key)
+    }
+
+    /// Frees a part of a store that is no longer used. Returns whether anything is left.
+    pub(in crate::kv) fn discard(&mut self, keys: usize) -> bool {
+        let garbage = &mut self.garbage;
+        if garbage.step() {
+            return true;
+        }
+        let mut free = |stored: Stored| stored.into_collection().into_iter().for_each(|old| old.retire(garbage));
+        self.expiries.discard(keys)
+            || self.leases.discard(keys)
+            || self.map.discard(keys, &mut free)
+            || !self.garbage.is_empty()
+    }
+}
