@@ -392,7 +392,15 @@ impl Op {
                     }
                 }
             }
-            _ => {}
+            Op::Open
+            | Op::Close
+            | Op::Settle
+            | Op::Put { .. }
+            | Op::Del { .. }
+            | Op::Cas { .. }
+            | Op::Load(_)
+            | Op::Program(_)
+            | Op::Effects(_) => {}
         }
         false
     }
@@ -406,6 +414,21 @@ impl<B> Op<B> {
             Op::Put { .. } | Op::Cas { .. } | Op::Load(_) => true,
             Op::Txn(txn) => txn.adds_data(),
             Op::Open | Op::Close | Op::Del { .. } | Op::Settle | Op::Program(_) | Op::Effects(_) => false,
+        }
+    }
+
+    /// Whether it has a write number. The others begin and end a session.
+    pub(crate) fn is_numbered(&self) -> bool {
+        match self {
+            Op::Open | Op::Close => false,
+            Op::Settle
+            | Op::Put { .. }
+            | Op::Del { .. }
+            | Op::Cas { .. }
+            | Op::Txn(_)
+            | Op::Load(_)
+            | Op::Program(_)
+            | Op::Effects(_) => true,
         }
     }
 
@@ -423,7 +446,15 @@ impl<B> Op<B> {
     pub fn keys(&self) -> impl Iterator<Item = &B> {
         let (single, txn) = match self {
             Op::Txn(txn) => (None, Some(txn)),
-            op => (op.key(), None),
+            Op::Open
+            | Op::Close
+            | Op::Settle
+            | Op::Put { .. }
+            | Op::Del { .. }
+            | Op::Cas { .. }
+            | Op::Load(_)
+            | Op::Program(_)
+            | Op::Effects(_) => (self.key(), None),
         };
         let of_txn = txn.into_iter().flat_map(|txn| {
             let tested = txn.conditions.iter().filter(|condition| !matches!(condition.test, Test::Lease));

@@ -126,7 +126,13 @@ impl<'a> Effect<'a> {
             Effect::Publish { channel, message } => channel.len().max(message.len()) > SMALL_VALUE_BYTES_MAX,
             Effect::Write { offset, part, .. } => offset as usize + part.len() > SMALL_VALUE_BYTES_MAX,
             Effect::Insert { subkey, value, .. } => subkey.len() + value.len() > 2 * SMALL_VALUE_BYTES_MAX,
-            _ => false,
+            Effect::SetDeadline { .. }
+            | Effect::Remove { .. }
+            | Effect::Copy { .. }
+            | Effect::Create { .. }
+            | Effect::Cut { .. }
+            | Effect::ShardPublish { .. }
+            | Effect::Event { .. } => false,
         }
     }
 

@@ -307,14 +307,27 @@ impl<B> Txn<B> {
     }
 
     pub(crate) fn needs(&self) -> Capability {
-        let compares = |condition: &Condition<B>| matches!(condition.test, Test::Number { .. });
-        if self.conditions.iter().any(compares) {
-            Capability::NumericConditions
-        } else if self.leases().next().is_some() {
-            Capability::Leases
-        } else {
-            Capability::Transactions
-        }
+        let tests = self.conditions.iter().map(|condition| match condition.test {
+            Test::Absent | Test::Exists | Test::Value(_) | Test::Version(_) => Capability::Transactions,
+            Test::Lease => Capability::Leases,
+            Test::Number { .. } => Capability::NumericConditions,
+        });
+        let actions = self.actions().map(|action| match action {
+            Action::Get { .. }
+            | Action::Put { .. }
+            | Action::Del { .. }
+            | Action::Expire { .. }
+            | Action::Add { .. }
+            | Action::AddDecimal { .. }
+            | Action::Append { .. }
+            | Action::SetRange { .. } => Capability::Transactions,
+            Action::Grant { .. }
+            | Action::KeepAlive { .. }
+            | Action::Revoke { .. }
+            | Action::PutWithLease { .. }
+            | Action::Attach { .. } => Capability::Leases,
+        });
+        tests.chain(actions).fold(Capability::Transactions, Capability::max)
     }
 }
 
@@ -360,7 +373,10 @@ impl<B> Action<B> {
 
     /// Whether it names a key, and not only a lease.
     pub fn has_key(&self) -> bool {
-        !matches!(self.describe().operation, Operation::CreateLease | Operation::ChangeLease)
+        match self.describe().operation {
+            Operation::ReadKey | Operation::WriteValue(_) | Operation::ChangeKey => true,
+            Operation::CreateLease | Operation::ChangeLease => false,
+        }
     }
 
     /// The id of the lease that it names, if any.
@@ -442,7 +458,12 @@ impl ActionAnswer {
     pub fn carried(&self) -> Option<&Versioned> {
         match self {
             ActionAnswer::Found { value, .. } => Some(value),
-            _ => None,
+            ActionAnswer::Done
+            | ActionAnswer::Absent
+            | ActionAnswer::Number(_)
+            | ActionAnswer::Decimal(_)
+            | ActionAnswer::Length(_)
+            | ActionAnswer::Failed(_) => None,
         }
     }
 }

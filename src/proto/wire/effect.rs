@@ -84,7 +84,12 @@ impl EffectWriter {
             Effect::Publish { channel, message } | Effect::ShardPublish { channel, message } => {
                 channel.len() + message.len()
             }
-            _ => 0,
+            Effect::SetDeadline { .. }
+            | Effect::Remove { .. }
+            | Effect::Copy { .. }
+            | Effect::Create { .. }
+            | Effect::Cut { .. }
+            | Effect::Event { .. } => 0,
         };
         if bytes > LARGE_BYTES {
             self.bytes.reserve_exact(bytes + TYPICAL_BYTES);

@@ -277,7 +277,18 @@ impl RequestOp {
             RequestOp::Members(request) => request.op != super::MembersOp::List,
             RequestOp::Init(request) => !request.is_trial,
             RequestOp::WritePart(part) => part.offset as usize + part.bytes.len() == part.body.length as usize,
-            other => other.write().is_some() || *other == RequestOp::FinishUpgrade,
+            RequestOp::Write(_) | RequestOp::WriteOnce { .. } | RequestOp::FinishUpgrade => true,
+            RequestOp::Get { .. }
+            | RequestOp::GetStale { .. }
+            | RequestOp::Status
+            | RequestOp::Query(_)
+            | RequestOp::QueryStale { .. }
+            | RequestOp::Watch { .. }
+            | RequestOp::Unwatch { .. }
+            | RequestOp::Nodes
+            | RequestOp::Elements { .. }
+            | RequestOp::ReadProgram(_)
+            | RequestOp::ReplyPart { .. } => false,
         }
     }
 }
@@ -320,9 +331,8 @@ impl Request {
     }
 
     fn check_client(&self, valid_until: LogTime, op: &Op) -> Result<(), (Code, String)> {
-        let is_write = !matches!(op, Op::Open | Op::Close);
         let is_named = self.session.id != 0 && valid_until.0 > 0;
-        if is_write && is_named && self.number >= 1 && self.low <= self.number {
+        if op.is_numbered() && is_named && self.number >= 1 && self.low <= self.number {
             return check_counter("write number", self.number).and_then(|()| check_counter("time", valid_until.0));
         }
         let words = "a client without a session names its id, a number, a low mark up to it, and a time";
@@ -342,7 +352,7 @@ impl Request {
                 "names no slot that opened the session"
             });
         }
-        let is_numbered = !matches!(op, Op::Open | Op::Close);
+        let is_numbered = op.is_numbered();
         if is_numbered != (self.number != 0) {
             return bad(if is_numbered { "no number" } else { "has a number" });
         }

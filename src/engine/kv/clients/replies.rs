@@ -301,7 +301,12 @@ pub(in crate::kv) fn reply_bytes(done: &Done) -> usize {
     let answer_bytes = |answer: &ActionAnswer| {
         let decimal = match answer {
             ActionAnswer::Decimal(text) => text.len(),
-            _ => 0,
+            ActionAnswer::Done
+            | ActionAnswer::Absent
+            | ActionAnswer::Found { .. }
+            | ActionAnswer::Number(_)
+            | ActionAnswer::Length(_)
+            | ActionAnswer::Failed(_) => 0,
         };
         ACTION_OVERHEAD_BYTES + decimal + value_bytes(answer.carried())
     };

@@ -42,14 +42,27 @@ impl OpenValues {
                 let bytes = written_bytes_max(action).unwrap_or(0);
                 match action.describe().operation {
                     Operation::WriteValue(Written::Suffix) => self.add(action.key(), 0, bytes),
-                    _ => self.add(action.key(), bytes, 0),
+                    Operation::WriteValue(
+                        Written::Whole | Written::Part { .. } | Written::Sum { .. } | Written::DecimalSum,
+                    )
+                    | Operation::ReadKey
+                    | Operation::ChangeKey
+                    | Operation::CreateLease
+                    | Operation::ChangeLease => self.add(action.key(), bytes, 0),
                 }
             }),
             Op::Effects(effects) => effects.iter().for_each(|effect| match effect {
                 Effect::Put { key, value, .. } => self.add(key, value.len(), 0),
                 Effect::Write { key, offset, part } => self.add(key, offset as usize + part.len(), 0),
                 Effect::Copy { to, .. } => self.add(to, SMALL_VALUE_BYTES_MAX, 0),
-                _ => {}
+                Effect::SetDeadline { .. }
+                | Effect::Remove { .. }
+                | Effect::Create { .. }
+                | Effect::Insert { .. }
+                | Effect::Cut { .. }
+                | Effect::Publish { .. }
+                | Effect::ShardPublish { .. }
+                | Effect::Event { .. } => {}
             }),
             Op::Open | Op::Close | Op::Settle | Op::Del { .. } | Op::Load(_) | Op::Program(_) => {}
         }
@@ -103,8 +116,10 @@ fn hash(key: &[u8]) -> u64 {
 
 /// The most that `action` adds to the value of its key; `None`: it writes no value.
 pub(super) fn written_bytes_max(action: &Action) -> Option<usize> {
-    let Description { operation: Operation::WriteValue(written), value, .. } = action.describe() else {
-        return None;
+    let Description { operation, value, .. } = action.describe();
+    let written = match operation {
+        Operation::WriteValue(written) => written,
+        Operation::ReadKey | Operation::ChangeKey | Operation::CreateLease | Operation::ChangeLease => return None,
     };
     let carried = value.map_or(0, |value| value.len());
     Some(match written {

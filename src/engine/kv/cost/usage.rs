@@ -76,7 +76,12 @@ impl State {
             match action.describe().operation {
                 Operation::ReadKey => bytes += value_bytes(key) + added.get(key).unwrap_or(&0),
                 Operation::WriteValue(Written::DecimalSum) => bytes += NUMBER_BYTES_MAX,
-                _ => {}
+                Operation::WriteValue(
+                    Written::Whole | Written::Suffix | Written::Part { .. } | Written::Sum { .. },
+                )
+                | Operation::ChangeKey
+                | Operation::CreateLease
+                | Operation::ChangeLease => {}
             }
             if has_get && let Some(written) = written_bytes_max(action) {
                 *added.entry(key).or_default() += written;

@@ -19,17 +19,39 @@ impl State {
                 length(key.as_ref())
             }
             Action::SetRange { key, offset, .. } => length(key.as_ref()).max(*offset as usize),
-            _ => 0,
+            Action::Get { .. }
+            | Action::Put { .. }
+            | Action::Del { .. }
+            | Action::Add { .. }
+            | Action::AddDecimal { .. }
+            | Action::Grant { .. }
+            | Action::KeepAlive { .. }
+            | Action::Revoke { .. }
+            | Action::PutWithLease { .. } => 0,
         };
         let of_effect = |effect: Effect<'_>| match effect {
             Effect::SetDeadline { key, .. } | Effect::Copy { from: key, .. } => length(key),
             Effect::Write { key, offset, .. } => length(key).max(offset as usize),
-            _ => 0,
+            Effect::Put { .. }
+            | Effect::Remove { .. }
+            | Effect::Create { .. }
+            | Effect::Insert { .. }
+            | Effect::Cut { .. }
+            | Effect::Publish { .. }
+            | Effect::ShardPublish { .. }
+            | Effect::Event { .. } => 0,
         };
         match op {
             Op::Txn(txn) => usize::max(txn.then.iter().map(of_action).sum(), txn.otherwise.iter().map(of_action).sum()),
             Op::Effects(effects) => effects.iter().map(of_effect).sum(),
-            _ => 0,
+            Op::Open
+            | Op::Close
+            | Op::Settle
+            | Op::Put { .. }
+            | Op::Del { .. }
+            | Op::Cas { .. }
+            | Op::Load(_)
+            | Op::Program(_) => 0,
         }
     }
 }

@@ -70,7 +70,14 @@ impl Notices {
                 What::ShardMessage { channel: copy(channel), message: copy(message) }
             }
             Effect::Event { key, code } => What::Event { key: key.into(), code },
-            _ => return,
+            Effect::Put { .. }
+            | Effect::Write { .. }
+            | Effect::SetDeadline { .. }
+            | Effect::Remove { .. }
+            | Effect::Copy { .. }
+            | Effect::Create { .. }
+            | Effect::Insert { .. }
+            | Effect::Cut { .. } => return,
         };
         let notice = Notice { slot, revision: 0, what };
         if self.recent.back().is_none_or(|last| last.slot != slot) {

@@ -355,7 +355,14 @@ impl<'a> Run<'a> {
                 }
                 _ => 0,
             },
-            _ => 0,
+            Effect::Put { .. }
+            | Effect::SetDeadline { .. }
+            | Effect::Remove { .. }
+            | Effect::Create { .. }
+            | Effect::Insert { .. }
+            | Effect::Publish { .. }
+            | Effect::ShardPublish { .. }
+            | Effect::Event { .. } => 0,
         }
     }
 
@@ -486,14 +493,36 @@ impl View for Run<'_> {
         if effect.is_large() && !self.keys.state.has(Capability::LargeValues) {
             return Err(Stop::Invalid(EffectError::NeedsUpgrade));
         }
-        if matches!(effect, Effect::ShardPublish { .. }) && !self.keys.state.has(Capability::Redis72) {
-            return Err(Stop::Unsupported("sharded Pub/Sub needs protocol version 4: run synod finish-upgrade"));
+        match effect {
+            Effect::ShardPublish { .. } if !self.keys.state.has(Capability::Redis72) => {
+                return Err(Stop::Unsupported("sharded Pub/Sub needs protocol version 4: run synod finish-upgrade"));
+            }
+            Effect::Put { .. }
+            | Effect::Write { .. }
+            | Effect::SetDeadline { .. }
+            | Effect::Remove { .. }
+            | Effect::Copy { .. }
+            | Effect::Create { .. }
+            | Effect::Insert { .. }
+            | Effect::Cut { .. }
+            | Effect::Publish { .. }
+            | Effect::ShardPublish { .. }
+            | Effect::Event { .. } => {}
         }
         let Some(key) = effect.changed_key() else { return self.log(effect, 0) };
         let at = self.keys.locate(key);
-        let source = match effect {
-            Effect::Copy { from, .. } => self.open(from, 0)?,
-            _ => at,
+        let (source, changes_elements, removes_data) = match effect {
+            Effect::Copy { from, .. } => (self.open(from, 0)?, false, false),
+            Effect::Insert { .. } => (at, true, false),
+            Effect::Cut { .. } => (at, true, true),
+            Effect::Remove { .. } => (at, false, true),
+            Effect::Put { .. }
+            | Effect::Write { .. }
+            | Effect::SetDeadline { .. }
+            | Effect::Create { .. }
+            | Effect::Publish { .. }
+            | Effect::ShardPublish { .. }
+            | Effect::Event { .. } => (at, false, false),
         };
         let is_first = !self.keys.has_changed(at);
         let work = self.cost(effect, source, is_first);
@@ -501,11 +530,11 @@ impl View for Run<'_> {
         if is_first {
             self.footprint.add_key();
         }
-        if let Effect::Insert { .. } | Effect::Cut { .. } = effect {
+        if changes_elements {
             self.bound_layers(at)?;
         }
         self.log(effect, work)?;
-        self.removes_data |= matches!(effect, Effect::Remove { .. } | Effect::Cut { .. });
+        self.removes_data |= removes_data;
         draft::apply(effect, at, &mut self.keys);
         Ok(())
     }

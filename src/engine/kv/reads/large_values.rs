@@ -24,7 +24,16 @@ impl State {
                 let actions = match op {
                     Op::Txn(txn) if done.held => &txn.then[..],
                     Op::Txn(txn) => &txn.otherwise[..],
-                    _ => &[], // a settle names no key
+                    // A settle names no key, and no other write gets this answer.
+                    Op::Open
+                    | Op::Close
+                    | Op::Settle
+                    | Op::Put { .. }
+                    | Op::Del { .. }
+                    | Op::Cas { .. }
+                    | Op::Load(_)
+                    | Op::Program(_)
+                    | Op::Effects(_) => &[],
                 };
                 let mut bytes = 0;
                 for (index, answer) in done.answers.iter_mut().enumerate() {

@@ -90,7 +90,18 @@ impl State {
         };
         let mut has_messages = false;
         let noted = effects.iter().inspect(|effect| {
-            has_messages |= matches!(effect, Effect::Publish { .. } | Effect::ShardPublish { .. });
+            has_messages |= match effect {
+                Effect::Publish { .. } | Effect::ShardPublish { .. } => true,
+                Effect::Put { .. }
+                | Effect::Write { .. }
+                | Effect::SetDeadline { .. }
+                | Effect::Remove { .. }
+                | Effect::Copy { .. }
+                | Effect::Create { .. }
+                | Effect::Insert { .. }
+                | Effect::Cut { .. }
+                | Effect::Event { .. } => false,
+            };
             self.notices.push(at.slot, *effect);
         });
         let latest = self.store.apply_effects(noted, clock.log_time);
@@ -158,7 +169,12 @@ impl<'a, B: AsRef<[u8]>> PendingChange<'a, B> {
                 let decided = store.decide_txn(txn, clock, None);
                 decided.map(|(answer, changes)| (Answer::Txn(answer), PendingChange::Many(changes)))
             }
-            op => store.decide(op).map(|(answer, change)| (answer, PendingChange::One(change))),
+            Op::Put { .. } | Op::Del { .. } | Op::Cas { .. } => {
+                store.decide(op).map(|(answer, change)| (answer, PendingChange::One(change)))
+            }
+            Op::Open | Op::Close | Op::Program(_) | Op::Effects(_) => {
+                unreachable!("{} is not decided by the store", op.name())
+            }
         }
     }
 
@@ -223,15 +239,23 @@ fn admit<'r, B: AsRef<[u8]>>(
 /// `due-keys-are-absent`: removes the due keys and leases that `op` names, before the regular expiry reaches them.
 /// Returns the number of keys removed.
 fn expire_keys_of<B: AsRef<[u8]>>(op: &Op<B>, store: &mut Store, now: LogTime, digest: &mut Digest) -> u64 {
-    let effects = match op {
-        Op::Effects(effects) => Some(effects.iter().filter_map(|effect| effect.changed_key())),
-        _ => None,
+    let (effects, txn) = match op {
+        Op::Effects(effects) => (Some(effects.iter().filter_map(|effect| effect.changed_key())), None),
+        Op::Txn(txn) => (None, Some(txn)),
+        Op::Open
+        | Op::Close
+        | Op::Settle
+        | Op::Put { .. }
+        | Op::Del { .. }
+        | Op::Cas { .. }
+        | Op::Load(_)
+        | Op::Program(_) => (None, None),
     };
     let mut keys = 0;
     for key in op.keys().map(AsRef::as_ref).chain(effects.into_iter().flatten()) {
         keys += store.expire_key(key, now, digest).map_or(0, |expired| expired.keys);
     }
-    let Op::Txn(txn) = op else { return keys };
+    let Some(txn) = txn else { return keys };
     for id in txn.leases() {
         keys += store.expire_lease(id.as_ref(), now, digest).map_or(0, |expired| expired.keys);
     }

@@ -102,10 +102,22 @@ pub(super) fn run<'a, B: AsRef<[u8]>>(
 
 impl<'a> Run<'_, 'a> {
     fn reads_collection<B: AsRef<[u8]>>(&self, action: &Action<B>) -> bool {
-        let is_blind = matches!(action, Action::Put { .. } | Action::Del { .. } | Action::Expire { .. });
-        !is_blind
-            && action.lease().is_none()
-            && self.current(action.key().as_ref()).is_some_and(|current| current.collection.is_some())
+        let reads_value = match action {
+            Action::Get { .. }
+            | Action::Add { .. }
+            | Action::AddDecimal { .. }
+            | Action::Append { .. }
+            | Action::SetRange { .. } => true,
+            Action::Put { .. }
+            | Action::Del { .. }
+            | Action::Expire { .. }
+            | Action::Grant { .. }
+            | Action::KeepAlive { .. }
+            | Action::Revoke { .. }
+            | Action::PutWithLease { .. }
+            | Action::Attach { .. } => false,
+        };
+        reads_value && self.current(action.key().as_ref()).is_some_and(|current| current.collection.is_some())
     }
 
     /// Whether `action`, which has just succeeded, has removed or overwritten a value that a `get` could not return.
