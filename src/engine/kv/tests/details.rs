@@ -1,7 +1,7 @@
 //! The times, authors and lifetimes of changes.
 
+use super::loader_of;
 use crate::kv::data::item::Item;
-use crate::kv::state::snapshot::{Checker, Loader};
 use crate::kv::testing::{UNIX_MS, del, put};
 use crate::kv::*;
 use std::time::Duration;
@@ -125,21 +125,9 @@ fn a_snapshot_has_the_marks_of_its_slot_and_the_time_of_the_last_change() {
     state.raise_version(Capability::Details.version());
     write(&mut state, 200, "ann", txn(["a", "c", "d"].map(|key| Action::put(key, "v"))));
     write(&mut state, 300, "bob", del("d"));
-    let (summary, mut items) = (state.begin_snapshot(), Vec::new());
+    let summary = state.begin_snapshot();
     write(&mut state, 250, "bob", put("c", "w"));
-    let give = &mut |item: item::ItemRef<'_>| {
-        items.push(item.to_owned());
-        1
-    };
-    while state.next_of_snapshot(1, give).unwrap() {}
-    let load = |is_kept: fn(&Item) -> bool| {
-        let (mut loader, mut checker) = (Loader::new(summary, State::new()), Checker::new(summary));
-        let kept = || items.iter().filter(|item| is_kept(item));
-        let checked = kept().try_for_each(|item| checker.add(item)).and_then(|()| checker.finish());
-        let loaded = kept().try_for_each(|item| loader.add(item.clone())).and_then(|()| loader.finish());
-        assert_eq!(checked.is_ok(), loaded.is_ok());
-        loaded.ok()
-    };
+    let load = loader_of(&mut state, summary);
     let mut loaded = load(|_| true).unwrap();
     assert_eq!(of_keys(&loaded), ["200 ann write", "none", "200 ann write"]);
     assert_eq!([299, 300].map(|ms| loaded.revision_at(UNIX_MS + ms)), [Err(NoRevision::Compacted), Ok(3)]);

@@ -8,3 +8,26 @@ mod model;
 mod programs;
 mod serial;
 mod users;
+
+use super::State;
+use super::item::{Item, ItemRef, Summary};
+use super::snapshot::{Checker, Loader};
+
+/// Reads the snapshot that `state` has begun. The result loads a state from the items that a filter keeps, unless the loader
+/// and the checker refuse them.
+fn loader_of(state: &mut State, summary: Summary) -> impl Fn(fn(&Item) -> bool) -> Option<State> + use<> {
+    let mut items = Vec::new();
+    let give = &mut |item: ItemRef<'_>| {
+        items.push(item.to_owned());
+        1
+    };
+    while state.next_of_snapshot(1, give).unwrap() {}
+    move |is_kept| {
+        let (mut loader, mut checker) = (Loader::new(summary, State::new()), Checker::new(summary));
+        let kept = || items.iter().filter(|item| is_kept(item));
+        let checked = kept().try_for_each(|item| checker.add(item)).and_then(|()| checker.finish());
+        let loaded = kept().try_for_each(|item| loader.add(item.clone())).and_then(|()| loader.finish());
+        assert_eq!(checked.is_ok(), loaded.is_ok());
+        loaded.ok()
+    }
+}

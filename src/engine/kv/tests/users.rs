@@ -1,8 +1,8 @@
 //! The owners of sessions and clients, and the sums of each user.
 
+use super::loader_of;
 use crate::kv::clients::replies::REPLY_OVERHEAD_BYTES;
 use crate::kv::data::item::Item;
-use crate::kv::state::snapshot::{Checker, Loader};
 use crate::kv::testing::put;
 use crate::kv::{Command, EntryContent, Held, Op, SessionRef, State, UserNumber, Writer};
 use synod_paxos::LogTime;
@@ -51,21 +51,9 @@ fn a_record_counts_for_the_author_of_its_last_write_until_it_expires() {
 #[test]
 fn a_snapshot_has_the_users_and_owners_of_its_slot() {
     let mut state = used();
-    let (summary, mut items) = (state.begin_snapshot(), Vec::new());
+    let summary = state.begin_snapshot();
     apply(&mut state, "cy", write(1, (3, 3)));
-    let give = &mut |item: crate::kv::data::item::ItemRef<'_>| {
-        items.push(item.to_owned());
-        1
-    };
-    while state.next_of_snapshot(1, give).unwrap() {}
-    let load = |is_kept: fn(&Item) -> bool| {
-        let (mut loader, mut checker) = (Loader::new(summary, State::new()), Checker::new(summary));
-        let kept = || items.iter().filter(|item| is_kept(item));
-        let checked = kept().try_for_each(|item| checker.add(item)).and_then(|()| checker.finish());
-        let loaded = kept().try_for_each(|item| loader.add(item.clone())).and_then(|()| loader.finish());
-        assert_eq!(checked.is_ok(), loaded.is_ok());
-        loaded.ok()
-    };
+    let load = loader_of(&mut state, summary);
     let mut loaded = load(|_| true).unwrap();
     assert_eq!([ANN, BOB].map(|user| loaded.held_by(user)), [held(3, 2), held(1, 0)]);
     apply(&mut loaded, "cy", write(1, (3, 3)));
