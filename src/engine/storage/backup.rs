@@ -7,7 +7,7 @@
 //! * `restore-keeps-keys`: The keys of a restored snapshot are those of the backup, with their revisions and remaining
 //!   times to live. Log time and slot continue from there. All nodes restored from one backup have the same bytes.
 //! * `restore-raises-revision`: Nothing that the old cluster numbered looks newer than a change in the new one. From version
-//!   3 of the protocol on, the first leader raises the revision by the date (`kv::timeline`). Older backups get a fixed gap
+//!   3 of the protocol on, the first leader raises the revision by the date (`kv::Timeline`). Older backups get a fixed gap
 //!   here. The operator can set a higher minimum.
 //! * `restore-drops-sessions`: It contains no configuration, no session and no record of a client. A late request from a
 //!   client of the old cluster is refused, because it names another cluster or a session that does not exist, and never runs.

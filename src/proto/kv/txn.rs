@@ -3,7 +3,7 @@
 //! A transaction is one command, with one revision. Its actions run in order, and each sees the ones before it. An
 //! action that fails returns an error of its own and undoes nothing.
 //!
-//! Not here: what an action does to the map (`synod_engine::kv::actions`).
+//! Not here: what an action does to the map (`synod_engine::kv::store::txn`).
 
 use super::command::{VALUE_BYTES_MAX, Versioned};
 use crate::versions::Capability;

@@ -2,7 +2,7 @@
 //!
 //! A record, with all its replies, belongs to the author of the last write that it has admitted.
 //!
-//! Not here: the limits of these sums (`machine::reply_room`).
+//! Not here: the limits of these sums (`machine::admission`).
 
 use super::replies::Replies;
 use std::ops::Add;

@@ -1,7 +1,12 @@
-//! The clients of version 2 of the protocol: exactly-once writes without opening a session.
+//! The records that make each write run exactly once, however often its client sends it.
 //!
-//! Each write names the log time until which it may run, the same in all of its copies. So a record of the client is
-//! needed only until then, and a client that comes once leaves nothing for long. Invariants:
+//! * [`ClientRecords`]: the clients of protocol version 2 and later. `keyed`: their writes under an idempotency key.
+//! * [`session`]: the same for version 1, whose clients open a session first.
+//! * `records`: the table that both of them use. `replies`: the write numbers and kept replies of one client.
+//! * `users`: the numbers of the users who have written. `holdings`: how many bytes of replies each of them holds.
+//!
+//! From version 2 on, each write names the log time until which it may run, the same in all of its copies. So a record of
+//! the client is needed only until then, and a client that comes once leaves nothing for long. Invariants:
 //! * `run-writes-once`: A number runs at most once. A repeat gets the kept reply.
 //! * `one-deadline-per-number`: A number that comes with another time is refused. *Else* a late copy of it could run
 //!   after the record of the first one was dropped.
@@ -9,9 +14,6 @@
 //!   grace "too late" is answered: then a record still shows whether the write ran. Later nobody can say.
 //!
 //! All limits are constants of the state machine, so that replicas do not differ.
-//!
-//! Not here: the table itself and its snapshot (`records`), the numbers and kept replies of one client (`replies`), and
-//! writes under an idempotency key (`keyed`).
 
 pub(super) mod holdings;
 mod keyed;

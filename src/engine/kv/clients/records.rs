@@ -2,7 +2,7 @@
 //!
 //! While a snapshot is written, a record is kept as it was before its first change ([`Cut`]).
 //!
-//! Not here: when a record begins and ends ([`super::session`], [`super`]).
+//! Not here: when a record begins and ends ([`super::session`], [`super::ClientRecords`]).
 
 use super::holdings::Holdings;
 use super::replies::{Kept, Mark, Replies, reply_bytes};

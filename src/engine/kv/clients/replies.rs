@@ -3,7 +3,7 @@
 //! `kept-replies-are-bounded`: Kept numbers are in `low .. low + IN_FLIGHT_MAX`, and kept replies take at most
 //! [`Limits::kept_bytes`].
 //!
-//! Not here: the tables of sessions ([`super::session`]) and clients ([`super`]).
+//! Not here: the tables of sessions ([`super::session`]) and clients ([`super::ClientRecords`]).
 
 use crate::kv::data::content;
 use bytes::Bytes;

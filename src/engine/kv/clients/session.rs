@@ -11,7 +11,7 @@
 //! All limits are constants of the state machine, so that replicas do not differ.
 //!
 //! Not here: the table itself and its snapshot (`records`), the numbers and kept replies of one session (`replies`), the
-//! clients of version 2 ([`super`]), and the effect of a command on the map (`crate::kv::store`).
+//! clients of version 2 ([`super::ClientRecords`]), and the effect of a command on the map (`store`).
 
 pub use super::replies::KEPT_BYTES_MAX;
 pub use synod_proto::kv::command::{IDLE_EXPIRY_MS, IN_FLIGHT_MAX};

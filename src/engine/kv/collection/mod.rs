@@ -3,7 +3,9 @@
 //! It keeps the sum of its elements' digests, so the digest of the state depends neither on the shape of the tree nor on
 //! the order in which the elements came.
 //!
-//! Not here: the map itself (`tree`), and what the tags and subkeys mean (`synod-redis`).
+//! The ordered map itself is `tree`.
+//!
+//! Not here: what the tags and subkeys mean (`synod-redis`).
 
 pub(super) mod tree;
 

@@ -1,4 +1,8 @@
-//! What a write takes from the cluster.
+//! What a write takes from the cluster, estimated before it is proposed. Applying an entry never uses these numbers.
+//!
+//! * `usage`: the memory that the quota counts, and the most that a write can add to it.
+//! * `open_values`: how long values may become through writes that are not applied yet.
+//! * `footprint`: the memory that a write needs until it is applied. `work`: the bytes that applying it will copy.
 //!
 //! Not here: whether the cluster has that much (`machine::admission`).
 

@@ -139,8 +139,7 @@ mod tests {
     use crate::kv::{Expect, SessionRef, Ttl, Txn};
     use bytes::Bytes;
     use synod_paxos::ids::{LogTime, Slot};
-    use synod_proto::kv::command::Command;
-    use synod_proto::kv::command::Writer;
+    use synod_proto::kv::command::{Command, Writer};
 
     fn run(state: &mut State, writer: Writer, number: u64, op: Op) {
         let command = Command { writer, number, low: number.min(1), op };

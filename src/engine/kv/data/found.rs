@@ -10,7 +10,8 @@ use synod_paxos::LogTime;
 pub struct Found<'a> {
     /// Its value.
     pub value: Value<'a>,
-    /// When it expires; `None`: never. In a read-only program, this may be slightly before [`View::now`](crate::program::View::now).
+    /// When it expires; `None`: never. In a read-only program, this may be slightly before
+    /// [`View::now`](crate::program::View::now).
     pub deadline: Option<LogTime>,
     /// The lease whose deadline that is. Effects keep it only with `Deadline::Keep`, or by leaving the deadline alone.
     pub lease: Option<LeaseNumber>,

@@ -1,7 +1,7 @@
 //! The items of a snapshot: configurations, users, sessions, clients, their kept replies, leases, keys and elements; and
 //! the summary of a snapshot.
 //!
-//! Not here: how a state is cut into items ([`crate::kv::state`]) and loaded from them ([`crate::kv::state::snapshot`]).
+//! Not here: how a state is cut into items and loaded from them ([`crate::kv::snapshot`]).
 
 use super::expiry::{Expiry, LeaseNumber};
 use super::mark::Mark;

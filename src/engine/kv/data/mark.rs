@@ -2,7 +2,7 @@
 //! * `times-never-fall`: The time of a change is the date of its entry, or that of the change before it if that is later.
 //! * `changes-name-their-author`: The user of a change is the author that the log has for its write.
 //!
-//! Not here: the form that clients get (`synod_proto::kv::details`), and the names of users (`users`).
+//! Not here: the form that clients get (`synod_proto::kv::details`), and the names of users (`clients::users`).
 
 use synod_proto::kv::{ChangeCause, UserNumber};
 

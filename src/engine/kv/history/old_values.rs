@@ -7,7 +7,7 @@
 //! the new value: that is in the map, or in the record of the key's next change. Finding that one would slow every write, so
 //! records get their *link* to it only when a reader asks ([`History::link`]).
 //!
-//! Not here: reading them (`old_read`, `past`).
+//! Not here: reading them (`reads::old_read`, `reads::past`).
 
 use crate::kv::data::mark::Mark;
 use crate::kv::data::stored::Stored;

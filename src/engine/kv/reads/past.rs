@@ -1,6 +1,6 @@
 //! The history as clients get it: changes with both of their values, the details of a key, and the revision at a time.
 //!
-//! Not here: the records (`old_values`), and pages at an old revision (`old_read`).
+//! Not here: the records (`history::old_values`), and pages at an old revision (`old_read`).
 
 use crate::kv::history::changes::Recorded;
 use crate::kv::history::old_values::{EventKind, Record, Term, Version};

@@ -1,6 +1,6 @@
 //! Transactions that only read, answered from the state without an entry.
 //!
-//! Not here: what conditions and actions mean (`actions`), and when a read may be answered (`machine::clients`).
+//! Not here: what conditions and actions mean (`store::txn`), and when a read may be answered (`machine::clients`).
 
 use crate::kv::state::State;
 use crate::kv::store::clock::Clock;

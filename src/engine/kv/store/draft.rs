@@ -3,7 +3,7 @@
 //! `effects-have-one-meaning`: [`apply`] is the only function that interprets effects. The leader's overlay and every
 //! node's state both use it, so they agree. It skips an effect that does not fit, and never panics.
 //!
-//! Not here: where drafts are kept ([`crate::kv::programs::overlay`] at the leader, [`super::staged`] while an entry is applied).
+//! Not here: where drafts are kept (`programs::overlay` at the leader, [`super::staged`] while an entry is applied).
 
 use super::leases::Leases;
 use crate::kv::collection::Collection;

@@ -3,7 +3,7 @@
 //!   deadline, so they also become absent together.
 //! * An attached key stores the number of its lease in place of a deadline. So a keep-alive changes no key.
 //!
-//! Not here: the actions on leases ([`super::txn::lease_actions`]), and the removal of their keys ([`super`]).
+//! Not here: the actions on leases (`txn::lease_actions`), and the removal of their keys (`expire`).
 
 use crate::kv::data::content;
 use crate::kv::data::expiry::{Expiry, LeaseNumber, Lifetime};

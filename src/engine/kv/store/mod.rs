@@ -8,7 +8,7 @@
 //!   new revision, so no two of them leave the same version, also after a deletion.
 //!
 //! A write has two steps. [`Store::decide`] finds the answer and changes nothing. [`Store::commit`] makes the change.
-//! In between, the session decides whether it can keep the answer ([`crate::kv::clients::session`]).
+//! In between, the session decides whether it can keep the answer.
 //!
 //! * `single`: put, del and cas. `txn`: transactions. `load`: imports of elements. `clock`: the time that they see.
 //! * `draft`: what the effects of a program do to a key. `staged`: how they enter the map.

@@ -1,6 +1,7 @@
 //! How far a snapshot has been read, and the check of its items against the state's digest (`snapshot-is-one-slot`).
 //!
-//! Not here: the copies of what changes while a snapshot is read. Each table keeps its own (`cut`, `records`).
+//! Not here: the copies of what changes while a snapshot is read. Each table keeps its own (`store::cut`,
+//! `clients::records`).
 
 use crate::kv::clients::ClientRecords;
 use crate::kv::clients::session::Sessions;

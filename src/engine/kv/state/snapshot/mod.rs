@@ -3,13 +3,15 @@
 //! [`State::begin_snapshot`] fixes the slot. [`State::next_of_snapshot`] gives the items: configurations, the time of the last
 //! change, users, sessions by id, each with its owner and replies, then clients in the same way, then leases, then keys with
 //! their marks, each collection with its elements.
-//! `crate::kv::store` and [`crate::kv::clients::session`] keep what changes before it was given (copy on write).
+//! The store and the client records keep what changes before it was given (copy on write).
 //! [`Loader`] builds a state from the items. Invariants:
 //! * `snapshot-is-one-slot`: The items are the state as of the slot in the summary, whatever is applied meanwhile.
 //!   Their digest is compared with the digest that the state had then, when they are given and when they are loaded.
 //! * `same-state-same-snapshot`: The same state gives the same items in the same order.
 //!
-//! Not here: bytes (`wire::state`), files (`storage::snapshot`).
+//! `take` has the methods of the state, and `cursor` remembers how far a snapshot has been read.
+//!
+//! Not here: bytes (`storage::state_codec`), files (`storage::snapshot`).
 
 pub(super) mod cursor;
 mod take;

@@ -1,6 +1,6 @@
 //! What the actions of a transaction do to leases.
 //!
-//! Like keys, leases first change as drafts. No lease that an action names is due: [`crate::kv::state`] has removed it.
+//! Like keys, leases first change as drafts. No lease that an action names is due: the state has removed it.
 //!
 //! Not here: the keys that a revoke removes or an action attaches ([`super::actions`]).
 
