@@ -3,7 +3,7 @@
 //! All parts get their slots in one step, so nothing can come between them, and what waits for the batch waits for the last
 //! slot. The replica sends only a few parts at a time. Every node announces a pause before it applies a large chain.
 //!
-//! Not here: how parts are collected (`kv::chain`), how large a unit may be (`kv::room`), and when a long write
+//! Not here: how parts are collected (`kv::state::chain`), how large a unit may be (`kv::programs::room`), and when a long write
 //! gets its turn (`clients`).
 
 use super::clients::ProposedBatch;

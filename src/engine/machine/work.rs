@@ -3,7 +3,7 @@
 //! `copying-counts-as-work`: A turn begins no further entry after 10 ms of work, and a leader ends a batch there. Heartbeats
 //! leave and watches are served before the next 10 ms. Snapshots count the copied bytes too, which bounds the replay at a start.
 //!
-//! Not here: what counts as work (`kv::work`), and the work of running programs (`clients`).
+//! Not here: what counts as work (`kv::cost::work`), and the work of running programs (`clients`).
 
 use crate::kv::Work;
 use crate::timer::time_of;

@@ -7,7 +7,7 @@
 //!
 //! Applying never consults the quota, so replicas with different quotas cannot differ, and a node above its quota starts.
 //!
-//! Not here: what counts as usage (`kv::usage`), kept replies (`reply_room`), how real memory lowers a quota (`memory`),
+//! Not here: what counts as usage (`kv::cost::usage`), kept replies (`reply_room`), how real memory lowers a quota (`memory`),
 //! which quota counts (`capacity`), and the default (`node::memory`).
 
 use crate::kv::{Op, State, lock};

@@ -1,6 +1,6 @@
 //! What each user and client holds of the kept replies, as a leader must count it: in the applied state, and in the open entries.
 //!
-//! Not here: the size of a share (`reply_room`), and the sums in the state (`kv::holdings`).
+//! Not here: the size of a share (`reply_room`), and the sums in the state (`kv::clients::holdings`).
 
 use super::reply_room::SMALL_REPLY_BYTES;
 use crate::kv::{Author, Command, Held, State};

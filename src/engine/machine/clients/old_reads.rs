@@ -1,6 +1,6 @@
 //! Reads at an old revision that wait only for their search, which may take several turns. One searches at a time.
 //!
-//! Not here: the search (`kv::old_read`), and the wait for a read index before it (`read_queue`).
+//! Not here: the search (`kv::reads::old_read`), and the wait for a read index before it (`read_queue`).
 
 use super::attempt::Connection;
 use super::reply::{Requester, refuse, wrong_type};

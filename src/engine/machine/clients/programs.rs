@@ -1,7 +1,7 @@
 //! Programs at a leader: each runs while its entry is formed, on the applied state and an overlay of the open entries.
 //!
 //! The leader only predicts the state before the entry. If the prediction was wrong, the effects do not apply
-//! (`effects-need-their-base`, in `kv::timeline`), the client's node gets `busy`, and it repeats the same number.
+//! (`effects-need-their-base`, in `kv::data::timeline`), the client's node gets `busy`, and it repeats the same number.
 //! Invariants:
 //! * `done-after-apply`: A program is answered only after its entry is applied, even if it changed nothing. The overlay
 //!   that it has seen may never be chosen.
@@ -12,7 +12,7 @@
 //! * `slow-write-meets-no-open-write`: A full attempt waits until all open writes are applied, and none is proposed
 //!   meanwhile. So nothing undoes it after all its work, and no reply to them waits for its pause.
 //!
-//! Not here: the view that a program gets (`kv::run`), and replies that the log does not keep (`large_replies`).
+//! Not here: the view that a program gets (`kv::programs::run`), and replies that the log does not keep (`large_replies`).
 
 #![expect(clippy::disallowed_types, reason = "the hash table is never iterated")]
 

@@ -15,7 +15,7 @@
 //! Together with `void-older-ballots` and `log-time-never-gains`, these give the two promises to users, `no-early-expiry` and
 //! `uncertain-write-is-decided`. The argument is in `docs/internals/safety.md`.
 //!
-//! Not here: what stamps and ballots do to the state (`kv::timeline`), and reads that wait for an expiry
+//! Not here: what stamps and ballots do to the state (`kv::data::timeline`), and reads that wait for an expiry
 //! (`clients::reads`).
 
 mod clock;

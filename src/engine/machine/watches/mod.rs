@@ -12,7 +12,7 @@
 //! * `watch-leaves-lost-node`: A node that is cut off ([`contact`]) or shuts down tells each watch its position and ends
 //!   it, so that its client resumes there at another node.
 //!
-//! Not here: the changes themselves (`kv::changes`), and the client that goes on at another node (`client`).
+//! Not here: the changes themselves (`kv::history::changes`), and the client that goes on at another node (`client`).
 
 mod contact;
 mod listing;
