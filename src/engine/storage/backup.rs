@@ -7,7 +7,7 @@
 //!   TTLs. Log time and slot continue from there. All nodes restored from one backup have the same bytes.
 //! * `restore-raises-revision`: Every change in the new cluster has a higher revision than any in the old one. From
 //!   version 3 of the protocol on, the first leader raises the revision to a value derived from the date
-//!   (`kv::timeline`). Older backups get a fixed gap here. The operator can set a higher minimum.
+//!   (`kv::Timeline`). Older backups get a fixed gap here. The operator can set a higher minimum.
 //! * `restore-drops-sessions`: A restored snapshot contains no configuration, no session and no record of a client. A
 //!   late request from a client of the old cluster is refused, because it names another cluster or a session that does
 //!   not exist, and never runs.

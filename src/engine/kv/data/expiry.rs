@@ -1,0 +1,112 @@
+//! When a key expires: at a deadline of its own, or with its lease.
+
+use synod_paxos::ids::LogTime;
+
+/// Bits for the number of an action within its transaction.
+const INDEX_BITS: u32 = 11;
+
+/// In place of such a number, in the expiry of a key that has a lease.
+const LEASED: u64 = (1 << INDEX_BITS) - 1;
+
+const _: () = assert!((synod_proto::kv::txn::ACTIONS_MAX as u64) < LEASED);
+
+/// Identifies a lease within the state. A later grant has a higher number than all present leases.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LeaseNumber(pub u64);
+
+/// How long a key lasts that expires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lifetime {
+    /// Until this log time.
+    Until(LogTime),
+    /// As long as this lease.
+    Leased(LeaseNumber),
+}
+
+impl LeaseNumber {
+    /// Highest number accepted from a file. No cluster reaches it, and later grants still fit an [`Expiry`].
+    pub(crate) const LOADED_MAX: u64 = u64::MAX >> (INDEX_BITS + 1);
+
+    pub(in crate::kv) fn next(self) -> LeaseNumber {
+        LeaseNumber(self.0 + 1)
+    }
+}
+
+impl Lifetime {
+    /// The key's own deadline, unless it has a lease.
+    pub fn own_deadline(self) -> Option<LogTime> {
+        match self {
+            Lifetime::Until(time) => Some(time),
+            Lifetime::Leased(_) => None,
+        }
+    }
+
+    /// The key's lease, if it has one.
+    pub fn lease(self) -> Option<LeaseNumber> {
+        match self {
+            Lifetime::Until(_) => None,
+            Lifetime::Leased(number) => Some(number),
+        }
+    }
+}
+
+/// When a key expires: a log time, and the number of the action that changed the key. A transaction gives many keys the
+/// same time and version; the number distinguishes them. A key with a lease has that lease's number instead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Expiry(u64);
+
+impl Expiry {
+    /// At `time`, set by the action with this number. Times beyond 140,000 years are that far.
+    pub fn new(time: LogTime, index: usize) -> Expiry {
+        let latest = u64::MAX >> INDEX_BITS;
+        Expiry(time.0.min(latest) << INDEX_BITS | index as u64)
+    }
+
+    /// As [`Expiry::new`], for any lifetime.
+    pub fn of(lifetime: Lifetime, index: usize) -> Expiry {
+        match lifetime {
+            Lifetime::Until(time) => Expiry::new(time, index),
+            Lifetime::Leased(number) => Expiry(number.0 << INDEX_BITS | LEASED),
+        }
+    }
+
+    /// The expiry with this encoded value.
+    pub(crate) fn from_word(word: u64) -> Expiry {
+        Expiry(word)
+    }
+
+    /// The encoded value.
+    pub fn word(self) -> u64 {
+        self.0
+    }
+
+    /// The deadline or the lease.
+    pub fn lifetime(self) -> Lifetime {
+        match self.is_leased() {
+            true => Lifetime::Leased(LeaseNumber(self.0 >> INDEX_BITS)),
+            false => Lifetime::Until(self.time()),
+        }
+    }
+
+    pub(in crate::kv) fn is_leased(self) -> bool {
+        self.0 & LEASED == LEASED
+    }
+
+    pub(in crate::kv) fn time(self) -> LogTime {
+        LogTime(self.0 >> INDEX_BITS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_expiry_keeps_its_time() {
+        for time in [0, 1, 1 << 52, u64::MAX] {
+            let expiry = Expiry::new(LogTime(time), 1023);
+            assert_eq!(expiry.time().0, time.min(u64::MAX >> INDEX_BITS));
+            assert_eq!(Expiry::from_word(expiry.word()), expiry);
+        }
+    }
+}

@@ -1,0 +1,364 @@
+//! What the actions of a transaction do to the map.
+//!
+//! The actions run against the store and the changes of the actions before them. The store itself changes only at the
+//! end (`Store::commit_all`), after the client's record has reserved space for the answer.
+//!
+//! `unread-values-stay`: A transaction is refused whole if a `get` fails because its value is too large, and a later action
+//! removes or overwrites that value. *Else* "get, then delete" would destroy a value that nobody has seen.
+
+use super::changes::{Changes, NewValue};
+use super::conditions::whole_number;
+use crate::kv::collection::Collection;
+use crate::kv::data::expiry::{Expiry, LeaseNumber};
+use crate::kv::data::stored::Stored;
+use crate::kv::store::Store;
+use crate::kv::store::clock::{Clock, Past};
+use bytes::Bytes;
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
+use synod_paxos::ids::LogTime;
+use synod_proto::kv::command::{Refusal, SMALL_VALUE_BYTES_MAX, VALUE_BYTES_MAX, Versioned};
+use synod_proto::kv::decimal;
+use synod_proto::kv::txn::{ANSWER_BYTES_MAX, Action, ActionAnswer, ActionError, TXN_BYTES_MAX, Ttl};
+
+/// Upper bound on the encoded size of an action's answer without the value of a `get`.
+const ANSWER_HEAD_BYTES: usize = 64;
+
+/// Actions whose keys are prefetched at once.
+const PREFETCHED_ACTIONS: usize = 64;
+
+/// A key as an action finds it.
+struct Current<'r> {
+    value: &'r [u8],
+    collection: Option<&'r Collection>,
+    expiry: Option<Expiry>,
+}
+
+/// A transaction that runs.
+struct Run<'s, 'a> {
+    store: &'s Store,
+    clock: Clock,
+    changes: Changes<'a>,
+    /// The number of the present action.
+    index: usize,
+    /// Bytes that are left for values in the answer.
+    bytes_left: usize,
+    /// Whether all actions are `get`, so that the map keeps the values that they find.
+    only_reads: bool,
+    /// Bytes of large values that actions may still rebuild. A short transaction could otherwise copy gigabytes.
+    rewritable_bytes: usize,
+    /// The keys whose values a `get` could not return.
+    unread: BTreeSet<&'a [u8]>,
+}
+
+/// Runs `actions` in order, and returns their answers and changes. `absent_by`: see [`Store::decide_txn`].
+pub(super) fn run<'a, B: AsRef<[u8]>>(
+    store: &Store,
+    actions: &'a [Action<B>],
+    clock: Clock,
+    absent_by: Option<LogTime>,
+) -> Result<(Vec<ActionAnswer>, Changes<'a>), Refusal> {
+    let mut run = Run {
+        store,
+        clock,
+        changes: Changes::default(),
+        index: 0,
+        bytes_left: ANSWER_BYTES_MAX - actions.len() * ANSWER_HEAD_BYTES,
+        only_reads: actions.iter().all(|action| matches!(action, Action::Get { .. })),
+        rewritable_bytes: if clock.takes_large_values { TXN_BYTES_MAX } else { 0 },
+        unread: BTreeSet::new(),
+    };
+    if let Some(now) = absent_by {
+        let keys = actions.iter().map(|action| action.key().as_ref());
+        let due = keys.filter(|key| store.get(key).is_some_and(|stored| store.is_due(stored, now)));
+        run.changes.keys.extend(due.map(|key| (Cow::Borrowed(key), None)));
+    }
+    let mut answers = Vec::with_capacity(actions.len());
+    for together in actions.chunks(PREFETCHED_ACTIONS) {
+        if together.len() > 1 {
+            store.prefetch_keys(together.iter().map(|action| action.key().as_ref()));
+        }
+        for action in together {
+            if store.collections() > 0 && run.reads_collection(action) {
+                return Err(Refusal::WrongType);
+            }
+            run.index = answers.len();
+            let answer = run.action(action);
+            match (action, &answer) {
+                (Action::Get { key }, Err(_)) if clock.keeps_unread_values => {
+                    run.unread.insert(key.as_ref());
+                }
+                (_, Ok(_)) if !run.unread.is_empty() && run.has_destroyed_unread(action) => {
+                    return Err(Refusal::TooLarge);
+                }
+                _ => {}
+            }
+            answers.push(answer.unwrap_or_else(ActionAnswer::Failed));
+        }
+    }
+    Ok((answers, run.changes))
+}
+
+impl<'a> Run<'_, 'a> {
+    fn reads_collection<B: AsRef<[u8]>>(&self, action: &Action<B>) -> bool {
+        let reads_value = match action {
+            Action::Get { .. }
+            | Action::Add { .. }
+            | Action::AddDecimal { .. }
+            | Action::Append { .. }
+            | Action::SetRange { .. } => true,
+            Action::Put { .. }
+            | Action::Del { .. }
+            | Action::Expire { .. }
+            | Action::Grant { .. }
+            | Action::KeepAlive { .. }
+            | Action::Revoke { .. }
+            | Action::PutWithLease { .. }
+            | Action::Attach { .. } => false,
+        };
+        reads_value && self.current(action.key().as_ref()).is_some_and(|current| current.collection.is_some())
+    }
+
+    /// Whether `action`, which has just succeeded, has removed or overwritten a value that a `get` could not return.
+    fn has_destroyed_unread<B: AsRef<[u8]>>(&self, action: &Action<B>) -> bool {
+        let key = action.key().as_ref();
+        match action {
+            Action::Put { .. }
+            | Action::PutWithLease { .. }
+            | Action::Del { .. }
+            | Action::Add { .. }
+            | Action::AddDecimal { .. } => self.unread.contains(key),
+            Action::SetRange { part, .. } => !part.as_ref().is_empty() && self.unread.contains(key),
+            Action::Expire { .. } => self.unread.contains(key) && self.current(key).is_none(),
+            Action::Revoke { .. } => self.unread.iter().any(|key| self.current(key).is_none()),
+            Action::Get { .. }
+            | Action::Append { .. }
+            | Action::Attach { .. }
+            | Action::Grant { .. }
+            | Action::KeepAlive { .. } => false,
+        }
+    }
+
+    fn action<B: AsRef<[u8]>>(&mut self, action: &'a Action<B>) -> Result<ActionAnswer, ActionError> {
+        let key = action.key().as_ref();
+        match action {
+            Action::Get { .. } => self.get(key),
+            Action::Put { value, ttl, .. } => {
+                match self.expiry(key, *ttl) {
+                    Ok(expiry) => self.set(key, Cow::Borrowed(value.as_ref()), None, expiry),
+                    Err(Past) => self.remove(key),
+                }
+                Ok(ActionAnswer::Done)
+            }
+            Action::Del { .. } => Ok(match self.current(key) {
+                Some(_) => {
+                    self.remove(key);
+                    ActionAnswer::Done
+                }
+                None => ActionAnswer::Absent,
+            }),
+            Action::Expire { ttl, .. } => self.expire(key, *ttl),
+            Action::Add { by, .. } => self.add(key, *by),
+            Action::AddDecimal { by, .. } => {
+                let sum = decimal::add(self.value_or(key, b"0"), by.as_ref())?;
+                let answer = ActionAnswer::Decimal(Bytes::copy_from_slice(sum.as_bytes()));
+                self.rewrite(key, sum.into_bytes());
+                Ok(answer)
+            }
+            Action::Append { suffix, .. } => {
+                self.reserve(self.value_or(key, b"").len() + suffix.as_ref().len())?;
+                Ok(self.rewrite(key, [self.value_or(key, b""), suffix.as_ref()].concat()))
+            }
+            Action::SetRange { offset, part, .. } => self.set_range(key, *offset as usize, part.as_ref()),
+            Action::Grant { ttl_ms, .. } => {
+                let granted = self.changes.leases.grant(self.store.leases(), key, *ttl_ms, self.clock.log_time);
+                granted.map(|()| ActionAnswer::Done)
+            }
+            Action::KeepAlive { .. } => {
+                let ttl_ms = self.changes.leases.keep_alive(self.store.leases(), key, self.clock.log_time)?;
+                Ok(ActionAnswer::Number(ttl_ms.cast_signed()))
+            }
+            Action::Revoke { .. } => self.revoke(key),
+            Action::PutWithLease { value, lease, .. } => {
+                let expiry = self.attach(key, lease.as_ref())?;
+                self.set(key, Cow::Borrowed(value.as_ref()), None, Some(expiry));
+                Ok(ActionAnswer::Done)
+            }
+            Action::Attach { .. } if self.current(key).is_none() => Ok(ActionAnswer::Absent),
+            Action::Attach { lease, .. } => {
+                self.reserve(self.value_or(key, b"").len())?;
+                let expiry = self.attach(key, lease.as_ref())?;
+                self.set_expiry(key, Some(expiry));
+                Ok(ActionAnswer::Done)
+            }
+        }
+    }
+
+    /// The expiry of `key` in a lease that has space for it.
+    fn attach(&mut self, key: &'a [u8], lease: &'a [u8]) -> Result<Expiry, ActionError> {
+        let before = self.lease_of(key);
+        let lifetime = self.changes.leases.attach(self.store.leases(), lease, key, before)?;
+        Ok(Expiry::of(lifetime, self.index))
+    }
+
+    fn revoke(&mut self, lease: &'a [u8]) -> Result<ActionAnswer, ActionError> {
+        let leases = self.store.leases();
+        let (number, attached) = self.changes.leases.revoke(leases, lease)?;
+        let stored = leases.keys(number, b"").map(|key| Cow::Owned(key.to_vec()));
+        let mut removed = 0;
+        for key in stored.chain(attached.into_iter().map(Cow::Borrowed)) {
+            if self.lease_of(&key) == Some(number) {
+                self.changes.keys.insert(key, None);
+                removed += 1;
+            }
+        }
+        Ok(ActionAnswer::Number(removed))
+    }
+
+    fn lease_of(&self, key: &[u8]) -> Option<LeaseNumber> {
+        self.current(key)?.expiry?.lifetime().lease()
+    }
+
+    fn get(&mut self, key: &[u8]) -> Result<ActionAnswer, ActionError> {
+        let Some(current) = self.current(key) else {
+            return Ok(ActionAnswer::Absent);
+        };
+        let now = self.clock.log_time.0;
+        let deadline = |expiry: Expiry| self.changes.leases.deadline(self.store.leases(), expiry.lifetime());
+        let ttl_ms = current.expiry.map(|expiry| deadline(expiry).0.saturating_sub(now));
+        let bytes = current.value.len();
+        let fits = if bytes > SMALL_VALUE_BYTES_MAX { self.only_reads } else { bytes <= self.bytes_left };
+        if !fits {
+            return Err(ActionError::TooLarge);
+        }
+        let value = self.versioned(key).ok_or(ActionError::TooLarge)?;
+        self.bytes_left = self.bytes_left.checked_sub(value.value.len()).ok_or(ActionError::TooLarge)?;
+        Ok(ActionAnswer::Found { value, ttl_ms })
+    }
+
+    /// The value of `key` with its revisions.
+    fn versioned(&self, key: &[u8]) -> Option<Versioned> {
+        let stored = self.store.get(key);
+        let Some(changed) = self.changes.keys.get(key) else {
+            return stored.map(Stored::to_kept);
+        };
+        let changed = changed.as_ref()?;
+        let version = self.store.revision() + 1;
+        let kept = stored.filter(|_| !changed.is_new);
+        Some(Versioned {
+            value: Bytes::copy_from_slice(&changed.value),
+            created: kept.map_or(version, Stored::created),
+            version,
+        })
+    }
+
+    fn expire(&mut self, key: &'a [u8], ttl: Ttl) -> Result<ActionAnswer, ActionError> {
+        if self.current(key).is_none() {
+            return Ok(ActionAnswer::Absent);
+        }
+        match self.expiry(key, ttl) {
+            Ok(expiry) => {
+                self.reserve(self.value_or(key, b"").len())?;
+                self.set_expiry(key, expiry);
+            }
+            Err(Past) => self.remove(key),
+        }
+        Ok(ActionAnswer::Done)
+    }
+
+    /// Changes only the expiry and the version of a key. It copies the value, which the caller has reserved.
+    fn set_expiry(&mut self, key: &'a [u8], expiry: Option<Expiry>) {
+        if let Some(current) = self.current(key) {
+            let (value, collection) = (current.value.to_vec(), current.collection.cloned());
+            self.set(key, Cow::Owned(value), collection, expiry);
+        }
+    }
+
+    fn add(&mut self, key: &'a [u8], by: i64) -> Result<ActionAnswer, ActionError> {
+        let number = whole_number(self.value_or(key, b"0")).ok_or(ActionError::NotANumber)?;
+        let sum = number.checked_add(by).ok_or(ActionError::Overflow)?;
+        self.rewrite(key, sum.to_string().into_bytes());
+        Ok(ActionAnswer::Number(sum))
+    }
+
+    fn set_range(&mut self, key: &'a [u8], offset: usize, part: &[u8]) -> Result<ActionAnswer, ActionError> {
+        let before = self.value_or(key, b"");
+        if part.is_empty() {
+            return Ok(ActionAnswer::Length(before.len() as u64));
+        }
+        let end = offset + part.len();
+        self.reserve(end.max(before.len()))?;
+        let mut value = self.value_or(key, b"").to_vec();
+        value.resize(value.len().max(end), 0);
+        value[offset..end].copy_from_slice(part);
+        Ok(self.rewrite(key, value))
+    }
+
+    /// Checks that a value of this length may be built.
+    fn reserve(&mut self, bytes: usize) -> Result<(), ActionError> {
+        if bytes > SMALL_VALUE_BYTES_MAX {
+            let left = self.rewritable_bytes.checked_sub(bytes).filter(|_| bytes <= VALUE_BYTES_MAX);
+            self.rewritable_bytes = left.ok_or(ActionError::TooLarge)?;
+        }
+        Ok(())
+    }
+
+    /// Sets the value of a key that may exist, whose time to live stays. Answers with the new length.
+    fn rewrite(&mut self, key: &'a [u8], value: Vec<u8>) -> ActionAnswer {
+        let length = value.len() as u64;
+        self.set(key, Cow::Owned(value), None, self.kept(key));
+        ActionAnswer::Length(length)
+    }
+
+    /// The key as the actions so far have left it.
+    fn current(&self, key: &[u8]) -> Option<Current<'_>> {
+        match self.changes.keys.get(key) {
+            Some(changed) => changed.as_ref().map(|new| Current {
+                value: &new.value,
+                collection: new.collection.as_ref(),
+                expiry: new.expiry,
+            }),
+            None => self.store.get(key).map(|stored| Current {
+                value: stored.value(),
+                collection: stored.collection(),
+                expiry: stored.expiry(),
+            }),
+        }
+    }
+
+    fn value_or<'r>(&'r self, key: &[u8], otherwise: &'r [u8]) -> &'r [u8] {
+        self.current(key).map_or(otherwise, |current| current.value)
+    }
+
+    fn set(&mut self, key: &'a [u8], value: Cow<'a, [u8]>, collection: Option<Collection>, expiry: Option<Expiry>) {
+        let new = |is_new| Some(NewValue { value, collection, expiry, is_new });
+        match self.changes.keys.entry(Cow::Borrowed(key)) {
+            Entry::Vacant(unchanged) => {
+                unchanged.insert(new(false));
+            }
+            Entry::Occupied(mut changed) => {
+                let is_new = changed.get().as_ref().is_none_or(|before| before.is_new);
+                self.changes.replaced_bytes += changed.insert(new(is_new)).map_or(0, |old| old.value.len());
+            }
+        }
+    }
+
+    fn remove(&mut self, key: &'a [u8]) {
+        let old = self.changes.keys.insert(Cow::Borrowed(key), None).flatten();
+        self.changes.replaced_bytes += old.map_or(0, |old| old.value.len());
+    }
+
+    /// When a key expires that this action changes.
+    fn expiry(&self, key: &[u8], ttl: Ttl) -> Result<Option<Expiry>, Past> {
+        let kept = matches!(ttl, Ttl::Keep).then(|| self.kept(key)).flatten();
+        let lifetime = self.clock.lifetime(ttl, kept.map(Expiry::lifetime))?;
+        Ok(lifetime.map(|lifetime| Expiry::of(lifetime, self.index)))
+    }
+
+    /// The present expiry of the key, with the number of this action (`expire-in-order`).
+    fn kept(&self, key: &[u8]) -> Option<Expiry> {
+        let before = self.current(key)?.expiry?;
+        Some(Expiry::of(before.lifetime(), self.index))
+    }
+}
