@@ -5,10 +5,11 @@
 use super::admission::availability::not_yet;
 use super::admission::check;
 use super::agreement::Agreement;
-use super::clients::{Requester, not_done, refuse, reply};
+use super::clients::{Requester, reply};
 use super::identity::InitRefusal;
 use super::io::Directive;
 use super::machine::Machine;
+use super::refusals::{not_done, refuse};
 use super::survey::Survey;
 use synod_paxos::time::Time;
 use synod_proto::wire::{Code, Outcome, Request, RequestOp, Served};

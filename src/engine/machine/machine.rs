@@ -11,7 +11,7 @@
 use super::admission::memory::RealMemory;
 use super::agreement::Agreement;
 use super::batch_wait::BatchWait;
-use super::clients::{Clients, Requester, not_done, not_member};
+use super::clients::{Clients, Requester};
 use super::identity::{Identity, Origin, Records, Weakness};
 use super::io::{Directive, Input, Note, Settings};
 use super::lag::Lag;
@@ -19,6 +19,7 @@ use super::leadership::Leadership;
 use super::log_time::{Demand, Timekeeper};
 use super::notices::Notices;
 use super::pauses::ServiceClock;
+use super::refusals::{not_done, not_member};
 use super::reports::Reports;
 use super::shutdown::Shutdown;
 use super::sync_times::SyncTimes;

@@ -39,6 +39,7 @@ mod pauses;
 mod progress;
 mod queries;
 mod reconfiguration;
+mod refusals;
 mod reports;
 mod requests;
 mod shutdown;

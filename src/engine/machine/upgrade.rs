@@ -14,9 +14,10 @@
 
 use super::admission::availability::not_yet;
 use super::agreement::Agreement;
-use super::clients::{Requester, needs_upgrade, not_supported, reply};
+use super::clients::{Requester, reply};
 use super::io::Directive;
 use super::machine::Machine;
+use super::refusals::{needs_upgrade, not_supported};
 use crate::kv::{Answer, Done};
 use synod_paxos::time::Time;
 use synod_paxos::{EntryKind, Member, NodeId, Role};

@@ -2,11 +2,11 @@
 //!
 //! Not here: queue limits (`queues`), quotas (`quota`), and protocol versions (`upgrade`).
 
+use super::check;
 use crate::kv::State;
-use crate::machine::admission::check;
-use crate::machine::clients::{not_done, not_founded, not_member, refuse};
 use crate::machine::identity::Identity;
-use synod_paxos::{Health, Replica};
+use crate::machine::refusals::{not_done, not_member, refuse};
+use synod_paxos::{Health, NodeId, Replica};
 use synod_proto::wire::{Code, Outcome, Request};
 
 /// The parts of a node that decide whether it serves clients.
@@ -83,4 +83,18 @@ impl Availability<'_> {
 /// founding. Clients repeat it.
 pub(in crate::machine) fn not_yet(words: impl Into<String>) -> Outcome {
     refuse(Code::Busy, words.into())
+}
+
+/// Refuses because this node has no cluster, and says what it waits for. If it knows that it had one, it avoids
+/// `not_founded`, which older clients explain as a new cluster.
+fn not_founded(identity: &Identity) -> Outcome {
+    if identity.lost_state().is_some() {
+        let detail = "it has lost its data, and waits for its peers: run `synod status`";
+        return refuse(Code::NoQuorum, detail.into());
+    }
+    let detail = identity.why_waiting().unwrap_or_else(|| {
+        let nodes: Vec<String> = identity.waits_for().iter().map(NodeId::to_string).collect();
+        format!("waiting for {}", nodes.join(" "))
+    });
+    refuse(Code::NotFounded, detail)
 }

@@ -5,7 +5,7 @@
 use super::places::no_place_for_client;
 use crate::kv::session::{IN_FLIGHT_MAX, KEPT_BYTES_MAX, SessionView};
 use crate::kv::{Command, Op, Refusal, State, Writer};
-use crate::machine::clients::{WRONG_TYPE, refuse, refuse_for};
+use crate::machine::refusals::{WRONG_TYPE, refuse, refuse_for};
 use synod_proto::wire::{Code, Outcome, RefusalCause};
 
 const LARGE_PREVIOUS: &str =

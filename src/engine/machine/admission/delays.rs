@@ -2,7 +2,7 @@
 //!
 //! Not here: the queues in which they wait (`clients`).
 
-use crate::machine::clients::{not_done, refuse};
+use crate::machine::refusals::{not_done, refuse};
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_proto::wire::{Code, Outcome};

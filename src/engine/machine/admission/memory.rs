@@ -7,7 +7,7 @@
 //! Not here: the measurement (`node::memory_meter`), and which quota counts (`capacity`).
 
 use crate::kv::{UnitMemory, native_footprint};
-use crate::machine::clients::refuse_for;
+use crate::machine::refusals::refuse_for;
 use synod_proto::units::round_size;
 use synod_proto::wire::{Code, Outcome, QuotaLimit, RefusalCause};
 

@@ -4,7 +4,7 @@
 
 use crate::kv::State;
 use crate::kv::session::IDLE_EXPIRY_MS;
-use crate::machine::clients::{not_done, refuse, refuse_for};
+use crate::machine::refusals::{not_done, refuse, refuse_for};
 use crate::memory_shares::Share;
 use synod_proto::wire::{Code, Outcome, RefusalCause};
 

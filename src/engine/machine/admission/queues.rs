@@ -3,8 +3,8 @@
 //! Not here: the queues (`clients`).
 
 use super::delays::{SLOW_RETRY_AFTER_MS, no_turn};
-use crate::machine::clients::{not_done, refuse};
 use crate::machine::io::Settings;
+use crate::machine::refusals::{not_done, refuse};
 use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::{Code, Outcome, RequestOp};
 

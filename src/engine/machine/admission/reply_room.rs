@@ -14,7 +14,7 @@ use super::quota::Quota;
 use super::reply_shares::Holder;
 use crate::kv::clients::{KEYED_CLIENTS_MAX, REPLIES_BYTES_MAX};
 use crate::kv::{CLIENT_REPLY_BYTES_MAX, Command, Held, State, Writer};
-use crate::machine::clients::refuse_for;
+use crate::machine::refusals::refuse_for;
 use synod_proto::units::round_size;
 use synod_proto::wire::{Outcome, QuotaLimit, RefusalCause};
 

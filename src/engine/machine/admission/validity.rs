@@ -2,7 +2,7 @@
 
 use crate::kv::clients::{GRACE_MS, VALID_MS_REFUSED};
 use crate::kv::{Command, Op, Writer};
-use crate::machine::clients::refuse;
+use crate::machine::refusals::refuse;
 use synod_paxos::LogTime;
 use synod_proto::wire::{Code, Outcome, Request};
 

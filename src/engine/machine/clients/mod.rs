@@ -36,14 +36,15 @@ mod writes;
 pub(super) use programs::NextEntry;
 pub use read_index::ReadIndexCounts;
 pub(super) use reads::Reads;
-pub(super) use reply::{
-    Requester, WRONG_TYPE, needs_upgrade, not_done, not_founded, not_member, not_supported, refuse, refuse_for, reply,
-};
+pub(super) use reply::{Requester, reply};
+
+pub(super) use writes::ProposedBatch;
 
 use super::admission::queues::check_forwarded_read;
 use super::admission::{QueueLimits, check, memory, places};
 use super::agreement::Agreement;
 use super::io::{Directive, Input, RequestId, Settings};
+use super::refusals::{needs_upgrade, not_done};
 use crate::kv::{Author, Command, Moment, Op, Query, State, UnitMemory};
 use crate::limits::SWEEP;
 use attempt::Attempt;
@@ -61,7 +62,6 @@ use synod_proto::wire::hello::{FEATURE_CLOCKS, FEATURE_READ_POSITIONS};
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 use uploads::Uploads;
 use write_queue::{QueuedWrite, request_bytes};
-pub(super) use writes::ProposedBatch;
 use writes::Writes;
 
 /// Longest time that a client may ask a node to wait; longer deadlines are cut to it.

@@ -3,10 +3,11 @@
 //! Not here: the search (`kv::old_read`), and the wait for a read index before it (`read_queue`).
 
 use super::attempt::Connection;
-use super::reply::{Requester, refuse, wrong_type};
+use super::reply::{Requester, wrong_type};
 use crate::kv::query::PAGE_BYTES;
 use crate::kv::{Done, Filled, Moment, NoRevision, OldRead, Point, Query, State};
 use crate::machine::admission::places::check_old_read;
+use crate::machine::refusals::refuse;
 use std::collections::VecDeque;
 use synod_paxos::time::Time;
 use synod_proto::kv::details::format_date;

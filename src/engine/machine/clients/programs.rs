@@ -17,7 +17,6 @@
 #![expect(clippy::disallowed_types, reason = "the hash table is never iterated")]
 
 use super::attempt::Attempt;
-use super::reply::refuse;
 use super::runner::{Call, End, Runner};
 use crate::kv::effect::{EFFECTS_BYTES_MAX, Effects};
 use crate::kv::{
@@ -25,6 +24,7 @@ use crate::kv::{
 };
 use crate::machine::admission::{Admission, places};
 use crate::machine::log_time::Stamps;
+use crate::machine::refusals::refuse;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;

@@ -2,11 +2,11 @@
 //!
 //! Not here: how the leader takes a write that is sent in parts (`uploads`).
 
-use super::reply::not_done;
 use super::write_queue::request_bytes;
 use crate::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 use crate::kv::{Answer, Author, Done};
 use crate::machine::io::RequestId;
+use crate::machine::refusals::not_done;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use synod_paxos::time::Time;

@@ -4,13 +4,13 @@
 //! a program.
 
 use super::attempt::Attempt;
-use super::reply::{not_supported, refuse};
 use super::slow_queue::{FAST_STEPS, Job, Kind, SlowQueue};
 use super::time_limits::TimeLimits;
 use crate::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 use crate::kv::{Access, Author, Ended, EntryRoom, Overlay, Run, State, Terms, UnitLimits, UnitTimes};
 use crate::machine::io::Settings;
 use crate::machine::pauses::Pauses;
+use crate::machine::refusals::{not_supported, refuse};
 use crate::program::{Executor, Origin};
 use bytes::Bytes;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -9,8 +9,8 @@
 //!
 //! Not here: the sender (`relays`), and long replies (`large_replies`).
 
-use super::reply::refuse;
 use crate::machine::admission::QueueLimits;
+use crate::machine::refusals::refuse;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;

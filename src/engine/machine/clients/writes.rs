@@ -7,7 +7,7 @@
 use super::attempt::Attempt;
 use super::large_replies::LargeReplies;
 use super::programs::{NextEntry, Prepared, Programs};
-use super::reply::{Requester, refuse, reply};
+use super::reply::{Requester, reply};
 use super::runner::{Call, Runner};
 use super::slow_queue::{Job, Kind};
 use super::write_queue::{QueuedWrite, WriteQueue};
@@ -17,6 +17,7 @@ use crate::machine::admission::reply_shares::{Holder, OpenShares};
 use crate::machine::admission::{check_valid_until, delays, memory, places, refused};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Directive, Settings};
+use crate::machine::refusals::refuse;
 use crate::memory_shares::Share;
 use crate::program::Allowance;
 use bytes::Bytes;

@@ -16,10 +16,11 @@ mod plan;
 
 use super::admission::availability::not_yet;
 use super::agreement::Agreement;
-use super::clients::{Requester, not_done, refuse, refuse_for, reply};
+use super::clients::{Requester, reply};
 use super::io::Directive;
 use super::leadership::{Cause, Transfer};
 use super::machine::Machine;
+use super::refusals::{not_done, refuse, refuse_for};
 use fitness::Fitness;
 use plan::Refusal;
 use std::time::Duration;

@@ -22,8 +22,8 @@ mod ranges;
 mod tests;
 
 use super::admission::places::check_watches;
-use super::clients::not_done;
 use super::io::{Directive, RequestId};
+use super::refusals::not_done;
 use crate::kv::{KeyChange, KeyChanges, Range, Recorded, State};
 use crate::memory_shares::Share;
 use contact::Contact;

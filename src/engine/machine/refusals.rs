@@ -1,0 +1,51 @@
+//! The outcomes of refused requests, each with the time after which its client may try again.
+//!
+//! Not here: the reasons to refuse (`admission`).
+
+use synod_proto::versions::Capability;
+use synod_proto::wire::{Code, Outcome, RefusalCause, Request};
+
+pub(super) const WRONG_TYPE: &str =
+    "a key holds a collection, such as a list or a hash: read it through the Redis port";
+
+/// Refuses, without further words.
+pub(super) fn not_done(code: Code) -> Outcome {
+    refuse(code, String::new())
+}
+
+/// Refuses for a cause that clients tell from others with its code.
+pub(super) fn refuse_for(cause: RefusalCause, words: String) -> Outcome {
+    refuse(cause.code(), cause.explain(words))
+}
+
+/// Refuses at a node that was removed. Clients of every version then try another node.
+pub(super) fn not_member() -> Outcome {
+    refuse(Code::ShuttingDown, "this node is not a member of the cluster".into())
+}
+
+/// Refuses a request of a version of the protocol that is not in force, or a change to it, with the reason.
+pub(super) fn not_supported(detail: String) -> Outcome {
+    refuse(Code::NotSupported, detail)
+}
+
+/// Refuses a request that the version of the cluster or of its leader lacks.
+pub(super) fn needs_upgrade(request: &Request, words: String) -> Outcome {
+    match request.op.is_large() && request.needs() <= Capability::LargeValues {
+        true => refuse_for(RefusalCause::LargeBeforeUpgrade, words),
+        false => refuse_for(RefusalCause::UpgradeUnfinished, words),
+    }
+}
+
+pub(super) fn refuse(code: Code, detail: String) -> Outcome {
+    Outcome::NotDone { code, retry_after_ms: retry_after_ms(code), detail }
+}
+
+/// How long a client should wait before it tries again; 0: no longer than it likes.
+fn retry_after_ms(code: Code) -> u32 {
+    match code {
+        Code::Busy => 20,
+        Code::NoLeader | Code::NoQuorum => 50,
+        Code::NotFounded | Code::NoSpace => 500,
+        _ => 0,
+    }
+}
