@@ -20,14 +20,17 @@
 mod candidates;
 mod founding;
 mod hello_check;
+mod hellos;
 mod join;
 mod links;
 mod members;
 mod node_info;
 mod origin;
+mod own_state;
 mod peer_identities;
 mod protection;
 mod read_lease_length;
+mod rosters;
 mod state_loss;
 #[cfg(test)]
 mod tests;
@@ -39,7 +42,7 @@ pub(super) use protection::Weakness;
 pub use read_lease_length::ReadLeaseView;
 
 use super::io::Settings;
-use candidates::{Candidates, Choice, is_founder};
+use candidates::Candidates;
 use founding::Founding;
 use join::Join;
 use links::Links;
@@ -51,12 +54,9 @@ use state_loss::StateLoss;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use synod_paxos::{
-    Announcement, Ballot, Configuration, Incarnation, LogTime, Message, NodeId, PeerIdentity, Slot, Start,
-};
+use synod_paxos::{Announcement, Configuration, Incarnation, LogTime, Message, NodeId, PeerIdentity, Start};
 use synod_proto::wire::frame::FrameType;
-use synod_proto::wire::hello::{HelloKind, NodeHello};
-use synod_proto::wire::{Code, Hello, Record, RosterEntry, hello};
+use synod_proto::wire::{Code, Record, RosterEntry};
 
 /// The identity of this node, the founding of its cluster, and what it knows of its peers.
 #[derive(Debug)]
@@ -140,20 +140,6 @@ impl Identity {
         origin.check(&self.info.cluster_name, self.founding.roster(), self.info.node)
     }
 
-    /// Checks that this node may take the roster of a founded cluster with its present state.
-    fn check_origin(&self, roster: &[RosterEntry]) -> Result<(), String> {
-        if !self.checks_origin {
-            return Ok(());
-        }
-        let NodeInfo { node, cluster_name, incarnation, .. } = &self.info;
-        self.origin.check(cluster_name, roster, *node)?;
-        // A member holds the backup of its cluster until its first own snapshot, also if its log is lost meanwhile.
-        match self.state_loss.mark_of_loss().is_some() {
-            true => Ok(()),
-            false => self.origin.check_founder(roster, (*node, *incarnation)),
-        }
-    }
-
     /// `one-id-one-store`: replaces the incarnation of a directory without a roster. Called before the node starts.
     pub(super) fn renew_incarnation(&mut self, incarnation: Incarnation) {
         assert!(self.founding.roster().is_empty(), "one-id-one-store: a roster names {}", self.info.incarnation);
@@ -195,15 +181,6 @@ impl Identity {
         }
     }
 
-    /// With `--join`, the nodes of a roster take the place of `--cluster`.
-    fn list_founders(&mut self, roster: &[RosterEntry]) {
-        if self.join.is_some() {
-            let founders: BTreeSet<NodeId> = roster.iter().map(|entry| entry.node).collect();
-            self.members.expect_founders(&founders);
-            self.founding.set_listed(founders);
-        }
-    }
-
     /// The voters of configuration 1, once: when this node first has the roster of a founded cluster.
     pub(super) fn take_founders(&mut self) -> Option<Vec<NodeId>> {
         if !self.members.are_listed_only() || !self.founding.has_founded() {
@@ -224,14 +201,6 @@ impl Identity {
         let others = next.members.iter().filter(|member| member.node != self.info.node);
         let named = others.filter_map(|member| Some((member.node, member.incarnation?)));
         named.filter(|(node, named)| self.peers.name(*node, *named)).collect()
-    }
-
-    /// A peer that connected with an empty directory has taken the roster. Its advertised address may be dialled now.
-    fn note_founded(&mut self, from: NodeId, roster: &[RosterEntry]) {
-        if self.members.own().number > 1 && roster == self.founding.roster() {
-            let founders = roster.iter().map(|entry| entry.node).collect();
-            self.members.on_announcement(from, &Announcement::founding(founders));
-        }
     }
 
     /// What this node tells its peers; `None` in configuration 1.
@@ -291,22 +260,6 @@ impl Identity {
     /// Why this node must not vote; `None` if its state is neither lost nor superseded.
     pub(super) fn lost_state(&self) -> Option<&str> {
         self.state_loss.lost()
-    }
-
-    /// The peers that have reported which incarnation of this node they remember, and how many are needed. `None`
-    /// unless this node waits to take a new incarnation.
-    pub(super) fn witnesses(&self) -> Option<(Vec<NodeId>, usize)> {
-        let is_learner = self.founding.has_founded() && !self.members.newest().voters.contains(&self.info.node);
-        self.state_loss.may_take_incarnation().then(|| self.state_loss.witnesses(self.members.newest(), is_learner))
-    }
-
-    /// How many more peers must confirm the durable state of this node before the status shows it as a voter.
-    pub(super) fn unconfirmed_by(&self) -> usize {
-        let voters = &self.members.own().voters;
-        match voters.contains(&self.info.node) {
-            true => self.state_loss.unconfirmed_by(voters),
-            false => 0,
-        }
     }
 
     /// The present incarnation of this node.
@@ -431,305 +384,5 @@ impl Identity {
         let mut known = self.peers.known_peers();
         known.retain(|(node, _)| self.members.own().lists(*node));
         known
-    }
-
-    /// Takes the new incarnation, once its record is durable.
-    pub(super) fn begin_incarnation(&mut self) -> Option<Incarnation> {
-        let incarnation = self.state_loss.begun(self.synced)?;
-        self.info.incarnation = incarnation;
-        Some(incarnation)
-    }
-
-    /// The HELLO of this node, to a peer or (`None`) to a client.
-    pub fn hello_to(&self, peer: Option<NodeId>) -> Hello {
-        let remembered = peer.and_then(|node| self.peers.of(node)).map(|life| (life.incarnation, life.start));
-        let (founded, roster) = self.durable_roster().unwrap_or_default();
-        let lease_ms = self.info.lease.ms();
-        Hello {
-            version_min: hello::PROTOCOL_VERSION_MIN,
-            version_max: self.info.version_max,
-            features: self.info.own_features() | self.join_features(),
-            cluster_name: self.info.cluster_name.clone(),
-            cluster_id: if roster.is_empty() { 0 } else { self.cluster_id() },
-            kind: HelloKind::Node(Box::new(NodeHello {
-                node: self.info.node,
-                incarnation: self.info.incarnation,
-                start: self.info.start,
-                remembered,
-                founded,
-                advertise: self.info.advertise.to_string(),
-                debug: self.info.debug.clone(),
-                listed: self.announced_list(),
-                base: self.info.base,
-                roster,
-                lease_ms,
-                version: self.info.version,
-                log_time: self.info.log_time,
-                redis: self.info.redis.clone(),
-                config: self.announcement(),
-                receiver: peer,
-            })),
-        }
-    }
-
-    /// Whether a peer belongs to another cluster: it has another name, or both are founded and the ids differ.
-    fn is_stranger(&self, hello: &Hello, peer: &NodeHello) -> bool {
-        let are_founded = self.founding.has_founded() && peer.founded;
-        hello.cluster_name != self.info.cluster_name || are_founded && hello.cluster_id != self.cluster_id()
-    }
-
-    /// The peers that belong to another cluster, if this node can have no quorum without them. In that case, the data
-    /// directory of this node is probably the wrong one.
-    pub(super) fn surrounded_by(&self) -> Option<Vec<NodeId>> {
-        self.links.surrounded_by(&self.members.own().voters)
-    }
-
-    /// Processes a HELLO that [`Identity::check_hello`] accepted. `dialled`: whether the peer opened the connection.
-    /// `written`: the number of the last record. A HELLO of another cluster also comes here, if this node dialled it.
-    /// Only that fact is kept.
-    pub(super) fn on_hello(&mut self, from: NodeId, hello: &Hello, dialled: bool, written: u64) -> Records {
-        let HelloKind::Node(peer) = &hello.kind else {
-            return Records::new();
-        };
-        if self.is_stranger(hello, peer) {
-            self.links.on_stranger(from);
-            return Records::new();
-        }
-        let mut records = Records::new();
-        if peer.founded && !self.founding.has_founded() {
-            match self.candidates.hear(hello.cluster_id, peer, (self.info.node, self.info.incarnation)) {
-                Choice::Followed => {}
-                Choice::Changed => records = self.change_cluster(written),
-                Choice::Other => return records,
-            }
-        }
-        self.members.on_hello(peer, hello.features & hello::FEATURE_JOIN != 0);
-        self.links.on_hello(from, hello, peer);
-        records.extend(self.check_own_memory(from, peer, written + records.len() as u64));
-        let (incarnation, start) = (peer.incarnation, peer.start);
-        self.peers.greet(from, dialled, PeerIdentity { incarnation, start });
-        if !peer.founded {
-            self.founding.meet(from, (peer.incarnation, peer.base));
-        }
-        if !peer.founded && !self.founding.has_founded() && self.join.is_none() {
-            records.extend(self.propose_roster(written + records.len() as u64));
-        }
-        if !peer.roster.is_empty() {
-            records.extend(self.on_roster(from, peer.founded, &peer.roster, written + records.len() as u64));
-        }
-        records.extend(self.take_incarnation(written + records.len() as u64));
-        records
-    }
-
-    /// `witnesses-of-one-cluster`: replaces all that this node has heard by the reports of the cluster that it follows now.
-    fn change_cluster(&mut self, written: u64) -> Records {
-        self.members.forget_reports();
-        self.links.forget_reported_version();
-        self.peers.forget_greetings();
-        self.state_loss.forget_reports();
-        let mut records = Records::new();
-        for peer in Vec::from_iter(self.candidates.reports().cloned()) {
-            self.members.hear_of(&members::config_of(&peer));
-            records.extend(self.check_own_memory(peer.node, &peer, written + records.len() as u64));
-        }
-        records
-    }
-
-    /// A peer that this node has dialled answers with a configuration in which the two do not connect. This is how a node
-    /// that was down learns that it was removed.
-    pub(super) fn on_excluded(&mut self, hello: &Hello) {
-        let HelloKind::Node(peer) = &hello.kind else { return };
-        if !peer.founded || self.is_stranger(hello, peer) {
-            return;
-        }
-        match self.founding.has_founded() {
-            true => self.members.hear_of(&members::config_of(peer)),
-            false => self.excluded_by = Some(peer.node),
-        }
-    }
-
-    /// Checks that the data directory contains the incarnation and start that a peer remembers
-    /// (`recover-before-votes`). If only the start is missing, a record keeps that fact, because the peer will remember
-    /// the present start from now on.
-    fn check_own_memory(&mut self, from: NodeId, peer: &NodeHello, written: u64) -> Option<Record> {
-        let info = &self.info;
-        let own = info.incarnation;
-        let in_roster = peer.roster.iter().find(|entry| entry.node == info.node);
-        let in_roster = in_roster.map(|entry| (entry.incarnation, None));
-        // A peer that knows the incarnation only from a configuration has met no start.
-        let met = |start: Start| Some(start).filter(|start| start.counter > 0);
-        let remembered = peer.remembered.map(|(incarnation, start)| (incarnation, met(start)));
-        if peer.founded || self.founding.has_founded() && remembered.is_some() {
-            self.state_loss.note_report(from);
-        }
-        // Before the cluster is founded, no node has promised anything. A new directory then only causes a new roster.
-        let (told, start) = remembered
-            .or(in_roster.filter(|_| peer.founded))
-            .filter(|_| peer.founded || self.founding.has_founded())?;
-        // The id may have been in use before it was added. The peer learns the present incarnation when it catches up.
-        if told != own && self.members.names(own) && self.members.is_ahead_of(peer) {
-            return None;
-        }
-        self.state_loss.check_remembered(from, (told, start), info, self.members.newest(), written)
-    }
-
-    /// A leader reports a vote of this node that the data directory does not contain.
-    pub(super) fn on_forgotten(
-        &mut self,
-        from: NodeId,
-        incarnation: Incarnation,
-        (ballot, slot): (Ballot, Slot),
-        written: u64,
-    ) -> Records {
-        if incarnation != self.info.incarnation || self.state_loss.lost().is_some() || !self.is_founded() {
-            return Records::new();
-        }
-        let reason =
-            format!("{from} saw it vote for slot {slot} at ballot {ballot}, which its data directory does not show");
-        self.state_loss.lose(reason, written + 1);
-        let mut records = vec![self.state_loss.mark_loss(&self.info, self.info.start)];
-        records.extend(self.take_incarnation(written + 1));
-        records
-    }
-
-    /// Votes of other nodes name `generation` as the generation of this node.
-    pub(super) fn on_own_generation(&mut self, generation: u32, written: u64) -> Records {
-        let own = self.info.incarnation;
-        if generation <= own.generation {
-            return Records::new();
-        }
-        if !self.state_loss.check_generation(generation, own, self.members.newest()) {
-            return Records::new();
-        }
-        self.take_incarnation(written)
-    }
-
-    /// `new-incarnation-is-highest`: takes the next generation, once enough peers have reported which one they
-    /// remember. A node that is not founded takes the roster of a founded peer with it.
-    pub(super) fn take_incarnation(&mut self, written: u64) -> Records {
-        if self.witnesses().is_none_or(|(reported, needed)| reported.len() < needed) {
-            return Records::new();
-        }
-        let is_founded = self.founding.has_founded();
-        let roster = if is_founded { self.founding.roster() } else { self.candidates.roster() };
-        let life = self.state_loss.next_incarnation(self.info.incarnation, roster, self.info.node);
-        let mut records = Records::new();
-        if !is_founded {
-            records = self.adopt_roster(self.candidates.roster().to_vec(), written);
-        }
-        records.push(Record::Life(life));
-        self.state_loss.take(life, written + records.len() as u64);
-        records
-    }
-
-    /// A peer confirms the roster on its disk. `founded`: the peer knows the cluster as founded.
-    pub(super) fn on_roster(&mut self, from: NodeId, founded: bool, roster: &[RosterEntry], written: u64) -> Records {
-        if founded {
-            self.note_founded(from, roster);
-        }
-        if self.founding.has_founded() {
-            return Records::new();
-        }
-        // The peer was founded after its HELLO, and not in the cluster that this node follows.
-        if founded && ![&[], roster].contains(&self.candidates.roster()) {
-            if !is_founder(roster, (self.info.node, self.info.incarnation)) {
-                return Records::new();
-            }
-            self.candidates.leave();
-            let records = self.change_cluster(written);
-            assert!(records.is_empty(), "witnesses-of-one-cluster: no cluster is followed");
-        }
-        if self.state_loss.lost().is_some() {
-            return Records::new();
-        }
-        if founded {
-            return self.adopt(from, roster, written);
-        }
-        self.founding.on_confirmation(from, roster);
-        self.found_if_confirmed(written)
-    }
-
-    /// Takes the roster of a founded peer, if it lists the present incarnation of this node, or if this node is a later
-    /// member. If it lists another incarnation, this node has lost its state.
-    fn adopt(&mut self, from: NodeId, roster: &[RosterEntry], written: u64) -> Records {
-        let own = self.info.incarnation;
-        let named = match roster.iter().find(|entry| entry.node == self.info.node) {
-            Some(founder) => founder.incarnation,
-            None if self.members.newest().number > 1 && self.is_member() => own,
-            None => return Records::new(),
-        };
-        if self.check_origin(roster).is_err() {
-            return Records::new(); // the next HELLO says why
-        }
-        if named != own {
-            let reason = format!(
-                "{from} knows the cluster as founded with incarnation {named} of this node, not {own}: the data directory \
-                 was lost or replaced"
-            );
-            self.state_loss.lose(reason, 0);
-            return Records::new();
-        }
-        self.adopt_roster(roster.to_vec(), written)
-    }
-
-    fn adopt_roster(&mut self, roster: Vec<RosterEntry>, written: u64) -> Records {
-        let lease_ms = self.candidates.reports().next().map(|peer| peer.lease_ms);
-        let mut records = Records::from_iter(lease_ms.and_then(|ms| self.info.lease.fix(ms)));
-        if self.founding.roster() != roster {
-            records.extend(self.write_roster(roster, written + records.len() as u64));
-        }
-        self.info.base = base_of(self.founding.roster()).unwrap_or_default();
-        records.push(Record::Founded);
-        self.founding.found(written + records.len() as u64);
-        self.state_loss.confirm();
-        records
-    }
-
-    /// Writes a roster of all members, once this node has met them all.
-    fn propose_roster(&mut self, written: u64) -> Records {
-        let own = (self.info.incarnation, self.info.base);
-        let Some(roster) = self.founding.roster_with(own, (self.info.node, own)) else {
-            return Records::new();
-        };
-        // A node that lost its durable state may have been founded with another roster, so it confirms no new one.
-        if self.founding.has_founded() || roster == self.founding.roster() || self.state_loss.lost().is_some() {
-            return Records::new();
-        }
-        self.hold_roster(roster, written)
-    }
-
-    /// Writes the roster that this node will confirm.
-    fn hold_roster(&mut self, roster: Vec<RosterEntry>, written: u64) -> Records {
-        self.list_founders(&roster);
-        let mut records = self.write_roster(roster, written);
-        records.extend(self.found_if_confirmed(written + records.len() as u64)); // a cluster of one
-        records
-    }
-
-    fn write_roster(&mut self, roster: Vec<RosterEntry>, written: u64) -> Records {
-        // The length of leases is fixed before the first roster. All peers that this node met have the same length.
-        let mut records: Records = self.info.lease.fix(self.info.lease.ms()).into_iter().collect();
-        // A founder may have met another directory of a peer, in a founding that failed. That one has never voted here. If
-        // it stayed in memory, the peer would later be told that it has lost its state.
-        if is_founder(&roster, (self.info.node, self.info.incarnation)) {
-            for entry in &roster {
-                let written = written + records.len() as u64;
-                records.extend(self.peers.correct(entry.node, entry.incarnation, written));
-            }
-        }
-        let record = written + 1 + records.len() as u64;
-        self.founding.replace_roster(roster.clone(), record);
-        records.push(Record::Roster(roster));
-        records
-    }
-
-    /// Founds the cluster, once all peers have confirmed the roster.
-    fn found_if_confirmed(&mut self, written: u64) -> Records {
-        if !self.founding.can_found() {
-            return Records::new();
-        }
-        self.founding.found(written + 1);
-        self.state_loss.confirm();
-        vec![Record::Founded]
     }
 }

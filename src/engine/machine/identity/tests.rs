@@ -3,7 +3,9 @@
 mod two_clusters;
 
 use super::*;
+use synod_proto::wire::Hello;
 use synod_proto::wire::hello::Base;
+use synod_proto::wire::hello::HelloKind;
 use synod_proto::wire::message::ErrorCode;
 
 const LENGTH: Duration = Duration::from_millis(646);

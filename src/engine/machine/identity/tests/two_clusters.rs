@@ -1,7 +1,10 @@
 //! A node that is not founded, and the HELLOs of the clusters before and after a restore.
 
 use super::super::*;
+use synod_paxos::Slot;
 use synod_paxos::membership::MEMBERS_MAX;
+use synod_proto::wire::Hello;
+use synod_proto::wire::hello::HelloKind;
 use synod_proto::wire::hello::{Base, FEATURE_READ_LEASES, cluster_id};
 
 const OWN: NodeId = NodeId(2);
