@@ -9,9 +9,13 @@ use crate::machine::admission::quota::QuotaCheck;
 use crate::machine::admission::reply_room::ReplyRoom;
 use crate::machine::admission::{Admission, Disks};
 use crate::machine::identity::Identity;
+use crate::machine::refusals::not_done;
 use bytes::Bytes;
+use synod_paxos::Outbox;
 use synod_paxos::message::ReadPositionId;
 use synod_paxos::{Ballot, LogTime, Membership, Message, Output, Replica};
+use synod_proto::wire::hello::FEATURE_READ_POSITIONS;
+use synod_proto::wire::{Code, Reply};
 use synod_proto::wire::{QuotaLimit, Served, body};
 
 const OWN: NodeId = NodeId(1);

@@ -1,0 +1,210 @@
+//! Requests between nodes: a follower forwards them or asks for a read index, and the leader joins and splits long ones.
+//!
+//! Not here: the tables of what is under way (`relays`, `uploads`, `large_replies`).
+
+use super::read_queue::Read;
+use super::reply::{Requester, reply};
+use super::write_queue::request_bytes;
+use super::{Clients, PART_TIME};
+use crate::kv::{Author, Moment, Query, State};
+use crate::machine::admission::queues::check_forwarded_read;
+use crate::machine::admission::{check, memory};
+use crate::machine::agreement::Agreement;
+use crate::machine::io::Directive;
+use crate::machine::refusals::{needs_upgrade, not_done};
+use synod_paxos::message::{Confirmation, HeartbeatId};
+use synod_paxos::time::Time;
+use synod_paxos::{NodeId, Outbox};
+use synod_proto::versions::Capability;
+use synod_proto::wire::hello::{FEATURE_CLOCKS, FEATURE_READ_POSITIONS};
+use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
+
+impl Clients {
+    /// At a node that does not lead, a read waits for a read index, if the leader sends any. All else is forwarded,
+    /// with the client's own session and number.
+    pub(super) fn forward(
+        &mut self,
+        now: Time,
+        requester: Requester,
+        (mut request, author): (Request, Author),
+        deadline: Time,
+        agreement: &Agreement<'_>,
+        directives: &mut Vec<Directive>,
+    ) -> Result<(), Outcome> {
+        self.check_queues(request_bytes(&request))?;
+        let Requester::Client(id) = requester else {
+            return Err(not_done(Code::NotLeader)); // forwarded once already: its client is sent to the leader instead
+        };
+        let Some(to) = agreement.reachable_leader() else {
+            return Err(not_done(agreement.why_no_leader()));
+        };
+        // Whoever sends an empty program goes on to look at this node's state.
+        let is_local = matches!(&request.op, RequestOp::ReadProgram(program) if program.is_empty());
+        let needs_date = matches!(request.op, RequestOp::Query(Query::RevisionAt(Moment::Ago(_))));
+        if (has_read_index(to, agreement) && !needs_date) || (is_local && agreement.is_backlogged) {
+            match self.push_read(requester, request, deadline) {
+                None => return Ok(()),
+                Some(other) => request = other,
+            }
+        }
+        // The leader would close the connection, and all requests on it would be lost.
+        let version = agreement.identity.links.version_of(to).unwrap_or(1);
+        if !request.needs().is_in(version) {
+            let words = format!(
+                "the leader, {to}, runs an older build, which does not know this request: upgrade all nodes, and run \
+                 `synod finish-upgrade`"
+            );
+            return Err(needs_upgrade(&request, words));
+        }
+        check_forwarded_read(&request.op)?;
+        let times = (self.runner.service_time(now), deadline);
+        let (relay, request) = self.relays.add((id, to), times, request, Capability::LongForwards.is_in(version));
+        let heartbeat = Some(agreement.heartbeat).filter(|_| agreement.identity.both_know(to, FEATURE_CLOCKS));
+        if !author.is_nobody() && Capability::Authors.is_in(version) {
+            self.relays.set_author(relay, &author);
+            directives.push(Directive::AuthorOfForward(author));
+        }
+        directives.push(Directive::Forward { id, to, relay, request, heartbeat });
+        Ok(())
+    }
+
+    /// The leader's reply to a forwarded request. `heartbeat`: the last one that this node has received.
+    pub(in crate::machine) fn on_forward_reply(
+        &mut self,
+        (now, heartbeat): (Time, HeartbeatId),
+        (from, relay): (NodeId, u64),
+        reply: Reply,
+        directives: &mut Vec<Directive>,
+    ) {
+        if let Outcome::Done(Served::NextPart { offset }) = reply.outcome {
+            if let Some(relay) = self.relays.take_dropped((from, relay), offset) {
+                let reply = Reply { outcome: relay.lost(Code::LeaderLost), leader: reply.leader };
+                return directives.push(Directive::Reply { id: relay.id, reply });
+            }
+            let (next, heartbeat) =
+                (self.relays.next_part(self.runner.service_time(now), (from, relay), offset), Some(heartbeat));
+            directives.extend(next.as_ref().and_then(|_| self.relays.author(relay)).map(Directive::AuthorOfForward));
+            directives.extend(next.map(|(id, request)| Directive::Forward { id, to: from, relay, request, heartbeat }));
+        } else if let Outcome::Done(Served::ReplyPart { offset, part }) = &reply.outcome
+            && !part.is_empty()
+        {
+            let next = self.relays.add_part((from, relay), (*offset, part), self.runner.service_time(now) + PART_TIME);
+            directives.extend(next.map(|(id, offset)| Directive::Forward {
+                id,
+                to: from,
+                relay,
+                request: Request::without_session(RequestOp::ReplyPart { offset }),
+                heartbeat: None,
+            }));
+        } else if let Some(relay) = self.relays.take(from, relay) {
+            let (id, reply) = (relay.id, relay.complete(reply));
+            directives.push(Directive::Reply { id, reply });
+        }
+    }
+
+    /// The end of a turn at a node that does not lead: one read index request for all reads that arrived, or that have
+    /// waited for too long. Reads are forwarded if the leader's build sends no read index.
+    pub(in crate::machine) fn request_read_index(
+        &mut self,
+        now: Time,
+        agreement: &Agreement<'_>,
+        confirmation: impl FnOnce() -> Option<Confirmation>,
+        out: &mut Outbox,
+        directives: &mut Vec<Directive>,
+    ) {
+        if self.reads.queue().linearizable() == 0 {
+            return;
+        }
+        match agreement.reachable_leader() {
+            // Like new reads. Otherwise they would fill the queue of a node that is cut off, and its clients would see
+            // `busy` and stay.
+            None => self.reads.refuse_all(agreement.why_no_leader(), agreement, directives),
+            Some(_) if !self.reads.need_index(now) => {}
+            Some(leader) if has_read_index(leader, agreement) => {
+                self.reads.request_index(now, leader, confirmation(), out)
+            }
+            Some(_) => self.forward_reads(now, agreement, directives),
+        }
+    }
+
+    fn forward_reads(&mut self, now: Time, agreement: &Agreement<'_>, directives: &mut Vec<Directive>) {
+        for Read { requester, what, deadline } in self.reads.take_without_index() {
+            let request = Request::from(what);
+            if let Err(refusal) =
+                self.forward(now, requester, (request, Author::NOBODY), deadline, agreement, directives)
+            {
+                reply(requester, refusal, agreement, directives);
+            }
+        }
+    }
+
+    /// There is a new connection to `peer`: what was sent on the last one may be lost.
+    pub(in crate::machine) fn on_link_up(&mut self, now: Time, peer: NodeId, agreement: &Agreement<'_>) {
+        if agreement.reachable_leader() == Some(peer) {
+            self.reads.resend_now(now);
+        }
+    }
+
+    /// The connection to `peer` is closed: it will not answer what was forwarded to it.
+    pub(in crate::machine) fn on_link_down(
+        &mut self,
+        peer: NodeId,
+        agreement: &Agreement<'_>,
+        directives: &mut Vec<Directive>,
+    ) {
+        self.lose_relays(|relay| relay.to == peer, agreement, directives);
+    }
+
+    /// Returns the write that a peer forwards, once all its parts are here.
+    ///
+    /// # Errors
+    /// The answer to a part that does not end its write.
+    pub(in crate::machine) fn assemble(
+        &mut self,
+        now: Time,
+        peer: NodeId,
+        request: Request,
+        state: &State,
+    ) -> Result<Request, Outcome> {
+        let RequestOp::WritePart(part) = &request.op else { return Ok(request) };
+        check(&request)?;
+        if !self.role.keeps_clients() {
+            return Err(not_done(Code::NotLeader));
+        }
+        // Each attempt begins with an empty part.
+        if part.bytes.is_empty() {
+            let is_keyed_repeat = request.low == 0 && state.clients().keeps(request.session.id, request.number);
+            memory::check_write(self.spare_memory, part.body.length.into(), 0)
+                .map_err(|refusal| memory::refusal_unless(is_keyed_repeat, refusal))?;
+        }
+        self.sweep_soon(now);
+        let times = (self.runner.service_time(now), self.deadline_of(now, &request));
+        let op = self.uploads.add(times, (peer, &request), part)?;
+        Ok(Request { op, ..request })
+    }
+
+    /// The next part of a large reply that a peer fetches.
+    pub(in crate::machine) fn reply_part(&mut self, now: Time, requester: Requester, offset: u32) -> Outcome {
+        self.writes.large_replies.extend(requester, self.runner.service_time(now) + PART_TIME);
+        self.writes.large_replies.part(requester, offset)
+    }
+
+    /// Replaces each reply to a peer that is too long for a frame by its first part.
+    pub(in crate::machine) fn split_long_replies(&mut self, now: Time, directives: &mut [Directive]) {
+        for directive in directives {
+            if let Directive::ForwardReply { to, relay, reply } = directive
+                && let Some(encoded) = reply.encode_if_long()
+            {
+                reply.outcome =
+                    self.writes.large_replies.begin_encoded(self.runner.service_time(now), (*to, *relay), encoded);
+                self.sweep_soon(now);
+            }
+        }
+    }
+}
+
+/// Whether `leader` answers read index requests, and this node may use them. A backlogged node takes no entries, and
+/// would never reach the index.
+fn has_read_index(leader: NodeId, agreement: &Agreement<'_>) -> bool {
+    agreement.identity.both_know(leader, FEATURE_READ_POSITIONS) && !agreement.is_backlogged
+}
