@@ -326,3 +326,19 @@ fn _paths() {
     { use synod::workload::script::program::{Barrier, CLIENTS_MAX, CommandTemplate, Expression, Group, Operator,
         PIPELINE_MAX, Program, Step}; }
 }
+
+#[rustfmt::skip]
+#[allow(deprecated, reason = "see `machine/released.rs`")]
+fn _methods_of_the_machine() {
+    use synod::machine::Machine as M;
+    let _ = (M::apply, M::are_replies_crowded, M::awaits_few_reads_only, M::begin_from, M::begin_snapshot, M::bounded,
+        M::cluster_id, M::cluster_name, M::cluster_version, M::deadline, M::disk_reserve, M::election_timeout,
+        M::expired_keys, M::has_proposed_writes, M::has_quorum, M::has_to_apply, M::hello_to, M::history_limit,
+        M::holds, M::identity, M::incarnation, M::install, M::is_ending, M::is_founded, M::is_lagging, M::is_member,
+        M::join_obstacle, M::last_slot, M::leader_hint, M::lease_reads, M::log_time, M::member_ids, M::members_view,
+        M::memory, M::new, M::next_of_snapshot, M::node_list, M::omit_housekeeping, M::piece_bytes, M::positions,
+        M::quota, M::read_leases, M::recover, M::redis_addresses, M::replica, M::report_changes, M::restore,
+        M::restored, M::scratch, M::service_clock, M::sessions, M::set_basics, M::set_entry_bytes, M::set_executor,
+        M::set_history_limit, M::set_unit_bytes, M::slots, M::start, M::state, M::status, M::step, M::timers,
+        M::unit_bytes, M::upgrade_obstacle, M::watched, M::write_checkpoint, M::write_obstacle);
+}

@@ -53,7 +53,7 @@
 //! # Reading order
 //!
 //! 1. [`kv`]: the map, and what each command does to it.
-//! 2. [`machine`]: its inputs and directives in `io`, then `machine`, then `clients`.
+//! 2. [`machine`]: its inputs and directives in `io`, then `routing`, then `clients`.
 //! 3. [`mod@env`] and [`turn`]: the loop.
 //! 4. [`storage`] and [`recover`]: the files, and startup. `snapshots` and `scrub`: the background work.
 //! 5. [`connections`]: handshakes and the dialling of peers, also without sockets.

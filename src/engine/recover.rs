@@ -5,7 +5,7 @@
 
 use super::turn::Turn;
 use crate::kv::HISTORY_BYTES;
-use crate::machine::{DamageFinding, Machine, Origin, Settings};
+use crate::machine::{Adjustment, DamageFinding, Machine, Origin, Settings};
 use crate::storage::snapshot::{Header, SnapshotReader, snapshot_name};
 use crate::storage::unreadable;
 use crate::storage::{self, DAMAGED_SUFFIX, Damage, Files, Identity, OpenError, Options, Storage};
@@ -106,8 +106,8 @@ fn recover_once<F: Files>(
     };
     let proposal_bytes = settings.window_bytes as u64;
     let mut machine = Machine::new(settings);
-    machine.set_history_limit(history_bytes);
-    let mut restart = storage.newest_snapshot(&machine.empty_state()).map_err(RecoverError::Directory)?;
+    machine.adjust(Adjustment::HistoryBytes(history_bytes));
+    let mut restart = storage.newest_snapshot(&machine.settings().empty_state()).map_err(RecoverError::Directory)?;
     let base = restart.slot();
     if let Some(state) = restart.state.take() {
         machine.restore(state);
@@ -126,7 +126,7 @@ fn recover_once<F: Files>(
     applied.map_err(RecoverError::CannotApply)?;
     machine.identity().check_options().map_err(RecoverError::OptionsMismatch)?;
     // Before the founding, only a restore writes a snapshot. Without it, the node would count as empty.
-    let is_unfounded = machine.cluster_id() == 0 && !machine.has_lost_memory();
+    let is_unfounded = machine.identity().cluster_id() == 0 && !machine.consensus().has_lost_memory();
     if is_unfounded && let Some((slot, damage)) = restart.damaged.first() {
         let reader = SnapshotReader::open(storage.files(), &snapshot_name(*slot));
         return Err(RecoverError::Directory(match reader.map_or(0, |reader| reader.header().cluster_id) {
@@ -183,7 +183,7 @@ fn note_origin<F: Files>(
     };
     let file = storage.files().path(&snapshot_name(summary.slot));
     let origin = Origin::of(*cluster_id, Base { slot: summary.slot, digest: summary.digest });
-    let is_known = *cluster_id == 0 || machine.cluster_id() != 0 || machine.has_lost_memory();
+    let is_known = *cluster_id == 0 || machine.identity().cluster_id() != 0 || machine.consensus().has_lost_memory();
     if !is_known {
         let cluster_id = *cluster_id;
         return Err(RecoverError::Directory(OpenError::StrayedSnapshot { file, cluster_id }));

@@ -126,10 +126,10 @@ impl<Fs: Files> TurnContext<'_, Fs> {
 
     /// Begins a snapshot of the present state, and returns its header.
     fn begin_snapshot(&mut self) -> Header {
-        let summary = self.machine.begin_snapshot(self.directives);
+        let summary = self.machine.snapshots().begin(self.directives);
         let membership = self.machine.replica().membership();
         Header {
-            cluster_id: self.machine.cluster_id(),
+            cluster_id: self.machine.identity().cluster_id(),
             summary,
             config: membership.number,
             members: membership.voters().to_vec(),
@@ -139,7 +139,7 @@ impl<Fs: Files> TurnContext<'_, Fs> {
 
     /// What entries have copied since the start, as bytes of the log.
     fn copied(&self) -> u64 {
-        self.machine.copied_bytes() / COPIED_PER_LOG_BYTE
+        self.machine.applier().copied_bytes() / COPIED_PER_LOG_BYTE
     }
 
     fn transfer(&mut self) -> TransferContext<'_, Fs> {
@@ -291,7 +291,7 @@ impl<Fs: Files> Snapshots<Fs> {
     }
 
     fn is_due(&mut self, context: &TurnContext<'_, Fs>) -> bool {
-        let is_allowed = context.machine.is_founded() && context.machine.is_sound();
+        let is_allowed = context.machine.identity().is_founded() && context.machine.consensus().is_sound();
         if context.machine.state().snapshot_slot() <= self.newest_slot() || !is_allowed {
             self.is_requested = false;
             return false;
@@ -326,7 +326,7 @@ impl<Fs: Files> Snapshots<Fs> {
         };
         match writer {
             Ok(writer) => {
-                let record = context.machine.last_record();
+                let record = context.machine.consensus().last_record();
                 self.write = Some(SnapshotWrite::new(writer, context.now, since, record, expected_bytes));
                 Ok(())
             }
@@ -345,7 +345,7 @@ impl<Fs: Files> Snapshots<Fs> {
         let files = context.storage.files();
         let free = files.free_bytes();
         let free = free.map_err(|source| failed(Failure::new("ask", files.directory(), source)))?;
-        let wanted = bytes.saturating_add(context.machine.disk_reserve());
+        let wanted = bytes.saturating_add(context.machine.settings().disk_reserve);
         Ok(free.saturating_add(self.retired.spare_bytes()) >= wanted)
     }
 
@@ -371,7 +371,7 @@ impl<Fs: Files> Snapshots<Fs> {
         mut write: SnapshotWrite<Fs::File>,
         context: &mut TurnContext<'_, Fs>,
     ) -> Result<(), Fatal> {
-        if write.is_synced() && context.machine.is_synced(write.record()) {
+        if write.is_synced() && context.machine.consensus().is_synced(write.record()) {
             return self.publish(&write, context);
         }
         let before = write.written_bytes();
@@ -401,11 +401,11 @@ impl<Fs: Files> Snapshots<Fs> {
     fn publish(&mut self, write: &SnapshotWrite<Fs::File>, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
         let slot = write.slot();
         assert!(
-            write.is_synced() && context.machine.is_synced(write.record()),
+            write.is_synced() && context.machine.consensus().is_synced(write.record()),
             "named-snapshot-is-whole: the snapshot of slot {slot}, or record {}, is not synced",
             write.record()
         );
-        if !context.machine.is_sound() {
+        if !context.machine.consensus().is_sound() {
             self.abandon(slot, context); // it may contain a wrong state
             return Ok(());
         }
@@ -443,7 +443,7 @@ impl<Fs: Files> Snapshots<Fs> {
     }
 
     fn abandon(&mut self, slot: Slot, context: &mut TurnContext<'_, Fs>) {
-        context.machine.end_snapshot();
+        context.machine.snapshots().end();
         self.retired.retire_unfinished(slot, context.storage.files());
     }
 
@@ -486,11 +486,11 @@ impl<Fs: Files> Snapshots<Fs> {
             _ => return,
         };
         let wal = context.storage.wal();
-        let wanted = context.machine.wanted_by_peers(context.now).unwrap_or(slot);
+        let wanted = context.machine.snapshots().wanted_by_peers(context.now).unwrap_or(slot);
         let segment = wal.first_to_keep(slot, wanted.min(slot), self.snapshot_bytes);
         let is_kept_for_peer = wal.first_to_keep(slot, slot, 0) > segment;
-        let is_truncated =
-            segment <= wal.first_segment() || context.machine.write_checkpoint(segment, slot, context.directives);
+        let is_truncated = segment <= wal.first_segment()
+            || context.machine.snapshots().write_checkpoint(segment, slot, context.directives);
         if is_kept_for_peer || !is_truncated {
             self.truncate_at = Some(context.now + PEER_LOG_CHECK_EVERY);
         }

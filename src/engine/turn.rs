@@ -34,7 +34,7 @@ use crate::env::StorageStatus;
 use crate::event::Event;
 use crate::kv::item::Summary;
 use crate::limits::{FREE_PAUSE, FREE_TIME, MEMORY_EVERY};
-use crate::machine::{DamageFinding, Directive, Input, Machine};
+use crate::machine::{Adjustment, DamageFinding, Directive, Input, Machine};
 use crate::storage::scrub::Pace;
 use crate::storage::{Damage, Files, Storage, StorageError};
 use arrivals::is_pipelined;
@@ -181,29 +181,29 @@ impl<F: Files> Turn<F> {
         &self.machine
     }
 
-    /// See [`Machine::set_unit_bytes`].
+    /// See [`Adjustment::UnitBytes`].
     pub fn set_unit_bytes(&mut self, bytes: usize) {
-        self.machine.set_unit_bytes(bytes);
+        self.machine.adjust(Adjustment::UnitBytes(bytes));
     }
 
-    /// See [`Machine::set_entry_bytes`].
+    /// See [`Adjustment::EntryBytes`].
     pub fn set_entry_bytes(&mut self, bytes: usize) {
-        self.machine.set_entry_bytes(bytes);
+        self.machine.adjust(Adjustment::EntryBytes(bytes));
     }
 
-    /// See [`Machine::limit_reply_room`].
+    /// See [`Adjustment::ReplyRoomBytes`].
     pub fn limit_reply_room(&mut self, bytes: u64) {
-        self.machine.limit_reply_room(bytes);
+        self.machine.adjust(Adjustment::ReplyRoomBytes(bytes));
     }
 
     /// Makes copying one byte count as much work as copying `scale` bytes: for simulations.
     pub fn set_byte_scale(&mut self, scale: u64) {
-        self.machine.set_byte_scale(scale);
+        self.machine.adjust(Adjustment::ByteScale(scale));
     }
 
-    /// See [`Machine::set_executor`].
+    /// See [`Adjustment::Executor`].
     pub fn set_executor(&mut self, executor: Box<dyn crate::program::Executor>) {
-        self.machine.set_executor(executor);
+        self.machine.adjust(Adjustment::Executor(executor));
     }
 
     /// The state of this node's files as the last turn left it.
@@ -237,7 +237,7 @@ impl<F: Files> Turn<F> {
         let now = self.gather_and_answer(env)?;
         self.decide(now, env)?;
         env.flush(); // messages that do not depend on this node's disk
-        if self.machine.is_waited_for() {
+        if self.machine.clients().await_apply() {
             self.apply(env)?; // while peers sync the batch
         }
         let syncs_on_loop = self.syncs_on_loop();
@@ -420,7 +420,7 @@ impl<F: Files> Turn<F> {
 
     /// Answers clients that wait for the inputs of this turn (`apply-in-same-turn`). Returns the number of answers.
     fn answer_now(&mut self, env: &mut impl Environment<F::File>) -> Result<usize, Fatal> {
-        if self.machine.is_waited_for() && self.machine.has_to_apply() {
+        if self.machine.clients().await_apply() && self.machine.has_to_apply() {
             self.apply(env)?; // and flushes
         } else if self.answered > 0 {
             env.flush();

@@ -5,19 +5,65 @@
 //!
 //! Not here: how much one turn applies (`work`).
 
-use super::agreement::Agreement;
+use super::clients::{Clients, ProposedBatch, Writes};
+use super::consensus::Consensus;
 use super::io::Directive;
-use super::machine::Machine;
-use super::{apply_guard, translate};
+use super::work::WorkMeter;
+use super::{apply_guard, chains, translate};
 use crate::kv::txn::ANSWER_BYTES_MAX;
-use crate::kv::{Applied, Command, EntryContent, OpenLength, Stamp};
+use crate::kv::{Applied, Command, EntryContent, OpenLength, Stamp, State};
+use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_paxos::{Entry, EntryKind, Slot};
+use synod_paxos::{Entry, EntryKind, Replica, Slot};
 
-impl Machine {
-    /// Whether entries are chosen and not applied: [`Machine::apply`] must follow before the turn ends.
-    pub fn has_to_apply(&self) -> bool {
-        !self.is_halted && !self.is_pausing && self.replica.has_to_apply()
+/// Applies chosen entries, as many in a turn as its work allows.
+#[derive(Debug)]
+pub struct Applier {
+    pub(super) work: WorkMeter,
+    /// The highest version of the protocol that this build knows.
+    version_max: u16,
+    /// An entry could not be applied: nothing is done any more.
+    is_halted: bool,
+    /// Chosen entries are left to the next turn.
+    is_pausing: bool,
+    /// Keys that had expired since the start when a snapshot replaced the state.
+    expired_before: u64,
+}
+
+/// What [`Applier::apply_next`] has done.
+#[derive(Debug)]
+pub(super) enum Step {
+    /// It has applied an entry, and answered the clients that waited for it.
+    Applied,
+    /// It has applied the configuration that this node proposed. These clients wait for the new members.
+    ChangedMembers(Box<ProposedBatch>),
+    /// Nothing: no entry is chosen, the rest is left to the next turn, or the node has halted.
+    Done,
+}
+
+impl Applier {
+    pub(super) fn new(version_max: u16) -> Applier {
+        Applier { work: WorkMeter::new(), version_max, is_halted: false, is_pausing: false, expired_before: 0 }
+    }
+
+    /// The clock was read.
+    pub(super) fn on_clock(&mut self) {
+        self.is_pausing = false;
+        self.work.on_clock();
+    }
+
+    pub(super) fn is_halted(&self) -> bool {
+        self.is_halted
+    }
+
+    /// Whether chosen entries are left to the next turn.
+    pub(super) fn is_pausing(&self) -> bool {
+        self.is_pausing
+    }
+
+    /// Whether entries are chosen that this turn must still apply.
+    pub(super) fn has_to_apply(&self, replica: &Replica) -> bool {
+        !self.is_halted && !self.is_pausing && replica.has_to_apply()
     }
 
     /// Bytes that the applied entries have copied beyond their own size, including those that the start has replayed.
@@ -25,101 +71,182 @@ impl Machine {
         self.work.copied_bytes()
     }
 
-    /// Applies what is chosen, and replies to the clients that wait for it. This is not part of [`Machine::step`], so
-    /// that messages to other nodes can leave first.
-    pub fn apply(&mut self, now: Time, directives: &mut Vec<Directive>) {
-        let earlier = directives.len();
-        if self.has_to_apply() && self.apply_or_halt(now, directives) {
-            self.after_step(now, directives);
-        }
-        self.clients.split_long_replies(now, &mut directives[earlier..]);
+    /// Keys that expired since the start.
+    pub fn expired_keys(&self, state: &State) -> u64 {
+        self.expired_before + state.expired_keys()
     }
 
-    /// Returns `false` if an entry cannot be applied: the node stops there.
-    pub(super) fn apply_or_halt(&mut self, now: Time, directives: &mut Vec<Directive>) -> bool {
-        if !self.settings.rules.expire_by_log_time {
-            self.state.look_at_clock(now);
-        }
-        if let Err(reason) = self.apply_chosen(now, directives) {
-            self.is_halted = true;
-            directives.push(Directive::Halt { reason });
-        }
-        !self.is_halted
+    /// A snapshot has replaced the `old` state.
+    pub(super) fn on_replaced(&mut self, old: &State) {
+        self.expired_before += old.expired_keys();
     }
 
-    /// Leaves the rest to the next turn once this one has done its work, and before an entry that needs a pause.
-    fn apply_chosen(&mut self, now: Time, directives: &mut Vec<Directive>) -> Result<(), String> {
-        while self.work.has_time() {
-            let Some((slot, entry)) = self.replica.learner().peek_to_apply() else {
-                return Ok(());
-            };
-            if entry.kind == EntryKind::Part && self.awaits_pause_for_chain() {
-                break;
-            }
-            let batch = translate::completed_batch(slot, &entry, &mut self.state)?;
+    /// Applies all that the records recovered so far show as chosen.
+    ///
+    /// # Errors
+    /// Which entry cannot be applied, and why.
+    pub(super) fn replay(
+        &mut self,
+        state: &mut State,
+        consensus: &mut Consensus,
+        writes: &mut Writes,
+    ) -> Result<(), String> {
+        while let Some((slot, entry)) = consensus.replica.next_to_apply() {
+            let batch = translate::completed_batch(slot, &entry, state)?;
             let whole = batch.as_ref().unwrap_or(&entry);
-            let (stamp, content) = translate::content(slot, whole, self.settings.version)?;
-            if self.awaits_pause_for_copying(whole, content.commands()) {
-                break;
-            }
-            self.replica.next_to_apply();
-            let applied = self.apply_entry(slot, whole, stamp, &content)?;
-            if entry.kind == EntryKind::Part {
-                self.clients.on_chain_part(now);
-            }
-            if let Some(batch) = self.clients.take_proposed(slot) {
-                let agreement = Agreement::of(&self.replica, &self.identity);
-                match applied {
-                    Some(_) if entry.kind == EntryKind::Config && batch.entry == entry => {
-                        batch.answer_all(&self.members_outcome(now), &agreement, directives);
-                    }
-                    Some(applied) => {
-                        let results = ((&entry, content.commands()), applied);
-                        self.clients.writes.answer(batch, results, &self.state, &agreement, directives);
-                    }
-                    None => batch.give_up(&agreement, directives),
-                }
-            }
-            self.follow_configuration(now, directives);
+            let (stamp, content) = translate::content(slot, whole, self.version_max)?;
+            self.apply_entry((slot, whole), stamp, &content, state, consensus, writes)?;
         }
-        self.is_pausing = self.replica.has_to_apply();
         Ok(())
     }
 
-    /// `pause-is-announced`: whether the commands of `batch` copy so much that they must wait for the turn of their pause.
-    /// That of a large chain has then served only to join its parts, so this one is longer by as much.
-    fn awaits_pause_for_copying(&mut self, batch: &Entry, commands: &[Command<&[u8]>]) -> bool {
-        let bytes = commands.iter().map(|command| self.state.rebuilt_bytes(&command.op, |_| OpenLength::default()));
-        let Some(length) = self.work.pause_for(bytes.sum()) else { return false };
-        let length = length + self.pause_for_chain(batch.body.len()).unwrap_or_default();
-        !self.clients.runner.pauses.ask(length)
+    /// Applies the next chosen entry. One that cannot be applied halts the node. `entry_bytes`: a longer batch is a chain.
+    #[inline]
+    pub(super) fn apply_next(
+        &mut self,
+        now: Time,
+        entry_bytes: usize,
+        state: &mut State,
+        consensus: &mut Consensus,
+        clients: &mut Clients,
+        directives: &mut Vec<Directive>,
+    ) -> Step {
+        self.try_next(now, entry_bytes, state, consensus, clients, directives).unwrap_or_else(|reason| {
+            self.is_halted = true;
+            directives.push(Directive::Halt { reason });
+            Step::Done
+        })
+    }
+
+    /// Leaves the rest to the next turn once this one has done its work, and before an entry that needs a pause.
+    fn try_next(
+        &mut self,
+        now: Time,
+        entry_bytes: usize,
+        state: &mut State,
+        consensus: &mut Consensus,
+        clients: &mut Clients,
+        directives: &mut Vec<Directive>,
+    ) -> Result<Step, String> {
+        if !self.work.has_time() {
+            return Ok(self.pause(&consensus.replica));
+        }
+        let Some((slot, entry)) = consensus.replica.learner().peek_to_apply() else {
+            return Ok(Step::Done);
+        };
+        // `pause-is-announced`: a part that may complete a large chain waits for the turn of its pause.
+        if entry.kind == EntryKind::Part
+            && let Some(length) = chains::pause_for(state.completing_bytes(), entry_bytes)
+            && !clients.runner.pauses.ask(length)
+        {
+            return Ok(self.pause(&consensus.replica));
+        }
+        let batch = translate::completed_batch(slot, &entry, state)?;
+        let whole = batch.as_ref().unwrap_or(&entry);
+        let (stamp, content) = translate::content(slot, whole, self.version_max)?;
+        if let Some(length) = self.pause_for_copying(content.commands(), state) {
+            // The pause of a large chain has then served only to join its parts, so this one is longer by as much.
+            let length = length + chains::pause_for(whole.body.len(), entry_bytes).unwrap_or_default();
+            if !clients.runner.pauses.ask(length) {
+                return Ok(self.pause(&consensus.replica));
+            }
+        }
+        consensus.replica.next_to_apply();
+        let applied = self.apply_entry((slot, whole), stamp, &content, state, consensus, &mut clients.writes)?;
+        if entry.kind == EntryKind::Part {
+            clients.on_chain_part(now);
+        }
+        if let Some(batch) = clients.take_proposed(slot) {
+            let agreement = consensus.agreement();
+            match applied {
+                Some(_) if entry.kind == EntryKind::Config && batch.entry == entry => {
+                    return Ok(Step::ChangedMembers(Box::new(batch)));
+                }
+                Some(applied) => {
+                    let results = ((&entry, content.commands()), applied);
+                    clients.writes.answer(batch, results, state, &agreement, directives);
+                }
+                None => batch.give_up(&agreement, directives),
+            }
+        }
+        Ok(Step::Applied)
+    }
+
+    fn pause(&mut self, replica: &Replica) -> Step {
+        self.is_pausing = replica.has_to_apply();
+        Step::Done
+    }
+
+    /// The pause that `commands` need because they copy so much; `None`: they need none.
+    fn pause_for_copying(&self, commands: &[Command<&[u8]>], state: &State) -> Option<Duration> {
+        let bytes = commands.iter().map(|command| state.rebuilt_bytes(&command.op, |_| OpenLength::default()));
+        self.work.pause_for(bytes.sum())
     }
 
     /// Returns the results of the entry's commands unless it is void, or a part without its batch.
-    pub(super) fn apply_entry(
+    fn apply_entry(
         &mut self,
-        slot: Slot,
-        entry: &Entry,
+        (slot, entry): (Slot, &Entry),
         stamp: Stamp,
         content: &EntryContent<&[u8]>,
+        state: &mut State,
+        consensus: &mut Consensus,
+        writes: &mut Writes,
     ) -> Result<Option<Vec<Applied>>, String> {
         let mut applied = Vec::with_capacity(content.commands().len().max(1));
-        self.state.share(&entry.body);
-        self.state.is_prefetched = self.clients.writes.has_proposed(slot);
-        let is_void = self.state.is_void(stamp) || entry.kind == EntryKind::Part;
-        let (time, revision) = (self.state.log_time(), self.state.revision());
-        apply_guard::catch_panic(slot, || self.state.apply_entry(slot, stamp, content, &mut applied))?;
-        assert!(self.state.log_time() >= time, "log-time-never-falls: slot {slot} has lowered it from {}", time.0);
-        assert!(
-            self.state.revision() >= revision,
-            "revision-counts-changes: slot {slot} has lowered it from {revision}"
-        );
-        self.work.on_applied(self.state.take_work(), entry.body.len());
-        self.time.on_applied(!is_void && !entry.is_unstamped(), &self.state);
+        state.share(&entry.body);
+        state.is_prefetched = writes.has_proposed(slot);
+        let is_void = state.is_void(stamp) || entry.kind == EntryKind::Part;
+        let (time, revision) = (state.log_time(), state.revision());
+        apply_guard::catch_panic(slot, || state.apply_entry(slot, stamp, content, &mut applied))?;
+        assert!(state.log_time() >= time, "log-time-never-falls: slot {slot} has lowered it from {}", time.0);
+        assert!(state.revision() >= revision, "revision-counts-changes: slot {slot} has lowered it from {revision}");
+        self.work.on_applied(state.take_work(), entry.body.len());
+        consensus.time.on_applied(!is_void && !entry.is_unstamped(), state);
         if entry.body.len() > ANSWER_BYTES_MAX {
-            self.clients.writes.large_replies.on_applied(slot, content.commands(), &applied);
+            writes.large_replies.on_applied(slot, content.commands(), &applied);
         }
-        self.replica.note_digest(slot, self.state.digest());
+        consensus.replica.note_digest(slot, state.digest());
         Ok((!is_void).then_some(applied))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::testing::Parts;
+    use synod_proto::wire::body;
+
+    #[test]
+    fn entries_are_applied_only_once_they_are_chosen() {
+        let mut parts = Parts::leading();
+        let (noop, Consensus { replica, out, .. }) = (body::noop(parts.state.log_time()), &mut parts.consensus);
+        let slots = [(); 2].map(|()| replica.propose(parts.now, noop.clone(), out).unwrap());
+        assert_eq!(parts.apply(), 0);
+        parts.sync();
+        assert!(parts.applier.has_to_apply(&parts.consensus.replica));
+        assert_eq!((parts.apply(), parts.state.applied()), (2, slots[1]));
+    }
+
+    #[test]
+    fn an_entry_of_a_newer_version_halts_the_node_before_its_slot() {
+        let mut parts = Parts::leading();
+        let slot = parts.choose(body::version(parts.state.log_time(), parts.settings.version + 1));
+        assert_eq!((parts.apply(), parts.state.applied()), (0, slot.prev()));
+        assert!(
+            matches!(parts.directives.last(), Some(Directive::Halt { reason }) if reason.contains("newer version"))
+        );
+        assert!(parts.applier.is_halted() && !parts.applier.has_to_apply(&parts.consensus.replica));
+    }
+
+    #[test]
+    fn a_turn_that_has_done_its_work_leaves_entries_to_the_next() {
+        let mut parts = Parts::leading();
+        parts.choose(body::noop(parts.state.log_time()));
+        parts.applier.work.on_applied(crate::kv::Work { keys: 1_000_000, ..Default::default() }, 0);
+        assert!(parts.apply() == 0 && parts.applier.is_pausing());
+        parts.applier.work.on_gathered();
+        parts.applier.on_clock();
+        assert!(parts.apply() == 1 && !parts.applier.is_pausing());
     }
 }

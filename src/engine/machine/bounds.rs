@@ -5,8 +5,10 @@
 //!
 //! Not here: sizes on the disk and in sockets (`node::limits`).
 
-use super::clients::Reads;
-use super::machine::Machine;
+use super::clients::{Clients, Reads};
+use super::consensus::Consensus;
+use super::io::Settings;
+use crate::kv::State;
 use crate::kv::session::SESSIONS_MAX;
 use synod_paxos::EntryKind;
 use synod_paxos::acceptor::AHEAD_SLOTS_MAX;
@@ -23,33 +25,30 @@ pub struct Bounded {
     pub most: usize,
 }
 
-impl Machine {
-    /// All sizes between two steps.
-    pub fn bounded(&self) -> [Bounded; 11] {
-        let settings = &self.settings;
-        let (requests, bytes) = (settings.queue_requests, settings.queue_bytes);
-        let window = usize::try_from(settings.window_slots).unwrap_or(usize::MAX);
-        // All slots that phase 1 finds are open at once, also beyond the window. An acceptor limits their number.
-        let open = window.saturating_add(AHEAD_SLOTS_MAX);
-        let (open_slots, _) = self.replica.open_size();
-        // A change of version or members does not wait for room in the window, which may always be full under load.
-        let batches = window.saturating_add(usize::from(
-            self.clients.writes.awaits(EntryKind::Version) || self.clients.writes.awaits(EntryKind::Config),
-        ));
-        let waiting = self.clients.waiting();
-        let row = |what, held, most| Bounded { what, held, most };
-        [
-            row("writes that wait to be proposed", waiting.writes + waiting.slow_writes, requests),
-            row("bytes of writes that wait", waiting.write_bytes, bytes),
-            row("reads that wait", waiting.reads, requests),
-            row("read index requests that wait", waiting.read_index_requests, Reads::pending_requests_max(MEMBERS_MAX)),
-            row("requests relayed", waiting.relays, requests),
-            row("bytes of requests relayed", waiting.relay_bytes, bytes),
-            row("batches that clients wait for", waiting.proposed_batches, batches),
-            row("slots open", open_slots, open),
-            row("bytes of applied entries in memory", self.replica.learner().cached_bytes(), settings.cache_bytes),
-            row("sessions", self.state.sessions(), SESSIONS_MAX),
-            row("outputs left behind by a step", self.out.len(), 0),
-        ]
-    }
+/// All sizes between two steps.
+pub(super) fn sizes(settings: &Settings, state: &State, consensus: &Consensus, clients: &Clients) -> [Bounded; 11] {
+    let (requests, bytes) = (settings.queue_requests, settings.queue_bytes);
+    let window = usize::try_from(settings.window_slots).unwrap_or(usize::MAX);
+    // All slots that phase 1 finds are open at once, also beyond the window. An acceptor limits their number.
+    let open = window.saturating_add(AHEAD_SLOTS_MAX);
+    let (open_slots, _) = consensus.replica.open_size();
+    // A change of version or members does not wait for room in the window, which may always be full under load.
+    let batches = window.saturating_add(usize::from(
+        clients.writes.awaits(EntryKind::Version) || clients.writes.awaits(EntryKind::Config),
+    ));
+    let waiting = clients.waiting();
+    let row = |what, held, most| Bounded { what, held, most };
+    [
+        row("writes that wait to be proposed", waiting.writes + waiting.slow_writes, requests),
+        row("bytes of writes that wait", waiting.write_bytes, bytes),
+        row("reads that wait", waiting.reads, requests),
+        row("read index requests that wait", waiting.read_index_requests, Reads::pending_requests_max(MEMBERS_MAX)),
+        row("requests relayed", waiting.relays, requests),
+        row("bytes of requests relayed", waiting.relay_bytes, bytes),
+        row("batches that clients wait for", waiting.proposed_batches, batches),
+        row("slots open", open_slots, open),
+        row("bytes of applied entries in memory", consensus.replica.learner().cached_bytes(), settings.cache_bytes),
+        row("sessions", state.sessions(), SESSIONS_MAX),
+        row("outputs left behind by a step", consensus.out.len(), 0),
+    ]
 }

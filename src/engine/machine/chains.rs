@@ -6,13 +6,15 @@
 //! Not here: how parts are collected (`kv::chain`), how large a unit may be (`kv::room`), and when a long write
 //! gets its turn (`clients`).
 
-use super::clients::ProposedBatch;
-use super::machine::Machine;
+use super::clients::{Clients, ProposedBatch};
+use super::consensus::Consensus;
+use crate::kv::State;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Ballot, Entry, Slot};
 use synod_proto::versions::Capability;
-use synod_proto::wire::body::{self, BODY_BYTES_MAX};
+use synod_proto::wire::body;
+use synod_proto::wire::body::BODY_BYTES_MAX;
 
 /// A part has this fraction of the largest entry, 1 MiB, so that no heartbeat waits for long behind one.
 const PARTS_PER_ENTRY: usize = 3;
@@ -21,37 +23,40 @@ const UNANNOUNCED_ENTRIES: usize = 2;
 /// A low estimate of the bytes that a node applies in a millisecond. The pause ends as soon as the node is done.
 const APPLIED_BYTES_PER_MS: usize = 20_000;
 
-impl Machine {
-    /// Proposes `batch`, which was created at `ballot`, and returns the slot in which it takes effect. Its entry is then that
-    /// of this slot.
-    pub(super) fn propose_batch(&mut self, now: Time, ballot: Ballot, batch: &mut ProposedBatch) -> Slot {
-        let bytes = batch.entry.body.len();
-        if bytes <= self.entry_bytes || !self.state.has(Capability::Chains) {
-            assert!(bytes <= BODY_BYTES_MAX, "entries-decode: a batch of {bytes} bytes, and no chains");
-            return self.propose_entry(now, batch.entry.clone());
-        }
-        let (whole, mut slot) = (batch.entry.clone(), self.replica.first_open());
-        for part in body::cut(&whole, ballot, slot, self.entry_bytes / PARTS_PER_ENTRY) {
-            batch.entry = part.clone();
-            slot = self.propose_entry(now, part);
-        }
-        self.clients.on_chain_proposed(slot);
-        slot
+/// Proposes `batch`, which was created at `ballot`, and returns the slot in which it takes effect. Its entry is then that
+/// of this slot. A batch above `entry_bytes` is cut.
+pub(super) fn propose(
+    now: Time,
+    ballot: Ballot,
+    batch: &mut ProposedBatch,
+    entry_bytes: usize,
+    state: &State,
+    consensus: &mut Consensus,
+    clients: &mut Clients,
+) -> Slot {
+    let bytes = batch.entry.body.len();
+    if bytes <= entry_bytes || !state.has(Capability::Chains) {
+        assert!(bytes <= BODY_BYTES_MAX, "entries-decode: a batch of {bytes} bytes, and no chains");
+        return propose_entry(now, consensus, batch.entry.clone());
     }
+    let (whole, mut slot) = (batch.entry.clone(), consensus.replica.first_open());
+    for part in body::cut(&whole, ballot, slot, entry_bytes / PARTS_PER_ENTRY) {
+        batch.entry = part.clone();
+        slot = propose_entry(now, consensus, part);
+    }
+    clients.on_chain_proposed(slot);
+    slot
+}
 
-    /// `pause-is-announced`: whether the next part may complete a large chain, and must wait for the turn of its pause.
-    pub(super) fn awaits_pause_for_chain(&mut self) -> bool {
-        self.pause_for_chain(self.state.completing_bytes())
-            .is_some_and(|length| !self.clients.runner.pauses.ask(length))
-    }
+/// The pause for a chain of this size; `None`: it needs none.
+pub(super) fn pause_for(bytes: usize, entry_bytes: usize) -> Option<Duration> {
+    let is_large = bytes > UNANNOUNCED_ENTRIES * entry_bytes;
+    is_large.then(|| Duration::from_millis(bytes.div_ceil(APPLIED_BYTES_PER_MS) as u64))
+}
 
-    /// The pause for a chain of this size; `None`: it needs none.
-    pub(super) fn pause_for_chain(&self, bytes: usize) -> Option<Duration> {
-        let is_large = bytes > UNANNOUNCED_ENTRIES * self.entry_bytes;
-        is_large.then(|| Duration::from_millis(bytes.div_ceil(APPLIED_BYTES_PER_MS) as u64))
-    }
-
-    fn propose_entry(&mut self, now: Time, entry: Entry) -> Slot {
-        self.replica.propose(now, entry, &mut self.out).expect("this node leads: only then can writes be proposed")
-    }
+fn propose_entry(now: Time, consensus: &mut Consensus, entry: Entry) -> Slot {
+    consensus
+        .replica
+        .propose(now, entry, &mut consensus.out)
+        .expect("this node leads: only then can writes be proposed")
 }

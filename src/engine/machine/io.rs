@@ -3,6 +3,7 @@
 use super::admission::memory::Memory;
 use super::admission::quota::Quota;
 use super::survey::Survey;
+use crate::kv::State;
 use crate::kv::query::PAGE_BYTES;
 use crate::limits::OVERLAY_BYTES;
 use crate::program::UNIT_STEPS;
@@ -379,6 +380,11 @@ impl Settings {
     /// The age limit of forwarded writes, queued writes and wall clock readings, and the downtime that is never counted.
     pub(super) fn time_slack(&self) -> Duration {
         Duration::from_secs(1).max(3 * self.election_timeout)
+    }
+
+    /// An empty state, to apply a log to or to load a snapshot into.
+    pub(crate) fn empty_state(&self) -> State {
+        State::under(self.rules, self.seed)
     }
 
     /// The part of the settings that concerns agreement.

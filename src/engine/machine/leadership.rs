@@ -1,11 +1,17 @@
-//! The state of leadership transfers: the one in progress, and how long the next attempt waits.
+//! Leadership transfers: the course of the one in progress, and how long the next attempt waits.
 //!
 //! Preference and slow disks only cause transfers. They never affect elections, so failover stays fast.
+//!
+//! Not here: which voter is requested or preferred (`members`).
 
-use super::clients::Requester;
+use super::clients::{Requester, reply};
+use super::consensus::Consensus;
+use super::io::Directive;
+use super::refusals::{not_done, refuse};
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_paxos::{NodeId, Slot};
+use synod_paxos::{NodeId, Role, Slot};
+use synod_proto::wire::{Code, Outcome};
 
 /// Longest wait between two attempts to hand over.
 const WAIT_MAX: Duration = Duration::from_secs(600);
@@ -16,14 +22,16 @@ const SLOW_DISK_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Leadership {
-    pub(super) transfer: Option<Transfer>,
-    pub(super) for_preference: Attempts,
-    pub(super) for_slow_disk: Attempts,
+    transfer: Option<Transfer>,
+    for_preference: Attempts,
+    for_slow_disk: Attempts,
+    /// The longest time that a transfer holds writes.
+    election_timeout: Duration,
 }
 
 /// The backoff of transfers that nobody has requested.
 #[derive(Debug)]
-pub(super) struct Attempts {
+struct Attempts {
     wait_min: Duration,
     /// The last attempt, and the wait after it.
     last: Option<(Time, Duration)>,
@@ -31,7 +39,7 @@ pub(super) struct Attempts {
 
 /// Why a leader hands over.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Cause {
+enum Cause {
     Request(Requester),
     Preference,
     /// The leader hands over even if the open writes do not finish: they may wait for its disk.
@@ -40,21 +48,22 @@ pub(super) enum Cause {
 
 /// A leader holds new writes until its successor has all chosen entries.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Transfer {
-    pub(super) to: NodeId,
+struct Transfer {
+    to: NodeId,
     /// When the leader gives up, and resumes.
-    pub(super) until: Time,
+    until: Time,
     /// The last watermark that a heartbeat has asked the successor to confirm.
-    pub(super) announced: Option<Slot>,
-    pub(super) cause: Cause,
+    announced: Option<Slot>,
+    cause: Cause,
 }
 
 impl Leadership {
-    pub(super) fn new(prefer_after: Duration) -> Leadership {
+    pub(super) fn new(prefer_after: Duration, election_timeout: Duration) -> Leadership {
         Leadership {
             transfer: None,
             for_preference: Attempts::new(prefer_after),
             for_slow_disk: Attempts::new(SLOW_DISK_WAIT),
+            election_timeout,
         }
     }
 
@@ -65,6 +74,82 @@ impl Leadership {
     pub(super) fn deadline(&self) -> Option<Time> {
         self.transfer.map(|transfer| transfer.until)
     }
+
+    /// For how long a preferred voter must have been ready to get the leadership; `None`: no attempt is due.
+    pub(super) fn preference_wait(&self, now: Time) -> Option<Duration> {
+        self.for_preference.wait(now)
+    }
+
+    /// Begins a transfer for `requester`, or without one because `to` is preferred.
+    pub(super) fn hand_over(&mut self, now: Time, to: NodeId, requester: Option<Requester>) {
+        if let (None, Some(wait)) = (requester, self.preference_wait(now)) {
+            self.for_preference.on_attempt(now, wait);
+        }
+        self.hold_writes_for(now, to, requester.map_or(Cause::Preference, Cause::Request));
+    }
+
+    /// `slow-leader-hands-over`. A disk that hangs ignores the backoff: its node could stop all writes for minutes.
+    pub(super) fn hand_over_if_slow(&mut self, now: Time, consensus: &mut Consensus) {
+        let Some(slow) = consensus.replica.slow_leader(now).filter(|_| !self.holds_writes()) else {
+            return;
+        };
+        match self.for_slow_disk.wait(now) {
+            Some(wait) => self.for_slow_disk.on_attempt(now, wait),
+            None if slow.hangs => {}
+            None => return,
+        }
+        consensus.out.note(synod_paxos::Note::DiskTrails { by: slow.lag });
+        self.hold_writes_for(now, slow.fastest, Cause::SlowDisk);
+    }
+
+    fn hold_writes_for(&mut self, now: Time, to: NodeId, cause: Cause) {
+        self.transfer = Some(Transfer { to, until: now + self.election_timeout, announced: None, cause });
+    }
+
+    /// Waits until everything proposed is applied, and the successor knows that it is chosen. Returns whether leadership can
+    /// then be handed over, and [`Leadership::end`] must follow; `None`: no transfer ends now.
+    pub(super) fn advance(
+        &mut self,
+        now: Time,
+        applied: Slot,
+        consensus: &mut Consensus,
+    ) -> Option<Result<(), Outcome>> {
+        let transfer = self.transfer.as_mut()?;
+        let (Transfer { to, until, cause, .. }, Consensus { replica, out, .. }) = (*transfer, consensus);
+        let is_drained = replica.first_open() == applied.next();
+        let peers = replica.peer_progress();
+        let has_all = peers.iter().any(|(node, peer)| *node == to && peer.chosen_upto >= applied);
+        if !matches!(replica.role(), Role::Leader(_)) {
+            Some(Err(not_done(Code::NotLeader)))
+        } else if is_drained && has_all || now >= until && matches!(cause, Cause::SlowDisk) {
+            Some(Ok(()))
+        } else if now >= until {
+            let reason = format!("{to} did not catch up within the election timeout: try again under less load");
+            Some(Err(refuse(Code::Refused, reason)))
+        } else {
+            if is_drained && transfer.announced.replace(applied) != Some(applied) {
+                replica.begin_round(now, out);
+            }
+            None
+        }
+    }
+
+    /// Ends the transfer, and hands over if `result` is a success. Its requester gets either outcome.
+    pub(super) fn end(
+        &mut self,
+        now: Time,
+        result: Result<Outcome, Outcome>,
+        consensus: &mut Consensus,
+        directives: &mut Vec<Directive>,
+    ) {
+        let Some(Transfer { to, cause, .. }) = self.transfer.take() else { return };
+        if result.is_ok() {
+            consensus.replica.hand_over_to(now, to, &mut consensus.out);
+        }
+        if let (Cause::Request(requester), Ok(outcome) | Err(outcome)) = (cause, result) {
+            reply(requester, outcome, &consensus.agreement(), directives);
+        }
+    }
 }
 
 impl Attempts {
@@ -73,7 +158,7 @@ impl Attempts {
     }
 
     /// The present wait; `None`: it has not passed since the last attempt.
-    pub(super) fn wait(&self, now: Time) -> Option<Duration> {
+    fn wait(&self, now: Time) -> Option<Duration> {
         match self.last.filter(|(at, _)| now.since(*at) < ATTEMPTS_FORGOTTEN_AFTER) {
             Some((at, wait)) => (now.since(at) >= wait).then_some(wait),
             None => Some(self.wait_min),
@@ -82,7 +167,7 @@ impl Attempts {
 
     /// An attempt begins after `wait`. The next one waits twice as long, so leadership that keeps moving costs little
     /// availability.
-    pub(super) fn on_attempt(&mut self, now: Time, wait: Duration) {
+    fn on_attempt(&mut self, now: Time, wait: Duration) {
         self.last = Some((now, (2 * wait).min(WAIT_MAX)));
     }
 }
@@ -105,5 +190,17 @@ mod tests {
         assert_eq!(attempts, [0, 20, 60, 140, 300, 620, 1_220, 1_820, 2_420]);
         let later = now + ATTEMPTS_FORGOTTEN_AFTER;
         assert_eq!(backoff.wait(later), Some(Duration::from_secs(10)));
+    }
+
+    #[test]
+    fn a_transfer_to_a_voter_that_does_not_catch_up_ends_after_an_election_timeout() {
+        let (mut parts, timeout) = (crate::machine::testing::Parts::leading(), Duration::from_millis(300));
+        let (mut leadership, applied) = (Leadership::new(Duration::ZERO, timeout), parts.state.applied());
+        leadership.hand_over(parts.now, NodeId(2), Some(crate::machine::testing::CLIENT));
+        assert!(leadership.advance(parts.now, applied, &mut parts.consensus).is_none() && leadership.holds_writes());
+        let refusal = leadership.advance(parts.now + timeout, applied, &mut parts.consensus).unwrap().unwrap_err();
+        leadership.end(parts.now + timeout, Err(refusal), &mut parts.consensus, &mut parts.directives);
+        assert!(matches!(parts.outcomes()[..], [Outcome::NotDone { code: Code::Refused, .. }]));
+        assert!(!leadership.holds_writes() && parts.consensus.replica.role().keeps_clients());
     }
 }

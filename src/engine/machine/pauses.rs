@@ -8,11 +8,13 @@
 //!
 //! Not here: what an announcement does to elections (`paxos`), and how often slow units may pause (`clients`).
 
+use super::consensus::Consensus;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_paxos::replica::PAUSE_MAX;
 use synod_paxos::time::Time;
+use synod_proto::wire::hello::FEATURE_PAUSE;
 
 /// This node's own pause, and those of its peers.
 #[derive(Debug, Default)]
@@ -102,7 +104,7 @@ impl Pauses {
     }
 
     /// A turn's inputs have ended. Returns the length of the pause to announce.
-    pub(super) fn on_gathered(&mut self, is_understood: impl FnOnce() -> bool) -> Option<Duration> {
+    fn on_gathered(&mut self, is_understood: impl FnOnce() -> bool) -> Option<Duration> {
         match self.phase {
             Phase::None if !self.wanted.is_zero() => {
                 self.left = std::mem::take(&mut self.wanted);
@@ -116,14 +118,14 @@ impl Pauses {
     }
 
     /// `node` has announced a pause, which replaces its last one. [`Pauses::stop_clock`] must follow.
-    pub(super) fn note(&mut self, now: Time, node: NodeId, length: Duration) {
+    fn note(&mut self, now: Time, node: NodeId, length: Duration) {
         self.ends.insert(node, now + length.min(PAUSE_MAX));
         self.ends.retain(|_, end| *end > now);
     }
 
     /// Stops the service clock until all nodes that are `needed`, and a `quorum` of the reachable `voters`, have ended their
     /// pauses. If too few are reachable, their pauses are not what clients wait for.
-    pub(super) fn stop_clock(
+    fn stop_clock(
         &mut self,
         now: Time,
         needed: impl IntoIterator<Item = NodeId>,
@@ -137,6 +139,33 @@ impl Pauses {
         let of_quorum = ends.get(quorum.saturating_sub(1)).copied();
         let until = needed.into_iter().map(end_of).chain(of_quorum).fold(since, Time::max);
         self.clock = ServiceClock { paused_ns: self.clock.paused_ns(since), since, until };
+    }
+
+    /// `pause-is-no-overload`: `node` has announced a pause, or its pause has ended. The service clock stops for as long as this
+    /// node's clients must wait.
+    pub(super) fn on_pause(&mut self, now: Time, node: NodeId, length: Duration, consensus: &Consensus) {
+        self.note(now, node, length);
+        let agreement = consensus.agreement();
+        let needed = agreement.reachable_leader().into_iter().chain([consensus.node]);
+        self.stop_clock(now, needed, consensus.identity.reachable_voters(), agreement.quorum);
+    }
+
+    /// A turn's inputs have ended. Announces the pause that work has asked for, if there is one.
+    #[inline]
+    pub(super) fn announce_wanted(&mut self, now: Time, consensus: &mut Consensus) {
+        let (identity, members) = (&consensus.identity, consensus.replica.membership());
+        let understands = |peer: &NodeId| !members.contains(*peer) || identity.both_know(*peer, FEATURE_PAUSE);
+        if let Some(length) = self.on_gathered(|| identity.links.connected().iter().all(understands)) {
+            // For an older build, the heartbeat at least begins a whole election timeout.
+            consensus.replica.begin_round(now, &mut consensus.out);
+            self.announce(now, length, consensus);
+        }
+    }
+
+    /// Tells the peers of this node's pause; a length of zero ends it.
+    pub(super) fn announce(&mut self, now: Time, length: Duration, consensus: &mut Consensus) {
+        consensus.replica.announce_pause(now, length, &mut consensus.out);
+        self.on_pause(now, consensus.node, length, consensus);
     }
 
     pub(super) fn clock(&self) -> ServiceClock {

@@ -1,25 +1,34 @@
-//! The last PROGRESS report of each peer, the free memory of each member, and when this node's next report is due.
+//! PROGRESS reports: sending this node's, and keeping the last one of each peer, with the free memory of each member.
 //!
 //! A report is replaced only by the next one, so that of an absent voter stays until this process ends. Only a lowered
 //! quota lapses.
 //!
 //! Not here: what follows from the reports (`capacity`, `views`, `members`).
 
-use super::identity::Weakness;
+use super::consensus::Consensus;
+use super::identity::{Identity, Weakness};
+use super::io::{Directive, Settings};
 use crate::limits::DIAL_BACKOFF_MAX;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_paxos::{NodeId, Slot};
+use synod_paxos::{Health, Membership, NodeId, Replica, Slot};
 use synod_proto::wire::Progress;
+use synod_proto::wire::hello::{FEATURE_FREE_MEMORY, FEATURE_PROGRESS};
 
 /// A lowered quota lapses after this time without a report. Its node has probably ended, and will start with a compact
 /// heap. Until then it could not raise the quota again, however much is deleted.
 const LOWERED_QUOTA_LASTS: Duration = Duration::from_secs(10);
 
 /// What this node has heard, and what it needs for its own next report.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Reports {
+    /// See [`Settings`].
+    node: NodeId,
+    progress_every: Duration,
+    election_timeout: Duration,
+    /// How long a report counts as recent.
+    pub(super) age_max: Duration,
     /// At most one for each member.
     last: BTreeMap<NodeId, Report>,
     /// The free memory of each member that measures it, and that member's usage at the time; bytes.
@@ -43,6 +52,70 @@ struct Report {
 }
 
 impl Reports {
+    pub(super) fn new(settings: &Settings) -> Reports {
+        Reports {
+            node: settings.node,
+            progress_every: settings.progress_every,
+            election_timeout: settings.election_timeout,
+            age_max: settings.election_timeout.max(3 * settings.progress_every),
+            last: BTreeMap::new(),
+            free_memory: BTreeMap::new(),
+            weaknesses: BTreeMap::new(),
+            chosen: VecDeque::new(),
+            due: None,
+        }
+    }
+
+    /// Reports to all peers that read reports, and schedules the next report.
+    pub(super) fn send(
+        &mut self,
+        now: Time,
+        progress: &Progress,
+        identity: &Identity,
+        directives: &mut Vec<Directive>,
+    ) {
+        let connected = identity.links.connected().iter().copied();
+        let readers = connected.filter(|peer| identity.both_know(*peer, FEATURE_PROGRESS));
+        let readers: Vec<NodeId> = readers.collect();
+        self.due = (!readers.is_empty()).then(|| now + self.progress_every);
+        if identity.is_silent() {
+            return;
+        }
+        let measured = self.measured_memory(self.node);
+        for to in readers {
+            directives.push(Directive::SendProgress { to, progress: progress.clone() });
+            let memory = measured.filter(|_| identity.both_know(to, FEATURE_FREE_MEMORY));
+            directives.extend(memory.map(|(bytes, usage)| Directive::SendFreeMemory { to, bytes, usage }));
+        }
+    }
+
+    /// Takes the report of a peer, and passes on what concerns the replica. Returns `false` if the peer is no member.
+    pub(super) fn on_progress(&mut self, now: Time, from: NodeId, progress: Progress, replica: &mut Replica) -> bool {
+        let members = replica.membership();
+        if !members.is_member(from) {
+            return false;
+        }
+        if !members.contains(from) {
+            replica.note_clock_of(from, progress.clock_ms);
+        }
+        replica.note_stalled(from, progress.is_stalled);
+        self.note_chosen(now, replica.learner().chosen_upto());
+        self.insert(now, from, progress);
+        true
+    }
+
+    /// Whether a quorum has `bytes` free on disk, by the last reports. A peer that has not reported is no reason to
+    /// refuse writes.
+    pub(super) fn has_room_at_quorum(&self, bytes: u64, replica: &Replica) -> bool {
+        let has_room = |node: &&NodeId| match **node == self.node {
+            true => replica.free_bytes() >= bytes,
+            false => self.of(**node).is_none_or(|report| report.free_bytes >= bytes),
+        };
+        let membership = replica.membership();
+        let with_room = membership.voters().iter().filter(has_room).count();
+        membership.suffice(with_room)
+    }
+
     /// The last report of a peer.
     pub(super) fn of(&self, peer: NodeId) -> Option<&Progress> {
         self.last.get(&peer).map(|report| &report.progress)
@@ -75,8 +148,11 @@ impl Reports {
         Some(bytes.saturating_sub(usage.saturating_sub(usage_then)))
     }
 
-    pub(super) fn on_weakness(&mut self, now: Time, peer: NodeId, weakness: Weakness) {
-        self.weaknesses.insert(peer, (now, weakness));
+    /// Keeps the reason why a member is not connected, for `synod members`.
+    pub(super) fn on_weakness(&mut self, now: Time, peer: NodeId, weakness: Weakness, members: &Membership) {
+        if members.is_member(peer) {
+            self.weaknesses.insert(peer, (now, weakness));
+        }
     }
 
     /// What a peer lacks, as long as each dial finds that again.
@@ -109,8 +185,8 @@ impl Reports {
     }
 
     /// Records the end of the chosen prefix, against which [`Reports::insert`] measures whether a peer keeps up.
-    pub(super) fn note_chosen(&mut self, now: Time, upto: Slot, kept_for: Duration) {
-        while self.chosen.get(1).is_some_and(|(at, _)| now.since(*at) >= kept_for) {
+    fn note_chosen(&mut self, now: Time, upto: Slot) {
+        while self.chosen.get(1).is_some_and(|(at, _)| now.since(*at) >= self.election_timeout) {
             self.chosen.pop_front();
         }
         if self.chosen.back().is_none_or(|(_, last)| *last < upto) {
@@ -123,11 +199,11 @@ impl Reports {
     }
 
     /// Replaces the report of a peer. If the previous one is older than `age_max`, the peer has not kept up in between.
-    pub(super) fn insert(&mut self, now: Time, from: NodeId, progress: Progress, age_max: Duration) {
+    fn insert(&mut self, now: Time, from: NodeId, progress: Progress) {
         let is_healthy =
             !progress.is_recovering && !progress.is_diverged && !progress.is_stopping && !progress.is_stalled;
         let keeps_up = is_healthy && self.chosen.front().is_some_and(|(_, upto)| progress.applied >= *upto);
-        let before = self.recent(from, now, age_max);
+        let before = self.recent(from, now, self.age_max);
         let since = before.and(self.keeps_up_since(from)).unwrap_or(now);
         let configured_quota_bytes = match progress.quota().is_lowered() {
             true => (self.last.get(&from)).map_or(u64::MAX, |report| report.configured_quota_bytes),
@@ -137,8 +213,63 @@ impl Reports {
         self.last.insert(from, report);
         self.weaknesses.remove(&from);
     }
+}
 
-    pub(super) fn set_deadline(&mut self, due: Option<Time>) {
-        self.due = due;
+/// The report of this node. `is_stopping`: whether a shutdown has begun.
+pub(super) fn own_progress(
+    now: Time,
+    consensus: &Consensus,
+    applied: Slot,
+    quota_bytes: u64,
+    sync_median: Duration,
+    is_stopping: bool,
+) -> Progress {
+    let members = consensus.replica.membership();
+    let connected = consensus.identity.links.connected().iter().copied();
+    Progress {
+        applied,
+        free_bytes: consensus.replica.free_bytes(),
+        is_recovering: consensus.identity.lost_state().is_some()
+            || members.contains(consensus.node) && !consensus.replica.votes(),
+        is_diverged: consensus.replica.digests().health() != Health::Sound,
+        is_stopping,
+        is_stalled: consensus.replica.is_stalled(now),
+        clock_ms: consensus.replica.clock_ms(now),
+        quota_bytes,
+        sync_median_us: u32::try_from(sync_median.as_micros()).unwrap_or(u32::MAX),
+        connected: connected.filter(|node| members.is_member(*node)).collect(),
+        config: consensus.identity.announcement(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::testing::Parts;
+
+    #[test]
+    fn only_the_reports_of_members_count_and_only_for_a_while() {
+        let mut parts = Parts::of(3);
+        let (mut reports, now) = (Reports::new(&parts.settings), parts.now);
+        let progress = own_progress(now, &parts.consensus, Slot(7), u64::MAX, Duration::ZERO, false);
+        for (node, is_member) in [(NodeId(2), true), (NodeId(9), false)] {
+            assert_eq!(reports.on_progress(now, node, progress.clone(), &mut parts.consensus.replica), is_member);
+            assert_eq!(reports.of(node).map(|report| report.applied), is_member.then_some(Slot(7)));
+        }
+        assert!(reports.recent(NodeId(2), now + reports.age_max, reports.age_max).is_none());
+    }
+
+    #[test]
+    fn a_peer_that_has_not_reported_is_taken_to_have_room() {
+        let mut parts = Parts::of(3);
+        let mut reports = Reports::new(&parts.settings);
+        let full =
+            Progress { free_bytes: 0, ..own_progress(parts.now, &parts.consensus, Slot(0), 0, Duration::ZERO, false) };
+        let replica = &mut parts.consensus.replica;
+        replica.set_free_bytes(100);
+        for (node, has_room) in [(2, true), (3, false)] {
+            reports.on_progress(parts.now, NodeId(node), full.clone(), replica);
+            assert_eq!(reports.has_room_at_quorum(100, replica), has_room);
+        }
     }
 }

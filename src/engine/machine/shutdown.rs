@@ -1,5 +1,9 @@
 //! A clean end: finish open requests, hand leadership over, and wait for the successor, all within a second.
 
+use super::clients::Clients;
+use super::consensus::Consensus;
+use super::io::Directive;
+use crate::kv::State;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Outbox, Replica, Role};
@@ -30,8 +34,26 @@ impl Shutdown {
         }
     }
 
+    /// Called after each step. At the end, the remaining clients get their replies, and the process may exit.
+    pub(super) fn advance(
+        &mut self,
+        now: Time,
+        state: &State,
+        consensus: &mut Consensus,
+        clients: &mut Clients,
+        directives: &mut Vec<Directive>,
+    ) {
+        self.go_on(now, clients.is_idle(), &mut consensus.replica, &mut consensus.out);
+        if self.ends_now(now, &consensus.replica) {
+            clients.shut_down(&consensus.agreement(), directives);
+            consensus.replica.record_chosen_upto(&mut consensus.out);
+            consensus.drain(state, directives);
+            directives.push(Directive::Finished);
+        }
+    }
+
     /// Hands leadership over once no request is open, or [`FINISH`] has passed.
-    pub(super) fn go_on(&mut self, now: Time, is_idle: bool, replica: &mut Replica, out: &mut Outbox) {
+    fn go_on(&mut self, now: Time, is_idle: bool, replica: &mut Replica, out: &mut Outbox) {
         let is_due = is_idle || now >= self.begun + FINISH;
         if is_due && self.handed_over.is_none() && matches!(replica.role(), Role::Leader(_)) {
             self.handed_over = replica.hand_over(now, out).map(|to| (to, now));
@@ -42,7 +64,7 @@ impl Shutdown {
     }
 
     /// Returns `true` once, when the process may end.
-    pub(super) fn ends_now(&mut self, now: Time, replica: &Replica) -> bool {
+    fn ends_now(&mut self, now: Time, replica: &Replica) -> bool {
         let is_over = match self.handed_over {
             Some((to, at)) => now >= at + SUCCEED || replica.leader().is_some_and(|ballot| ballot.node == to),
             None => now >= self.begun + FINISH,

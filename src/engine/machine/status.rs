@@ -1,14 +1,16 @@
 //! The status of a node: plain data for the debug port, STATUS and `synod status`.
 
 use super::admission::quota::QuotaView;
-use super::clients::ReadIndexCounts;
+use super::clients::{Clients, ReadIndexCounts};
+use super::consensus::Consensus;
 use super::identity::ReadLeaseView;
-use super::machine::Machine;
-use super::notices;
+use super::io::Settings;
+use super::standing::{Standing, is_confirmed_voter, voter_reason};
+use super::upgrade::Upgrade;
+use crate::kv::State;
 use std::time::Duration;
-use synod_paxos::read_lease::BlockingReadLease;
 use synod_paxos::time::Time;
-use synod_paxos::{Ballot, Health, NodeId, Role, Slot};
+use synod_paxos::{Ballot, Health, NodeId, Replica, Role, Slot};
 
 /// The state of a node at one time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,21 +120,30 @@ pub struct Status {
     pub followers: Vec<(NodeId, Slot, Duration)>,
 }
 
-impl Machine {
-    /// The state of this node now.
-    pub fn status(&self, now: Time) -> Status {
-        let replica = &self.replica;
+impl Status {
+    /// The state of a node now. `watches`: their number.
+    pub(super) fn gather(
+        now: Time,
+        (settings, standing): (&Settings, &Standing),
+        state: &State,
+        consensus: &Consensus,
+        clients: &Clients,
+        quota: QuotaView,
+        watches: usize,
+    ) -> Status {
+        let upgrade = Upgrade::of(settings, consensus, state, &clients.writes);
+        let replica = &consensus.replica;
         let role = match replica.role() {
             Role::Leader(_) => "leader",
             Role::Candidate { .. } => "candidate",
-            Role::Follower if !self.is_member() => "removed",
-            Role::Follower if !replica.membership().contains(self.settings.node) => "learner",
+            Role::Follower if !consensus.identity.is_member() => "removed",
+            Role::Follower if !replica.membership().contains(consensus.node) => "learner",
             Role::Follower => "follower",
         };
-        let waiting = self.clients.waiting();
+        let waiting = clients.waiting();
         let (open_slots, open_bytes) = replica.open_size();
         Status {
-            id: self.settings.node,
+            id: consensus.node,
             role,
             config: replica.membership().number,
             voters: replica.membership().voters().to_vec(),
@@ -143,48 +154,48 @@ impl Machine {
             used: replica.used(),
             first_open: replica.first_open(),
             chosen: replica.learner().chosen_upto(),
-            applied: self.state.applied(),
-            revision: self.state.revision(),
-            digest: self.state.digest(),
-            content: self.state.content(),
-            bytes: self.state.bytes(),
-            quota: self.quota(),
-            keys: self.state.keys(),
-            expiring_keys: self.state.expiring_keys(),
-            leases: self.state.leases(),
-            sessions: self.state.sessions(),
-            client_records: self.state.clients().len(),
-            version: self.state.version(),
-            version_max: self.settings.version,
-            upgrade_obstacle: self.upgrade_obstacle(),
-            upgrade_proposed: self.has_open_upgrade(),
-            peers_up: self.identity.links.connected().iter().copied().collect(),
-            founded: self.identity.is_founded(),
-            cluster_id: self.identity.cluster_id(),
-            waits_for: self.identity.waits_for(),
-            voter: self.is_confirmed_voter(),
-            voter_reason: self.voter_reason(),
-            generation: self.identity.incarnation().generation,
+            applied: state.applied(),
+            revision: state.revision(),
+            digest: state.digest(),
+            content: state.content(),
+            bytes: state.bytes(),
+            quota,
+            keys: state.keys(),
+            expiring_keys: state.expiring_keys(),
+            leases: state.leases(),
+            sessions: state.sessions(),
+            client_records: state.clients().len(),
+            version: state.version(),
+            version_max: settings.version,
+            upgrade_obstacle: upgrade.obstacle(),
+            upgrade_proposed: upgrade.is_open(),
+            peers_up: consensus.identity.links.connected().iter().copied().collect(),
+            founded: consensus.identity.is_founded(),
+            cluster_id: consensus.identity.cluster_id(),
+            waits_for: consensus.identity.waits_for(),
+            voter: is_confirmed_voter(consensus),
+            voter_reason: voter_reason(consensus),
+            generation: consensus.identity.incarnation().generation,
             diverged: match replica.digests().health() {
                 Health::Sound => None,
                 Health::Suspect { slot, .. } | Health::Diverged { slot } => Some(slot),
             },
-            diverged_reason: self.diverged_reason(),
+            diverged_reason: diverged_reason(replica),
             acceptor_up: replica.acceptor().is_some(),
             disk_stalled: replica.is_stalled(now),
-            has_quorum: self.has_quorum(now),
+            has_quorum: consensus.has_quorum(now),
             open_slots,
             open_bytes,
             queued_writes: waiting.writes,
             queued_bytes: waiting.write_bytes,
             waiting_reads: waiting.reads,
-            read_leases: self.read_leases(),
-            lease_reads: self.lease_reads(),
-            positions: self.positions(),
+            read_leases: consensus.read_leases(),
+            lease_reads: clients.lease_reads(),
+            positions: clients.read_index_counts(),
             relays: waiting.relays,
-            watches: self.watches.len(),
+            watches,
             free_bytes: replica.free_bytes(),
-            uptime: now.since(self.started),
+            uptime: now.since(standing.started),
             followers: replica
                 .peer_progress()
                 .into_iter()
@@ -192,95 +203,14 @@ impl Machine {
                 .collect(),
         }
     }
+}
 
-    /// Its `--cluster-name`.
-    pub fn cluster_name(&self) -> &str {
-        &self.settings.cluster_name
-    }
-
-    /// The nodes that this one dials, each with an address if it knows one: the members of the newest configuration that
-    /// it has heard of, and former members that are ahead of it. After a loss of state, they may hold the only copy.
-    pub fn known_peers(&self) -> impl Iterator<Item = (NodeId, Option<&str>)> {
-        let members = &self.identity.members;
-        self.identity.dial_list().iter().map(move |(peer, addresses)| {
-            (*peer, members.reached_at(*peer).or(addresses.first().map(|address| &**address)))
-        })
-    }
-
-    /// Reads that a lease confirmed since the start.
-    pub fn lease_reads(&self) -> u64 {
-        self.clients.reads.by_lease()
-    }
-
-    /// Keys that expired since the start.
-    pub fn expired_keys(&self) -> u64 {
-        self.expired_before + self.state.expired_keys()
-    }
-
-    /// Read index requests since the start.
-    pub fn positions(&self) -> ReadIndexCounts {
-        self.clients.reads.index_counts()
-    }
-
-    /// The leases that this node grants and holds.
-    pub fn read_leases(&self) -> ReadLeaseView {
-        let grants = self.replica.grants();
-        ReadLeaseView {
-            length: grants.length(),
-            left: self.replica.lease_left(),
-            bound: grants.blocking(self.settings.node).map(|BlockingReadLease { holder, left }| (holder, left)),
+fn diverged_reason(replica: &Replica) -> String {
+    match replica.digests().health() {
+        Health::Sound => "no digest differs".into(),
+        Health::Suspect { peer, .. } => {
+            format!("it differs from {peer}; no quorum has shown yet who is wrong, so it serves nobody")
         }
-    }
-
-    /// Whether a leader has heard a quorum, or another node its leader, within the election timeout.
-    pub fn has_quorum(&self, now: Time) -> bool {
-        match self.replica.role() {
-            Role::Leader(_) => self.replica.hears_quorum(now),
-            _ => {
-                let election = self.replica.election();
-                self.replica.leader().is_some() && now.since(election.heard_at()) < self.settings.election_timeout
-            }
-        }
-    }
-
-    fn diverged_reason(&self) -> String {
-        match self.replica.digests().health() {
-            Health::Sound => "no digest differs".into(),
-            Health::Suspect { peer, .. } => {
-                format!("it differs from {peer}; no quorum has shown yet who is wrong, so it serves nobody")
-            }
-            Health::Diverged { .. } => "it differs from a quorum".into(),
-        }
-    }
-
-    /// See [`Status::voter`].
-    pub(super) fn is_confirmed_voter(&self) -> bool {
-        self.replica.votes() && self.identity.unconfirmed_by() == 0 && self.identity.check_belongs().is_ok()
-    }
-
-    pub(super) fn voter_reason(&self) -> String {
-        let (own, newest) = (self.replica.membership(), self.identity.members.newest().number);
-        if let Some(reason) = &self.stranded {
-            reason.clone()
-        } else if !self.is_member() {
-            format!("it is not a member in configuration {newest}")
-        } else if self.identity.lost_state().is_some() {
-            notices::durable_state(&self.replica, &self.identity)
-        } else if !self.identity.is_founded() {
-            self.identity.why_unfounded()
-        } else if let Some(strangers) = self.identity.surrounded_by() {
-            let names: Vec<String> = strangers.iter().map(NodeId::to_string).collect();
-            format!("its data directory belongs to another cluster than those of {}", names.join(" "))
-        } else if own.number < newest && !self.replica.votes() {
-            format!("it is catching up from configuration {} to {newest}", own.number)
-        } else if !own.contains(self.settings.node) {
-            "it is a learner".into()
-        } else if self.replica.digests().is_diverged() {
-            "its state differs from a quorum's".into()
-        } else if self.replica.acceptor().is_none() {
-            "its acceptor is failed (fault injection)".into()
-        } else {
-            notices::durable_state(&self.replica, &self.identity)
-        }
+        Health::Diverged { .. } => "it differs from a quorum".into(),
     }
 }

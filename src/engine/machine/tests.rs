@@ -161,19 +161,19 @@ fn while_writes_have_waited_for_long_further_ones_are_refused_with_a_time_to_wai
 fn a_node_stays_awake_for_one_to_four_linearizable_reads_and_only_while_no_write_waits() {
     let mut alone = Alone::leading();
     let get = || RequestOp::Get { key: Bytes::from_static(b"k") };
-    assert!(!alone.machine.awaits_few_reads_only(), "nobody asks");
+    assert!(!alone.machine.clients().await_few_reads_only(), "nobody asks");
     let later = RequestOp::GetStale { key: Bytes::from_static(b"k"), at_least: Slot(1_000_000) };
     alone.take_request(1, 60_000, later);
-    assert!(!alone.machine.awaits_few_reads_only(), "a stale read awaits no peer");
+    assert!(!alone.machine.clients().await_few_reads_only(), "a stale read awaits no peer");
     for number in 2..=6 {
         alone.take_request(number, 1_000, get());
-        assert_eq!(alone.machine.awaits_few_reads_only(), number <= 5, "read {}", number - 1);
+        assert_eq!(alone.machine.clients().await_few_reads_only(), number <= 5, "read {}", number - 1);
     }
     alone.step(Input::Gathered);
-    assert!(!alone.machine.awaits_few_reads_only(), "all are answered");
+    assert!(!alone.machine.clients().await_few_reads_only(), "all are answered");
     alone.ask(7, 1_000);
     alone.take_request(8, 1_000, get());
-    assert!(!alone.machine.awaits_few_reads_only(), "a write waits for the disk");
+    assert!(!alone.machine.clients().await_few_reads_only(), "a write waits for the disk");
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn a_newer_start_is_remembered_by_what_comes_behind_its_hello_and_not_by_what_th
     let answer = Message::Nack { ballot, promised };
     for (dialled, answer_counts) in [(true, false), (false, true)] {
         let mut machine = Machine::new(Settings::new(one, vec![one, from]));
-        let mut hello = machine.hello_to(None);
+        let mut hello = machine.identity().hello_to(None);
         if let HelloKind::Node(own) = &mut hello.kind {
             own.node = from;
             own.incarnation.token ^= 1;

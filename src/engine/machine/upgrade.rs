@@ -13,34 +13,47 @@
 //! Not here: the formats of files that follow from the version (`node::turn`, `storage`).
 
 use super::admission::availability::not_yet;
-use super::agreement::Agreement;
-use super::clients::{Requester, reply};
-use super::io::Directive;
-use super::machine::Machine;
+use super::clients::Writes;
+use super::consensus::Consensus;
+use super::io::Settings;
 use super::refusals::{needs_upgrade, not_supported};
-use crate::kv::{Answer, Done};
+use crate::kv::{Answer, Done, State};
 use synod_paxos::time::Time;
 use synod_paxos::{EntryKind, Member, NodeId, Role};
-use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Outcome, Request, Served, body};
 
-impl Machine {
+/// The version in force, and what stands in the way of a newer one. A read-only view.
+#[derive(Clone, Copy, Debug)]
+pub struct Upgrade<'a> {
+    settings: &'a Settings,
+    consensus: &'a Consensus,
+    state: &'a State,
+    writes: &'a Writes,
+}
+
+impl<'a> Upgrade<'a> {
+    pub(super) fn of(
+        settings: &'a Settings,
+        consensus: &'a Consensus,
+        state: &'a State,
+        writes: &'a Writes,
+    ) -> Upgrade<'a> {
+        Upgrade { settings, consensus, state, writes }
+    }
+
     /// The highest version that is known to be in force. A node that is catching up has it from its peers.
     pub fn cluster_version(&self) -> u16 {
-        self.state.version().max(self.identity.links.reported_version())
+        self.state.version().max(self.consensus.identity.links.reported_version())
     }
 
     /// Why this node does not take a write of a newer version of the protocol than the one in force. Only a leader that
     /// has applied everything before its ballot can say that the version is not in force.
-    pub(super) fn version_refusal(&self, request: &Request) -> Option<Outcome> {
+    pub(super) fn refusal(&self, request: &Request) -> Option<Outcome> {
         let needs = request.version();
-        if request.op.write().is_none() || !self.replica.role().keeps_clients() {
+        if request.op.write().is_none() || !self.consensus.replica.role().keeps_clients() {
             return None;
         }
-        if !self.is_sure_of_version()
-            || self.clients.writes.awaits(EntryKind::Version)
-            || self.first_version().is_some()
-        {
+        if !self.is_sure_of_version() || self.writes.awaits(EntryKind::Version) || self.first_version().is_some() {
             return Some(not_yet(""));
         }
         let version = self.state.version();
@@ -52,68 +65,48 @@ impl Machine {
 
     /// Whether this node leads, and has applied its barrier. Otherwise, a later version may be in force already.
     pub(super) fn is_sure_of_version(&self) -> bool {
-        let is_leader = matches!(self.replica.role(), Role::Leader(_));
-        is_leader && self.time.is_serving(&self.state)
+        let is_leader = matches!(self.consensus.replica.role(), Role::Leader(_));
+        is_leader && self.consensus.time.is_serving(self.state)
     }
 
-    /// Raises the version in force to that of this build. The requester gets its reply once that is done.
-    pub(super) fn finish_upgrade(
-        &mut self,
-        now: Time,
-        requester: Requester,
-        deadline: Time,
-        directives: &mut Vec<Directive>,
-    ) {
-        let outcome = match self.begin_upgrade(now) {
-            Some(outcome) => outcome,
-            None => match self.clients.await_change(now, EntryKind::Version, requester, deadline) {
-                Ok(()) => return,
-                Err(refusal) => refusal,
-            },
-        };
-        let agreement = Agreement::of(&self.replica, &self.identity);
-        reply(requester, outcome, &agreement, directives);
-    }
-
-    /// Proposes the version of this build, unless that was done before. Returns the outcome if it is known at once.
-    fn begin_upgrade(&mut self, now: Time) -> Option<Outcome> {
+    /// The version to propose for `finish-upgrade`; `None`: it is proposed already.
+    ///
+    /// # Errors
+    /// The outcome, if it is known at once. It is a success if the version is in force.
+    pub(super) fn requested_version(&self) -> Result<Option<u16>, Outcome> {
         if self.state.version() >= self.settings.version {
-            return Some(Outcome::Done(Served::Done(Done {
+            return Err(Outcome::Done(Served::Done(Done {
                 slot: self.state.applied(),
                 revision: self.state.revision(),
                 answer: Answer::Version(self.state.version()),
             })));
         }
         if !self.is_sure_of_version() {
-            return Some(not_yet("")); // a refusal for another reason would say that nothing changes
+            return Err(not_yet("")); // a refusal for another reason would say that nothing changes
         }
-        if self.clients.writes.awaits(EntryKind::Version) {
-            return None;
+        if self.writes.awaits(EntryKind::Version) {
+            return Ok(None);
         }
-        if let Some(words) = self.upgrade_obstacle() {
-            return Some(not_supported(words));
+        if let Some(words) = self.obstacle() {
+            return Err(not_supported(words));
         }
-        self.propose_version(now, self.settings.version);
-        None
+        Ok(Some(self.settings.version))
     }
 
-    /// A cluster without data changes to the newest version that all of its members know. Entries that are not applied
-    /// yet may have data.
-    pub(super) fn upgrade_empty(&mut self, now: Time) {
-        let has_open_entries = self.replica.open_size().0 > 0;
-        if !has_open_entries
-            && self.is_sure_of_version()
-            && !self.clients.writes.awaits(EntryKind::Version)
-            && let Some(version) = self.first_version()
-        {
-            self.propose_version(now, version);
+    /// The version to propose without a request: a cluster without data changes to the newest one that all of its members
+    /// know. Entries that are not applied yet may have data.
+    pub(super) fn automatic_version(&self) -> Option<u16> {
+        let has_open_entries = self.consensus.replica.open_size().0 > 0;
+        if has_open_entries || !self.is_sure_of_version() || self.writes.awaits(EntryKind::Version) {
+            return None;
         }
+        self.first_version()
     }
 
     /// Whether a cluster without data is about to change its version. Reads and changes of members wait for that.
     /// Otherwise a client would be told to finish an upgrade.
     pub(super) fn awaits_first_version(&self) -> bool {
-        self.state.is_untouched() && (self.clients.writes.awaits(EntryKind::Version) || self.first_version().is_some())
+        self.state.is_untouched() && (self.writes.awaits(EntryKind::Version) || self.first_version().is_some())
     }
 
     /// The version that a cluster without data changes to before its first write.
@@ -127,7 +120,7 @@ impl Machine {
 
     /// `upgrade-with-all`: what prevents the newest version of the protocol that this build knows; `None` if nothing
     /// does, or if it is in force.
-    pub fn upgrade_obstacle(&self) -> Option<String> {
+    pub fn obstacle(&self) -> Option<String> {
         self.obstacle_to(self.settings.version)
     }
 
@@ -137,7 +130,7 @@ impl Machine {
         }
         let current = self.state.configurations().current();
         let is_replica = |node| current.and_then(|current| current.member(node)).is_some_and(Member::is_read_replica);
-        let (absent, older) = self.identity.version_obstacles(version, is_replica);
+        let (absent, older) = self.consensus.identity.version_obstacles(version, is_replica);
         let names = |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(" ");
         let older = (!older.is_empty()).then(|| format!("older builds run on: {}", names(&older)));
         let absent = (!absent.is_empty()).then(|| format!("not connected: {}", names(&absent)));
@@ -146,29 +139,58 @@ impl Machine {
     }
 
     /// Whether this node has proposed or accepted a change of the version, and does not know yet whether it is chosen.
-    pub(super) fn has_open_upgrade(&self) -> bool {
+    pub(super) fn is_open(&self) -> bool {
         let first = self.state.applied().next();
-        let acceptor = self.replica.acceptor().into_iter();
+        let acceptor = self.consensus.replica.acceptor().into_iter();
         let mut votes = acceptor.flat_map(|acceptor| acceptor.votes_from(first));
-        self.clients.writes.awaits(EntryKind::Version) || votes.any(|(_, vote)| vote.entry.kind == EntryKind::Version)
+        self.writes.awaits(EntryKind::Version) || votes.any(|(_, vote)| vote.entry.kind == EntryKind::Version)
+    }
+}
+
+/// A leader proposes `version`.
+pub(super) fn propose(now: Time, version: u16, state: &State, consensus: &mut Consensus, writes: &mut Writes) {
+    let Some((stamp, unix_ms)) = consensus.time.next_stamps(state) else {
+        return;
+    };
+    let entry = body::stamped_version(stamp, unix_ms.unwrap_or(0), version);
+    if let Some(slot) = consensus.replica.propose(now, entry.clone(), &mut consensus.out) {
+        consensus.time.on_write_proposed(now, slot, state);
+        writes.on_change_proposed(slot, entry);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::testing::Parts;
+    use synod_proto::wire::Code;
+
+    fn view(parts: &Parts) -> Upgrade<'_> {
+        Upgrade::of(&parts.settings, &parts.consensus, &parts.state, &parts.clients.writes)
     }
 
-    /// Closes the connections with nodes that cannot apply entries of the version in force.
-    pub(super) fn refuse_older_builds(&mut self, directives: &mut Vec<Directive>) {
-        for (peer, detail) in self.identity.take_outdated_peers() {
-            let code = ErrorCode::BadVersion;
-            directives.push(Directive::Refuse { peer, code, detail });
-        }
+    #[test]
+    fn a_leader_without_data_proposes_the_newest_version_once() {
+        let mut parts = Parts::of(1);
+        parts.lead();
+        let newest = parts.settings.version;
+        assert_eq!(
+            (view(&parts).automatic_version(), view(&parts).requested_version()),
+            (Some(newest), Ok(Some(newest)))
+        );
+        propose(parts.now, newest, &parts.state, &mut parts.consensus, &mut parts.clients.writes);
+        assert_eq!((view(&parts).automatic_version(), view(&parts).requested_version()), (None, Ok(None)));
+        assert!(view(&parts).is_open() && view(&parts).awaits_first_version());
+        parts.sync();
+        parts.apply();
+        assert_eq!(view(&parts).cluster_version(), newest);
+        assert!(matches!(view(&parts).requested_version(), Err(Outcome::Done(_))) && !view(&parts).is_open());
     }
 
-    fn propose_version(&mut self, now: Time, version: u16) {
-        let Some((stamp, unix_ms)) = self.time.next_stamps(&self.state) else {
-            return;
-        };
-        let entry = body::stamped_version(stamp, unix_ms.unwrap_or(0), version);
-        if let Some(slot) = self.replica.propose(now, entry.clone(), &mut self.out) {
-            self.time.on_write_proposed(now, slot, &self.state);
-            self.clients.writes.on_change_proposed(slot, entry);
-        }
+    #[test]
+    fn absent_members_are_an_obstacle_but_only_a_leader_refuses_for_it() {
+        let parts = Parts::of(3);
+        assert_eq!(view(&parts).obstacle().as_deref(), Some("not connected: n2 n3"));
+        assert!(matches!(view(&parts).requested_version(), Err(Outcome::NotDone { code: Code::Busy, .. })));
     }
 }

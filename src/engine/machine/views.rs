@@ -1,14 +1,16 @@
-//! Slots, timers, sessions and the obstacle to a write, for the debug port.
+//! Slots, sessions and the obstacle to a write, for the debug port.
 //!
 //! Reads only. No decision depends on it.
 
+use super::admission::availability::Availability;
 use super::agreement::Agreement;
-use super::io::RequestId;
-use super::machine::Machine;
+use super::clients::Clients;
+use super::consensus::Consensus;
+use super::reports::Reports;
 use crate::kv::session::SessionView;
-use crate::kv::{Command, Range};
+use crate::kv::{Command, State};
 use synod_paxos::time::Time;
-use synod_paxos::{Ballot, Entry, EntryKind, NodeId, Role, Slot};
+use synod_paxos::{Ballot, Entry, EntryKind, NodeId, Replica, Role, Slot};
 use synod_proto::wire::{Code, body};
 
 /// One slot at this node.
@@ -63,95 +65,68 @@ impl SlotView {
     }
 }
 
-impl Machine {
-    /// The watches of this node's clients, with their ranges.
-    pub fn watched(&self) -> impl Iterator<Item = (RequestId, &Range)> {
-        self.watches.iter()
-    }
+/// At most `count` slots from `from` on, up to [`Consensus::last_slot`].
+pub(super) fn slots(from: Slot, count: usize, applied: Slot, consensus: &Consensus) -> Vec<SlotView> {
+    let numbers = (from.0.max(1)..=consensus.last_slot().0).take(count);
+    numbers.map(|number| slot_view(Slot(number), applied, &consensus.replica)).collect()
+}
 
-    /// The highest slot that this node knows in any state.
-    pub fn last_slot(&self) -> Slot {
-        let replica = self.replica();
-        let accepted = replica
-            .acceptor()
-            .and_then(|acceptor| acceptor.votes_from(Slot::ZERO).last())
-            .map_or(Slot::ZERO, |(slot, _)| slot);
-        accepted.max(replica.first_open().prev()).max(replica.learner().observed_upto())
+fn slot_view(slot: Slot, applied: Slot, replica: &Replica) -> SlotView {
+    let vote = replica.acceptor().and_then(|acceptor| acceptor.vote(slot));
+    let open = replica.open_entry(slot);
+    let known = replica.learner().entry(slot);
+    let state = if slot <= applied {
+        SlotState::Applied
+    } else if replica.learner().knows(slot) {
+        SlotState::Chosen
+    } else if open.is_some() {
+        SlotState::Open
+    } else if vote.is_some() {
+        SlotState::Accepted
+    } else {
+        SlotState::Missing
+    };
+    let proposed_at = open.and(replica.leader());
+    SlotView {
+        slot,
+        state,
+        ballot: proposed_at.or(vote.map(|vote| vote.ballot)),
+        votes: replica.open_votes(slot).unwrap_or_default(),
+        entry: known.or(open).or(vote.map(|vote| &vote.entry)).cloned(),
     }
+}
 
-    /// At most `count` slots from `from` on, up to [`Machine::last_slot`].
-    pub fn slots(&self, from: Slot, count: usize) -> Vec<SlotView> {
-        let first = from.0.max(1);
-        (first..=self.last_slot().0).take(count).map(|slot| self.slot(Slot(slot))).collect()
+/// Why a write at this node would be refused now, as far as the node knows. The memory quota does not count:
+/// it depends on the size of the write. `reserve`: `--disk-reserve`.
+pub(super) fn write_obstacle(
+    now: Time,
+    reserve: u64,
+    availability: &Availability<'_>,
+    clients: &Clients,
+    reports: &Reports,
+) -> Option<Code> {
+    let replica = availability.replica;
+    if let Some(code) = availability.write_refusal(clients.check_queues(0).is_ok()) {
+        return Some(code);
     }
-
-    fn slot(&self, slot: Slot) -> SlotView {
-        let replica = self.replica();
-        let vote = replica.acceptor().and_then(|acceptor| acceptor.vote(slot));
-        let open = replica.open_entry(slot);
-        let known = replica.learner().entry(slot);
-        let state = if slot <= self.state().applied() {
-            SlotState::Applied
-        } else if replica.learner().knows(slot) {
-            SlotState::Chosen
-        } else if open.is_some() {
-            SlotState::Open
-        } else if vote.is_some() {
-            SlotState::Accepted
-        } else {
-            SlotState::Missing
-        };
-        let proposed_at = open.and(replica.leader());
-        SlotView {
-            slot,
-            state,
-            ballot: proposed_at.or(vote.map(|vote| vote.ballot)),
-            votes: replica.open_votes(slot).unwrap_or_default(),
-            entry: known.or(open).or(vote.map(|vote| &vote.entry)).cloned(),
-        }
-    }
-
-    /// The timers of this node, each with the time at which it is due.
-    pub fn timers(&self) -> Vec<(&'static str, Time)> {
-        let mut timers = self.replica().timers();
-        timers.extend(self.time.idle_entry_at(&self.state).map(|due| ("idle_entry", due)));
-        timers.extend(self.next_batch_at().map(|due| ("next_batch", due)));
-        timers.extend(self.clients.deadline().map(|due| ("request_deadlines", due)));
-        timers.extend(self.reports.deadline().map(|due| ("progress", due)));
-        timers.extend(self.identity.members.deadline().map(|due| ("close_links", due)));
-        timers.extend(self.leadership.deadline().map(|due| ("transfer", due)));
-        timers
-    }
-
-    /// Why a write at this node would be refused now, as far as the node knows. The memory quota does not count:
-    /// it depends on the size of the write.
-    pub fn write_obstacle(&self, now: Time) -> Option<Code> {
-        if let Some(code) = self.write_refusal() {
-            return Some(code);
-        }
-        match self.replica().role() {
-            Role::Leader(_) if !self.replica().hears_quorum(now) => Some(Code::NoQuorum),
-            Role::Leader(_) => {
-                let reserve = self.settings.disk_reserve;
-                let has_room = self.replica().has_room_at_quorum(reserve);
-                (!has_room).then_some(Code::NoSpace)
+    match replica.role() {
+        Role::Leader(_) if !replica.hears_quorum(now) => Some(Code::NoQuorum),
+        Role::Leader(_) => (!replica.has_room_at_quorum(reserve)).then_some(Code::NoSpace),
+        // It campaigns for a higher ballot, and continues to lead if a quorum promises.
+        Role::Candidate { keeps_clients: true } => None,
+        Role::Follower | Role::Candidate { keeps_clients: false } => {
+            let agreement = Agreement::of(replica, availability.identity);
+            let is_reachable = agreement.reachable_leader().is_some();
+            if !is_reachable {
+                return Some(agreement.why_no_leader());
             }
-            // It campaigns for a higher ballot, and continues to lead if a quorum promises.
-            Role::Candidate { keeps_clients: true } => None,
-            Role::Follower | Role::Candidate { keeps_clients: false } => {
-                let agreement = Agreement::of(self.replica(), self.identity());
-                let is_reachable = agreement.reachable_leader().is_some();
-                if !is_reachable {
-                    return Some(agreement.why_no_leader());
-                }
-                (!self.is_room_reported(self.settings.disk_reserve)).then_some(Code::NoSpace)
-            }
+            (!reports.has_room_at_quorum(reserve, replica)).then_some(Code::NoSpace)
         }
     }
+}
 
-    /// The sessions, each with its idle time in log time, milliseconds. The longest idle one is first.
-    pub fn sessions(&self) -> impl Iterator<Item = (SessionView, u64)> + '_ {
-        let now = self.state().log_time();
-        self.state().session_views().map(move |view| (view, now.0.saturating_sub(view.last_time.0)))
-    }
+/// The sessions, each with its idle time in log time, milliseconds. The longest idle one is first.
+pub fn idle_sessions(state: &State) -> impl Iterator<Item = (SessionView, u64)> + '_ {
+    let now = state.log_time();
+    state.session_views().map(move |view| (view, now.0.saturating_sub(view.last_time.0)))
 }

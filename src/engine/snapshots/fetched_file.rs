@@ -95,7 +95,7 @@ impl<F: File> FetchedFile<F> {
             Stage::Syncing => {
                 let reader = SnapshotReader::open_with(files, &temporary_name(self.offer.slot), Retry::NoWait)?;
                 self.stage = if self.may_load {
-                    Stage::Loading(Box::new(Loading::of(reader, machine.empty_state())))
+                    Stage::Loading(Box::new(Loading::of(reader, machine.settings().empty_state())))
                 } else {
                     let checker = Checker::new(reader.header().summary);
                     Stage::Checking(Box::new((reader, checker)))
@@ -122,7 +122,7 @@ impl<F: File> FetchedFile<F> {
     fn load(&self, mut loading: Box<Loading<F>>, machine: &Machine) -> Result<Stage<F>, Defect> {
         for _ in 0..SNAPSHOT_LOAD_BLOCKS {
             if let Some(state) = loading.step()? {
-                self.check_header(loading.reader().header(), machine.cluster_id())?;
+                self.check_header(loading.reader().header(), machine.identity().cluster_id())?;
                 return Ok(Stage::Proven(Proven::Loaded(Box::new(state))));
             }
         }
@@ -138,7 +138,7 @@ impl<F: File> FetchedFile<F> {
         let begin = reader.at();
         let Some(block) = reader.next_block()? else {
             checker.finish().map_err(|error| reader.damage(begin, error.to_string()))?;
-            self.check_header(reader.header(), machine.cluster_id())?;
+            self.check_header(reader.header(), machine.identity().cluster_id())?;
             return Ok(Stage::Proven(Proven::Checked));
         };
         let checked = block.for_each(|item| checker.add(&item).map_err(|error| error.to_string()));

@@ -84,13 +84,13 @@ impl MemoryBackup {
         let Some(&request) = self.requests.front() else {
             if self.ends_at().is_some_and(|at| at <= context.now) {
                 self.image = None;
-                context.machine.end_snapshot();
+                context.machine.snapshots().end();
             }
             return Ok(());
         };
         self.served_at = context.now;
         let machine = &context.machine;
-        let may_serve = machine.is_sound() && machine.identity().check_belongs().is_ok();
+        let may_serve = machine.consensus().is_sound() && machine.identity().check_belongs().is_ok();
         if !may_serve || machine.state().snapshot_slot() < request.slot.max(Slot(1)) {
             self.requests.pop_front();
         } else if let Some(answer) = self.advance(request, context)? {
@@ -133,7 +133,7 @@ impl MemoryBackup {
 
 impl Image {
     fn begin<Fs: Files>(context: &mut TurnContext<'_, Fs>) -> Image {
-        context.machine.end_snapshot();
+        context.machine.snapshots().end();
         let header = context.begin_snapshot();
         let writer = SnapshotWriter::in_file(Window::default(), String::new(), &header, 0);
         Image { writer: writer.expect("a window takes every write"), bytes: None }
@@ -141,7 +141,7 @@ impl Image {
 
     fn encode_block<Fs: Files>(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
         let writer = &mut self.writer;
-        let more = context.machine.next_of_snapshot(writer.room(), &mut |item| writer.add(item));
+        let more = context.machine.snapshots().next_items(writer.room(), &mut |item| writer.add(item));
         if !more.map_err(super::broken_state)? {
             writer.finish().expect("a window takes every write");
             self.bytes = Some(writer.written());

@@ -151,7 +151,7 @@ impl<Fs: Files> Snapshots<Fs> {
     /// No file will be written again (`exit-keeps-data`).
     pub(crate) fn strand(&mut self, cause: String, context: &mut TurnContext<'_, Fs>) {
         if self.write.take().is_some() {
-            context.machine.end_snapshot();
+            context.machine.snapshots().end();
         }
         let file = context.storage.files().directory();
         self.damage.add(DamageFinding { file, offset: 0, kind: UNWRITABLE, what: cause });
@@ -211,7 +211,7 @@ impl<Fs: Files> Snapshots<Fs> {
             };
             return self.clear_damage(is_gone, context);
         }
-        if !context.machine.remembers_votes() {
+        if !context.machine.consensus().remembers_votes() {
             return;
         }
         if !context.storage.wal_mut().leave_segments(segment) {
@@ -230,17 +230,18 @@ impl<Fs: Files> Snapshots<Fs> {
                 self.retire_oldest(context);
             }
             self.needed = newest;
-            self.repair.has_checkpoint = context.machine.write_checkpoint(segment + 1, newest, context.directives);
+            self.repair.has_checkpoint =
+                context.machine.snapshots().write_checkpoint(segment + 1, newest, context.directives);
         }
     }
 
     /// The condition for which the repair has to wait.
     fn obstacle(&self, context: &TurnContext<'_, Fs>) -> Option<&'static str> {
-        if !context.machine.remembers_votes() {
+        if !context.machine.consensus().remembers_votes() {
             Some("the acceptor is down")
-        } else if !context.machine.is_sound() {
+        } else if !context.machine.consensus().is_sound() {
             Some("the state differs from that of the other nodes")
-        } else if !context.machine.is_founded() {
+        } else if !context.machine.identity().is_founded() {
             Some("the cluster is not founded")
         } else if context.storage.wal().is_refused() || context.now < self.not_before {
             Some("the disk has no room")
@@ -253,11 +254,11 @@ impl<Fs: Files> Snapshots<Fs> {
     fn rewrite_votes(&mut self, segment: u32, context: &mut TurnContext<'_, Fs>) {
         let applied = context.machine.state().applied();
         let mut slots = context.storage.wal().slots_up_to_segment(segment, applied);
-        slots.retain(|slot| context.machine.holds(*slot));
+        slots.retain(|slot| context.machine.consensus().holds(*slot));
         if slots.is_empty() {
             self.repair.slot = Some(applied);
         } else {
-            context.machine.write_again(&slots, REPAIR_TURN_BYTES, context.directives);
+            context.machine.snapshots().write_again(&slots, REPAIR_TURN_BYTES, context.directives);
         }
     }
 

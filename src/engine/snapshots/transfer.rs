@@ -162,7 +162,7 @@ impl<F: File> SnapshotTransfer<F> {
         let Some(newest) = newest.filter(|newest| newest.slot >= first) else {
             return false;
         };
-        if !context.machine.may_offer_snapshot(to) {
+        if !context.machine.consensus().may_offer_snapshot(to) {
             return false;
         }
         let slot = newest.slot;
@@ -281,7 +281,7 @@ impl<F: File> SnapshotTransfer<F> {
         }
         // It answers a request for entries, or the source no longer has the requested snapshot and offers its next one.
         let is_next = source == Some(from) && !is_known;
-        if !is_next && (source.is_some() || !context.machine.begin_fetch(context.now, from)) {
+        if !is_next && (source.is_some() || !context.machine.snapshots().begin_fetch(context.now, from)) {
             return false;
         }
         if is_known {
@@ -296,7 +296,7 @@ impl<F: File> SnapshotTransfer<F> {
     pub fn begin<Fs: Files>(&mut self, from: NodeId, offer: Offer, file: F, context: &mut TransferContext<'_, Fs>) {
         self.fetch = Some(Fetch {
             offer,
-            pieces: Pieces::new(offer.bytes, context.machine.piece_bytes()),
+            pieces: Pieces::new(offer.bytes, context.machine.settings().piece_bytes),
             source: None,
             silences: 0,
             resend_at: context.now,
@@ -529,7 +529,7 @@ impl<F: File> SnapshotTransfer<F> {
     fn pause<Fs: Files>(&mut self, context: &mut TransferContext<'_, Fs>) {
         let source = self.fetch.as_mut().and_then(|fetch| fetch.source.take());
         if source.is_some() {
-            context.machine.end_fetch(context.now, source);
+            context.machine.snapshots().end_fetch(context.now, source);
         }
     }
 
@@ -549,7 +549,7 @@ impl<F: File> SnapshotTransfer<F> {
         context: &mut TransferContext<'_, Fs>,
     ) {
         self.declined = Some((at_fault, context.now + PAUSE));
-        context.machine.end_fetch(context.now, source);
+        context.machine.snapshots().end_fetch(context.now, source);
         context.note(Note::SnapshotRefused { slot, reason });
     }
 }
@@ -557,7 +557,7 @@ impl<F: File> SnapshotTransfer<F> {
 impl<F: File> Fetch<F> {
     fn extend_deadline<Fs: Files>(&mut self, context: &TransferContext<'_, Fs>) {
         let patience = PATIENCE << self.silences;
-        self.resend_at = context.now + context.machine.election_timeout() * patience;
+        self.resend_at = context.now + context.machine.settings().election_timeout * patience;
     }
 }
 
@@ -596,7 +596,7 @@ mod tests {
     fn a_silent_source_is_left_in_time_although_its_link_comes_up_again_and_again() {
         let (source, files) = (NodeId(2), SimDisk::new(1));
         let mut machine = Machine::new(Settings::new(NodeId(1), vec![NodeId(1), source, NodeId(3)]));
-        let timeout = machine.election_timeout();
+        let timeout = machine.settings().election_timeout;
         let mut transfer = SnapshotTransfer::default();
         let offer = Offer { slot: Slot(5), bytes: 10, content: 7 };
         let (mut directives, mut outgoing) = (Vec::new(), Vec::new());

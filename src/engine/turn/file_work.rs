@@ -148,10 +148,10 @@ impl<F: Files> Turn<F> {
 
     /// Does the reads whose records are synced; the machine gets the results in the next turn.
     fn read(&mut self, now: Time) -> Result<(), Fatal> {
-        let due = self.reads.0.partition_point(|(record, _)| self.machine.is_synced(*record));
+        let due = self.reads.0.partition_point(|(record, _)| self.machine.consensus().is_synced(*record));
         for _ in 0..due {
             let (record, read) = self.reads.0.remove(0);
-            assert!(self.machine.is_synced(record), "log-read-after-sync: record {record} is not synced");
+            assert!(self.machine.consensus().is_synced(record), "log-read-after-sync: record {record} is not synced");
             match read {
                 Read::Chosen { to, first, last, bytes_max } => self.read_chosen(now, to, (first, last), bytes_max)?,
                 Read::Reread { restart } => {

@@ -84,7 +84,7 @@ impl<F: Files> Turn<F> {
         let now = env.now();
         env.event(now, Event::Synced { records, up_to, took });
         self.machine.note_sync_time(took);
-        let up_to = match self.machine.rules().sync_covers_its_unit {
+        let up_to = match self.machine.settings().rules.sync_covers_its_unit {
             true => up_to,
             false => self.records.last(),
         };
@@ -101,7 +101,8 @@ impl<F: Files> Turn<F> {
     /// proposing before the log has no room for its proposals. As long as the log's own segments have room for
     /// everything that this turn may propose, the disk need not be asked.
     pub(super) fn report_free_space(&mut self, now: Time) -> Result<(), Fatal> {
-        let needed = self.machine.proposable_bytes(self.inputs.iter().filter_map(TurnInput::as_machine)) as u64
+        let needed = self.machine.clients().proposable_bytes(self.inputs.iter().filter_map(TurnInput::as_machine))
+            as u64
             + self.records.bytes();
         let is_well = !self.is_short && !self.storage.wal().is_refused();
         if now < self.free_space_at && is_well && 2 * needed <= self.storage.wal().sure_bytes() {
@@ -109,7 +110,7 @@ impl<F: Files> Turn<F> {
         }
         let bytes = self.storage.wal().free_bytes().map_err(Fatal::Storage)?;
         let bytes = bytes.saturating_sub(self.records.bytes());
-        self.snapshots.set_room(bytes >= 2 * self.machine.disk_reserve());
+        self.snapshots.set_room(bytes >= 2 * self.machine.settings().disk_reserve);
         let is_short = bytes < 2 * self.proposal_bytes || self.storage.wal().is_refused();
         let was_short = std::mem::replace(&mut self.is_short, is_short);
         if now >= self.free_space_at || was_short || self.is_short {

@@ -105,7 +105,7 @@ pub fn json(
         leases(&status),
         snapshots(storage, now),
         versions(&status),
-        quota(&status, machine.memory()),
+        quota(&status, machine.limits().memory()),
         tls(security, now),
     ] {
         if let (Value::Object(fields), Value::Object(more)) = (&mut fields, more) {
@@ -155,17 +155,17 @@ fn ids(nodes: &[NodeId]) -> Vec<u16> {
 }
 
 fn members(machine: &Machine, status: &Status, now: Time) -> Value {
-    let mut members = machine.members_view(now).members.into_iter();
+    let mut members = machine.members(now).view().members.into_iter();
     let join = machine.identity().join_addresses();
     let addresses = join.iter().flatten();
     let addresses = addresses.map(|(node, address)| json!({ "id": node.map(|node| node.0), "address": address }));
-    let peers = machine.known_peers().map(|(node, address)| json!({ "id": node.0, "address": address }));
+    let peers = machine.consensus().known_peers().map(|(node, address)| json!({ "id": node.0, "address": address }));
     json!({
         "config": status.config,
         "voters": ids(&status.voters),
         "learners": ids(&status.learners),
         "outdated_list": members.any(|member| member.node == status.id && member.has_outdated_list),
-        "cluster_name": machine.cluster_name(),
+        "cluster_name": machine.settings().cluster_name.as_str(),
         "joins": join.is_some(),
         "join_addresses": addresses.collect::<Vec<Value>>(),
         "known_peers": peers.collect::<Vec<Value>>(),
@@ -178,7 +178,7 @@ fn history(machine: &Machine) -> Value {
 }
 
 fn disk(machine: &Machine) -> Value {
-    json!({ "disk_reserve_bytes": machine.disk_reserve(), "lagging": machine.is_lagging() })
+    json!({ "disk_reserve_bytes": machine.settings().disk_reserve, "lagging": machine.standing().is_lagging() })
 }
 
 fn quota(status: &Status, memory: Option<Memory>) -> Value {

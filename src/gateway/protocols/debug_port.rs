@@ -33,7 +33,7 @@ impl Session for FirstLine {
             Some(end) => first_line::foreign(&input[..end]),
             None if *has_input_ended => first_line::foreign(input),
             None => match first_line::foreign_beginning(input) {
-                None if input.len() <= bytes_max && node.machine.check_long_request(input.len()).is_ok() => {
+                None if input.len() <= bytes_max && node.machine.clients().check_long_request(input.len()).is_ok() => {
                     buffers.settle(context.now, 0);
                     return Step::NeedsInput;
                 }

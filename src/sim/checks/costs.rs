@@ -27,7 +27,7 @@ pub(super) fn usage_of(state: &State) -> (u64, u64) {
 impl Costs {
     /// A node has ended a turn.
     pub(super) fn on_turn(&mut self, machine: &Machine) {
-        self.admitted.extend(machine.open_costs().map(|(slot, entry, cost)| ((slot, entry.crc), cost)));
+        self.admitted.extend(machine.clients().open_costs().map(|(slot, entry, cost)| ((slot, entry.crc), cost)));
     }
 
     /// The chosen `entry` has applied `commands`, and changed [`usage_of`] from `before` to `after`.

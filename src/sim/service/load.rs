@@ -94,7 +94,7 @@ impl Service<'_> {
     pub(super) fn check_replays(&self) -> Result<(), Violation> {
         let most = self.scale.bytes(REPLAYED_BYTES_MAX) as u64;
         self.world.cluster.nodes.iter().try_for_each(|node| {
-            let bytes = node.machine().map_or(0, |machine| machine.copied_bytes());
+            let bytes = node.machine().map_or(0, |machine| machine.applier().copied_bytes());
             require(bytes <= most, "copying-counts-as-work", || {
                 format!("the start of {} has copied {bytes} B, and {most} B take a second", node.id)
             })

@@ -4,6 +4,7 @@
 
 use super::check;
 use crate::kv::State;
+use crate::machine::consensus::Consensus;
 use crate::machine::identity::Identity;
 use crate::machine::refusals::{not_done, not_member, refuse};
 use synod_paxos::{Health, NodeId, Replica};
@@ -18,7 +19,12 @@ pub(in crate::machine) struct Availability<'a> {
     pub(in crate::machine) is_ending: bool,
 }
 
-impl Availability<'_> {
+impl<'a> Availability<'a> {
+    #[inline]
+    pub(in crate::machine) fn of(consensus: &'a Consensus, state: &'a State, is_ending: bool) -> Availability<'a> {
+        Availability { identity: &consensus.identity, replica: &consensus.replica, state, is_ending }
+    }
+
     /// Whether a request is valid, and this node serves clients. A stale read is answered by any node whose state is
     /// sound.
     pub(in crate::machine) fn check_request(&self, request: &Request) -> Result<(), Outcome> {

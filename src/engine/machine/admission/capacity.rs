@@ -2,18 +2,19 @@
 //!
 //! Not here: the limits themselves (`quota`, `memory`, `reply_room`).
 
-use super::memory::{Memory, check_write};
+use super::memory::{Memory, RealMemory};
 use super::quota::{Quota, QuotaView};
 use super::reply_room::ReplyRoom;
-use crate::kv::UnitMemory;
-use crate::machine::io::{Directive, Note};
-use crate::machine::machine::Machine;
-use synod_paxos::NodeId;
+use crate::kv::{HISTORY_BYTES, State, UnitMemory};
+use crate::machine::consensus::Consensus;
+use crate::machine::identity::Identity;
+use crate::machine::io::{Note, Settings};
+use crate::machine::reports::Reports;
+use synod_paxos::{Membership, NodeId};
 use synod_proto::versions::Capability;
+use synod_proto::wire::QuotaLimit;
 use synod_proto::wire::body::BODY_BYTES_MAX;
-use synod_proto::wire::frame::{FRAME_BYTES_MAX, HEADER_BYTES};
 use synod_proto::wire::hello::FEATURE_FREE_MEMORY;
-use synod_proto::wire::{Outcome, QuotaLimit};
 
 /// Whatever the quota, a write may take this fraction of a member's free memory. The rest is for what its estimate leaves out:
 /// the request, the caches that it fills, and gaps in the heap that are too small for it.
@@ -28,15 +29,117 @@ const UNMEASURED_UNIT_BYTES_MIN: u64 = 32 << 20;
 /// Both minimums shrink with the size of entries in simulations, but not below this; bytes.
 const SCALED_UNIT_BYTES_MIN: u64 = 16 << 10;
 
-impl Machine {
+/// What this node can hold, by its flags and its measured memory.
+#[derive(Debug)]
+pub(in crate::machine) struct Capacity {
+    node: NodeId,
+    quota: Quota,
+    memory: RealMemory,
+    /// The room for kept replies, with the bytes carried over from a larger one, when a quota was last reported or measured.
+    reply_bytes_max: u64,
+    /// See [`Capacity::limit_reply_room`].
+    reply_room_limit: u64,
+    /// `--history-bytes`.
+    pub(in crate::machine) history_limit: usize,
+    /// A longer batch is cut into a chain.
+    pub(in crate::machine) entry_bytes: usize,
+}
+
+/// The limits that follow from this node's capacity and its peers' reports. A read-only view.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits<'a> {
+    capacity: &'a Capacity,
+    members: &'a Membership,
+    identity: &'a Identity,
+    reports: &'a Reports,
+    state: &'a State,
+}
+
+/// The memory that a unit may take.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::machine) struct UnitMemories {
+    /// At this node.
+    pub(in crate::machine) own: UnitMemory,
+    /// At the member that has least.
+    pub(in crate::machine) least: UnitMemory,
+    /// The same among the members that measure their memory.
+    pub(in crate::machine) least_measured: UnitMemory,
+}
+
+impl Capacity {
+    pub(in crate::machine) fn new(settings: &Settings) -> Capacity {
+        Capacity {
+            node: settings.node,
+            quota: settings.quota,
+            memory: RealMemory::default(),
+            reply_bytes_max: 0,
+            reply_room_limit: u64::MAX,
+            history_limit: HISTORY_BYTES,
+            entry_bytes: BODY_BYTES_MAX,
+        }
+    }
+
+    #[inline]
+    pub(in crate::machine) fn limits<'a>(
+        &'a self,
+        state: &'a State,
+        consensus: &'a Consensus,
+        reports: &'a Reports,
+    ) -> Limits<'a> {
+        Limits {
+            capacity: self,
+            members: consensus.replica.membership(),
+            identity: &consensus.identity,
+            reports,
+            state,
+        }
+    }
+
+    /// The quota that this node applies and reports.
+    pub(in crate::machine) fn own_quota_bytes(&self) -> u64 {
+        self.memory.quota(self.quota.bytes).bytes()
+    }
+
+    /// Takes a measurement. Returns the note for the operator if a shortage begins or ends.
+    pub(in crate::machine) fn measure(&mut self, memory: Memory, state: &State) -> Option<Note> {
+        let usage = state.usage();
+        let is_short = self.memory.measure(memory, (usage, state.history_bytes() as u64), self.quota.bytes)?;
+        Some(match is_short {
+            true => Note::MemoryShort { memory, usage, quota: self.own_quota_bytes() },
+            false => Note::MemoryAvailable,
+        })
+    }
+
+    /// Old values get only the memory that the data leaves, and everything else its share (`shares-fit-memory`). Returns the
+    /// memory that the other shares are taken from; `None`: it is not measured.
+    pub(in crate::machine) fn fit_state(&self, state: &mut State) -> Option<u64> {
+        let spare = usize::try_from(self.memory.spare_bytes(state.usage())).unwrap_or(usize::MAX);
+        state.set_history_budget(self.history_limit.min(spare));
+        let limit = self.memory.last().map(|memory| memory.limit);
+        state.fit_memory(limit);
+        limit
+    }
+
+    /// Makes the room for kept replies smaller than any quota would. Nothing is carried over. For tests.
+    pub(in crate::machine) fn limit_reply_room(&mut self, bytes: u64) {
+        (self.reply_room_limit, self.reply_bytes_max) = (bytes, 0);
+    }
+
+    /// The quota may have changed. What is carried only shrinks unless the room does, so new replies cannot extend it.
+    pub(in crate::machine) fn note_reply_room(&mut self, state: &State, consensus: &Consensus, reports: &Reports) {
+        self.reply_bytes_max = self.limits(state, consensus, reports).reply_room().total_bytes();
+    }
+}
+
+impl Limits<'_> {
     /// The usage, and the quotas that this node knows of.
     pub fn quota(&self) -> QuotaView {
-        let own = (self.own_quota_bytes(), self.settings.node);
-        let voters = self.replica.membership().voters().iter();
+        let own = (self.capacity.own_quota_bytes(), self.capacity.node);
+        let voters = self.members.voters().iter();
         let reported = voters.filter_map(|node| Some((self.reports.of(*node)?.quota_bytes, *node)));
         QuotaView {
             usage: self.state.usage(),
-            own: self.settings.quota.bytes,
+            own: self.capacity.quota.bytes,
             lowest: reported.fold(own, Ord::min),
             // Until then, a node with a new build refuses nothing that worked.
             is_enforced: self.state.has(Capability::SharedQuota),
@@ -46,44 +149,33 @@ impl Machine {
     /// The quota by which this node refuses writes while it leads, and the node whose quota it is.
     pub(in crate::machine) fn quota_limit(&self) -> (QuotaLimit, NodeId) {
         let view = self.quota();
-        match (view.is_enforced, self.settings.quota.is_explicit) {
+        match (view.is_enforced, self.capacity.quota.is_explicit) {
             (true, _) => (view.lowest_limit(), view.lowest.1),
-            (false, true) => (QuotaLimit::configured(view.own), self.settings.node),
-            (false, false) => (QuotaLimit::configured(Quota::NONE.bytes), self.settings.node),
+            (false, true) => (QuotaLimit::configured(view.own), self.capacity.node),
+            (false, false) => (QuotaLimit::configured(Quota::NONE.bytes), self.capacity.node),
         }
     }
 
     /// `units-fit-memory`. Learners apply every chain too, so their memory counts here.
-    pub(in crate::machine) fn update_unit_limits(&mut self) {
-        let (own, members) = (self.settings.node, self.replica.membership());
+    pub(in crate::machine) fn unit_memories(&self) -> UnitMemories {
+        let (own, members) = (self.capacity.node, self.members);
         let peers = members.voters().iter().chain(members.learners()).filter(|node| **node != own);
         let reported = peers.filter_map(|node| Some(self.unit_memory_at(*node, self.reports.of(*node)?.quota_bytes)));
-        let own_memory = self.unit_memory_at(own, self.own_quota_bytes());
+        let own_memory = self.unit_memory_at(own, self.capacity.own_quota_bytes());
         let (mut least, mut least_measured) = (UnitMemory::UNLIMITED, UnitMemory::UNLIMITED);
         for memory in reported.chain([own_memory]) {
             least = least.min(memory);
             least_measured = if memory.is_measured { least_measured.min(memory) } else { least_measured };
         }
-        self.clients.spare_memory = least_measured;
-        let limits = &mut self.clients.runner.limits;
-        (limits.memory, limits.own_memory) = (least, own_memory);
-        limits.has_chains = self.state.has(Capability::Chains);
-    }
-
-    /// Whether this node has the memory to receive a request of this size. Its gateway asks before it reads on. The buffers
-    /// have space for one that fits an ordinary frame.
-    pub fn check_long_request(&self, bytes: usize) -> Result<(), Outcome> {
-        match bytes > HEADER_BYTES + FRAME_BYTES_MAX {
-            true => check_write(self.clients.runner.limits.own_memory, bytes as u64, 0),
-            false => Ok(()),
-        }
+        UnitMemories { own: own_memory, least, least_measured }
     }
 
     /// The memory that a unit may take at a member. `accepted-data-comes-out`: the quota alone counts only where the memory
     /// is not known, because a full quota may leave too little to pop one element.
     fn unit_memory_at(&self, node: NodeId, quota_bytes: u64) -> UnitMemory {
         let usage = self.state.usage();
-        let scaled = |bytes: u64| (bytes * self.entry_bytes as u64 / BODY_BYTES_MAX as u64).max(SCALED_UNIT_BYTES_MIN);
+        let scaled =
+            |bytes: u64| (bytes * self.capacity.entry_bytes as u64 / BODY_BYTES_MAX as u64).max(SCALED_UNIT_BYTES_MIN);
         let unused = quota_bytes.saturating_sub(usage).saturating_add(quota_bytes / QUOTA_PER_UNIT_RESERVE);
         let by_quota = UnitMemory { bytes: unused.max(scaled(UNMEASURED_UNIT_BYTES_MIN)), node, is_measured: false };
         let is_connected = self.identity.links.connected().contains(&node);
@@ -93,77 +185,69 @@ impl Machine {
         let bytes = (free / FREE_MEMORY_PER_UNIT).max(scaled(MEASURED_UNIT_BYTES_MIN));
         let measured = UnitMemory { bytes, node, is_measured: true };
         // An absent member cannot take back a low report, and will probably start with a compact heap.
-        if is_connected || node == self.settings.node { measured } else { measured.max(by_quota) }
-    }
-
-    /// A peer has measured its memory, at its own `usage`.
-    pub(in crate::machine) fn on_free_memory(&mut self, node: NodeId, bytes: u64, usage: u64) {
-        if self.replica.membership().is_member(node) {
-            self.reports.note_free_memory(node, bytes, usage);
-        }
+        if is_connected || node == self.capacity.node { measured } else { measured.max(by_quota) }
     }
 
     /// The last measurement of this node's memory.
     pub fn memory(&self) -> Option<Memory> {
-        self.memory.last()
-    }
-
-    /// The quota that this node applies and reports.
-    pub(in crate::machine) fn own_quota_bytes(&self) -> u64 {
-        self.memory.quota(self.settings.quota.bytes).bytes()
-    }
-
-    pub(in crate::machine) fn on_memory(&mut self, memory: Memory, directives: &mut Vec<Directive>) {
-        let usage = self.state.usage();
-        let change = self.memory.measure(memory, (usage, self.state.history_bytes() as u64), self.settings.quota.bytes);
-        self.reports.note_free_memory(self.settings.node, memory.free_bytes(), usage);
-        self.fit_history();
-        self.update_unit_limits();
-        self.note_reply_room();
-        directives.extend(change.map(|is_short| match is_short {
-            true => Directive::Note(Note::MemoryShort { memory, usage, quota: self.own_quota_bytes() }),
-            false => Directive::Note(Note::MemoryAvailable),
-        }));
+        self.capacity.memory.last()
     }
 
     /// `--history-bytes`.
     pub fn history_limit(&self) -> usize {
-        self.history_limit
-    }
-
-    /// Sets `--history-bytes`.
-    pub fn set_history_limit(&mut self, bytes: usize) {
-        self.history_limit = bytes;
-        self.fit_history();
-    }
-
-    /// Old values get only the memory that the data leaves, and everything else its share (`shares-fit-memory`).
-    pub(in crate::machine) fn fit_history(&mut self) {
-        let spare = usize::try_from(self.memory.spare_bytes(self.state.usage())).unwrap_or(usize::MAX);
-        self.state.set_history_budget(self.history_limit.min(spare));
-        let limit = self.memory.last().map(|memory| memory.limit);
-        self.state.fit_memory(limit);
-        self.clients.writes.fit_memory(limit);
-        self.watches.memory_bytes = limit;
+        self.capacity.history_limit
     }
 
     pub(in crate::machine) fn reply_room(&self) -> ReplyRoom {
-        let room = ReplyRoom::new(self.quota_limit().0).at_most(self.reply_room_limit);
-        room.shrunk_from(self.reply_bytes_max, self.state.kept_reply_bytes())
-    }
-
-    /// Makes the room for kept replies smaller than any quota would. Nothing is carried over. For tests.
-    pub fn limit_reply_room(&mut self, bytes: u64) {
-        (self.reply_room_limit, self.reply_bytes_max) = (bytes, 0);
-    }
-
-    /// The quota may have changed. What is carried only shrinks unless the room does, so new replies cannot extend it.
-    pub(in crate::machine) fn note_reply_room(&mut self) {
-        self.reply_bytes_max = self.reply_room().total_bytes();
+        let room = ReplyRoom::new(self.quota_limit().0).at_most(self.capacity.reply_room_limit);
+        room.shrunk_from(self.capacity.reply_bytes_max, self.state.kept_reply_bytes())
     }
 
     /// Whether so many replies are kept that clients should release even moderate ones at once.
     pub fn are_replies_crowded(&self) -> bool {
         ReplyRoom::is_crowded(self.state.kept_reply_bytes(), || self.reply_room())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::reports::own_progress;
+    use crate::machine::testing::{OWN, Parts};
+
+    #[test]
+    fn the_lowest_quota_of_a_voter_counts_once_the_version_shares_it() {
+        let mut parts = Parts::of(3);
+        parts.settings.quota = Quota { bytes: 900 << 20, is_explicit: true };
+        let (capacity, mut reports) = (Capacity::new(&parts.settings), Reports::new(&parts.settings));
+        let report =
+            own_progress(parts.now, &parts.consensus, Default::default(), 500 << 20, Default::default(), false);
+        reports.on_progress(parts.now, NodeId(3), report, &mut parts.consensus.replica);
+        let limit = |parts: &Parts| capacity.limits(&parts.state, &parts.consensus, &reports).quota_limit();
+        assert_eq!(limit(&parts), (QuotaLimit::configured(900 << 20), OWN));
+        parts.state.raise_version(parts.settings.version);
+        assert_eq!(limit(&parts), (QuotaLimit::configured(500 << 20), NodeId(3)));
+    }
+
+    #[test]
+    fn a_unit_may_take_half_of_the_measured_free_memory() {
+        let parts = Parts::of(1);
+        let (capacity, mut reports) = (Capacity::new(&parts.settings), Reports::new(&parts.settings));
+        assert!(!capacity.limits(&parts.state, &parts.consensus, &reports).unit_memories().own.is_measured);
+        reports.note_free_memory(OWN, 100 << 20, parts.state.usage());
+        let memories = capacity.limits(&parts.state, &parts.consensus, &reports).unit_memories();
+        assert_eq!([memories.own, memories.least, memories.least_measured].map(|memory| memory.bytes), [50 << 20; 3]);
+    }
+
+    #[test]
+    fn a_shortage_and_its_end_are_each_noted_once() {
+        let parts = Parts::of(1);
+        let mut capacity = Capacity::new(&parts.settings);
+        let notes = [1000, 1000, 0, 0]
+            .map(|mib: u64| capacity.measure(Memory { limit: 1000 << 20, used: mib << 20 }, &parts.state));
+        assert!(
+            matches!(notes, [Some(Note::MemoryShort { .. }), None, Some(Note::MemoryAvailable), None]),
+            "{notes:?}"
+        );
     }
 }

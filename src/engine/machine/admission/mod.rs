@@ -56,7 +56,7 @@
 //! `capacity` decides which quota counts, and `memory` lowers it when real memory is short.
 
 pub(super) mod availability;
-mod capacity;
+pub(super) mod capacity;
 mod chosen;
 mod cost;
 pub(super) mod delays;

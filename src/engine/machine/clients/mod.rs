@@ -11,7 +11,7 @@
 //!   write while any chain does. Queued writes keep their deadlines, and no part of a write is sent after its own.
 //! * A request that a peer forwarded is never forwarded again.
 //!
-//! Not here: rounds of confirmation and leases (`paxos`), whether this node serves clients at all (`machine`).
+//! Not here: rounds of confirmation and leases (`paxos`), whether this node serves clients at all (`admission`).
 
 mod attempt;
 mod elements;
@@ -20,6 +20,7 @@ mod forwarding;
 mod large_replies;
 mod old_reads;
 mod programs;
+mod queries;
 mod read_index;
 mod read_queue;
 mod reads;
@@ -40,11 +41,12 @@ pub use read_index::ReadIndexCounts;
 pub(super) use reads::Reads;
 pub(super) use reply::{Requester, reply};
 
-pub(super) use writes::ProposedBatch;
+pub(super) use writes::{ProposedBatch, Writes};
 
+use super::admission::capacity::UnitMemories;
 use super::admission::{QueueLimits, places};
 use super::agreement::Agreement;
-use super::io::{Directive, Input, RequestId, Settings};
+use super::io::{Directive, RequestId, Settings};
 use crate::kv::{Author, Command, Op, State, UnitMemory};
 use crate::limits::SWEEP;
 use attempt::Attempt;
@@ -59,18 +61,15 @@ use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::{Outcome, Request, RequestOp};
 use uploads::Uploads;
 use write_queue::{QueuedWrite, request_bytes};
-use writes::Writes;
 
 /// Longest time that a client may ask a node to wait; longer deadlines are cut to it.
 const DEADLINE_MAX: Duration = Duration::from_secs(600);
 /// After a part of its transfer, a request has at least this time left.
 const PART_TIME: Duration = Duration::from_millis(1_500);
-/// With at most this number of reads that wait for peers, and nothing else, a node has no other work meanwhile.
-const FEW_READS: usize = 4;
 
 /// Everything that waits for clients at this node.
 #[derive(Debug)]
-pub(super) struct Clients {
+pub struct Clients {
     pub(super) writes: Writes,
     pub(super) reads: Reads,
     pub(super) runner: Runner,
@@ -130,6 +129,13 @@ impl Clients {
         self.reads.on_turn(now, unix_ms);
         self.runner.on_turn(now, unix_ms);
         self.runner.slow.is_full_taken = self.writes.queue().first_attempt().is_some_and(Attempt::is_full);
+    }
+
+    /// Sets the memory that a unit may take, and whether the version in force lets it become a chain.
+    pub(super) fn limit_units(&mut self, memories: UnitMemories, has_chains: bool) {
+        self.spare_memory = memories.least_measured;
+        let limits = &mut self.runner.limits;
+        (limits.memory, limits.own_memory, limits.has_chains) = (memories.least, memories.own, has_chains);
     }
 
     /// The last batch was cut into a chain, which ends in `last`.
@@ -316,28 +322,6 @@ impl Clients {
     /// Whether no request waits.
     pub(super) fn is_idle(&self) -> bool {
         self.writes.is_empty() && self.reads.queue().len() + self.relays.len() + self.runner.slow.len() == 0
-    }
-
-    /// Whether requests wait for a slot to be applied.
-    pub(super) fn await_apply(&self) -> bool {
-        let waiting = self.waiting();
-        waiting.proposed_batches + waiting.reads + waiting.read_index_requests > 0
-    }
-
-    /// Whether nothing waits except a few reads, which take one round trip to peers and no sync.
-    pub(super) fn await_few_reads_only(&self) -> bool {
-        let reads = self.reads.queue().linearizable() + self.reads.pending_requests();
-        (1..=FEW_READS).contains(&reads) && self.writes.is_empty() && self.relays.len() == 0
-    }
-
-    /// Bytes of writes that this node may propose once it has taken `inputs`, about.
-    pub(super) fn proposable_bytes<'a>(&self, inputs: impl Iterator<Item = &'a Input>) -> usize {
-        let requested = inputs.filter_map(|input| match input {
-            Input::Client { request, .. } | Input::Forward { request, .. } => Some(request_bytes(request)),
-            Input::AuthoredForward { request, .. } => Some(request_bytes(request)),
-            _ => None,
-        });
-        self.waiting().write_bytes + requested.sum::<usize>()
     }
 
     #[inline]

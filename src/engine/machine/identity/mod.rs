@@ -208,8 +208,8 @@ impl Identity {
         self.members.announcement().filter(|_| self.is_founded())
     }
 
-    /// Whether that configuration lists this node.
-    pub(super) fn is_member(&self) -> bool {
+    /// Whether the newest configuration that this node has heard of lists it.
+    pub fn is_member(&self) -> bool {
         self.members.is_member()
     }
 

@@ -6,23 +6,36 @@
 //!
 //! Not here: which addresses a node dials (`identity::members`).
 
-use crate::machine::machine::Machine;
+use super::fitness::Fitness;
+use crate::machine::identity::Identity;
+use crate::machine::io::Settings;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_paxos::{Member, NodeId};
-use synod_proto::wire::members::{PROBLEM_ELSEWHERE, PROBLEM_MOVED, split_port};
+use synod_paxos::{Configurations, Member, MemberRole, NodeId};
+use synod_proto::wire::members::{NewMember, PROBLEM_ELSEWHERE, PROBLEM_MOVED, split_port};
 
 /// How long a configuration keeps its addresses, and how long a member that has moved must keep up before its address
 /// is stored. A client of release 0.3.0 must find the addresses of its request in the complete change.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
-impl Machine {
+/// The addresses that this node knows of now.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Addresses<'a> {
+    pub(super) now: Time,
+    pub(super) settings: &'a Settings,
+    pub(super) identity: &'a Identity,
+    pub(super) configurations: &'a Configurations,
+    /// When this process took its present configuration.
+    pub(super) switched_at: Time,
+}
+
+impl Addresses<'_> {
     /// What `node` advertises, if it is connected, has shown that it belongs to this cluster, and names a place.
-    pub(super) fn advertised_by(&self, node: NodeId) -> Option<Arc<str>> {
+    fn advertised_by(&self, node: NodeId) -> Option<Arc<str>> {
         // Founders that have met before the founding announce no configuration until it changes.
-        let is_founded = self.state.configurations().number() == 1
+        let is_founded = self.configurations.number() == 1
             || self.identity.members.config_at(node).is_some_and(|config| config.number > 0);
         let is_present = node == self.settings.node || is_founded && self.identity.links.connected().contains(&node);
         Some(self.identity.address_of(node))
@@ -51,7 +64,7 @@ impl Machine {
 
     /// The address that this node has for a founder; empty if none. The roster has no addresses. What an operator has
     /// named comes first, and an address that nobody has tried comes last.
-    pub(super) fn founder_address(&self, node: NodeId) -> String {
+    fn founder_address(&self, node: NodeId) -> String {
         let named = self.settings.addresses.get(&node).map(String::as_str);
         let tried = [self.identity.members.listed_address(node), named, self.identity.members.reached_at(node)];
         let heard = self.identity.address_of(node);
@@ -62,8 +75,8 @@ impl Machine {
     }
 
     /// The problem of a member that a view is about to show at another address.
-    pub(super) fn move_problem(&self, now: Time, member: &Member) -> Option<String> {
-        let address = self.moved_to(member).filter(|_| self.keeps_address(now, member))?;
+    pub(super) fn move_problem(&self, member: &Member) -> Option<String> {
+        let address = self.moved_to(member).filter(|_| self.keeps_address(member))?;
         Some(format!("{PROBLEM_MOVED} {address}"))
     }
 
@@ -74,37 +87,68 @@ impl Machine {
     }
 
     /// Whether the address that was requested for `member` still stands, whatever it advertises.
-    fn keeps_address(&self, now: Time, member: &Member) -> bool {
-        let configurations = self.state.configurations();
-        let is_fresh = configurations.number() > 1 && now.since(self.switched_at) < SETTLE_TIME;
-        is_fresh || configurations.pending().is_some() || member.is_changing() && member.target.is_some()
+    fn keeps_address(&self, member: &Member) -> bool {
+        let is_fresh = self.configurations.number() > 1 && self.now.since(self.switched_at) < SETTLE_TIME;
+        is_fresh || self.configurations.pending().is_some() || member.is_changing() && member.target.is_some()
     }
 
     /// The `stored` members at their present addresses.
-    pub(super) fn locate(&self, now: Time, stored: &[Member]) -> Vec<Member> {
-        relocate(stored, |member| self.moved_to(member).filter(|_| !self.keeps_address(now, member)))
+    fn locate(&self, stored: &[Member]) -> Vec<Member> {
+        relocate(stored, |member| self.moved_to(member).filter(|_| !self.keeps_address(member)))
+    }
+
+    /// The number and the members of the pending configuration, or else of the current one, at their present addresses.
+    /// `voters`: those of the configuration that the replica has.
+    pub(super) fn newest_members(&self, voters: &[NodeId]) -> (u64, Vec<Member>) {
+        if let Some(newest) = self.configurations.iter().next_back() {
+            return (newest.number, self.locate(&newest.members));
+        }
+        let founder = |node: &NodeId| Member::new(*node, self.founder_address(*node), MemberRole::Voter);
+        let founders = Vec::from_iter(voters.iter().map(founder));
+        (1, self.locate(&founders))
     }
 
     /// The members for a configuration that only stores addresses, if one is due. A node without a `--cluster` list
     /// finds its peers by the configuration, so with such a member configuration 1 is replaced at once.
-    pub(super) fn address_update(&self, now: Time) -> Option<Vec<Member>> {
-        let next = match self.state.configurations().current() {
+    pub(super) fn update(&self, voters: &[NodeId], fitness: &Fitness<'_>) -> Option<Vec<Member>> {
+        let next = match self.configurations.current() {
             Some(current) => {
-                let (fitness, voters) = (self.fitness(now), self.replica.membership().voters());
                 let has_settled = |node| fitness.current_for(node, voters).is_ok_and(|span| span >= SETTLE_TIME);
                 let next = relocate(&current.members, |member| {
-                    self.moved_to(member).filter(|_| !self.keeps_address(now, member) && has_settled(member.node))
+                    self.moved_to(member).filter(|_| !self.keeps_address(member) && has_settled(member.node))
                 });
                 Some(next).filter(|next| *next != current.members)
             }
             None if self.identity.has_member_without_list() => {
-                let (_, founders) = self.newest_members(now);
-                let has_waited = now.since(self.started) >= self.settings.promote_after;
+                let (_, founders) = self.newest_members(voters);
+                let has_waited = self.now.since(fitness.started) >= self.settings.promote_after;
                 Some(founders).filter(|all| has_waited || all.iter().all(|founder| !founder.address.is_empty()))
             }
             None => None,
         };
-        next.filter(|next| self.fitness(now).check_change(next, next).is_ok())
+        next.filter(|next| fitness.check_change(next, next).is_ok())
+    }
+
+    /// Refuses an address at which a running member is not. The id was probably meant for a new node.
+    pub(super) fn check_place(
+        &self,
+        NewMember { node, address, .. }: &NewMember,
+        members: &[Member],
+    ) -> Result<(), String> {
+        let member = members.iter().find(|member| member.node == *node);
+        let (Some(member), Some(advertised)) = (member, self.advertised_by(*node)) else {
+            return Ok(());
+        };
+        let listed = self.settings.addresses.get(node).map_or("", String::as_str);
+        let place = self.identity.members.reached_at(*node).unwrap_or(&member.address);
+        let known = [&*advertised, &member.address, listed, place];
+        if known.iter().any(|known| known.eq_ignore_ascii_case(address)) {
+            return Ok(());
+        }
+        Err(format!(
+            "{node} is running at {place}, not at {address}: correct the id or the address. To move {node}, restart it \
+             at the new address"
+        ))
     }
 }
 
@@ -145,7 +189,6 @@ fn relocate(stored: &[Member], wanted: impl Fn(&Member) -> Option<Arc<str>>) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use synod_paxos::MemberRole;
 
     #[test]
     fn members_move_and_swap_but_never_share_an_address() {

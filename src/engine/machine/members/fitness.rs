@@ -5,55 +5,64 @@
 //!   them. Otherwise the nodes of that list could lose their disks and found a second, empty store, although the first
 //!   one still has its majority.
 
-use super::plan::{self, names};
-use crate::machine::machine::Machine;
+use super::plan;
+use super::plan::names;
+use crate::machine::admission::quota::QuotaView;
+use crate::machine::identity::Identity;
+use crate::machine::io::Settings;
+use crate::machine::reports::Reports;
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_paxos::{Member, NodeId};
+use synod_paxos::{Member, NodeId, Slot};
 use synod_proto::versions::Capability;
 use synod_proto::wire::Progress;
 
 /// The problem of a node that does not report.
 const NOT_CONNECTED: &str = "is not connected";
 
-/// The nodes as one machine sees them now.
-#[derive(Clone, Copy)]
-pub(super) struct Fitness<'a> {
-    pub(super) machine: &'a Machine,
-    pub(super) now: Time,
+/// The members as this node sees them now.
+#[derive(Debug)]
+pub(in crate::machine) struct Fitness<'a> {
+    pub(in crate::machine) now: Time,
+    pub(in crate::machine) settings: &'a Settings,
+    pub(in crate::machine) identity: &'a Identity,
+    pub(in crate::machine) reports: &'a Reports,
+    /// The report of this node, and when it started.
+    pub(in crate::machine) own: Progress,
+    pub(in crate::machine) started: Time,
+    /// End of the prefix that is known as chosen.
+    pub(in crate::machine) chosen_upto: Slot,
+    pub(in crate::machine) quota: QuotaView,
 }
 
 impl Fitness<'_> {
-    fn report(self, node: NodeId) -> Option<Progress> {
-        let Fitness { machine, now } = self;
-        if node == machine.settings.node {
-            return Some(machine.own_progress(now));
+    fn report(&self, node: NodeId) -> Option<&Progress> {
+        if node == self.settings.node {
+            return Some(&self.own);
         }
-        let report = machine.reports.recent(node, now, machine.report_age_max());
-        report.filter(|_| machine.identity.links.connected().contains(&node)).cloned()
+        let report = self.reports.recent(node, self.now, self.reports.age_max);
+        report.filter(|_| self.identity.links.connected().contains(&node))
     }
 
     /// Chosen slots that `node` had not applied at its last report.
-    pub(super) fn lag(self, node: NodeId) -> Option<u64> {
-        let chosen = self.machine.replica.learner().chosen_upto();
-        self.report(node).map(|report| chosen.0.saturating_sub(report.applied.0))
+    pub(super) fn lag(&self, node: NodeId) -> Option<u64> {
+        self.report(node).map(|report| self.chosen_upto.0.saturating_sub(report.applied.0))
     }
 
     /// For how long `node` has been current.
     ///
     /// # Errors
     /// Why it is not current among these `voters`, as the rest of a sentence that begins with its name.
-    pub(super) fn current_for(self, node: NodeId, voters: &[NodeId]) -> Result<Duration, String> {
-        let is_older =
-            self.machine.identity.links.version_of(node).is_some_and(|known| !Capability::Members.is_in(known));
-        let report = self.report(node).ok_or_else(|| match self.machine.reports.weakness(node, self.now) {
+    pub(super) fn current_for(&self, node: NodeId, voters: &[NodeId]) -> Result<Duration, String> {
+        let is_older = self.identity.links.version_of(node).is_some_and(|known| !Capability::Members.is_in(known));
+        let report = self.report(node).ok_or_else(|| match self.reports.weakness(node, self.now) {
             Some(weakness) => weakness.problem(),
             None if is_older => "runs an older build".into(),
             None => NOT_CONNECTED.into(),
         })?;
-        let since = match node == self.machine.settings.node {
-            true => Some(self.machine.started),
-            false => self.machine.reports.keeps_up_since(node),
+        let since = match node == self.settings.node {
+            true => Some(self.started),
+            false => self.reports.keeps_up_since(node),
         };
         let reached = voters.iter().filter(|voter| **voter == node || report.connected.contains(voter));
         match since {
@@ -69,22 +78,21 @@ impl Fitness<'_> {
 
     /// Checks that `node` can take on more work: it has space, and has been current for `span`. A node that has started
     /// within the last lease would not answer PREPARE yet (`wait-for-leases`).
-    pub(super) fn check_ready(self, node: NodeId, voters: &[NodeId], span: Duration) -> Result<(), String> {
+    pub(super) fn check_ready(&self, node: NodeId, voters: &[NodeId], span: Duration) -> Result<(), String> {
         let current_for = self.current_for(node, voters).map_err(|problem| format!("{node} {problem}"))?;
-        let Machine { settings, state, .. } = self.machine;
         match self.report(node) {
-            Some(report) if report.free_bytes < settings.disk_reserve => Err(format!(
+            Some(report) if report.free_bytes < self.settings.disk_reserve => Err(format!(
                 "{node} is short of disk space: it has {} MiB for data, and needs the leader's --disk-reserve of {} MiB",
                 report.free_bytes >> 20,
-                settings.disk_reserve >> 20
+                self.settings.disk_reserve >> 20
             )),
-            Some(report) if report.quota_bytes < state.usage().min(self.machine.quota().lowest.0) => {
+            Some(report) if report.quota_bytes < self.quota.usage.min(self.quota.lowest.0) => {
                 Err(match report.quota().is_lowered() {
                     true => format!("{node} is short of memory"),
                     false => format!("the data exceeds the --quota of {node}"),
                 })
             }
-            _ if current_for < span.max(self.machine.identity.read_lease_length()) => {
+            _ if current_for < span.max(self.identity.read_lease_length()) => {
                 Err(format!("{node} has only just caught up"))
             }
             _ => Ok(()),
@@ -92,15 +100,15 @@ impl Fitness<'_> {
     }
 
     /// Whether the syncs of `node` take so long that it would hand over again as a leader.
-    pub(super) fn has_slow_disk(self, node: NodeId) -> bool {
+    pub(super) fn has_slow_disk(&self, node: NodeId) -> bool {
         let median = self.report(node).map(|report| Duration::from_micros(report.sync_median_us.into()));
-        median.is_some_and(|median| median > self.machine.settings.heartbeat)
+        median.is_some_and(|median| median > self.settings.heartbeat)
     }
 
     /// What prevents the leader from giving all `members` their target roles; empty if nothing does.
-    pub(super) fn obstacles_to_targets(self, members: &[Member]) -> Vec<String> {
+    pub(super) fn obstacles_to_targets(&self, members: &[Member]) -> Vec<String> {
         let next = plan::finish(members);
-        let (voters, span) = (plan::voters(&next), self.machine.settings.promote_after);
+        let (voters, span) = (plan::voters(&next), self.settings.promote_after);
         let joining = members.iter().filter(|member| plan::is_joining(member));
         let unready = joining.filter_map(|member| self.check_ready(member.node, &voters, span).err());
         let mut obstacles: Vec<String> = unready.collect();
@@ -112,7 +120,7 @@ impl Fitness<'_> {
     }
 
     /// Checks that `next` may follow `members` now.
-    pub(super) fn check_change(self, members: &[Member], next: &[Member]) -> Result<(), String> {
+    pub(super) fn check_change(&self, members: &[Member], next: &[Member]) -> Result<(), String> {
         let voters = plan::voters(next);
         self.check_majority(&voters)?;
         match voters == plan::voters(members) {
@@ -122,7 +130,7 @@ impl Fitness<'_> {
     }
 
     /// `change-needs-current-majority`. A voter that lags cannot vote before it has applied the old configuration's slots.
-    fn check_majority(self, voters: &[NodeId]) -> Result<(), String> {
+    fn check_majority(&self, voters: &[NodeId]) -> Result<(), String> {
         let problem = |node: &NodeId| Some((*node, self.current_for(*node, voters).err()?));
         let problems: Vec<(NodeId, String)> = voters.iter().filter_map(problem).collect();
         let (current, needed) = (voters.len() - problems.len(), voters.len() / 2 + 1);
@@ -145,10 +153,10 @@ impl Fitness<'_> {
     }
 
     /// `list-has-majority`.
-    fn check_lists(self, next: &[Member]) -> Result<(), String> {
+    fn check_lists(&self, next: &[Member]) -> Result<(), String> {
         let voters = plan::voters(next);
         let is_short = |node: &NodeId| {
-            let listed = self.report(*node).and(self.machine.identity.listed_by(*node));
+            let listed = self.report(*node).and(self.identity.listed_by(*node));
             listed
                 .is_some_and(|listed| voters.iter().filter(|voter| listed.contains(voter)).count() <= voters.len() / 2)
         };

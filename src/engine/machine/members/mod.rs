@@ -7,40 +7,62 @@
 //! * `plan`: the members after a request. `fitness`: whether the nodes are ready for it.
 //! * `addresses`: where the members are.
 //!
-//! Not here: what every node does when the configuration changes (`reconfiguration`), and the state of a transfer
+//! Not here: what every node does when the configuration changes (`consensus`), and the course of a transfer
 //! (`leadership`).
 
 mod addresses;
 mod fitness;
 mod plan;
 
+pub(super) use fitness::Fitness;
+
 use super::admission::availability::not_yet;
 use super::agreement::Agreement;
-use super::clients::{Requester, reply};
-use super::io::Directive;
-use super::leadership::{Cause, Transfer};
-use super::machine::Machine;
-use super::refusals::{not_done, refuse, refuse_for};
-use fitness::Fitness;
+use super::clients::Writes;
+use super::consensus::Consensus;
+use super::refusals::{refuse, refuse_for};
+use super::upgrade::Upgrade;
+use crate::kv::State;
+use addresses::Addresses;
 use plan::Refusal;
 use std::time::Duration;
 use synod_paxos::ballot::CONFIG_MAX;
 use synod_paxos::time::Time;
-use synod_paxos::{Configuration, EntryKind, Member, MemberRole, NodeId, Role};
+use synod_paxos::{Configuration, Entry, Member, NodeId, Role};
 use synod_proto::versions::Capability;
-use synod_proto::wire::members::{MemberView, NewMember};
+use synod_proto::wire::members::MemberView;
 use synod_proto::wire::{Code, MembersOp, MembersRequest, MembersView, Outcome, RefusalCause, Served, body};
 
-impl Machine {
+/// Decides about the members, and changes nothing itself.
+#[derive(Debug)]
+pub struct Planner<'a> {
+    pub(super) consensus: &'a Consensus,
+    pub(super) state: &'a State,
+    pub(super) fitness: Fitness<'a>,
+    pub(super) upgrade: Upgrade<'a>,
+    /// Whether a proposed configuration, a transfer or a shutdown is under way.
+    pub(super) is_occupied: bool,
+}
+
+/// What a leader is to do.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Decision {
+    /// To [`propose`] this configuration.
+    Propose(Entry),
+    /// To hand leadership over to this voter.
+    HandOver(NodeId),
+}
+
+impl Planner<'_> {
     /// The newest chosen configuration, and the state of its members as far as this node knows.
-    pub fn members_view(&self, now: Time) -> MembersView {
-        let (config, members) = self.newest_members(now);
-        let (fitness, voters) = (self.fitness(now), plan::voters(&members));
+    pub fn view(&self) -> MembersView {
+        let (config, members) = self.newest_members();
+        let (fitness, addresses, voters) = (&self.fitness, self.addresses(), plan::voters(&members));
         let lacks_voter = |listed: Vec<NodeId>| !voters.iter().all(|voter| listed.contains(voter));
         let problem = |member: &Member| {
-            (self.move_problem(now, member))
+            (addresses.move_problem(member))
                 .or_else(|| fitness.current_for(member.node, &voters).err())
-                .or_else(|| self.address_problem(member))
+                .or_else(|| addresses.address_problem(member))
         };
         let view = |member: &Member| MemberView {
             node: member.node,
@@ -48,7 +70,7 @@ impl Machine {
             role: member.role,
             target: member.target,
             is_preferred: member.is_preferred,
-            has_outdated_list: self.identity.listed_by(member.node).is_some_and(lacks_voter),
+            has_outdated_list: self.consensus.identity.listed_by(member.node).is_some_and(lacks_voter),
             lag: fitness.lag(member.node),
             problem: problem(member).unwrap_or_default(),
         };
@@ -58,7 +80,7 @@ impl Machine {
         MembersView {
             config,
             is_complete: has_begun && !is_changing,
-            leader: self.replica.role().keeps_clients().then_some(self.settings.node),
+            leader: self.consensus.replica.role().keeps_clients().then_some(self.consensus.node),
             waits_for: match is_changing {
                 true => fitness.obstacles_to_targets(&members).join("; "),
                 false => String::new(),
@@ -68,67 +90,63 @@ impl Machine {
     }
 
     /// The reply to a request that has succeeded.
-    pub(super) fn members_outcome(&self, now: Time) -> Outcome {
-        Outcome::Done(Served::Members(Box::new(self.members_view(now))))
+    pub(super) fn outcome(&self) -> Outcome {
+        Outcome::Done(Served::Members(Box::new(self.view())))
     }
 
-    /// The number and the members of the pending configuration, or else of the current one, at their present addresses.
-    fn newest_members(&self, now: Time) -> (u64, Vec<Member>) {
-        if let Some(newest) = self.state.configurations().iter().next_back() {
-            return (newest.number, self.locate(now, &newest.members));
+    /// What a leader does for a request.
+    ///
+    /// # Errors
+    /// The outcome, if it is known at once. That may be a success.
+    pub(super) fn decide(&self, request: &MembersRequest) -> Result<Decision, Outcome> {
+        match request.op {
+            MembersOp::List => Err(self.outcome()),
+            MembersOp::Leader(to) => self.decide_transfer(to),
+            _ => self.decide_change(request),
         }
-        let founder = |node: &NodeId| Member::new(*node, self.founder_address(*node), MemberRole::Voter);
-        let founders = Vec::from_iter(self.replica.membership().voters().iter().map(founder));
-        (1, self.locate(now, &founders))
     }
 
-    fn fitness(&self, now: Time) -> Fitness<'_> {
-        Fitness { machine: self, now }
-    }
-
-    /// Whether this node answers the request itself. It lists the members without a leader too: that is when an operator
-    /// needs them most. A leader of an older build does not know the request.
-    pub(super) fn answers_members(&self, request: &MembersRequest, agreement: &Agreement<'_>) -> bool {
-        let leader_version = agreement.reachable_leader().and_then(|leader| self.identity.links.version_of(leader));
-        agreement.role.keeps_clients()
-            || request.op == MembersOp::List && leader_version.is_none_or(|version| !Capability::Members.is_in(version))
-    }
-
-    /// Answers a request at once, or when its entry is applied, or when leadership is handed over.
-    pub(super) fn on_members(
-        &mut self,
-        now: Time,
-        requester: Requester,
-        request: &MembersRequest,
-        deadline: Time,
-        directives: &mut Vec<Directive>,
-    ) {
-        let begun = match request.op {
-            MembersOp::List => Err(self.members_outcome(now)),
-            MembersOp::Leader(to) => self.begin_transfer(now, to, requester),
-            _ => self
-                .begin_change(now, request)
-                .and_then(|()| self.clients.await_change(now, EntryKind::Config, requester, deadline)),
-        };
-        if let Err(outcome) = begun {
-            reply(requester, outcome, &Agreement::of(&self.replica, &self.identity), directives);
+    /// A leader completes the change in progress, stores addresses, and hands over to a preferred voter, once the nodes
+    /// are ready for it. `preference_wait`: for how long that voter must have been ready; `None`: no attempt is due.
+    pub(super) fn pursue_targets(&self, preference_wait: Option<Duration>) -> Option<Decision> {
+        if !self.is_settled() || !self.state.has(Capability::Members) {
+            return None;
         }
+        if let Some(next) = self.next_members() {
+            // If the window is full, the next report brings another try.
+            return self.proposal(self.state.configurations().number(), next).ok();
+        }
+        let current = self.state.configurations().current()?;
+        let is_preferred = current.member(self.consensus.node).is_some_and(|own| own.is_preferred);
+        let wait = preference_wait.filter(|_| !is_preferred)?;
+        let (fitness, voters) = (&self.fitness, self.consensus.replica.membership().voters());
+        let is_fit = |node| fitness.check_ready(node, voters, wait).is_ok() && !fitness.has_slow_disk(node);
+        let to = current.members.iter().find(|member| member.is_preferred && is_fit(member.node))?;
+        Some(Decision::HandOver(to.node))
+    }
+
+    fn addresses(&self) -> Addresses<'_> {
+        let Fitness { now, settings, identity, .. } = self.fitness;
+        let (configurations, switched_at) = (self.state.configurations(), self.consensus.switched_at());
+        Addresses { now, settings, identity, configurations, switched_at }
+    }
+
+    fn newest_members(&self) -> (u64, Vec<Member>) {
+        self.addresses().newest_members(self.consensus.replica.membership().voters())
     }
 
     /// Whether this node leads, knows the newest configuration, and has neither a switch nor a transfer under way.
     fn is_settled(&self) -> bool {
-        let is_switching =
-            self.state.configurations().pending().is_some() || self.clients.writes.awaits(EntryKind::Config);
-        self.is_sure_of_version() && !is_switching && !self.leadership.holds_writes() && self.shutdown.is_none()
+        self.upgrade.is_sure_of_version() && self.state.configurations().pending().is_none() && !self.is_occupied
     }
 
     fn check_settled(&self) -> Result<(), Outcome> {
-        if !self.is_settled() || self.awaits_first_version() {
+        if !self.is_settled() || self.upgrade.awaits_first_version() {
             return Err(not_yet(""));
         }
         if !self.state.has(Capability::Members) {
             let needs = Capability::Members.version();
-            let detail = match self.upgrade_obstacle() {
+            let detail = match self.upgrade.obstacle() {
                 None => format!("this needs protocol version {needs}: run `synod finish-upgrade`"),
                 Some(obstacle) => format!(
                     "this needs protocol version {needs} ({obstacle}): start all members with this build, a lost \
@@ -140,10 +158,10 @@ impl Machine {
         Ok(())
     }
 
-    /// Proposes the configuration that `request` asks for. `Err`: the outcome is known at once.
-    fn begin_change(&mut self, now: Time, request: &MembersRequest) -> Result<(), Outcome> {
+    /// The configuration that `request` asks for.
+    fn decide_change(&self, request: &MembersRequest) -> Result<Decision, Outcome> {
         self.check_settled()?;
-        let (number, members) = self.newest_members(now);
+        let (number, members) = self.newest_members();
         let planned = match &request.op {
             MembersOp::Change { add, remove } => plan::change(&members, add, remove),
             MembersOp::Prefer(nodes) => plan::prefer(&members, nodes),
@@ -156,169 +174,144 @@ impl Machine {
             return Err(refused("the members have changed meanwhile: check `synod members`".into()));
         }
         let next = match planned {
-            Ok(_) if is_done => return Err(self.members_outcome(now)),
+            Ok(_) if is_done => return Err(self.outcome()),
             Ok(next) => next,
             Err(Refusal::Invalid(reason)) => return Err(refused(reason)),
             Err(Refusal::InProgress) => {
-                let obstacles = self.fitness(now).obstacles_to_targets(&members);
+                let obstacles = self.fitness.obstacles_to_targets(&members);
                 let state = obstacles.first().map_or("it is about to finish", String::as_str);
                 return Err(refused(format!("a change is in progress ({state}): wait, or run `synod members cancel`")));
             }
         };
         if let MembersOp::Change { add, .. } = &request.op {
-            add.iter().try_for_each(|new| self.check_place(new, &members)).map_err(refused)?;
+            add.iter().try_for_each(|new| self.addresses().check_place(new, &members)).map_err(refused)?;
         }
-        self.fitness(now).check_change(&members, &next).map_err(refused)?;
-        self.propose_members(now, number, next)
+        self.fitness.check_change(&members, &next).map_err(refused)?;
+        self.proposal(number, next)
     }
 
-    /// Refuses an address at which a running member is not. The id was probably meant for a new node.
-    fn check_place(&self, NewMember { node, address, .. }: &NewMember, members: &[Member]) -> Result<(), String> {
-        let member = members.iter().find(|member| member.node == *node);
-        let (Some(member), Some(advertised)) = (member, self.advertised_by(*node)) else {
-            return Ok(());
-        };
-        let listed = self.settings.addresses.get(node).map_or("", String::as_str);
-        let place = self.identity.members.reached_at(*node).unwrap_or(&member.address);
-        let known = [&*advertised, &member.address, listed, place];
-        if known.iter().any(|known| known.eq_ignore_ascii_case(address)) {
-            return Ok(());
-        }
-        Err(format!(
-            "{node} is running at {place}, not at {address}: correct the id or the address. To move {node}, restart it \
-             at the new address"
-        ))
-    }
-
-    /// Proposes the configuration after `number`, with the newest incarnation of each voter.
-    fn propose_members(&mut self, now: Time, number: u64, mut members: Vec<Member>) -> Result<(), Outcome> {
+    /// The configuration after `number`, with the newest incarnation of each voter.
+    fn proposal(&self, number: u64, mut members: Vec<Member>) -> Result<Decision, Outcome> {
         if number == CONFIG_MAX {
             return Err(refused(format!(
                 "all {CONFIG_MAX} configuration numbers are used: restore a backup into a new cluster"
             )));
         }
         for member in &mut members {
-            member.incarnation = self.identity.incarnation_of(member.node).filter(|_| member.is_voter());
+            member.incarnation = self.consensus.identity.incarnation_of(member.node).filter(|_| member.is_voter());
         }
         let are_named = members.iter().all(|member| member.incarnation.is_some() == member.is_voter());
-        let (Role::Leader(ballot), true) = (self.replica.role(), are_named && self.replica.has_window()) else {
+        let (Role::Leader(ballot), true) =
+            (self.consensus.replica.role(), are_named && self.consensus.replica.has_window())
+        else {
             return Err(not_yet(""));
         };
-        let next = Configuration { number: number + 1, first: self.replica.first_slot_of_next(), members };
-        let entry = body::config(ballot, &next);
-        let slot = self.replica.propose(now, entry.clone(), &mut self.out);
-        self.clients.writes.on_change_proposed(slot.expect("this node leads"), entry);
-        Ok(())
+        let next = Configuration { number: number + 1, first: self.consensus.replica.first_slot_of_next(), members };
+        Ok(Decision::Propose(body::config(ballot, &next)))
     }
 
     /// The members that a leader proposes by itself now: the end of the change in progress, or new addresses.
-    fn next_members(&self, now: Time) -> Option<Vec<Member>> {
+    fn next_members(&self) -> Option<Vec<Member>> {
         let current = self.state.configurations().current();
         if !current.is_some_and(|current| current.members.iter().any(Member::is_changing)) {
-            return self.address_update(now);
+            return self.addresses().update(self.consensus.replica.membership().voters(), &self.fitness);
         }
-        let (_, members) = self.newest_members(now);
-        let is_ready = self.fitness(now).obstacles_to_targets(&members).is_empty();
+        let (_, members) = self.newest_members();
+        let is_ready = self.fitness.obstacles_to_targets(&members).is_empty();
         is_ready.then(|| plan::finish(&members))
     }
 
-    /// A leader completes the change in progress, stores addresses, and hands over to a preferred voter, once the nodes
-    /// are ready for it.
-    pub(super) fn pursue_targets(&mut self, now: Time) {
-        if !self.is_settled() || !self.state.has(Capability::Members) {
-            return;
-        }
-        if let Some(next) = self.next_members(now) {
-            // If the window is full, the next report brings another try.
-            let number = self.state.configurations().number();
-            return self.propose_members(now, number, next).unwrap_or_default();
-        }
-        let Some(current) = self.state.configurations().current().cloned() else {
-            return;
-        };
-        let members = &current.members;
-        let is_preferred = current.member(self.settings.node).is_some_and(|own| own.is_preferred);
-        let Some(wait) = self.leadership.for_preference.wait(now).filter(|_| !is_preferred) else {
-            return;
-        };
-        let voters = self.replica.membership().voters();
-        let mut preferred = members.iter().filter(|member| member.is_preferred);
-        let fitness = self.fitness(now);
-        let is_fit = |node| fitness.check_ready(node, voters, wait).is_ok() && !fitness.has_slow_disk(node);
-        if let Some(to) = preferred.find(|member| is_fit(member.node)) {
-            self.leadership.for_preference.on_attempt(now, wait);
-            self.hold_writes_for(now, to.node, Cause::Preference);
-        }
-    }
-
-    /// `slow-leader-hands-over`. A disk that hangs ignores the backoff: its node could stop all writes for minutes.
-    pub(super) fn hand_over_if_slow(&mut self, now: Time) {
-        let Some(slow) = self.replica.slow_leader(now).filter(|_| !self.leadership.holds_writes()) else {
-            return;
-        };
-        match self.leadership.for_slow_disk.wait(now) {
-            Some(wait) => self.leadership.for_slow_disk.on_attempt(now, wait),
-            None if slow.hangs => {}
-            None => return,
-        }
-        self.out.note(synod_paxos::Note::DiskTrails { by: slow.lag });
-        self.hold_writes_for(now, slow.fastest, Cause::SlowDisk);
-    }
-
-    /// `Err`: the outcome is known at once.
-    fn begin_transfer(&mut self, now: Time, to: NodeId, requester: Requester) -> Result<(), Outcome> {
+    fn decide_transfer(&self, to: NodeId) -> Result<Decision, Outcome> {
         self.check_settled()?;
-        if to == self.settings.node {
-            return Err(self.members_outcome(now));
+        if to == self.consensus.node {
+            return Err(self.outcome());
         }
-        let (_, members) = self.newest_members(now);
+        let (_, members) = self.newest_members();
         plan::check_voter(&members, to).map_err(refused)?;
         let mut preferred = members.iter().filter(|member| member.is_preferred).peekable();
         if preferred.peek().is_some() && !preferred.any(|member| member.node == to) {
             return Err(refused(format!("{to} is not preferred: run `synod members prefer` first")));
         }
-        let ready = self.fitness(now).check_ready(to, &plan::voters(&members), Duration::ZERO);
+        let ready = self.fitness.check_ready(to, &plan::voters(&members), Duration::ZERO);
         ready.map_err(|problem| refused(format!("{problem}, so it cannot lead now: check `synod members`")))?;
-        self.hold_writes_for(now, to, Cause::Request(requester));
-        Ok(())
+        Ok(Decision::HandOver(to))
     }
+}
 
-    fn hold_writes_for(&mut self, now: Time, to: NodeId, cause: Cause) {
-        self.leadership.transfer =
-            Some(Transfer { to, until: now + self.settings.election_timeout, announced: None, cause });
-    }
+/// Whether this node answers the request itself. It lists the members without a leader too: that is when an operator
+/// needs them most. A leader of an older build does not know the request.
+pub(super) fn is_answered_here(request: &MembersRequest, agreement: &Agreement<'_>) -> bool {
+    let leader_version = agreement.reachable_leader().and_then(|leader| agreement.identity.links.version_of(leader));
+    agreement.role.keeps_clients()
+        || request.op == MembersOp::List && leader_version.is_none_or(|version| !Capability::Members.is_in(version))
+}
 
-    /// Hands over once everything proposed is applied, and the successor knows that it is chosen.
-    pub(super) fn continue_transfer(&mut self, now: Time, directives: &mut Vec<Directive>) {
-        let Some(transfer) = &mut self.leadership.transfer else {
-            return;
-        };
-        let Transfer { to, until, cause, .. } = *transfer;
-        let applied = self.state.applied();
-        let is_drained = self.replica.first_open() == applied.next();
-        let peers = self.replica.peer_progress();
-        let has_all = peers.iter().any(|(node, peer)| *node == to && peer.chosen_upto >= applied);
-        let outcome = if !matches!(self.replica.role(), Role::Leader(_)) {
-            not_done(Code::NotLeader)
-        } else if is_drained && has_all || now >= until && matches!(cause, Cause::SlowDisk) {
-            let outcome = self.members_outcome(now);
-            self.replica.hand_over_to(now, to, &mut self.out);
-            outcome
-        } else if now >= until {
-            refused(format!("{to} did not catch up within the election timeout: try again under less load"))
-        } else {
-            if is_drained && transfer.announced.replace(applied) != Some(applied) {
-                self.replica.begin_round(now, &mut self.out);
-            }
-            return;
-        };
-        self.leadership.transfer = None;
-        if let Cause::Request(requester) = cause {
-            reply(requester, outcome, &Agreement::of(&self.replica, &self.identity), directives);
-        }
-    }
+/// Carries out [`Decision::Propose`].
+pub(super) fn propose(now: Time, entry: Entry, consensus: &mut Consensus, writes: &mut Writes) {
+    let slot = consensus.replica.propose(now, entry.clone(), &mut consensus.out);
+    writes.on_change_proposed(slot.expect("this node leads"), entry);
 }
 
 fn refused(reason: String) -> Outcome {
     refuse(Code::Refused, reason)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::admission::capacity::Capacity;
+    use crate::machine::reports::{Reports, own_progress};
+    use crate::machine::testing::{OWN, Parts};
+    use synod_paxos::MemberRole;
+    use synod_proto::wire::members::NewMember;
+
+    fn decide(parts: &Parts, is_occupied: bool, config: u64, op: MembersOp) -> Result<Decision, Outcome> {
+        let Parts { settings, consensus, state, clients, now, .. } = parts;
+        let reports = Reports::new(settings);
+        let fitness = Fitness {
+            now: *now,
+            settings,
+            identity: &consensus.identity,
+            reports: &reports,
+            own: own_progress(*now, consensus, state.applied(), u64::MAX, Duration::ZERO, false),
+            started: *now,
+            chosen_upto: state.applied(),
+            quota: Capacity::new(settings).limits(state, consensus, &reports).quota(),
+        };
+        let upgrade = Upgrade::of(settings, consensus, state, &clients.writes);
+        Planner { consensus, state, fitness, upgrade, is_occupied }.decide(&MembersRequest { config, op })
+    }
+
+    fn add_voter() -> MembersOp {
+        let add = vec![NewMember { node: NodeId(2), address: "b:7001".into(), role: MemberRole::Voter }];
+        MembersOp::Change { add, remove: Vec::new() }
+    }
+
+    #[test]
+    fn a_new_voter_is_proposed_as_a_learner() {
+        let mut parts = Parts::leading();
+        let decided = decide(&parts, false, 1, add_voter());
+        let Ok(Decision::Propose(entry)) = decided else { panic!("{decided:?}") };
+        propose(parts.now, entry, &mut parts.consensus, &mut parts.clients.writes);
+        parts.sync();
+        parts.apply();
+        let next = parts.state.configurations().iter().next_back().unwrap();
+        let added = next.member(NodeId(2)).unwrap();
+        assert_eq!((next.number, added.role, added.target), (2, MemberRole::Learner, Some(MemberRole::Voter)));
+    }
+
+    #[test]
+    fn a_request_that_cannot_be_carried_out_now_has_its_outcome_at_once() {
+        let parts = Parts::leading();
+        let code = |decided| match decided {
+            Err(Outcome::NotDone { code, .. }) => Some(code),
+            Err(Outcome::Done(_)) => None,
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(code(decide(&parts, true, 1, add_voter())), Some(Code::Busy));
+        assert_eq!(code(decide(&parts, false, 7, add_voter())), Some(Code::Refused), "it has seen other members");
+        assert_eq!(code(decide(&parts, false, 1, MembersOp::Leader(NodeId(2)))), Some(Code::Refused));
+        assert_eq!(code(decide(&parts, false, 1, MembersOp::Leader(OWN))), None);
+        assert_eq!(code(decide(&parts, true, 0, MembersOp::List)), None);
+    }
 }

@@ -3,7 +3,7 @@
 //! A schedule of a few requests is a golden script instead (`tests/scripts`).
 
 use crate::kv::{Author, Op, SessionRef};
-use crate::machine::{Directive, Input, Machine, Memory, Quota, RequestId, Settings};
+use crate::machine::{Adjustment, Directive, Input, Machine, Memory, Quota, RequestId, Settings};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use synod_paxos::time::{Boottime, Time};
@@ -100,7 +100,7 @@ impl Cluster {
             .collect();
         (self.adjust)(&mut settings);
         let mut machine = Machine::new(settings);
-        machine.set_executor(Box::new(super::programs::Words));
+        machine.adjust(Adjustment::Executor(Box::new(super::programs::Words)));
         for record in &records {
             machine.recover(record.clone()).expect("the node has written it");
         }
@@ -130,7 +130,7 @@ impl Cluster {
     }
 
     fn connect(&mut self, one: NodeId, other: NodeId) {
-        let hello = |from, to| self.nodes[&from].machine.hello_to(Some(to));
+        let hello = |from, to| self.nodes[&from].machine.identity().hello_to(Some(to));
         let (of_one, of_other) = (hello(one, other), hello(other, one));
         for (at, from, hello) in [(one, other, of_other), (other, one, of_one)] {
             let dialled = true;

@@ -103,7 +103,7 @@ fn large_replies_are_bounded_and_leave_room_for_data_and_other_writes() {
         let first = write(&cluster, 1_000, FIRST, op.clone());
         assert_eq!(count_done(&mut cluster, at, vec![first.clone()]), 1);
         assert_eq!(burst(&mut cluster, at, 1..20, FIRST, op.clone()), 8);
-        assert!(cluster.machine(leader).are_replies_crowded());
+        assert!(cluster.machine(leader).limits().are_replies_crowded());
         assert_eq!(burst(&mut cluster, at, 20..21, FIRST, small()), 1);
         assert_eq!(burst(&mut cluster, at, 21..22, KEYED, small()), 1);
         assert_eq!(burst(&mut cluster, at, 22..23, FIRST, program("append k b")), 1);
@@ -193,7 +193,7 @@ fn the_cost_of_a_batch_includes_its_authors() {
     cluster.run(Duration::from_millis(50));
     let head_bytes =
         Batch::new(Stamp { ballot: Ballot { round: 1, ..Ballot::ZERO }, ..Stamp::default() }, Some(0), 0).bytes();
-    let open = Vec::from_iter(cluster.machine(leader).open_costs());
+    let open = Vec::from_iter(cluster.machine(leader).clients().open_costs());
     assert!(!open.is_empty());
     for (_, entry, cost) in open {
         assert!((entry.body.len() - head_bytes) as u64 <= cost.log_bytes, "{entry}: {cost:?}");
@@ -214,7 +214,7 @@ fn the_lowest_quota_refuses_no_delete_or_pop_and_admits_only_the_least_room_of_f
         let (limit, used) = (1 << 30, 1 << 30);
         cluster.measure_memory(short, Memory { limit, used });
         cluster.run(SOON);
-        assert_eq!(cluster.machine(leader).quota().lowest, (77, short));
+        assert_eq!(cluster.machine(leader).limits().quota().lowest, (77, short));
     };
     exhaust(&mut cluster);
     for (at, id) in [(at, 30), (user, 40)] {
@@ -234,7 +234,7 @@ fn replies_take_at_most_a_sixteenth_of_a_lowered_quota() {
     let (mut cluster, leader) = started_with(1 << 30);
     let (limit, used) = (256 << 20, 0);
     cluster.measure_memory(leader, Memory { limit, used });
-    let (quota_bytes, _) = cluster.machine(leader).quota().lowest;
+    let (quota_bytes, _) = cluster.machine(leader).limits().quota().lowest;
     let done = burst(&mut cluster, (leader, None), 0..20, FIRST, fetch());
     assert!((1..=quota_bytes as usize / 16).contains(&(done * VALUE_BYTES)), "{done}");
 }

@@ -299,11 +299,11 @@ fn reply_to(cluster: &mut Cluster, at: NodeId, ask: &Ask) -> String {
 fn the_leader_stays_through_its_own_pause_and_through_that_of_its_only_follower() {
     let (mut cluster, leader) = started();
     let (ballot, [follower, absent]) =
-        (cluster.machine(leader).replica.leader(), others(leader)[..].try_into().unwrap());
+        (cluster.machine(leader).replica().leader(), others(leader)[..].try_into().unwrap());
     assert_eq!(reply_to(&mut cluster, follower, &write("loop k 95000")), ";");
     cluster.stop_node(absent);
     assert_eq!(reply_to(&mut cluster, follower, &read("loop k 95000")), ";");
-    assert_eq!(cluster.machine(follower).replica.leader(), ballot);
+    assert_eq!(cluster.machine(follower).replica().leader(), ballot);
 }
 
 #[test]
@@ -314,7 +314,7 @@ fn a_leader_that_hangs_in_its_pause_is_replaced_afterwards_and_one_that_ends_at_
         cluster.turn_with_all(leader, Duration::ZERO); // the announcement
         cluster.paused.insert(leader);
         cluster.run(1_000 * MS);
-        assert!(others(leader).iter().all(|id| cluster.machine(*id).leader_hint().unwrap().0 == leader));
+        assert!(others(leader).iter().all(|id| cluster.machine(*id).consensus().leader_hint().unwrap().0 == leader));
         let began = cluster.unix_ms();
         if has_ended {
             cluster.stop_node(leader);
@@ -322,7 +322,7 @@ fn a_leader_that_hangs_in_its_pause_is_replaced_afterwards_and_one_that_ends_at_
         cluster.leader();
         let expected = if has_ended { 0..300 } else { 1_200..2_000 };
         assert!(expected.contains(&(cluster.unix_ms() - began)), "{} ms", cluster.unix_ms() - began);
-        let paused = cluster.machine(others(leader)[0]).service_clock().paused(Time(u64::MAX));
+        let paused = cluster.machine(others(leader)[0]).clients().service_clock().paused(Time(u64::MAX));
         assert_eq!(paused < 1_300 * MS, has_ended, "the service clock stands still for {paused:?}");
     }
 }

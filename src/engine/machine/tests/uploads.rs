@@ -5,7 +5,7 @@ use super::programs::{answer, program, reply};
 use crate::kv::command::SMALL_VALUE_BYTES_MAX;
 use crate::kv::testing::put;
 use crate::kv::{Action, ActionAnswer, Answer, Condition, Expect, Op, SessionRef, Test, Txn};
-use crate::machine::Input;
+use crate::machine::{Adjustment, Input};
 use bytes::Bytes;
 use std::cell::Cell;
 use std::rc::Rc;
@@ -225,7 +225,7 @@ fn a_turn_applies_ten_milliseconds_of_copying_and_announces_a_longer_entry() {
     let mut cluster = Cluster::start(&[4]);
     let leader = cluster.leader();
     cluster.run(SOON);
-    cluster.machine_mut(leader).set_byte_scale(1_000);
+    cluster.machine_mut(leader).adjust(Adjustment::ByteScale(1_000));
     cluster.write(leader, txn([grow(10_000)]));
     cluster.run(SOON);
     let expire = || Action::Expire { key: "k".into(), ttl: Ttl::After(60_000) };
@@ -245,7 +245,7 @@ fn a_turn_applies_ten_milliseconds_of_copying_and_announces_a_longer_entry() {
     cluster.round(Duration::ZERO);
     assert!(cluster.reply(long).is_none());
     cluster.run(3 * SOON);
-    let paused = cluster.machine(leader).service_clock().paused(Time(u64::MAX));
+    let paused = cluster.machine(leader).clients().service_clock().paused(Time(u64::MAX));
     assert!(answer(&cluster, long).is_ok() && paused >= Duration::from_millis(150), "{paused:?}");
 }
 

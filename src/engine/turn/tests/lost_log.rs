@@ -29,7 +29,7 @@ fn sets_log_aside(disk: &SimDisk, listed: &[u16]) -> bool {
     };
     let before = files();
     match recover(disk.clone(), &options(), settings, |_| {}) {
-        Ok((turn, _)) => assert!(turn.machine().has_lost_memory()),
+        Ok((turn, _)) => assert!(turn.machine().consensus().has_lost_memory()),
         Err(error) => {
             assert!(error.to_string().contains("keep it as it is"), "{error}");
             assert!(files() == before);

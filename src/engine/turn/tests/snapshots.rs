@@ -25,8 +25,8 @@ pub(super) fn memory(turn: &Turn<SimDisk>) -> String {
         "promised {} used {} founded {} cluster {:016x} members {:?}",
         carried.promised,
         carried.used,
-        machine.is_founded(),
-        machine.cluster_id(),
+        machine.identity().is_founded(),
+        machine.identity().cluster_id(),
         machine.replica().membership().voters()
     )
 }
@@ -431,7 +431,7 @@ fn a_fetched_snapshot_without_memory_for_two_states_is_checked_and_left_to_the_n
         drop(turn);
         crash(&behind);
         let (turn, _) = begin(&behind).unwrap();
-        assert_eq!(turn.machine().restored() == slot, !is_damaged);
+        assert_eq!(turn.machine().consensus().restored() == slot, !is_damaged);
     }
 }
 
@@ -447,8 +447,8 @@ fn a_replaced_state_does_not_lower_the_quota_while_it_is_freed() {
     let (limit, used) = (1 << 30, 1 << 30);
     (env.memory, env.now) = (Some(crate::machine::Memory { limit, used }), env.now + MEMORY_EVERY);
     turn.measure_memory(env.now, &mut env);
-    assert_eq!(turn.machine().memory(), None);
+    assert_eq!(turn.machine().limits().memory(), None);
     while turn.snapshots.free_replaced() {}
     turn.measure_memory(env.now + MEMORY_EVERY, &mut env);
-    assert_eq!(turn.machine().memory(), env.memory);
+    assert_eq!(turn.machine().limits().memory(), env.memory);
 }

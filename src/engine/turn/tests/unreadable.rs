@@ -217,7 +217,7 @@ fn a_start_sets_an_unreadable_log_aside_and_knows_its_loss_after_any_crash_or_la
         disk.crash();
         disk.set_capacity(u64::MAX);
         let turn = start_with_peers(disk, || {}).unwrap_or_else(|error| panic!("{case}: {error}"));
-        assert!(turn.machine().has_lost_memory(), "{case}");
+        assert!(turn.machine().consensus().has_lost_memory(), "{case}");
         assert!(disk.contents("wal-0000000001.log.damaged").is_some(), "{case}");
     };
     for nth in 1..40 {
@@ -248,7 +248,7 @@ fn a_start_gives_up_no_log_while_the_whole_disk_fails() {
     };
     assert!(error.is_read_outage() && disk.list().unwrap() == names, "{error}");
     disk.fail_all_reads(0);
-    assert!(!start_with_peers(&disk, || {}).unwrap().machine().has_lost_memory());
+    assert!(!start_with_peers(&disk, || {}).unwrap().machine().consensus().has_lost_memory());
 }
 
 #[test]
@@ -266,7 +266,7 @@ fn a_start_sets_a_snapshot_aside_only_if_it_stays_unreadable_on_a_working_disk()
         copy.make_unreadable(&name, 0, reads);
         let settings = Settings { cluster_name: "test".into(), ..Settings::new(NodeId(1), vec![NodeId(1)]) };
         let (turn, _) = recover(copy.clone(), &options, settings, |_| {}).unwrap();
-        assert_eq!(turn.machine().restored() == slot, reads != FOR_GOOD);
+        assert_eq!(turn.machine().consensus().restored() == slot, reads != FOR_GOOD);
         assert_eq!(copy.contents(&format!("{name}.damaged")).is_some(), reads == FOR_GOOD);
     }
 }

@@ -355,7 +355,7 @@ impl ApiSession {
             // Memory for a body of known length is reserved once `missing` is set.
             None if buffers.missing() == 0 => {
                 let bytes = buffers.input.len() + received.body.missing(buffers.input.len() - received.head_bytes);
-                match node.machine.check_long_request(bytes) {
+                match node.machine.clients().check_long_request(bytes) {
                     // Without the body, the node cannot tell whether this is a repeat.
                     Err(Outcome::NotDone { code, detail, .. }) if received.name.is_some() => {
                         let advice = "an earlier request with this Idempotency-Key may have run, so repeat it later or elsewhere";
@@ -400,7 +400,7 @@ impl ApiSession {
         let users = context.shared.users.as_ref();
         let user = users.and_then(|users| users.user(&context.client.identity));
         let name = name.map(|name| name.finish(user.map_or("", |user| &user.name), &body));
-        let facts = &mut Facts { version: node.machine.cluster_version(), name, context };
+        let facts = &mut Facts { version: node.machine.upgrade().cluster_version(), name, context };
         let (progress, name) = (call.begin(body, facts), facts.name);
         self.cluster.set_cluster(cluster_view(context, node, name));
         let reply_bytes = match &progress {

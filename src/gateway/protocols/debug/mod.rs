@@ -111,7 +111,7 @@ impl Session for DebugSession {
                 return Step::NeedsInput;
             }
             None if !*has_input_ended => {
-                match node.machine.check_long_request(buffers.input.len()) {
+                match node.machine.clients().check_long_request(buffers.input.len()) {
                     Err(Outcome::NotDone { code, detail, .. }) => {
                         context.finish(format!("ERR {} {detail}\n", code.name()))
                     }

@@ -1,0 +1,26 @@
+//! The settings of a machine that are not in [`Settings`](super::Settings), and may be changed after it is built.
+
+use crate::program::Executor;
+use synod_paxos::rules::Basics;
+
+/// A change to one setting.
+#[derive(Debug)]
+pub enum Adjustment {
+    /// What runs programs. Without it, this node refuses them, but still applies their effects.
+    Executor(Box<dyn Executor>),
+    /// The size limit of a unit, `--redis-bytes`.
+    UnitBytes(usize),
+    /// `--history-bytes`.
+    HistoryBytes(usize),
+    /// Every batch above this size is cut into a chain, once the version in force allows that. For tests.
+    EntryBytes(usize),
+    /// The room for kept replies, smaller than any quota would make it. For tests.
+    ReplyRoomBytes(u64),
+    /// Copying one byte counts as much work as copying this many. For tests.
+    ByteScale(u64),
+    /// Leaves the log to the clients: the version in the settings is in force without an entry, and a new leader proposes
+    /// no barrier. Agreement does not depend on either, but the guarantees of log time do. For the playground.
+    NoHousekeeping,
+    /// See [`synod_paxos::Replica::set_basics`].
+    Basics(Basics),
+}

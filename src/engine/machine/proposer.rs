@@ -1,0 +1,188 @@
+//! When a leader proposes a batch for the writes that wait.
+//!
+//! Not here: which writes a batch takes (`clients`), how long a partial one waits (`batch_wait`), and how a large one is cut
+//! (`chains`).
+
+use super::admission::quota::QuotaCheck;
+use super::admission::reply_room::ReplyRoom;
+use super::admission::{Admission, Disks};
+use super::batch_wait::{BatchWait, Disk};
+use super::chains;
+use super::clients::{Clients, NextEntry};
+use super::consensus::Consensus;
+use super::io::{Directive, Settings};
+use super::leadership::Leadership;
+use super::log_time::Stamps;
+use super::sync_times::SyncTimes;
+use crate::kv::State;
+use std::time::Duration;
+use synod_paxos::time::Time;
+use synod_paxos::{EntryKind, NodeId, Replica};
+use synod_proto::versions::Capability;
+use synod_proto::wire::QuotaLimit;
+
+/// Times a leader's batches by its votes and its disk.
+#[derive(Debug)]
+pub(super) struct Proposer {
+    batch_wait: BatchWait,
+    pub(super) sync_times: SyncTimes,
+    /// See [`Settings`].
+    version_max: u16,
+    disk_reserve: u64,
+    fast_sync: Duration,
+    heartbeat: Duration,
+}
+
+/// The stamps and limits of one batch.
+pub(super) struct BatchTerms {
+    pub(super) stamps: Stamps,
+    /// With the node whose quota it is.
+    pub(super) quota: (QuotaLimit, NodeId),
+    pub(super) reply_room: ReplyRoom,
+    /// The most bytes that its writes may copy, unless it has only one.
+    pub(super) rebuilt_bytes_max: usize,
+    /// A longer batch is cut into a chain.
+    pub(super) entry_bytes: usize,
+}
+
+impl Proposer {
+    pub(super) fn new(settings: &Settings) -> Proposer {
+        Proposer {
+            batch_wait: BatchWait::default(),
+            sync_times: SyncTimes::default(),
+            version_max: settings.version,
+            disk_reserve: settings.disk_reserve,
+            fast_sync: settings.fast_sync,
+            heartbeat: settings.heartbeat,
+        }
+    }
+
+    /// Whether the last syncs were so short that the event loop may wait for the next one.
+    pub(super) fn is_disk_fast(&self) -> bool {
+        self.sync_times.are_fast(self.fast_sync, self.heartbeat)
+    }
+
+    /// Until when queued writes wait for their batch to grow. A full batch cannot grow, and does not wait.
+    pub(super) fn next_batch_at(&self, clients: &Clients) -> Option<Time> {
+        self.batch_wait.until().filter(|_| clients.writes.has_partial_batch())
+    }
+
+    pub(super) fn update_wait(&mut self, now: Time, replica: &Replica, clients: &Clients) {
+        let chosen_upto = replica.learner().chosen_upto();
+        self.batch_wait.update(now, chosen_upto, clients.waiting().writes);
+    }
+
+    /// The stamps for the next batch, if writes wait and one can be proposed now.
+    pub(super) fn next_stamps(
+        &self,
+        state: &State,
+        consensus: &Consensus,
+        clients: &Clients,
+        leadership: &Leadership,
+    ) -> Option<Stamps> {
+        let waiting = clients.waiting();
+        if waiting.writes + waiting.slow_writes == 0 {
+            return None;
+        }
+        let agreement = consensus.agreement();
+        // `changes-name-their-author`: a batch behind the upgrade must have the format of the new version.
+        let is_upgrading = clients.writes.awaits(EntryKind::Version) && Capability::Details.is_in(self.version_max);
+        let is_held = is_upgrading
+            || self.next_batch_at(clients).is_some()
+            || leadership.holds_writes()
+            || !consensus.replica.has_window();
+        if !clients.writes.can_propose(&clients.runner, &agreement) || is_held {
+            return None;
+        }
+        consensus.time.next_stamps(state)
+    }
+
+    /// Proposes one batch. Returns `false` if no write was admitted.
+    pub(super) fn propose(
+        &mut self,
+        now: Time,
+        terms: BatchTerms,
+        state: &State,
+        consensus: &mut Consensus,
+        clients: &mut Clients,
+        directives: &mut Vec<Directive>,
+    ) -> bool {
+        let BatchTerms { stamps, quota, reply_room, rebuilt_bytes_max, entry_bytes } = terms;
+        let times = consensus.time.unit_times(stamps);
+        let admission = Admission {
+            disks: Disks::of(&consensus.replica, self.disk_reserve),
+            quota: QuotaCheck { state, limit: quota },
+            reply_room,
+            spare_memory: clients.spare_memory,
+            holder: Default::default(),
+        };
+        let slot = consensus.replica.first_open();
+        let next = NextEntry { slot, stamps, times: &times, state, admission, rebuilt_bytes_max };
+        let Clients { writes, runner, .. } = clients;
+        let Some(mut batch) = writes.next_batch(now, &next, runner, &consensus.agreement(), directives) else {
+            return false;
+        };
+        consensus.time.on_times_used(&times);
+        let disk = Disk {
+            sync_median: self.sync_times.median(),
+            is_fast: self.is_disk_fast(),
+            is_syncing: !consensus.is_synced(consensus.last_record()),
+        };
+        let slot = chains::propose(now, stamps.0.ballot, &mut batch, entry_bytes, state, consensus, clients);
+        consensus.time.on_write_proposed(now, slot, state);
+        self.batch_wait.on_proposed(now, slot, batch.writes(), disk);
+        clients.writes.on_proposed(slot, batch);
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::testing::{OWN, Parts, open_session};
+    use synod_proto::wire::Outcome;
+
+    fn stamps(proposer: &Proposer, parts: &Parts, leadership: &Leadership) -> Option<Stamps> {
+        proposer.next_stamps(&parts.state, &parts.consensus, &parts.clients, leadership)
+    }
+
+    #[test]
+    fn writes_that_wait_together_take_one_slot_and_are_answered_once_it_is_applied() {
+        let mut parts = Parts::leading();
+        let (mut proposer, leadership) =
+            (Proposer::new(&parts.settings), Leadership::new(Duration::ZERO, Duration::ZERO));
+        assert!(stamps(&proposer, &parts, &leadership).is_none(), "nothing waits");
+        (1..=3).for_each(|id| parts.queue(open_session(id)));
+        let quota = QuotaLimit::configured(u64::MAX);
+        let terms = BatchTerms {
+            stamps: stamps(&proposer, &parts, &leadership).unwrap(),
+            quota: (quota, OWN),
+            reply_room: ReplyRoom::new(quota),
+            rebuilt_bytes_max: usize::MAX,
+            entry_bytes: 1 << 20,
+        };
+        assert!(proposer.propose(
+            parts.now,
+            terms,
+            &parts.state,
+            &mut parts.consensus,
+            &mut parts.clients,
+            &mut parts.directives
+        ));
+        parts.sync();
+        assert!(parts.outcomes().is_empty());
+        assert_eq!(parts.apply(), 1);
+        assert!(matches!(parts.outcomes()[..], [Outcome::Done(_), Outcome::Done(_), Outcome::Done(_)]));
+    }
+
+    #[test]
+    fn a_transfer_holds_writes() {
+        let mut parts = Parts::leading();
+        let (proposer, mut leadership) =
+            (Proposer::new(&parts.settings), Leadership::new(Duration::ZERO, Duration::ZERO));
+        parts.queue(open_session(1));
+        assert!(stamps(&proposer, &parts, &leadership).is_some());
+        leadership.hand_over(parts.now, NodeId(2), None);
+        assert!(stamps(&proposer, &parts, &leadership).is_none());
+    }
+}

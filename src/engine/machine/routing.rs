@@ -1,0 +1,558 @@
+//! Which component gets each input, and in which order the components act after it.
+//!
+//! [`Machine::step`] hands each input to the components that it concerns. [`Machine::apply`] applies what is chosen; the loop
+//! calls it before the turn ends. The order of the calls in this file is the order of the directives.
+
+use super::adjustment::Adjustment;
+use super::admission::availability::Availability;
+use super::admission::memory::Memory;
+use super::applying::Step;
+use super::clients::{Requester, reply};
+use super::consensus::Consensus;
+use super::identity::{Origin, Weakness};
+use super::io::{Directive, Input};
+use super::log_time::Demand;
+use super::machine::Machine;
+use super::members::Decision;
+use super::proposer::BatchTerms;
+use super::refusals::not_done;
+use super::shutdown::Shutdown;
+use super::{members, requests, upgrade};
+use crate::kv::State;
+use std::time::Duration;
+use synod_paxos::message::HeartbeatId;
+use synod_paxos::time::{Boottime, Time};
+use synod_paxos::{EntryKind, Incarnation, Message, NodeId, Role};
+use synod_proto::kv::Author;
+use synod_proto::versions::Capability;
+use synod_proto::wire::body::BODY_BYTES_MAX;
+use synod_proto::wire::{Code, MembersRequest, Outcome, Record, Request, RequestOp, Served};
+
+impl Machine {
+    /// Changes one setting.
+    pub fn adjust(&mut self, adjustment: Adjustment) {
+        match adjustment {
+            Adjustment::Executor(executor) => self.clients.runner.set_executor(executor),
+            Adjustment::UnitBytes(bytes) => self.clients.runner.limits.bytes = bytes,
+            Adjustment::HistoryBytes(bytes) => {
+                self.capacity.history_limit = bytes;
+                self.fit_memory();
+            }
+            Adjustment::EntryBytes(bytes) => {
+                self.capacity.entry_bytes = bytes.min(BODY_BYTES_MAX);
+                self.clients.chain_bytes = self.capacity.entry_bytes.max(self.settings.batch_bytes);
+            }
+            Adjustment::ReplyRoomBytes(bytes) => self.capacity.limit_reply_room(bytes),
+            Adjustment::ByteScale(scale) => self.applier.work.byte_scale = scale.max(1),
+            Adjustment::NoHousekeeping => {
+                self.state.raise_version(self.settings.version);
+                self.consensus.time.has_barriers = false;
+            }
+            Adjustment::Basics(basics) => self.consensus.replica.set_basics(basics),
+        }
+    }
+
+    // The start.
+
+    /// Starts from the state of a snapshot, before any record is recovered.
+    pub fn restore(&mut self, state: State) {
+        self.consensus.restore(&state);
+        self.state = state;
+        self.fit_memory();
+    }
+
+    /// Recovers one record from the disk. Call it for all of them, in log order, before [`Machine::start`].
+    ///
+    /// # Errors
+    /// An entry that is chosen and cannot be applied: which, and why. The node must not start.
+    pub fn recover(&mut self, record: Record) -> Result<(), String> {
+        self.consensus.recover(record);
+        self.applier.replay(&mut self.state, &mut self.consensus, &mut self.clients.writes)
+    }
+
+    /// Sets the origin of the snapshot that the log continues. Called once, after the log is recovered.
+    ///
+    /// # Errors
+    /// The state is no part of the cluster whose roster is in the log. The node must not start.
+    pub fn begin_from(&mut self, origin: Origin) -> Result<(), String> {
+        let is_checked = self.settings.rules.match_data_to_cluster;
+        self.consensus.identity.begin_from(origin, is_checked)
+    }
+
+    /// Gives a directory without a roster another incarnation, before [`Machine::start`].
+    pub(crate) fn renew_incarnation(&mut self, incarnation: Incarnation) {
+        self.consensus.renew_incarnation(incarnation);
+    }
+
+    /// Begins to take part; call once, after the last record.
+    pub fn start(&mut self, now: Time, directives: &mut Vec<Directive>) {
+        self.standing.started = now;
+        self.consensus.end_recovery(now, &self.state, directives);
+        self.follow_configuration(now, directives);
+        self.consensus.start(now, &self.state, directives);
+        self.after_step(now, directives);
+    }
+
+    // Inputs.
+
+    /// Applies one input and adds what must follow. Never blocks, never fails; same seed and inputs, same directives.
+    pub fn step(&mut self, now: Time, input: Input, directives: &mut Vec<Directive>) {
+        if self.applier.is_halted() {
+            return;
+        }
+        let earlier = directives.len();
+        let Machine { consensus, state, clients, reports, watches, .. } = self;
+        match input {
+            // The request is only queued, so `after_step` can wait for the turn's `Gathered`.
+            Input::Client { id, request } => {
+                let author = clients.take_author(id);
+                return self.on_request(now, Requester::Client(id), request, author, directives);
+            }
+            Input::AuthorOfWrite { id, author } => return clients.expect_author(id, state.users().shortened(&author)),
+            Input::UserOfWrite { id, user } => return clients.expect_author(id, state.author(&format!("{user:x}"))),
+            Input::Forward { from, relay, request, heartbeat } => {
+                self.on_forward(now, (from, relay), (request, Author::NOBODY), heartbeat, directives);
+            }
+            Input::AuthoredForward { from, relay, request, heartbeat, author } => {
+                self.on_forward(now, (from, relay), (*request, author), heartbeat, directives);
+            }
+            Input::ForwardReply { from, relay, reply } => {
+                consensus.on_frame(from, true, state, directives);
+                clients.on_forward_reply((now, consensus.time.last_heartbeat()), (from, relay), reply, directives);
+            }
+            Input::Paxos { from, message } => self.on_message(now, from, true, message, directives),
+            Input::Answer { from, message } => self.on_message(now, from, false, message, directives),
+            Input::Hello { from, hello, dialled } => consensus.on_hello(from, &hello, dialled, state, directives),
+            Input::Excluded { hello } => {
+                consensus.identity.on_excluded(&hello);
+                if let Some((peer, weakness)) = consensus.identity.weakness_of(&hello) {
+                    reports.on_weakness(now, peer, weakness, consensus.replica.membership());
+                }
+            }
+            Input::NoTls { peer } => reports.on_weakness(now, peer, Weakness::NoTls, consensus.replica.membership()),
+            Input::Survey(survey) => self.init.on_survey(now, &survey, state, consensus, directives),
+            Input::Roster { from, founded, roster } => {
+                consensus.on_frame(from, true, state, directives);
+                consensus.on_roster(from, founded, &roster, state, directives);
+            }
+            Input::Progress { from, progress } => {
+                consensus.on_frame(from, true, state, directives);
+                if let Some(config) = &progress.config {
+                    consensus.on_announcement(now, from, config);
+                }
+                if reports.on_progress(now, from, progress, &mut consensus.replica) {
+                    self.capacity.note_reply_room(state, consensus, reports);
+                }
+            }
+            Input::Reached { peer, address } => consensus.identity.members.on_reached(peer, &address),
+            Input::LinkUp { peer } => {
+                consensus.on_link_up(peer, directives);
+                self.send_progress(now, directives);
+                self.consensus.resume_with(now, peer);
+                self.clients.on_link_up(now, peer, &self.consensus.agreement());
+            }
+            Input::LinkDown { peer } => {
+                consensus.identity.links.on_link_down(peer);
+                reports.on_link_down(peer);
+                clients.runner.pauses.on_pause(now, peer, Duration::ZERO, consensus);
+                clients.on_link_down(peer, &consensus.agreement(), directives);
+            }
+            Input::Died { peer } => {
+                consensus.replica.on_died(now, peer, &mut consensus.out);
+                clients.runner.pauses.on_pause(now, peer, Duration::ZERO, consensus);
+            }
+            Input::Gathered => self.on_gathered(now, directives),
+            Input::Synced { up_to } => consensus.on_synced(now, up_to, directives),
+            Input::Deadline => self.on_deadline(now, directives),
+            // Here too, `after_step` can wait for the turn's `Gathered`.
+            Input::Clock { clock, unix_ms } => return self.on_turn(now, clock, unix_ms, directives),
+            Input::FreeSpace { bytes } => consensus.on_free_space(now, bytes, self.settings.disk_reserve),
+            Input::FreeMemory { from, bytes, usage } if consensus.replica.membership().is_member(from) => {
+                return reports.note_free_memory(from, bytes, usage);
+            }
+            Input::FreeMemory { .. } => return,
+            Input::Memory(memory) => return self.on_memory(memory, directives),
+            Input::ChosenRead { to, first, entries } => {
+                consensus.replica.send_chosen(to, first, entries, &mut consensus.out)
+            }
+            Input::Reread { records, more } => consensus.on_reread(records, more),
+            Input::AcceptorDown => consensus.replica.fail_acceptor(&mut consensus.out),
+            Input::AcceptorUp => consensus.replica.restart_acceptor(&mut consensus.out),
+            Input::Duel { is_on } => consensus.replica.set_duel(now, is_on, &mut consensus.out),
+            Input::Corrupt => state.corrupt(),
+            Input::ClientGone { connection } => return watches.end_connection(connection),
+            Input::PinWatch { id } => return watches.pin(id),
+            Input::ForbidWatches { watches: forbidden } if self.settings.rules.permit_by_present_file => {
+                return watches.refuse(forbidden, &not_done(Code::Forbidden), directives);
+            }
+            Input::ForbidWatches { .. } => return,
+            Input::Shutdown => {
+                self.shutdown.get_or_insert_with(|| Shutdown::begin(now));
+                watches.shut_down(directives);
+            }
+        }
+        self.after_step(now, directives);
+        self.clients.split_long_replies(now, &mut directives[earlier..]);
+    }
+
+    /// A request that a peer forwards under its relay number.
+    fn on_forward(
+        &mut self,
+        now: Time,
+        (node, relay): (NodeId, u64),
+        (request, author): (Request, Author),
+        heartbeat: Option<HeartbeatId>,
+        directives: &mut Vec<Directive>,
+    ) {
+        let (Machine { consensus, state, clients, .. }, requester) = (&mut *self, Requester::Peer { node, relay });
+        consensus.on_frame(node, true, state, directives);
+        match requests::take_forwarded(now, node, request, heartbeat, state, consensus, clients) {
+            Ok(request) => self.on_request(now, requester, request, author, directives),
+            Err(outcome) => reply(requester, outcome, &consensus.agreement(), directives),
+        }
+    }
+
+    fn on_request(
+        &mut self,
+        now: Time,
+        requester: Requester,
+        mut request: Request,
+        author: Author,
+        directives: &mut Vec<Directive>,
+    ) {
+        let (mut agreement, is_ending) = (self.consensus.agreement(), self.is_ending());
+        let availability = Availability::of(&self.consensus, &self.state, is_ending);
+        match request.op {
+            RequestOp::Nodes => {
+                return reply(requester, Outcome::Done(Served::Nodes(self.node_list(now))), &agreement, directives);
+            }
+            RequestOp::ReplyPart { offset } => {
+                return reply(requester, self.clients.reply_part(now, requester, offset), &agreement, directives);
+            }
+            RequestOp::Watch { .. } | RequestOp::Unwatch { .. } => {
+                let (is_gapless, watches) = (self.settings.rules.watch_without_gaps, &mut self.watches);
+                return requests::on_watch(now, requester, request, is_gapless, &availability, watches, directives);
+            }
+            RequestOp::Init(_) => {
+                let Machine { init, state, consensus, .. } = self;
+                return init.on_request(now, (requester, request), is_ending, state, consensus, directives);
+            }
+            _ => {}
+        }
+        let checked = requests::check(&request, &availability, self.upgrade());
+        if let Err(refusal) = checked.and_then(|()| requests::resolve_date(&mut request, &self.state, &self.consensus))
+        {
+            return reply(requester, refusal, &agreement, directives);
+        }
+        match &request.op {
+            RequestOp::FinishUpgrade if agreement.role.keeps_clients() => {
+                self.finish_upgrade(now, requester, self.clients.deadline_of(now, &request), directives);
+            }
+            RequestOp::Members(asked) if members::is_answered_here(asked, &agreement) => {
+                self.on_members(now, requester, asked, self.clients.deadline_of(now, &request), directives);
+            }
+            op => {
+                let is_stale = op.is_stale_read();
+                agreement.heartbeat = self.consensus.time.last_heartbeat();
+                self.clients.on_request(now, requester, request, author, (&agreement, &self.state), directives);
+                if is_stale {
+                    self.read_path().answer_stale(now, directives);
+                }
+            }
+        }
+    }
+
+    /// The requester gets its reply once the version of this build is in force.
+    fn finish_upgrade(&mut self, now: Time, requester: Requester, deadline: Time, directives: &mut Vec<Directive>) {
+        let begun = self.upgrade().requested_version().and_then(|version| {
+            if let Some(version) = version {
+                upgrade::propose(now, version, &self.state, &mut self.consensus, &mut self.clients.writes);
+            }
+            self.clients.await_change(now, EntryKind::Version, requester, deadline)
+        });
+        if let Err(outcome) = begun {
+            reply(requester, outcome, &self.consensus.agreement(), directives);
+        }
+    }
+
+    /// The requester gets its reply at once, or when its entry is applied, or when leadership is handed over.
+    fn on_members(
+        &mut self,
+        now: Time,
+        requester: Requester,
+        request: &MembersRequest,
+        deadline: Time,
+        directives: &mut Vec<Directive>,
+    ) {
+        let begun = self.members(now).decide(request).and_then(|decision| match decision {
+            Decision::Propose(entry) => {
+                members::propose(now, entry, &mut self.consensus, &mut self.clients.writes);
+                self.clients.await_change(now, EntryKind::Config, requester, deadline)
+            }
+            Decision::HandOver(to) => {
+                self.leadership.hand_over(now, to, Some(requester));
+                Ok(())
+            }
+        });
+        if let Err(outcome) = begun {
+            reply(requester, outcome, &self.consensus.agreement(), directives);
+        }
+        let earlier = directives.len();
+        self.after_step(now, directives);
+        self.clients.split_long_replies(now, &mut directives[earlier..]);
+    }
+
+    /// A Paxos message. Some concern clients, before or instead of the replica.
+    fn on_message(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        dialled: bool,
+        message: Message,
+        directives: &mut Vec<Directive>,
+    ) {
+        let Machine { consensus, state, clients, .. } = self;
+        consensus.on_frame(from, dialled, state, directives);
+        let Some(is_of_configuration) = consensus.screen(now, from, &message) else { return };
+        match message {
+            Message::ReadPosition { ask, confirmation } => {
+                return self.read_path().on_index_request(from, ask, confirmation);
+            }
+            Message::ReadPositionAnswer { ask, chosen_upto, log_time, .. } => {
+                clients.reads.on_read_index(ask, chosen_upto, log_time);
+            }
+            Message::Pause { ms } => {
+                clients.runner.pauses.on_pause(now, from, Duration::from_millis(ms.into()), consensus)
+            }
+            _ => {}
+        }
+        consensus.on_message(now, from, message, is_of_configuration, state, directives);
+    }
+
+    fn on_memory(&mut self, memory: Memory, directives: &mut Vec<Directive>) {
+        directives.extend(self.capacity.measure(memory, &self.state).map(Directive::Note));
+        self.reports.note_free_memory(self.settings.node, memory.free_bytes(), self.state.usage());
+        self.fit_memory();
+        self.clients.limit_units(self.limits().unit_memories(), self.state.has(Capability::Chains));
+        self.capacity.note_reply_room(&self.state, &self.consensus, &self.reports);
+    }
+
+    /// Gives each component its share of the memory.
+    fn fit_memory(&mut self) {
+        let limit = self.capacity.fit_state(&mut self.state);
+        self.clients.writes.fit_memory(limit);
+        self.watches.memory_bytes = limit;
+    }
+
+    /// Continues from the state of a snapshot whose file is complete, durable and proven. Returns the replaced state,
+    /// to be freed.
+    pub fn install(&mut self, now: Time, state: State, directives: &mut Vec<Directive>) -> State {
+        let old = match self.snapshots().replace_state(now, state, directives) {
+            Ok(old) => old,
+            Err(unused) => return *unused,
+        };
+        self.fit_memory();
+        self.applier.on_replaced(&old);
+        self.follow_configuration(now, directives);
+        let earlier = directives.len();
+        self.after_step(now, directives);
+        self.clients.split_long_replies(now, &mut directives[earlier..]);
+        self.apply(now, directives); // entries after the snapshot that were chosen already
+        old
+    }
+
+    /// No record will become durable again, for this reason.
+    pub(crate) fn strand(&mut self, now: Time, reason: String, directives: &mut Vec<Directive>) {
+        self.consensus.strand(now, reason);
+        self.after_step(now, directives);
+    }
+
+    /// A sync of the log has taken this time.
+    pub(crate) fn note_sync_time(&mut self, took: Duration) {
+        self.proposer.sync_times.push(took);
+    }
+
+    // The turn.
+
+    /// A turn begins.
+    fn on_turn(&mut self, now: Time, clock: Boottime, unix_ms: u64, directives: &mut Vec<Directive>) {
+        let Machine { consensus, state, clients, reports, .. } = self;
+        consensus.on_clock(now, clock, unix_ms, state);
+        self.applier.on_clock();
+        if clients.runner.pauses.on_turn() {
+            clients.runner.pauses.announce(now, Duration::ZERO, consensus);
+            consensus.drain(state, directives);
+        }
+        reports.forget_lowered_quotas(now);
+        clients.on_turn(now, unix_ms);
+        state.on_turn(now);
+        clients.writes.large_replies.drop_released(state);
+        clients.limit_units(
+            self.capacity.limits(state, consensus, reports).unit_memories(),
+            state.has(Capability::Chains),
+        );
+        self.standing.on_turn(now, consensus, state);
+        consensus.note_log(now, state, directives);
+    }
+
+    /// The end of a turn's inputs: writes that arrived together are proposed together, and reads are confirmed
+    /// together.
+    fn on_gathered(&mut self, now: Time, directives: &mut Vec<Directive>) {
+        let role = self.consensus.replica.role();
+        if let Role::Leader(_) = role {
+            self.serve(now, directives);
+        } else if !role.keeps_clients() {
+            self.read_path().request_index(now, directives);
+        }
+        self.clients.runner.pauses.announce_wanted(now, &mut self.consensus);
+        self.consensus.replica.on_gathered(&mut self.consensus.out);
+        self.applier.work.on_gathered();
+    }
+
+    /// A leader confirms waiting reads and proposes waiting writes, once it has applied what earlier leaders left.
+    fn serve(&mut self, now: Time, directives: &mut Vec<Directive>) {
+        // The round begins first, so that votes for the batches count as answers to it.
+        self.read_path().begin_round(now);
+        if let Some(version) = self.upgrade().automatic_version() {
+            upgrade::propose(now, version, &self.state, &mut self.consensus, &mut self.clients.writes);
+        }
+        let Machine { consensus, state, clients, proposer, capacity, .. } = self;
+        proposer.update_wait(now, &consensus.replica, clients);
+        // One batch for each slot, as long as writes wait and the window has room.
+        while let Some(stamps) = proposer.next_stamps(state, consensus, clients, &self.leadership) {
+            let limits = capacity.limits(state, consensus, &self.reports);
+            clients.limit_units(limits.unit_memories(), state.has(Capability::Chains));
+            let terms = BatchTerms {
+                stamps,
+                quota: limits.quota_limit(),
+                reply_room: limits.reply_room(),
+                rebuilt_bytes_max: self.applier.work.batch_bytes(),
+                entry_bytes: capacity.entry_bytes,
+            };
+            if !proposer.propose(now, terms, state, consensus, clients, directives) {
+                return;
+            }
+        }
+    }
+
+    fn on_deadline(&mut self, now: Time, directives: &mut Vec<Directive>) {
+        if self.consensus.replica.deadline().is_some_and(|due| now >= due) {
+            self.consensus.replica.on_deadline(now, &mut self.consensus.out);
+            self.leadership.hand_over_if_slow(now, &mut self.consensus);
+        }
+        self.clients.on_deadline(now, &self.consensus.agreement(), directives);
+        if self.reports.deadline().is_some_and(|due| now >= due) {
+            self.send_progress(now, directives);
+            match self.members(now).pursue_targets(self.leadership.preference_wait(now)) {
+                Some(Decision::Propose(entry)) => {
+                    members::propose(now, entry, &mut self.consensus, &mut self.clients.writes)
+                }
+                Some(Decision::HandOver(to)) => self.leadership.hand_over(now, to, None),
+                None => {}
+            }
+        }
+    }
+
+    fn send_progress(&mut self, now: Time, directives: &mut Vec<Directive>) {
+        self.reports.send(now, &self.own_progress(now), &self.consensus.identity, directives);
+    }
+
+    /// Applies what is chosen, and replies to the clients that wait for it. This is not part of [`Machine::step`], so
+    /// that messages to other nodes can leave first.
+    pub fn apply(&mut self, now: Time, directives: &mut Vec<Directive>) {
+        let earlier = directives.len();
+        if self.has_to_apply() && self.apply_or_halt(now, directives) {
+            self.after_step(now, directives);
+        }
+        self.clients.split_long_replies(now, &mut directives[earlier..]);
+    }
+
+    /// Returns `false` if an entry cannot be applied: the node stops there.
+    fn apply_or_halt(&mut self, now: Time, directives: &mut Vec<Directive>) -> bool {
+        if !self.settings.rules.expire_by_log_time {
+            self.state.look_at_clock(now);
+        }
+        loop {
+            let Machine { applier, state, consensus, clients, capacity, .. } = self;
+            match applier.apply_next(now, capacity.entry_bytes, state, consensus, clients, directives) {
+                Step::Applied => {}
+                Step::ChangedMembers(batch) => {
+                    batch.answer_all(&self.members(now).outcome(), &self.consensus.agreement(), directives);
+                }
+                Step::Done => return !applier.is_halted(),
+            }
+            self.follow_configuration(now, directives);
+        }
+    }
+
+    fn follow_configuration(&mut self, now: Time, directives: &mut Vec<Directive>) {
+        if let Some(current) = self.consensus.follow_configuration(now, &self.state, directives) {
+            self.reports.keep_only(|node| current.member(node).is_some());
+            self.send_progress(now, directives);
+        }
+    }
+
+    /// Reports what was applied in this turn to the clients that watch it. `has_room`: whether a connection takes further
+    /// output.
+    pub fn report_changes(
+        &mut self,
+        now: Time,
+        has_room: &mut dyn FnMut(u64) -> bool,
+        directives: &mut Vec<Directive>,
+    ) {
+        let age = self.consensus.replica.age(now);
+        self.watches.prepare(&mut self.state);
+        self.watches.report(now, &self.state, age, has_room, directives);
+    }
+
+    /// See [`State::free_garbage`].
+    pub(crate) fn free_garbage(&mut self) -> bool {
+        self.state.free_garbage() | self.clients.free_garbage()
+    }
+
+    // After each step.
+
+    /// What follows from any step: messages whose records are durable leave, clients get their replies.
+    fn after_step(&mut self, now: Time, directives: &mut Vec<Directive>) {
+        self.consensus.after_input(now, &self.state, directives);
+        self.keep_time(now, directives);
+        if let Some(result) = self.leadership.advance(now, self.state.applied(), &mut self.consensus) {
+            let result = result.map(|()| self.members(now).outcome());
+            self.leadership.end(now, result, &mut self.consensus, directives);
+        }
+        self.standing.note_caught_up(&self.consensus, &self.state);
+        self.proposer.update_wait(now, &self.consensus.replica, &self.clients);
+        self.consensus.drain(&self.state, directives);
+        // A leader that steps down first replies to the writes that are chosen: otherwise their outcome would be
+        // unknown.
+        if self.consensus.replica.role() != self.clients.role() && !self.apply_or_halt(now, directives) {
+            return;
+        }
+        self.consensus.replica.check_digests(now, &mut self.consensus.out);
+        requests::follow_agreement(now, &self.consensus, &mut self.clients, &mut self.watches, directives);
+        self.read_path().answer(now, directives);
+        self.notices.update(now, &self.consensus.replica, &self.consensus.identity, directives);
+        if let Some(shutdown) = &mut self.shutdown {
+            shutdown.advance(now, &self.state, &mut self.consensus, &mut self.clients, directives);
+        }
+        self.consensus.drain(&self.state, directives);
+        self.consensus.replica.check();
+    }
+
+    /// A leader passes its barrier, serves the requests that have waited for that, and advances log time.
+    fn keep_time(&mut self, now: Time, directives: &mut Vec<Directive>) {
+        let was_serving = self.consensus.time.is_serving(&self.state);
+        let Consensus { time, replica, out, .. } = &mut self.consensus;
+        let note = time.pass_barrier(now, replica, &self.state, out);
+        directives.extend(note.map(Directive::Note));
+        if !self.consensus.time.is_serving(&self.state) {
+            return;
+        }
+        if !was_serving {
+            self.serve(now, directives);
+        }
+        let demand = Demand { has_writes: self.clients.waiting().writes > 0, is_awaited: self.clients.await_apply() };
+        let Consensus { time, replica, out, .. } = &mut self.consensus;
+        time.propose_noops(now, demand, replica, &self.state, out);
+    }
+}
