@@ -317,7 +317,7 @@ fn copies_from_before_the_founding_found_a_cluster_with_another_id() {
             copies.iter().for_each(|(id, copy)| cluster.set_directory(*id, copy.fork()));
             start_all(&mut cluster);
             put(&mut cluster, "new");
-            cluster.machine(FIRST).expect("it runs").cluster_id()
+            cluster.machine(FIRST).expect("it runs").identity().cluster_id()
         });
         assert_ne!(first, second, "seed {seed}");
         // The new incarnations are durable.
@@ -342,7 +342,7 @@ fn another_list_of_members_founds_no_second_cluster_from_a_directory() {
             }
             cluster.run_for(SETTLES);
             let machine = cluster.machine(FIRST).expect("it runs");
-            let keeps_members = !machine.is_founded() || machine.member_ids() == ids();
+            let keeps_members = !machine.identity().is_founded() || machine.consensus().member_ids() == ids();
             assert!(keeps_members && machine.replica().leader().is_none(), "{directory:?}, {listed} listed");
         }
     }
@@ -355,10 +355,11 @@ fn an_unfounded_node_with_a_roster_keeps_its_members() {
     let latency = Duration::from_millis(20);
     cluster.set_latency(latency, latency);
     cluster.ids().into_iter().for_each(|id| cluster.start(id));
-    let holds_roster = |cluster: &Scenario| cluster.machine(FIRST).is_some_and(|machine| machine.cluster_id() != 0);
+    let holds_roster =
+        |cluster: &Scenario| cluster.machine(FIRST).is_some_and(|machine| machine.identity().cluster_id() != 0);
     cluster.run_until(SETTLES, holds_roster).expect("it meets its peers");
     cluster.run_for(latency / 4); // until the roster is on its disk
-    assert!(!cluster.machine(FIRST).expect("it runs").is_founded());
+    assert!(!cluster.machine(FIRST).expect("it runs").identity().is_founded());
     let words = cluster.start_with_list(FIRST, 1).expect_err("it would found a cluster of one").text;
     assert!(words.contains("begun to found a cluster of nodes 1, 2, 3"), "{words}");
 }

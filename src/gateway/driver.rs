@@ -113,7 +113,7 @@ impl Driver<'_> {
             let is_denied = matches!(answer.outcome, Outcome::NotDone { code: Code::Forbidden, .. });
             let reply = Reply {
                 outcome: answer.outcome,
-                leader: machine.filter(|_| !is_denied).and_then(Machine::leader_hint),
+                leader: machine.filter(|_| !is_denied).and_then(|machine| machine.consensus().leader_hint()),
             };
             if answer.is_watch {
                 let (id, now) = (self.context.request_id(answer.request), self.context.now);

@@ -370,9 +370,9 @@ impl Gateway {
     /// Does what is due, once in each turn, after connections were read.
     pub fn on_turn(&mut self, node: &Node<'_>, now: Time) {
         self.watch_waits_at = None;
-        self.shared.service_clock = node.machine.service_clock();
+        self.shared.service_clock = node.machine.clients().service_clock();
         self.shared.queries.commands_in_turn = 0;
-        self.shared.redis.shared.scripts.memory_bytes = node.machine.memory().map(|memory| memory.limit);
+        self.shared.redis.shared.scripts.memory_bytes = node.machine.limits().memory().map(|memory| memory.limit);
         for (port, is_open) in protocols::open_ports(&mut self.shared, node.machine, now) {
             self.keep_port(port, is_open, now);
         }

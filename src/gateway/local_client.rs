@@ -46,7 +46,7 @@ pub(crate) struct ClusterView {
     /// The version of the protocol in force.
     pub(crate) version: u16,
     pub(crate) log_time: LogTime,
-    /// See [`Machine::are_replies_crowded`].
+    /// See [`synod_engine::machine::Limits::are_replies_crowded`].
     pub(crate) are_replies_crowded: bool,
     /// When this was so, by the service clock.
     pub(crate) at: Time,
@@ -56,11 +56,11 @@ impl ClusterView {
     /// What `machine` knows at `now`.
     pub(crate) fn of(machine: &Machine, now: Time) -> ClusterView {
         ClusterView {
-            id: machine.cluster_id(),
+            id: machine.identity().cluster_id(),
             version: machine.state().version(),
             log_time: machine.log_time(now),
-            are_replies_crowded: machine.are_replies_crowded(),
-            at: machine.service_clock().read(now),
+            are_replies_crowded: machine.limits().are_replies_crowded(),
+            at: machine.clients().service_clock().read(now),
         }
     }
 }

@@ -53,7 +53,7 @@ pub enum StartError {
 
 /// A node above its quota starts all the same, so that keys can be deleted.
 fn log_quota(machine: &Machine) {
-    let quota = machine.quota();
+    let quota = machine.limits().quota();
     let (used, own) = (round_size(quota.usage), round_size(quota.own));
     match quota.usage > quota.own {
         true => log::warn!("the data takes {used}, above the memory quota of {own}: delete keys, or raise --quota"),
@@ -242,7 +242,7 @@ fn open_directory(config: &Config, seed: u64, history_bytes: usize) -> Result<Tu
         identity.start().counter
     );
     let machine = turn.machine();
-    let snapshot = match machine.restored() {
+    let snapshot = match machine.consensus().restored() {
         Slot::ZERO => "no snapshot".into(),
         slot => format!("the snapshot of slot {slot}"),
     };

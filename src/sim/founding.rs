@@ -171,8 +171,8 @@ impl Run {
     /// Checks the stores that nodes have joined since the last call.
     fn check(&mut self) -> Result<(), Violation> {
         for node in 0..self.stores.len() {
-            let machine = self.world.cluster.nodes[node].machine().filter(|machine| machine.is_founded());
-            let Some(id) = machine.map(|machine| machine.cluster_id()) else {
+            let machine = self.world.cluster.nodes[node].machine().filter(|machine| machine.identity().is_founded());
+            let Some(id) = machine.map(|machine| machine.identity().cluster_id()) else {
                 continue;
             };
             if self.stores[node] != Some(id) {

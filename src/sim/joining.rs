@@ -31,7 +31,7 @@ pub(super) struct InitCommand {
 
 /// What a node's HELLO contributes to a roster, while it runs.
 pub(super) fn entry_of(node: &SimNode) -> Option<RosterEntry> {
-    let HelloKind::Node(own) = node.machine()?.hello_to(None).kind else {
+    let HelloKind::Node(own) = node.machine()?.identity().hello_to(None).kind else {
         return None;
     };
     Some(RosterEntry { node: own.node, incarnation: own.incarnation, base: own.base })

@@ -29,7 +29,7 @@ impl LateWrites {
 
     /// The node has read all input. `local`: its clock.
     pub(super) fn on_all_read(&mut self, machine: &Machine, local: Time) {
-        self.paused = machine.service_clock().paused(local);
+        self.paused = machine.clients().service_clock().paused(local);
     }
 
     /// The gateway has made a request of bytes that arrived `age` ago.
@@ -53,7 +53,7 @@ impl LateWrites {
             }
             _ => request.deadline_ms.into(),
         });
-        let paused = machine.service_clock().paused(local).saturating_sub(self.paused);
+        let paused = machine.clients().service_clock().paused(local).saturating_sub(self.paused);
         // The node's clock may run slow by an eighth.
         if (age - age / 8).saturating_sub(paused) + limit <= timeout + ALLOWANCE {
             return Ok(());

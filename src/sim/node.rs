@@ -285,7 +285,7 @@ impl SimNode {
         } else {
             shared.transcript.event(now, Host::of(self.id), found);
         }
-        let base = turn.machine().restored();
+        let base = turn.machine().consensus().restored();
         if !self.has_foreign_data {
             let checks = shared.checks.borrow();
             checks.unless_ignored(checks.check_snapshot_slot(self.id, base))?;
@@ -341,7 +341,8 @@ impl SimNode {
         process.env.is_fetching = process.env.heap.is_some() && process.turn.storage_status().fetch.is_some();
         let ran = process.turn.run(&mut process.env);
         process.env.syncs.check_untouched(self.id)?;
-        let (worked, clock) = (std::mem::take(&mut process.env.worked), process.turn.machine().service_clock());
+        let (worked, clock) =
+            (std::mem::take(&mut process.env.worked), process.turn.machine().clients().service_clock());
         let is_announced = clock.paused(Time(u64::MAX)) > clock.paused(self.clock.at(now));
         if !std::mem::replace(&mut self.may_pause, is_announced) && worked > UNANNOUNCED_WORK_MAX {
             let text = format!("{} works for {worked:?} in one turn, and has announced no pause", self.id);
@@ -376,7 +377,7 @@ impl SimNode {
             Err(fatal) => Some(Err(fatal)),
         };
         self.busy_until = process.env.now;
-        self.was_founded |= process.turn.machine().is_founded();
+        self.was_founded |= process.turn.machine().identity().is_founded();
         let stranded_by = self.process.as_ref().and_then(|process| process.turn.stranded_by());
         if let Some(fatal) = stranded_by {
             return self.exit_of(fatal).map(Some); // its operator restarts it at once

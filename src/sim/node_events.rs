@@ -90,7 +90,7 @@ impl Cluster {
         }
         self.arm_stop_in_install(node);
         // A restored backup makes no claim about this cluster's log until its node joins.
-        let is_apart = |machine: &&Machine| self.nodes[node].has_foreign_data && !machine.is_founded();
+        let is_apart = |machine: &&Machine| self.nodes[node].has_foreign_data && !machine.identity().is_founded();
         if let Some(machine) = self.nodes[node].machine().filter(|machine| !is_apart(machine)) {
             let checked = self.shared.checks.borrow_mut().check_node(self.nodes[node].id, machine);
             self.shared.checks.borrow().unless_ignored(checked)?;

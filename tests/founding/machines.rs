@@ -179,7 +179,7 @@ impl Node {
 
     /// What a probe or `synod init` sees.
     pub(super) fn hello(&self) -> Hello {
-        self.machine.hello_to(None)
+        self.machine.identity().hello_to(None)
     }
 
     pub(super) fn entry(&self) -> RosterEntry {
@@ -189,7 +189,7 @@ impl Node {
 
     /// The id of the cluster that it is founded with.
     pub(super) fn store(&self) -> Option<u64> {
-        self.machine.is_founded().then(|| self.machine.cluster_id())
+        self.machine.identity().is_founded().then(|| self.machine.identity().cluster_id())
     }
 
     /// The rosters on its disk, oldest first.
@@ -203,7 +203,7 @@ impl Node {
 
     /// What it tells its peers, whom it dials, which confirmations it lacks, and what it has written.
     pub(super) fn fingerprint(&self) -> String {
-        let hellos = [1, 2, 3].map(|peer| self.machine.hello_to(Some(NodeId(peer))));
+        let hellos = [1, 2, 3].map(|peer| self.machine.identity().hello_to(Some(NodeId(peer))));
         let (dialled, status) = (self.machine.identity().dial_list().keys(), self.machine.status(NOW));
         let disk = (self.rosters(), &self.written[self.synced..]);
         format!("{:?}", (hellos, dialled, status.waits_for, status.voter_reason, disk, &self.waiting))

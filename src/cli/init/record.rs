@@ -126,7 +126,7 @@ mod tests {
     /// Unfounded nodes that hold the rosters with these ids; 0: none.
     fn holding(ids: &[u64]) -> Vec<Hello> {
         let hello = |cluster_id: &u64| {
-            let mut hello = Machine::new(Settings::new(NodeId(1), Vec::new())).hello_to(None);
+            let mut hello = Machine::new(Settings::new(NodeId(1), Vec::new())).identity().hello_to(None);
             if let (HelloKind::Node(own), 1..) = (&mut hello.kind, cluster_id) {
                 own.roster =
                     vec![RosterEntry { node: own.node, incarnation: own.incarnation, base: own.base }; ids.len()];

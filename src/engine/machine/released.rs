@@ -21,7 +21,9 @@ use synod_paxos::{Incarnation, NodeId, Slot};
 use synod_proto::wire::hello::RedisAddresses;
 use synod_proto::wire::{Hello, MembersView};
 
+// Only the project's own lints see the deprecation.
 #[allow(missing_docs, reason = "each method is documented at its home")]
+#[cfg_attr(clippy, deprecated = "call what it forwards to")]
 impl Machine {
     pub fn leader_hint(&self) -> Option<(NodeId, Arc<str>)> {
         self.consensus().leader_hint()

@@ -32,7 +32,7 @@ impl Readiness {
     pub fn of(machine: &Machine, status: &Status, now: Time) -> Readiness {
         let is_ending = machine.is_ending();
         let obstacle = machine.write_obstacle(now);
-        let join_obstacle = machine.join_obstacle(now);
+        let join_obstacle = machine.standing().join_obstacle(now, machine.consensus(), machine.state());
         let quorum = machine.replica().membership().quorum();
         Readiness {
             alive: Part {

@@ -20,7 +20,7 @@ const SHOWN_BYTES: usize = 48;
 
 /// The last `count` entries that the node has in memory. Without `shows_values`, writes name only their keys.
 pub(crate) fn newest(machine: &Machine, count: usize, shows_values: bool) -> Value {
-    let from = machine.last_slot().0.saturating_sub(count as u64) + 1;
+    let from = machine.consensus().last_slot().0.saturating_sub(count as u64) + 1;
     let slots = machine.slots(Slot(from), count);
     let mut rows = Vec::new();
     let mut bytes = 0;

@@ -371,7 +371,7 @@ fn prepare(commands: &session::Session, context: &mut Context<'_>, node: &Node<'
 }
 
 pub(crate) fn observe(shared: &mut Shared, node: &Node<'_>, now: Time) {
-    shared.service_clock = node.machine.service_clock();
+    shared.service_clock = node.machine.clients().service_clock();
     let clients = shared.redis_connections();
     shared.redis.observe(&shared.config, node.machine, clients, now);
 }

@@ -57,14 +57,14 @@ impl RedisPort {
         let (state, facts) = (machine.state(), &mut self.facts);
         self.cluster = ClusterView::of(machine, now);
         self.position = Position::of(state);
-        self.version = machine.cluster_version();
+        self.version = machine.upgrade().cluster_version();
         (facts.node, facts.nodes) = (config.node.0, machine.replica().membership().voters().len());
         facts.uptime = now.since(Time::ZERO);
         facts.clients = (clients, config.max_connections);
         facts.memory_bytes = (state.usage(), state.usage().max(facts.memory_bytes.1));
         self.shared.key_counts = *state.key_counts();
-        facts.expired_keys = machine.expired_keys();
-        facts.has_leader = machine.leader_hint().is_some();
+        facts.expired_keys = machine.applier().expired_keys(machine.state());
+        facts.has_leader = machine.consensus().leader_hint().is_some();
         facts.has_had_leader |= facts.has_leader;
     }
 
@@ -77,7 +77,7 @@ impl RedisPort {
         if !is_on || !is_due {
             return None;
         }
-        let has_leader = machine.has_quorum(now);
+        let has_leader = machine.consensus().has_quorum(now);
         self.facts.has_had_leader |= has_leader;
         self.next_look = now + LOOK_EVERY;
         self.leaderless_since = self.leaderless_since.or(Some(now)).filter(|_| !has_leader);
@@ -85,7 +85,7 @@ impl RedisPort {
         let leaderless = self.leaderless_since.map_or(Duration::ZERO, |since| now.since(since));
         let is_past = |limit: Duration| leaderless >= limit.max(self.shared.timeout());
         let (is_lost, is_cut_off) = (is_past(REDIS_LEADERLESS_MAX), is_past(SUBSCRIBER_LEADERLESS_MAX));
-        let is_lagging = machine.is_lagging();
+        let is_lagging = machine.standing().is_lagging();
         if is_ending {
             self.shared.end_subscriptions("this node is shutting down");
         } else if is_cut_off {
@@ -96,13 +96,13 @@ impl RedisPort {
         self.update_figures(machine, now);
         let places = places(machine, config.node);
         // A leader that was killed still counts as heard for a moment, but its connection is gone.
-        let leader = machine.leader_hint().map(|(leader, _)| leader.0);
+        let leader = machine.consensus().leader_hint().map(|(leader, _)| leader.0);
         let is_connected = |leader: &u16| places.iter().any(|place| place.node == *leader && place.is_connected);
         let leader = leader.filter(|_| has_leader).filter(is_connected);
         self.view = View {
             service: config.cluster_name.clone(),
             is_voter: machine.replica().membership().contains(config.node),
-            is_serving: !is_lost && !is_lagging && !is_ending && machine.is_member(),
+            is_serving: !is_lost && !is_lagging && !is_ending && machine.identity().is_member(),
             // The others also have a leader after this node has ended.
             has_leader: leader.is_some() || is_ending,
             leader: leader.or(self.view.leader),
@@ -128,7 +128,7 @@ impl RedisPort {
 
     /// The figures of INFO that cost too much for every command.
     fn update_figures(&mut self, machine: &Machine, now: Time) {
-        let (quota, _) = machine.quota().lowest;
+        let (quota, _) = machine.limits().quota().lowest;
         self.facts.quota_bytes = if quota == Quota::NONE.bytes { 0 } else { quota };
         let ((since, before), commands) = (self.sample, self.shared.counts.commands);
         if now.since(since) >= Duration::from_secs(1) {
@@ -140,7 +140,7 @@ impl RedisPort {
 
 /// The voters, beginning with this node if it is one.
 fn places(machine: &Machine, own: NodeId) -> Vec<Place> {
-    let members = machine.redis_addresses().map(|(node, addresses, is_connected)| Place {
+    let members = machine.consensus().redis_addresses().map(|(node, addresses, is_connected)| Place {
         node: node.0,
         is_connected,
         addresses: addresses.clone(),

@@ -39,7 +39,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use synod_engine::input::TurnInput;
 use synod_engine::kv::SessionRef;
-use synod_engine::machine::{Directive as Effect, Input, Machine, Note, Settings};
+use synod_engine::machine::{Adjustment, Directive as Effect, Input, Machine, Note, Settings};
 use synod_engine::snapshots::transfer::{Remote, SnapshotTransfer};
 use synod_engine::storage::Files;
 use synod_engine::storage::sim::SimDisk;
@@ -241,13 +241,13 @@ impl Stage {
         }
         node.settings.start = next;
         let mut machine = Machine::new(node.settings.clone());
-        machine.set_executor(Box::<synod_redis::Executor>::default());
-        machine.set_basics(self.basics);
+        machine.adjust(Adjustment::Executor(Box::<synod_redis::Executor>::default()));
+        machine.adjust(Adjustment::Basics(self.basics));
         if self.is_plain {
-            machine.omit_housekeeping();
+            machine.adjust(Adjustment::NoHousekeeping);
         }
         if let Some(bytes) = self.entry_bytes {
-            machine.set_entry_bytes(bytes);
+            machine.adjust(Adjustment::EntryBytes(bytes));
         }
         if let Some(state) = self.restored(id)? {
             machine.restore(state);

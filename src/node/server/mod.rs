@@ -322,7 +322,7 @@ impl Server {
     fn poll_and_read_peers(&mut self, machine: &Machine, wait: Option<Duration>) -> io::Result<()> {
         self.measure_turn();
         let began = self.time();
-        let is_complete = self.poll_all(wait, machine.awaits_few_reads_only())?;
+        let is_complete = self.poll_all(wait, machine.clients().await_few_reads_only())?;
         let now = self.clock;
         self.awake_since = Some(now);
         self.gateway.after_poll(now, unix_us());
@@ -349,7 +349,7 @@ impl Server {
     fn should_answer_first(&self, machine: &Machine) -> bool {
         self.ready_clients.len() >= POSTPONED_CLIENTS_MIN
             && !self.inputs.is_empty()
-            && machine.has_proposed_writes()
+            && machine.clients().has_proposed_writes()
             && [self.timers.next(), self.gateway.deadline()].into_iter().flatten().all(|at| at > self.clock)
     }
 

@@ -91,10 +91,10 @@ impl Checks {
     /// A founded node waits for leases of the same length forever, whatever its option says, because it may have
     /// granted some.
     fn check_lease_length(&mut self, node: NodeId, machine: &Machine) -> CheckResult {
-        if !machine.is_founded() {
+        if !machine.identity().is_founded() {
             return Ok(());
         }
-        let length = machine.read_leases().length;
+        let length = machine.consensus().read_leases().length;
         let known = *self.disk_mut(node).lease.get_or_insert(length);
         if length == known {
             return Ok(());

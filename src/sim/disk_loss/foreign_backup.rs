@@ -77,7 +77,7 @@ pub(crate) fn greet_from_foreign_replica(cluster: &mut Cluster, node: usize, see
     let is_due = cluster.options.faults.has(Fault::ForeignDirectory)
         && cluster.shared.checks.borrow().has_lost_state(id)
         && rng.bool();
-    let machine = cluster.nodes[node].machine().filter(|machine| is_due && !machine.is_founded());
+    let machine = cluster.nodes[node].machine().filter(|machine| is_due && !machine.identity().is_founded());
     let (Some(machine), &[voter, replica, ..]) = (machine, others.as_slice()) else {
         return Ok(());
     };
@@ -87,7 +87,7 @@ pub(crate) fn greet_from_foreign_replica(cluster: &mut Cluster, node: usize, see
     };
     let incarnation = Incarnation { generation: 1, token: rng.u64(..) };
     let entry = |node| RosterEntry { node, incarnation, base: Base::default() };
-    let mut hello = machine.hello_to(None);
+    let mut hello = machine.identity().hello_to(None);
     let HelloKind::Node(peer) = &mut hello.kind else { unreachable!("it is of a node") };
     (peer.node, peer.incarnation, peer.founded, peer.base) = (replica, incarnation, true, Base::default());
     (peer.receiver, peer.remembered) = (Some(id), Some((incarnation, Start::default())));

@@ -254,7 +254,7 @@ impl Interpreter {
     /// Begins a data command.
     fn begin(&mut self, context: &mut Context<'_>, node: &Node<'_>, mut command: DataCommand) {
         command.name_lease(|| context.shared.random_id() as u64);
-        let (task, form) = match task_of(command, node.machine.cluster_id()) {
+        let (task, form) = match task_of(command, node.machine.identity().cluster_id()) {
             Ok(task) => task,
             Err(error) => return self.refuse(&error),
         };

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use std::path::Path;
 use synod_command::render::quote;
 use synod_engine::connections::Peer;
-use synod_engine::machine::{SlotView, Status};
+use synod_engine::machine::{SlotView, Status, idle_sessions};
 use synod_engine::storage;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Slot};
@@ -101,7 +101,7 @@ pub(super) fn ballots(node: &Node<'_>) -> Value {
 
 pub(super) fn slots(node: &Node<'_>, from: Option<u64>, count: usize) -> Value {
     let machine = node.machine;
-    let last = machine.last_slot();
+    let last = machine.consensus().last_slot();
     let newest = last.0.saturating_sub(count as u64) + 1;
     let rows = machine.slots(Slot(from.unwrap_or(newest)), count);
     json!({
@@ -157,7 +157,7 @@ pub(super) fn digests(node: &Node<'_>, from: Option<u64>, count: usize) -> Value
 }
 
 pub(super) fn sessions(node: &Node<'_>, count: usize) -> Value {
-    let rows = node.machine.sessions().take(count).map(|(view, idle_ms)| {
+    let rows = idle_sessions(node.machine.state()).take(count).map(|(view, idle_ms)| {
         json!({
             "id": id_name(view.session.id),
             "opened": view.session.opened.0,
@@ -245,7 +245,7 @@ pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
         "queue_bytes": config.queue_bytes,
         "buffer_bytes": config.buffer_bytes,
         "cache_bytes": config.cache_bytes,
-        "history_bytes": node.machine.history_limit(),
+        "history_bytes": node.machine.limits().history_limit(),
         "allow_faults": config.allow_faults,
         "acceptor_failures": config.acceptor_failures.map(|spec| spec.to_string()),
     })

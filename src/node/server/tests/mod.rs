@@ -147,7 +147,7 @@ impl OneNode {
 
     /// The HELLO of another node of the cluster, before it has met any node.
     fn hello_of(&self, id: u16) -> Hello {
-        let mut hello = self.ask(|node| node.machine().hello_to(None));
+        let mut hello = self.ask(|node| node.machine().identity().hello_to(None));
         if let HelloKind::Node(own) = &mut hello.kind {
             own.node = NodeId(id);
             own.incarnation.token ^= 1;
