@@ -77,5 +77,5 @@ fn the_released_setters_still_give_a_node_the_flags_that_its_config_lacks() {
     let shown = shown_config(&mut node);
     let names = ["history_bytes", "join", "redis_timeout", "redis_bytes"];
     assert_eq!(json!(names.map(|name| &shown[name])), json!([4096, [own], "7s", 5 << 20]), "{shown}");
-    assert_eq!(node.machine().unit_bytes(), 5 << 20);
+    assert_eq!(node.machine().clients().unit_bytes(), 5 << 20);
 }
