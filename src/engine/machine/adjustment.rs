@@ -14,7 +14,7 @@ pub enum Adjustment {
     HistoryBytes(usize),
     /// Every batch above this size is cut into a chain, once the version in force allows that. For tests.
     EntryBytes(usize),
-    /// The room for kept replies, smaller than any quota would make it. For tests.
+    /// Caps the space for cached replies, below what any quota would allow. For tests.
     ReplyRoomBytes(u64),
     /// Copying one byte counts as much work as copying this many. For tests.
     ByteScale(u64),

@@ -145,7 +145,8 @@ impl Applier {
         let whole = batch.as_ref().unwrap_or(&entry);
         let (stamp, content) = translate::content(slot, whole, self.version_max)?;
         if let Some(length) = self.pause_for_copying(content.commands(), state) {
-            // The pause of a large chain has then served only to join its parts, so this one is longer by as much.
+            // If this entry completes a large chain, the chain's pause is used up by joining its parts. The next
+            // attempt asks for that time again, so the new pause must cover both.
             let length = length + chains::pause_for(whole.body.len(), entry_bytes).unwrap_or_default();
             if !clients.runner.pauses.ask(length) {
                 return Ok(self.pause(&consensus.replica));

@@ -19,7 +19,7 @@ use synod_paxos::membership::MEMBERS_MAX;
 pub struct Bounded {
     /// Name for messages.
     pub what: &'static str,
-    /// Present size.
+    /// Current size.
     pub held: usize,
     /// Bound.
     pub most: usize,
@@ -32,7 +32,8 @@ pub(super) fn sizes(settings: &Settings, state: &State, consensus: &Consensus, c
     // All slots that phase 1 finds are open at once, also beyond the window. An acceptor limits their number.
     let open = window.saturating_add(AHEAD_SLOTS_MAX);
     let (open_slots, _) = consensus.replica.open_size();
-    // A change of version or members does not wait for room in the window, which may always be full under load.
+    // A change of version or members may exceed the window by one batch, because under load the window may always be
+    // full.
     let batches = window.saturating_add(usize::from(
         clients.writes.awaits(EntryKind::Version) || clients.writes.awaits(EntryKind::Config),
     ));

@@ -124,8 +124,8 @@ pub enum Input {
         /// Whether the log has further records: the machine requests the next part.
         more: bool,
     },
-    /// The clock that counts suspension, read after all input of this turn. First in each turn: log time, leases and the
-    /// age of stale reads are counted by it.
+    /// A reading of the clock that keeps running while the computer is suspended, taken after all input of this turn
+    /// has arrived. It is the first input of each turn. Log time, leases and the age of stale reads are measured by it.
     Clock {
         clock: Boottime,
         /// Unix time in milliseconds. Expiry dates and downtime depend on that of a majority.
@@ -318,7 +318,7 @@ pub struct Settings {
     pub seed: u64,
     /// Longest pause between two messages of a leader.
     pub heartbeat: Duration,
-    /// Time between two PROGRESS reports: that between two heartbeats. A simulation may give a longer one.
+    /// Time between two PROGRESS reports, normally the heartbeat interval. A simulation may use a longer one.
     pub progress_every: Duration,
     /// Shortest silence after which a leader counts as lost. The deadline is drawn between one and two of these.
     pub election_timeout: Duration,
@@ -343,15 +343,15 @@ pub struct Settings {
     pub prefer_after: Duration,
     /// A sync below this time costs less than handing it to another thread and back, and barely delays other work.
     pub fast_sync: Duration,
-    /// Most slots that are proposed and not yet chosen.
+    /// Maximum number of slots that are proposed and not yet chosen.
     pub window_slots: u64,
-    /// Most bytes of the entries in them. One entry is always allowed.
+    /// Maximum size in bytes of the entries in them. One entry is always allowed.
     pub window_bytes: usize,
-    /// Most bytes of commands in a batch. One command always fits.
+    /// Maximum size in bytes of commands in a batch. One command always fits.
     pub batch_bytes: usize,
-    /// Most requests that wait: writes, reads and forwarded requests each.
+    /// Maximum number of requests that wait: writes, reads and forwarded requests each.
     pub queue_requests: usize,
-    /// Most bytes of the writes that wait, and of the forwarded requests.
+    /// Maximum size in bytes of the writes that wait, and of the forwarded requests.
     pub queue_bytes: usize,
     /// Free space on the disk below which this node accepts no new entries, bytes.
     pub disk_reserve: u64,
@@ -361,10 +361,10 @@ pub struct Settings {
     pub unit_steps: u64,
     /// [`OVERLAY_BYTES`]. A simulation may give a smaller limit.
     pub overlay_bytes: usize,
-    /// Most bytes of applied entries in memory, for peers that catch up.
+    /// Maximum size in bytes of applied entries in memory, for peers that catch up.
     pub cache_bytes: usize,
-    /// Most bytes of entries in one part of a promise, and in one message to a peer that catches up. One entry always
-    /// fits.
+    /// Maximum size in bytes of entries in one part of a promise, and in one message to a peer that catches up. One
+    /// entry always fits.
     pub part_bytes: usize,
     /// With this many bytes of records and claims waiting for the disk, the node takes on no further entries.
     pub backlog_bytes: usize,
@@ -377,7 +377,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The age limit of forwarded writes, queued writes and wall clock readings, and the downtime that is never counted.
+    /// The maximum age of a forwarded write, a queued write and a wall clock reading. This much of any downtime is also
+    /// not counted towards TTLs.
     pub(super) fn time_slack(&self) -> Duration {
         Duration::from_secs(1).max(3 * self.election_timeout)
     }

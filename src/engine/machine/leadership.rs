@@ -29,7 +29,7 @@ pub(super) struct Leadership {
     election_timeout: Duration,
 }
 
-/// The backoff of transfers that nobody has requested.
+/// The backoff of transfers that no client has requested.
 #[derive(Debug)]
 struct Attempts {
     wait_min: Duration,
@@ -157,7 +157,7 @@ impl Attempts {
         Attempts { wait_min, last: None }
     }
 
-    /// The present wait; `None`: it has not passed since the last attempt.
+    /// The current wait; `None`: it has not passed since the last attempt.
     fn wait(&self, now: Time) -> Option<Duration> {
         match self.last.filter(|(at, _)| now.since(*at) < ATTEMPTS_FORGOTTEN_AFTER) {
             Some((at, wait)) => (now.since(at) >= wait).then_some(wait),

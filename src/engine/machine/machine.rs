@@ -123,7 +123,7 @@ impl Machine {
         self.capacity.limits(&self.state, &self.consensus, &self.reports)
     }
 
-    /// The version of the protocol in force, and the way to a newer one.
+    /// The protocol version in force, and what prevents an upgrade to a newer one.
     pub fn upgrade(&self) -> Upgrade<'_> {
         Upgrade::of(&self.settings, &self.consensus, &self.state, &self.clients.writes)
     }
@@ -238,7 +238,7 @@ impl Machine {
         self.applier.has_to_apply(&self.consensus.replica)
     }
 
-    /// Whether writes wait that no further input is needed for: the window has had room again since the last turn
+    /// Whether queued writes can be proposed without further input, as when the window has opened since the last turn
     /// proposed.
     pub(crate) fn has_writes_to_propose(&self) -> bool {
         self.proposer.next_stamps(&self.state, &self.consensus, &self.clients, &self.leadership).is_some()

@@ -156,7 +156,8 @@ impl Pauses {
         let (identity, members) = (&consensus.identity, consensus.replica.membership());
         let understands = |peer: &NodeId| !members.contains(*peer) || identity.both_know(*peer, FEATURE_PAUSE);
         if let Some(length) = self.on_gathered(|| identity.links.connected().iter().all(understands)) {
-            // For an older build, the heartbeat at least begins a whole election timeout.
+            // An older build does not understand the announcement, but a heartbeat at least restarts its election
+            // timer.
             consensus.replica.begin_round(now, &mut consensus.out);
             self.announce(now, length, consensus);
         }

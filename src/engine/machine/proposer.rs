@@ -85,7 +85,7 @@ impl Proposer {
             return None;
         }
         let agreement = consensus.agreement();
-        // `changes-name-their-author`: a batch behind the upgrade must have the format of the new version.
+        // `changes-name-their-author`: a batch after the upgrade must have the format of the new version.
         let is_upgrading = clients.writes.awaits(EntryKind::Version) && Capability::Details.is_in(self.version_max);
         let is_held = is_upgrading
             || self.next_batch_at(clients).is_some()

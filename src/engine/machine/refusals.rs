@@ -8,7 +8,7 @@ use synod_proto::wire::{Code, Outcome, RefusalCause, Request};
 pub(super) const WRONG_TYPE: &str =
     "a key holds a collection, such as a list or a hash: read it through the Redis port";
 
-/// Refuses, without further words.
+/// A refusal without a detail message.
 pub(super) fn not_done(code: Code) -> Outcome {
     refuse(code, String::new())
 }
@@ -40,7 +40,7 @@ pub(super) fn refuse(code: Code, detail: String) -> Outcome {
     Outcome::NotDone { code, retry_after_ms: retry_after_ms(code), detail }
 }
 
-/// How long a client should wait before it tries again; 0: no longer than it likes.
+/// How long a client should wait before it retries, milliseconds; 0: the client decides.
 fn retry_after_ms(code: Code) -> u32 {
     match code {
         Code::Busy => 20,

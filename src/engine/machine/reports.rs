@@ -155,13 +155,13 @@ impl Reports {
         }
     }
 
-    /// What a peer lacks, as long as each dial finds that again.
+    /// The security that a peer lacks, if a recent dial has found it lacking.
     pub(super) fn weakness(&self, peer: NodeId, now: Time) -> Option<Weakness> {
         let (at, weakness) = *self.weaknesses.get(&peer)?;
         (now.since(at) < 2 * DIAL_BACKOFF_MAX).then_some(weakness)
     }
 
-    /// The next process there may have restarted, or lost its disk.
+    /// The peer no longer counts as keeping up: by the next connection it may have restarted, or lost its disk.
     pub(super) fn on_link_down(&mut self, peer: NodeId) {
         if let Some(report) = self.last.get_mut(&peer) {
             report.keeps_up_since = None;

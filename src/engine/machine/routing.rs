@@ -418,7 +418,7 @@ impl Machine {
         }
         let Machine { consensus, state, clients, proposer, capacity, .. } = self;
         proposer.update_wait(now, &consensus.replica, clients);
-        // One batch for each slot, as long as writes wait and the window has room.
+        // One batch for each slot, as long as writes wait and the window has space.
         while let Some(stamps) = proposer.next_stamps(state, consensus, clients, &self.leadership) {
             let limits = capacity.limits(state, consensus, &self.reports);
             clients.limit_units(limits.unit_memories(), state.has(Capability::Chains));

@@ -35,7 +35,7 @@ pub struct Snapshots<'a> {
 }
 
 impl Snapshots<'_> {
-    /// Begins a snapshot of the present state. The record for `snapshot-covers-prefix` is the last one so far,
+    /// Begins a snapshot of the current state. The record for `snapshot-covers-prefix` is the last one so far,
     /// and the snapshot may get its name only after that is synced.
     pub fn begin(&mut self, directives: &mut Vec<Directive>) -> Summary {
         let (slot, chosen) = (self.state.applied(), self.consensus.replica.learner().chosen_upto());
@@ -70,7 +70,7 @@ impl Snapshots<'_> {
         };
         let HardState { promised, used, chosen_upto } = carried;
         let mut records = self.consensus.identity.carried(self.consensus.replica.recovered_in());
-        // The last record of its unit: the others are durable when it is.
+        // The checkpoint record comes last in its unit, so the other records are durable whenever it is.
         records.push(Record::Checkpoint { segment, slot, promised, used, chosen_upto });
         self.consensus.append(records, self.state, directives);
         true
@@ -89,9 +89,9 @@ impl Snapshots<'_> {
         voters.chain(joining.filter(|_| is_leader).map(|report| report.applied)).min()
     }
 
-    /// A snapshot is going to be fetched from `from`, in place of entries. Until [`Snapshots::end_fetch`] or
-    /// its installation no entries are requested, and this node neither leads nor campaigns. False if `from` was
-    /// not asked for entries. The directives are those of the next step, which the turn always makes.
+    /// Begins to fetch a snapshot from `from` instead of entries. Until [`Snapshots::end_fetch`] or the installation,
+    /// this node requests no entries, and neither leads nor campaigns. Returns `false` if `from` was not asked for
+    /// entries. The resulting directives come out of the next step, which every turn makes.
     pub(crate) fn begin_fetch(&mut self, now: Time, from: NodeId) -> bool {
         self.consensus.replica.begin_install(now, from, &mut self.consensus.out)
     }

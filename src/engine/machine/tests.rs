@@ -187,7 +187,7 @@ fn a_stall_that_is_over_refuses_nobody_whose_write_this_turn_proposes() {
         alone.ask(1, 5_000);
         alone.ask(2, 5_000);
         alone.now = alone.now + QUEUE_WAIT_MAX + Duration::from_millis(1);
-        alone.sync(); // the disk is back: the first is chosen, and the window has room
+        alone.sync(); // the disk is back: the first is chosen, and the window has space
         let answered = alone.replies.len();
         alone.ask(3, 5_000);
         assert_eq!(alone.replies.len() > answered, is_refused, "a window of {window_bytes} bytes");

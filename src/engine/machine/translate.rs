@@ -77,7 +77,7 @@ pub(super) fn directive(output: Output, identity: &Identity, bytes_max: usize) -
 /// See [`State::complete_chain`].
 ///
 /// # Errors
-/// In words, why the chain cannot be applied.
+/// A message that says why the chain cannot be applied.
 pub(crate) fn completed_batch(slot: Slot, entry: &Entry, state: &mut State) -> Result<Option<Entry>, String> {
     state.complete_chain(entry).map_err(|error| format!("slot {slot}: cannot be applied: {error}"))
 }
@@ -85,7 +85,7 @@ pub(crate) fn completed_batch(slot: Slot, entry: &Entry, state: &mut State) -> R
 /// `apply-without-holes`: stamp and content of a chosen entry, borrowed from it. `version_max`: that of this build.
 ///
 /// # Errors
-/// In words, why this version cannot apply the entry.
+/// A message that says why this version cannot apply the entry.
 pub(crate) fn content(slot: Slot, entry: &Entry, version_max: u16) -> Result<(Stamp, EntryContent<&[u8]>), String> {
     let is_known = match entry.kind {
         EntryKind::Batch | EntryKind::Noop => true,

@@ -82,7 +82,7 @@ impl<'a> Upgrade<'a> {
             })));
         }
         if !self.is_sure_of_version() {
-            return Err(not_yet("")); // a refusal for another reason would say that nothing changes
+            return Err(not_yet("")); // any other refusal would claim that no upgrade is under way
         }
         if self.writes.awaits(EntryKind::Version) {
             return Ok(None);

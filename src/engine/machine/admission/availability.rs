@@ -55,7 +55,7 @@ impl<'a> Availability<'a> {
         }
     }
 
-    /// The same, or that its queues are full.
+    /// Why this node refuses a write now: the result of [`Availability::refusal`], or `busy` if its queues are full.
     pub(in crate::machine) fn write_refusal(&self, has_queue_space: bool) -> Option<Code> {
         self.refusal().or((!has_queue_space).then_some(Code::Busy))
     }
@@ -91,8 +91,8 @@ pub(in crate::machine) fn not_yet(words: impl Into<String>) -> Outcome {
     refuse(Code::Busy, words.into())
 }
 
-/// Refuses because this node has no cluster, and says what it waits for. If it knows that it had one, it avoids
-/// `not_founded`, which older clients explain as a new cluster.
+/// The refusal of a node that has no cluster, with what it waits for. A node that knows that it has lost its data
+/// answers `no_quorum` instead of `not_founded`, which older clients would report as a new cluster.
 fn not_founded(identity: &Identity) -> Outcome {
     if identity.lost_state().is_some() {
         let detail = "it has lost its data, and waits for its peers: run `synod status`";

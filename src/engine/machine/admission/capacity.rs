@@ -1,4 +1,5 @@
-//! Which quota counts at this node, given its memory and its peers' reports; the memory for a unit; and the room for replies.
+//! The limits that follow from this node's memory and its peers' reports: the quota in force, the memory that a unit
+//! may use, and the space for cached replies.
 //!
 //! Not here: the limits themselves (`quota`, `memory`, `reply_room`).
 
@@ -16,15 +17,15 @@ use synod_proto::wire::QuotaLimit;
 use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::hello::FEATURE_FREE_MEMORY;
 
-/// Whatever the quota, a write may take this fraction of a member's free memory. The rest is for what its estimate leaves out:
-/// the request, the caches that it fills, and gaps in the heap that are too small for it.
+/// Whatever the quota, one write may use a member's free memory divided by this number. The rest covers what the
+/// write's estimate leaves out: the request, the caches that it fills, and gaps in the heap that are too small for it.
 const FREE_MEMORY_PER_UNIT: u64 = 2;
 /// However little is free, a unit may take this much, so that deletes go on. It is about what one entry takes; bytes.
 const MEASURED_UNIT_BYTES_MIN: u64 = 8 << 20;
 /// At a member that does not report its memory, a unit may take the unused quota and this fraction of the quota.
 /// The default quota and a lowered one both leave that much memory in reserve.
 const QUOTA_PER_UNIT_RESERVE: u64 = 8;
-/// There it may always take this much, bytes.
+/// At a member that does not report its memory, a unit may always use this many bytes.
 const UNMEASURED_UNIT_BYTES_MIN: u64 = 32 << 20;
 /// Both minimums shrink with the size of entries in simulations, but not below this; bytes.
 const SCALED_UNIT_BYTES_MIN: u64 = 16 << 10;
@@ -35,7 +36,8 @@ pub(in crate::machine) struct Capacity {
     node: NodeId,
     quota: Quota,
     memory: RealMemory,
-    /// The room for kept replies, with the bytes carried over from a larger one, when a quota was last reported or measured.
+    /// The space for cached replies when a quota was last reported or measured, including the bytes carried over from
+    /// an earlier, higher limit.
     reply_bytes_max: u64,
     /// See [`Capacity::limit_reply_room`].
     reply_room_limit: u64,
@@ -62,7 +64,7 @@ pub(in crate::machine) struct UnitMemories {
     pub(in crate::machine) own: UnitMemory,
     /// At the member that has least.
     pub(in crate::machine) least: UnitMemory,
-    /// The same among the members that measure their memory.
+    /// At the member that has least, among those that measure their memory.
     pub(in crate::machine) least_measured: UnitMemory,
 }
 
@@ -110,8 +112,9 @@ impl Capacity {
         })
     }
 
-    /// Old values get only the memory that the data leaves, and everything else its share (`shares-fit-memory`). Returns the
-    /// memory that the other shares are taken from; `None`: it is not measured.
+    /// Fits the state into the measured memory (`shares-fit-memory`): the history of old values gets only what the data
+    /// leaves free. Returns the memory limit, from which other components compute their shares; `None`: it is not
+    /// measured.
     pub(in crate::machine) fn fit_state(&self, state: &mut State) -> Option<u64> {
         let spare = usize::try_from(self.memory.spare_bytes(state.usage())).unwrap_or(usize::MAX);
         state.set_history_budget(self.history_limit.min(spare));
@@ -120,12 +123,13 @@ impl Capacity {
         limit
     }
 
-    /// Makes the room for kept replies smaller than any quota would. Nothing is carried over. For tests.
+    /// Caps the space for cached replies, below what any quota would allow. No bytes are carried over. For tests.
     pub(in crate::machine) fn limit_reply_room(&mut self, bytes: u64) {
         (self.reply_room_limit, self.reply_bytes_max) = (bytes, 0);
     }
 
-    /// The quota may have changed. What is carried only shrinks unless the room does, so new replies cannot extend it.
+    /// Records the current space for cached replies, after the quota may have changed. The bytes carried over grow only
+    /// when that space shrinks, so new replies cannot raise their own limit.
     pub(in crate::machine) fn note_reply_room(&mut self, state: &State, consensus: &Consensus, reports: &Reports) {
         self.reply_bytes_max = self.limits(state, consensus, reports).reply_room().total_bytes();
     }
@@ -141,7 +145,8 @@ impl Limits<'_> {
             usage: self.state.usage(),
             own: self.capacity.quota.bytes,
             lowest: reported.fold(own, Ord::min),
-            // Until then, a node with a new build refuses nothing that worked.
+            // The lowest quota is enforced only after the upgrade, so that a new build refuses no write that an old one
+            // took.
             is_enforced: self.state.has(Capability::SharedQuota),
         }
     }
@@ -170,8 +175,8 @@ impl Limits<'_> {
         UnitMemories { own: own_memory, least, least_measured }
     }
 
-    /// The memory that a unit may take at a member. `accepted-data-comes-out`: the quota alone counts only where the memory
-    /// is not known, because a full quota may leave too little to pop one element.
+    /// The memory that a unit may use at a member. It follows from the quota only if the member's free memory is
+    /// unknown, because a full quota may leave too little to pop even one element (`accepted-data-comes-out`).
     fn unit_memory_at(&self, node: NodeId, quota_bytes: u64) -> UnitMemory {
         let usage = self.state.usage();
         let scaled =

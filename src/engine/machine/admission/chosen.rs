@@ -1,6 +1,7 @@
-//! The words for a write that the state machine has refused after it was chosen.
+//! The error codes and messages for a write that the state machine has refused after it was chosen.
 //!
-//! Not here: those decisions. Every node must make them alike, so they belong to the state (`kv::clients`, `kv::session`).
+//! Not here: the decision to refuse. Every node must decide alike, so it belongs to the state (`kv::clients`,
+//! `kv::session`).
 
 use super::places::no_place_for_client;
 use crate::kv::session::{IN_FLIGHT_MAX, KEPT_BYTES_MAX, SessionView};

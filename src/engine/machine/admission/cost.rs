@@ -1,7 +1,8 @@
 //! The one check of a write's whole cost, when its turn in a batch has come.
 //!
-//! `writes-fit-their-cost`: A leader proposes a write only if the disks, the quota and the space for kept replies can take
-//! its [`WriteCost`], beside that of the writes before it. No write takes more than that cost. A refused one has no effect.
+//! `writes-fit-their-cost`: A leader proposes a write only if the disks, the quota and the space for cached replies can
+//! take its [`WriteCost`], beside that of the writes before it. No write takes more than that cost. A refused one has
+//! no effect.
 
 use super::quota::QuotaCheck;
 use super::reply_room::ReplyRoom;
@@ -20,7 +21,7 @@ pub(in crate::machine) struct Admission<'a> {
     pub(in crate::machine) disks: Disks<'a>,
     pub(in crate::machine) quota: QuotaCheck<'a>,
     pub(in crate::machine) reply_room: ReplyRoom,
-    /// For a write that is no program. A unit is stopped while it runs.
+    /// The memory that a native write may use. A program is not checked against it, but is stopped while it runs.
     pub(in crate::machine) spare_memory: UnitMemory,
     /// The sender of the next write.
     pub(in crate::machine) holder: Holder,
@@ -32,7 +33,7 @@ pub(in crate::machine) struct Disks<'a> {
     replica: &'a Replica,
     /// `--disk-reserve`.
     reserve_bytes: u64,
-    /// A quorum is known to have this much, so that most writes need not ask for each member.
+    /// Free bytes that a quorum is known to have. A write that needs no more skips the check of each member.
     sure_bytes: u64,
 }
 
@@ -40,9 +41,9 @@ pub(in crate::machine) struct Disks<'a> {
 #[derive(Clone, Debug)]
 pub(in crate::machine) enum Shortage {
     Disk,
-    /// With the words for the client.
+    /// The quota is full. Holds the message for the client.
     Quota(String),
-    /// With the refusal.
+    /// The space for cached replies is full. Holds the refusal for the client.
     Replies(Outcome),
 }
 
@@ -100,7 +101,7 @@ impl From<Shortage> for Stop {
         match shortage {
             Shortage::Disk => Stop::DiskFull,
             Shortage::Quota(detail) => Stop::OverQuota(detail),
-            Shortage::Replies(_) => Stop::Later, // there is no space for an error either
+            Shortage::Replies(_) => Stop::Later, // an error reply could not be cached either
         }
     }
 }

@@ -24,7 +24,7 @@ pub(super) const SLOW_RETRY_AFTER_MS: u32 = 1_000;
 /// How long a job has been in the slow queue.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::machine) struct SlowWait {
-    /// Whether it is before the time of [`leaves_slow_queue_at`].
+    /// Whether the time from [`leaves_slow_queue_at`] is still in the future.
     pub(in crate::machine) has_time: bool,
     /// Of a write: since its arrival, in real time and by the service clock.
     pub(in crate::machine) queued: Option<(Duration, Duration)>,
@@ -32,7 +32,8 @@ pub(in crate::machine) struct SlowWait {
     pub(in crate::machine) keeps_place: bool,
 }
 
-/// Refuses because the queue has waited for `wait`; after as long again it may be empty.
+/// A `busy` refusal for a queue whose delay is `wait`. The client is told to retry after the same time, at most
+/// [`QUEUE_WAIT_MAX`], because the queue may be empty by then.
 pub fn busy_for(wait: Duration) -> Outcome {
     Outcome::NotDone {
         code: Code::Busy,

@@ -2,7 +2,8 @@
 //!
 //! The usage counts data, but the process also holds buffers, copies for a snapshot, and the gaps that deleted values leave
 //! in the heap. Each node measures that overhead for itself, because its heap depends on its own history. Invariant:
-//! * `quota-fits-memory`: The quota that a node applies and reports leaves room for its measured overhead and a reserve.
+//! * `quota-fits-memory`: The quota that a node applies and reports leaves space for its measured overhead and a
+//!   reserve.
 //!
 //! Not here: the measurement (`node::memory_meter`), and which quota counts (`capacity`).
 
@@ -11,14 +12,16 @@ use crate::machine::refusals::refuse_for;
 use synod_proto::units::round_size;
 use synod_proto::wire::{Code, Outcome, QuotaLimit, RefusalCause};
 
-/// The reserve takes what arrives before the leader hears of a shortage, and serves reads and deletes afterwards. It is
-/// this fraction of the memory, up to [`RESERVE_BYTES_MAX`], and the same fraction of the usage.
+/// The reserve is the memory limit divided by this number, at most [`RESERVE_BYTES_MAX`], plus the usage divided by
+/// this number. It holds the writes that arrive before the leader hears of a shortage, and serves reads and deletes
+/// afterwards.
 ///
-/// Because of the second part, every delete makes room, even if the allocator returns nothing to the system. Writes that
-/// reuse the freed memory then go on, and the others stop again.
+/// Because the reserve shrinks with the usage, every delete frees space, even if the allocator returns nothing to the
+/// system. Writes that reuse the freed memory then continue, and the others are soon refused again.
 const RESERVE_FRACTION: u64 = 8;
 const RESERVE_BYTES_MAX: u64 = 512 << 20;
-/// A shortage is logged when the usage reaches the first share of a lowered quota, and its end below the second.
+/// Percentages of a lowered quota. A shortage is logged when the usage reaches the first, and its end when the usage
+/// falls below the second.
 const SHORT_PERCENT: (u64, u64) = (90, 80);
 
 /// One measurement of a process's memory, bytes.
@@ -77,8 +80,9 @@ pub(in crate::machine) fn check_write(spare: UnitMemory, bytes: u64, rebuilt_byt
     Err(refuse_for(RefusalCause::OverQuota, words))
 }
 
-/// The answer to a write that [`check_write`] has refused. A repeat under an idempotency key cannot be settled like other
-/// writes, and its sender may not know that it is a repeat, so it must not hear that nothing was done.
+/// The outcome of a write that [`check_write`] has refused: `refusal`, or "unknown" for a retry under an idempotency
+/// key. The first attempt of such a write may have run without the sender knowing, so it must not be told that nothing
+/// was done.
 pub(in crate::machine) fn refusal_unless(is_keyed_repeat: bool, refusal: Outcome) -> Outcome {
     if is_keyed_repeat { Outcome::Unknown { code: Code::DeadlinePassed } } else { refusal }
 }
@@ -105,8 +109,8 @@ impl RealMemory {
         self.last.map_or(u64::MAX, |(_, usage_max)| usage_max.saturating_sub(usage))
     }
 
-    /// Takes a measurement at this `usage`. The bytes of the `history` are no overhead, because it yields to data.
-    /// Returns whether the node is short of memory, if that has changed.
+    /// Records a measurement at this `usage`. The `history` does not count as overhead, because it is dropped when data
+    /// needs the memory. Returns whether the node is short of memory, or `None` if that has not changed.
     pub(in crate::machine) fn measure(
         &mut self,
         memory: Memory,

@@ -42,10 +42,11 @@
 //!     Or its reply is longer than its node has reserved; it then begins again at 4, with the real size. Any other write needs
 //!     more memory than a member can spare: `no_space` (`memory`).
 //! 19. Its whole cost does not fit (`cost`). The disks of a quorum come first, then the quota (`quota`): both `no_space`. Last is
-//!     the space for kept replies, and its user's share of that (`reply_room`, `reply_shares`): `busy`.
+//!     the space for cached replies, and its user's share of that (`reply_room`, `reply_shares`): `busy`.
 //! 20. Other nodes could not decode it (`entries-decode`).
 //!
-//! The state machine can still refuse a chosen write, such as one with a reused number; `chosen` has the words for that.
+//! The state machine can still refuse a chosen write, such as one with a reused number; `chosen` has the messages for
+//! that.
 //!
 //! **Other requests** get `busy` at 10, and a program that only reads at 17. So does
 //!

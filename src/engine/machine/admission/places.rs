@@ -1,4 +1,5 @@
-//! Tables with a limited number of places, and what else outlasts its time in a queue.
+//! Limits on what a node holds outside its queues: sessions, client records, large replies, watches, reads at old
+//! revisions, and requesters that wait for a change.
 //!
 //! Not here: the tables themselves (`kv::session`, `kv::clients`, `clients`, `watches`).
 
@@ -33,8 +34,8 @@ pub(super) fn no_place_for_client() -> Outcome {
     refuse_for(RefusalCause::OtherReplies, "their table is full until some expire".into())
 }
 
-/// Whether a program may run while large replies fill their memory or not. A first attempt always may: it then gets too few
-/// steps for a large reply, so ordinary commands go on.
+/// Refuses a program while the memory for large replies is full, unless this is its first attempt. A first attempt then
+/// gets too few steps to build a large reply, so ordinary commands keep working.
 #[inline]
 pub(in crate::machine) fn check_large_replies(are_full: bool, is_first_attempt: bool) -> Result<(), Outcome> {
     match are_full && !is_first_attempt {

@@ -64,7 +64,8 @@ pub(in crate::machine) fn check_forwarded_read(op: &RequestOp) -> Result<(), Out
     }
 }
 
-/// The same for the reply to a forwarded program that only reads.
+/// Refuses a forwarded read-only program whose reply is too large to send back. The node that forwarded it is behind,
+/// and can run it itself once it has caught up.
 pub(in crate::machine) fn check_reply_to_forwarded_read(bytes: usize) -> Result<(), Outcome> {
     let words = "the reply is too large for a node that is behind to get it from the leader";
     if bytes <= BODY_BYTES_MAX { Ok(()) } else { Err(refuse(Code::Busy, words.into())) }

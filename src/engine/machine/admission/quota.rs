@@ -3,12 +3,12 @@
 //! Invariant:
 //! * `data-fits-quota`: A leader proposes a write that adds data only if the data, with the most that this write and the
 //!   open slots can add, is within the quota. Every voter holds all data, so the lowest quota of a voter counts. Writes that
-//!   are needed to work off a full quota may also use a reserve above it.
+//!   are needed to free space in a full quota may also use a reserve above it.
 //!
 //! Applying never consults the quota, so replicas with different quotas cannot differ, and a node above its quota starts.
 //!
-//! Not here: what counts as usage (`kv::cost::usage`), kept replies (`reply_room`), how real memory lowers a quota (`memory`),
-//! which quota counts (`capacity`), and the default (`node::memory`).
+//! Not here: what counts as usage (`kv::cost::usage`), cached replies (`reply_room`), how real memory lowers a quota
+//! (`memory`), which quota counts (`capacity`), and the default (`node::memory`).
 
 use crate::kv::{Op, State, lock};
 use crate::program::Allowance;
@@ -75,7 +75,8 @@ impl QuotaCheck<'_> {
         pending: u64,
     ) -> Result<(), String> {
         self.check(growth, pending, allowance).or_else(|detail| match op {
-            // Without the mark, a job would run again. It adds a few bytes, once, to a key that was admitted.
+            // This write marks a lock as kept, without which the job under that lock would run again. It adds a few
+            // bytes, once, to a key that was already admitted.
             Op::Txn(txn) if lock::marks_as_kept(txn) => Ok(()),
             // A cleanup job needs its lock.
             Op::Txn(txn) if lock::adds_only_locks(txn) => self.check(growth, pending, Allowance::Reserve),
@@ -85,7 +86,7 @@ impl QuotaCheck<'_> {
 
     fn check(&self, growth: u64, pending: u64, allowance: Allowance) -> Result<(), String> {
         let (limit, is_lowered, node) = (self.limit.0.bytes(), self.limit.0.is_lowered(), self.limit.1);
-        // A lowered quota is what real memory can hold, and replies take that too.
+        // A lowered quota is what real memory can hold, so cached replies count against it too.
         let used = pending + if is_lowered { self.state.usage() } else { self.state.data_usage() };
         let reserve = RESERVE_BYTES_MIN.max(limit / QUOTA_PER_RESERVE);
         let reserve = match allowance {

@@ -1,12 +1,13 @@
-//! The room for the replies that are kept for retries. It is beside the quota, so replies and data never displace each other.
+//! The space for the replies that are cached for retries, called the *reply room*. It is separate from the quota, so
+//! replies and data never displace each other.
 //!
-//! `replies-fit-their-room`: A leader proposes a write only if its reply fits, beside those that are kept or proposed.
-//! Otherwise the write is `busy`: clients release their replies, or the replies expire. Large replies and those of
-//! idempotency keys cannot take the last of the room, so ordinary writes go on.
+//! `replies-fit-their-room`: A leader proposes a write only if its reply fits, together with those that are cached or
+//! proposed. Otherwise the write gets `busy` until clients release their replies, or the replies expire. Large replies
+//! and those of idempotency keys cannot use the last part of the space, so ordinary writes continue.
 //!
-//! `one-user-leaves-room`: Every share of one user is below the lowest limit that all users have in common, both in bytes and
-//! in client records. So with no mix of replies can one user close the room to a kind of reply. This needs writes that name
-//! their user. Without users, or before the upgrade to that version, there are no shares.
+//! `one-user-leaves-room`: Each limit for one user is below the lowest limit for all users together, both in bytes and
+//! in client records. So no mix of replies lets one user lock the others out of any kind of reply. This needs writes
+//! that name their user. Without users, or before the upgrade to that version, there are no limits per user.
 //!
 //! Not here: what each user holds (`reply_shares`), and the fixed limits that apply with an entry (`kv::clients`).
 
@@ -18,31 +19,33 @@ use crate::machine::refusals::refuse_for;
 use synod_proto::units::round_size;
 use synod_proto::wire::{Outcome, QuotaLimit, RefusalCause};
 
-/// A kept reply above this size is large.
+/// A cached reply above this size is large.
 pub const SMALL_REPLY_BYTES: u64 = 1024;
 /// The room is this fraction of the quota.
 const QUOTA_PER_ROOM: u64 = 4;
 /// The same for a lowered quota. Data may fill that, so the replies must fit into the reserve of real memory.
 const LOWERED_QUOTA_PER_ROOM: u64 = 16;
-/// With this much, the largest reply fits beside another user's large ones, and 768 KiB beside that user's full share.
+/// The minimum space. The largest reply then still fits if another user has reached the limit for large replies, and
+/// 768 KiB fit if that user has reached the limit for all replies.
 const ROOM_BYTES_MIN: u64 = 12 << 20;
-/// A client's replies above its lowest number fit into the smallest share beside the largest reply, up to this size.
+/// A client may cache this many bytes of replies to writes after its lowest awaited number without further limits. Even
+/// the smallest share of a user holds that much together with the largest reply.
 const LATER_BYTES_FREE: u64 = 128 << 10;
 /// Beyond this, the state machine refuses new idempotency keys.
 const ROOM_BYTES_MAX: u64 = REPLIES_BYTES_MAX / 2;
 
-/// A refusal has its cause, and the words for a person.
+/// A refusal has its cause, and a message for a person.
 type Checked = Result<(), (RefusalCause, String)>;
 
 /// A write, the size of its reply, and [`Holder::unapplied_bytes`].
 type Reply<'a> = (&'a Command, u64, u64);
 
-/// The limits for kept replies.
+/// The limits for cached replies.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::machine) struct ReplyRoom {
     bytes: u64,
-    /// Bytes of kept replies that count against no limit, because a larger room admitted them. Otherwise a falling quota
-    /// would stop even deletes until they expire.
+    /// Bytes of cached replies that count against no limit, because they were admitted when the limit was higher.
+    /// Otherwise a falling quota would block even deletes until those replies expire.
     carried_bytes: u64,
 }
 
@@ -68,7 +71,7 @@ impl ReplyRoom {
         let ((limit, share), reply) = (self.open_to(command, bytes), (command, bytes, holder.unapplied_bytes));
         let total = check_limit(state, reply, (used, limit), "in the cluster");
         let checked = match holder.user.map(|held| check_share(state, reply, (held, share))) {
-            // A client is told that it is in its own way only if nothing else is.
+            // Report the user's limit if only it is exceeded, or if other clients' replies are what fills it.
             Some(Err(refusal)) if total.is_ok() || refusal.0 == RefusalCause::OtherReplies => Err(refusal),
             _ => total,
         };
@@ -129,8 +132,9 @@ fn check_limit(
     (used, limit): (u64, u64),
     whose: &str,
 ) -> Checked {
-    // A client's later replies are dropped only after its lowest number has run, so they must not hold that one back.
-    // Many large ones leave space for it, and a small one may pass them.
+    // A client's later replies are released only after its lowest awaited write has run, so they must not block that
+    // write. Once they are large, they must leave space for its reply; and if that reply is small, they do not count
+    // against it.
     let (id, is_large) = (command.writer.id(), bytes > SMALL_REPLY_BYTES);
     let is_later = is_large && command.number > command.low && !command.is_keyed();
     let later_bytes = || state.kept_bytes_of(id, u64::MAX) - state.kept_bytes_of(id, command.low) + unapplied + bytes;
@@ -147,7 +151,8 @@ fn check_limit(
     if used.saturating_sub(own) + bytes <= limit || (is_lowest && bytes <= freed) {
         return Ok(());
     }
-    // A client gives up its unknown writes if it is in its own way, so others' replies must not look like that.
+    // A client that is blocked by its own replies gives up its writes with unknown outcomes. So report that cause only
+    // if the reply would fit without them.
     let cause = match used.saturating_sub(state.kept_bytes_of(id, u64::MAX)) + bytes <= whole_limit {
         true => RefusalCause::OwnReplies,
         false => RefusalCause::OtherReplies,

@@ -1,4 +1,5 @@
-//! What each user and client holds of the kept replies, as a leader must count it: in the applied state, and in the open entries.
+//! What each user and client holds of the cached replies, as a leader must count it: in the applied state, and in the
+//! open entries.
 //!
 //! Not here: the size of a share (`reply_room`), and the sums in the state (`kv::clients::holdings`).
 
@@ -24,7 +25,8 @@ pub(in crate::machine) struct Holder {
 }
 
 impl OpenShares {
-    /// The sums over several entries. A user who was new in one of them may have a number in `state` by now.
+    /// Adds up the shares of several entries. An entry names a new user in full, but `state` may have assigned that
+    /// user a number since, so each name is looked up again.
     pub(in crate::machine) fn sum<'a>(entries: impl Iterator<Item = &'a OpenShares>, state: &State) -> OpenShares {
         let mut sum = OpenShares::default();
         for entry in entries {

@@ -48,9 +48,9 @@ impl Clients {
         self.sweep_at = (!self.is_idle() || !self.uploads.is_empty()).then(|| now + SWEEP);
     }
 
-    /// Called after each step. If this node lost its ballot, its clients get their outcomes. They are kept if it goes
-    /// for a higher ballot at once. `is_kept`: whether the new ballot has this entry in this slot, or the slot is
-    /// chosen.
+    /// Called after each step, to react to a change of leader or role. If this node has lost its ballot, its waiting
+    /// clients are answered, unless it campaigns for a higher ballot at once. `is_kept`: whether the new ballot has
+    /// this entry in this slot, or the slot is chosen.
     pub(in crate::machine) fn on_agreement(
         &mut self,
         now: Time,

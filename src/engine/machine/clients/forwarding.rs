@@ -38,7 +38,7 @@ impl Clients {
         let Some(to) = agreement.reachable_leader() else {
             return Err(not_done(agreement.why_no_leader()));
         };
-        // Whoever sends an empty program goes on to look at this node's state.
+        // The sender of an empty program reads this node's state afterwards, so the program should not be forwarded.
         let is_local = matches!(&request.op, RequestOp::ReadProgram(program) if program.is_empty());
         let needs_date = matches!(request.op, RequestOp::Query(Query::RevisionAt(Moment::Ago(_))));
         if (has_read_index(to, agreement) && !needs_date) || (is_local && agreement.is_backlogged) {

@@ -282,7 +282,7 @@ impl Clients {
                     None => self.writes.push(write, agreement)?,
                 }
             }
-            // Replied to before.
+            // These requests are answered before they reach this function.
             RequestOp::Status
             | RequestOp::FinishUpgrade
             | RequestOp::Members(_)

@@ -44,9 +44,10 @@ pub(super) struct Programs {
     seed: u64,
     ballot: Ballot,
     overlay: Box<Overlay>,
-    /// Open entries whose native writes have not marked their keys. They do only when a program arrives.
+    /// Open entries whose native writes have not yet marked their keys in the overlay. That work is put off until a
+    /// program arrives.
     unmarked: VecDeque<(Slot, Entry)>,
-    /// The same for the batch that is being formed: its size before the first such write.
+    /// Where the unmarked native writes begin in the batch that is being formed, bytes; `None`: it has none.
     unmarked_from: Option<usize>,
     /// The programs in open entries, in order, and their slots by client and number.
     open: VecDeque<Open>,
@@ -176,7 +177,8 @@ impl Programs {
         if self.is_waiting() || batch.bytes() > BATCH_BYTES_MAX {
             return Prepared::Wait;
         }
-        // An open copy may still fail, and a `Settle` after it would then end the number for good.
+        // An earlier attempt of this write is in an open entry, so wait for its result. That attempt may still fail,
+        // and a `Settle` proposed after it would then keep the write from ever running.
         if let Some(slot) = self.slots.get(&number) {
             return self.wait_for(*slot);
         }

@@ -67,7 +67,7 @@ impl Reads {
             exports: Exports::default(),
             old: OldReads::new(settings.page_bytes),
             work_left: WORK_MAX,
-            // As long as before an ACCEPT is sent again: over TCP little is lost without the connection.
+            // The same interval as for resending an ACCEPT. TCP rarely loses a message without closing the connection.
             resend_after: settings.heartbeat * 2,
             page_bytes: settings.page_bytes,
             rules: settings.rules,
@@ -349,7 +349,8 @@ impl Reads {
                 let filled = state.query_page(query, log_time(), self.page_bytes);
                 self.work_left = self.work_left.saturating_sub(work_of(query, &filled.page));
                 let is_due = filled.first_expiry.zip(clock).is_some_and(|(expiry, clock)| expiry <= clock);
-                // The page had room for nothing but due keys. Clients would take an empty page for the end of the range.
+                // The page had space for nothing but due keys. Clients would take an empty page for the end of the
+                // range.
                 let is_hollow = filled.page.count == 0 && filled.page.next.is_some();
                 (!is_due && !is_hollow).then(|| page_done(state, filled))
             }
@@ -460,8 +461,8 @@ impl Reads {
 
     // For the status.
 
-    /// Most read index requests that wait at a leader of a cluster of `nodes`: new ones are kept beside those of a
-    /// round.
+    /// Maximum number of read index requests that wait at a leader of a cluster of `nodes`: new ones are kept beside
+    /// those of a round.
     pub(in crate::machine) fn pending_requests_max(nodes: usize) -> usize {
         PENDING_MAX + nodes
     }

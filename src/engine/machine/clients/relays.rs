@@ -56,12 +56,12 @@ pub(super) struct Relays {
 }
 
 impl Relays {
-    /// The leader may still owe an answer to a relay of this node's last process, which must not pass for the answer to
-    /// one of this process. So numbers begin at a random place: the start's token. They do not go on from a counter on
-    /// the disk, because an emptied data directory counts its starts from 1 again.
+    /// Relay numbers begin at a random value, the token of this start. The leader may still answer a relay of this
+    /// node's previous process, and that answer must not match a relay of this one. A counter on disk would not do,
+    /// because an emptied data directory counts its starts from 1 again.
     pub(super) fn new(start: Start, part_bytes: usize) -> Relays {
         Relays {
-            last: start.token >> 1, // half of all numbers are left to count on
+            last: start.token >> 1, // halved, so that the counter cannot overflow
             bytes: 0,
             in_flight: BTreeMap::new(),
             part_bytes,

@@ -25,7 +25,8 @@ const PROGRAM_BYTES_PER_STEP: usize = 8;
 #[derive(Debug)]
 pub(in crate::machine) struct Runner {
     executor: Option<Box<dyn Executor>>,
-    /// An empty overlay, for reads. It takes the place of a leader's while a program has that.
+    /// An empty overlay, for reads. It is also the placeholder for the leader's overlay while a running program owns
+    /// that.
     empty: Option<Box<Overlay>>,
     unit_steps: u64,
     pub(in crate::machine) limits: UnitLimits,
@@ -232,7 +233,7 @@ impl Runner {
     }
 }
 
-/// A user's native writes alternate with those of others as one script would.
+/// The origin of a native write. The slow queue treats all native writes of one user as one script.
 fn native_origin(author: &Author) -> Origin {
     let user = match author {
         Author::Number(number) => number.0.into(),

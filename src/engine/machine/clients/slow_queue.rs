@@ -77,7 +77,8 @@ pub(super) struct SlowQueue {
     vacant: BTreeMap<Connection, Place>,
     /// Number of places so far.
     places: u64,
-    /// A program has been taken for its full attempt. A write may first wait for open entries, and no other starts meanwhile.
+    /// A job has been taken from the queue for its full attempt. A write may first have to wait for open entries, and
+    /// no other full attempt starts meanwhile.
     pub(super) is_full_taken: bool,
     /// The last slot of the open chain, if it belongs to a full attempt.
     chain_end: Option<Slot>,
@@ -105,7 +106,8 @@ struct Lane {
     was_chain: bool,
     /// The time limit of an attempt. If its turn took longer, something else was the cause.
     attempt_max: Duration,
-    /// The last attempt that causes a rest began in the turn of this time. The turn after its end shows how long it took.
+    /// The start of the turn in which the last attempt began, until its rest is computed. The first turn after the
+    /// attempt shows how long it took.
     unmeasured: Option<Time>,
     /// That attempt was undone.
     was_undone: bool,
@@ -229,7 +231,7 @@ impl SlowQueue {
         self.chain_end.take_if(|last| *last <= slot);
     }
 
-    /// This node has lost its ballot, and nobody waits for its chain.
+    /// This node has lost its ballot, so no client waits for its chain any more.
     pub(super) fn forget_chain(&mut self) {
         self.chain_end = None;
     }

@@ -35,7 +35,7 @@ struct Name {
     peer: NodeId,
     client: u128,
     number: u64,
-    /// Any client can send the id and number of a keyed write, but not as a keyed write.
+    /// Part of the name, because an ordinary write of any client could carry the same id and number as a keyed write.
     is_keyed: bool,
     body: WriteBody,
 }

@@ -20,7 +20,8 @@ pub(super) struct QueuedWrite {
     pub(super) requester: Requester,
     pub(super) command: Command,
     pub(super) author: Author,
-    /// When it arrived, in real time and by the service clock. The second begins again when a long write joins the short ones.
+    /// When the write arrived, in real time and by the service clock. `service_since` is reset when a long write joins
+    /// the short ones.
     pub(super) since: Time,
     pub(super) service_since: Time,
     pub(super) deadline: Time,
@@ -110,7 +111,7 @@ impl WriteQueue {
         if *passed < first.bytes && service_time.since(*since) < PASSED_FOR_MAX {
             *passed += bytes;
         } else {
-            first.service_since = service_time; // or short writes would be refused for its wait
+            first.service_since = service_time; // otherwise its long wait would get short writes refused
             (self.long, self.passed) = (self.long - 1, None);
         }
     }

@@ -46,7 +46,7 @@ pub(in crate::machine) struct Writes {
     pub(in crate::machine) large_replies: LargeReplies,
     /// No batch is proposed while the programs of the open ones have copied this many bytes into the overlay.
     copied_bytes_max: usize,
-    /// For these see [`Settings`].
+    /// The following limits come from [`Settings`].
     window_slots: u64,
     window_bytes: usize,
     batch_bytes: usize,
@@ -81,7 +81,7 @@ struct Forming<'a> {
     /// The cost of the open entries without their log bytes, which the replica counts, and that of this one.
     open_cost: WriteCost,
     cost: WriteCost,
-    /// The same for the kept replies of each user and client.
+    /// The same for the cached replies of each user and client.
     open_shares: OpenShares,
     shares: OpenShares,
     values: OpenValues,
@@ -168,7 +168,7 @@ impl Writes {
         matches!(agreement.role, Role::Leader(_)) && has_next && self.has_window(agreement)
     }
 
-    /// Whether writes are queued, and a batch has room for more.
+    /// Whether writes are queued, and a batch has space for more.
     pub(in crate::machine) fn has_partial_batch(&self) -> bool {
         !self.queue.is_empty() && self.queue.bytes() < self.batch_bytes
     }
@@ -436,7 +436,8 @@ impl Forming<'_> {
             let cost = WriteCost::of(command, self.next.state, open);
             self.next.admission.check(command, (cost, Allowance::Quota), before).map(|()| cost)
         };
-        // `copying-counts-as-work`. What a program copies is known only once it has run, so it ends the batch after itself.
+        // `copying-counts-as-work`: the batch ends when its writes copy too much. What a program copies is known only
+        // once it has run, so a program may exceed the limit, and is then the last write of the batch.
         let rebuilt_bytes = self.next.state.rebuilt_bytes(&command.op, open);
         if !self.waiters.is_empty() && self.rebuilt_bytes + rebuilt_bytes > self.next.rebuilt_bytes_max {
             return Ok(Offered::Later);
@@ -447,7 +448,8 @@ impl Forming<'_> {
             let call = Call {
                 program,
                 attempt: write.attempt,
-                // The least share is too small for a large reply.
+                // If the memory for large replies is full, the program gets the minimum of steps, which is too few to
+                // build one.
                 share: runner.slow.share(if is_full { usize::MAX } else { behind }),
                 times: Some(self.next.times),
                 room: None, // set when it runs

@@ -34,13 +34,13 @@ pub struct Consensus {
     /// See [`Settings`].
     election_timeout: Duration,
     part_bytes: usize,
-    /// When this process took its present configuration.
+    /// When this process took its current configuration.
     switched_at: Time,
     /// Why this node can store nothing any more.
     stranded: Option<String>,
     /// The slot of the snapshot that this process started from; 0: none.
     restored: Slot,
-    /// Up to this slot, the recovered log proves that each entry is either in it or no longer needed.
+    /// Up to this slot, the recovered log shows for each entry that the log holds it or that it is no longer needed.
     log_proves: Slot,
 }
 

@@ -82,7 +82,7 @@ impl Consensus {
         self.restored
     }
 
-    /// When this process took its present configuration.
+    /// When this process took its current configuration.
     pub(in crate::machine) fn switched_at(&self) -> Time {
         self.switched_at
     }

@@ -16,7 +16,7 @@ use synod_paxos::{Incarnation, NodeId};
 use synod_proto::wire::RosterEntry;
 use synod_proto::wire::hello::NodeHello;
 
-/// Most HELLOs that are kept. Peers whose HELLO was dropped dial again.
+/// Maximum number of HELLOs that are kept. Peers whose HELLO was dropped dial again.
 const HELLOS_MAX: usize = 4 * MEMBERS_MAX;
 
 /// What founded peers have said to this process, until it is founded itself.

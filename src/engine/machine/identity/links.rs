@@ -74,7 +74,7 @@ impl Links {
         self.features.get(&peer).copied().unwrap_or_default()
     }
 
-    /// The feature bits of all peers that have sent a HELLO on their present connection.
+    /// The feature bits of all peers that have sent a HELLO on their current connection.
     pub(super) fn features(&self) -> &BTreeMap<NodeId, u64> {
         &self.features
     }

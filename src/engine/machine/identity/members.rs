@@ -23,7 +23,7 @@ const LINGER: Duration = Duration::from_secs(1);
 /// The number that stands for `--cluster`, before a node has a roster.
 const UNFOUNDED: u64 = 0;
 
-/// Most addresses of one peer that are kept from a survey.
+/// Maximum number of addresses of one peer that are kept from a survey.
 const DISCOVERED_MAX: usize = 4;
 
 /// The peers that a node dials, each with the addresses to try in turn.
@@ -34,7 +34,7 @@ pub(in crate::machine) struct Members {
     node: NodeId,
     /// The configuration that this node has applied.
     own: Announcement,
-    /// The incarnation of this node that it names; `None` in configuration 1, and for a learner.
+    /// The incarnation of this node that `own` names; `None` in configuration 1, and for a learner.
     named: Option<Incarnation>,
     /// The newest configuration that it has heard of, its own included.
     newest: Announcement,

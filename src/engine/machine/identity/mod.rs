@@ -2,8 +2,8 @@
 //!
 //! A cluster is founded once, while all founders are up (`founding`): those in `--cluster`, or those that `synod init`
 //! names (`join`). A founded node also founds each peer that the
-//! roster lists with the peer's present incarnation, and each later member (`members`). After the founding, a majority of
-//! the voters is enough to serve.
+//! roster lists with the peer's current incarnation, and each later member (`members`). After the founding, a majority
+//! of the voters is enough to serve.
 //! HELLO carries the identity of its sender: its incarnation, its start, its roster, and the identity of the receiver
 //! that it remembers. Invariants:
 //! * `hello-before-messages`: A connection carries messages only after a HELLO of this cluster, from the expected node.
@@ -147,7 +147,7 @@ impl Identity {
     }
 
     /// The records that a checkpoint repeats, because the log before it is deleted. `recovered_in`: the
-    /// configuration in which the present incarnation has recovered.
+    /// configuration in which the current incarnation has recovered.
     pub(super) fn carried(&self, recovered_in: Option<u64>) -> Records {
         let mut records = Records::new();
         records.extend(self.state_loss.taken().map(Record::Life));
@@ -262,12 +262,12 @@ impl Identity {
         self.state_loss.lost()
     }
 
-    /// The present incarnation of this node.
+    /// The current incarnation of this node.
     pub fn incarnation(&self) -> Incarnation {
         self.info.incarnation
     }
 
-    /// The present start of this node.
+    /// The current start of this node.
     pub fn own_start(&self) -> Start {
         self.info.start
     }

@@ -10,7 +10,7 @@ use synod_proto::wire::hello::NodeHello;
 impl Identity {
     /// Checks that the data directory contains the incarnation and start that a peer remembers
     /// (`recover-before-votes`). If only the start is missing, a record keeps that fact, because the peer will remember
-    /// the present start from now on.
+    /// the current start from now on.
     pub(super) fn check_own_memory(&mut self, from: NodeId, peer: &NodeHello, written: u64) -> Option<Record> {
         let info = &self.info;
         let own = info.incarnation;
@@ -26,7 +26,7 @@ impl Identity {
         let (told, start) = remembered
             .or(in_roster.filter(|_| peer.founded))
             .filter(|_| peer.founded || self.founding.has_founded())?;
-        // The id may have been in use before it was added. The peer learns the present incarnation when it catches up.
+        // The id may have been in use before it was added. The peer learns the current incarnation when it catches up.
         if told != own && self.members.names(own) && self.members.is_ahead_of(peer) {
             return None;
         }

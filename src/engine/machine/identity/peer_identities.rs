@@ -139,7 +139,8 @@ impl PeerIdentities {
         self.peers.iter().map(|(node, known)| (*node, known.life)).collect()
     }
 
-    /// Whether a peer has connected with an incarnation that `named` supersedes. Only a new HELLO tells it so.
+    /// Whether the last HELLO of a peer had an incarnation that `named` supersedes. The peer can learn that only from a
+    /// new HELLO.
     pub(in crate::machine) fn has_greeted_before(&self, peer: NodeId, named: Incarnation) -> bool {
         let is_older = |greeted: Incarnation| greeted != named && greeted.generation <= named.generation;
         self.last_greeted(peer).is_some_and(is_older)

@@ -73,7 +73,7 @@ impl ReadLeaseLength {
     /// `lease-length-never-changes`: whether the option agrees with the fixed length.
     ///
     /// # Errors
-    /// In words, what is fixed.
+    /// A message that names the fixed length.
     pub(super) fn check_asked(self) -> Result<(), String> {
         match self.fixed_ms {
             Some(fixed) if self.asked_ms > 0 && fixed != self.asked_ms => Err(format!(

@@ -52,7 +52,7 @@ impl Identity {
         }
     }
 
-    /// Takes the roster of a founded peer, if it lists the present incarnation of this node, or if this node is a later
+    /// Takes the roster of a founded peer, if it lists the current incarnation of this node, or if this node is a later
     /// member. If it lists another incarnation, this node has lost its state.
     fn adopt(&mut self, from: NodeId, roster: &[RosterEntry], written: u64) -> Records {
         let own = self.info.incarnation;
@@ -75,7 +75,7 @@ impl Identity {
         self.adopt_roster(roster.to_vec(), written)
     }
 
-    /// Checks that this node may take the roster of a founded cluster with its present state.
+    /// Checks that this node may take the roster of a founded cluster with its current state.
     pub(super) fn check_origin(&self, roster: &[RosterEntry]) -> Result<(), String> {
         if !self.checks_origin {
             return Ok(());
@@ -135,8 +135,9 @@ impl Identity {
     fn write_roster(&mut self, roster: Vec<RosterEntry>, written: u64) -> Records {
         // The length of leases is fixed before the first roster. All peers that this node met have the same length.
         let mut records: Records = self.info.lease.fix(self.info.lease.ms()).into_iter().collect();
-        // A founder may have met another directory of a peer, in a founding that failed. That one has never voted here. If
-        // it stayed in memory, the peer would later be told that it has lost its state.
+        // This node may have met another data directory of a peer, in a founding that failed. That directory has never
+        // voted in this cluster. If this node still remembered it, it would later tell the peer that it has lost its
+        // state.
         if is_founder(&roster, (self.info.node, self.info.incarnation)) {
             for entry in &roster {
                 let written = written + records.len() as u64;

@@ -27,7 +27,7 @@ pub(in crate::machine) struct StateLoss {
     told: BTreeMap<NodeId, Incarnation>,
     /// Peers that remember an incarnation and start that the data directory contains.
     confirmed: BTreeSet<NodeId>,
-    /// The present incarnation was founded or has recovered in this process, so peers know it.
+    /// The current incarnation was founded or has recovered in this process, so peers know it.
     is_known: bool,
     /// The newest generation of this node in votes of other nodes.
     heard: u32,
@@ -142,7 +142,7 @@ impl StateLoss {
         }
     }
 
-    /// A founded peer remembers the incarnation `told`. `own`: the present incarnation. `is_own_start`: whether the
+    /// A founded peer remembers the incarnation `told`. `own`: the current incarnation. `is_own_start`: whether the
     /// data directory contains the start that the peer remembers. `config`: the newest that this node has heard of.
     fn hear(
         &mut self,
@@ -164,7 +164,7 @@ impl StateLoss {
         }
     }
 
-    /// The present incarnation was founded, or recovers, in this process.
+    /// The current incarnation was founded, or recovers, in this process.
     pub(in crate::machine) fn confirm(&mut self) {
         self.is_known = true;
     }
@@ -185,15 +185,16 @@ impl StateLoss {
         self.judge(own, config)
     }
 
-    /// Compares the present incarnation with those that other nodes remember. Another incarnation of the same
+    /// Compares the current incarnation with those that other nodes remember. Another incarnation of the same
     /// generation is a conflict: this node takes the next generation. For a newer one, see
     /// `confirmed-node-keeps-incarnation`.
     fn judge(&self, own: Incarnation, config: &Announcement) -> Verdict {
         let others = self.told.values().filter(|told| **told != own);
         let highest = others.map(|told| told.generation).max().unwrap_or_default();
         let highest = if self.heard > own.generation { highest.max(self.heard) } else { highest };
-        // An id may have been used before it was added again, and only some peers remember that. The newer generation is
-        // then certainly of a running process only if it has replaced this one at a peer.
+        // An id may have been used before it was added again, and only some peers remember its old generation. So a
+        // higher generation proves that another process is running only if a peer has first confirmed this incarnation,
+        // and then reported the higher one.
         let is_replaced_at = |peer| self.told.get(peer).is_some_and(|told| told.generation > own.generation);
         let is_replaced = config.number <= 1 || self.confirmed.iter().any(is_replaced_at);
         if highest > own.generation && self.confirmed.len() >= witnesses_needed(config) && is_replaced {

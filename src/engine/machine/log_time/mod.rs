@@ -167,9 +167,10 @@ impl Timekeeper {
         }
     }
 
-    /// How long the clock runs after its base. Only TTLs need it to run on without entries. Otherwise it stops, so that a
-    /// restart sets it back by little, and clients can still settle their writes after an outage. Before version 3, a stamp
-    /// that was never chosen can return later, so it must not be far ahead.
+    /// How long the log clock may run after it was last set. It runs without a limit only while there are TTLs, or
+    /// while a stamped entry of this leader is open. Otherwise it stops, so that a restart sets it back only a little,
+    /// and clients can still settle their writes after an outage. Before version 3 it always stops: a stamp that was
+    /// not chosen can reappear later, so it must not be far ahead.
     fn run_limit(&self, state: &State) -> Duration {
         let is_open = |term: &Term| term.is_past_barrier && term.last_stamped.0 > state.applied();
         match state.has(Capability::Timeline) && (state.has_ttls() || self.term.as_ref().is_some_and(is_open)) {
@@ -266,10 +267,11 @@ impl Timekeeper {
         }
     }
 
-    /// The time of the first unit at the date `unix_ms`. If the clocks were set back by far, time follows them, because it
-    /// would otherwise stand still for as long.
+    /// The Unix time, in microseconds, for the first unit of an entry dated `unix_ms`. It normally continues after the
+    /// last unit. But if the wall clocks were set far back, it jumps back with them, because it would otherwise stand
+    /// still until they catch up.
     fn first_unix_us(&self, unix_ms: u64) -> u64 {
-        // An absurd date must leave room to count on.
+        // Cap an absurd date, so that later units can still get higher times without an overflow.
         let date_us = unix_ms.min(COUNT_MAX / 1_000) * 1_000;
         let next_us = self.term.as_ref().map(|term| term.next_unix_us);
         let near = date_us..date_us + 2 * self.slack.as_micros() as u64;
@@ -330,7 +332,8 @@ impl Timekeeper {
             if state.has(Capability::Timeline) {
                 let dates = self.dates()?;
                 note = self.count_downtime(dates, replica, state);
-                // A single wrong clock may have set the state's date, so it counts only up to the slack.
+                // Unit times continue after the state's date. A single wrong clock may have set that date, so it counts
+                // only up to the slack beyond the current date.
                 let first_ms = (state.timeline().unix_ms + 1).min(dates.earliest + self.slack.as_millis() as u64);
                 self.term.as_mut()?.next_unix_us = first_ms.saturating_mul(1_000);
             }

@@ -16,8 +16,8 @@ use synod_paxos::time::Time;
 use synod_paxos::{Configurations, Member, MemberRole, NodeId};
 use synod_proto::wire::members::{NewMember, PROBLEM_ELSEWHERE, PROBLEM_MOVED, split_port};
 
-/// How long a configuration keeps its addresses, and how long a member that has moved must keep up before its address
-/// is stored. A client of release 0.3.0 must find the addresses of its request in the complete change.
+/// How long a new configuration keeps its addresses, and how long a member that has moved must keep up before its new
+/// address is stored. A client of release 0.3.0 expects the completed change to show the addresses that it requested.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 /// The addresses that this node knows of now.
@@ -27,12 +27,13 @@ pub(super) struct Addresses<'a> {
     pub(super) settings: &'a Settings,
     pub(super) identity: &'a Identity,
     pub(super) configurations: &'a Configurations,
-    /// When this process took its present configuration.
+    /// When this process took its current configuration.
     pub(super) switched_at: Time,
 }
 
 impl Addresses<'_> {
-    /// What `node` advertises, if it is connected, has shown that it belongs to this cluster, and names a place.
+    /// The address that `node` advertises, if the node is connected and has shown that it belongs to this cluster. The
+    /// address must have a port, and must not be a wildcard.
     fn advertised_by(&self, node: NodeId) -> Option<Arc<str>> {
         // Founders that have met before the founding announce no configuration until it changes.
         let is_founded = self.configurations.number() == 1
@@ -53,8 +54,8 @@ impl Addresses<'_> {
         (works && (!is_loopback(&advertised) || is_loopback(&member.address))).then_some(advertised)
     }
 
-    /// Whether `address` is this node's entry in `--cluster`, and all members have it in theirs. A node cannot test its
-    /// own address, but then no peer depends on the stored one.
+    /// Whether `address` is this node's entry in its own `--cluster`, and every member lists this node in `--cluster`
+    /// too. A node cannot test its own address, but in that case no peer depends on the stored one.
     fn is_dialled_by_lists_at(&self, address: &str) -> bool {
         let own = self.settings.node;
         let lists_it = |member| (self.identity.listed_by(member)).is_some_and(|listed| listed.contains(&own));
@@ -63,7 +64,7 @@ impl Addresses<'_> {
     }
 
     /// The address that this node has for a founder; empty if none. The roster has no addresses. What an operator has
-    /// named comes first, and an address that nobody has tried comes last.
+    /// named comes first, and an address that was never dialled comes last.
     fn founder_address(&self, node: NodeId) -> String {
         let named = self.settings.addresses.get(&node).map(String::as_str);
         let tried = [self.identity.members.listed_address(node), named, self.identity.members.reached_at(node)];
@@ -92,12 +93,12 @@ impl Addresses<'_> {
         is_fresh || self.configurations.pending().is_some() || member.is_changing() && member.target.is_some()
     }
 
-    /// The `stored` members at their present addresses.
+    /// The `stored` members at their current addresses.
     fn locate(&self, stored: &[Member]) -> Vec<Member> {
         relocate(stored, |member| self.moved_to(member).filter(|_| !self.keeps_address(member)))
     }
 
-    /// The number and the members of the pending configuration, or else of the current one, at their present addresses.
+    /// The number and the members of the pending configuration, or else of the current one, at their current addresses.
     /// `voters`: those of the configuration that the replica has.
     pub(super) fn newest_members(&self, voters: &[NodeId]) -> (u64, Vec<Member>) {
         if let Some(newest) = self.configurations.iter().next_back() {
@@ -129,7 +130,8 @@ impl Addresses<'_> {
         next.filter(|next| fitness.check_change(next, next).is_ok())
     }
 
-    /// Refuses an address at which a running member is not. The id was probably meant for a new node.
+    /// Refuses a request that gives a running member an address at which it is not running. The operator probably meant
+    /// to add a new node, and used the wrong id.
     pub(super) fn check_place(
         &self,
         NewMember { node, address, .. }: &NewMember,

@@ -1,4 +1,4 @@
-//! The room for kept replies, and the share of one user.
+//! The space for cached replies, and the share of one user.
 
 use super::cluster::{Cluster, others};
 use crate::kv::clients::KEYED_CLIENTS_MAX;
@@ -15,7 +15,7 @@ use synod_proto::wire::{Code, Outcome, QuotaLimit, RefusalCause, Request, Reques
 
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const SOON: Duration = Duration::from_millis(200);
-/// The room has 12 MiB. Large replies may take 9 MiB, and those of one user 6.75 MiB.
+/// The space has 12 MiB. Large replies may take 9 MiB, and those of one user 6.75 MiB.
 const QUOTA_BYTES: u64 = 2 << 20;
 const VALUE_BYTES: usize = 1_000_000;
 /// Numbers and low marks.
@@ -71,7 +71,7 @@ fn write(cluster: &Cluster, id: u128, (number, low): (u64, u64), op: Op) -> Requ
     }
 }
 
-/// Sends these writes at once, and returns how many were done. The others must lack room for their replies.
+/// Sends these writes at once, and returns how many were done. The others must lack space for their replies.
 fn count_done(cluster: &mut Cluster, (at, user): (NodeId, Option<u64>), writes: Vec<Request>) -> usize {
     let requests = Vec::from_iter(writes.into_iter().map(|write| cluster.submit(at, user, write)));
     cluster.run(SOON);

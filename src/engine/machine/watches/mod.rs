@@ -3,8 +3,8 @@
 //! A watch is a position in the recent changes of the map and not a queue. A turn goes through its changes once and looks
 //! each key up among the ranges of the watches that know everything before ([`ranges`]). So a watch of a quiet key costs
 //! a write nothing. A watch that cannot take its changes at once, because its client reads slowly or begins in the past,
-//! falls *behind*: it keeps its position, and reads on from there when there is room. If its client knows later changes
-//! than this node, the watch is *ahead* until the node has caught up. Invariants:
+//! falls *behind*: it keeps its position, and reads on from there when there is space. If its client knows later
+//! changes than this node, the watch is *ahead* until the node has caught up. Invariants:
 //! * `watch-without-gaps`: A watch reports each change of its range after its first revision once, in the order of the
 //!   revisions, and all changes of one revision together. If the node has forgotten one of them, the watch ends.
 //! * `watches-are-bounded`: Watches take at most their [`Share`]. A turn reports at most about [`TURN_BYTES_MAX`]
@@ -41,14 +41,14 @@ pub use progress::PROGRESS_EVERY;
 
 /// About the memory of a watch without the bounds of its range.
 const WATCH_BYTES: usize = 512;
-/// Most bytes of the changes of one revision. A watch cannot report more at once.
+/// Maximum size in bytes of the changes of one revision. A watch cannot report more at once.
 const REVISION_BYTES_MAX: usize = 5 << 19;
 /// The same once values can be large.
 const LARGE_REVISION_BYTES_MAX: usize = crate::kv::txn::TXN_BYTES_MAX + (1 << 19);
 /// A turn reports no further changes after this many bytes.
 const TURN_BYTES_MAX: usize = 8 << 20;
-/// Nor does it look at further changes for watches that are behind after this many. Watches with more news than that
-/// fall behind.
+/// The maximum number of changes that one turn examines for watches that are behind. If a turn has more new changes
+/// than this for watches, they fall behind.
 const TURN_CHANGES_MAX: usize = 30_000;
 /// Records of the history that one turn links for watches with previous values.
 const TURN_LINKS_MAX: usize = 10_000;
@@ -73,7 +73,7 @@ pub(super) struct Watches {
     bytes: usize,
     /// Changes for one watch end after this many bytes.
     page_bytes: usize,
-    /// Watches that are behind could go on at once.
+    /// Whether watches that are behind could continue at once.
     has_more: bool,
     /// The next turn begins with this watch, if it is behind.
     next_behind: RequestId,
@@ -102,7 +102,7 @@ struct Reports<'a> {
     age_ms: u32,
     directives: &'a mut Vec<Directive>,
     has_room: &'a mut dyn FnMut(u64) -> bool,
-    /// The last connection that was asked for room, and whether it has some.
+    /// The last connection that was asked for space, and whether it has some.
     connection: Option<u64>,
     is_open: bool,
     connection_bytes: usize,
@@ -377,7 +377,7 @@ impl Watches {
         }
     }
 
-    /// Lets the watches that are behind go on, as far as their connections and this turn have room.
+    /// Lets the watches that are behind go on, as far as their connections and this turn have space.
     fn catch_up(&mut self, reports: &mut Reports<'_>) {
         let first = self.next_behind;
         if self.catch_up_from(first, None, reports) {
@@ -409,7 +409,8 @@ impl Watches {
     /// Reports the next changes to a watch that is behind.
     fn advance(&mut self, id: RequestId, reports: &mut Reports<'_>) {
         let (watch, now_at) = (self.watches.get_mut(&id).expect("it is behind"), reports.state.revision());
-        // A confirmation just before a refusal would reset the client's backoff.
+        // A node that is about to send the watch away does not confirm it, because that would reset the client's
+        // backoff.
         let is_new = std::mem::take(&mut watch.is_new) && !self.contact.is_lost();
         let position = watch.position.expect("it is behind");
         if position > now_at {
@@ -447,7 +448,7 @@ impl Watches {
         }
     }
 
-    /// Tells the watches whose turn it is how far they have come.
+    /// Sends a progress report, with the revision that it has reached, to each watch for which one is due.
     fn report_progress(&mut self, now: Time, reports: &mut Reports<'_>) {
         let known_after = reports.state.changes_known_after();
         self.progress.on_history(now, known_after, self.reported);
@@ -524,7 +525,7 @@ impl Reports<'_> {
         self.is_open && self.connection_bytes < self.page_bytes
     }
 
-    /// Sends a list to a watch of the last connection that was asked for room.
+    /// Sends a list to a watch of the last connection that was asked for space.
     fn send(&mut self, id: RequestId, revision: u64, changes: Vec<KeyChange>) {
         let bytes: usize = changes.iter().map(KeyChange::memory_bytes).sum();
         self.connection_bytes += bytes;
