@@ -129,7 +129,7 @@ impl<Fs: Files> TurnContext<'_, Fs> {
 
     /// Begins a snapshot of the current state, and returns its header.
     fn begin_snapshot(&mut self) -> Header {
-        let summary = self.machine.snapshots().begin(self.directives);
+        let summary = self.machine.snapshot_access().begin(self.directives);
         let membership = self.machine.replica().membership();
         Header {
             cluster_id: self.machine.identity().cluster_id(),
@@ -448,7 +448,7 @@ impl<Fs: Files> Snapshots<Fs> {
     }
 
     fn abandon(&mut self, slot: Slot, context: &mut TurnContext<'_, Fs>) {
-        context.machine.snapshots().end();
+        context.machine.snapshot_access().end();
         self.retired.retire_unfinished(slot, context.storage.files());
     }
 
@@ -491,11 +491,11 @@ impl<Fs: Files> Snapshots<Fs> {
             _ => return,
         };
         let wal = context.storage.wal();
-        let wanted = context.machine.snapshots().wanted_by_peers(context.now).unwrap_or(slot);
+        let wanted = context.machine.snapshot_access().wanted_by_peers(context.now).unwrap_or(slot);
         let segment = wal.first_to_keep(slot, wanted.min(slot), self.snapshot_bytes);
         let is_kept_for_peer = wal.first_to_keep(slot, slot, 0) > segment;
         let is_truncated = segment <= wal.first_segment()
-            || context.machine.snapshots().write_checkpoint(segment, slot, context.directives);
+            || context.machine.snapshot_access().write_checkpoint(segment, slot, context.directives);
         if is_kept_for_peer || !is_truncated {
             self.truncate_at = Some(context.now + PEER_LOG_CHECK_EVERY);
         }

@@ -5,6 +5,7 @@
 use super::admission::availability::Availability;
 use super::admission::capacity::{Capacity, Limits};
 use super::applying::Applier;
+use super::batcher::Batcher;
 use super::bounds::Bounded;
 use super::clients::Clients;
 use super::consensus::Consensus;
@@ -15,11 +16,10 @@ use super::leadership::Leadership;
 use super::members::{Fitness, Planner};
 use super::node_list::node_list;
 use super::notices::Notices;
-use super::proposer::Proposer;
 use super::read_path::ReadPath;
 use super::reports::{Reports, own_progress};
 use super::shutdown::Shutdown;
-use super::snapshot::Snapshots;
+use super::snapshot::SnapshotAccess;
 use super::standing::Standing;
 use super::status::Status;
 use super::upgrade::Upgrade;
@@ -40,7 +40,7 @@ pub struct Machine {
     pub(super) state: State,
     pub(super) applier: Applier,
     pub(super) clients: Clients,
-    pub(super) proposer: Proposer,
+    pub(super) batcher: Batcher,
     pub(super) watches: Watches,
     pub(super) capacity: Capacity,
     pub(super) reports: Reports,
@@ -61,7 +61,7 @@ impl Machine {
             state,
             applier: Applier::new(settings.version),
             clients: Clients::new(&settings),
-            proposer: Proposer::new(&settings),
+            batcher: Batcher::new(&settings),
             watches: Watches::new(settings.page_bytes, settings.election_timeout),
             capacity: Capacity::new(&settings),
             reports: Reports::new(&settings),
@@ -124,12 +124,12 @@ impl Machine {
     }
 
     /// The protocol version in force, and what prevents an upgrade to a newer one.
-    pub fn upgrade(&self) -> Upgrade<'_> {
+    pub fn upgrade_view(&self) -> Upgrade<'_> {
         Upgrade::of(&self.settings, &self.consensus, &self.state, &self.clients.writes)
     }
 
-    /// The members as this node sees them now.
-    pub fn members(&self, now: Time) -> Planner<'_> {
+    /// The planner of membership changes, which also shows the members as this node sees them now.
+    pub fn member_planner(&self, now: Time) -> Planner<'_> {
         let fitness = Fitness {
             now,
             settings: &self.settings,
@@ -142,13 +142,13 @@ impl Machine {
         };
         let is_occupied =
             self.clients.writes.awaits(EntryKind::Config) || self.leadership.holds_writes() || self.is_ending();
-        Planner { consensus: &self.consensus, state: &self.state, fitness, upgrade: self.upgrade(), is_occupied }
+        Planner { consensus: &self.consensus, state: &self.state, fitness, upgrade: self.upgrade_view(), is_occupied }
     }
 
     /// The state and the log, to write their files.
-    pub fn snapshots(&mut self) -> Snapshots<'_> {
+    pub fn snapshot_access(&mut self) -> SnapshotAccess<'_> {
         let Machine { consensus, state, reports, settings, .. } = self;
-        Snapshots { consensus, state, reports, rules: &settings.rules }
+        SnapshotAccess { consensus, state, reports, rules: &settings.rules }
     }
 
     #[inline]
@@ -158,7 +158,7 @@ impl Machine {
     }
 
     pub(super) fn own_progress(&self, now: Time) -> Progress {
-        let (quota_bytes, sync_median) = (self.capacity.own_quota_bytes(), self.proposer.sync_times.median());
+        let (quota_bytes, sync_median) = (self.capacity.own_quota_bytes(), self.batcher.sync_times.median());
         own_progress(now, &self.consensus, self.state.applied(), quota_bytes, sync_median, self.is_ending())
     }
 
@@ -212,7 +212,7 @@ impl Machine {
         earliest([
             self.consensus.replica.deadline(),
             self.clients.deadline(),
-            self.proposer.next_batch_at(&self.clients),
+            self.batcher.next_batch_at(&self.clients),
             self.watches.deadline(),
             self.reports.deadline(),
             self.consensus.identity.members.deadline(),
@@ -225,7 +225,7 @@ impl Machine {
     pub fn timers(&self) -> Vec<(&'static str, Time)> {
         let mut timers = self.replica().timers();
         timers.extend(self.consensus.time.idle_entry_at(&self.state).map(|due| ("idle_entry", due)));
-        timers.extend(self.proposer.next_batch_at(&self.clients).map(|due| ("next_batch", due)));
+        timers.extend(self.batcher.next_batch_at(&self.clients).map(|due| ("next_batch", due)));
         timers.extend(self.clients.deadline().map(|due| ("request_deadlines", due)));
         timers.extend(self.reports.deadline().map(|due| ("progress", due)));
         timers.extend(self.consensus.identity.members.deadline().map(|due| ("close_links", due)));
@@ -241,7 +241,7 @@ impl Machine {
     /// Whether queued writes can be proposed without further input, as when the window has opened since the last turn
     /// proposed.
     pub(crate) fn has_writes_to_propose(&self) -> bool {
-        self.proposer.next_stamps(&self.state, &self.consensus, &self.clients, &self.leadership).is_some()
+        self.batcher.next_stamps(&self.state, &self.consensus, &self.clients, &self.leadership).is_some()
     }
 
     /// Whether work is left to the next turn, which should follow at once: entries to apply, pages to answer, programs to
@@ -257,7 +257,7 @@ impl Machine {
 
     /// Whether the last syncs were so short that the event loop may wait for the next one.
     pub(crate) fn is_disk_fast(&self) -> bool {
-        self.proposer.is_disk_fast()
+        self.batcher.is_disk_fast()
     }
 
     /// The steps that programs and entries have taken at this node since its start.

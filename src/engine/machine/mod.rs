@@ -1,7 +1,7 @@
 //! One node as a pure state machine: inputs in, directives out. No sockets, no files, no clock, no randomness of its own.
 //!
 //! [`Machine`] routes inputs to components that own their state: `consensus` agrees on entries, `applying` applies them to
-//! the [`crate::kv::State`], `clients` queues, forwards and answers requests, `proposer` and `read_path` serve them at a leader,
+//! the [`crate::kv::State`], `clients` queues, forwards and answers requests, `batcher` and `read_path` serve them at a leader,
 //! `admission` decides which writes are proposed, `watches` reports changes, and `members` and `upgrade` decide about the cluster.
 //! Imports go one way: only `machine`, `routing` and `released` know [`Machine`], so each component is tested without it. One
 //! loop calls it, [`crate::turn`], in a real node and in the simulator. How to drive it:
@@ -20,6 +20,7 @@ mod agreement;
 mod apply_guard;
 mod applying;
 mod batch_wait;
+mod batcher;
 mod bounds;
 mod chains;
 mod clients;
@@ -36,7 +37,6 @@ mod members;
 mod node_list;
 mod notices;
 mod pauses;
-mod proposer;
 mod read_path;
 mod refusals;
 mod released;
@@ -76,7 +76,7 @@ pub use machine::Machine;
 pub use members::Planner;
 pub use notices::{awaits_confirmation, has_lost_state, is_id_in_use, is_superseded};
 pub use pauses::ServiceClock;
-pub use snapshot::Snapshots;
+pub use snapshot::SnapshotAccess;
 pub use standing::Standing;
 pub use status::Status;
 pub use survey::{Answer, Probe, Survey};

@@ -118,11 +118,11 @@ impl Machine {
     }
 
     pub fn cluster_version(&self) -> u16 {
-        self.upgrade().cluster_version()
+        self.upgrade_view().cluster_version()
     }
 
     pub fn upgrade_obstacle(&self) -> Option<String> {
-        self.upgrade().obstacle()
+        self.upgrade_view().obstacle()
     }
 
     pub fn is_lagging(&self) -> bool {
@@ -130,7 +130,7 @@ impl Machine {
     }
 
     pub fn begin_snapshot(&mut self, directives: &mut Vec<Directive>) -> Summary {
-        self.snapshots().begin(directives)
+        self.snapshot_access().begin(directives)
     }
 
     pub fn next_of_snapshot(
@@ -138,11 +138,11 @@ impl Machine {
         bytes_max: usize,
         give: &mut dyn FnMut(ItemRef<'_>) -> usize,
     ) -> Result<bool, Mismatch> {
-        self.snapshots().next_items(bytes_max, give)
+        self.snapshot_access().next_items(bytes_max, give)
     }
 
     pub fn write_checkpoint(&mut self, segment: u32, slot: Slot, directives: &mut Vec<Directive>) -> bool {
-        self.snapshots().write_checkpoint(segment, slot, directives)
+        self.snapshot_access().write_checkpoint(segment, slot, directives)
     }
 
     pub fn expired_keys(&self) -> u64 {
@@ -154,7 +154,7 @@ impl Machine {
     }
 
     pub fn members_view(&self, now: Time) -> MembersView {
-        self.members(now).view()
+        self.member_planner(now).view()
     }
 
     pub fn sessions(&self) -> impl Iterator<Item = (SessionView, u64)> + '_ {

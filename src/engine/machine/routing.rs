@@ -7,6 +7,7 @@ use super::adjustment::Adjustment;
 use super::admission::availability::Availability;
 use super::admission::memory::Memory;
 use super::applying::Step;
+use super::batcher::BatchTerms;
 use super::clients::{Requester, reply};
 use super::consensus::Consensus;
 use super::identity::{Origin, Weakness};
@@ -14,7 +15,6 @@ use super::io::{Directive, Input};
 use super::log_time::Demand;
 use super::machine::Machine;
 use super::members::Decision;
-use super::proposer::BatchTerms;
 use super::refusals::not_done;
 use super::shutdown::Shutdown;
 use super::{members, requests, upgrade};
@@ -239,7 +239,7 @@ impl Machine {
             }
             _ => {}
         }
-        let checked = requests::check(&request, &availability, self.upgrade());
+        let checked = requests::check(&request, &availability, self.upgrade_view());
         if let Err(refusal) = checked.and_then(|()| requests::resolve_date(&mut request, &self.state, &self.consensus))
         {
             return reply(requester, refusal, &agreement, directives);
@@ -264,7 +264,7 @@ impl Machine {
 
     /// The requester gets its reply once the version of this build is in force.
     fn finish_upgrade(&mut self, now: Time, requester: Requester, deadline: Time, directives: &mut Vec<Directive>) {
-        let begun = self.upgrade().requested_version().and_then(|version| {
+        let begun = self.upgrade_view().requested_version().and_then(|version| {
             if let Some(version) = version {
                 upgrade::propose(now, version, &self.state, &mut self.consensus, &mut self.clients.writes);
             }
@@ -284,7 +284,7 @@ impl Machine {
         deadline: Time,
         directives: &mut Vec<Directive>,
     ) {
-        let begun = self.members(now).decide(request).and_then(|decision| match decision {
+        let begun = self.member_planner(now).decide(request).and_then(|decision| match decision {
             Decision::Propose(entry) => {
                 members::propose(now, entry, &mut self.consensus, &mut self.clients.writes);
                 self.clients.await_change(now, EntryKind::Config, requester, deadline)
@@ -347,7 +347,7 @@ impl Machine {
     /// Continues from the state of a snapshot whose file is complete, durable and proven. Returns the replaced state,
     /// to be freed.
     pub fn install(&mut self, now: Time, state: State, directives: &mut Vec<Directive>) -> State {
-        let old = match self.snapshots().replace_state(now, state, directives) {
+        let old = match self.snapshot_access().replace_state(now, state, directives) {
             Ok(old) => old,
             Err(unused) => return *unused,
         };
@@ -369,7 +369,7 @@ impl Machine {
 
     /// A sync of the log has taken this time.
     pub(crate) fn note_sync_time(&mut self, took: Duration) {
-        self.proposer.sync_times.push(took);
+        self.batcher.sync_times.push(took);
     }
 
     // The turn.
@@ -413,13 +413,13 @@ impl Machine {
     fn serve(&mut self, now: Time, directives: &mut Vec<Directive>) {
         // The round begins first, so that votes for the batches count as answers to it.
         self.read_path().begin_round(now);
-        if let Some(version) = self.upgrade().automatic_version() {
+        if let Some(version) = self.upgrade_view().automatic_version() {
             upgrade::propose(now, version, &self.state, &mut self.consensus, &mut self.clients.writes);
         }
-        let Machine { consensus, state, clients, proposer, capacity, .. } = self;
-        proposer.update_wait(now, &consensus.replica, clients);
+        let Machine { consensus, state, clients, batcher, capacity, .. } = self;
+        batcher.update_wait(now, &consensus.replica, clients);
         // One batch for each slot, as long as writes wait and the window has space.
-        while let Some(stamps) = proposer.next_stamps(state, consensus, clients, &self.leadership) {
+        while let Some(stamps) = batcher.next_stamps(state, consensus, clients, &self.leadership) {
             let limits = capacity.limits(state, consensus, &self.reports);
             clients.limit_units(limits.unit_memories(), state.has(Capability::Chains));
             let terms = BatchTerms {
@@ -429,7 +429,7 @@ impl Machine {
                 rebuilt_bytes_max: self.applier.work.batch_bytes(),
                 entry_bytes: capacity.entry_bytes,
             };
-            if !proposer.propose(now, terms, state, consensus, clients, directives) {
+            if !batcher.propose(now, terms, state, consensus, clients, directives) {
                 return;
             }
         }
@@ -443,7 +443,7 @@ impl Machine {
         self.clients.on_deadline(now, &self.consensus.agreement(), directives);
         if self.reports.deadline().is_some_and(|due| now >= due) {
             self.send_progress(now, directives);
-            match self.members(now).pursue_targets(self.leadership.preference_wait(now)) {
+            match self.member_planner(now).pursue_targets(self.leadership.preference_wait(now)) {
                 Some(Decision::Propose(entry)) => {
                     members::propose(now, entry, &mut self.consensus, &mut self.clients.writes)
                 }
@@ -477,7 +477,7 @@ impl Machine {
             match applier.apply_next(now, capacity.entry_bytes, state, consensus, clients, directives) {
                 Step::Applied => {}
                 Step::ChangedMembers(batch) => {
-                    batch.answer_all(&self.members(now).outcome(), &self.consensus.agreement(), directives);
+                    batch.answer_all(&self.member_planner(now).outcome(), &self.consensus.agreement(), directives);
                 }
                 Step::Done => return !applier.is_halted(),
             }
@@ -517,11 +517,11 @@ impl Machine {
         self.consensus.after_input(now, &self.state, directives);
         self.keep_time(now, directives);
         if let Some(result) = self.leadership.advance(now, self.state.applied(), &mut self.consensus) {
-            let result = result.map(|()| self.members(now).outcome());
+            let result = result.map(|()| self.member_planner(now).outcome());
             self.leadership.end(now, result, &mut self.consensus, directives);
         }
         self.standing.note_caught_up(&self.consensus, &self.state);
-        self.proposer.update_wait(now, &self.consensus.replica, &self.clients);
+        self.batcher.update_wait(now, &self.consensus.replica, &self.clients);
         self.consensus.drain(&self.state, directives);
         // A leader that steps down first replies to the writes that are chosen: otherwise their outcome would be
         // unknown.

@@ -27,14 +27,14 @@ const PEER_GONE: Duration = Duration::from_secs(5);
 
 /// The state and the log of a node, for the code that writes their files.
 #[derive(Debug)]
-pub struct Snapshots<'a> {
+pub struct SnapshotAccess<'a> {
     pub(super) consensus: &'a mut Consensus,
     pub(super) state: &'a mut State,
     pub(super) reports: &'a Reports,
     pub(super) rules: &'a Rules,
 }
 
-impl Snapshots<'_> {
+impl SnapshotAccess<'_> {
     /// Begins a snapshot of the current state. The record for `snapshot-covers-prefix` is the last one so far,
     /// and the snapshot may get its name only after that is synced.
     pub fn begin(&mut self, directives: &mut Vec<Directive>) -> Summary {
@@ -89,7 +89,7 @@ impl Snapshots<'_> {
         voters.chain(joining.filter(|_| is_leader).map(|report| report.applied)).min()
     }
 
-    /// Begins to fetch a snapshot from `from` instead of entries. Until [`Snapshots::end_fetch`] or the installation,
+    /// Begins to fetch a snapshot from `from` instead of entries. Until [`SnapshotAccess::end_fetch`] or the installation,
     /// this node requests no entries, and neither leads nor campaigns. Returns `false` if `from` was not asked for
     /// entries. The resulting directives come out of the next step, which every turn makes.
     pub(crate) fn begin_fetch(&mut self, now: Time, from: NodeId) -> bool {
@@ -144,9 +144,9 @@ mod tests {
     use super::*;
     use crate::machine::testing::Parts;
 
-    fn with<T>(parts: &mut Parts, call: impl FnOnce(Snapshots<'_>, &mut Vec<Directive>) -> T) -> T {
+    fn with<T>(parts: &mut Parts, call: impl FnOnce(SnapshotAccess<'_>, &mut Vec<Directive>) -> T) -> T {
         let Parts { settings, consensus, state, directives, .. } = parts;
-        call(Snapshots { consensus, state, reports: &Reports::new(settings), rules: &settings.rules }, directives)
+        call(SnapshotAccess { consensus, state, reports: &Reports::new(settings), rules: &settings.rules }, directives)
     }
 
     #[test]

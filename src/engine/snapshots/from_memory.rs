@@ -84,7 +84,7 @@ impl MemoryBackup {
         let Some(&request) = self.requests.front() else {
             if self.ends_at().is_some_and(|at| at <= context.now) {
                 self.image = None;
-                context.machine.snapshots().end();
+                context.machine.snapshot_access().end();
             }
             return Ok(());
         };
@@ -133,7 +133,7 @@ impl MemoryBackup {
 
 impl Image {
     fn begin<Fs: Files>(context: &mut TurnContext<'_, Fs>) -> Image {
-        context.machine.snapshots().end();
+        context.machine.snapshot_access().end();
         let header = context.begin_snapshot();
         let writer = SnapshotWriter::in_file(Window::default(), String::new(), &header, 0);
         Image { writer: writer.expect("a window takes every write"), bytes: None }
@@ -141,7 +141,7 @@ impl Image {
 
     fn encode_block<Fs: Files>(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
         let writer = &mut self.writer;
-        let more = context.machine.snapshots().next_items(writer.room(), &mut |item| writer.add(item));
+        let more = context.machine.snapshot_access().next_items(writer.room(), &mut |item| writer.add(item));
         if !more.map_err(super::broken_state)? {
             writer.finish().expect("a window takes every write");
             self.bytes = Some(writer.written());

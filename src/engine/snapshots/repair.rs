@@ -153,7 +153,7 @@ impl<Fs: Files> Snapshots<Fs> {
     /// No file will be written again (`exit-keeps-data`).
     pub(crate) fn strand(&mut self, cause: String, context: &mut TurnContext<'_, Fs>) {
         if self.write.take().is_some() {
-            context.machine.snapshots().end();
+            context.machine.snapshot_access().end();
         }
         let file = context.storage.files().directory();
         self.damage.add(DamageFinding { file, offset: 0, kind: UNWRITABLE, what: cause });
@@ -233,7 +233,7 @@ impl<Fs: Files> Snapshots<Fs> {
             }
             self.needed = newest;
             self.repair.has_checkpoint =
-                context.machine.snapshots().write_checkpoint(segment + 1, newest, context.directives);
+                context.machine.snapshot_access().write_checkpoint(segment + 1, newest, context.directives);
         }
     }
 
@@ -260,7 +260,7 @@ impl<Fs: Files> Snapshots<Fs> {
         if slots.is_empty() {
             self.repair.slot = Some(applied);
         } else {
-            context.machine.snapshots().write_again(&slots, REPAIR_TURN_BYTES, context.directives);
+            context.machine.snapshot_access().write_again(&slots, REPAIR_TURN_BYTES, context.directives);
         }
     }
 

@@ -281,7 +281,7 @@ impl<F: File> SnapshotTransfer<F> {
         }
         // It answers a request for entries, or the source no longer has the requested snapshot and offers its next one.
         let is_next = source == Some(from) && !is_known;
-        if !is_next && (source.is_some() || !context.machine.snapshots().begin_fetch(context.now, from)) {
+        if !is_next && (source.is_some() || !context.machine.snapshot_access().begin_fetch(context.now, from)) {
             return false;
         }
         if is_known {
@@ -530,7 +530,7 @@ impl<F: File> SnapshotTransfer<F> {
     fn pause<Fs: Files>(&mut self, context: &mut TransferContext<'_, Fs>) {
         let source = self.fetch.as_mut().and_then(|fetch| fetch.source.take());
         if source.is_some() {
-            context.machine.snapshots().end_fetch(context.now, source);
+            context.machine.snapshot_access().end_fetch(context.now, source);
         }
     }
 
@@ -550,7 +550,7 @@ impl<F: File> SnapshotTransfer<F> {
         context: &mut TransferContext<'_, Fs>,
     ) {
         self.declined = Some((at_fault, context.now + PAUSE));
-        context.machine.snapshots().end_fetch(context.now, source);
+        context.machine.snapshot_access().end_fetch(context.now, source);
         context.note(Note::SnapshotRefused { slot, reason });
     }
 }

@@ -109,7 +109,7 @@ impl<F: File> SnapshotWrite<F> {
         let until = writer.written() + bytes.max(BLOCK_BYTES as u64);
         while writer.written() < until {
             let room = writer.room();
-            let more = machine.snapshots().next_items(room, &mut |item| writer.add(item));
+            let more = machine.snapshot_access().next_items(room, &mut |item| writer.add(item));
             let more = more.map_err(WriteError::State)?;
             if !more {
                 self.stage = Stage::Cutting;

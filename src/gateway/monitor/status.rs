@@ -155,7 +155,7 @@ fn ids(nodes: &[NodeId]) -> Vec<u16> {
 }
 
 fn members(machine: &Machine, status: &Status, now: Time) -> Value {
-    let mut members = machine.members(now).view().members.into_iter();
+    let mut members = machine.member_planner(now).view().members.into_iter();
     let join = machine.identity().join_addresses();
     let addresses = join.iter().flatten();
     let addresses = addresses.map(|(node, address)| json!({ "id": node.map(|node| node.0), "address": address }));

@@ -57,7 +57,7 @@ impl RedisPort {
         let (state, facts) = (machine.state(), &mut self.facts);
         self.cluster = ClusterView::of(machine, now);
         self.position = Position::of(state);
-        self.version = machine.upgrade().cluster_version();
+        self.version = machine.upgrade_view().cluster_version();
         (facts.node, facts.nodes) = (config.node.0, machine.replica().membership().voters().len());
         facts.uptime = now.since(Time::ZERO);
         facts.clients = (clients, config.max_connections);

@@ -12,7 +12,7 @@ impl Stage {
         let (status, state) = (machine.status(node.now), machine.state());
         let fact = |name: &&str| {
             let fact = match (*name, machine.identity().hello_to(None).kind) {
-                ("version", _) => format!("{} known={}", status.version, machine.upgrade().cluster_version()),
+                ("version", _) => format!("{} known={}", status.version, machine.upgrade_view().cluster_version()),
                 ("upgrade", _) if status.upgrade_proposed => "proposed".into(),
                 ("upgrade", _) => status.upgrade_obstacle.clone().unwrap_or("no obstacle".into()),
                 ("hello", HelloKind::Node(hello)) => format!("version={} time={}ms", hello.version, hello.log_time.0),

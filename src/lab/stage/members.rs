@@ -24,7 +24,7 @@ impl Stage {
             _ => change(words)?,
         };
         let at = &self.nodes[&id];
-        let config = at.machine.as_ref().expect("a node that runs").members(at.now).view().config;
+        let config = at.machine.as_ref().expect("a node that runs").member_planner(at.now).view().config;
         self.send_request(id, RequestOp::Members(Box::new(MembersRequest { config, op })));
         Ok(())
     }

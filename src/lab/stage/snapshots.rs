@@ -29,7 +29,7 @@ impl Stage {
         let node = self.node(id);
         let machine = node.machine.as_mut().expect("a node that runs");
         let mut effects = Vec::new();
-        let summary = machine.snapshots().begin(&mut effects);
+        let summary = machine.snapshot_access().begin(&mut effects);
         let header = Header {
             cluster_id: machine.identity().cluster_id(),
             summary,
@@ -38,12 +38,13 @@ impl Stage {
             taken_unix_ms: 0,
         };
         let mut writer = SnapshotWriter::begin(&node.files, &header).expect("the stage's disk works");
-        while machine.snapshots().next_items(writer.room(), &mut |item| writer.add(item)).expect("memory is well") {
+        while machine.snapshot_access().next_items(writer.room(), &mut |item| writer.add(item)).expect("memory is well")
+        {
             writer.write_block().expect("the stage's disk works");
         }
         writer.finish().expect("the stage's disk works");
         snapshot::publish(&node.files, summary.slot).expect("the stage's disk works");
-        if !machine.snapshots().write_checkpoint(1, summary.slot, &mut effects) {
+        if !machine.snapshot_access().write_checkpoint(1, summary.slot, &mut effects) {
             return Err(format!("the acceptor of {id} is down"));
         }
         self.say(format!("{id} takes a snapshot, slot={}, and truncates its log", summary.slot));

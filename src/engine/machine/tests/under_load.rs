@@ -110,7 +110,7 @@ fn late_votes_are_awaited_once_for_the_time_of_two_syncs() {
     cluster.run(2 * SYNC);
     assert_eq!(open_slots(&cluster, leader), 1);
     let machine = cluster.machine(leader);
-    assert_eq!(machine.deadline(), machine.proposer.next_batch_at(&machine.clients));
+    assert_eq!(machine.deadline(), machine.batcher.next_batch_at(&machine.clients));
     cluster.run(MS(1));
     assert_eq!(open_slots(&cluster, leader), 2);
     for open in 3..6 {

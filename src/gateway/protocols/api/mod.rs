@@ -407,7 +407,7 @@ impl ApiSession {
         let users = context.shared.users.as_ref();
         let user = users.and_then(|users| users.user(&context.client.identity));
         let name = name.map(|name| name.finish(user.map_or("", |user| &user.name), &body));
-        let facts = &mut Facts { version: node.machine.upgrade().cluster_version(), name, context };
+        let facts = &mut Facts { version: node.machine.upgrade_view().cluster_version(), name, context };
         let (progress, name) = (call.begin(body, facts), facts.name);
         self.cluster.set_cluster(cluster_view(context, node, name));
         let reply_bytes = match &progress {

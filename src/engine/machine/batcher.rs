@@ -23,7 +23,7 @@ use synod_proto::wire::QuotaLimit;
 
 /// Times a leader's batches by its votes and its disk.
 #[derive(Debug)]
-pub(super) struct Proposer {
+pub(super) struct Batcher {
     batch_wait: BatchWait,
     pub(super) sync_times: SyncTimes,
     /// See [`Settings`].
@@ -45,9 +45,9 @@ pub(super) struct BatchTerms {
     pub(super) entry_bytes: usize,
 }
 
-impl Proposer {
-    pub(super) fn new(settings: &Settings) -> Proposer {
-        Proposer {
+impl Batcher {
+    pub(super) fn new(settings: &Settings) -> Batcher {
+        Batcher {
             batch_wait: BatchWait::default(),
             sync_times: SyncTimes::default(),
             version_max: settings.version,
@@ -142,26 +142,26 @@ mod tests {
     use crate::machine::testing::{OWN, Parts, open_session};
     use synod_proto::wire::Outcome;
 
-    fn stamps(proposer: &Proposer, parts: &Parts, leadership: &Leadership) -> Option<Stamps> {
-        proposer.next_stamps(&parts.state, &parts.consensus, &parts.clients, leadership)
+    fn stamps(batcher: &Batcher, parts: &Parts, leadership: &Leadership) -> Option<Stamps> {
+        batcher.next_stamps(&parts.state, &parts.consensus, &parts.clients, leadership)
     }
 
     #[test]
     fn writes_that_wait_together_take_one_slot_and_are_answered_once_it_is_applied() {
         let mut parts = Parts::leading();
-        let (mut proposer, leadership) =
-            (Proposer::new(&parts.settings), Leadership::new(Duration::ZERO, Duration::ZERO));
-        assert!(stamps(&proposer, &parts, &leadership).is_none(), "nothing waits");
+        let (mut batcher, leadership) =
+            (Batcher::new(&parts.settings), Leadership::new(Duration::ZERO, Duration::ZERO));
+        assert!(stamps(&batcher, &parts, &leadership).is_none(), "nothing waits");
         (1..=3).for_each(|id| parts.queue(open_session(id)));
         let quota = QuotaLimit::configured(u64::MAX);
         let terms = BatchTerms {
-            stamps: stamps(&proposer, &parts, &leadership).unwrap(),
+            stamps: stamps(&batcher, &parts, &leadership).unwrap(),
             quota: (quota, OWN),
             reply_room: ReplyRoom::new(quota),
             rebuilt_bytes_max: usize::MAX,
             entry_bytes: 1 << 20,
         };
-        assert!(proposer.propose(
+        assert!(batcher.propose(
             parts.now,
             terms,
             &parts.state,
@@ -178,11 +178,11 @@ mod tests {
     #[test]
     fn a_transfer_holds_writes() {
         let mut parts = Parts::leading();
-        let (proposer, mut leadership) =
-            (Proposer::new(&parts.settings), Leadership::new(Duration::ZERO, Duration::ZERO));
+        let (batcher, mut leadership) =
+            (Batcher::new(&parts.settings), Leadership::new(Duration::ZERO, Duration::ZERO));
         parts.queue(open_session(1));
-        assert!(stamps(&proposer, &parts, &leadership).is_some());
+        assert!(stamps(&batcher, &parts, &leadership).is_some());
         leadership.hand_over(parts.now, NodeId(2), None);
-        assert!(stamps(&proposer, &parts, &leadership).is_none());
+        assert!(stamps(&batcher, &parts, &leadership).is_none());
     }
 }
