@@ -136,7 +136,7 @@ impl Machine {
             identity: &self.consensus.identity,
             reports: &self.reports,
             own: self.own_progress(now),
-            started: self.standing.started,
+            started: self.standing.started(),
             chosen_upto: self.consensus.replica.learner().chosen_upto(),
             quota: self.limits().quota(),
         };

@@ -25,7 +25,6 @@ use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{EntryKind, Incarnation, Message, NodeId, Role};
 use synod_proto::kv::Author;
 use synod_proto::versions::Capability;
-use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::{Code, MembersRequest, Outcome, Record, Request, RequestOp, Served};
 
 impl Machine {
@@ -33,20 +32,20 @@ impl Machine {
     pub fn adjust(&mut self, adjustment: Adjustment) {
         match adjustment {
             Adjustment::Executor(executor) => self.clients.runner.set_executor(executor),
-            Adjustment::UnitBytes(bytes) => self.clients.runner.limits.bytes = bytes,
+            Adjustment::UnitBytes(bytes) => self.clients.set_unit_bytes(bytes),
             Adjustment::HistoryBytes(bytes) => {
-                self.capacity.history_limit = bytes;
+                self.capacity.set_history_limit(bytes);
                 self.fit_memory();
             }
             Adjustment::EntryBytes(bytes) => {
-                self.capacity.entry_bytes = bytes.min(BODY_BYTES_MAX);
-                self.clients.chain_bytes = self.capacity.entry_bytes.max(self.settings.batch_bytes);
+                self.capacity.set_entry_bytes(bytes);
+                self.clients.fit_entries(self.capacity.entry_bytes(), self.settings.batch_bytes);
             }
             Adjustment::ReplyRoomBytes(bytes) => self.capacity.limit_reply_room(bytes),
-            Adjustment::ByteScale(scale) => self.applier.work.byte_scale = scale.max(1),
+            Adjustment::ByteScale(scale) => self.applier.work.set_byte_scale(scale),
             Adjustment::NoHousekeeping => {
                 self.state.raise_version(self.settings.version);
-                self.consensus.time.has_barriers = false;
+                self.consensus.time.omit_barriers();
             }
             Adjustment::Basics(basics) => self.consensus.replica.set_basics(basics),
         }
@@ -86,7 +85,7 @@ impl Machine {
 
     /// Begins to take part; call once, after the last record.
     pub fn start(&mut self, now: Time, directives: &mut Vec<Directive>) {
-        self.standing.started = now;
+        self.standing.start(now);
         self.consensus.end_recovery(now, &self.state, directives);
         self.follow_configuration(now, directives);
         self.consensus.start(now, &self.state, directives);
@@ -341,7 +340,7 @@ impl Machine {
     fn fit_memory(&mut self) {
         let limit = self.capacity.fit_state(&mut self.state);
         self.clients.writes.fit_memory(limit);
-        self.watches.memory_bytes = limit;
+        self.watches.fit_memory(limit);
     }
 
     /// Continues from the state of a snapshot whose file is complete, durable and proven. Returns the replaced state,
@@ -427,7 +426,7 @@ impl Machine {
                 quota: limits.quota_limit(),
                 reply_room: limits.reply_room(),
                 rebuilt_bytes_max: self.applier.work.batch_bytes(),
-                entry_bytes: capacity.entry_bytes,
+                entry_bytes: capacity.entry_bytes(),
             };
             if !batcher.propose(now, terms, state, consensus, clients, directives) {
                 return;
@@ -474,7 +473,7 @@ impl Machine {
         }
         loop {
             let Machine { applier, state, consensus, clients, capacity, .. } = self;
-            match applier.apply_next(now, capacity.entry_bytes, state, consensus, clients, directives) {
+            match applier.apply_next(now, capacity.entry_bytes(), state, consensus, clients, directives) {
                 Step::Applied => {}
                 Step::ChangedMembers(batch) => {
                     batch.answer_all(&self.member_planner(now).outcome(), &self.consensus.agreement(), directives);

@@ -42,9 +42,9 @@ pub(in crate::machine) struct Capacity {
     /// See [`Capacity::limit_reply_room`].
     reply_room_limit: u64,
     /// `--history-bytes`.
-    pub(in crate::machine) history_limit: usize,
+    history_limit: usize,
     /// A longer batch is cut into a chain.
-    pub(in crate::machine) entry_bytes: usize,
+    entry_bytes: usize,
 }
 
 /// The limits that follow from this node's capacity and its peers' reports. A read-only view.
@@ -95,6 +95,21 @@ impl Capacity {
             reports,
             state,
         }
+    }
+
+    /// Sets `--history-bytes`. It takes effect with the next [`Capacity::fit_state`].
+    pub(in crate::machine) fn set_history_limit(&mut self, bytes: usize) {
+        self.history_limit = bytes;
+    }
+
+    /// The size above which a batch is cut into a chain.
+    pub(in crate::machine) fn entry_bytes(&self) -> usize {
+        self.entry_bytes
+    }
+
+    /// Sets that size, but not above the largest entry that the protocol allows.
+    pub(in crate::machine) fn set_entry_bytes(&mut self, bytes: usize) {
+        self.entry_bytes = bytes.min(BODY_BYTES_MAX);
     }
 
     /// The quota that this node applies and reports.

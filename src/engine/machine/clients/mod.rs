@@ -76,7 +76,7 @@ pub struct Clients {
     /// The user of the write that arrives next.
     next_author: Option<(RequestId, Author)>,
     /// A longer write needs a chain, and waits for its turn in the slow queue.
-    pub(super) chain_bytes: usize,
+    chain_bytes: usize,
     /// What one write may take at the member that has least, among those that measure their memory.
     pub(super) spare_memory: UnitMemory,
     relays: Relays,
@@ -129,6 +129,16 @@ impl Clients {
         self.reads.on_turn(now, unix_ms);
         self.runner.on_turn(now, unix_ms);
         self.runner.slow.is_full_taken = self.writes.queue().first_attempt().is_some_and(Attempt::is_full);
+    }
+
+    /// Sets the size limit of a unit, `--redis-bytes`.
+    pub(super) fn set_unit_bytes(&mut self, bytes: usize) {
+        self.runner.limits.bytes = bytes;
+    }
+
+    /// Adapts to a new size of entries: a write waits in the slow queue if it exceeds both an entry and a batch.
+    pub(super) fn fit_entries(&mut self, entry_bytes: usize, batch_bytes: usize) {
+        self.chain_bytes = entry_bytes.max(batch_bytes);
     }
 
     /// Sets the memory that a unit may take, and whether the version in force lets it become a chain.

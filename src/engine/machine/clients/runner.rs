@@ -29,7 +29,7 @@ pub(in crate::machine) struct Runner {
     /// that.
     empty: Option<Box<Overlay>>,
     unit_steps: u64,
-    pub(in crate::machine) limits: UnitLimits,
+    pub(super) limits: UnitLimits,
     time_limits: TimeLimits,
     pub(in crate::machine) pauses: Pauses,
     /// When this turn began.

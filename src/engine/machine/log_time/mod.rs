@@ -64,7 +64,7 @@ pub(super) struct Timekeeper {
     counts_downtime: bool,
     reserve_for_votes: u64,
     /// False only in the playground. The last recovered slot then takes the place of the barrier.
-    pub(super) has_barriers: bool,
+    has_barriers: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -123,6 +123,11 @@ impl Timekeeper {
             reserve_for_votes: settings.disk_reserve / RESERVE_FOR_VOTES,
             has_barriers: true,
         }
+    }
+
+    /// From now on, a new leader proposes no barrier. For the playground.
+    pub(super) fn omit_barriers(&mut self) {
+        self.has_barriers = false;
     }
 
     // The clock.

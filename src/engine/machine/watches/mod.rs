@@ -59,7 +59,7 @@ const TURN_PROGRESS_MAX: usize = 2_000;
 #[derive(Debug)]
 pub(super) struct Watches {
     /// The memory of the node, bytes; `None`: it is not known.
-    pub(super) memory_bytes: Option<u64>,
+    memory_bytes: Option<u64>,
     watches: BTreeMap<RequestId, Watch>,
     /// The ranges of the watches that know all changes up to `reported`.
     ranges: Ranges,
@@ -138,6 +138,11 @@ impl Watches {
             next_behind: FIRST,
             needs_links: false,
         }
+    }
+
+    /// Adjusts the memory limit for all watches to the memory of the node.
+    pub(super) fn fit_memory(&mut self, memory_bytes: Option<u64>) {
+        self.memory_bytes = memory_bytes;
     }
 
     /// Number of watches.
