@@ -442,6 +442,10 @@ impl Machine {
         self.clients.on_deadline(now, &self.consensus.agreement(), directives);
         if self.reports.deadline().is_some_and(|due| now >= due) {
             self.send_progress(now, directives);
+            // Only a leader past its barrier pursues targets, so other nodes need not build the planner.
+            if !self.upgrade_view().is_sure_of_version() {
+                return;
+            }
             match self.member_planner(now).pursue_targets(self.leadership.preference_wait(now)) {
                 Some(Decision::Propose(entry)) => {
                     members::propose(now, entry, &mut self.consensus, &mut self.clients.writes)
