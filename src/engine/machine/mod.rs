@@ -3,8 +3,10 @@
 //! [`Machine`] routes inputs to components that own their state: `consensus` agrees on entries, `applying` applies them to
 //! the [`crate::kv::State`], `clients` queues, forwards and answers requests, `batcher` and `read_path` serve them at a leader,
 //! `admission` decides which writes are proposed, `watches` reports changes, and `members` and `upgrade` decide about the cluster.
-//! Imports go one way: only `machine`, `routing` and `released` know [`Machine`], so each component is tested without it. One
-//! loop calls it, [`crate::turn`], in a real node and in the simulator. How to drive it:
+//! Imports go one way: only `machine`, `routing` and `released` know [`Machine`], so a component can be tested without
+//! it. Some, such as `shutdown`, `chains` and `consensus::peers`, are tested only through a whole machine.
+//!
+//! One loop calls the machine, [`crate::turn`], in a real node and in the simulator. How to drive it:
 //!
 //! 1. Call `step` once for each input, in the order of arrival, with the time at which the turn began.
 //! 2. End the inputs of a turn with [`Input::Gathered`]: writes that came together become one batch.
