@@ -62,7 +62,7 @@ pub enum Input {
     Survey(Survey),
     /// The address from the dial list at which `peer` has answered. Its [`Input::LinkUp`] is next.
     Reached { peer: NodeId, address: String },
-    /// A connection that this node dialled has completed its handshake: messages to `peer` may arrive from now on.
+    /// A connection that this node dialled has completed its handshake: this node can send to `peer` from now on.
     LinkUp { peer: NodeId },
     /// That connection is closed. Messages that were sent and not acknowledged may be lost.
     LinkDown { peer: NodeId },
@@ -152,7 +152,7 @@ pub enum Input {
 #[expect(missing_docs, reason = "the names say it")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Directive {
-    /// Append a record to the log, and sync it in this turn.
+    /// Append a record to the log, and sync it. The sync may end in a later turn.
     Append(Record),
     /// Send a message to a peer. It is dropped if there is no connection.
     Send { to: NodeId, message: paxos::Message },
@@ -353,7 +353,7 @@ pub struct Settings {
     pub queue_requests: usize,
     /// Maximum size in bytes of the writes that wait, and of the forwarded requests.
     pub queue_bytes: usize,
-    /// Free space on the disk below which this node accepts no new entries, bytes.
+    /// Free disk space in bytes that writes which add data must leave on a quorum. A leader with less hands over.
     pub disk_reserve: u64,
     /// Memory limit for the replicated state.
     pub quota: Quota,

@@ -89,9 +89,9 @@ impl SnapshotAccess<'_> {
         voters.chain(joining.filter(|_| is_leader).map(|report| report.applied)).min()
     }
 
-    /// Begins to fetch a snapshot from `from` instead of entries. Until [`SnapshotAccess::end_fetch`] or the installation,
-    /// this node requests no entries, and neither leads nor campaigns. Returns `false` if `from` was not asked for
-    /// entries. The resulting directives come out of the next step, which every turn makes.
+    /// Begins to fetch a snapshot from `from` instead of entries. Until [`SnapshotAccess::end_fetch`] or the
+    /// installation, this node requests no entries, and neither leads nor campaigns. Returns `false` if `from` was not
+    /// asked for entries. The resulting directives come out of the next step, which every turn makes.
     pub(crate) fn begin_fetch(&mut self, now: Time, from: NodeId) -> bool {
         self.consensus.replica.begin_install(now, from, &mut self.consensus.out)
     }

@@ -313,7 +313,8 @@ impl Clients {
         pushed.err()
     }
 
-    /// A part of a chain was applied. A follower cannot tell whose it is, so all writes that may run wait for the next one.
+    /// A part of a chain was applied. A follower cannot tell which write it belongs to, so this extends the deadline of
+    /// every proposed or forwarded write until the next part is due.
     pub(super) fn on_chain_part(&mut self, now: Time) {
         let until = self.runner.service_time(now) + PART_TIME;
         self.writes.extend_proposed(until);

@@ -34,7 +34,8 @@ pub(super) enum Lookup {
     /// Key, version and rank.
     Elements(Box<(Bytes, u64, u64)>),
     Program(Box<Bytes>),
-    /// A request with a transaction that only reads. It keeps its name, because it may have to be forwarded as a write.
+    /// A request with a transaction that only reads. The whole request is kept, with its client id and number, because
+    /// it may have to be forwarded as a write.
     Txn(Box<Request>),
 }
 

@@ -312,7 +312,8 @@ impl Members {
         self.closing.values().copied().min()
     }
 
-    /// Draws the consequences of everything heard. Returns the peers whose connections must close now, with the reason.
+    /// Updates the dial list, and the times at which unwanted connections close. Returns the peers whose connections
+    /// must close now, with the reason.
     pub(in crate::machine) fn update(&mut self, now: Time) -> Vec<(NodeId, String)> {
         if !std::mem::take(&mut self.has_changed) && self.deadline().is_none_or(|due| now < due) {
             return Vec::new();

@@ -379,7 +379,7 @@ impl Identity {
         roster_state(self) != before
     }
 
-    /// Those of the members.
+    /// The identities that this node remembers for the members of its own configuration.
     pub(super) fn known_members(&self) -> Vec<(NodeId, PeerIdentity)> {
         let mut known = self.peers.known_peers();
         known.retain(|(node, _)| self.members.own().lists(*node));

@@ -15,7 +15,7 @@ use synod_proto::wire::{Code, Outcome, QuotaLimit, RefusalCause, Request, Reques
 
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const SOON: Duration = Duration::from_millis(200);
-/// The space has 12 MiB. Large replies may take 9 MiB, and those of one user 6.75 MiB.
+/// This quota gives cached replies 12 MiB. Large ones may take 9 MiB, and those of one user 6.75 MiB.
 const QUOTA_BYTES: u64 = 2 << 20;
 const VALUE_BYTES: usize = 1_000_000;
 /// Numbers and low marks.
