@@ -140,7 +140,7 @@ fn two_digits(number: f64) -> String {
     }
 }
 
-/// A number of things with their regular name: `1 key`, `2 keys`.
+/// A count with its noun, which must have a regular plural: `1 key`, `2 keys`.
 pub fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

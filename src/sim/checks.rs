@@ -18,7 +18,7 @@
 //! | `time` | expiry and uncertain writes, against real time |
 //! | `costs` | what each entry takes against what its leader has admitted |
 //! | `quota` | the data against the memory quota |
-//! | `reply_room` | the kept replies against their room, and each user's against its share |
+//! | `reply_room` | the cached replies against the size of the cache, and each user's against its share |
 //! | `salvage` | the result of a salvage against what was acknowledged |
 //! | `upgrades` | the change to another version of the protocol |
 //! | `watches` | the changes that watches report |
@@ -155,9 +155,9 @@ struct DiskState {
     marked: Slot,
     /// The last confirmed round that was checked, and the ballot of its leader.
     confirmed: (Ballot, u64),
-    /// The present incarnation. Its generation is 0 if the directory never had another one.
+    /// The current incarnation. Its generation is 0 if the directory never had another one.
     incarnation: Incarnation,
-    /// The configuration in which the present incarnation has recovered.
+    /// The configuration in which the current incarnation has recovered.
     recovered_in: Option<u64>,
     /// The newest durable generation of each peer.
     knows: Rc<BTreeMap<NodeId, u32>>,
@@ -290,7 +290,7 @@ impl Checks {
         }
     }
 
-    /// Every node has this room for kept replies from now on.
+    /// Sets the size of the reply cache that every node has from now on.
     pub(super) fn limit_reply_room(&mut self, bytes: u64) {
         self.reply_room.limit(bytes, &self.reference);
     }
@@ -403,8 +403,9 @@ impl Checks {
         self.lost_state.contains_key(&node)
     }
 
-    /// Whether an old copy of a node's directory from this start is recognised before it votes. The copy may be in any
-    /// earlier configuration, so all voters that it ever had beside it must have a later start on disk.
+    /// Whether peers would recognise an old copy of a node's directory, taken during `start`, before it votes. The copy
+    /// may be in any earlier configuration, so every node that was ever a voter together with it must have a later
+    /// start on disk.
     pub(crate) fn is_known_as_old(&self, node: NodeId, start: Start) -> bool {
         let knows_later = |other: &NodeId| {
             let known = self.disks[usize::from(other.0) - 1].starts.get(&node);
@@ -471,7 +472,7 @@ impl Checks {
         Ok(())
     }
 
-    /// The present incarnation of a node has recovered. An old copy of its directory may hold the same record from an
+    /// The current incarnation of a node has recovered. An old copy of its directory may hold the same record from an
     /// earlier incarnation, so that one does not count.
     fn recovered(&mut self, node: NodeId) {
         let incarnation = self.incarnation_of(node);
@@ -489,7 +490,8 @@ impl Checks {
                 disk.used.insert(*ballot);
             }
             Record::Accepted { slot, ballot, entry } => {
-                disk.promised = disk.promised.max(*ballot); // accepting promises, too
+                // A vote also promises its ballot.
+                disk.promised = disk.promised.max(*ballot);
                 disk.held.insert(*slot, (*ballot, entry.crc));
                 return self.count_vote(node, *slot, *ballot, entry);
             }
@@ -498,7 +500,8 @@ impl Checks {
             }
             Record::Copied { slot, ballot, entry } => {
                 disk.promised = disk.promised.max(*ballot);
-                disk.held.insert(*slot, (*ballot, entry.crc)); // shown like a vote, and none
+                // A copied entry is reported in promises like a vote, but does not count as one.
+                disk.held.insert(*slot, (*ballot, entry.crc));
             }
             Record::Founded => disk.founded = true,
             Record::Life(incarnation) => {
@@ -615,7 +618,9 @@ impl Checks {
         self.disk_mut(node).base = base;
         for record in records {
             if let Record::Used(ballot) = record {
-                self.used.insert(*ballot); // perhaps never said to be durable, and so free to be there or not
+                // The node may never have reported this record as durable. It may then be there or not, so it is only
+                // noted.
+                self.used.insert(*ballot);
             }
             self.on_durable(node, record)?;
         }

@@ -25,7 +25,7 @@ use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Role};
 
-/// Length of a cut that a client brings. It outlasts the node's retries.
+/// Length of a cut that a simulated client injects. It outlasts the node's retries.
 const CUT_TIME: Duration = Duration::from_secs(2);
 
 /// A cluster with its network and all future events.
@@ -124,7 +124,7 @@ impl Cluster {
         self.shared.counts.borrow_mut().fault(fault);
     }
 
-    /// Whether a client may bring a fault of this kind now.
+    /// Whether a client may inject a fault of this kind now.
     pub(super) fn injects(&self, kind: Fault) -> bool {
         self.liveness_phase.is_none() && self.options.faults.has(kind) && !self.options.mute.has(kind)
     }
@@ -164,7 +164,7 @@ impl Cluster {
         (0..machines).filter(is_outdated).collect()
     }
 
-    /// Sets the room for kept replies at all nodes; `u64::MAX`: the real one.
+    /// Sets the size of the reply cache at all nodes; `u64::MAX`: the real size.
     pub(super) fn limit_reply_room(&mut self, bytes: u64) {
         self.shared.checks.borrow_mut().limit_reply_room(bytes);
         for process in self.nodes.iter_mut().filter_map(|node| node.process.as_mut()) {

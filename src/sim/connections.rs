@@ -49,7 +49,7 @@ pub(super) struct ToClient {
 /// The result of an event of a connection. `None`: no client has to learn of it.
 type Delivered = Result<Option<ToClient>, Violation>;
 
-/// What whoever connects shows.
+/// The channel, with its certificate, that a node sees when this host connects to it.
 pub(super) fn shown_by(dialler: Host) -> Channel {
     Channel::Tls(Some(certificate(match dialler {
         Host::Node(node) => Who::Node(NodeId(node as u16 + 1)),

@@ -21,7 +21,7 @@ use synod_paxos::time::Time;
 
 /// Offset of the first unit in a segment.
 const UNITS_BEGIN: usize = 4096;
-/// Most reads that fail before an error passes.
+/// Maximum number of reads that a transient error makes fail.
 const PASSING_READS_MAX: u64 = 10;
 
 /// Longest time that only one node hears the leader before that node loses its directory, microseconds.
@@ -193,7 +193,8 @@ pub(super) fn lose(cluster: &mut Cluster, node: usize) {
 pub(super) fn restore_copy(cluster: &mut Cluster, node: usize) {
     let sim_node = &cluster.nodes[node];
     if sim_node.has_foreign_data {
-        return; // what is there is no copy of its own
+        // The directory holds another cluster's data, so a copy would not be an old state of this node.
+        return;
     }
     let Some(copy) = &sim_node.copy else {
         cluster.nodes[node].copy = Some(DirectoryCopy::of(sim_node));

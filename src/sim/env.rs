@@ -41,7 +41,7 @@ use synod_proto::wire::{Code, Frame, Outcome, Record, RefusalCause, Reply, Reque
 /// What arrives at a node.
 #[derive(Clone, Debug)]
 pub(super) enum Arrival {
-    /// A port has accepted a connection, whose other side shows this.
+    /// A port has accepted a connection. The channel has the certificate that the other side has shown.
     Accepted(u64, Port, Channel),
     /// A dial succeeded.
     Connected(u64),
@@ -80,9 +80,9 @@ pub(super) struct SimEnvironment {
     /// Whether it fetches a snapshot. Kept current only while it has a `heap`.
     pub(super) is_fetching: bool,
     node: NodeId,
-    /// Simulated time within the present turn of this node.
+    /// Simulated time within the current turn of this node.
     pub now: Time,
-    /// The part of the present turn that its steps of work have taken.
+    /// The part of the current turn that its steps of work have taken.
     pub worked: Duration,
     /// The node's clock.
     pub clock: Clock,
@@ -462,7 +462,8 @@ impl SimEnvironment {
                 text: format!("{from} forwards {} to {}, an older build", request.op.name(), self.node),
             }));
         }
-        let known = self.build.features | FEATURE_READ_LEASES; // older builds without them take no part in a cluster that has them
+        // Read leases always count as known, because a build without them cannot be in a cluster that uses them.
+        let known = self.build.features | FEATURE_READ_LEASES;
         let frame_type = FrameType::of(frame);
         let is_answer = role == Role::To(from) && frame_type.is_short_answer();
         let needed = frame::needs(frame) | if is_answer { FEATURE_ANSWERS } else { 0 };
@@ -499,7 +500,7 @@ impl SimEnvironment {
                 }
             }
         }
-        // Requests that an earlier arrival has caused did not arrive at `at`.
+        // First take the requests that earlier arrivals have caused, so that they do not get the arrival time `at`.
         self.take_requests(self.now, inputs);
         let host = &self.sockets;
         self.gateway.receive(connection, &bytes, &Node { machine, host }, local);

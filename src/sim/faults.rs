@@ -89,7 +89,7 @@ pub enum Fault {
     RepeatedHello,
     /// A connection closes in the middle of HELLO.
     CutOffHello,
-    /// Somebody says HELLO as a node or a client without the certificate that it needs.
+    /// A connection says HELLO as a node or a client, without the certificate that it needs.
     Impostor,
     /// Two nodes campaign against each other, without asking first.
     Duel,

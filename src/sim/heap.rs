@@ -15,12 +15,12 @@ pub(super) struct Heap {
     /// The usage of the process's state, and the highest one so far.
     usage: u64,
     usage_peak: u64,
-    /// Old values. They take memory, but leave it to data that needs it.
+    /// The bytes of old values. They take memory, but give way to data that needs it, so they do not lower the quota.
     history_bytes: u64,
 }
 
 impl Heap {
-    /// One whose limit stays.
+    /// A heap whose limit is never lifted.
     pub(super) fn of(limit_bytes: u64) -> Heap {
         Heap::limited(limit_bytes, Time(u64::MAX))
     }

@@ -54,7 +54,8 @@ impl InitCommand {
         let (founders, all) = (cluster.shared.checks.borrow().founders(), cluster.nodes.len() as u16);
         let is_by_init = cluster.nodes[0].build().version == PROTOCOL_VERSION_MAX;
         for node in &mut cluster.nodes {
-            // Without `synod init`, no directory has an address before the upgrade is finished.
+            // Without `synod init`, no node has addresses on disk until the upgrade is finished, so `--join` must list
+            // all nodes.
             let mut join = Vec::from_iter((1..=all).map(NodeId).filter(|_| !is_by_init || rng.bool()));
             join.extend(join.is_empty().then(|| founders[rng.usize(..founders.len())]));
             node.set_join(join);

@@ -59,7 +59,7 @@
 //!
 //! Not here: threads, flags and printing (`cli::sim`); real processes and scripted runs (`synod_lab`).
 
-#![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // they panic when nobody reads: see `console`
+#![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone
 
 mod bad_hello;
 mod caller;

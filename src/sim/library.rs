@@ -32,7 +32,7 @@ const SEARCH_TIME: Duration = Duration::from_secs(10);
 
 /// What a kind of client does with the library.
 pub(super) trait Program {
-    /// The time has come that the client has asked for with an [`Event::Submit`].
+    /// An [`Event::Submit`] that the client has scheduled is due.
     fn on_due(
         &mut self,
         library: &mut Library,
@@ -260,8 +260,8 @@ impl Library {
         }
     }
 
-    /// Marks an operation whose outcome nobody will learn: copies of it may arrive at any time. Deletions are left out,
-    /// because two deletions of one key look the same, and the outcome of the other one may be known.
+    /// Marks an operation whose outcome its client will never learn: copies of it may arrive at any time. Deletions are
+    /// left out, because two deletions of one key look the same, and the outcome of the other one may be known.
     fn mark_unknown(&mut self, client: usize, op: &RequestOp) {
         if matches!(op, RequestOp::Write(Op::Del { .. })) {
             return;

@@ -35,7 +35,9 @@ pub(super) fn begin(cluster: &mut Cluster, lanes: &mut Lanes) -> Result<(), Viol
     cluster.down_us = 100_000;
     lanes.begin_last_requests(cluster);
     lift_quotas(cluster);
-    cluster.limit_reply_room(u64::MAX); // the replies of clients that have gone could fill a small one for ten minutes
+    // Restore the real size of the reply cache. The replies of clients that have gone could fill a small one for ten
+    // minutes.
+    cluster.limit_reply_room(u64::MAX);
     if cluster.operator_rng.is_some() && cluster.are_founders_founded() {
         for node in cluster.extend_lists() {
             cluster.stop_process(node, StopCause::Killed);
@@ -63,8 +65,9 @@ pub(super) fn begin(cluster: &mut Cluster, lanes: &mut Lanes) -> Result<(), Viol
     }
 }
 
-/// Draws a majority of nodes with intact durable state; all of them, unless one of the majority knows that the
-/// cluster is founded. Some nodes that lost their state join, and must recover.
+/// Draws the nodes for which faults end: at least a majority, all with intact durable state. If none of the drawn nodes
+/// knows that the cluster is founded, all intact nodes are taken. Some nodes that lost their state are added, and must
+/// recover.
 fn draw_majority(cluster: &Cluster, rng: &mut Rng) -> Vec<usize> {
     if cluster.operator_rng.is_some() {
         return (0..cluster.nodes.len()).collect();
@@ -108,7 +111,8 @@ pub(super) fn is_over(cluster: &Cluster, clients: &Clients) -> Result<bool, Viol
     let is_served = clients.are_served(cluster);
     let is_late = cluster.now.since(phase.begun) >= 3 * PATIENCE;
     if !is_served && !is_late {
-        return Ok(false); // this runs before each event
+        // Skip the costly checks below, because this function runs before each event.
+        return Ok(false);
     }
     let majority = cluster.majority();
     let applied: Vec<Option<Slot>> = majority.iter().map(|node| applied(cluster, *node)).collect();

@@ -41,7 +41,7 @@ impl Nemesis {
     /// The faults of a seed.
     pub(super) fn new(options: &Options, prng: Prng) -> Nemesis {
         let plan = Plan::draw(options, prng);
-        // No set of wrong wall clocks is a minority of every configuration.
+        // Wall clocks do not jump if the members change: the wrong ones might not be a minority in every configuration.
         let muted = (options.mute.iter()).chain(options.changes_members().then_some(Fault::WallClockJump));
         Nemesis { enabled: muted.fold(plan.kinds, FaultSet::without), plan }
     }
@@ -298,7 +298,8 @@ fn fault_end(cluster: &Cluster, rng: &mut Rng) -> Time {
 
 pub(super) fn end_fault(cluster: &mut Cluster, ended: FaultEnd) -> Result<(), Violation> {
     if cluster.liveness_phase.is_some() {
-        return Ok(()); // the finale has put in order what it needs
+        // The liveness phase has already ended the faults that must end. The others stay.
+        return Ok(());
     }
     match ended {
         FaultEnd::Link(from, to) => {
@@ -338,7 +339,7 @@ fn restart_around_leader(cluster: &mut Cluster, rng: &mut Rng) {
     }
 }
 
-/// Replaces the present cuts with a partition, a ring or a bridge.
+/// Replaces the current cuts with a partition, a ring or a bridge.
 fn split(cluster: &mut Cluster, kind: Fault, node: usize, until: Time, rng: &mut Rng) {
     let size = cluster.nodes.len();
     if size < 3 || kind != Fault::Partition && size < 4 {

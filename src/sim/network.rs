@@ -19,7 +19,8 @@ use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::FrameType;
 
-/// A frame of this size holds data. Shorter ones take no bandwidth: it is scaled down like the data, and their size is not.
+/// Frames of this size or more carry data, and use bandwidth. Shorter frames use none: the bandwidth is scaled down
+/// together with the data, but the size of control frames is not.
 const BULK_BYTES_MIN: usize = 512;
 
 /// A node or a client, as an end of a connection.
@@ -31,7 +32,7 @@ pub enum Host {
     Client(usize),
 }
 
-/// Present conditions for frames between nodes. Probabilities are in thousandths.
+/// The current conditions for frames between nodes. Probabilities are in thousandths.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Conditions {
     /// Probability of loss.
@@ -61,7 +62,8 @@ pub(super) struct Connection {
     pub(super) stalled_until: [Time; 2],
     /// Any port but the binary one carries a byte stream instead of frames.
     pub(super) port: Port,
-    /// In each direction: bytes of a stream or a frame to a watching client were lost. As with TCP, nothing later arrives.
+    /// For each direction, whether data was lost: bytes of a stream, or a frame to a watching client. As with TCP,
+    /// nothing that is sent later arrives.
     pub(super) has_gap: [bool; 2],
 }
 
@@ -156,7 +158,7 @@ impl fmt::Display for Conditions {
 }
 
 impl Network {
-    /// A network without cuts. Another `luck` draws other deliveries for all frames.
+    /// A network without cuts. `luck` seeds the deliveries, so another value gives every frame a different fate.
     pub(super) fn new(nodes: usize, clients: usize, prng: Prng, luck: u32) -> Network {
         let ends: Vec<Host> = (0..nodes).map(Host::Node).chain((0..clients).map(Host::Client)).collect();
         let ways = ends.iter().flat_map(|from| ends.iter().map(move |to| (*from, *to)));

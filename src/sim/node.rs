@@ -37,7 +37,7 @@ use synod_paxos::{NodeId, Start};
 /// One start in this number runs without `--read-lease`.
 const LIVES_WITHOUT_THE_OPTION: u64 = 8;
 
-/// The most work in a turn without a pause. It is less than the election timeout.
+/// The longest that a turn may work without an announced pause. It is less than the election timeout.
 const UNANNOUNCED_WORK_MAX: Duration = Duration::from_millis(250);
 
 /// One node.
@@ -65,7 +65,7 @@ pub(super) struct SimNode {
     pub entry_bytes: usize,
     /// The real memory of its next processes; `None`: they do not measure it.
     pub(super) memory_bytes: Option<u64>,
-    /// Copying one byte takes it as long as this many real ones.
+    /// The scale of its data: copying one byte takes it as long as copying this many bytes takes a real node.
     pub byte_scale: u64,
     /// Whether a pause was announced and not over when its last turn began.
     may_pause: bool,
@@ -75,18 +75,20 @@ pub(super) struct SimNode {
     pub has_power: bool,
     /// Whether its disk is full.
     pub is_full: bool,
-    /// Its present or last start.
+    /// Its current or last start.
     pub start: Start,
     /// The number of nodes in the `--cluster` of that start; [`usize::MAX`]: it has `--join`.
     pub started_with: usize,
-    /// The nodes in its `--join`, which it has instead of `--cluster` if it `may_join` and its build knows the flag.
+    /// The nodes in its `--join`. It gets this flag instead of `--cluster` if `may_join` is set and its build knows the
+    /// flag.
     join: Vec<NodeId>,
     pub may_join: bool,
     /// An old copy of its directory.
     pub copy: Option<DirectoryCopy>,
     /// A flipped bit in one of its files.
     pub flipped_bit: Option<FlippedBit>,
-    /// Files were deleted after this many searches of its process for missing ones, and may not be written again yet.
+    /// Set while deleted files may still be missing. It holds the number of checks for missing files that the process
+    /// had made at the time of the deletion.
     pub deleted_after: Option<u64>,
     /// Whether a block of its disk has ever become unreadable for good.
     pub has_lost_block: bool,
@@ -96,9 +98,9 @@ pub(super) struct SimNode {
     pub is_killed_in_operation: bool,
     /// Stop during the file operation of this number, counted from the next snapshot fetch.
     pub ends_in_install: Option<u64>,
-    /// End of the present turn.
+    /// End of the current turn.
     pub busy_until: Time,
-    /// End of the present pause.
+    /// End of the current pause.
     pub paused_until: Time,
     /// Time of the next scheduled turn.
     pub wake_at: Option<Time>,
@@ -273,7 +275,9 @@ impl SimNode {
                 self.deleted_after = None;
                 self.forget_repaired_bit();
                 if let Some(flipped_bit) = &mut self.flipped_bit {
-                    flipped_bit.passes = 0; // and it does without what rotted, for the time being
+                    // The new process counts scrub passes from zero. It has started despite the damage, and must still
+                    // find it.
+                    flipped_bit.passes = 0;
                 }
                 turn
             }

@@ -188,7 +188,8 @@ impl Cluster {
                 self.shared.counts.borrow_mut().mark("ends for lack of space");
                 StopCause::Killed
             }
-            Exit::Damaged | Exit::NeedsRestart => StopCause::Killed, // the next start sees to it
+            // The next start repairs the damage, or loads the fetched snapshot.
+            Exit::Damaged | Exit::NeedsRestart => StopCause::Killed,
             Exit::Outdated => {
                 self.shared.counts.borrow_mut().mark("needs a newer build");
                 self.nodes[node].upgrade();
@@ -235,7 +236,8 @@ impl Cluster {
         self.queue.push(at, Event::Start(node));
     }
 
-    /// Before a start. The two ways to found a cluster do not mix, so a node changes between them only afterwards.
+    /// Chooses between `--cluster` and `--join` before a start. A cluster cannot be founded with a mix of the two, so a
+    /// node switches to `--join` only after the founding.
     fn choose_join(&mut self, node: usize) {
         if !self.options.uses_join() {
             return;
@@ -262,7 +264,7 @@ impl Cluster {
         other
     }
 
-    /// Begins or ends a duel at a node, if it is up.
+    /// Begins or ends a duel at a node, if it is up. In a duel, the node campaigns without a pre-vote.
     pub(super) fn set_duel(&mut self, node: usize, is_on: bool) -> Result<(), Violation> {
         match self.nodes[node].is_up() {
             true => self.arrive(node, Arrival::Input(Box::new(Input::Duel { is_on }))),
@@ -270,7 +272,7 @@ impl Cluster {
         }
     }
 
-    /// A node takes the present users file.
+    /// A node loads the current users file.
     pub(super) fn take_users(&mut self, node: usize) -> Result<(), Violation> {
         let Some(users) = &self.users else { return Ok(()) };
         let present = Rc::clone(&users.present);

@@ -47,7 +47,7 @@ impl Pages {
             return next;
         }
         let at = (has_history && rng.u8(0..3) == 0).then(|| self.revision.saturating_sub(rng.u64(0..8)));
-        // Drawn apart, so that all other operations of a seed stay as they are.
+        // These choices use a separate generator, so that they do not change the other operations of a seed.
         let mut other = Rng::with_seed(!rng.clone().u64(..));
         match rng.u8(0..5) {
             // Before version 5, changes have no times, so this may be refused.

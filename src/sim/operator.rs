@@ -39,8 +39,9 @@ impl Operator {
         })
     }
 
-    /// A switch takes a few milliseconds, which planned faults and writes would rarely hit. So each proposal may bring its
-    /// own faults. If writes become chains, it also ends the pauses of the ordinary clients.
+    /// A switch to a new configuration takes a few milliseconds, so planned faults and writes would rarely hit it. Each
+    /// proposal may therefore trigger faults of its own. In runs with chains, it also makes the ordinary clients send
+    /// their next operations at once.
     pub(super) fn follow_proposal(&mut self, cluster: &mut Cluster) {
         if !cluster.shared.checks.borrow_mut().take_proposed_configuration() {
             return;

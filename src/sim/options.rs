@@ -43,7 +43,8 @@ pub struct Options {
     pub members: Option<bool>,
     /// Whether nodes have `--join`, and `synod init` founds the cluster; `None`: drawn.
     pub join: Option<bool>,
-    /// Whether the run ends with the service phase, and meets every refusal in it; `None`: it meets a few.
+    /// Whether the run ends with the service phase. With `Some(true)`, the phase provokes every kind of refusal. With
+    /// `None`, it provokes only a few, and runs only if all kinds of faults are enabled.
     pub service: Option<bool>,
     /// Kinds that stay in the plan but are not injected. Unlike kinds that are missing from `faults`, they do not
     /// change the rest of the plan.

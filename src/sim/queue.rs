@@ -20,7 +20,8 @@ pub enum Event {
     /// A lane of a client begins its next operation.
     Submit {
         client: usize,
-        /// The replacement number of the client. Operations of an earlier one are dropped.
+        /// How often the client had been replaced when this event was queued. The event is dropped if the client has
+        /// been replaced since.
         generation: u32,
         lane: usize,
     },
@@ -87,7 +88,7 @@ pub enum FaultEnd {
     Client(usize, usize),
     /// A failed acceptor restarts.
     Acceptor(usize),
-    /// A node campaigns no longer without asking.
+    /// A node asks for pre-votes again before it campaigns.
     Duel(usize),
     /// A slow disk has its normal speed again.
     SlowDisk(usize),

@@ -42,8 +42,8 @@ pub fn run(options: &Options) -> Result<Counts, Violation> {
     Ok(counts)
 }
 
-/// Salvages each directory alone, and then more and more of them until the result claims to be complete. These
-/// include that of `outvoted`.
+/// Salvages each directory alone, and then a growing set of them until the result claims to be complete. The set begins
+/// with the directory of `outvoted`, a node that voted for another entry than the chosen one.
 fn stop(world: &World, outvoted: Option<NodeId>, rng: &mut Rng, counts: &mut Counts) -> Result<(), String> {
     let checks = world.cluster.shared.checks.borrow();
     if checks.last_acknowledged() == Slot::ZERO {

@@ -243,7 +243,8 @@ impl Scenario {
         (self.world.cluster.nodes.iter_mut()).for_each(|node| node.redis_timeout = timeout);
     }
 
-    /// The same for two limits that the seed draws otherwise: of waiting requests, and of records that wait for a sync.
+    /// Sets two limits for the nodes that start from now on: the number of waiting requests, and the bytes of records
+    /// that wait for a sync. Otherwise the seed draws them.
     pub fn set_queues(&mut self, requests: usize, backlog_bytes: usize) {
         for node in &mut self.world.cluster.nodes {
             (node.settings.queue_requests, node.settings.backlog_bytes) = (requests, backlog_bytes);
@@ -261,7 +262,8 @@ impl Scenario {
         }
     }
 
-    /// Until its next start, a node does not undo and repeat writes with short replies, as the seed may have it do.
+    /// Removes the small limit on replies that the seed may have drawn for a node, until its next start. With that
+    /// limit, the node undoes and repeats even writes with short replies.
     pub fn lift_reply_limit(&mut self, node: NodeId) {
         if let Some(process) = &mut self.world.cluster.nodes[place(node)].process {
             process.env.lift_reply_limit();

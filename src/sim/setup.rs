@@ -168,8 +168,8 @@ pub(super) fn entry_bytes(options: &Options, padding: usize, prng: Prng) -> usiz
     }
 }
 
-/// The room for kept replies while faults last. In a third of all worlds, a few dozen replies fill it. Lessons keep the real one,
-/// and so do runs whose quotas stay large: a full room makes requests fail.
+/// The size of the reply cache while faults are injected. In a third of all runs, a few dozen replies fill it. Lessons
+/// and runs without small quotas keep the real size, because a full cache makes requests fail.
 pub(super) fn reply_room_bytes(options: &Options, prng: Prng) -> u64 {
     match prng.stream(Stream::Settings, 10, 0).u8(0..9) {
         tiny @ 0..3 if options.redis_clients != Some(0) && options.faults.has(Fault::SmallQuota) => 4096 << tiny,

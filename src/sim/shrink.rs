@@ -127,9 +127,9 @@ impl Search<'_, '_> {
         self.left.runs == 0 || self.left.events == 0
     }
 
-    /// Whether `candidate` breaks the same rule; then it becomes the best run. With fewer messages, the remaining ones
-    /// get other deliveries. A failure that depends on some of them gets another attempt, or several if much could be
-    /// left out.
+    /// Runs `candidate`, and makes it the best run if it breaks the same rule. Leaving messages out changes how the
+    /// remaining ones are delivered, which may hide the failure. So the candidate is tried up to `chances` times, each
+    /// with another `luck`.
     fn takes(&mut self, candidate: &Options, chances: u32) -> bool {
         if *candidate == self.best {
             return false;

@@ -52,7 +52,7 @@ pub(super) struct UsersVersion {
     permissions: Vec<Permission>,
 }
 
-/// The present version, and when it changes.
+/// The current version, and when it changes.
 #[derive(Debug)]
 pub(super) struct ChangingUsers {
     pub(super) present: Rc<UsersVersion>,
@@ -62,7 +62,7 @@ pub(super) struct ChangingUsers {
 }
 
 impl Permission {
-    /// Whoever lacks a right gets all of them back, so that most requests are served.
+    /// The next permission of a user. One who lacks any right gets all rights back, so that most requests are served.
     fn next(self, rng: &mut Rng) -> Permission {
         match self {
             Permission::Everything => {
@@ -131,7 +131,7 @@ pub(super) fn client_of(name: &Name) -> Option<usize> {
     }
 }
 
-/// What a connection shows whose user may do everything.
+/// The channel of a connection with the certificate of the operator, who may do everything.
 pub(super) fn shown_by_operator() -> Channel {
     Channel::Tls(Some(certificate(Who::User(OPERATOR.into()))))
 }

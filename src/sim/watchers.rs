@@ -24,7 +24,7 @@ use synod_proto::kv::typed::TypedValue;
 use synod_proto::kv::{KeyChanges, Range as KeyRange, RangeContent};
 use synod_proto::wire::{Code, RequestOp, Served};
 
-/// Most watching clients of a run.
+/// Maximum number of watching clients that a seed draws.
 const WATCHERS_MAX: usize = 2;
 /// The names of their random streams begin here, whatever the number of other clients.
 const FIRST_NAME: usize = 1 << 16;
@@ -32,7 +32,7 @@ const FIRST_NAME: usize = 1 << 16;
 const PAUSE_US: u64 = 200_000;
 /// Longest time that a restless client keeps a watch, microseconds.
 const RESTLESS_US: u64 = 6_000_000;
-/// After one list in this number, another client ends its watch and begins the next.
+/// A client that is not restless ends its watch, and begins the next, after one in this many lists of changes.
 const ENDS_ITSELF: u32 = 30;
 /// No run is as long.
 const FOREVER: Duration = Duration::from_secs(86_400);
@@ -96,8 +96,9 @@ impl Watchers {
         cluster.queue.push(cluster.now + pause, event);
     }
 
-    /// Whether every watch is up to date. After the faults, it must be in time (`watch-leaves-lost-node`). That other keys
-    /// have changed, it learns with the next progress report.
+    /// Whether every watch has reached `revision`. After the faults, it must have the changes of its range within
+    /// `patience` (`watch-leaves-lost-node`). If only other keys have changed, it may take until the next progress
+    /// report.
     pub(super) fn know_all(
         &self,
         cluster: &Cluster,

@@ -90,7 +90,8 @@ impl World {
         if let Some(operator) = &mut self.operator {
             operator.follow_proposal(&mut self.cluster);
         }
-        // An environment finds its violations during the turn, before the node is looked at after it.
+        // A violation that the environment found during the turn comes first, because it is earlier than any that the
+        // checks after the turn have found.
         if let Some(violation) = self.cluster.shared.checks.borrow_mut().take_violation() {
             return Err(violation);
         }

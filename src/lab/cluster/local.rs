@@ -23,7 +23,7 @@ const REDIS_PORT_OFFSET: u16 = 200;
 const SENTINEL_PORT_OFFSET: u16 = 300;
 /// The same for the HTTP API. 400 is left to `--http-listen`.
 const API_PORT_OFFSET: u16 = 500;
-/// In a flag, this stands for the address of the port for clients of Redis.
+/// In a flag, this stands for the address of the Redis port.
 pub const REDIS_ADDRESS: &str = "{redis}";
 /// The same for the port that answers like a Sentinel.
 pub const SENTINEL_ADDRESS: &str = "{sentinel}";
@@ -41,8 +41,8 @@ const DEBUG_TIMEOUT: Duration = Duration::from_millis(500);
 pub struct Options {
     /// Number of nodes, 1..=64.
     pub nodes: u16,
-    /// Port of node 1. Node N has `base_port + N - 1`. Its debug port is 100 higher, its Redis port 200, one
-    /// like that of a Sentinel 300, and the HTTP API 500.
+    /// Port of node 1. Node N has `base_port + N - 1`. Its debug port is 100 higher, its Redis port 200 higher, its
+    /// Sentinel port 300, and its HTTP API 500.
     pub base_port: u16,
     /// Parent of the nodes' data directories.
     pub data_dir: PathBuf,
@@ -223,7 +223,7 @@ impl LocalCluster {
         (Ipv4Addr::LOCALHOST, self.debug_port(id)).into()
     }
 
-    /// The address of node `id` for clients of Redis, if a flag makes it listen there.
+    /// The address of node `id` for Redis clients, if a flag makes it listen there.
     pub fn redis_address(&self, id: u16) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.port(id) + REDIS_PORT_OFFSET).into()
     }
@@ -301,7 +301,7 @@ impl LocalCluster {
         command
             .args(self.flags(id))
             .arg("--exit-with-parent")
-            // They are those of a client, or of another cluster.
+            // Inherited values of these variables are meant for a client, or for another cluster.
             .env_remove("SYNOD_TLS_CA")
             .env_remove("SYNOD_TLS_CERT")
             .env_remove("SYNOD_TLS_KEY")
@@ -415,7 +415,7 @@ impl LocalCluster {
     /// # Errors
     /// The node does not reply in time.
     pub fn ask(&self, id: u16, line: &str) -> io::Result<String> {
-        // Only a cluster with users asks who this is.
+        // The debug port asks for credentials only if the cluster has users.
         let has_users = self.options.flags.iter().any(|flag| flag == "--users");
         let security = if has_users { self.security()? } else { Security::default() };
         security.ask_debug(&self.debug_address(id).to_string(), line, self.debug_timeout)

@@ -234,7 +234,7 @@ fn welcome(cluster: &LocalCluster, leader: u16, users: Option<&UserFiles>) -> St
   curl --cacert \"$SYNOD_TLS_CA\" --cert \"$SYNOD_TLS_CERT\" --key \"$SYNOD_TLS_KEY\" https://{api}/v1/keys/color\n"
         ),
     };
-    // The page of a follower goes on when the leader is stopped.
+    // Link to a follower's web UI, which keeps working when the user stops the leader.
     let ids = cluster.ids();
     let page = cluster.debug_address(ids.iter().copied().find(|id| *id != leader).unwrap_or(leader));
     format!(
@@ -250,7 +250,7 @@ fn welcome(cluster: &LocalCluster, leader: u16, users: Option<&UserFiles>) -> St
     )
 }
 
-/// Who may use the cluster, and how to add somebody.
+/// Who may use the cluster, and how to add a user.
 fn users_lines(files: &UserFiles) -> String {
     let name = |file: &Path| {
         let file = std::path::absolute(file).unwrap_or_else(|_| file.into());

@@ -93,7 +93,7 @@ pub(super) fn story() -> Vec<Value> {
     chapters.chain([recording::of(&parsed(log))]).collect()
 }
 
-/// The lessons, each as `describe` gives its script.
+/// The lessons as JSON. `describe` converts the script of each.
 pub(super) fn lessons(describe: fn(&Script) -> Value) -> Vec<Value> {
     let lesson = |lesson: &Lesson| {
         let mut described = describe(&parsed(script_of(lesson)));

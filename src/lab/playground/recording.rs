@@ -6,7 +6,8 @@ use super::scene;
 use super::script::Script;
 use serde_json::{Map, Value, json};
 
-/// The outline of a script, with the scene after each line as `scenes`. They offer no moves.
+/// The outline of a script, with the scene after each line in its field `scenes`. The scenes offer no moves, because a
+/// recording cannot be changed.
 pub(super) fn of(script: &Script) -> Value {
     let mut scenes = Vec::new();
     let played = script.play_and_watch(|stage| {
@@ -29,8 +30,9 @@ pub(super) fn as_changes(values: &[Value]) -> Value {
     before.zip(values).map(|(old, new)| changes(old, new)).collect()
 }
 
-/// An object with the changes of each key or index, or else the new value. An item that is added to a list is compared
-/// with the item before it.
+/// The difference from `old` to `new`. For two objects, or a list that has not shrunk, it is an object with the
+/// difference at each changed key or index. Otherwise it is `new` itself. An item that is appended to a list is
+/// compared with the item before it.
 fn changes(old: &Value, new: &Value) -> Value {
     let changed: Map<String, Value> = match (old, new) {
         (Value::Object(known), Value::Object(fields)) => {

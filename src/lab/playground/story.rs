@@ -49,8 +49,8 @@ fn picture(stage: &Stage) -> Value {
     let (servers, terms) = (stage.roles(), Terms::of(stage));
     let customers = CUSTOMERS.map(|(name, id)| {
         let mut answers = stage.journal().messages.iter().filter(|answer| answer.from == id && answer.kind == "done");
-        // A server campaigns only for its customer. A write that succeeds is answered without a value, and a retry
-        // with the name on the seat.
+        // A customer without an answer is waiting if their server has campaigned, which it does only for them. A
+        // successful write is answered without a value, and a retry is answered with the name of the seat's holder.
         let state = match answers.next_back() {
             Some(answer) if answer.value.as_ref().is_none_or(|holder| holder.contains(name)) => "booked",
             Some(_) => "refused",

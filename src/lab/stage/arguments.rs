@@ -45,7 +45,8 @@ pub(super) fn duration(word: &str) -> Result<Duration, String> {
 
 pub(super) fn settings(id: NodeId, listed: Vec<NodeId>, options: &[&str]) -> Result<Settings, String> {
     let mut settings = Settings::new(id, listed);
-    settings.features &= !FEATURE_PROGRESS; // its timer would change what `wait n1` waits for
+    // PROGRESS is off by default, because its timer would change which deadline `wait n1` waits for.
+    settings.features &= !FEATURE_PROGRESS;
     settings.start.counter = 0;
     settings.version = 1;
     set_options(&mut settings, options)?;

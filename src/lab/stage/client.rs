@@ -45,7 +45,7 @@ impl Stage {
         self.send_request(id, RequestOp::Write(op));
     }
 
-    /// The first attempt of the last write, or of one that is `earlier` by so many numbers.
+    /// The first attempt of a write. `earlier` is 0 for the last write, 1 for the one before it, and so on.
     fn last_write(&self, earlier: u64) -> StageResult<Request> {
         let write = self.requests.iter().find(|request| request.number + earlier == self.numbers && request.number > 0);
         write.cloned().ok_or("the client has sent no such write".into())

@@ -18,7 +18,8 @@ use synod_sim::text::{of_reply, of_request};
 
 /// Maximum number of events.
 const EVENTS_MAX: usize = 10_000;
-/// The client as an end of a message, and the whole cluster as the place of a note.
+/// An id that no node has. As the sender or receiver of a message, it stands for the client. In a note, it stands for
+/// the whole cluster.
 pub(super) const OUTSIDE: NodeId = NodeId(0);
 
 /// The record of a run. A *moment* is the number of an event.

@@ -35,7 +35,8 @@ impl Stage {
         }
         let (node, request) = (&self.nodes[&id], self.requests.len());
         let mut claim = Claim::new(KEY.into(), name, request as u64, ttl).under(node.settings.rules);
-        // A claim that is refused a lease gives its key a TTL, which is easier to read and works in a plain cluster.
+        // Pretend that the cluster has refused the lease, so that the claim gives its key a TTL instead. That is easier
+        // to read, and works in a plain cluster.
         let refusal = End::NotDone(Failure { cause: Cause::Code(Code::NotSupported), tries: 1, detail: String::new() });
         claim.receive(node.now, node.now, refusal).expect("a claim does without its lease");
         let Step::Run(op) = claim.next(node.now) else { unreachable!("a claim begins with a request") };

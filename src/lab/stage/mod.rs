@@ -90,7 +90,8 @@ struct Node {
 }
 
 impl Node {
-    /// If not, the node may well claim more than its disk proves.
+    /// Whether the node keeps all rules that safety depends on. If not, its messages may claim more than its disk
+    /// proves.
     fn keeps_safety_rules(&self) -> bool {
         let (pre_vote, backoff) = (true, true);
         let rules = self.settings.rules;
@@ -105,7 +106,7 @@ struct Shown {
     records: bool,
     founding: bool,
     reports: bool,
-    /// Only answers, with their details, and what [`Stage::report`] gets.
+    /// Show only the lines of [`Stage::report`], and add details to the answers among them.
     answers: bool,
 }
 
@@ -212,7 +213,7 @@ impl Stage {
         self.show(Line::Told(line));
     }
 
-    /// Says what remains under `show answers`.
+    /// Adds a line of output that is shown even after `show answers`, which hides all other lines.
     fn report(&mut self, line: String) {
         if !self.is_quiet && self.charge(1) {
             self.lines.push(Line::Told(line));
@@ -251,7 +252,8 @@ impl Stage {
     fn start(&mut self, id: NodeId) -> StageResult {
         self.charge(self.nodes[&id].disk.records().len() as u64);
         self.starts += 1;
-        let token = self.starts << 32; // far apart, as those that are drawn
+        // The tokens of different starts are far apart, like the random ones of real nodes.
+        let token = self.starts << 32;
         let node = self.node(id);
         let start = &mut node.settings.start;
         let next = Start { counter: start.counter + 1, token };
@@ -424,7 +426,8 @@ impl Stage {
         let unit = std::mem::take(&mut node.syncing);
         node.synced += unit as u64;
         let records: Vec<Record> = node.pending.drain(..unit).collect();
-        // A real node has this switch in its `Turn`, whose part the stage plays.
+        // A real node checks `sync_covers_its_unit` in its `Turn`. The stage replaces the turn, so it checks the rule
+        // here.
         let rules = node.settings.rules;
         let up_to = node.synced + if rules.sync_covers_its_unit { 0 } else { node.pending.len() as u64 };
         self.journal_synced(id, &records);

@@ -94,7 +94,7 @@ impl Stage {
         self.send(from, to, message.name(), Input::Paxos { from, message }.into(), first_line);
     }
 
-    /// Puts a message into the network, and shows it; equal ones of one step in one line.
+    /// Puts a message into the network, and shows it. Equal messages of one step share a line of output.
     pub(super) fn send(&mut self, from: NodeId, to: NodeId, kind: &'static str, input: TurnInput, first_line: usize) {
         if !self.links.contains(&(from, to)) {
             return; // no link is up: the loop of a node drops it, too

@@ -49,7 +49,7 @@ impl Stage {
         self.nodes.iter().map(roles).collect()
     }
 
-    /// Whether a quorum is a majority, and what the nodes add to that.
+    /// Whether the nodes require a majority for a quorum, and which of the other basic rules of Paxos they use.
     pub(crate) fn basics(&self) -> (bool, Basics) {
         (self.nodes.values().all(|node| node.settings.rules.majority), self.basics)
     }

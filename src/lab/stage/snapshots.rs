@@ -87,7 +87,7 @@ impl Stage {
         newest(files).map(info).into_iter().collect()
     }
 
-    /// Has a node's transfers do something, then shows and sends what follows.
+    /// Calls `act` on a node's snapshot transfers, then shows and sends the resulting messages.
     pub(super) fn with_transfer<T>(
         &mut self,
         id: NodeId,
@@ -171,7 +171,8 @@ impl Stage {
     }
 }
 
-/// Whose state the newest snapshot holds. The start has loaded it already.
+/// Where the state in the newest snapshot comes from. The start has already loaded that snapshot, so its header is
+/// intact.
 pub(super) fn origin(files: &SimDisk) -> Origin {
     let Some(slot) = newest(files) else { return Origin::Empty };
     let loading = Loading::begin(files, &snapshot_name(slot), State::new()).expect("the header is whole");

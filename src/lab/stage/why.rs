@@ -85,7 +85,7 @@ impl Reaction<'_> {
         self.after.membership().quorum()
     }
 
-    /// What the receiver's quorum really is.
+    /// The words for the receiver's quorum. They point out the mistake if it is not a majority.
     fn a_quorum(&self) -> &'static str {
         let is_majority = 2 * self.quorum() > self.after.membership().voters().len();
         if is_majority { "a quorum" } else { "which it wrongly takes for a quorum" }
@@ -96,7 +96,8 @@ impl Reaction<'_> {
         self.earlier.iter().filter(move |message| message.from == self.to.0 && message.kind == kind)
     }
 
-    /// What any message of another proposer may cause.
+    /// Sentences on the side effects that any message of another proposer may have, such as that the receiver stops
+    /// leading.
     fn consequences(&self, message: Option<&Message>) -> String {
         let mut text = String::new();
         if matches!(message, Some(Message::Promise(_) | Message::Accepted { .. } | Message::Nack { .. })) {
@@ -134,7 +135,8 @@ impl Reaction<'_> {
         ))
     }
 
-    /// When a promise or a vote is sent.
+    /// A sentence that says when the receiver sends its promise or vote. It is empty unless the script holds the sync
+    /// back.
     fn sync_note(&self, kind: &str) -> String {
         match (self.awaits_sync, self.answer(kind)) {
             (false, _) => String::new(),

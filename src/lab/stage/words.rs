@@ -44,7 +44,8 @@ impl Stage {
         }
     }
 
-    /// Shows a message, in one line with equal ones of the same step, whose lines begin at `first_line`.
+    /// Shows a message. If the same step has sent an equal one to another node, they share a line. The lines of that
+    /// step begin at `first_line`.
     pub(super) fn show_sent(&mut self, from: NodeId, to: NodeId, words: String, is_lost: bool, first_line: usize) {
         for line in self.lines.iter_mut().skip(first_line) {
             if let Line::Sent { to: others, words: same, is_lost: lost, .. } = line
@@ -72,7 +73,8 @@ impl Stage {
             }
             let words = applied_entry(node, slot).map_or_else(String::new, |entry| {
                 let (stamp, _) = decoded(&entry);
-                // The state is already past all entries of the step. A barrier voids only those that follow it.
+                // `state` has already applied all entries of the step, including any later barrier. A barrier voids
+                // only the entries after it, so a higher ballot must have come before this entry.
                 let is_void = state.is_void(stamp) && stamp.ballot < highest;
                 highest = highest.max(stamp.ballot);
                 self.of_entry(slot, &entry) + if is_void { "  (void)" } else { "" }

@@ -19,7 +19,7 @@ pub struct UserNumber(pub u16);
 pub enum Author {
     /// A user who has written before, or [`UserNumber::NOBODY`].
     Number(UserNumber),
-    /// A user whom the sender has not found in its table. The name has 1 to [`USER_NAME_BYTES_MAX`] bytes.
+    /// A user who has no number in the sender's table yet. The name has 1 to [`USER_NAME_BYTES_MAX`] bytes.
     Name(Arc<str>),
 }
 

@@ -16,11 +16,12 @@ use synod_paxos::ids::{LogTime, Slot};
 
 /// The first version of the protocol whose entries carry a ballot and dates.
 pub const TIMELINE_VERSION: u16 = Capability::Timeline.version();
-/// Most numbers of one client between its lowest outstanding and its newest. Beyond it: [`Refusal::Busy`].
+/// Limit on the distance between a client's lowest outstanding write number and its newest. A write beyond it gets
+/// [`Refusal::Busy`].
 pub const IN_FLIGHT_MAX: u64 = 256;
 /// A session expires after this time without a command, in milliseconds of log time.
 pub const IDLE_EXPIRY_MS: u64 = 10 * 60 * 1000;
-/// Furthest time until which a client lets its writes run, from now.
+/// How far in the future a client may set the `valid_until` of a write, in milliseconds.
 pub const VALID_MS_MAX: u64 = 60_000;
 
 /// A session: a random id that the client chose, and the slot that opened it.
@@ -37,7 +38,8 @@ pub struct SessionRef {
 pub enum Writer {
     /// Version 1: a client that has opened a session.
     Session(SessionRef),
-    /// Version 2: a client that has not, since each of its writes names the time until which it may run.
+    /// Version 2: a client without a session. It needs none, because each of its writes names the time until which it
+    /// may run.
     Client {
         /// Random, 128 bits.
         id: u128,
@@ -67,7 +69,8 @@ pub struct Stamp {
     pub time: LogTime,
     /// The ballot that created the entry; zero in the formats before version 3 of the protocol.
     pub ballot: Ballot,
-    /// A Unix time in milliseconds that the wall clocks of a majority had not passed; 0: none.
+    /// An upper bound on the entry's Unix time, in milliseconds: the wall clocks of a majority had not passed it. 0 if
+    /// no bound is known.
     pub latest_unix_ms: u64,
 }
 
@@ -83,8 +86,8 @@ impl From<LogTime> for Stamp {
 pub enum EntryContent<B = Bytes> {
     /// Commands, in order; none for a no-op.
     Commands {
-        /// The Unix time in milliseconds: the leader's in version 2 of the protocol, and from version 3 on one that the
-        /// wall clocks of a majority have reached. `None` before version 2.
+        /// The Unix time in milliseconds. In version 2 of the protocol, it comes from the leader's clock. From version
+        /// 3 on, it is a time that the wall clocks of a majority have reached. `None` before version 2.
         unix_ms: Option<u64>,
         /// The commands.
         commands: Vec<Command<B>>,
@@ -118,8 +121,8 @@ pub struct Part<B = Bytes> {
 }
 
 impl<B> Command<B> {
-    /// Version 3: whether this is a write under an idempotency key, which the low mark 0 shows. Its client id stands for
-    /// the key, and its number for the request. Its copies may differ in their `valid_until`.
+    /// Version 3: whether this write has an idempotency key. Such a write is marked by `low == 0`. Its client id then
+    /// identifies the key, and its number identifies the request. Its retries may differ in their `valid_until`.
     pub fn is_keyed(&self) -> bool {
         self.low == 0 && matches!(self.writer, Writer::Client { .. })
     }
@@ -184,7 +187,7 @@ pub enum Op<B = Bytes> {
         /// Whether the answer contains the previous value.
         want_previous: bool,
     },
-    /// Sets `key` to `value` if the present value is as expected. Decided when the command is applied.
+    /// Sets `key` to `value` if the current value is as expected. Decided when the command is applied.
     Cas {
         /// 1..=[`KEY_BYTES_MAX`] bytes.
         key: B,
@@ -256,21 +259,21 @@ pub enum Answer {
     },
     /// A put-if-absent found the key.
     Exists {
-        /// The present value.
+        /// The current value.
         current: Versioned,
     },
     /// A del or get of an absent key.
     NotFound,
     /// A cas did not match.
     CasFailed {
-        /// The present value; `None` if the key is absent.
+        /// The current value; `None` if the key is absent.
         current: Option<Versioned>,
     },
     /// A get of a present key.
     Found(Versioned),
     /// The answer of a transaction.
     Txn(TxnAnswer),
-    /// The answer of a query. Boxed, because the answers of all writes are kept.
+    /// The answer of a query. It is boxed to keep `Answer` small, because the answer of every write is cached.
     Page(Box<Page>),
     /// The write did not run, and never will.
     Never,
@@ -278,20 +281,21 @@ pub enum Answer {
     Version(u16),
     /// The reply of a program.
     Program(Bytes),
-    /// The program ran. Its reply was too large to be kept, and the attempt that ran it has not received it.
+    /// The program ran, but its reply is lost: it was too large to be cached, and did not reach the attempt that ran
+    /// the program.
     ReplyLost,
     /// Elements of a collection.
     Elements(Box<ElementPage>),
 }
 
-/// A command that was refused when it was applied. It had no effect, and the refusal is not kept. It settles this
-/// attempt only.
+/// Why a command was refused when it was applied. The command had no effect. The refusal is not cached, so it describes
+/// only this attempt, and not a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// The session is unknown: never opened, closed, expired or evicted. Or two processes use it, and the other one
     /// used this number for another write. Either way, the client needs a new session.
     SessionExpired,
-    /// The number is below the session's low mark: its reply is no longer kept, and it never runs again.
+    /// The number is below the session's low mark: its reply is no longer cached, and it never runs again.
     NumberForgotten,
     /// The command would exceed a limit of the session.
     Busy,
@@ -301,8 +305,9 @@ pub enum Refusal {
     TooLate,
     /// The command would read the value of a collection.
     WrongType,
-    /// The command would replace or remove a large value, and return it. No kept reply can hold one. From version 5
-    /// on also: a transaction would replace or remove a value that its `get` could not return.
+    /// The command would replace or remove a large value and return it, but a cached reply cannot hold a large value.
+    /// From version 5 on, a transaction also gets this if it would replace or remove a value that its `get` could not
+    /// return.
     TooLarge,
 }
 
@@ -332,8 +337,8 @@ impl Writer {
 }
 
 impl Op {
-    /// Makes version 0 mean absent, which it does not in the log. Returns whether a cas has become a put, which answers
-    /// [`Answer::Exists`] in place of [`Answer::CasFailed`].
+    /// Rewrites a test for version 0 into a test for an absent key. Clients use 0 in that sense, but the log does not.
+    /// Returns whether a cas has become a put, which answers [`Answer::Exists`] instead of [`Answer::CasFailed`].
     pub fn translate_version_zero(&mut self) -> bool {
         match self {
             Op::Cas { key, expect: Expect::Version(0), value, want_previous } => {
@@ -359,8 +364,8 @@ impl Op {
 }
 
 impl<B> Op<B> {
-    /// Whether it may store new data. The others are those that free a full disk or a full quota, and renewals.
-    /// A program counts among them: the leader decides for each of its units when it runs.
+    /// Whether the operation may store new data. It is false for renewals, and for operations that help to free a full
+    /// disk or quota. It is also false for a program, because the leader decides for each of its units when that runs.
     pub fn adds_data(&self) -> bool {
         match self {
             Op::Put { .. } | Op::Cas { .. } | Op::Load(_) => true,
@@ -369,7 +374,7 @@ impl<B> Op<B> {
         }
     }
 
-    /// The key of the operation, if it has one. Of a transaction: that of its first action.
+    /// The key of the operation, if it has one. For a transaction, this is the key of the first action in `then`.
     pub fn key(&self) -> Option<&B> {
         match self {
             Op::Open | Op::Close | Op::Settle | Op::Program(_) | Op::Effects(_) => None,

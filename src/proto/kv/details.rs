@@ -30,10 +30,10 @@ const EXPIRES_WITH_ENDED_LEASE: u8 = 4;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Details {
-    /// Of the key's last change. `None`: it was made before version 5 of the protocol was in force, or an older node has
-    /// answered.
+    /// When and why the key was last changed. `None`: the change was made before version 5 of the protocol was in
+    /// force, or an older node has answered.
     pub provenance: Option<Provenance>,
-    /// `None`: this is the new value in a watch, or an older node has answered.
+    /// How the key expires. `None`: this is the new value in a watch, or an older node has answered.
     pub expires: Option<Expires>,
 }
 
@@ -193,8 +193,9 @@ fn take_bytes(from: &mut Bytes, length: usize) -> Option<Bytes> {
 }
 
 impl Range {
-    /// Asks for the [`Details`] of each key or change too, beside its type. Read them with `split_details`, or after
-    /// [`Range::with_previous`] with [`KeyChange::detailed_transition`]. A range without values stays as it is.
+    /// Asks for the [`Details`] of each key or change, in addition to its type. Read them with `split_details`. If the
+    /// range also has [`Range::with_previous`], read them with [`KeyChange::detailed_transition`]. A range without
+    /// values is returned unchanged.
     #[must_use]
     pub fn with_details(self) -> Range {
         let content = match self.content {

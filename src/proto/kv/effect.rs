@@ -17,9 +17,10 @@ pub const PROGRAM_BYTES_MAX: usize = 7 << 19;
 pub const LARGE_PROGRAM_BYTES_MAX: usize = (1 << 30) + (64 << 20);
 /// Maximum bytes of the encoded effects of one program, before version 4.
 pub const EFFECTS_BYTES_MAX: usize = 5 << 19;
-/// Longest reply of a program, bytes. A client's record keeps it only up to [`ANSWER_BYTES_MAX`].
+/// Longest reply of a program, bytes. A client's record caches it only up to [`ANSWER_BYTES_MAX`].
 pub const PROGRAM_REPLY_BYTES_MAX: usize = 64 << 20;
-/// Maximum bytes of an element: its subkey and its value together. A hash field and its value can both be values.
+/// Maximum bytes of an element: its subkey and its value together. The limit allows a hash field and its value to be
+/// [`VALUE_BYTES_MAX`] long each.
 pub const ELEMENT_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
 /// Latest deadline, in log time: some 70,000 years.
 pub const DEADLINE_MAX: LogTime = LogTime(1 << 51);
@@ -69,7 +70,8 @@ pub enum Effect<'a> {
 pub struct Effects<B = Bytes> {
     /// The last slot that the leader had applied when it ran the program.
     pub base: Slot,
-    /// Whether its deadlines may protect locks, as those of a transaction with conditions do.
+    /// Whether the program set its deadlines only under a condition, as when it takes a lock. A single voter then does
+    /// not count its downtime towards them, so that a lock does not expire early.
     pub is_conditional: bool,
     /// The effects in order, as [`EffectWriter`](crate::wire::effect::EffectWriter) encodes them.
     pub encoded: B,

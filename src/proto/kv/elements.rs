@@ -9,9 +9,9 @@ use std::num::NonZeroU64;
 
 /// Maximum number of elements in one [`Load`] or [`ElementPage`].
 pub const ELEMENTS_MAX: usize = 10_000;
-/// Maximum bytes of the subkeys and values in one [`Load`] or [`ElementPage`]. Any element fits, and so does a member
-/// of a sorted set that is no longer than a value, together with its index. From version 5 on, a [`Load`] may instead have any two
-/// elements, which is enough for each element with its index.
+/// Maximum bytes of the subkeys and values in one [`Load`] or [`ElementPage`]. Any single element fits. A member of a
+/// sorted set fits together with its index, if it is no longer than the longest value. From version 5 on, a [`Load`] of
+/// exactly two elements may exceed the limit, so that any element can be sent with its index.
 pub const ELEMENTS_BYTES_MAX: usize = super::effect::ELEMENT_BYTES_MAX + 128;
 /// The same before version 4.
 pub const SMALL_ELEMENTS_BYTES_MAX: usize = (2 << 20) + 128;

@@ -57,7 +57,8 @@ impl Range {
     }
 }
 
-/// The value of a change in a watch of [`RangeContent::Transitions`]. No key is created at revision 0, so that means absent.
+/// Encodes the value of a change in a watch of [`RangeContent::Transitions`]. An absent key is encoded as created at
+/// revision 0, which no real key is.
 pub fn encode_transition(previous: Option<KeyState<'_>>, current: Option<KeyState<'_>>) -> Bytes {
     let states = || previous.iter().chain(&current);
     let mut out = Vec::with_capacity(states().fold(TRANSITION_HEAD_BYTES, |sum, state| sum + state.value.value.len()));

@@ -52,7 +52,7 @@ impl LeaseInfo {
         LeaseInfo { id, ttl_ms, remaining_ms, keys }
     }
 
-    /// Reads an entry of the answer to [`LeaseQuery::Range`]; `None` if it is none.
+    /// Reads an entry of the answer to [`LeaseQuery::Range`]; `None` if the entry does not describe a lease.
     pub fn of_entry(entry: &Entry) -> Option<LeaseInfo> {
         let (ttl_ms, rest) = entry.value.value.split_first_chunk()?;
         Some(LeaseInfo {

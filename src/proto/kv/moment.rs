@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 pub enum Moment {
     /// This Unix time in milliseconds.
     Date(u64),
-    /// This many milliseconds ago, by the clock of the node that answers. So the client's clock may be wrong.
+    /// This many milliseconds ago, by the clock of the node that answers, so a wrong clock at the client does no harm.
     Ago(u64),
 }
 

@@ -8,9 +8,9 @@ use super::moment::Moment;
 use super::value::{KEY_BYTES_MAX, SMALL_VALUE_BYTES_MAX, Versioned};
 use bytes::Bytes;
 
-/// Most keys in one [`Query::Keys`].
+/// Maximum number of keys in one [`Query::Keys`].
 pub const KEYS_MAX: usize = 1024;
-/// A page ends when its keys and values reach this size. The last one may exceed it.
+/// A page ends when its keys and values reach this size. Its last entry may take it beyond that size.
 pub const PAGE_BYTES: usize = 1 << 20;
 /// A page ends after this number of keys, whatever its size.
 pub const PAGE_KEYS_MAX: usize = 10_000;
@@ -38,8 +38,8 @@ pub enum Query {
     },
     /// Version 3: leases, and the keys that are attached to them.
     Leases(LeaseQuery),
-    /// Version 4: keys as they were at a recent revision. A page may be empty and still have a next one. Only a range with
-    /// details has TTLs: what would be left of them now, or 0.
+    /// Version 4: keys as they were at a recent revision. A page may be empty and still have a next one. Entries have
+    /// TTLs only if the range asks for details. The TTL is then the time that would be left now, or 0 if it has passed.
     At {
         /// The revision.
         revision: u64,
@@ -57,7 +57,7 @@ pub struct Range {
     pub start: Bytes,
     /// The key after the last one; empty: no upper bound.
     pub end: Bytes,
-    /// Most entries; 0: as many as a page takes.
+    /// Maximum number of entries; 0: as many as fit in a page.
     pub limit: u32,
     /// What each entry contains.
     pub content: RangeContent,
@@ -75,16 +75,17 @@ pub enum RangeContent {
     Keys,
     /// Only the number of keys.
     Count,
-    /// Version 3: keys with their values, each after one more byte. That is 0 before a string. A collection has 1 and its
-    /// kind, and no elements. See [`Range::with_types`].
+    /// Version 3: keys with their values, each preceded by a tag byte. A string is 0 and its bytes. A collection is 1
+    /// and its kind, without its elements. See [`Range::with_types`].
     Tagged,
-    /// Version 4, only for watches: every change has a value, also a removal, which encodes the key before and after it.
-    /// See [`Range::with_previous`].
+    /// Version 4, only for watches: the value of each change encodes the key's state before and after it. So even a
+    /// removal has a value. See [`Range::with_previous`].
     Transitions,
     /// Version 5: as `Tagged`, with details before each value. In a watch, a removal has them too. See
     /// [`Range::with_details`].
     Details,
-    /// Version 5: as `Transitions`, after the details of the change and those of the previous value.
+    /// Version 5: as `Transitions`, but each value begins with the details of the change and those of the previous
+    /// value.
     DetailedTransitions,
 }
 
@@ -136,7 +137,7 @@ pub struct KeyChange {
 /// The next changes of a watched range, in the order of their revisions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyChanges {
-    /// All changes up to this revision were reported, with this list.
+    /// This list and the earlier ones together contain all changes up to this revision.
     pub revision: u64,
     /// Upper bound on the age of the reporting node's state, milliseconds; `u32::MAX`: unknown.
     pub age_ms: u32,
@@ -219,7 +220,8 @@ pub fn next_key(key: &[u8]) -> Bytes {
     if key.len() < KEY_BYTES_MAX { [key, b"\0"].concat().into() } else { end_of_prefix(key) }
 }
 
-/// The keys from `next` on, never all of them. A key may be named twice, so the search begins after the last entry of `page`.
+/// The keys that are left to read, from `next` on. The first key is always dropped, so that paging makes progress. A
+/// key may be listed twice, so the search for `next` begins after the last entry of `page`.
 pub(super) fn keys_from(keys: &[Bytes], next: &Bytes, page: &Page) -> Option<Vec<Bytes>> {
     let mut rest = keys.iter();
     for entry in &page.entries {

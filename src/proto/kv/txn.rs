@@ -10,14 +10,14 @@ use crate::versions::Capability;
 use bytes::Bytes;
 use std::fmt;
 
-/// Most actions of a transaction, and most conditions.
+/// Maximum number of actions in a transaction. The same limit applies to its conditions.
 pub const ACTIONS_MAX: usize = 1024;
 /// Longest transaction, encoded.
 pub const TXN_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
 /// The same before version 4.
 pub const SMALL_TXN_BYTES_MAX: usize = 2 << 20;
-/// Longest answer to a transaction, encoded, without large values. Those may add [`VALUE_BYTES_MAX`]. A `get` whose value
-/// exceeds this answers [`ActionError::TooLarge`].
+/// Longest encoded answer to a transaction, not counting large values, which may add up to [`VALUE_BYTES_MAX`]. A `get`
+/// whose value would exceed the limit answers [`ActionError::TooLarge`].
 pub const ANSWER_BYTES_MAX: usize = 2 << 20;
 /// Longest time to live, in milliseconds: ten years.
 pub const TTL_MS_MAX: u64 = 3652 * 24 * 60 * 60 * 1000;
@@ -25,7 +25,7 @@ pub const TTL_MS_MAX: u64 = 3652 * 24 * 60 * 60 * 1000;
 /// Conditions, and what happens if all of them hold, or if one does not.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Txn<B = Bytes> {
-    /// All must hold; none always holds.
+    /// All of them must hold. An empty list always holds.
     pub conditions: Vec<Condition<B>>,
     /// Run if the conditions hold.
     pub then: Vec<Action<B>>,
@@ -53,7 +53,7 @@ pub enum Test<B = Bytes> {
     Value(B),
     /// Its last change has this revision.
     Version(u64),
-    /// Version 3: its value is a whole number that compares so with `value`. An absent key counts as 0, as for
+    /// Version 3: its value is a whole number and the comparison with `value` holds. An absent key counts as 0, as for
     /// [`Action::Add`]. No comparison holds for any other value.
     Number {
         /// How the key's number must compare with `value`.
@@ -87,7 +87,7 @@ pub enum Ttl {
     After(u64),
     /// At this Unix time in milliseconds, by the cluster's wall clocks when the write is proposed.
     At(u64),
-    /// As before, also by a lease. A new key never expires.
+    /// The key keeps its current TTL or lease. A new key never expires.
     Keep,
 }
 
@@ -289,7 +289,8 @@ impl<B> Txn<B> {
         self.actions().any(|action| action.describe().operation != Operation::ReadKey)
     }
 
-    /// Whether an action may need disk space for new data. The others are those that free a full disk.
+    /// Whether any action may need disk space for new data. Other transactions must work on a full disk, so that users
+    /// can free space.
     pub fn adds_data(&self) -> bool {
         self.actions().any(Action::adds_data)
     }
@@ -416,7 +417,7 @@ impl Comparison {
         Comparison::ALL.into_iter().find(|known| known.symbol() == symbol)
     }
 
-    /// Whether `left` compares so with `right`.
+    /// Whether the comparison is true with these operands, such as `left < right`.
     pub fn holds(self, left: i64, right: i64) -> bool {
         match self {
             Comparison::Less => left < right,

@@ -47,7 +47,8 @@ impl Author {
         principal
     }
 
-    /// The author that a principal names. `None`: it is empty, or has other bytes, which every version ignores.
+    /// The author that the principal of a FORWARD names. `None` if the principal is empty or is not an encoded author.
+    /// Every version ignores such a principal.
     #[inline]
     pub fn of_principal(principal: &[u8]) -> Option<Author> {
         if principal.is_empty() {

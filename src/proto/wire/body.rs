@@ -1,13 +1,20 @@
 //! Entry bodies: the contents of a slot, encoded once by the leader that proposes it.
 //!
-//! `kind u8 | format u8 | stamp u64`, followed in a batch by `count u32 | commands`, and in a change of the version in
-//! force by `version u16`. A batch of format 2 has the leader's Unix time, `u64`, before the count. A batch or no-op of
-//! format 3 has `ballot | earliest u64 | latest u64` there: its leader's ballot, and two bounds of the Unix time. A
-//! configuration has those fields too, followed by its members (`configuration`), and so has a part of a chain,
-//! followed by `first slot | last slot | bytes`. A batch of format 4 is one of format 3 that ends with an author for
-//! each command. All kinds, also future ones, begin with the same ten bytes, so a node can store, forward and order an
-//! entry of an unknown kind. It cannot apply one. The CRC-32 of a body is computed once, with the body, and is sent and
-//! stored beside it.
+//! Every body begins with `kind u8 | format u8 | stamp u64`. The format says which fields come next:
+//! * Format 1 has none.
+//! * Format 2 has the leader's Unix time, `u64`. Only batches use it.
+//! * Format 3 has `ballot | earliest u64 | latest u64`: the leader's ballot, and two bounds of the Unix time.
+//! * Format 4 is a batch of format 3 that ends with an author for each command.
+//!
+//! The content follows, and depends on the kind:
+//! * A batch has `count u32 | commands`, and a no-op has nothing.
+//! * A change of the version in force has `version u16`.
+//! * A configuration has its members (`configuration`). It is always of format 3.
+//! * A part of a chain has `first slot | last slot | bytes`. It is always of format 3.
+//!
+//! All kinds, also future ones, begin with the same ten bytes, so a node can store, forward and order an entry of an
+//! unknown kind. It cannot apply one. The CRC-32 of a body is computed once, with the body, and is sent and stored
+//! beside it.
 //!
 //! Not here: the layout of a command (`command`); the messages and records that contain bodies (`agreement`,
 //! [`super::record`]).
@@ -53,7 +60,7 @@ const KIND_NOOP: u8 = 2;
 const KIND_CONFIG: u8 = 3;
 const KIND_VERSION: u8 = 4;
 const KIND_PART: u8 = 5;
-/// The format of every kind.
+/// The original format, from version 1 of the protocol.
 const FORMAT: u8 = 1;
 /// The format of batches from version 2 of the protocol on.
 const FORMAT_WITH_TIME: u8 = 2;
@@ -72,7 +79,7 @@ pub fn command_bytes(command: &Command) -> usize {
 pub struct Batch {
     stamp: LogTime,
     count: u32,
-    /// Where the count stands.
+    /// The offset of the command count in `body`.
     count_at: usize,
     body: Vec<u8>,
     /// The encoded authors of the first `authored` commands.
@@ -110,7 +117,7 @@ impl Batch {
     /// # Errors
     /// Why nodes could not decode it. The batch is unchanged.
     pub fn try_push(&mut self, command: &Command) -> Result<(), DecodeError> {
-        // At once, or the bytes that follow a large value would double the buffer.
+        // Reserve the whole size first. Otherwise the few bytes after a large value would double the buffer.
         self.body.reserve(command_bytes(command));
         command::put_decodable(command, &mut self.body)?;
         self.count += 1;
@@ -180,7 +187,7 @@ pub fn stamped_noop(stamp: Stamp, unix_ms: u64) -> Entry {
     seal(EntryKind::Noop, stamp.time, body)
 }
 
-/// An entry from which on this version of the protocol is in force.
+/// An entry that puts this version of the protocol in force.
 pub fn version(stamp: LogTime, version: u16) -> Entry {
     stamped_version(stamp.into(), 0, version)
 }
@@ -227,8 +234,7 @@ pub fn cut(batch: &Entry, ballot: Ballot, first: Slot, part_bytes: usize) -> imp
 
 /// The batch whose body the parts of a chain have carried.
 ///
-/// # Errors
-/// It is the body of another kind of entry, or of none.
+/// # Errors `body` is not the body of a batch of format 3 or 4.
 pub fn join(body: Vec<u8>) -> Result<Entry, DecodeError> {
     match take_head(&mut Reader::copying(&body))? {
         (EntryKind::Batch, FORMAT_WITH_BALLOT | FORMAT_WITH_AUTHORS, stamp) => Ok(seal(EntryKind::Batch, stamp, body)),
@@ -273,7 +279,7 @@ pub fn first_commands(entry: &Entry) -> impl Iterator<Item = Command<&[u8]>> {
     (0..command_count(entry)).map_while(move |_| command::take_command(&mut from).ok())
 }
 
-/// The body of a batch from its count on, which takes four bytes.
+/// The rest of a batch's body, beginning with its four-byte command count. `None` if the entry is not a batch.
 fn count_and_commands(entry: &Entry) -> Option<&[u8]> {
     let unix_time = match entry.body.get(1) {
         Some(&FORMAT_WITH_TIME) => UNIX_TIME_BYTES,
@@ -284,7 +290,7 @@ fn count_and_commands(entry: &Entry) -> Option<&[u8]> {
     is_batch.then(|| &entry.body[BODY_HEAD_BYTES + unix_time..])
 }
 
-/// The content of an entry. With borrowed byte strings for applying it, since the store copies what it keeps.
+/// The content of an entry. To apply the entry, choose borrowed byte strings for `B`: the store copies what it keeps.
 pub fn content<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<EntryContent<B>, DecodeError> {
     decode(entry).map(|(_, content)| content)
 }

@@ -20,11 +20,12 @@ const OTHER_REPLIES_DETAIL: &str = "too many replies are kept for clients";
 /// A cause that a program may need to tell from others with the same code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RefusalCause {
-    /// The memory quota is used up, and not a disk.
+    /// The cause is the memory quota, not a full disk.
     OverQuota,
-    /// The client's own kept replies leave no space for another. It frees them by giving up its unknown writes.
+    /// The client's own cached replies leave no space for another. It can free them by giving up on its writes whose
+    /// outcome is unknown.
     OwnReplies,
-    /// The kept replies of other clients leave no space.
+    /// The cached replies of other clients leave no space.
     OtherReplies,
     /// The cluster or its leader still uses an older protocol version.
     UpgradeUnfinished,
@@ -81,7 +82,7 @@ pub enum Detail {
     UpgradeUnfinished,
     /// Any other cause.
     Other,
-    /// The client's own kept replies leave no space for another.
+    /// The client's own cached replies leave no space for another.
     RepliesFull,
 }
 

@@ -152,8 +152,8 @@ impl Head {
         })
     }
 
-    /// For a command in the log. Version 0.2.0 logged a `settle` with any number, and stopped at it. No node has applied
-    /// one, so clamping is safe.
+    /// Reads the head of a command in the log, and clamps numbers that are too high. Release 0.2.0 could log a `settle`
+    /// with such a number, and then stopped at that entry. No node has applied one, so clamping is safe.
     #[inline]
     fn take_clamped(from: &mut Reader<'_>) -> Result<Head, DecodeError> {
         Ok(Head {
@@ -168,7 +168,7 @@ impl Head {
         SessionRef { id: self.id, opened: Slot(self.word) }
     }
 
-    /// The writer, by the op that follows the head.
+    /// The writer that this head names. The op byte says whether it is a session or a client without one.
     fn author(&self, op: u8) -> Author {
         if op & OP_OF_CLIENT == 0 {
             return Author::Session(self.session());

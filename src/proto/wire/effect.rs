@@ -26,7 +26,8 @@ const TAG_SHARD_PUBLISH: u8 = 11;
 const TYPICAL_BYTES: usize = 512;
 /// A writer keeps a buffer of up to this size for the next program.
 const KEPT_BYTES: usize = 64 << 10;
-/// A larger effect grows the buffer only by its size, because no estimate counts the spare half of a doubled one.
+/// For an effect above this size, the buffer grows by just what is needed. Doubling it would leave spare capacity that
+/// no memory estimate counts.
 const LARGE_BYTES: usize = 1 << 20;
 
 const DEADLINE_NEVER: u8 = 0;
@@ -145,7 +146,8 @@ impl EffectWriter {
     }
 }
 
-// A node reads each effect several times. Inlined, a caller builds only the fields and errors that it looks at.
+// A node reads each effect several times, so these functions are inlined. A caller then builds only the fields and
+// errors that it uses.
 impl<'a> EffectReader<'a> {
     /// Reads what an [`EffectWriter`] wrote.
     #[inline]

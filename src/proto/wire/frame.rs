@@ -45,7 +45,8 @@ const _: () = assert!(
         && CHOSEN_CHUNK_BYTES + BESIDE_BODY_BYTES <= FRAME_BYTES_MAX,
     "a part of many entries fits, too"
 );
-// A sender may count only the bodies of a part: even with bodies of minimum length, their headers fit too.
+// A sender may size a PROMISE part by its entries' bodies alone. Their headers still fit the frame, even if every body
+// has the minimum length.
 const _: () = assert!(
     PROMISE_PART_BYTES / BODY_HEAD_BYTES * (agreement::ACCEPTED_ENTRY_HEAD_BYTES + BODY_HEAD_BYTES) + BESIDE_BODY_BYTES
         <= FRAME_BYTES_MAX,
@@ -56,7 +57,7 @@ const _: () = assert!(
 const SMALL_FRAME_BYTES: usize = 128;
 /// Below this size, copying a body is cheaper than combining two checksums.
 const SHARED_BODY_BYTES_MIN: usize = 8 << 10;
-/// Flag: further replies to the same request follow. No request of this version has more than one.
+/// Flag: further replies to the same request follow. This version never sets it, not even for a watch.
 const FLAG_MORE: u8 = 1;
 
 /// The fields of a frame's header.
@@ -101,7 +102,7 @@ pub fn without_unknown_fields(mut message: Message, knows: impl Fn(u64) -> bool)
 ///
 /// # Panics
 /// If it is longer than its type allows. Sizes are checked where a value enters the process
-/// ([`Request::check`](super::Request::check)), and the limits leave room for everything legal.
+/// ([`Request::check`](super::Request::check)), and the limits leave space for everything legal.
 pub fn encode(frame: &Frame, request_id: u64, out: &mut Vec<u8>) {
     let start = out.len();
     let mut header = [0; HEADER_BYTES]; // flags and group are 0; length and crc are filled in below
@@ -208,7 +209,7 @@ pub fn bytes_missing(buffer: &[u8]) -> usize {
 /// Decodes the body of a frame with this header. Byte strings are slices of `body`, except the bodies of entries.
 pub fn decode(header: Header, body: Bytes) -> Result<Frame, DecodeError> {
     if header.more {
-        // No request of this version has a second reply.
+        // This version never sets the flag.
         return Err(DecodeError::Unknown { field: "flags", byte: FLAG_MORE });
     }
     let mut from = Reader::new(&body);
@@ -362,7 +363,7 @@ fn read_header(content: &[u8]) -> Result<Header, FrameError> {
 
 /// The CRC of a frame's length and content. Overwrites the crc field with the length, so that one pass covers both.
 fn checksum(frame: &mut [u8]) -> u32 {
-    /// Creating a hasher asks for the processor's features.
+    /// Creating a hasher detects the CPU's features, so that is done once and the hasher is cloned.
     static FRESH: LazyLock<crc32fast::Hasher> = LazyLock::new(crc32fast::Hasher::new);
     frame.copy_within(..4, 4);
     let mut hasher = FRESH.clone();

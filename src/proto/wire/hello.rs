@@ -26,8 +26,9 @@ pub const VERSION_WITH_CHAINS: u16 = Capability::Chains.version();
 pub const FEATURE_RECOVERY: u64 = 1;
 /// Feature bit: the node can fetch a snapshot. Others are offered none.
 pub const FEATURE_SNAPSHOTS: u64 = 2;
-/// Feature bit: the cluster of the node has leases. Its HELLO then has their length after the roster. It is offered
-/// only in such clusters, and excludes builds without leases from them: those would not wait for a lease to expire.
+/// Feature bit: the node's cluster uses read leases, and its HELLO has their length after the roster. The bit is
+/// offered only in such clusters. It keeps builds without read leases out of them, because those would not wait for a
+/// lease to expire.
 pub const FEATURE_READ_LEASES: u64 = 4;
 #[doc(hidden)] // its released name
 pub use FEATURE_READ_LEASES as FEATURE_LEASES;
@@ -57,12 +58,14 @@ pub const FEATURE_USERS: u64 = 16384;
 pub const FEATURE_PAUSE: u64 = 1 << 16;
 /// Feature bit: the node reads FREE_MEMORY.
 pub const FEATURE_FREE_MEMORY: u64 = 1 << 19;
-/// Feature bit: the node was started with `--join`. It founds a cluster only on request, and knows that request.
+/// Feature bit: the node was started with `--join`. It understands the request of `synod init`, and founds a cluster
+/// only when it gets one.
 pub const FEATURE_JOIN: u64 = 2048;
 /// Feature bit of a client's HELLO: the sender is a node that only asks who is there. In the answer: the addresses of the
 /// node's peers follow.
 pub const FEATURE_PROBE: u64 = 1 << 20;
-/// Feature bit: the node has lost its durable state. Its HELLO may not be founded, but it was a member of a cluster.
+/// Feature bit: the node has lost its durable state. It was a member of a cluster, even if `founded` is false in its
+/// HELLO.
 pub const FEATURE_LOST_STATE: u64 = 1 << 21;
 /// Feature bit: the node reads and answers SUBSCRIBERS.
 pub const FEATURE_SUBSCRIBERS: u64 = 1 << 23;
@@ -144,16 +147,16 @@ pub struct NodeHello {
     pub version: u16,
     /// The sender's reading of log time, by which clients limit their writes. Part of HELLO from version 2 on.
     pub log_time: LogTime,
-    /// Where the sender serves clients of Redis. Part of HELLO from version 2 on.
+    /// Where the sender serves Redis clients. Part of HELLO from version 2 on.
     pub redis: RedisAddresses,
-    /// The sender's configuration; `None`: the roster.
+    /// The sender's configuration of members; `None`: it is still the founding roster.
     pub config: Option<Announcement>,
     /// The node that `remembered` describes. Another node may answer at its address. `None`: to a client, or from a build
     /// before version 3.
     pub receiver: Option<NodeId>,
 }
 
-/// The addresses of a node for clients of Redis, `host:port` each. Empty: the node does not serve them.
+/// The addresses of a node for Redis clients, `host:port` each. Empty: the node does not serve them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RedisAddresses {
     /// For commands on keys.

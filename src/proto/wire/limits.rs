@@ -2,9 +2,11 @@
 
 /// Highest value of a frame's length field.
 pub const FRAME_BYTES_MAX: usize = 4 << 20;
-/// The same for REQUEST and REPLY on a connection of version 4: two values of maximum length, and all else.
+/// The same limit for REQUEST and REPLY on a connection of version 4. It fits two values of maximum length, and the
+/// other fields.
 pub const LONG_FRAME_BYTES_MAX: usize = 2 * crate::kv::command::VALUE_BYTES_MAX + FRAME_BYTES_MAX;
-/// The same for REQUEST on a connection of version 5: an element and its index, and all else.
+/// The same limit for REQUEST on a connection of version 5. It fits an element of maximum length with its index, and
+/// the other fields.
 pub const REQUEST_FRAME_BYTES_MAX: usize = 2 * crate::kv::effect::ELEMENT_BYTES_MAX + FRAME_BYTES_MAX;
 /// Highest value of the length field before HELLO was received.
 pub const HELLO_BYTES_MAX: usize = 4 << 10;
@@ -14,7 +16,7 @@ pub const FRAME_BYTES_MIN: usize = 12;
 pub const PROMISE_PART_BYTES: usize = 1 << 20;
 /// The same bound for CHOSEN.
 pub const CHOSEN_CHUNK_BYTES: usize = 1 << 20;
-/// Most slots in one ACCEPTED; far more than an acceptor syncs in one turn.
+/// Maximum number of slots in one ACCEPTED; far more than an acceptor syncs in one turn.
 pub const ACCEPTED_SLOTS_MAX: u64 = 65_536;
 /// Longest status text, bytes.
 pub const STATUS_BYTES_MAX: usize = 1 << 20;

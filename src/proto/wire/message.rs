@@ -25,7 +25,8 @@ pub enum Frame {
     /// Between nodes: a client's request, forwarded once. The request id in the header is the relay number of the
     /// forwarder.
     Forward {
-        /// Identity of the client; always empty, because the forwarding node has judged the request.
+        /// The user who sent a write ([`Author::to_principal`](crate::kv::Author::to_principal)), or empty. It grants
+        /// no rights: the forwarding node has already authorized the request.
         principal: Vec<u8>,
         /// The request with the client's session and number, and with the remaining time as its deadline.
         request: Request,

@@ -1,8 +1,8 @@
 //! What a request needs of the protocol.
 //!
-//! `request-needs-all-its-parts`: A request needs the latest capability among those of its form, its operation and its size.
-//! None of them hides another. A node proposes a write only if the version in force has that, and sends a request only to a
-//! node that has it.
+//! `request-needs-all-its-parts`: The form, the operation and the size of a request each need a capability, and the
+//! request needs the latest of the three. A node proposes a write only if the version in force has that capability, and
+//! sends a request only to a node that has it.
 
 use super::request::{Request, RequestOp};
 use crate::kv::elements::{ELEMENTS_BYTES_MAX, elements_bytes};
@@ -74,7 +74,7 @@ fn of_query(query: &Query) -> Capability {
 }
 
 impl RangeContent {
-    /// The capability of nodes that know it.
+    /// The capability that a node needs to return this content.
     pub fn needs(self) -> Capability {
         match self {
             RangeContent::Values | RangeContent::Keys | RangeContent::Count => Capability::Queries,

@@ -12,7 +12,8 @@ const DIVERGED: u8 = 2;
 const STOPPING: u8 = 4;
 const STALLED: u8 = 8;
 
-/// The lowest byte of a lowered quota. PROGRESS has no field for the cause, and older builds refuse unknown flags.
+/// A quota whose lowest byte has this value was lowered to fit real memory. The mark is in the number because PROGRESS
+/// has no field for the cause, and older builds refuse unknown flags.
 const LOWERED_MARK: u64 = 0x4d;
 
 /// The quota that a node applies, and whether it has lowered it because of its real memory. Smaller ones compare as less.
@@ -20,7 +21,8 @@ const LOWERED_MARK: u64 = 0x4d;
 pub struct QuotaLimit(u64);
 
 impl QuotaLimit {
-    /// A quota that was set, or is the default. It may be one byte lower.
+    /// A quota that was set, or is the default. It is reduced by one byte if it would otherwise look like a lowered
+    /// one.
     pub fn configured(bytes: u64) -> QuotaLimit {
         QuotaLimit(bytes - u64::from(QuotaLimit(bytes).is_lowered()))
     }
@@ -30,7 +32,8 @@ impl QuotaLimit {
         QuotaLimit(bytes.saturating_sub(0xff) & !0xff | LOWERED_MARK)
     }
 
-    /// The limit whose [`QuotaLimit::bytes`] a released type holds, such as [`Progress::quota_bytes`].
+    /// Converts a raw number from a released type, such as [`Progress::quota_bytes`], back to a limit. This is the
+    /// inverse of [`QuotaLimit::bytes`].
     pub fn decode(bytes: u64) -> QuotaLimit {
         QuotaLimit(bytes)
     }
@@ -61,7 +64,8 @@ pub struct Progress {
     pub is_stopping: bool,
     /// A sync of its log has run for an election timeout.
     pub is_stalled: bool,
-    /// Its clock that counts suspension, milliseconds. Only the sender can interpret it.
+    /// A reading of its clock that keeps running while the machine is suspended, in milliseconds. Only the sender can
+    /// interpret it.
     pub clock_ms: u64,
     /// Its memory quota, bytes; `u64::MAX`: none.
     pub quota_bytes: u64,
@@ -69,7 +73,7 @@ pub struct Progress {
     pub sync_median_us: u32,
     /// The members to which it can send, ascending.
     pub connected: Vec<NodeId>,
-    /// Its configuration; `None`: the roster.
+    /// Its configuration of members; `None`: it is still the founding roster.
     pub config: Option<Announcement>,
 }
 

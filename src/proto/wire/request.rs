@@ -26,8 +26,8 @@ pub use super::code::Code;
 pub struct Request {
     /// Time until the client gives up, in milliseconds from sending; 0: the node uses its default.
     pub deadline_ms: u32,
-    /// The session of a write; zero for reads, status, and the slot of OPEN. Of [`RequestOp::WriteOnce`]: the id of the
-    /// client, and no slot.
+    /// The session of a write. It is zero for reads and status, and its slot is zero for OPEN. For
+    /// [`RequestOp::WriteOnce`], it holds the id of the client, and no slot.
     pub session: SessionRef,
     /// The write's number in its session; 0 for reads, OPEN and CLOSE.
     pub number: u64,
@@ -71,8 +71,8 @@ pub enum RequestOp {
     FinishUpgrade,
     /// Version 2: the members of the cluster, as the replying node knows them. Never forwarded.
     Nodes,
-    /// Version 2: all changes of a range after a revision, as the replying node applies them. It has one reply after
-    /// another, until one is no [`Served::Changes`]. Never forwarded.
+    /// Version 2: all changes of a range after a revision, as the replying node applies them. Replies keep coming, and
+    /// the first that is not [`Served::Changes`] ends the watch. Never forwarded.
     Watch {
         /// Its `limit` and `reverse` do not count. With `RangeContent::Values` or `Tagged` the changes have the new values.
         range: Range,
@@ -110,7 +110,7 @@ pub struct WriteBody {
     pub valid_until: LogTime,
     /// Whether the body is a program.
     pub is_program: bool,
-    /// Its bytes.
+    /// Its length in bytes.
     pub length: u32,
     /// Its CRC-32, which tells it from another write with the same number.
     pub crc: u32,
@@ -192,8 +192,9 @@ pub enum Served {
     Unwatched,
     /// The members after a [`RequestOp::Members`].
     Members(Box<MembersView>),
-    /// To a node that forwarded a program: a part of a large reply. [`Served::Done`] with an empty reply follows the last.
-    /// Version 4: if an empty part follows instead, the parts are an encoded [`Reply`], to any request.
+    /// A part of a large reply, for the node that forwarded a program. After the last part comes [`Served::Done`] with
+    /// an empty reply. From version 4 on, the reply to any request may be sent in parts: they then form an encoded
+    /// [`Reply`], and an empty part marks the end.
     ReplyPart {
         /// Where the part begins in the reply.
         offset: u32,
@@ -283,7 +284,7 @@ impl RequestOp {
 }
 
 impl Request {
-    /// A request that no session concerns, with the default deadline of the node.
+    /// A request that belongs to no session, with the default deadline of the node.
     pub fn without_session(op: RequestOp) -> Request {
         Request { deadline_ms: 0, session: SessionRef::default(), number: 0, low: 0, op }
     }

@@ -10,7 +10,7 @@ const WANTS_ANSWER: u8 = 1;
 const HAS_GAP: u8 = 2;
 const IS_PARTIAL: u8 = 4;
 
-/// The changes of the sender's table, and what it has of the tables of others.
+/// The changes to the sender's table of subscriber counts, and the versions of its copies of other nodes' tables.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SubscriberReport {
     /// Differs for every start of the sender.
@@ -35,7 +35,8 @@ pub struct SubscriberReport {
     pub base: u64,
     /// The version of the sender's table.
     pub version: u64,
-    /// The sender's copies that have subscribers. Run 0: it has not learned that table since its recent start.
+    /// The sender's copies of other nodes' tables, if they have subscribers. A `run` of 0 means that the sender has
+    /// started recently and has not received that table yet.
     pub copies: Vec<TableVersion>,
     /// The current counts.
     pub counts: Vec<SubscriberCount>,

@@ -42,7 +42,7 @@ fn encodes_again(decoded: &Frame, header: Header, body: &[u8]) -> bool {
     }
     let may_have_more = match decoded {
         Frame::Hello(hello) => hello.version_max > 1,
-        // A later date is clamped.
+        // Decoding clamps a date above `COUNT_MAX`, so its bytes change.
         Frame::Request(_) | Frame::Forward { .. } => again.windows(8).any(|word| word == COUNT_MAX.to_be_bytes()),
         Frame::Reply(reply) | Frame::ForwardReply(reply) => {
             matches!(reply.outcome, Outcome::Done(Served::Nodes(_)) | Outcome::NotDone { code: Code::Other, .. })

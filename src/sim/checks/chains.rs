@@ -1,4 +1,4 @@
-//! Which chains take effect (`chain-is-atomic`), judged from the chosen log alone, and where snapshots may end
+//! Which chains take effect (`chain-is-atomic`), computed from the chosen log alone, and where snapshots may end
 //! (`snapshot-precedes-chain`).
 
 use super::Checks;

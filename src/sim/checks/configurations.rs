@@ -78,7 +78,8 @@ impl Configurations {
         all.map(|configuration| configuration.ids(MemberRole::Voter))
     }
 
-    /// Those whose voters may still be needed: from the last one that has chosen an entry, to all that are proposed.
+    /// The configurations whose voters may still be needed: the last one that has chosen an entry, every later one, and
+    /// all proposed ones.
     fn in_use(&self) -> impl Iterator<Item = &Arc<Configuration>> {
         let begun = self.ballot.config() as usize - 1;
         self.chosen.iter().skip(begun).chain(self.proposed.values())
@@ -141,7 +142,8 @@ impl Checks {
         if taken.generation > 0 { taken } else { created() }
     }
 
-    /// `vote-if-named-or-recovered`, for a voter.
+    /// Whether a voter may vote in `configuration`: it must have the incarnation that the configuration names, or have
+    /// recovered in it (`vote-if-named-or-recovered`).
     pub(super) fn is_entitled(&self, node: NodeId, configuration: &Configuration) -> bool {
         let disk = &self.disks[usize::from(node.0) - 1];
         let is_named = match configuration.member(node).and_then(|member| member.incarnation) {

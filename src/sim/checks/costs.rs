@@ -1,4 +1,5 @@
-//! `writes-fit-their-cost`: no entry takes more of the log, the quota or the kept replies than its leader has admitted.
+//! `writes-fit-their-cost`: no entry takes more of the log, the quota or the reply cache than its leader calculated
+//! when it admitted the writes.
 //!
 //! The costs are read after each turn. That misses only the entries of a single node that syncs within its turn.
 
@@ -19,7 +20,7 @@ pub(super) struct Costs {
     pub(super) checked: u64,
 }
 
-/// The data and the kept replies of a state, bytes.
+/// The bytes of a state's data, and those of its cached replies.
 pub(super) fn usage_of(state: &State) -> (u64, u64) {
     (state.data_usage(), state.usage() - state.data_usage())
 }

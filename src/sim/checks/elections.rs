@@ -57,7 +57,7 @@ struct Candidacy {
     leads: bool,
     /// Ballot and time of its last heartbeat reply.
     followed: (Ballot, Time),
-    /// When its present series of lost elections began, by its own clock.
+    /// When its current series of lost elections began, by its own clock.
     losing_since: Time,
     /// Number of reasons to campaign without waiting since then.
     urgent_reasons: u32,
@@ -178,7 +178,8 @@ impl Elections {
             Note::Leads { .. } => self.candidacy(node).leads = true,
             Note::Duels { is_on } => self.candidacy(node).duels = *is_on,
             Note::StartsPhase1 { ballot, .. } if self.candidacy(node).duels => {
-                self.candidacy(node).is_handed_over = true; // it need not ask, either
+                // A node in a duel needs no pre-vote, just like one that a leader has handed over to.
+                self.candidacy(node).is_handed_over = true;
                 self.prepares(node, *ballot, members.quorum(*ballot));
             }
             Note::StepsDown { ballot, .. } => {

@@ -73,7 +73,8 @@ pub(super) struct Expected {
     /// The leases that the running write has revoked.
     revoked: BTreeSet<Bytes>,
     pub(super) provenances: Provenances,
-    /// Later parts of loads that were written, and that met another version.
+    /// The number of parts that have continued a load. The next field counts those that found another version of the
+    /// key.
     pub(super) continued_loads: u64,
     pub(super) overtaken_loads: u64,
 }
@@ -128,7 +129,7 @@ impl Expected {
         }
     }
 
-    /// The answer of a write that runs in the present entry.
+    /// The answer of a write that runs in the current entry.
     pub(super) fn run(&mut self, op: &Op) -> Done {
         self.new_ttls.clear();
         self.revoked.clear();
@@ -208,7 +209,7 @@ impl Expected {
         self.remember(key, item);
     }
 
-    /// Notes what reads of the present slot show of `key`.
+    /// Notes what reads of the current slot show of `key`.
     fn remember(&mut self, key: &Bytes, item: Option<Item>) {
         let past = self.past.entry(key.clone()).or_default();
         match past.last_mut().filter(|(slot, _)| *slot == self.slot) {

@@ -245,7 +245,8 @@ impl Checks {
     }
 }
 
-/// The spare file is the snapshot before the kept ones, so it is larger than those after the data has shrunk. By how much.
+/// By how many bytes the spare snapshot file exceeds the larger of the two kept snapshots. The spare file is the
+/// snapshot before them, so it is larger if the data has shrunk since.
 fn spare_excess(files: &[(String, u64)], kept: &[SnapshotInfo]) -> u64 {
     let [newest, .., older] = kept else { return 0 };
     let is_retired = |name: &String| name.ends_with(".snap.tmp") && *name < temporary_name(older.slot);

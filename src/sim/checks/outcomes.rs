@@ -1,4 +1,4 @@
-//! What clients are told about their operations, whatever names the attempts had.
+//! Checks what clients are told about each operation, across all of its attempts.
 //!
 //! A client may repeat an operation under another number, once it knows that the first one never ran. So the numbers
 //! alone do not show that an operation ran twice. Each simulated operation has a name of its own in its bytes
@@ -30,8 +30,9 @@ pub(super) struct Operations {
     sent: BTreeMap<(u128, Slot, u64), Op>,
 }
 
-/// The name of an operation: the beginning of the value that it writes, or the last key of a transaction's other list.
-/// A load is named by its key and first element. A deletion has none, nor has a request for a lock, or a transaction that only reads.
+/// The name of an operation: the beginning of the value that it writes, or the key of the last action in a
+/// transaction's `otherwise`. A load is named by its key and first element. Deletions, requests for a lock and
+/// read-only transactions have no name.
 pub(crate) fn name_of(op: &Op) -> Option<Bytes> {
     match op {
         Op::Put { value, .. } | Op::Cas { value, .. } => {
@@ -54,7 +55,8 @@ impl Operations {
         self.transactions
     }
 
-    /// `number-names-one-write`. A keyed write has the number of its HTTP request, and a settle that of another write.
+    /// Checks that a client never sends two different writes under one number (`number-names-one-write`). Two kinds are
+    /// exempt: a keyed write has the number of its HTTP request, and a settle has the number of another write.
     pub(super) fn on_request(&mut self, request: &Request) -> CheckResult {
         let is_numbered = |op: &&Op| request.number > 0 && !request.is_keyed() && **op != Op::Settle;
         let Some(op) = request.op.write().filter(is_numbered) else {

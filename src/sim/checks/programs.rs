@@ -86,8 +86,9 @@ impl Programs {
     }
 }
 
-/// Whether the keys decide this outcome. The others have no effect, and depend on the leader: on its space and speed, on the
-/// scripts that it knows, or on how many changes it remembers. Or they depend on the memory of the client's node.
+/// Whether this outcome depends only on the keys, so that a second run must repeat it. The other outcomes have no
+/// effect. They depend on the leader's space and speed, the scripts that it knows, the changes that it remembers, or
+/// the memory of the client's node.
 fn follows_from_keys(outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Reply(reply) => {

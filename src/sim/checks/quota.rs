@@ -87,7 +87,7 @@ impl KnownQuotas {
         fail("quota-fits-memory", text)
     }
 
-    /// The most data that an entry may leave which the process proposes now, bytes.
+    /// The limit on the data after an entry that the process proposes now, in bytes.
     pub(crate) fn limit(&self) -> u64 {
         self.lowest().max(self.limit_before)
     }
@@ -128,7 +128,7 @@ impl QuotaCheck {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Excess {
     reserve_halves: u64,
-    /// Beyond any limit: the marks of kept locks.
+    /// Bytes that are allowed beyond any limit: the suffix `,done` that marks a lock as kept.
     bytes: u64,
 }
 
@@ -169,7 +169,7 @@ fn reserve_halves(words: &[Bytes]) -> u64 {
     }
 }
 
-/// The usage without kept replies, which have a room of their own.
+/// The usage without cached replies, which have a limit of their own.
 pub(crate) fn data_bytes(state: &State) -> u64 {
     state.bytes() + 160 * (state.keys() + state.leases()) as u64 + state.collection_overhead_bytes()
 }

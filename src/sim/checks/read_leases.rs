@@ -45,7 +45,8 @@ fn lease_of(node: &SimNode) -> Option<Lease<'_>> {
 
 /// Whether `node` has not promised a higher ballot to another node, and will not before the lease ends.
 fn is_bound(node: &SimNode, lease: &Lease<'_>) -> bool {
-    // A node that does not vote is checked again when it does. One whose turn ran ahead shows a later state.
+    // Two kinds of node count as bound for now. One that does not vote is checked again when it does. One whose turn
+    // lasts beyond the end of the lease already shows a later state.
     let replica = node.machine().map(|machine| machine.replica());
     let Some(replica) = replica.filter(|replica| replica.votes() && node.busy_until < lease.ends) else {
         return true;

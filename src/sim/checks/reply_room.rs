@@ -1,5 +1,5 @@
-//! `replies-fit-their-room`, `one-user-leaves-room`: no chosen entry makes the kept replies grow beyond their room, or those of
-//! one user beyond eleven sixteenths of it.
+//! `replies-fit-their-room`, `one-user-leaves-room`: no chosen entry makes the cached replies grow beyond the size of
+//! the cache, or those of one user beyond eleven sixteenths of it.
 
 use super::verdict::{CheckResult, fail};
 use std::collections::BTreeMap;
@@ -7,19 +7,20 @@ use synod_engine::kv::State;
 use synod_paxos::Slot;
 use synod_proto::kv::{Command, Op};
 
-/// The error of a program that was stopped is kept in any case, and has at most this size.
+/// The error of a program that was stopped is cached in any case, and has at most this size.
 const ERROR_BYTES_MAX: u64 = 512;
 
-/// The kept replies after the chosen prefix.
+/// The cached replies after the chosen prefix.
 #[derive(Debug)]
 pub(crate) struct ReplyRoomCheck {
-    /// The room at every node; `u64::MAX`: the real one, which no run fills.
+    /// The size of the reply cache at every node; `u64::MAX`: the real size, which no run fills.
     pub(crate) bytes: u64,
     /// The bytes of all replies, and then those of each user.
     kept: Vec<u64>,
-    /// The most that each client has held. Its lowest number may always replace or pass its other replies.
+    /// The most bytes of replies that each client has had cached. Its write with the lowest number is always allowed
+    /// that much beyond the limits.
     most_of_client: BTreeMap<u128, u64>,
-    /// Entries after which a user has held more than half of the room.
+    /// The number of entries after which one user held more than half of the cache.
     pub(super) large_shares: u64,
 }
 
@@ -32,7 +33,7 @@ impl ReplyRoomCheck {
         ReplyRoomCheck { bytes: u64::MAX, kept: Vec::new(), most_of_client: BTreeMap::new(), large_shares: 0 }
     }
 
-    /// Changes the room. `state` is the one after the chosen prefix.
+    /// Changes the size of the cache. `state` is the state after the chosen prefix.
     pub(super) fn limit(&mut self, bytes: u64, state: &State) {
         (self.bytes, self.kept) = (bytes, kept_in(state));
     }

@@ -3,8 +3,9 @@
 //!   the error of clock rates, and the rounding to milliseconds.
 //! * `reads-wait-for-expiry`: A read that arrives after a key's TTL has passed does not return the key. Each change of the
 //!   leader in between may lose a few seconds.
-//! * `uncertain-write-is-decided`: No write takes effect after a read without it that arrived an election timeout after
-//!   the write was proposed, or that much later than two seconds after its last attempt reached a node.
+//! * `uncertain-write-is-decided`: If a read does not show a write, and arrived after the write's deadline, the write
+//!   never takes effect. The deadline is an election timeout after the earlier of two times: the write's proposal, and
+//!   two seconds after its last attempt reached a node.
 //! * `dates-by-majority`: The earliest date of an entry is not ahead of the true date.
 //! * `log-time-never-falls`: An entry that takes effect is not stamped before the entries that precede it.
 

@@ -13,7 +13,7 @@ use synod_proto::wire::body;
 /// closed after three seconds by the leader's clock, which may be slow.
 const NOTICED_AFTER: Duration = Duration::from_secs(10);
 
-/// The present build of each node.
+/// The current build of each node.
 #[derive(Debug)]
 pub(super) struct Builds(Vec<Running>);
 

@@ -17,13 +17,14 @@ pub(crate) struct WatchPosition {
 }
 
 impl Checks {
-    /// A list of changes reaches its receiver, which now knows more. `from`: a node that was reachable.
+    /// Checks a list of changes that has reached its receiver, and advances `position`. `who` names the receiver in a
+    /// violation.
     ///
     /// # Errors
     /// The list is not exactly what has changed.
     pub(crate) fn check_changes(&mut self, who: &str, position: &mut WatchPosition, list: &KeyChanges) -> CheckResult {
         if list.revision > self.expected.summary().1 {
-            // The node has ended in the same turn, so nobody has looked at what it applied.
+            // The node's process ended in the turn that sent the list, so the checker has not seen what it applied.
             let chosen_upto = self.chosen_upto;
             self.apply_upto(NodeId(0), chosen_upto)?;
         }

@@ -23,7 +23,7 @@ const FEATURES_OF_VERSION_3: u64 = hello::FEATURES & (2 * hello::FEATURE_PROGRES
 /// The feature bits of 0.4.0.
 const FEATURES_OF_VERSION_4: u64 = FEATURES_OF_VERSION_3 | hello::FEATURE_PAUSE;
 
-/// The newest build, then each release with its version of the protocol as its index.
+/// Index 0 is the newest build. Index N is the release whose highest protocol version is N.
 pub(super) const BUILDS: [Build; 5] = [
     Build { version: PROTOCOL_VERSION_MAX, features: hello::FEATURES },
     Build { version: 1, features: FEATURES_OF_VERSION_2 & !(hello::FEATURE_LOG_TIME | hello::FEATURE_DEBUG) },
@@ -33,7 +33,7 @@ pub(super) const BUILDS: [Build; 5] = [
 ];
 
 impl SimNode {
-    /// The build of the present or next process.
+    /// The build of the current or next process.
     pub(crate) fn build(&self) -> Build {
         let Settings { version, features, .. } = self.settings;
         Build { version, features }

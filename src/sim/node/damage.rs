@@ -17,8 +17,9 @@ pub(crate) struct FlippedBit {
     pub offset: usize,
     /// The byte with the flipped bit. `None`: the file system has checksums, so the block is unreadable.
     pub byte: Option<u8>,
-    /// Scrub passes of this process before the bit flipped, or before the node last reported it. A reported file is
-    /// repaired, and gone, within as many passes as it took to find the damage.
+    /// The number of scrub passes that this process had completed when the bit flipped, or when the node last reported
+    /// it. A report restarts the count, because the node gets as many passes to repair the file as it got to find the
+    /// damage.
     pub passes: u64,
 }
 
@@ -88,8 +89,8 @@ impl SimNode {
         })
     }
 
-    /// Checks that a log which replaced a damaged one was begun for a reason. Its node has lost the durable state of
-    /// the old one.
+    /// If the node has set its log aside and begun a new one, checks that a fault explains this. The node has then lost
+    /// the durable state in the old log.
     pub(super) fn check_new_log(&mut self, records: &[Record], shared: &Shared) -> Result<(), Violation> {
         let is_mark = |record: &Record| matches!(record, Record::Peer { node, .. } if *node == self.id);
         let has_new_life = records.iter().any(|record| matches!(record, Record::Life(_)));
@@ -100,7 +101,8 @@ impl SimNode {
         let is_explained = flipped_bit.is_some() || self.deleted_after.is_some();
         self.flipped_bit = flipped_bit.filter(|flipped_bit| !flipped_bit.name.ends_with(".log"));
         if shared.checks.borrow().has_lost_state(self.id) {
-            return Ok(()); // perhaps as it began the new log in an earlier start
+            // The loss is already known, for example because an earlier start began the new log.
+            return Ok(());
         }
         if !is_explained {
             let text = format!("{} sets a log aside on a disk that is well", self.id);

@@ -9,7 +9,7 @@ use synod_engine::storage::sim::{Fault as DiskFault, Op as DiskOp};
 use synod_engine::storage::{OpenError, StorageError};
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 
-/// What a node says that cannot apply an entry of a newer version of the protocol.
+/// Part of the error message of a node that cannot apply an entry of a newer protocol version.
 const NEEDS_NEWER: &str = "a newer version is needed";
 
 /// How a process stopped.
@@ -38,7 +38,7 @@ pub(crate) enum Exit {
     Damaged,
     /// The cluster uses a version of the protocol that the build does not know.
     Outdated,
-    /// It has stored a fetched snapshot for which it had no memory.
+    /// It has stored a fetched snapshot, but has too little memory to load it next to its old state.
     NeedsRestart,
     /// It was asked to shut down.
     Finished,
@@ -65,13 +65,13 @@ impl SimNode {
         (self.failures(DiskOp::Write) > writes).then_some(Exit::WriteFailed)
     }
 
-    /// How the process is to end during the present file operation, if it is.
+    /// How the process is to end during the current file operation, if it is.
     fn exit_in_operation(&self) -> Option<Exit> {
         let ending = if self.is_killed_in_operation { Exit::KilledInOperation } else { Exit::PowerCut };
         self.disk.is_cut().then_some(ending)
     }
 
-    /// Whether an older build has stopped for the reason that it is one.
+    /// Whether the node runs an older build, and `reason` says that it needs a newer one.
     fn is_told_to_upgrade(&self, reason: &str) -> bool {
         self.build().version < PROTOCOL_VERSION_MAX && reason.contains(NEEDS_NEWER)
     }
@@ -103,7 +103,7 @@ impl SimNode {
         }
         match (fatal, self.failed_disk_operation()) {
             (Fatal::Storage(StorageError::Damage(_)), _) if self.flipped_bit.is_some() => Ok(Exit::Damaged),
-            // An acceptor that restarts has only the log.
+            // A failed acceptor restarts from the log alone, so a deleted file can end the process.
             (Fatal::Storage(_), None) if self.deleted_after.is_some() && self.is_acceptor_down() => Ok(Exit::Damaged),
             (Fatal::Storage(_), _) if self.is_full => Ok(Exit::NoSpace),
             (Fatal::Storage(_), Some(ending)) => Ok(ending),

@@ -35,7 +35,7 @@ pub use conversation::{Conversation, Outcome};
 pub use history::History;
 pub(crate) use reply::{ParseError, Reply};
 
-/// Most clients of one history. The search is exponential in their number.
+/// Maximum number of clients in one history. The search is exponential in their number.
 pub const CLIENTS_MAX: usize = 8;
 
 /// A reply that a correct node cannot have sent.

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use synod_gateway::Port;
 
-/// What a run counts when all calls have had their result.
+/// The event that is counted when all calls have returned their results.
 pub(super) const EVENT: &str = "HTTP locks and ranges";
 const WAITERS: usize = 3;
 const WAITER_TTL: Duration = Duration::from_secs(15);

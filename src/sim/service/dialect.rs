@@ -14,7 +14,7 @@ pub(super) enum Dialect {
     Debug,
 }
 
-/// What a resident asks for.
+/// A request of a resident, which is a client with a long-lived connection.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Request {
     /// Sets the resident's key to a value that no other write has. The number also selects the command.
@@ -55,7 +55,8 @@ impl Dialect {
             (Request::Push, _) => "LPUSH LIST WORD",
             (Request::Refused(refusal), _) => refusal.request(self),
         };
-        // Only the refusals of a healthy cluster use the key that is checked: any other may turn out to be a write.
+        // In an unhealthy cluster, a request that should be refused may run after all. So it uses a separate key, and
+        // not the one whose value is checked.
         let is_apart = matches!(request, Request::Refused(refusal) if refusal.cause != Cause::Request);
         let key = format!("{KEY_PREFIX}-service/{name}{}", if is_apart { "-apart" } else { "" });
         let word = |word: &str| match (word, request) {

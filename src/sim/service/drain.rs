@@ -14,14 +14,15 @@ use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 use synod_redis::dump::Content;
 use synod_redis::layout::Kind;
 
-/// What a run counts when it has imported its export, and when it has popped a large job at a full quota.
+/// The events that are counted when a run has imported its export, and when it has popped a large job at a full quota.
 pub(super) const EVENTS: [&str; 2] = ["imports its export", "drains a full quota"];
 pub(super) const RULE: &str = "accepted-data-comes-out";
 
 impl Service<'_> {
     /// Exports and deletes all keys, and imports them. They get new names, or the checker would take a write for a repeated one.
     pub(super) fn replace_by_import(&mut self) -> Result<Export, Violation> {
-        // A full quota alone would leave too little memory to pop this job. The sorted set has an index, and takes two parts.
+        // The job is so large that a full quota would leave too little memory to pop it. The sorted set is added
+        // because it has an index, and its import takes two parts.
         let (node, job, member) = (self.any_member(), "j".repeat(self.scale.bytes(LARGE_BYTES)), "m".repeat(400));
         let [client] = self.connect_to([node])?;
         self.ask(client, &["RPUSH", &key("backlog"), "small", &job], ORDINARY)?;

@@ -32,7 +32,8 @@ fn violation(text: String) -> Violation {
 }
 
 impl Service<'_> {
-    /// Reads all keys. Each must be as the checker has it before or after that, because it may expire meanwhile.
+    /// Reads all keys. Each must match the checker's model either before or after the export, because it may expire
+    /// meanwhile.
     pub(super) fn export(&mut self) -> Result<Export, Violation> {
         let before = self.world.cluster.shared.checks.borrow().contents();
         let export = self.read_keys()?;

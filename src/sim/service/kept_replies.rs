@@ -1,4 +1,4 @@
-//! One user fills the room for kept replies, with writes under idempotency keys whose replies are large.
+//! One user fills the reply cache, with writes under idempotency keys whose replies are large.
 //! * `one-user-leaves-room`: Its further writes are refused, and another user's small commands succeed.
 //!
 //! Not here: the sums after each entry (`checks::reply_room`).
@@ -10,10 +10,10 @@ use crate::report::Violation;
 use serde_json::json;
 use synod_gateway::Port;
 
-/// What a run counts when small commands have succeeded beside a full share.
+/// The event that is counted when small commands have succeeded while another user's share of the cache is full.
 pub(super) const EVENT: &str = "fills the room for replies";
 const RULE: &str = "one-user-leaves-room";
-/// The real room of a node with a small quota.
+/// The real size of the reply cache at a node with a small quota.
 const ROOM_BYTES: usize = 12 << 20;
 /// The real size of each reply.
 const REPLY_BYTES: usize = 2 << 20;
@@ -25,7 +25,8 @@ impl Service<'_> {
         let [client] = self.connect_to([node])?;
         self.ask(client, &["SET", &page, &"r".repeat(reply_bytes)], ORDINARY)?;
         self.world.run_for(10 * MOMENT)?; // the connections that have just closed release their replies
-        // Clients that have gone may have left replies behind. The three quarters that large replies may fill grow by as much.
+        // Earlier clients may have left cached replies behind. Large replies may fill three quarters of the cache, so
+        // it is enlarged until that share has grown by those bytes.
         let machines = self.world.cluster.nodes.iter().filter_map(|node| node.machine());
         let left = machines.map(|machine| machine.state().kept_reply_bytes()).max().unwrap_or(0);
         let room = self.scale.bytes(ROOM_BYTES) + left as usize / 3 * 4;

@@ -37,7 +37,9 @@ impl Scale {
         (settings.window_bytes, settings.backlog_bytes) =
             (self.bytes(real.window_bytes), self.bytes(real.backlog_bytes));
         (settings.window_slots, settings.queue_requests) = (real.window_slots, real.queue_requests);
-        settings.alpha = real.alpha; // no round of heartbeats begins during a longer chain, so its parts would be resent
+        // This needs the real α. No round of heartbeats begins during a chain that is longer than α, so its parts would
+        // be resent.
+        settings.alpha = real.alpha;
         node.entry_bytes = self.bytes(BODY_BYTES_MAX);
         node.snapshot_bytes = self.bytes(SNAPSHOT_BYTES) as u64;
         node.byte_scale = self.0 as u64;

@@ -21,7 +21,7 @@ use synod_engine::limits::SEND_TIMEOUT;
 use synod_paxos::MemberRole;
 use synod_paxos::time::Time;
 
-/// What a run counts for its uploads and renewals.
+/// The events that are counted for uploads and renewals.
 pub(super) const EVENTS: [&str; 4] =
     ["uploads on slow links", "uploads at a follower", "uploads to slow disks", "renews a large value"];
 /// The slowest links stand for 48 Mbit/s.
@@ -51,7 +51,7 @@ struct Load<'a> {
     values: u64,
     /// The longest wait of a small write.
     wait_max: Duration,
-    /// What it may wait beyond that at another node than the leader.
+    /// How much longer than `wait_max` a small write may wait at a node other than the leader.
     replica_lag: Duration,
     rng: &'a mut Rng,
 }
@@ -91,7 +91,8 @@ impl Service<'_> {
         load.run(&nodes, bytes_per_second as u64, has_slow_disks)
     }
 
-    /// All nodes have restarted after the renewals, and have caught up: a log may not show that its last entries are chosen.
+    /// Checks how much each node has copied since its start. All nodes must have restarted after the renewals. They
+    /// must also have caught up, because a log may not show that its last entries are chosen.
     pub(super) fn check_replays(&self) -> Result<(), Violation> {
         let most = self.scale.bytes(REPLAYED_BYTES_MAX) as u64;
         self.world.cluster.nodes.iter().try_for_each(|node| {

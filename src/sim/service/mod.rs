@@ -12,7 +12,7 @@
 //! | `refusals`, `resident` | kinds of refusals; a long-lived connection that meets them, and the check of its replies |
 //! | `neighbour` | a client that misbehaves meanwhile |
 //! | `calls` | locks and ranges over HTTP |
-//! | `kept_replies`, `workers` | clients that fill the room for kept replies, and slow readers that fill the buffers |
+//! | `kept_replies`, `workers` | clients that fill the reply cache, and slow readers that fill the buffers |
 //! | `subscribers` | their counts and messages |
 //! | `load` | large writes on slow links |
 //! | `drain`, `export` | taking the data out |

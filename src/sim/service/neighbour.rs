@@ -14,7 +14,7 @@ use synod_gateway::Port;
 const PAGE_BYTES: usize = 1 << 20;
 const FETCHERS: usize = 40;
 
-/// What a run counts for each kind of misbehaviour.
+/// The event that is counted for each kind of misbehaviour.
 pub(super) const EVENTS: [&str; 5] = [
     "beside endless scripts",
     "beside kept replies",

@@ -10,11 +10,12 @@ use std::time::Duration;
 use synod_proto::wire::{self, Frame, RequestOp, frame};
 
 pub(super) const ORDINARY: &str = "ordinary-requests-succeed";
-/// Every run meets the limits. The refusals take longer, so a run meets only one in this number, unless it has `--service true`.
+/// Every run tests the limits. Refusals take longer to test, so a run picks only one in this many of them, unless it
+/// has `--service true`.
 const RARITY: u8 = 4;
 /// A cluster is healthy once its nodes have followed one leader for this time, which outlasts their reports and redials.
 pub(super) const STEADY: Duration = Duration::from_millis(2_500);
-/// Longest time until it is.
+/// The longest time that the cluster may take to become healthy.
 pub(super) const PATIENCE: Duration = Duration::from_secs(40);
 
 pub(super) struct Service<'a> {
@@ -62,7 +63,8 @@ pub(super) fn await_health(world: &mut World, version: u16) -> Result<(), Violat
 }
 
 impl Service<'_> {
-    /// Whether this run takes a costly step that one in `runs` of those with `--service true` takes.
+    /// Decides whether this run takes a costly step. With `--service true`, one run in `runs` takes it. Otherwise that
+    /// is [`RARITY`] times rarer.
     pub(super) fn is_rare(&mut self, runs: u8) -> bool {
         self.rng.u8(..runs * if self.world.cluster.options.service.is_some() { 1 } else { RARITY }) == 0
     }

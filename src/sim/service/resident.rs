@@ -90,14 +90,16 @@ impl Resident {
     /// Returns the connection, and the bytes to send on it.
     pub(super) fn send(&mut self, requests: Vec<Request>) -> Option<(u64, Bytes)> {
         self.sent = requests.into();
-        self.puts += 1; // no `WORD` is sent twice
+        // The counter also makes `WORD` unique, so that no value is sent twice.
+        self.puts += 1;
         let encode = |request: &Request| self.dialect.encode(*request, self.name, self.puts);
         let bytes: String = self.sent.iter().map(encode).collect();
         let (connection, _) = self.connection.filter(|_| self.is_waiting())?;
         Some((connection, bytes.into()))
     }
 
-    /// Checks the replies that have arrived. `is_healthy`: the cluster is, so only a request's own fault explains an error.
+    /// Checks the replies that have arrived. If `is_healthy`, the cluster has no fault, so an error is allowed only for
+    /// a request that is meant to be refused.
     pub(super) fn receive(
         &mut self,
         cluster: &mut Cluster,

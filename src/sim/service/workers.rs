@@ -14,7 +14,7 @@ use crate::report::Violation;
 use std::ops::Range;
 use std::time::Duration;
 
-/// What a run counts if jobs had to wait for memory, and when two nodes have shared jobs.
+/// The events that are counted if jobs had to wait for memory, and when two nodes have shared jobs.
 pub(super) const EVENTS: [&str; 3] = ["slow readers at the leader", "slow readers at a follower", "waiters take turns"];
 const ANSWERED: &str = "write-that-ran-is-answered";
 const LEAVES_SPACE: &str = "large-replies-leave-space";

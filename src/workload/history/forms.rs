@@ -245,7 +245,7 @@ fn found(value: &Value) -> Option<(Versioned, Option<u64>)> {
     Some((found, value.get("ttl_ms").and_then(Value::as_u64)))
 }
 
-/// A value as a history knows it: nobody records the revision that created its key.
+/// A value as a history knows it. Histories do not record the revision that created a key.
 pub(crate) fn versioned(value: Bytes, version: Option<u64>) -> Versioned {
     Versioned { value, created: NO_VERSION, version: version.unwrap_or(NO_VERSION) }
 }

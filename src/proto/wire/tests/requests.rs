@@ -166,7 +166,8 @@ pub(super) fn request() -> BoxedStrategy<Request> {
     (any::<u32>(), session(), count(), count(), asked)
         .prop_map(|(deadline_ms, mut session, number, low, op)| {
             if let RequestOp::WriteOnce { .. } = op {
-                session.opened = Slot::ZERO; // the time is sent in its place
+                // `valid_until` takes the place of this field on the wire.
+                session.opened = Slot::ZERO;
             }
             Request { deadline_ms, session, number, low, op }
         })

@@ -83,7 +83,7 @@ impl Expected {
         ActionAnswer::Done
     }
 
-    /// `lease-ends-whole`.
+    /// Removes an expired lease, and all of its keys in one revision (`lease-ends-whole`).
     pub(super) fn expire_lease(&mut self, id: &Bytes) {
         let keys = self.keys_of(id);
         self.revision += u64::from(!keys.is_empty());
@@ -114,13 +114,13 @@ impl Expected {
     }
 }
 
-/// What a run has reached.
+/// How often a run has covered each case of leases.
 #[derive(Debug, Default)]
 pub(in crate::checks) struct LeaseEvents {
     pub(in crate::checks) renewals: u64,
-    /// Of leases with several keys.
+    /// Revokes of leases with several keys.
     pub(in crate::checks) revokes: u64,
-    /// The same.
+    /// Expiries of leases with several keys.
     pub(in crate::checks) expiries: u64,
     /// Keys with a lease that programs have changed.
     pub(in crate::checks) effects: u64,

@@ -9,15 +9,15 @@ use synod_proto::versions::Capability;
 #[derive(Debug, Default)]
 pub(in crate::checks) struct Provenances {
     version: u16,
-    /// The version in force when the present entry began.
+    /// The version in force when the current entry began.
     entry_version: u16,
     /// In the order of their first writes.
     names: Vec<String>,
-    /// The authors of the present entry's commands.
+    /// The authors of the current entry's commands.
     authors: Vec<Option<String>>,
     /// That of the running write.
     author: Option<String>,
-    /// Why time removes keys, while it does.
+    /// The cause of the changes while expired keys and leases are being removed; `None` at other times.
     pub(super) timeout: Option<ChangeCause>,
     last_ms: u64,
     changes: BTreeMap<(u64, Bytes), Details>,
@@ -80,7 +80,8 @@ impl Expected {
         all.changes.insert((self.revision, key.clone()), Details::new(provenance, expires));
     }
 
-    /// Compares details with those of a change. Dates of expiry and the ends of leases depend on when the node answered.
+    /// Compares `found` with the expected details of a change. It ignores the date of expiry and whether a lease has
+    /// ended, because both depend on when the node answered.
     fn check_details(&self, found: &Details, revision: u64, key: &Bytes) -> Result<(), String> {
         let expected = self.provenances.changes.get(&(revision, key.clone()));
         let expires = found.expires.clone().map(|expires| match expires {
@@ -113,7 +114,8 @@ impl Expected {
         previous.map_or(Ok(()), |entry| self.check_details(&details, entry.value.version, &entry.key)).map(|()| rest)
     }
 
-    /// The same for a page. One of old values loses its TTLs too.
+    /// Checks the details in a page, and returns the page without them. If `is_old`, the page is from an old revision,
+    /// and its TTLs are removed too.
     pub(super) fn page_without_details(&self, page: &Page, is_old: bool) -> Result<Page, String> {
         let mut page = page.clone();
         for entry in &mut page.entries {

@@ -23,7 +23,7 @@ impl Item {
 }
 
 impl Expected {
-    /// Why `done` is not the answer to a read of the state after `done.slot`, if it is not.
+    /// Checks that `done` answers `read` with the state after `done.slot`. Returns the mistake, if there is one.
     pub(in crate::checks) fn mistake_in(&self, read: &RequestOp, done: &Done) -> Option<String> {
         let (revision, log_time) = match done.slot.0.checked_sub(1) {
             Some(place) => *self.slots.get(place as usize)?,
@@ -122,7 +122,8 @@ impl Expected {
         (*answer != expected).then(|| format!("it was {expected:?}"))
     }
 
-    /// Checks a page like one of keys, against what the query shows in their place.
+    /// Checks the answer to a query of leases. It builds the entries that the query must show, and compares them as for
+    /// a page of keys.
     fn check_leases(&self, query: &LeaseQuery, slot: Slot, page: &Page, log_time: LogTime) -> Result<(), &'static str> {
         let mut keys = self.keys_at(slot);
         match query {
@@ -205,8 +206,8 @@ fn is_in(range: &Range, key: &Bytes) -> bool {
     *key >= range.start && (range.end.is_empty() || *key < range.end)
 }
 
-/// Checks the entries of a page. A node may be ahead of the log time of its last entry, so a remaining time may be
-/// shorter than by that.
+/// Checks the entries of a page. A node's log time may be ahead of that of its last entry, so a remaining TTL may be
+/// shorter than `log_time` implies.
 fn check_entries(
     page: &Page,
     expected: &[(&Bytes, &Item)],

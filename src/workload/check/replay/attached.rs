@@ -84,7 +84,7 @@ impl Replay<'_> {
         tie.iter().try_for_each(|ordered| self.advance(ordered, &ordered.deed.steps, bound))
     }
 
-    /// Ends each lease without whose end these steps are impossible.
+    /// Ends each lease that must have ended for these steps to be possible.
     pub(super) fn reveal_ends(&mut self, ordered: &Ordered, steps: &[Step], bound: u64) -> Result<(), Contradiction> {
         if self.leases.is_empty() {
             return Ok(());
@@ -195,7 +195,7 @@ impl Replay<'_> {
                 })
             }
             LeaseQuery::Keys { lease, start } => self.read_keys(ordered, lease, start, page, bound),
-            // The reader of histories refuses it.
+            // Reading a history rejects this query, so it cannot occur here.
             LeaseQuery::OfKeys(_) => Err(self.absurd(ordered)),
         }
     }

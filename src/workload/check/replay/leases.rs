@@ -1,7 +1,7 @@
 //! What a replay knows of each lease: whether it exists, and from when on it may be gone.
 //!
 //! A history does not show when a lease expires. It counts as alive until an answer shows that it has ended, and that
-//! is allowed only once its TTL has run out or somebody may have revoked it. After that, only a grant brings it back.
+//! is allowed only once its TTL has run out or a revoke may have run. After that, only a grant brings it back.
 //!
 //! Not here: the keys of a lease (`attached`).
 

@@ -65,7 +65,8 @@ pub(crate) fn is_ordered(history: &History) -> bool {
     !others.any(|operation| matches!(operation.end, End::Ok { place: None, .. }))
 }
 
-/// Replays a history. `out_of_time` is called once in a number of operations. Also returns the number of keys.
+/// Replays a history, and returns the outcome with the number of keys. Every [`OPERATIONS_PER_CLOCK_CHECK`] operations,
+/// it calls `out_of_time`, and gives up if that returns true.
 pub(super) fn replay(history: &History, out_of_time: &dyn Fn() -> bool) -> (Outcome, usize) {
     let mut order = Vec::new();
     let mut attempts = Vec::new();
@@ -79,7 +80,8 @@ pub(super) fn replay(history: &History, out_of_time: &dyn Fn() -> bool) -> (Outc
             attempts.push((origin, steps::attempt(operation)));
         }
     }
-    // A read sees the whole slot, and what changes nothing comes after the change whose revision it has.
+    // A read sees its whole slot, so operations sort by slot and revision. At the same revision, the change that
+    // created it comes before the operations that change nothing.
     order.sort_by_key(|ordered| {
         let Place { slot, revision, .. } = ordered.place;
         let deed = &ordered.deed;

@@ -22,7 +22,8 @@ pub(in crate::check) struct Contradiction {
 pub(super) struct Ordered {
     pub(super) origin: usize,
     pub(super) call: u64,
-    /// `None`: an operation with an unknown outcome, whose revision an answer shows.
+    /// The time at which it ended. `None`: its outcome is unknown, and it has a place only because another answer shows
+    /// its revision.
     pub(super) end: Option<u64>,
     pub(super) place: Place,
     pub(super) deed: Deed,
@@ -81,7 +82,8 @@ fn two(operations: usize, why: &str, first: Option<&Ordered>, second: &Ordered) 
     }
 }
 
-/// For each operation, the earliest end of it and all later ones: what was called after that cannot have run before it.
+/// For each operation, the earliest end time among it and all later operations in the order. An operation that was
+/// called after that time cannot have run before it.
 pub(super) fn bounds(order: &[Ordered]) -> Vec<u64> {
     let mut bounds: Vec<u64> = Vec::with_capacity(order.len());
     let mut earliest = u64::MAX;

@@ -13,7 +13,7 @@ use synod_proto::kv::{Page, Query, Range, RangeContent};
 pub(super) struct Claims {
     /// One for each key that the page covers.
     pub(super) steps: Vec<Step>,
-    /// These keys have `count` present ones among them, or at least `count` if `is_cut`.
+    /// For a query that only counts: how many of the covered keys are present. With `is_cut`, that is a lower bound.
     pub(super) counted: Option<Counted>,
     /// The page contradicts its query, whatever the keys held.
     pub(super) is_absurd: bool,
@@ -105,7 +105,7 @@ fn of_range<K>(range: &Range, page: &Page, known: &BTreeMap<Bytes, K>, after: Op
     Claims {
         steps,
         counted: None,
-        // What is left are keys that nobody wrote, or that the query did not ask for.
+        // Any remaining entry has a key that was never written, or that the query did not ask for.
         is_absurd: !entries.is_empty() || !removed.is_empty() || !page.entries.windows(2).all(in_order),
     }
 }

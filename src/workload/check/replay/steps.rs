@@ -26,7 +26,7 @@ pub(super) enum Step {
     Ran { action: Action, answer: Option<ActionAnswer> },
 }
 
-/// What an answer shows of a key that is present. `None`: it does not show that.
+/// What an answer shows of a key that is present. A field is `None` if the answer does not include it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Shown {
     pub(super) value: Option<Bytes>,
@@ -164,7 +164,8 @@ pub(super) fn key_of(operation: &Operation) -> Bytes {
     content_of(&operation.key).unwrap_or_default()
 }
 
-/// What an operation that was done did. `None`: its result is not one that we know, so it counts as unknown.
+/// The steps of a completed operation, with its place and its end time. `None`: the operation was not completed, or its
+/// result has a form that the checker does not know, so that it counts as unknown.
 pub(super) fn deed(operation: &Operation) -> Option<(Deed, Place, u64)> {
     let End::Ok { value, time, place: Some(place) } = &operation.end else {
         return None;
@@ -319,7 +320,7 @@ fn attempted(txn: &Txn) -> Vec<Vec<Step>> {
     match txn.conditions.len() {
         0 => vec![then],
         1 => vec![then, tested(false).chain(may_have_run(&txn.otherwise)).collect()],
-        // One of several conditions did not hold: nobody knows which.
+        // One of several conditions did not hold: the history does not say which.
         _ => vec![then, may_have_run(&txn.otherwise)],
     }
 }

@@ -14,7 +14,7 @@ use super::steps::Step;
 use crate::history::History;
 use bytes::Bytes;
 
-/// The most possibilities of one key. With more, the key is left undecided.
+/// Maximum number of possibilities for one key. With more, the key is left undecided.
 const WORLDS_MAX: usize = 2_048;
 
 /// An operation with an unknown outcome, at one key.
@@ -37,7 +37,8 @@ impl Attempt {
     }
 }
 
-/// What may have happened before an operation without an answer that shows it.
+/// Limits on what may have happened before an operation, although no answer shows it: an expiry, the end of a lease, or
+/// an operation with an unknown outcome.
 #[derive(Clone, Copy)]
 pub(super) struct Limits<'a> {
     /// Nothing that was called later can have run before the operation.
@@ -45,7 +46,7 @@ pub(super) struct Limits<'a> {
     /// See [`Moment::claimed`].
     claimed: &'a [u64],
     leases: &'a Leases,
-    /// A lease, and whether it may have ended, whatever `leases` says.
+    /// An assumption that overrides `leases` for one lease: its id, and whether it may have ended.
     assumed: Option<(&'a Bytes, bool)>,
 }
 
@@ -227,7 +228,8 @@ impl KeyState {
         true
     }
 
-    /// The possibilities that unknown operations and the expiry of the key can make of one, with itself.
+    /// All possibilities that can follow from `from` through operations with unknown outcomes and the expiry of the
+    /// key. The result includes `from` itself.
     fn reachable(&self, from: &World, limits: &Limits<'_>) -> Result<Vec<World>, TooMany> {
         let mut reached = vec![from.clone()];
         let mut at = 0;
@@ -245,11 +247,13 @@ impl KeyState {
                 if attempt.call > limits.bound {
                     break;
                 }
-                // Of equal attempts, the one that was called first runs first: none of them has an end.
+                // Equal attempts are interchangeable, because none has an end time. So only the earliest unused one is
+                // tried.
                 if world.used.binary_search(&index).is_ok() || tried.contains(&attempt.alternatives.as_slice()) {
                     continue;
                 }
-                // What it leaves was reached from the first world, with fewer attempts.
+                // An overwrite has the same result in every world. The first world has already reached that result,
+                // with fewer attempts.
                 if at > 1 && attempt.overwrites() {
                     continue;
                 }
