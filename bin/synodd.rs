@@ -2,7 +2,6 @@
 
 use clap::FromArgMatches;
 use std::process::ExitCode;
-use synod_node::console;
 use synod_node::flags::{self, Arguments};
 use synod_node::signals::Signals;
 use synod_node::{Node, help, logging};
@@ -56,9 +55,6 @@ fn main() -> ExitCode {
 
 /// Prints one line on standard error, independent of the log level.
 fn fail(code: u8, error: &dyn std::fmt::Display) -> ExitCode {
-    let words = format!("synodd: {error}");
-    if !logging::write_last_message(&words) {
-        console::print_note(words);
-    }
+    logging::write_failure(&format!("synodd: {error}"));
     ExitCode::from(code)
 }

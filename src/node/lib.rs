@@ -37,7 +37,7 @@
 //! | `address`, `resolver` | where peers are |
 //! | [`flags`], [`help`], [`cluster_list`], [`own_id`], `memory`, [`environment`] | the command line and its defaults |
 //! | `certificates`, [`users_file`], `file_watch` | files that may change while the node runs |
-//! | [`logging`], `log_queue`, [`signals`], [`rlimit`], `memory_meter` | the process |
+//! | [`logging`], `log_queue`, [`signals`], [`service_manager`], [`rlimit`], `memory_meter` | the process |
 //! | [`certs`], [`file_replace`], [`console`] | for the commands and tools: making certificates, replacing files, printing |
 //!
 //! Not here: the order of a turn ([`synod_engine::turn`]), and any client protocol ([`synod_gateway`]).
@@ -71,6 +71,7 @@ mod resolver;
 pub mod rlimit;
 mod run;
 mod server;
+pub mod service_manager;
 pub mod signals;
 mod slab;
 mod socket;

@@ -1,9 +1,10 @@
-//! The log on standard error: lines of env_logger in UTC with milliseconds.
+//! The log on standard error: lines of env_logger in UTC with milliseconds. The journal gets a priority instead of the time.
 //!
 //! Logging never blocks the event loop: see `LogQueue`.
 
 use super::limits::LAST_LINES_TIMEOUT;
 use super::log_queue::{Blocking, LogQueue};
+use super::service_manager::{journal_lines, logs_to_journal};
 use env_logger::fmt::Formatter;
 use env_logger::fmt::style::{AnsiColor, Style};
 use env_logger::{Builder, Logger, Target, WriteStyle};
@@ -69,9 +70,21 @@ pub fn write_last_message(words: &str) -> bool {
     if !queue.flush(LAST_LINES_TIMEOUT) {
         queue.clear();
     }
-    queue.push(format!("{words}\n").as_bytes(), true);
+    queue.push(bare_line(Level::Error, words).as_bytes(), true);
     queue.flush(LAST_LINES_TIMEOUT);
     true
+}
+
+/// Like [`write_last_message`], but also before the log was started.
+pub fn write_failure(words: &str) {
+    if !write_last_message(words) {
+        let _ = io::stderr().write_all(bare_line(Level::Error, words).as_bytes());
+    }
+}
+
+/// A line that shows no time and no level.
+fn bare_line(level: Level, words: &str) -> String {
+    if logs_to_journal() { journal_lines(level, words) } else { format!("{words}\n") }
 }
 
 impl QueuedLog {
@@ -80,8 +93,8 @@ impl QueuedLog {
         let (levels, pattern) = filter.split_once('/').unzip();
         let levels = levels.unwrap_or(filter);
         let warn = |error: &regex_lite::Error| {
-            let warning = format!("warning: ignoring the regular expression in RUST_LOG: {error}\n");
-            queue.push(warning.as_bytes(), true);
+            let warning = format!("warning: ignoring the regular expression in RUST_LOG: {error}");
+            queue.push(bare_line(Level::Warn, &warning).as_bytes(), true);
         };
         QueuedLog {
             urgent: logger(queue, levels, true),
@@ -104,7 +117,14 @@ fn logger(queue: &Arc<LogQueue>, levels: &str, is_urgent: bool) -> Logger {
     if let Ok(style) = std::env::var("RUST_LOG_STYLE") {
         builder.parse_write_style(&style);
     }
-    builder.parse_filters(levels).target(Target::Pipe(Box::new(Lines { queue, is_urgent }))).format(write_line).build()
+    builder.format(if logs_to_journal() { write_journal_line } else { write_line });
+    builder.parse_filters(levels).target(Target::Pipe(Box::new(Lines { queue, is_urgent }))).build()
+}
+
+/// The level stays in the text, for those who search the output of `journalctl` for it.
+fn write_journal_line(out: &mut Formatter, record: &Record<'_>) -> io::Result<()> {
+    let level = record.level();
+    out.write_all(journal_lines(level, &format!("[{level:<5}] {}", record.args())).as_bytes())
 }
 
 /// env_logger's own format, with the time from the crate that also reads durations.

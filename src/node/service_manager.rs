@@ -1,0 +1,36 @@
+//! What a node tells systemd, and what it learns from it.
+
+use log::Level;
+use std::fs::File;
+use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt;
+use std::{env, io};
+
+/// Whether standard error is the journal. The variable alone does not tell: a child with another stream inherits it.
+pub(crate) fn logs_to_journal() -> bool {
+    let Ok(stream) = env::var("JOURNAL_STREAM") else { return false };
+    let status = io::stderr().as_fd().try_clone_to_owned().and_then(|copy| File::from(copy).metadata());
+    status.is_ok_and(|status| stream == format!("{}:{}", status.dev(), status.ino()))
+}
+
+/// A message for the journal, which makes an entry of each line and reads its syslog priority from a prefix. A zero
+/// byte also ends a line there.
+pub(crate) fn journal_lines(level: Level, message: &str) -> String {
+    let priority = match level {
+        Level::Error => 3,
+        Level::Warn => 4,
+        Level::Info => 6,
+        Level::Debug | Level::Trace => 7,
+    };
+    message.split(['\n', '\0']).map(|line| format!("<{priority}>{line}\n")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_line_has_the_priority_of_its_message_whatever_its_text() {
+        assert_eq!(journal_lines(Level::Warn, "a\n<0>b\0<1>c"), "<4>a\n<4><0>b\n<4><1>c\n");
+    }
+}
