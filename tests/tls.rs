@@ -86,7 +86,7 @@ impl Change {
 /// Waits until all nodes have read their files again.
 fn reload(cluster: &mut TestCluster) {
     for id in cluster.ids() {
-        let parts = [&format!("n{id} "), "the TLS files were taken"];
+        let parts = [&format!("n{id} "), "the TLS files were reloaded"];
         cluster.rest(Duration::from_millis(1)); // reads the lines of earlier reloads
         let before = cluster.count_lines(&parts);
         cluster.signal(id, Signal::HUP);

@@ -206,7 +206,8 @@ fn after_init(path: &Path, folder: &Folder) -> Result<String, CertsError> {
 fn copy(files: &str, holders: &[Holder]) -> String {
     let folders: Vec<String> = holders.iter().map(Holder::folder).collect();
     format!(
-        "Copy {files} from each folder to its machine: {}.\nA running node reloads them within 10 s, without a restart.\n",
+        "Copy {files} from each folder to its machine: {}.\nA running node reloads them within 10 s, and logs what has changed.\n\
+         Under systemd with synodd-tls.conf, it does not: run restart-node on each machine before you go on.\n",
         folders.join(", ")
     )
 }

@@ -2,6 +2,7 @@
 
 use super::file_watch::FileWatch;
 use super::limits::{CERTIFICATE_NOTE_AHEAD, CERTIFICATE_NOTE_EVERY};
+use super::service_manager::is_credential;
 use crate::console::counted;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -9,6 +10,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 use synod_client::tls::{ChainPosition, Credentials, Expected, Files, LoadError, Validity, date, is_key_of};
 use synod_engine::connections::ANYONE;
+use synod_gateway::access::users::sha256;
 use synod_gateway::config::{Config, TlsConfig};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
@@ -16,6 +18,9 @@ use synod_proto::name::{Name, Who};
 
 /// In the mode of a file.
 const READABLE_BY_OTHERS: u32 = 0o004;
+/// How many CAs the log names. The file may be a system's bundle of more than a hundred.
+const AUTHORITIES_SHOWN: usize = 4;
+const UNCHANGED: &str = "nothing has changed";
 
 /// The credentials of a node, with their files.
 #[derive(Debug)]
@@ -42,6 +47,7 @@ impl Certificates {
         let watched = files.own.iter().flat_map(|(certificate, key)| [certificate, key]);
         let watch = FileWatch::new(watched.chain([&files.ca]).cloned().collect(), now);
         let credentials = load(files, &own_name).map_err(|error| error.to_string())?;
+        log::info!("the TLS files were loaded: {}", describe(&credentials));
         warn_of_exposed_keys(files);
         Ok(Some(Certificates { files: files.clone(), own_name, credentials, watch, problem: None, next_note: now }))
     }
@@ -96,8 +102,14 @@ impl Certificates {
         self.watch.take(now);
         match load(&self.files, &self.own_name) {
             Ok(credentials) => {
-                let expires = credentials.expires().map(date).unwrap_or_default();
-                log::info!("the TLS files were taken; the certificate is valid until {expires}");
+                let change = change(&self.credentials, &credentials);
+                log::info!("the TLS files were reloaded, and {change}: {}", describe(&credentials));
+                if change == UNCHANGED && is_credential(&self.files.ca) {
+                    log::warn!(
+                        "the TLS files are copies that systemd made when the node started, so a reload does not see new \
+                         certificates; to use them, restart the nodes one at a time with restart-node"
+                    );
+                }
                 (self.credentials, self.problem) = (credentials, None);
                 true
             }
@@ -125,6 +137,31 @@ fn load(files: &Files, own_name: &Name) -> Result<Credentials, LoadError> {
         }),
         _ => Ok(credentials),
     }
+}
+
+/// What a reload has changed, in words.
+fn change(old: &Credentials, new: &Credentials) -> &'static str {
+    match (old.certificates().eq(new.certificates()), old.authorities().eq(new.authorities())) {
+        (true, true) => UNCHANGED,
+        (true, false) => "the CAs have changed",
+        (false, true) => "the certificate has changed",
+        (false, false) => "the certificate and the CAs have changed",
+    }
+}
+
+/// Names the certificate and the trusted CAs.
+fn describe(credentials: &Credentials) -> String {
+    let own = credentials.certificates().next().map(fingerprint).unwrap_or_default();
+    let expires = credentials.expires().map(date).unwrap_or_default();
+    let count = counted(credentials.authorities().count() as u64, "CA");
+    let shown = Vec::from_iter(credentials.authorities().take(AUTHORITIES_SHOWN).map(fingerprint)).join(", ");
+    format!("the node uses certificate {own}, valid until {expires}, and trusts {count} ({shown})")
+}
+
+/// The beginning of what `openssl x509 -fingerprint -sha256` prints.
+fn fingerprint(certificate: &[u8]) -> String {
+    let [a, b, c, d, ..] = sha256(certificate);
+    format!("{a:02X}:{b:02X}:{c:02X}:{d:02X}")
 }
 
 /// A sentence if a certificate of the chain is not valid now, or not for much longer.
@@ -248,6 +285,27 @@ mod tests {
         assert_eq!(refresh(4), (false, true));
         assert_eq!(refresh(5), (true, false));
         assert_eq!(refresh(6), (false, false));
+    }
+
+    #[test]
+    fn a_reload_says_what_has_changed_and_what_is_in_use() {
+        let authority = Authority::new();
+        let issue = || authority.issue("one", &["synod://test/node/1"], |_| {});
+        let files = issue();
+        let load = || Credentials::load(&files).unwrap();
+        let first = load();
+        assert_eq!(change(&first, &load()), "nothing has changed");
+        let other = Authority::new();
+        let both = [&files.ca, &other.path("ca.crt")].map(|file| fs::read(file).unwrap());
+        fs::write(&files.ca, both.concat()).unwrap();
+        let second = load();
+        assert_eq!(change(&first, &second), "the CAs have changed");
+        issue();
+        let third = load();
+        assert_eq!(change(&second, &third), "the certificate has changed");
+        assert_eq!(change(&first, &third), "the certificate and the CAs have changed");
+        let [first, second, third] = [first, second, third].each_ref().map(describe);
+        assert!(first.contains("trusts 1 CA (") && second.contains("trusts 2 CAs (") && second != third, "{second}");
     }
 
     #[test]

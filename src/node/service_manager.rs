@@ -4,6 +4,7 @@ use log::Level;
 use std::fs::File;
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::{env, io};
 
 /// Whether standard error is the journal. The variable alone does not tell: a child with another stream inherits it.
@@ -23,6 +24,11 @@ pub(crate) fn journal_lines(level: Level, message: &str) -> String {
         Level::Debug | Level::Trace => 7,
     };
     message.split(['\n', '\0']).map(|line| format!("<{priority}>{line}\n")).collect()
+}
+
+/// Whether a file is a copy that `LoadCredential=` made when the service started.
+pub(crate) fn is_credential(file: &Path) -> bool {
+    env::var_os("CREDENTIALS_DIRECTORY").is_some_and(|directory| !directory.is_empty() && file.starts_with(directory))
 }
 
 #[cfg(test)]

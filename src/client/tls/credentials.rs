@@ -56,6 +56,9 @@ pub struct Credentials {
 
 struct Shared {
     ca_file: PathBuf,
+    authorities: Vec<CertificateDer<'static>>,
+    /// The own certificate, then the intermediate CAs.
+    certificates: Vec<CertificateDer<'static>>,
     own: Option<Own>,
     trust: Arc<Trust>,
     accepted: Arc<AcceptVerifier>,
@@ -106,6 +109,7 @@ impl Credentials {
             }
             None => (None, None),
         };
+        let certificates = key.as_ref().map(|key| key.cert.clone()).unwrap_or_default();
         let resolver = Arc::new(Resolver(key.map(Arc::new)));
         let cluster = own.as_ref().map_or_else(String::new, |own| own.name.cluster.clone());
         let any = Expected::AnyNode { cluster: String::new() };
@@ -117,6 +121,8 @@ impl Credentials {
                 server: Arc::new(server_config(&provider, &accepted, &resolver, &[&version::TLS13])),
                 server_of_old: Arc::new(server_config(&provider, &accepted, &resolver, ALL_VERSIONS)),
                 accepted,
+                authorities,
+                certificates,
                 own,
                 trust,
             }),
@@ -126,6 +132,16 @@ impl Credentials {
     /// The name in the own certificate.
     pub fn name(&self) -> Option<&Name> {
         self.shared.own.as_ref().map(|own| &own.name)
+    }
+
+    /// The own certificate and the intermediate CAs after it, in DER. Empty without a certificate.
+    pub fn certificates(&self) -> impl Iterator<Item = &[u8]> {
+        self.shared.certificates.iter().map(AsRef::as_ref)
+    }
+
+    /// The certificates of the trusted CAs, in DER.
+    pub fn authorities(&self) -> impl Iterator<Item = &[u8]> {
+        self.shared.authorities.iter().map(AsRef::as_ref)
     }
 
     /// The dates of the own certificate and of the CAs that signed it. Empty without a certificate.
