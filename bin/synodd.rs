@@ -4,7 +4,7 @@ use clap::FromArgMatches;
 use std::process::ExitCode;
 use synod_node::flags::{self, Arguments};
 use synod_node::signals::Signals;
-use synod_node::{Node, help, logging};
+use synod_node::{Node, help, logging, service_manager};
 
 const EXIT_FATAL: u8 = 1;
 const EXIT_USAGE: u8 = 2;
@@ -43,6 +43,7 @@ fn main() -> ExitCode {
     if let Err(error) = node.take_signals(signals) {
         return fail(error.exit_code(), &error);
     }
+    service_manager::announce_start(arguments.started_file.as_deref());
     let ended = node.run();
     match ended {
         Ok(()) => {

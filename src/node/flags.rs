@@ -84,6 +84,11 @@ pub struct Arguments {
     #[arg(long, env = "SYNOD_HISTORY_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
     pub history_bytes: Option<u64>,
 
+    /// A file to create once the node has opened its ports and its data directory, with or without a majority. The
+    /// systemd unit waits for it
+    #[arg(long, env = "SYNOD_STARTED_FILE", value_name = "FILE")]
+    pub started_file: Option<PathBuf>,
+
     /// All other flags. They come last, because their `mut_args` reaches only the flags before it.
     #[command(flatten)]
     pub flags: Flags,

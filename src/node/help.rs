@@ -15,7 +15,7 @@ Example, a cluster of one node (`synod help init` founds a larger one):
 
 /// Each heading with its flags. The first group that names a flag has it; `*` stands for the rest of a name.
 const GROUPS: [(&str, &str); 8] = [
-    ("Node and cluster", "id data-dir join cluster cluster-name listen advertise"),
+    ("Node and cluster", "id data-dir join cluster cluster-name listen advertise started-file"),
     ("Redis", "redis-listen redis-* sentinel-*"),
     ("HTTP and the debug port", "api-* http-listen http-* debug-listen debug-*"),
     ("Security", "tls-* users ignore-sighup"),

@@ -1,11 +1,24 @@
 //! What a node tells systemd, and what it learns from it.
+//!
+//! The unit does not use `Type=notify`. Earlier releases send no notification, so systemd would kill a `synodd` that was
+//! rolled back under that unit, and its start timeout would also kill a node that replays a long log. The unit waits for
+//! `--started-file` instead, and only for a limited time.
 
 use log::Level;
 use std::fs::File;
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::{env, io};
+use std::{env, fs, io};
+
+/// Creates the file of `--started-file`. The node runs without it, too.
+pub fn announce_start(file: Option<&Path>) {
+    if let Some(file) = file
+        && let Err(error) = fs::OpenOptions::new().create(true).append(true).open(file)
+    {
+        log::warn!("cannot create --started-file {}: {error}", file.display());
+    }
+}
 
 /// Whether standard error is the journal. The variable alone does not tell: a child with another stream inherits it.
 pub(crate) fn logs_to_journal() -> bool {
