@@ -215,7 +215,8 @@ $(GENERATORS)/installed: tests/api/generated/requirements.txt tests/api/generate
 test-hosts:
 	$(TEST) --test all hosts:: -- --ignored --nocapture
 
-# Needs buildah, docker-compose, helm, kubectl, kube-apiserver, kube-controller-manager, etcd, curl, dpkg-dev, lintian and systemd.
+# Needs buildah, docker-compose, helm, kubectl, kube-apiserver, kube-controller-manager, etcd, curl, dpkg-dev, lintian,
+# debootstrap and systemd-nspawn.
 test-dist:
 	BUILT=$(BUILT) $(TEST) --test dist -- $(FILTER)
 

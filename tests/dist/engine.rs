@@ -8,7 +8,7 @@ use crate::tools::{items, poll, run, strings, text, wait_until, write};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use tempfile::TempDir;
 
@@ -60,7 +60,7 @@ impl<'a> Engine<'a> {
     pub(crate) fn run(&mut self, script: &str) -> (i32, String) {
         let mut shell = Command::new("sh");
         shell.arg("-c").current_dir(&self.directory);
-        Procedure::start(shell, Path::new("/"), &["docker"], script).finish(|call| self.answer(call))
+        Procedure::start(shell, &["docker"], script).finish(|call| self.answer(call))
     }
 
     fn answer(&mut self, call: &[&str]) -> String {

@@ -1,139 +1,101 @@
-//! A Debian machine: a scratch root, into which dpkg installs the package, and where the commands of its units then run.
+//! A booted Debian machine with a real systemd and apt. The scripts `debian-root` and `boot` make and start it.
 
-use crate::container::{Container, PATH, Spec};
 use crate::hosts::Host;
-use crate::tools::{attempt, make_root, programs, run, wait_until, write};
-use std::fs;
-use std::os::unix::fs::{MetadataExt, chown};
+use crate::procedure::{Procedure, succeeds};
+use crate::tools::{REPOSITORY, attempt, poll, programs, run, wait_until};
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 
-/// One of systemd's dynamic users.
-const USER: u32 = 61_234;
-pub(crate) const NODE: &str = "synodd@1.service";
-pub(crate) const BACKUP: &str = "synod-backup.service";
-
-/// A machine with a shell and the C and C++ libraries.
 pub(crate) struct Machine {
-    pub(crate) root: PathBuf,
-    host: Host,
+    /// The script `boot`, which removes the machine when its standard input is closed.
+    supervisor: Child,
+    /// The process id of its systemd, as the test sees it.
+    init: String,
+    id: u8,
+    _host: Host,
 }
 
 impl Machine {
-    pub(crate) fn new(root: PathBuf, host: Host) -> Machine {
-        make_root(&root, "sh cat cp date grep install mv rm rmdir sed sleep");
-        let libraries = "${Status}\nArchitecture: ${Architecture}\nVersion: ${Version}\nMaintainer: -\nDescription: -";
-        let mut query = Command::new("dpkg-query");
-        query.arg(format!("--showformat=Package: ${{Package}}\nStatus: {libraries}\n\n"));
-        let installed = run(query.args(["--show", "libc6", "libgcc-s1", "libstdc++6"]));
-        write(&root.join("var/lib/dpkg/status"), installed + "\n");
-        write(&root.join("dev/null"), "");
-        Machine { root, host }
-    }
-
-    pub(crate) fn dpkg(&self, action: &str, package: &Path) -> String {
-        let mut dpkg = Command::new("dpkg");
-        dpkg.arg("--root").arg(&self.root).arg("--log").arg(self.root.join("dpkg.log"));
-        // The configuration of this machine's dpkg may exclude manual pages.
-        run(dpkg.args(["--path-include=*", action]).arg(package))
+    /// Boots `db{id}`. Its commands run in the directory `shared`, which stands for the files that an operator copies.
+    pub(crate) fn boot(id: u8, host: Host, shared: &Path) -> Machine {
+        let repository = Path::new(REPOSITORY);
+        run(&mut Command::new(repository.join("tests/dist/debian-root")));
+        let mut boot = host.command(repository.join("tests/dist/boot"));
+        boot.arg(repository.join("target/debian-root")).arg(format!("db{id}")).arg(shared);
+        let supervisor = boot.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let mut machine = Machine { supervisor, init: String::new(), id, _host: host };
+        let line = BufReader::new(machine.supervisor.stdout.take().unwrap()).lines().next();
+        machine.init = line.expect("the machine boots").unwrap();
+        wait_until("the machine has booted", || machine.run("systemctl is-active multi-user.target").0 == 0);
+        machine
     }
 
     /// root's shell, which takes a script as its last argument.
-    pub(crate) fn shell(&self) -> Command {
-        let setup = r#"mkdir -p "$0/proc"; mount -t proc proc "$0/proc"; exec chroot "$0" sh -c "$1""#;
-        let mut shell = self.host.command("unshare");
-        shell.args(["--mount", "--pid", "--kill-child", "sh", "-ec", setup]);
-        shell.arg(&self.root).env_clear().env("PATH", PATH);
+    fn shell(&self) -> Command {
+        let mut shell = Command::new("nsenter");
+        shell.args(["--target", &self.init, "--all", "--root", "--wd", "env", "--chdir=/shared", "bash", "-c"]);
+        shell.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").env("id", self.id.to_string());
         shell
     }
 
-    /// Installs a file of the package as a drop-in of a unit file.
-    pub(crate) fn add_drop_in(&self, unit_file: &str, name: &str) {
-        let contents = fs::read(self.root.join("usr/share/synod").join(name)).unwrap();
-        write(&self.root.join(format!("etc/systemd/system/{unit_file}.d/tls.conf")), contents);
+    /// Begins to run shell commands, with the machine's number in `$id`.
+    pub(crate) fn begin(&self, commands: &str) -> Procedure {
+        Procedure::start(self.shell(), &[], commands)
     }
 
-    /// The values of a setting in a unit and its drop-in.
-    pub(crate) fn settings(&self, unit: &str, key: &str) -> Vec<String> {
-        let instance = unit.split(['@', '.']).nth(1).unwrap();
-        let file = unit.replace(&format!("@{instance}"), "@");
-        let read = |path: String| fs::read_to_string(self.root.join(path));
-        let all = read(format!("usr/lib/systemd/system/{file}")).unwrap()
-            + &read(format!("etc/systemd/system/{file}.d/tls.conf")).unwrap_or_default();
-        let values = all.lines().filter_map(|line| line.strip_prefix(key)?.strip_prefix('='));
-        let expanded = values.map(|value| value.replace("%i", instance).replace("%n", unit).replace("%S", "/var/lib"));
-        let is_known = |value: &String| assert!(!value.contains('%'), "older systemd may not know: {value}");
-        expanded.inspect(is_known).collect()
+    /// The exit code and the output.
+    pub(crate) fn run(&self, commands: &str) -> (i32, String) {
+        self.begin(commands).wait()
     }
 
-    /// Does what `systemctl start` would, apart from the sandbox.
-    pub(crate) fn start(&self, unit: &str) -> Container {
-        let mut spec = Spec { root: self.root.clone(), host_name: "db1".into(), user: USER, ..Spec::default() };
-        let mut variables = format!("PATH={PATH} {}", self.settings(unit, "Environment").join(" ")).replace(' ', "\n");
-        for file in self.settings(unit, "EnvironmentFile") {
-            let contents = fs::read_to_string(self.root.join(file.trim_start_matches(['-', '/'])));
-            assert!(contents.is_ok() || file.starts_with('-'), "{file} is missing");
-            variables += &format!("\n{}", contents.unwrap_or_default());
-        }
-        let lines = variables.lines().filter(|line| !line.starts_with('#'));
-        let pairs = lines.filter_map(|line| line.split_once('='));
-        spec.env.extend(pairs.map(|(name, value)| (name.into(), value.into())));
-        for credential in self.settings(unit, "LoadCredential") {
-            let (name, source) = credential.split_once(":/").unwrap();
-            let copy = self.root.join(format!("run/credentials/{unit}/{name}"));
-            fs::create_dir_all(copy.parent().unwrap()).unwrap();
-            fs::copy(self.root.join(source), &copy).unwrap();
-            chown(copy, Some(USER), None).unwrap();
-        }
-        let name = self.settings(unit, "StateDirectory").remove(0);
-        let state = self.root.join("var/lib/private").join(&name);
-        fs::create_dir_all(&state).unwrap();
-        // systemd looks only at the owner of the top directory.
-        if fs::metadata(&state).unwrap().uid() != USER {
-            run(Command::new("chown").args(["-R", &USER.to_string()]).arg(&state));
-        }
-        spec.mounts.push((state, format!("/var/lib/{name}"), "rw"));
-        let expand = |line: String, (name, value): (&String, &String)| line.replace(&format!("${{{name}}}"), value);
-        let line = spec.env.iter().fold(self.settings(unit, "ExecStart").remove(0), expand);
-        spec.command = shlex::split(&line).unwrap();
-        Container::start(&self.host, spec)
+    /// The output of commands that must all succeed.
+    #[track_caller]
+    pub(crate) fn ok(&self, commands: &str) -> String {
+        succeeds(self.run(&format!("set -e\n{commands}"))).trim_end().to_owned()
     }
 
-    pub(crate) fn start_node(&self) -> Container {
-        let node = self.start(NODE);
-        wait_until("the node is ready", || attempt(&mut node.synod("ready")).0 == 0);
-        node
+    /// A property of the machine's node, as `systemctl show` names it.
+    pub(crate) fn node_property(&self, name: &str) -> String {
+        self.ok(&format!("systemctl show --value --property {name} synodd@$id"))
     }
 
-    pub(crate) fn backups(&self) -> Vec<String> {
-        let entries = fs::read_dir(self.root.join("var/lib/private/synod-backup")).unwrap();
-        let mut names: Vec<String> = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-        names.sort();
-        names
+    /// Waits until the latest start of the node has logged these words with this priority. Returns the line.
+    pub(crate) fn wait_for_line(&self, priority: &str, words: &str) -> String {
+        let start = "_SYSTEMD_INVOCATION_ID=$(systemctl show --value --property InvocationID synodd@$id)";
+        self.wait_in_journal(&format!("{start} --priority {priority}..{priority}"), words)
     }
 
-    /// `systemd-analyze verify` reports most mistakes as warnings, so it must print nothing.
-    pub(crate) fn verify_units(&self) {
-        let mut verify = Command::new("systemd-analyze");
-        verify.args(["verify", "--man=no", "--recursive-errors=no", "--root"]).arg(&self.root);
-        verify.args([NODE, BACKUP, "synod-backup.timer"]);
-        assert_eq!(attempt(&mut verify), (0, String::new()));
-    }
-
-    /// What systemd makes of a unit, with all its dependencies.
-    pub(crate) fn dump(&self, unit: &str) -> String {
-        let mut verify = Command::new("systemd-analyze");
-        verify.args(["verify", "--man=no", "--recursive-errors=one", "--root"]);
-        attempt(verify.arg(&self.root).arg(unit).env("SYSTEMD_LOG_LEVEL", "debug")).1
+    /// Waits for a line with these words among those that the arguments of `journalctl` select. Returns the last one.
+    pub(crate) fn wait_in_journal(&self, selection: &str, words: &str) -> String {
+        let mut found = None;
+        poll(&format!("db{} logs {words:?}", self.id), || {
+            let lines = self.ok(&format!("journalctl --output cat {selection}"));
+            found = lines.lines().rfind(|line| line.contains(words)).map(str::to_owned);
+            found.is_some()
+        });
+        found.unwrap()
     }
 }
 
-/// Packages the programs with the files of this repository.
+impl Drop for Machine {
+    fn drop(&mut self) {
+        if std::thread::panicking() && !self.init.is_empty() {
+            let journal = attempt(self.shell().arg("timeout 20 journalctl --no-pager --lines 60")).1;
+            eprintln!("--- the journal of db{}\n{journal}", self.id);
+        }
+        // This closes its standard input first.
+        let status = self.supervisor.wait().unwrap();
+        assert!(status.success() || std::thread::panicking(), "db{} was not removed: {status}", self.id);
+    }
+}
+
+/// Packages the programs with the files of `repository`. Returns the package, which is in `directory`.
 pub(crate) fn build_package(repository: &Path, directory: &Path) -> PathBuf {
     let mut make = Command::new("make");
     make.current_dir(repository).args(["deb-file", "DEB_GZIP_LEVEL=1"]);
     make.arg(format!("BUILT={}", programs().display()));
     run(make.arg(format!("DEB_DIR={}", directory.display())));
-    let architecture = run(Command::new("dpkg").arg("--print-architecture"));
-    directory.join(format!("synod_{}_{architecture}.deb", env!("CARGO_PKG_VERSION").replace('-', "~")))
+    let mut files = directory.read_dir().unwrap().map(|entry| entry.unwrap().path());
+    files.find(|file| file.extension().is_some_and(|extension| extension == "deb")).unwrap()
 }

@@ -1,8 +1,8 @@
 //! The files in `dist/`, with the tools that read them: buildah, dpkg, Compose, Helm and a Kubernetes control plane.
 //!
-//! `make test-dist` runs this, as root. There is no container engine, kubelet or systemd: the tests start each program in
-//! namespaces, with the command, variables, user and mounts that the files give it. `BUILT` may name a directory with
-//! other builds of `synod` and `synodd`.
+//! `make test-dist` runs this, as root. The package runs on booted machines with systemd. There is no container engine or
+//! kubelet: those tests start each program in namespaces, with the command, variables, user and mounts that the files give
+//! it. `BUILT` may name a directory with other builds of `synod` and `synodd`.
 
 #![expect(clippy::unwrap_used, reason = "a failed step panics with its location")]
 

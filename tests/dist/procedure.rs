@@ -1,10 +1,9 @@
-//! Runs a block of commands from the manual. The test plays the programs that need a daemon, such as `systemctl`.
+//! Runs a block of commands from the manual. The test plays the programs that need a daemon, such as `docker`.
 
 use crate::process::Process;
 use crate::tools::{poll, write};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
@@ -41,17 +40,15 @@ pub(crate) struct Procedure {
 }
 
 impl Procedure {
-    /// `shell` takes the script as its last argument, and sees `root` as `/`.
-    pub(crate) fn start(mut shell: Command, root: &Path, stand_ins: &[&str], script: &str) -> Procedure {
-        let is_chroot = root != Path::new("/");
-        let directory = if is_chroot { tempfile::tempdir_in(root) } else { tempfile::tempdir() }.unwrap();
+    /// `shell` takes the script as its last argument.
+    pub(crate) fn start(mut shell: Command, stand_ins: &[&str], script: &str) -> Procedure {
+        let directory = tempfile::tempdir().unwrap();
         for name in stand_ins {
             let file = directory.path().join(name);
             write(&file, STAND_IN);
             fs::set_permissions(file, fs::Permissions::from_mode(0o755)).unwrap();
         }
-        let inside = directory.path().strip_prefix(root).unwrap().display();
-        shell.arg(format!("PATH=/{inside}:$PATH\n{script}"));
+        shell.arg(format!("PATH={}:$PATH\n{script}", directory.path().display()));
         let log = fs::File::create(directory.path().join("log")).unwrap();
         shell.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
         let shell = Process::spawn(&mut shell);
@@ -59,7 +56,7 @@ impl Procedure {
     }
 
     /// Answers the call of a stand-in, if there is one. Returns the exit code once the shell has ended.
-    pub(crate) fn step(&mut self, answer: impl FnOnce(&[&str]) -> String) -> Option<i32> {
+    fn step(&mut self, answer: impl FnOnce(&[&str]) -> String) -> Option<i32> {
         let file = |name| self.directory.path().join(name);
         if let Ok(call) = fs::read_to_string(file("call")) {
             fs::remove_file(file("call")).unwrap();
@@ -79,7 +76,12 @@ impl Procedure {
         (code.unwrap(), self.output())
     }
 
-    pub(crate) fn output(&self) -> String {
+    /// The same for a procedure without stand-ins.
+    pub(crate) fn wait(self) -> (i32, String) {
+        self.finish(|call| unreachable!("{call:?}"))
+    }
+
+    fn output(&self) -> String {
         fs::read_to_string(self.directory.path().join("log")).unwrap()
     }
 }
