@@ -2,10 +2,9 @@
 
 use clap::FromArgMatches;
 use std::process::ExitCode;
-use synod_node::console;
 use synod_node::flags::{self, Arguments};
 use synod_node::signals::Signals;
-use synod_node::{Node, help, logging};
+use synod_node::{Node, help, logging, service_manager};
 
 const EXIT_FATAL: u8 = 1;
 const EXIT_USAGE: u8 = 2;
@@ -42,6 +41,7 @@ fn main() -> ExitCode {
     if let Err(error) = node.take_signals(signals) {
         return fail(error.exit_code(), &error);
     }
+    service_manager::announce_start(config.started_file.as_deref());
     let ended = node.run();
     match ended {
         Ok(()) => {
@@ -54,17 +54,14 @@ fn main() -> ExitCode {
 
 /// A misspelled variable may be why a setting is missing, so those are named first.
 fn fail_usage(error: &dyn std::fmt::Display) -> ExitCode {
-    flags::unknown_variables(std::env::vars_os())
-        .iter()
-        .for_each(|warning| console::print_note(format!("synodd: {warning}")));
+    for warning in flags::unknown_variables(std::env::vars_os()) {
+        logging::write_failure(&format!("synodd: {warning}"));
+    }
     fail(EXIT_USAGE, error)
 }
 
 /// Prints one line on standard error, independent of the log level.
 fn fail(code: u8, error: &dyn std::fmt::Display) -> ExitCode {
-    let words = format!("synodd: {error}");
-    if !logging::write_last_message(&words) {
-        console::print_note(words);
-    }
+    logging::write_failure(&format!("synodd: {error}"));
     ExitCode::from(code)
 }

@@ -31,6 +31,7 @@ impl Flags {
             redis_timeout: REDIS_TIMEOUT,
             redis_bytes: UNIT_BYTES,
             history_bytes: None,
+            started_file: None,
             flags: self,
         }
         .check()

@@ -32,7 +32,7 @@ impl Arguments {
     pub fn into_config(self) -> Result<Config, UsageError> {
         let own = self.own_entry()?;
         // Without `..` here and in the `Config` below, a new flag does not compile until it reaches the configuration.
-        let Arguments { join, redis_timeout, redis_bytes, history_bytes, flags } = self;
+        let Arguments { join, redis_timeout, redis_bytes, history_bytes, started_file, flags } = self;
         let (node, own_address) = (own.node, own.address.clone());
         if flags.data_dir.to_string_lossy().contains(char::is_control) && !flags.data_dir.exists() {
             return Err(UsageError::DataDirectory { given: flags.data_dir });
@@ -110,6 +110,7 @@ impl Arguments {
             cache_bytes: usize::try_from(sizes.cache).unwrap_or(usize::MAX),
             history_bytes: memory::history_bytes(history_bytes, memory_limit),
             ignore_sighup: flags.ignore_sighup,
+            started_file,
             allow_faults: flags.allow_faults,
             acceptor_failures: flags.acceptor_failures,
             exit_with_parent: flags.exit_with_parent,
