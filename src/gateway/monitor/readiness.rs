@@ -1,6 +1,9 @@
 //! Whether a node can serve requests, in four parts with reasons: `ready` at the debug port, `/livez` and `/readyz`.
 
+use std::collections::BTreeMap;
+use synod_engine::connections::Peer;
 use synod_engine::machine::{Machine, Status};
+use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::Code;
 
@@ -65,6 +68,17 @@ impl Readiness {
         let parts = [Some(&self.alive), Some(&self.has_quorum), can_write, Some(&self.has_joined)];
         parts.into_iter().flatten().find(|part| !part.holds)
     }
+}
+
+/// Names a voter with which this node lacks a connection in either direction.
+///
+/// A node is ready as soon as it talks to the leader. If it has restarted at a new address, another voter may still have
+/// the old one from DNS. A rolling restart that stopped the leader then would leave two nodes that cannot elect one.
+pub(crate) fn missing_link(own: NodeId, voters: &[NodeId], peers: &BTreeMap<NodeId, Peer>) -> Option<String> {
+    voters.iter().filter(|voter| **voter != own).find_map(|voter| match peers.get(voter) {
+        Some(peer) if peer.is_up() => peer.incoming.is_none().then(|| format!("{voter} has not connected to it yet")),
+        _ => Some(format!("it has not connected to {voter} yet")),
+    })
 }
 
 fn quorum_reason(status: &Status, quorum: usize) -> String {

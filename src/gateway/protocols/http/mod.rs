@@ -19,7 +19,7 @@ use crate::context::Context;
 use crate::host::Node;
 use crate::limits::{HTTP_TIMEOUT, PAGE_COMMAND_TIMEOUT, SMALL_READ_BYTES};
 use crate::monitor::metrics::prometheus::{self, Observation};
-use crate::monitor::readiness::Readiness;
+use crate::monitor::readiness::{Readiness, missing_link};
 use crate::page;
 use crate::session::{Session, Step};
 use crate::trace::words;
@@ -166,7 +166,9 @@ impl HttpSession {
         let is_asked = match request.page {
             Page::Index if self.is_public => return Some(index(&context.shared.config)),
             Page::Index => return Some(Response::html(&page::LIVE.html, page::LIVE.security_policy.clone())),
-            Page::Live | Page::Ready | Page::Metrics => return Some(observe(context, node, request.page)),
+            Page::Live | Page::Started { .. } | Page::Ready | Page::Metrics => {
+                return Some(observe(context, node, request.page));
+            }
             Page::Trace { events } => context.ask_for_reports(node, events, true),
             Page::Command => match parse_command(context, node, &request.body) {
                 Ok((id, line)) => context.ask_nodes(node, &[id], &line, (Purpose::Debug, PAGE_COMMAND_TIMEOUT)),
@@ -245,8 +247,14 @@ fn observe(context: &Context<'_>, node: &Node<'_>, page: Page) -> Response {
         let history = prometheus::render_history(node.machine.state());
         return Response::metrics(text + &history + &prometheus::render_usage(node.host.usage()));
     }
+    if let Page::Started { patience } = page
+        && status.uptime < patience
+        && let Some(reason) = missing_link(status.id, &status.voters, node.host.peers())
+    {
+        return Response::unavailable(&reason);
+    }
     let (is_ok, part) = match page {
-        Page::Live => (readiness.alive.holds, &readiness.alive),
+        Page::Live | Page::Started { .. } => (readiness.alive.holds, &readiness.alive),
         _ => (readiness.is_ready(), readiness.decisive()),
     };
     match is_ok {

@@ -27,6 +27,7 @@ use crate::limits::TRACE_EVENTS_DEFAULT;
 use crate::monitor::event_log::EVENTS_MAX;
 use httparse::Header;
 use std::borrow::Cow;
+use std::time::Duration;
 use synod_proto::wire::Secret;
 use synod_proto::wire::frame::DEBUG_LINE_BYTES_MAX;
 
@@ -53,13 +54,18 @@ pub enum Page {
     },
     /// `/do`: a node is to carry out the command in the body.
     Command,
+    /// `/livez?peers=SECONDS`, for a startup probe. It is no path of its own, so that older nodes answer it too.
+    Started {
+        /// How long after its start the node waits for connections with all voters.
+        patience: Duration,
+    },
 }
 
 impl Page {
     /// The right that the page needs. `is_public`: the port serves only HTTP, to probes and scrapers without a user.
     pub fn right(self, is_public: bool) -> Right<'static> {
         match self {
-            Page::Index | Page::Live | Page::Ready => Right::Nothing,
+            Page::Index | Page::Live | Page::Ready | Page::Started { .. } => Right::Nothing,
             Page::Metrics if is_public => Right::Nothing,
             // A command of the web UI may name any key.
             Page::Metrics | Page::Trace { .. } | Page::Command => Right::Admin,
@@ -144,7 +150,7 @@ fn ask(head: &Head<'_, '_>, rest: &[u8], site: Site<'_>) -> Result<Option<HttpRe
         }
         "/" => Page::Index,
         "/metrics" => Page::Metrics,
-        "/livez" => Page::Live,
+        "/livez" => live_page(head.target.query)?,
         "/readyz" => Page::Ready,
         "/trace.json" if !site.is_public => Page::Trace { events: events(head.target.query) },
         _ => return Err(Response::text("404 Not Found", "no such page; / lists them")),
@@ -167,6 +173,14 @@ fn body_length(head: &Head<'_, '_>) -> Result<usize, Response> {
     }
     let missing = || Response::text("411 Length Required", "the request has no Content-Length");
     head.single("content-length")?.ok_or_else(missing)?.parse().map_err(|_| HeadError::Header.into())
+}
+
+fn live_page(query: &str) -> Result<Page, Response> {
+    match query.split('&').find_map(|part| part.strip_prefix("peers=")).map(str::parse) {
+        None => Ok(Page::Live),
+        Some(Ok(seconds)) => Ok(Page::Started { patience: Duration::from_secs(seconds) }),
+        Some(Err(_)) => Err(Response::bad_request("peers must be a number of seconds, as in /livez?peers=40")),
+    }
 }
 
 /// The number of events in a query such as `events=200`. Everything else counts as none.

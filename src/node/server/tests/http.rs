@@ -35,6 +35,23 @@ fn machines_get_metrics_and_probes_at_both_ports() {
 }
 
 #[test]
+fn the_startup_probe_waits_for_connections_to_and_from_each_voter_but_not_forever() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let other = Member { node: NodeId(2), address: listener.local_addr().unwrap().to_string() };
+    let node = OneNode::start_among(100, vec![other]);
+    let probe = || get_page(node.http, "/livez?peers=3600");
+    assert_eq!(probe(), (503, "it has not connected to n2 yet\n".into()));
+    assert_eq!(get_page(node.http, "/livez?peers=0").0, 200);
+
+    let mut outgoing = Client::new(listener.accept().unwrap().0);
+    assert!(matches!(outgoing.receive(), Some((_, Frame::Hello(_)))));
+    outgoing.send(0, &Frame::Hello(node.hello_of(2)));
+    wait_for("only the other direction is missing", || probe() == (503, "n2 has not connected to it yet\n".into()));
+    let _incoming = node.greet(node.hello_of(2));
+    wait_for("the probe succeeds", || probe().0 == 200);
+}
+
+#[test]
 fn browsers_get_the_page_at_the_debug_port_and_machines_a_list_at_theirs() {
     let node = OneNode::start(100);
     let (code, page) = get_page(node.debug, "/");

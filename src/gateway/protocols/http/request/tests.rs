@@ -44,6 +44,8 @@ fn each_page_has_its_path_and_everything_else_a_short_refusal() {
         ("GET /metrics HTTP/1.1", (200, "Metrics")),
         ("GET /metrics?node=1 HTTP/1.0", (200, "Metrics")),
         ("GET /livez HTTP/1.1", (200, "Live")),
+        ("GET /livez?peers=40 HTTP/1.1", (200, "Started { patience: 40s }")),
+        ("GET /livez?peers=-1 HTTP/1.1", (400, "peers must be a number of seconds, as in /livez?peers=40")),
         ("GET /readyz HTTP/1.1", (200, "Ready")),
         ("GET /metrics/ HTTP/1.1", (404, "no such page; / lists them")),
         ("GET http://localhost/metrics HTTP/1.1", (200, "Metrics")),
