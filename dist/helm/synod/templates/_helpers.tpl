@@ -28,6 +28,13 @@ app.kubernetes.io/component: node
 {{- merge $own (.root.Values.podLabels | default dict) | toJson -}}
 {{- end }}
 
+{{/* The annotations of an object that Helm and Argo CD must never delete, not even when it leaves the rendered chart. */}}
+{{- define "synod.keep" -}}
+helm.sh/resource-policy: keep
+argocd.argoproj.io/sync-options: Prune=false,Delete=false
+argocd.argoproj.io/compare-options: IgnoreExtraneous
+{{- end }}
+
 {{/* The DNS name of all nodes. It is complete, so that clients in other namespaces can follow redirects. */}}
 {{- define "synod.domain" -}}
 {{ include "synod.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}

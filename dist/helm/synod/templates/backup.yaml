@@ -47,7 +47,7 @@ kind: PersistentVolumeClaim
 metadata:
   name: {{ $name }}
   labels: {{- include "synod.labels" . | nindent 4 }}
-  annotations: { helm.sh/resource-policy: keep }
+  annotations: {{- include "synod.keep" . | nindent 4 }}
 spec:
   accessModes: [ReadWriteOnce]
   resources: { requests: { storage: {{ .Values.backup.size }} } }

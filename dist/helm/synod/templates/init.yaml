@@ -27,9 +27,7 @@ kind: PersistentVolumeClaim
 metadata:
   name: {{ $name }}-init
   labels: {{- include "synod.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/resource-policy: keep
-    argocd.argoproj.io/sync-options: Delete=false
+  annotations: {{- include "synod.keep" . | nindent 4 }}
 spec:
   accessModes: [ReadWriteOnce]
   resources: { requests: { storage: {{ (.Values.init).size | default "1Gi" }} } }
