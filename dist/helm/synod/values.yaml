@@ -45,13 +45,14 @@ podLabels: {}
 # The user and group of all pods. `auto` leaves them to the platform, as OpenShift requires.
 userId: 65532
 
-# The pause between the pods of a rolling update. Peers may have cached the old address of a pod for this long.
-# A pod's first readiness probe waits as long, because Kubernetes before 1.34 may ignore the pause.
-minReadySeconds: 30
+# The pause between the pods of a rolling update. If the cluster's DNS caches names for more than 30 s, set it to that
+# time: a new pod then also waits that much longer for its peers.
+minReadySeconds: 5
 # With `OnDelete`, an upgrade restarts no pod: each gets the new settings when you delete it.
 updateStrategy: RollingUpdate
 # Makes every rolling update wait while a pod is down, also one by Argo CD, kubectl or `helm rollback`. It needs
 # Kubernetes 1.30, and the right to create a ValidatingAdmissionPolicy and its binding, which are in no namespace.
+# Both stay after `helm uninstall` or a change to `false`, and then have no effect.
 admissionPolicy: false
 
 tls:
@@ -79,6 +80,7 @@ backup:
   # The chart creates a volume claim, which `helm uninstall` does not delete, unless you name an existing one.
   existingClaim: ""
   size: 20Gi
+  # The default is the default class. Backups must survive the loss of machines, so do not use a local class.
   className: ""
 
 # Further flags of synodd, as variables: {SYNOD_ELECTION_TIMEOUT: 1s, SYNOD_REDIS_TIMEOUT: 10s}.

@@ -1,4 +1,4 @@
-//! Which changes of `replicas` `helm upgrade` refuses. No pod runs: the test sets their readiness.
+//! What `helm upgrade` and the admission policy refuse. No pod runs: the test sets their readiness.
 
 use super::plain;
 use super::release::{UPGRADE, documented};
@@ -17,11 +17,37 @@ fn set_ready(plane: &ControlPlane, ready: u8) {
     }
 }
 
+/// An API server stops following StatefulSets for good when the last policy that reads them is deleted.
+fn check_the_policy_after_it_was_off(plane: &ControlPlane) {
+    let shell = |script: &str| run(&mut plane.shell(script));
+    let wait_for_policy = |is_denied: bool| {
+        let delete = "kubectl delete pod synod-0 --dry-run=server --kubeconfig manager-kubeconfig";
+        wait_until(&format!("the policy denies a restart: {is_denied}"), || {
+            let (code, output) = attempt(&mut plane.shell(delete));
+            if is_denied { output.contains("the rolling update waits") } else { code == 0 }
+        });
+    };
+    set_ready(plane, 4);
+    for is_on in [true, false, true] {
+        shell(&format!("{UPGRADE} --set admissionPolicy={is_on}"));
+        wait_for_policy(is_on);
+    }
+    set_ready(plane, 5);
+    wait_for_policy(false);
+
+    shell("helm uninstall synod");
+    wait_until("the pods are gone", || shell("kubectl get pods -o name").is_empty());
+    shell(&format!("helm install {},replicas=5,admissionPolicy=true,init.enabled=false", plain("old")));
+    set_ready(plane, 4);
+    wait_for_policy(true);
+}
+
 #[test]
-fn lowering_replicas_stops_no_ready_node() {
+fn neither_lowering_replicas_nor_a_rolling_update_stops_a_needed_node() {
     let Some(network) = Network::create() else { return };
     let plane = ControlPlane::start(network.add_host(1));
     run(&mut plane.shell(&format!("helm install {},replicas=5", plain("old"))));
+    check_the_policy_after_it_was_off(&plane);
 
     let mut wrong = Vec::new();
     for (ready, values, refusal) in [

@@ -67,9 +67,27 @@ fn values_that_depend_on_the_platform() {
     assert!(!render("--set image=i,userId=auto,backup.schedule=@daily").contains("65532"));
     // Otherwise the first change after an upgrade of Kubernetes would restart all pods.
     let older = render("--set image=i --kube-version 1.25.0");
-    assert!(older.contains("initialDelaySeconds: 30"));
     assert!(older == render("--set image=i --kube-version 1.99.0"));
     assert!(!render("--set image=i,init.enabled=false").contains("synod-init"));
+}
+
+#[test]
+fn a_pod_waits_for_its_peers_when_it_starts_and_for_the_service_when_it_stops() {
+    let render = |values: &str| template(&["-s", "templates/statefulset.yaml", "--set", values]).1;
+    let set = render("image=i");
+    assert!(set.contains("/livez?peers=40") && !set.contains("initialDelaySeconds"), "{set}");
+    assert!(set.contains("preStop: { exec: { command: [sleep, "), "{set}");
+    assert!(render("image=i,minReadySeconds=60").contains("/livez?peers=70"));
+    let with_old_pause = render("image=i,minReadySeconds=30");
+    assert_eq!(with_old_pause.replace("minReadySeconds: 30", "minReadySeconds: 5"), set, "no pod restarts");
+}
+
+#[test]
+fn neither_helm_nor_argo_cd_deletes_a_claim() {
+    let (_, objects) = template(&["--set", "image=i,backup.schedule=@daily"]);
+    let claims = objects.split("\n---\n").filter(|object| object.contains("\nkind: PersistentVolumeClaim\n"));
+    let is_kept = |claim: &str| claim.contains("resource-policy: keep") && claim.contains("Prune=false,Delete=false");
+    assert_eq!(claims.map(is_kept).collect::<Vec<_>>(), [true, true]);
 }
 
 #[test]
@@ -84,7 +102,7 @@ fn another_chart_can_depend_on_it() {
     assert!(objects.contains("kind: StatefulSet"));
 }
 
-/// `helm upgrade --reuse-values` renders the new templates with the old defaults.
+/// `helm upgrade --reuse-values` renders the new templates with the old defaults. Only the pause has changed since.
 #[test]
 fn the_released_defaults_render_what_the_current_ones_do() {
     let directory = tempfile::tempdir().unwrap();
@@ -92,7 +110,8 @@ fn the_released_defaults_render_what_the_current_ones_do() {
         return;
     }
     let render = |change: &str| {
-        let script = format!("{change}; helm template synod synod --set image=i,backup.schedule=@daily");
+        let script =
+            format!("{change}; helm template synod synod --set image=i,backup.schedule=@daily,minReadySeconds=5");
         run(Command::new("sh").args(["-ec", &script, REPOSITORY]).current_dir(&directory))
     };
     let current = render(r#"cp -r "$0/dist/helm/synod" ."#);

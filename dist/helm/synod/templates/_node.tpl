@@ -1,8 +1,18 @@
+{{/*
+The image that the release ran with a chart of 0.4.0 or older, if any. The StatefulSet keeps it in an annotation,
+which those charts did not write.
+*/}}
+{{- define "synod.olderImage" -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "synod.name" .) -}}
+{{- dig "metadata" "annotations" "synod-older-image" (first .spec.template.spec.containers).image . -}}
+{{- end -}}
+{{- end }}
+
 {{/* The spec of a node's pod. */}}
 {{- define "synod.nodePod" -}}
 {{ include "synod.pod" . }}
-# A node repairs damaged files for up to 30 s before it stops.
-terminationGracePeriodSeconds: 45
+# After the preStop hook, a node repairs damaged files for up to 30 s before it stops.
+terminationGracePeriodSeconds: 50
 affinity:
   podAntiAffinity:
     {{- $term := dict "topologyKey" .Values.topologyKey "labelSelector" (dict "matchLabels" (include "synod.nodeLabels" . | fromYaml)) }}
@@ -28,16 +38,25 @@ containers:
       - --tls-key=/etc/synod/tls/node-{id}.key
       - --tls-mode={{ .Values.tls.mode }}
       {{- end }}
-    # A node does not answer while it reads its log, which may take minutes.
-    startupProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 2, failureThreshold: 900 }
+    # A node does not answer while it reads its log, which may take minutes. Then it waits for connections with all
+    # voters, so that a rolling update can stop any of them next. It gives up on a voter once DNS caches have expired.
+    {{- $dnsSeconds := max 30 .Values.minReadySeconds }}
+    startupProbe:
+      httpGet: { path: "/livez?peers={{ add $dnsSeconds 10 }}", port: http }
+      periodSeconds: 1
+      failureThreshold: {{ add $dnsSeconds 1800 }}
     livenessProbe: { httpGet: { path: /livez, port: http }, timeoutSeconds: 5, failureThreshold: 6 }
     readinessProbe:
       httpGet: { path: /readyz, port: http }
       periodSeconds: 2
       timeoutSeconds: 2
-      # Kubernetes before 1.34 may ignore minReadySeconds for Parallel pods. A template that depended on the version
-      # would restart all pods after an upgrade of Kubernetes.
-      initialDelaySeconds: {{ int .Values.minReadySeconds }}
+      {{- if eq .Values.image (include "synod.olderImage" .) }}
+      # Nodes of 0.4.0 ignore `peers`, and Kubernetes before 1.34 may ignore minReadySeconds for Parallel pods.
+      initialDelaySeconds: {{ add $dnsSeconds 10 }}
+      {{- end }}
+    # The Service still sends connections to a pod for a moment after its deletion. Kubernetes before 1.30 has no
+    # `sleep` action, and a template that depended on the version would restart all pods after an upgrade of Kubernetes.
+    lifecycle: { preStop: { exec: { command: [sleep, "5"] } } }
     {{- end }}
     env:
       {{- if .Values.maintenance }}

@@ -4,11 +4,15 @@
 {{- end }}
 {{- $name := printf "%s.%s" (include "synod.name" .) .Release.Namespace }}
 # The StatefulSet controller retries a deletion that is denied, so its rolling update waits.
+#
+# When the last bound policy with a StatefulSet as its parameter is deleted, an API server stops following StatefulSets
+# until it restarts, and later policies see outdated ones. So both objects stay, and the StatefulSet turns them on.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $name }}
   labels: {{- include "synod.labels" . | nindent 4 }}
+  annotations: {{- include "synod.keep" . | nindent 4 }}
 spec:
   paramKind: { apiVersion: apps/v1, kind: StatefulSet }
   matchConstraints:
@@ -22,6 +26,8 @@ spec:
       expression: >-
         request.userInfo.username in
         ['system:serviceaccount:kube-system:statefulset-controller', 'system:kube-controller-manager']
+    - name: is-turned-on
+      expression: params != null && params.metadata.?annotations[?'synod-admission-policy'].hasValue()
     - name: pod-is-ready
       expression: oldObject.status.?conditions.orValue([]).exists(c, c.type == 'Ready' && c.status == 'True')
   variables:
@@ -36,6 +42,7 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: {{ $name }}
   labels: {{- include "synod.labels" . | nindent 4 }}
+  annotations: {{- include "synod.keep" . | nindent 4 }}
 spec:
   policyName: {{ $name }}
   paramRef: { name: {{ include "synod.name" . }}, namespace: {{ .Release.Namespace | quote }}, parameterNotFoundAction: Allow }

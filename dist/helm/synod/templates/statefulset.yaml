@@ -12,6 +12,11 @@ kind: StatefulSet
 metadata:
   name: {{ include "synod.name" . }}
   labels: {{- include "synod.nodeLabels" . | nindent 4 }}
+  annotations:
+    synod-older-image: {{ include "synod.olderImage" . | default "none" | quote }}
+    {{- if .Values.admissionPolicy }}
+    synod-admission-policy: "true"
+    {{- end }}
 spec:
   serviceName: {{ include "synod.name" . }}
   replicas: {{ int .Values.replicas }}
