@@ -45,12 +45,29 @@ fn check_ports(release: &Release<'_>) {
     let service = release.plane.get("api/v1", "services/synod-client");
     let api = items(&service["spec"]["ports"]).find(|port| port["name"] == "api");
     let (port, ip) = (&api.unwrap()["targetPort"], release.kubelet.pods["synod-2"].host.ip());
-    let (name, admin) = (format!("synod-client.{NAMESPACE}.svc:{port}"), "certs/user-admin");
-    let reply = run(&mut release.plane.shell(&format!(
-        "curl -sSf --noproxy '*' --cacert {admin}/ca.crt --cert {admin}/tls.crt --key {admin}/tls.key \
-         --resolve {name}:{ip} https://{name}/v1/keys/cart/end"
-    )));
-    assert!(reply.contains(r#""value":"end""#), "{reply}");
+    let admin = "certs/user-admin";
+    let labels = ["synod-client", NAMESPACE, "svc", "cluster.local"];
+    for length in 1..=labels.len() {
+        let name = format!("{}:{port}", labels[..length].join("."));
+        let reply = run(&mut release.plane.shell(&format!(
+            "curl -sSf --noproxy '*' --cacert {admin}/ca.crt --cert {admin}/tls.crt --key {admin}/tls.key \
+             --resolve {name}:{ip} https://{name}/v1/keys/cart/end"
+        )));
+        assert!(reply.contains(r#""value":"end""#), "{reply}");
+    }
+}
+
+fn drain_and_replace_a_machine(release: &mut Release<'_>) {
+    release.plane.call("POST", "/api/v1/nodes", &json!({"metadata": {"name": "machine"}}));
+    let drain = documented("drain a machine").replace("MACHINE", "machine --dry-run=client");
+    assert!(release.shell(&drain).contains("synod-0"));
+
+    let volume = release.kubelet.directory_of("data-synod-1");
+    release.kubelet.lose_machine("synod-1");
+    release.wait_for_pods(3, 3, 2);
+    release.shell(&documented("replace a pod whose machine is dead").replace("synod-N", "synod-1"));
+    assert_ne!(release.kubelet.directory_of("data-synod-1"), volume);
+    assert_eq!(release.synod("synod-1", "get cart/end"), "end");
 }
 
 fn restart(release: &mut Release<'_>) {
@@ -123,6 +140,7 @@ fn a_release_with_tls_and_users_restarts_scales_and_is_restored_and_salvaged() {
 
         let writer = Writer::start(&release.kubelet, network, &secret);
         restart(release);
+        drain_and_replace_a_machine(release);
         grow_and_shrink(release);
         let writes = writer.finish();
         assert!(writes > 0);
@@ -197,7 +215,11 @@ fn the_released_chart_upgrades_in_place_and_no_upgrade_stops_a_second_node() {
         let secret = install_secured(release, "./released", "minReadySeconds=1");
         let writer = Writer::start(&release.kubelet, network, &secret);
         release.upgrade(&format!("image={IMAGE}:2"));
-        assert!(!release.shell("helm get manifest synod").contains("synod init"));
+        let manifest = release.shell("helm get manifest synod");
+        assert!(!manifest.contains("synod init") && !manifest.contains("initialDelaySeconds"));
+        let old_image =
+            release.shell(&format!("{UPGRADE} --dry-run=server --set image={IMAGE},updateStrategy=OnDelete"));
+        assert!(old_image.contains("initialDelaySeconds: 40"), "older nodes need a delay");
         release.roll_out(3);
         release.wait_for_jobs();
 

@@ -39,6 +39,8 @@ pub(crate) struct Kubelet<'a> {
     starts: u8,
     /// The pods whose names begin with one of these stay pending, as if their machine were down.
     pub(crate) pending: BTreeSet<String>,
+    /// The ids of the pods on dead machines. No kubelet confirms their deletion.
+    dead: Vec<Value>,
     /// The output of the Job's pod that finished last.
     pub(crate) job_log: String,
 }
@@ -74,6 +76,7 @@ impl<'a> Kubelet<'a> {
             names: Names::new(plane.directory()),
             starts: 0,
             pending: BTreeSet::new(),
+            dead: Vec::new(),
             job_log: String::new(),
         }
     }
@@ -83,6 +86,15 @@ impl<'a> Kubelet<'a> {
             self.sync();
             condition(self)
         });
+    }
+
+    /// Kills a pod, as if its machine had died.
+    pub(crate) fn lose_machine(&mut self, name: &str) {
+        let pod = self.pods.remove(name).unwrap();
+        fs::remove_file(self.plane.exec_script(name)).unwrap();
+        self.dead.push(pod.object["metadata"]["uid"].clone());
+        let patch = json!({"status": {"conditions": [{"type": "Ready", "status": "False"}]}});
+        self.plane.call("PATCH", &(path_of(name) + "/status"), &patch);
     }
 
     fn sync(&mut self) {
@@ -95,6 +107,9 @@ impl<'a> Kubelet<'a> {
         }
         for object in items(&self.plane.get("api/v1", "pods")["items"]) {
             let name = text(&object["metadata"]["name"]);
+            if self.dead.contains(&object["metadata"]["uid"]) {
+                continue;
+            }
             if !object["metadata"]["deletionTimestamp"].is_null() {
                 self.delete(name, object);
             } else if object["spec"]["nodeName"].is_null() && self.can_start(name, object) {
