@@ -69,7 +69,7 @@ impl<'a> Upgrade<'a> {
         is_leader && self.consensus.time.is_serving(self.state)
     }
 
-    /// The version to propose for `finish-upgrade`; `None`: it is proposed already.
+    /// The version to propose for `synod finish-upgrade`; `None`: it is proposed already.
     ///
     /// # Errors
     /// The outcome, if it is known at once. It is a success if the version is in force.
