@@ -18,8 +18,9 @@ pub enum Adjustment {
     ReplyRoomBytes(u64),
     /// Copying one byte counts as much work as copying this many. For tests.
     ByteScale(u64),
-    /// Leaves the log to the clients: the version in the settings is in force without an entry, and a new leader proposes
-    /// no barrier. Agreement does not depend on either, but the guarantees of log time do. For the playground.
+    /// The node proposes no entries of its own for the version or the barrier: the version in the settings is in force
+    /// at once, and a new leader serves without a barrier. Agreement does not depend on either entry, but the
+    /// guarantees of log time do. For the playground.
     NoHousekeeping,
     /// See [`synod_paxos::Replica::set_basics`].
     Basics(Basics),

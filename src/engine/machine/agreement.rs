@@ -24,7 +24,8 @@ pub(super) struct Agreement<'a> {
     pub(super) is_backlogged: bool,
     /// Number of nodes in a quorum.
     pub(super) quorum: usize,
-    /// The last heartbeat that this node has received, for the write at hand if it is forwarded.
+    /// The last heartbeat that this node has received. A forwarded write names it, so that the leader can tell whether
+    /// the write was delayed.
     pub(super) heartbeat: HeartbeatId,
     pub(super) identity: &'a Identity,
 }
@@ -57,8 +58,8 @@ impl<'a> Agreement<'a> {
         self.leader.filter(|leader| self.identity.links.connected().contains(leader))
     }
 
-    /// Why [`Agreement::reachable_leader`] is `None`: with links to less than a quorum this node cannot learn of a
-    /// leader.
+    /// The error code for a client while [`Agreement::reachable_leader`] is `None`. It is `no_quorum` if this node
+    /// reaches less than a quorum, because it then cannot expect to learn of a leader.
     pub(super) fn why_no_leader(&self) -> Code {
         if self.identity.reachable_voters().count() < self.quorum { Code::NoQuorum } else { Code::NoLeader }
     }

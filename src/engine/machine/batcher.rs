@@ -21,7 +21,7 @@ use synod_paxos::{EntryKind, NodeId, Replica};
 use synod_proto::versions::Capability;
 use synod_proto::wire::QuotaLimit;
 
-/// Times a leader's batches by its votes and its disk.
+/// Decides when a leader proposes its next batch, based on how long votes and syncs take.
 #[derive(Debug)]
 pub(super) struct Batcher {
     batch_wait: BatchWait,
@@ -36,10 +36,10 @@ pub(super) struct Batcher {
 /// The stamps and limits of one batch.
 pub(super) struct BatchTerms {
     pub(super) stamps: Stamps,
-    /// With the node whose quota it is.
+    /// The quota in force, and the node that it comes from.
     pub(super) quota: (QuotaLimit, NodeId),
     pub(super) reply_room: ReplyRoom,
-    /// The most bytes that its writes may copy, unless it has only one.
+    /// Limit for the bytes that the writes of the batch copy. A batch with a single write may exceed it.
     pub(super) rebuilt_bytes_max: usize,
     /// A longer batch is cut into a chain.
     pub(super) entry_bytes: usize,

@@ -128,7 +128,8 @@ pub enum Input {
     /// has arrived. It is the first input of each turn. Log time, leases and the age of stale reads are measured by it.
     Clock {
         clock: Boottime,
-        /// Unix time in milliseconds. Expiry dates and downtime depend on that of a majority.
+        /// This node's wall clock, as Unix time in milliseconds. A leader computes expiry dates and downtime from the
+        /// wall clocks of a majority.
         unix_ms: u64,
     },
     /// Free bytes on the disk, at the start and at intervals.
@@ -139,7 +140,7 @@ pub enum Input {
     AcceptorDown,
     /// The failed acceptor restarts, and reads its state from the disk.
     AcceptorUp,
-    /// Fault injection: from now on the node campaigns whenever it does not lead, without a pre-vote; or no longer.
+    /// Fault injection: while `is_on`, the node campaigns whenever it does not lead, and skips the pre-vote.
     Duel { is_on: bool },
     /// Fault injection: the applied state is altered, as by broken memory.
     Corrupt,
@@ -192,7 +193,7 @@ pub enum Directive {
         to: NodeId,
         first: Slot,
         last: Slot,
-        /// About the most bytes to read. One entry is always read.
+        /// Approximate limit for the bytes to read. One entry is always read.
         bytes_max: usize,
     },
     /// Read a part of the acceptor's records from the log. Answered by one [`Input::Reread`].
@@ -299,7 +300,7 @@ pub struct Settings {
     pub advertise: String,
     /// Address of the debug port, empty if off.
     pub debug: String,
-    /// Addresses for clients of Redis.
+    /// Addresses for Redis clients.
     pub redis: RedisAddresses,
     /// Feature bits of the build, without leases: [`FEATURES`]. A simulation may give those of an older build.
     pub features: u64,
@@ -337,9 +338,9 @@ pub struct Settings {
     pub request_timeout: Duration,
     /// [`ALPHA`]. Tests use less, but always the same on all nodes.
     pub alpha: u64,
-    /// How long a learner must have been current before it becomes a voter.
+    /// How long a learner must have been healthy and caught up before it becomes a voter.
     pub promote_after: Duration,
-    /// How long a preferred voter must have been current before it is first handed leadership.
+    /// How long a preferred voter must have been healthy and caught up before it is first handed leadership.
     pub prefer_after: Duration,
     /// A sync below this time costs less than handing it to another thread and back, and barely delays other work.
     pub fast_sync: Duration,

@@ -233,7 +233,8 @@ impl Machine {
         timers
     }
 
-    /// Whether entries are chosen and not applied: [`Machine::apply`] must follow before the turn ends.
+    /// Whether chosen entries must still be applied in this turn, so that [`Machine::apply`] must be called before it
+    /// ends. Entries that are left to the next turn do not count.
     pub fn has_to_apply(&self) -> bool {
         self.applier.has_to_apply(&self.consensus.replica)
     }

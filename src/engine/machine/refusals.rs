@@ -13,7 +13,8 @@ pub(super) fn not_done(code: Code) -> Outcome {
     refuse(code, String::new())
 }
 
-/// Refuses for a cause that clients tell from others with its code.
+/// A refusal whose message names its `cause`, so that clients can distinguish it from other refusals with the same
+/// code.
 pub(super) fn refuse_for(cause: RefusalCause, words: String) -> Outcome {
     refuse(cause.code(), cause.explain(words))
 }
@@ -23,7 +24,8 @@ pub(super) fn not_member() -> Outcome {
     refuse(Code::ShuttingDown, "this node is not a member of the cluster".into())
 }
 
-/// Refuses a request of a version of the protocol that is not in force, or a change to it, with the reason.
+/// Refuses a request that this node or the cluster cannot carry out, such as an upgrade that a member's build does not
+/// know. `detail` gives the reason.
 pub(super) fn not_supported(detail: String) -> Outcome {
     refuse(Code::NotSupported, detail)
 }

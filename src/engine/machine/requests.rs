@@ -51,7 +51,8 @@ pub(super) fn check(request: &Request, availability: &Availability<'_>, upgrade:
     }
 }
 
-/// `dates-by-majority`: a time ago counts back from the date of the log, which only a leader knows.
+/// `dates-by-majority`: turns a relative time in a request, such as "five minutes ago", into a date. It counts back
+/// from the current date of the log, so only a leader can do this.
 #[inline]
 pub(super) fn resolve_date(request: &mut Request, state: &State, consensus: &Consensus) -> Result<(), Outcome> {
     if let RequestOp::Query(Query::RevisionAt(moment)) = &mut request.op

@@ -69,7 +69,8 @@ impl Standing {
         })
     }
 
-    /// Whether this node has known for seconds of chosen entries that it has not applied (`lagging-node-sheds-clients`).
+    /// Whether this node has been behind for seconds: it knows of chosen entries, and has not applied them
+    /// (`lagging-node-sheds-clients`).
     pub fn is_lagging(&self) -> bool {
         self.lag.is_lagging()
     }

@@ -98,7 +98,7 @@ pub struct Status {
     pub open_bytes: usize,
     /// Writes that wait to be proposed.
     pub queued_writes: usize,
-    /// Bytes of these writes.
+    /// Bytes of these writes, and of the writes in the slow queue.
     pub queued_bytes: usize,
     /// Reads that wait.
     pub waiting_reads: usize,

@@ -79,7 +79,7 @@ impl WorkMeter {
         self.steps - self.turn_began < TURN_STEPS
     }
 
-    /// The most bytes that the writes of a batch may copy, unless it has only one.
+    /// Limit for the bytes that the writes of a batch copy. A batch with a single write may exceed it.
     pub(super) fn batch_bytes(&self) -> usize {
         (TURN_COPIED_BYTES / self.byte_scale) as usize
     }

@@ -223,7 +223,7 @@ impl Limits<'_> {
         room.shrunk_from(self.capacity.reply_bytes_max, self.state.kept_reply_bytes())
     }
 
-    /// Whether so many replies are kept that clients should release even moderate ones at once.
+    /// Whether cached replies take so much of their space that clients should release even medium-sized ones at once.
     pub fn are_replies_crowded(&self) -> bool {
         ReplyRoom::is_crowded(self.state.kept_reply_bytes(), || self.reply_room())
     }

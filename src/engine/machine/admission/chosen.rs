@@ -54,7 +54,8 @@ fn refused_to_client<B>(refusal: Refusal, command: &Command<B>, state: &State) -
     refuse(code, detail)
 }
 
-/// `session`: the one of the command, if it is open.
+/// The outcome of a refused write in a session. `session` is the session that the write names, or `None` if that is not
+/// open.
 fn refused_in_session(refusal: Refusal, number: u64, session: Option<SessionView>) -> Outcome {
     let low = session.map_or(0, |session| session.low);
     let (code, detail) = match refusal {

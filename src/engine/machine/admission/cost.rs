@@ -71,7 +71,8 @@ impl Admission<'_> {
 }
 
 impl<'a> Disks<'a> {
-    /// The replica counts an entry when it sends it, and it has sent all open ones whenever a batch may be formed.
+    /// The free space as `replica` sees it. The replica subtracts an entry's size when it sends the entry. A batch is
+    /// formed only when all open entries have been sent, so all of them are already subtracted.
     pub(in crate::machine) fn of(replica: &'a Replica, reserve_bytes: u64) -> Disks<'a> {
         let plenty = reserve_bytes.saturating_add(BODY_BYTES_MAX as u64);
         Disks { replica, reserve_bytes, sure_bytes: if replica.has_room_at_quorum(plenty) { plenty } else { 0 } }

@@ -7,18 +7,17 @@ use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_proto::wire::{Code, Outcome};
 
-/// A write that would wait longer than this to be proposed is refused as `busy`, so that an overloaded node serves what
-/// it accepts soon.
+/// A write that would wait longer than this to be proposed is refused as `busy`. So an overloaded node still answers
+/// quickly the writes that it does accept.
 ///
-/// The time is a fifth of the one after which a client tries again elsewhere while its first attempt is still served.
-/// Writes wait across turns only while the window is full. If the disks of peers stall or the leader campaigns for
-/// longer than this, new writes get `busy` and are retried. A write that this turn can propose, with all that waits
-/// before it, is accepted in any case.
+/// A client waits five times this long before it sends a second attempt to another node. Writes wait across turns only
+/// while the window is full. If the disks of peers stall or the leader campaigns for longer than this, new writes get
+/// `busy` and are retried. A write is always accepted if this turn can propose it together with all writes ahead of it.
 pub const QUEUE_WAIT_MAX: Duration = Duration::from_millis(200);
 
 /// A job leaves the slow queue this long before its deadline, so that its client learns in time that nothing was done.
 const SLOW_DEADLINE_MARGIN: Duration = Duration::from_millis(500);
-/// How long the node of a job that the slow queue has refused waits before it repeats it, milliseconds.
+/// When the slow queue refuses a job, its sender is told to wait this many milliseconds before it retries.
 pub(super) const SLOW_RETRY_AFTER_MS: u32 = 1_000;
 
 /// How long a job has been in the slow queue.
@@ -26,7 +25,7 @@ pub(super) const SLOW_RETRY_AFTER_MS: u32 = 1_000;
 pub(in crate::machine) struct SlowWait {
     /// Whether the time from [`leaves_slow_queue_at`] is still in the future.
     pub(in crate::machine) has_time: bool,
-    /// Of a write: since its arrival, in real time and by the service clock.
+    /// How long a write has waited since it arrived, in real time and by the service clock. `None` for a read.
     pub(in crate::machine) queued: Option<(Duration, Duration)>,
     /// Whether the queue would keep its place for a repeat.
     pub(in crate::machine) keeps_place: bool,

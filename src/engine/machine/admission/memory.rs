@@ -64,8 +64,9 @@ impl Memory {
     }
 }
 
-/// `units-fit-memory` for a write that is no program, or has not arrived whole: whether a member can `spare` the memory for one
-/// that carries `bytes`, and rebuilds values of about `rebuilt_bytes`.
+/// `units-fit-memory`: checks that a write fits into the memory that a member can `spare`. The write carries `bytes`,
+/// and rebuilds values of about `rebuilt_bytes`. This check is for native writes, and for any write that is still
+/// arriving. A complete program is limited while it runs instead.
 #[inline]
 pub(in crate::machine) fn check_write(spare: UnitMemory, bytes: u64, rebuilt_bytes: usize) -> Result<(), Outcome> {
     let needed = native_footprint(bytes, rebuilt_bytes);

@@ -18,7 +18,7 @@
 //!    `busy` (`queues`).
 //! 6. It was delayed on its way: `busy` (`delays`).
 //!
-//! **Each machine that it reaches**, so a follower before 5
+//! **Each machine that it reaches.** A follower makes these checks before it forwards the write, and so before 5
 //!
 //! 7. It is malformed or too large (`validity`).
 //! 8. The node is shutting down, removed, diverged or not founded (`availability`).

@@ -56,7 +56,8 @@ impl QueueLimits {
     }
 }
 
-/// Only writes are forwarded in parts. A node that forwards reads is behind, and serves a large one itself once it has caught up.
+/// Refuses to forward a large read, because only writes can be forwarded in parts. A node forwards reads when it is
+/// behind, so it can serve the read itself once it has caught up.
 pub(in crate::machine) fn check_forwarded_read(op: &RequestOp) -> Result<(), Outcome> {
     match op.write().is_none() && op.is_large() {
         true => Err(refuse(Code::Busy, "the read is too large for a node that is behind to forward it".into())),

@@ -46,7 +46,7 @@ pub struct QuotaView {
 #[derive(Clone, Copy, Debug)]
 pub(in crate::machine) struct QuotaCheck<'a> {
     pub(in crate::machine) state: &'a State,
-    /// With the node whose quota it is.
+    /// The quota in force, and the node that it comes from.
     pub(in crate::machine) limit: (QuotaLimit, NodeId),
 }
 
@@ -63,8 +63,8 @@ impl Quota {
 }
 
 impl QuotaCheck<'_> {
-    /// `data-fits-quota`: whether `op` may add `growth` bytes to the data. `pending`: the most that all writes add which are
-    /// proposed before it and not applied.
+    /// `data-fits-quota`: whether `op` may add `growth` bytes to the data. `pending` is an upper bound of the bytes
+    /// that the earlier, not yet applied writes will add.
     ///
     /// # Errors
     /// The detail of its refusal.

@@ -21,15 +21,17 @@ use synod_proto::wire::{Outcome, QuotaLimit, RefusalCause};
 
 /// A cached reply above this size is large.
 pub const SMALL_REPLY_BYTES: u64 = 1024;
-/// The room is this fraction of the quota.
+/// The space for cached replies is the quota divided by this number.
 const QUOTA_PER_ROOM: u64 = 4;
-/// The same for a lowered quota. Data may fill that, so the replies must fit into the reserve of real memory.
+/// The divisor if a memory shortage has lowered the quota. Data alone may fill such a quota, so the replies must fit
+/// into the memory reserve above it.
 const LOWERED_QUOTA_PER_ROOM: u64 = 16;
 /// The minimum space. The largest reply then still fits if another user has reached the limit for large replies, and
 /// 768 KiB fit if that user has reached the limit for all replies.
 const ROOM_BYTES_MIN: u64 = 12 << 20;
-/// A client may cache this many bytes of replies to writes after its lowest awaited number without further limits. Even
-/// the smallest share of a user holds that much together with the largest reply.
+/// A client's *later* replies are those to writes after the lowest number that it still awaits. Up to this many bytes
+/// of them count like any other reply. Beyond that, they must leave space for the largest reply to the awaited write.
+/// Even the smallest share of a user holds this many bytes together with the largest reply.
 const LATER_BYTES_FREE: u64 = 128 << 10;
 /// Beyond this, the state machine refuses new idempotency keys.
 const ROOM_BYTES_MAX: u64 = REPLIES_BYTES_MAX / 2;
@@ -60,7 +62,8 @@ impl ReplyRoom {
         ReplyRoom { bytes, carried_bytes: 0 }
     }
 
-    /// Whether a reply of `bytes` to `command` can be kept. `used`: the bytes of all clients, with the open entries.
+    /// Checks that a reply of `bytes` to `command` can be cached. `used` is the size of the cached replies of all
+    /// clients, including those of the open entries.
     #[inline]
     pub(in crate::machine) fn check(
         self,
@@ -78,7 +81,7 @@ impl ReplyRoom {
         checked.map_err(|(cause, words)| refuse_for(cause, words))
     }
 
-    /// How much of the room may be in use after a reply of `bytes` to `command`: by all users, and by one.
+    /// How many bytes may be in use once a reply of `bytes` to `command` is cached: by all users, and by one user.
     fn open_to(self, command: &Command, bytes: u64) -> (u64, u64) {
         let (all, one) = match bytes > SMALL_REPLY_BYTES {
             true => (12, 9),
@@ -89,23 +92,24 @@ impl ReplyRoom {
         (part(all), part(one))
     }
 
-    /// This room, or one of `bytes_max` if that is smaller.
+    /// These limits, with the space capped at `bytes_max`.
     pub(in crate::machine) fn at_most(self, bytes_max: u64) -> ReplyRoom {
         ReplyRoom { bytes: self.bytes.min(bytes_max), ..self }
     }
 
-    /// This room after it has shrunk from `former_bytes`, while replies of `kept_bytes` are kept.
+    /// These limits, given that the space was `former_bytes` before and that `kept_bytes` of replies are cached. If the
+    /// space has shrunk, cached replies up to the difference are carried over and count against no limit.
     pub(in crate::machine) fn shrunk_from(self, former_bytes: u64, kept_bytes: u64) -> ReplyRoom {
         ReplyRoom { carried_bytes: former_bytes.saturating_sub(self.bytes).min(kept_bytes), ..self }
     }
 
-    /// The room and the replies that it carries over from a larger one.
+    /// The space for cached replies, plus the bytes that are carried over from an earlier, higher limit.
     pub(in crate::machine) fn total_bytes(self) -> u64 {
         self.bytes + self.carried_bytes
     }
 
-    /// Whether replies of `kept_bytes` fill more than a quarter of the room. Small amounts never do, so `room` is rarely
-    /// computed.
+    /// Whether `kept_bytes` of cached replies fill more than a quarter of their space. Small amounts never do, so
+    /// `room` is rarely called.
     pub(in crate::machine) fn is_crowded(kept_bytes: u64, room: impl FnOnce() -> ReplyRoom) -> bool {
         kept_bytes > ROOM_BYTES_MIN / 4 && kept_bytes > room().bytes / 4
     }

@@ -7,7 +7,8 @@ use super::reply_room::SMALL_REPLY_BYTES;
 use crate::kv::{Author, Command, Held, State};
 use std::collections::BTreeMap;
 
-/// The most that the writes of some entries add. It is empty without users and large replies.
+/// An upper bound of the cached replies and client records that the writes of some open entries will add. It is empty
+/// if no write names a user or has a large reply.
 #[derive(Debug, Default)]
 pub(in crate::machine) struct OpenShares {
     users: BTreeMap<Author, Held>,
@@ -15,7 +16,7 @@ pub(in crate::machine) struct OpenShares {
     clients: BTreeMap<u128, u64>,
 }
 
-/// The most that the sender of a write holds.
+/// An upper bound of the cached replies and client records that the sender of a write holds.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::machine) struct Holder {
     /// What its author holds, with the open entries; `None`: the write names no user.

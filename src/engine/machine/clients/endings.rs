@@ -76,7 +76,8 @@ impl Clients {
                 self.writes.give_up_lost(is_kept, agreement, directives);
             }
             Role::Candidate { keeps_clients: true } => self.reads.restart(),
-            // Reads that wait for a read index end with the turn, unless there is a leader by then.
+            // This node served no clients as a leader, so only reads can be waiting for a read index. They are refused
+            // at the end of the turn, unless a leader is known by then.
             Role::Follower | Role::Candidate { keeps_clients: false } if !before.keeps_clients() => {}
             Role::Follower | Role::Candidate { keeps_clients: false } => {
                 self.refuse_all(Code::NotLeader, agreement, directives);

@@ -47,7 +47,8 @@ impl Clients {
                 Some(other) => request = other,
             }
         }
-        // The leader would close the connection, and all requests on it would be lost.
+        // A leader closes the connection on a request that its build does not know. That would lose all other requests
+        // on the connection, so refuse this one here.
         let version = agreement.identity.links.version_of(to).unwrap_or(1);
         if !request.needs().is_in(version) {
             let words = format!(
@@ -116,8 +117,8 @@ impl Clients {
             return;
         }
         match agreement.reachable_leader() {
-            // Like new reads. Otherwise they would fill the queue of a node that is cut off, and its clients would see
-            // `busy` and stay.
+            // Without a leader, waiting reads are refused just as new ones are. Otherwise they would fill the queue of
+            // a node that is cut off, and its clients would get `busy` instead of trying another node.
             None => self.reads.refuse_all(agreement.why_no_leader(), agreement, directives),
             Some(_) if !self.reads.need_index(now) => {}
             Some(leader) if has_read_index(leader, agreement) => {

@@ -56,7 +56,8 @@ impl LargeReplies {
 
     pub(in crate::machine) fn bytes(&self) -> usize {
         let fetched = self.fetched.values().map(|fetched| fetched.reply.len()).sum();
-        self.logged_bytes().max(fetched) // most of the fetched ones are logged
+        // Not the sum: most fetched replies share their bytes with a logged one.
+        self.logged_bytes().max(fetched)
     }
 
     /// This node builds no further large reply while those in memory take this many bytes. That is half of the memory

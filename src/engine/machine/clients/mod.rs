@@ -77,7 +77,7 @@ pub struct Clients {
     next_author: Option<(RequestId, Author)>,
     /// A longer write needs a chain, and waits for its turn in the slow queue.
     chain_bytes: usize,
-    /// What one write may take at the member that has least, among those that measure their memory.
+    /// The memory that one write may use. It is the lowest limit among the members that measure their memory.
     pub(super) spare_memory: UnitMemory,
     relays: Relays,
     uploads: Uploads,

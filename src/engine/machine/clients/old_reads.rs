@@ -33,7 +33,7 @@ pub(super) struct Waiting {
     pub(super) requester: Requester,
     pub(super) read: OldRead,
     deadline: Time,
-    /// Of a stale read: the age of the state when its search began.
+    /// For a stale read, the age of the state when the search began. `None` for a linearizable read.
     age_ms: Option<u32>,
 }
 
@@ -84,7 +84,9 @@ impl OldReads {
     fn revision_at(&self, moment: Moment, state: &State) -> Result<u64, Outcome> {
         let unix_ms = match moment {
             Moment::Date(unix_ms) => unix_ms,
-            Moment::Ago(ms) => self.unix_ms.max(state.last_change_ms()).saturating_sub(ms), // only of a stale read
+            // Only a stale read still has a relative time here. For any other, the leader has turned it into a date,
+            // unless the protocol version has no times, which is refused below.
+            Moment::Ago(ms) => self.unix_ms.max(state.last_change_ms()).saturating_sub(ms),
         };
         let (code, words) = match state.revision_at(unix_ms) {
             _ if !state.has(Capability::Details) => (

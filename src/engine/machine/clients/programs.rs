@@ -73,7 +73,7 @@ pub(in crate::machine) struct NextEntry<'a> {
     pub(in crate::machine) times: &'a UnitTimes,
     pub(in crate::machine) state: &'a State,
     pub(in crate::machine) admission: Admission<'a>,
-    /// The most bytes that its writes may copy, unless it has only one.
+    /// Limit for the bytes that the writes of the entry copy. An entry with a single write may exceed it.
     pub(in crate::machine) rebuilt_bytes_max: usize,
 }
 

@@ -27,7 +27,8 @@ impl Clients {
         (1..=FEW_READS).contains(&reads) && self.writes.is_empty() && self.relays.len() == 0
     }
 
-    /// Bytes of writes that this node may propose once it has taken `inputs`, about.
+    /// An estimate of the bytes that this node may propose after it has processed `inputs`: the queued writes, plus the
+    /// requests among `inputs`.
     pub(crate) fn proposable_bytes<'a>(&self, inputs: impl Iterator<Item = &'a Input>) -> usize {
         let requested = inputs.filter_map(|input| match input {
             Input::Client { request, .. } | Input::Forward { request, .. } => Some(request_bytes(request)),

@@ -128,16 +128,17 @@ pub(super) struct ReadIndex {
     pub(super) clock: Option<LogTime>,
 }
 
-/// Linearizable reads in the order of their steps, and stale reads.
+/// All waiting reads. Linearizable reads move through the queues below from top to bottom, skipping those that do not
+/// apply. Stale reads have their own.
 #[derive(Debug, Default)]
 pub(super) struct ReadQueue {
     /// Arrived in this turn.
     new: Vec<Read>,
     /// At the leader, in order of their rounds.
     confirming: VecDeque<Waiting<Confirmation>>,
-    /// Elsewhere, in order of the numbers of their read index requests.
+    /// At a node that does not lead: reads that wait for a read index, in order of their request numbers.
     requested: VecDeque<Waiting<u64>>,
-    /// Elsewhere, each with its read index, until that slot is applied.
+    /// At a node that does not lead: reads that have their read index, and wait until that slot is applied.
     indexed: VecDeque<Waiting<ReadIndex>>,
     /// Reads that have met a due key, in order of the slots after which they are tried again.
     deferred: VecDeque<Waiting<ReadIndex>>,

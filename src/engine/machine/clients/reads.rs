@@ -114,8 +114,8 @@ impl Reads {
         self.queue.new_count() > 0 || self.pending.needs_round()
     }
 
-    /// All that [`Reads::needs_round`] is answered once `round` is confirmed and `index` is applied. `by_lease`: the
-    /// leader's lease confirms the round at once.
+    /// Assigns the new reads and read index requests to `round`. They are answered once it is confirmed and `index` is
+    /// applied. `by_lease`: the leader's lease confirms the round at once.
     pub(in crate::machine) fn begin_round(&mut self, round: u64, index: Slot, by_lease: bool) {
         if by_lease {
             self.by_lease += self.queue.new_count() as u64;

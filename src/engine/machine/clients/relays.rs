@@ -210,7 +210,8 @@ impl Relay {
         reply
     }
 
-    /// The outcome of a relay whose answer will not come. It was sent: a write is unknown, a read had no effect.
+    /// The outcome of a relay whose answer will not come. It is unknown for a write that may have run. A read, or a
+    /// write whose last part was not sent, is not done.
     pub(super) fn lost(&self, code: Code) -> Outcome {
         match code {
             _ if self.has_effect => Outcome::Unknown { code },

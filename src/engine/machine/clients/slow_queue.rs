@@ -37,8 +37,8 @@ use synod_paxos::Slot;
 use synod_paxos::time::{Time, earliest};
 use synod_proto::wire::Outcome;
 
-/// A unit that needs at most this many steps, about 10 ms, is fast. A turn begins no further attempt of one kind after as
-/// many.
+/// A unit that needs at most this many steps, about 10 ms, is fast. This is also the budget of a turn: once the
+/// attempts of one kind have used it up, the turn begins no further attempt of that kind.
 pub(super) const FAST_STEPS: u64 = 1_000_000;
 /// The steps that the first attempts of all waiting programs share.
 const SHARED_STEPS: u64 = 5 * FAST_STEPS;

@@ -176,8 +176,9 @@ impl WriteQueue {
     }
 }
 
-/// About how much memory a request takes, bytes. The rest of a large one is reserved where it came from: in the gateway, or
-/// in `uploads`. So it neither fails to fit into a queue, nor keeps other requests out.
+/// The approximate memory of a request in bytes, as the queues count it. The payload counts only up to
+/// `PROGRAM_BYTES_MAX`, so that a large request fits into a queue and does not keep others out. The rest of its memory
+/// is reserved where it came from: in the gateway, or in `uploads`.
 #[inline]
 pub(super) fn request_bytes(request: &Request) -> usize {
     let payload = match &request.op {

@@ -186,8 +186,8 @@ impl Writes {
         self.has_window(agreement) && agreement.open_bytes + bytes <= self.window_bytes
     }
 
-    /// Takes the next batch from the queue; `None` if all writes in it had expired or were refused. Only here can a write expire
-    /// without an unknown outcome: no client waits for it any more, and it was not proposed.
+    /// Takes the next batch from the queue; `None` if no write was added to it. A write that has expired in the queue
+    /// is answered "not done", because it was never proposed.
     pub(in crate::machine) fn next_batch(
         &mut self,
         now: Time,

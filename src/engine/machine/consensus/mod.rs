@@ -170,7 +170,7 @@ impl Consensus {
 
     // Lost durable state.
 
-    /// A node whose data directory is not the one that voted before does not vote, from the step on that shows it.
+    /// Stops this node from voting as soon as an input shows that its data directory is not the one that voted before.
     fn check_own_state(&mut self, now: Time, state: &State, directives: &mut Vec<Directive>) {
         let generation = self.replica.own_generation_seen();
         let records = self.identity.on_own_generation(generation, self.out.written());

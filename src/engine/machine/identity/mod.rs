@@ -195,7 +195,9 @@ impl Identity {
     /// (`named-incarnation-is-known`). They need no record: every start finds them in the configuration again.
     pub(super) fn switch(&mut self, next: &Configuration) -> Vec<(NodeId, Incarnation)> {
         if self.unconfirmed_by() == 0 && self.members.own().voters.contains(&self.info.node) {
-            self.state_loss.confirm(); // the next voters may never have met an earlier start
+            // Record that a majority of the old voters has confirmed this node's state. The new voters may never have
+            // met an earlier start of it, so they could not confirm it again.
+            self.state_loss.confirm();
         }
         self.members.switch(next);
         let others = next.members.iter().filter(|member| member.node != self.info.node);

@@ -44,7 +44,8 @@ impl ReadLeaseLength {
         self.fixed_ms.unwrap_or(self.asked_ms)
     }
 
-    /// Recovers the record. It also counts after a roster without a length.
+    /// Recovers the record of the length. It also applies if the log has an earlier roster without a length, which
+    /// would otherwise mean that the cluster has no leases.
     pub(super) fn recover(&mut self, ms: u32) {
         if self.fixed_ms.is_none_or(|fixed| fixed == 0) {
             self.fixed_ms = Some(ms);

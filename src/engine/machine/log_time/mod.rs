@@ -343,7 +343,9 @@ impl Timekeeper {
                 self.term.as_mut()?.next_unix_us = first_ms.saturating_mul(1_000);
             }
             self.term.as_mut()?.is_past_barrier = true;
-            // Clients must not see the revision of a backup. And without a date, an outage could not be counted.
+            // Two cases need a stamped entry at once. After a restore, it raises the revision, because clients must not
+            // see that of the backup. And if the state has TTLs but no date, it stores one, so that a later outage can
+            // be counted.
             let lacks_date = state.has(Capability::Timeline) && state.timeline().unix_ms == 0 && state.has_ttls();
             if state.timeline().is_restored || lacks_date {
                 self.propose_noop(now, false, replica, state, out);

@@ -75,13 +75,13 @@ impl Addresses<'_> {
         found.unwrap_or_default().into()
     }
 
-    /// The problem of a member that a view is about to show at another address.
+    /// The problem to report for a member that has moved, while views still show its old address.
     pub(super) fn move_problem(&self, member: &Member) -> Option<String> {
         let address = self.moved_to(member).filter(|_| self.keeps_address(member))?;
         Some(format!("{PROBLEM_MOVED} {address}"))
     }
 
-    /// The problem of a member that advertises another address than a view shows.
+    /// The problem to report for a member whose advertised address differs from the one that views show.
     pub(super) fn address_problem(&self, member: &Member) -> Option<String> {
         let advertised = self.advertised_by(member.node)?;
         (!advertised.eq_ignore_ascii_case(&member.address)).then(|| format!("{PROBLEM_ELSEWHERE} {advertised}"))

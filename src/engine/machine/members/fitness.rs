@@ -1,5 +1,7 @@
-//! Whether nodes are fit to vote or to lead, by their PROGRESS reports. Safety does not depend on these checks, except for
-//! the last one. They keep a change from stopping the cluster. Invariants:
+//! Whether nodes are fit to vote or to lead, by their PROGRESS reports. A node is *current* if it is connected and
+//! healthy, keeps up with the log, and reaches a majority of the voters.
+//!
+//! These checks keep a change from stopping the cluster. Safety depends only on `list-has-majority`. Invariants:
 //! * `change-needs-current-majority`: A configuration is proposed only while a majority of its voters is current.
 //! * `list-has-majority`: The voters change only if the `--cluster` of each connected future voter lists a majority of
 //!   them. Otherwise the nodes of that list could lose their disks and found a second, empty store, although the first

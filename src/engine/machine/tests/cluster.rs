@@ -356,7 +356,7 @@ impl Cluster {
         }
     }
 
-    /// A message is lost if the receiver has closed the connection.
+    /// A message is lost if either node is cut off, the sender has no link to the receiver, or the receiver is stopped.
     pub(super) fn send(&mut self, from: NodeId, to: NodeId, input: Input) {
         let is_linked = |at: &NodeId, peer: &NodeId| {
             let node = self.nodes.get(at);

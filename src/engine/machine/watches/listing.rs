@@ -8,7 +8,7 @@ use bytes::Bytes;
 use synod_proto::kv::author::USER_NAME_BYTES_MAX;
 use synod_proto::kv::typed::tagged;
 
-/// A change in one of the two places.
+/// A change, taken either from the recent changes or from the history.
 #[derive(Clone, Copy)]
 pub(super) enum Source<'a> {
     Recent(&'a Recorded),
