@@ -38,7 +38,7 @@ pub trait Executor: fmt::Debug {
     /// before it. If there are none it returns `None`, and is called again later.
     fn run(&mut self, program: &Bytes, view: &mut dyn View) -> Option<Vec<u8>>;
 
-    /// Whose turn it is when the first unit of `program` runs from the slow queue.
+    /// The user and script of the first unit of `program`, which decide its place in the slow queue.
     fn origin(&self, program: &Bytes) -> Origin;
 
     /// The clocks by which slow units are timed. Without them, steps stand for time.
@@ -47,7 +47,7 @@ pub trait Executor: fmt::Debug {
     }
 }
 
-/// The groups between which slow units alternate, each as a hash of its name.
+/// Who sent a unit and what it runs, each as a hash. The slow queue uses this to share its time fairly.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Origin {
     /// The user.
@@ -80,7 +80,7 @@ pub trait View {
     /// Reads a key.
     fn get(&mut self, key: &[u8]) -> Result<Option<Found<'_>>, Stop>;
 
-    /// Announces searches for these subkeys in the collections at their keys. Only their speed depends on it.
+    /// Hints that these pairs of key and subkey will soon be looked up. This affects only the speed of those lookups.
     fn prefetch<'e>(&'e self, _elements: &mut dyn Iterator<Item = (&'e [u8], &'e [u8])>) {}
 
     /// Shows `visit` the keys within the bounds, in order, until it breaks.
@@ -93,12 +93,12 @@ pub trait View {
     /// Applies an effect, so that later reads see it. It becomes real with the program's entry.
     fn emit(&mut self, effect: Effect<'_>) -> Result<(), Stop>;
 
-    /// Declares that the deadlines of this program may protect locks: it sets them only under a condition. A single voter
-    /// then does not count its downtime towards them.
+    /// Declares that this program sets deadlines only under a condition, so its keys may be locks. A cluster with a
+    /// single voter then does not count its downtime towards those deadlines.
     fn mark_conditional(&mut self);
 
-    /// Declares that this unit's reply holds data that cannot be read again, although no effect removes it. The unit then
-    /// takes effect only if its reply is kept.
+    /// Declares that this unit's reply holds data that cannot be read again, although no effect removes it. The unit
+    /// then takes effect only if its reply is logged.
     fn mark_consuming(&mut self) {}
 
     /// Takes steps from the unit's budget.
@@ -133,7 +133,7 @@ pub trait View {
         HEAP_BYTES
     }
 
-    /// Why a script gets no more than that.
+    /// The error for a script that allocates more than [`View::heap_bytes`].
     fn heap_limit(&self) -> Stop {
         Stop::HeapBytes(self.heap_bytes())
     }
@@ -149,14 +149,15 @@ pub trait View {
     /// Lets this unit add data beyond the quota. A view without a quota ignores this.
     fn allow(&mut self, _: Allowance) {}
 
-    /// Must precede [`View::end_unit`]. The reply has `bytes`, for the units so far and this one, so the whole cost is known:
-    /// a leader checks it here. After an error, the unit must be undone.
+    /// Lets a leader check the program's whole cost, now that the size of the reply is known. `bytes` covers the
+    /// replies of this unit and all earlier ones. Must precede [`View::end_unit`]. After an error, the unit must be
+    /// undone.
     fn reserve_reply(&mut self, _bytes: usize) -> Result<(), Stop> {
         Ok(())
     }
 
-    /// Ends the unit and keeps its effects. After an error they are undone instead: there is no space for them, or a
-    /// [`Stop`] other than [`Stop::Invalid`] and [`Stop::ReadOnly`] was ignored.
+    /// Ends the unit and keeps its effects. It fails and undoes them if there is no space for them, or if the caller
+    /// has ignored a [`Stop`] other than [`Stop::Invalid`] and [`Stop::ReadOnly`].
     fn end_unit(&mut self) -> Result<(), Stop>;
 
     /// Ends the unit and undoes its effects.
@@ -169,7 +170,7 @@ pub enum Allowance {
     /// Up to the quota.
     #[default]
     Quota,
-    /// Also the first half of the reserve: it may be working off data, or adding some.
+    /// Up to the first half of the reserve, for a write that may either help to remove data or add some.
     HalfReserve,
     /// All of the reserve.
     Reserve,
@@ -178,7 +179,7 @@ pub enum Allowance {
 /// The callback of [`View::scan`].
 pub type Visitor<'v> = dyn FnMut(&[u8], Found<'_>) -> ControlFlow<()> + 'v;
 
-/// The way out for an element that cannot be popped.
+/// The advice in error messages for an element that is too large to be popped.
 pub(crate) const REMOVING_UNREAD: &str =
     "LTRIM, HDEL, ZREMRANGEBYRANK, XDEL and DEL remove a large element without reading it";
 

@@ -32,7 +32,7 @@ struct LookUp {
     failures: u32,
     /// When a look-up last succeeded.
     found_at: Time,
-    /// Of the last look-up.
+    /// Why the last look-up failed; `None`: it did not.
     error: Option<String>,
 }
 
@@ -61,7 +61,8 @@ impl Address {
         Err(io::Error::new(io::ErrorKind::NotFound, error))
     }
 
-    /// Whether its first look-up has just begun. Without a wait, any other address would win against a name that works.
+    /// Whether the name's first look-up began less than [`LOOK_UP_WAIT`] ago. A dial then waits for it, because
+    /// otherwise the peer's other addresses would always be tried first, even if the name works.
     pub(crate) fn is_worth_waiting_for(&self, now: Time) -> bool {
         let first = self.look_up.as_ref().filter(|look_up| self.known.is_empty() && look_up.failures == 0);
         first.and_then(|look_up| look_up.pending_since).is_some_and(|since| now < since + LOOK_UP_WAIT)

@@ -1,4 +1,5 @@
-//! The TLS files of a node while it runs: taken again when they change, and watched for their end.
+//! The TLS files of a running node. They are reloaded when they change, and a warning is logged before a certificate
+//! expires.
 
 use super::file_watch::FileWatch;
 use super::limits::{CERTIFICATE_NOTE_AHEAD, CERTIFICATE_NOTE_EVERY};
@@ -14,7 +15,7 @@ use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::name::{Name, Who};
 
-/// In the mode of a file.
+/// The bit of a file's mode that lets every user read it.
 const READABLE_BY_OTHERS: u32 = 0o004;
 
 /// The credentials of a node, with their files.
@@ -75,8 +76,8 @@ impl Certificates {
         self.watch.due_at().min(self.next_note)
     }
 
-    /// Takes changed files, and logs once a day that the certificate ends soon. Returns whether other credentials are in
-    /// use now. `is_asked`: the files are taken at once.
+    /// Reloads the files if they have changed or if `is_asked`, and warns once a day if the certificate expires soon.
+    /// Returns whether new credentials were loaded.
     pub(crate) fn refresh(&mut self, now: Time, date: SystemTime, is_asked: bool) -> bool {
         let is_changed = (is_asked || self.watch.have_changed(now)) && self.reload(now, is_asked);
         if now >= self.next_note || is_changed {
@@ -85,7 +86,7 @@ impl Certificates {
                     log::warn!("{note}");
                     now + CERTIFICATE_NOTE_EVERY
                 }
-                // The warning period of a short-lived certificate may be less than a day.
+                // Check again soon, because the warning period of a short-lived certificate may be less than a day.
                 None => self.watch.due_at(),
             };
         }

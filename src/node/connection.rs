@@ -87,7 +87,7 @@ impl Connection {
     pub(crate) fn look_at_first_byte(&mut self) -> Option<u8> {
         match self.transport.first_byte() {
             Ok(Some(first)) => Some(first),
-            // A read returns the end or the error.
+            // The stream has ended. Report a byte that does not start TLS, so that the next read finds the end.
             Ok(None) => Some(0),
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 self.readable = false;
@@ -253,7 +253,7 @@ mod tests {
         }
     }
 
-    /// Loopback delivers without our help, but not at once.
+    /// Reads repeatedly, because bytes sent over loopback may take a moment to arrive.
     fn fill_until(connection: &mut Connection, bytes: usize) {
         let mut buffers = Buffers::default();
         for _ in 0..1000 {

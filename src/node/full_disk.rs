@@ -18,8 +18,9 @@ use synod_proto::units::round_size;
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The next attempt follows at once when the disk reports this much more free space.
 const MORE_BYTES: u64 = 1 << 20;
-/// Most checks between two attempts: a disk quota does not show in the free space. Attempts are rare otherwise, because
-/// each may read the whole directory and use up one of the starts that `IDENTITY` remembers.
+/// Maximum number of checks between two attempts to start. The node retries even if it sees no more free space, because
+/// a raised disk quota does not show there. It retries rarely, because each attempt may read the whole directory and
+/// use up one of the starts that `IDENTITY` remembers.
 const CHECKS_MAX: u32 = 30;
 
 impl Node {
@@ -64,7 +65,7 @@ fn pause(config: &Config) -> Result<bool, ServerError> {
     match poll.poll(&mut events, Some(CHECK_EVERY)) {
         Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(ServerError::System(error)),
         _ if events.iter().any(|event| event.is_read_closed()) => return Ok(false),
-        _ if !events.is_empty() => std::thread::sleep(CHECK_EVERY), // input that nobody reads must not shorten the wait
+        _ if !events.is_empty() => std::thread::sleep(CHECK_EVERY), // data on stdin must not shorten the wait
         _ => {}
     }
     Ok(true)

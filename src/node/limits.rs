@@ -8,9 +8,9 @@ pub(crate) const PEER_READ_BUDGET_BYTES: usize = 4 << 20;
 /// Approximate limit of bytes read from all clients each time a turn collects input. Clients left out are first the
 /// next time.
 pub(crate) const TURN_READ_BYTES: u64 = 4 << 20;
-/// Time after which a turn reads no further client of one class.
+/// How long a turn reads the clients of one class. `server::clients` groups them by the size of their last input.
 pub(crate) const TURN_READ_TIME: Duration = Duration::from_millis(10);
-/// The same for light Redis clients, which are usually the most.
+/// The same for the class of light Redis clients, which is usually the largest.
 pub(crate) const TURN_LIGHT_READ_TIME: Duration = Duration::from_millis(30);
 /// Number of new clients whose unread input a turn looks at, to find the smallest.
 pub(crate) const PEEKS_MAX: usize = 1024;
@@ -18,7 +18,7 @@ pub(crate) const PEEKS_MAX: usize = 1024;
 pub(crate) const PEEK_BYTES: usize = 512;
 /// A client is light if it has last sent at most this many bytes at once.
 pub(crate) const LIGHT_BYTES_MAX: u64 = 4 << 10;
-/// The same for Redis commands.
+/// A light client must also have sent at most this many Redis commands at once.
 pub(crate) const LIGHT_COMMANDS_MAX: u64 = 4;
 /// Number of inputs after which a turn reads from no further client.
 pub(crate) const TURN_INPUTS_MAX: usize = 2048;
@@ -58,7 +58,7 @@ pub(crate) const HANDSHAKE_TIME_PER_TURN: Duration = Duration::from_millis(5);
 pub(crate) const HANDSHAKES_MAX: usize = 256;
 /// Time between two looks at files that may change while a node runs.
 pub(crate) const FILES_LOOKED_AT_EVERY: Duration = Duration::from_secs(2);
-/// Changed files are taken after they have stood still for this time.
+/// A changed file is reloaded only after it has stayed unchanged for this time.
 pub(crate) const FILES_SETTLE_TIME: Duration = Duration::from_secs(2);
 /// A node complains of its certificate from this time before it expires.
 pub(crate) const CERTIFICATE_NOTE_AHEAD: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -77,7 +77,8 @@ pub(crate) const LOOK_UPS_MAX: usize = synod_paxos::membership::MEMBERS_MAX;
 
 /// Connections beyond `--max-connections`, for peers and for connections that are being refused.
 pub(crate) const RESERVED_CONNECTIONS: usize = 64;
-/// A reply to another node is dropped if more unsent bytes than this wait on its connection: they are more important.
+/// The reply to another node's debug query is dropped if more than this many bytes are unsent on the connection,
+/// because those bytes are more important.
 pub(crate) const DEBUG_REPLY_BEHIND_MAX_BYTES: usize = 1 << 20;
 /// File descriptors for other purposes than connections: log, lock, listeners, poll, signals and standard streams, with
 /// a reserve. Connections must not use them, because a node ends if it cannot open its next log segment.
@@ -95,8 +96,8 @@ pub(crate) const LAST_LINES_TIMEOUT: Duration = Duration::from_millis(300);
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Most addresses that one survey of `--join` dials: one of each family for the largest cluster.
 pub(crate) const PROBES_MAX: usize = 2 * synod_paxos::membership::MEMBERS_MAX;
-/// A survey for `synod init` uses no older result of a look-up, since nodes with data may have joined the name. It waits
-/// as long for a new one.
+/// Before `synod init`, a survey discards DNS results older than this, because the name may since have come to include
+/// nodes with data. It waits at most this long for a new result.
 pub(crate) const RESOLVED_FOR_INIT: Duration = Duration::from_secs(2);
 
 /// The limits of the unsent bytes on one connection to a peer.
@@ -113,8 +114,9 @@ pub(crate) struct PeerOutput {
 }
 
 impl PeerOutput {
-    /// This output counts towards `--buffer-bytes`, so two slow peers get only half of that. But the open slots must
-    /// always fit beside one further frame.
+    /// The limits for a node with this `--buffer-bytes`. Output to peers counts towards that flag, so each peer gets
+    /// about a quarter of it, and two slow peers leave half for others. But the open slots and one more frame must
+    /// always fit.
     pub(crate) fn within(buffer_bytes: usize) -> PeerOutput {
         let bulk_bytes = (buffer_bytes / 4).clamp(2 * FRAME_BYTES_MAX, 24 << 20);
         PeerOutput { relayed_bytes: bulk_bytes / 3, bulk_bytes, bytes_max: bulk_bytes + 2 * FRAME_BYTES_MAX }

@@ -7,7 +7,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use synod_engine::storage::{Failure, OpenError, is_own_name, restore};
 
-/// If `error` is a refused access, and the directory or a file in it has another owner: that, and the next step.
+/// If `error` is "Permission denied", and another user owns the directory or a file in it, returns a message that names
+/// the owner and the next step.
 pub(crate) fn advice(error: &OpenError, directory: &Path) -> Option<String> {
     let (OpenError::CannotWrite { source, .. } | OpenError::Failed(Failure { source, .. })) = error else {
         return None;

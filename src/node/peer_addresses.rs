@@ -167,8 +167,8 @@ impl PeerAddresses {
         self.dialled = None;
     }
 
-    /// The dial failed. Returns whether a refusal there shows that the peer's process has ended: another address may
-    /// never have been the peer's.
+    /// Notes that the dial failed. Returns whether the address is known to be the peer's. Only then does a refused
+    /// connection show that the peer's process has ended.
     pub(crate) fn failed(&mut self) -> bool {
         let Some(at) = self.dialled.take() else { return false };
         self.failed.push(at);
@@ -219,7 +219,7 @@ impl fmt::Display for PeerAddresses {
 pub(crate) enum News {
     /// The name stands for other addresses than before, so the next dial need not wait.
     OtherAddresses,
-    /// The name now stands for the address of the last link, which proves it as a dial would.
+    /// The name now resolves to the address of the last link. That confirms the name, just as a successful dial would.
     NameHasFollowed,
 }
 

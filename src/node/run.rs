@@ -246,7 +246,7 @@ impl StartError {
                 | ServerError::Certificates(_)
                 | ServerError::Users(_),
             ) => 2,
-            // A supervisor does not restart after code 3, and these may pass.
+            // A supervisor does not restart a node after exit code 3, and these errors may be temporary.
             StartError::Directory(error) if error.is_no_space() || error.is_read_outage() => 1,
             StartError::Directory(_)
             | StartError::OtherOwner(..)

@@ -1,6 +1,6 @@
-//! The users file of a node: checked at a start, and taken again when it has changed.
+//! The users file of a node: checked at startup, and reloaded when it changes.
 //!
-//! A file that is wrong stops a start. A running node keeps the users that it has, and reports the reason.
+//! An invalid file prevents the node from starting. A running node keeps the users that it has, and reports the reason.
 
 use super::file_watch::FileWatch;
 use std::fs::{self, File, Metadata};
@@ -58,7 +58,7 @@ impl UsersFile {
         self.watch.due_at()
     }
 
-    /// Takes the file again if it has changed, or `at_once`. Returns the users to put in force, if they differ.
+    /// Reloads the file if it has changed, or if `at_once` is set. Returns the users to put in force, if they differ.
     pub fn take_again(&mut self, now: Time, at_once: bool) -> Option<Users> {
         if !at_once && !self.watch.have_changed(now) {
             return None;

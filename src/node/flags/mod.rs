@@ -31,7 +31,7 @@ use synod_engine::version::VERSION;
 use synod_gateway::redis::session::TIMEOUT_MAX;
 use synod_proto::units;
 
-/// With less, an ordinary sync would make writes uncertain.
+/// The lowest `--redis-timeout`. With less, a write could time out during an ordinary sync, with an unknown outcome.
 const REDIS_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 
 const EXIT_CODES: &str = "\

@@ -47,7 +47,8 @@ pub fn unknown_variables<T: AsRef<OsStr>>(environment: impl IntoIterator<Item = 
     warnings
 }
 
-/// A flag's variable without the prefix. [`Arg::get_env`] would miss those that `environment::clean` has taken over.
+/// The name of a flag's environment variable, without the prefix. It is derived from the flag's name, because
+/// [`Arg::get_env`] would miss the variables that `environment::clean` has taken over.
 fn setting_of(flag: &Arg) -> Option<String> {
     Some(flag.get_long()?.replace('-', "_").to_ascii_uppercase())
 }

@@ -114,8 +114,8 @@ fn bind(text: &str) -> Result<(TcpListener, SocketAddr), ServerError> {
                 socket::lengthen_queue(&listener).map_err(failed)?;
                 return Ok((listener, address));
             }
-            // A name may have an address of a family that this machine does not use. Any other error concerns this
-            // address.
+            // The name may also resolve to addresses that this machine does not have, or whose family (IPv4 or IPv6) it
+            // does not support. Those are skipped; any other error is reported.
             Err(error) if error.kind() == ErrorKind::AddrNotAvailable || is_of_no_family(&error) => last = error,
             Err(error) => return Err(failed(error)),
         }
@@ -202,8 +202,11 @@ impl Server {
         self.add_stream(stream, remote, Port::Binary, now);
     }
 
-    /// The connection without a HELLO to close for a newer one. Only if all come from addresses of members, as on one
-    /// machine, it is one of these.
+    /// Chooses which connection to close, among those that have not sent a HELLO, to make space for a new one.
+    ///
+    /// It is the oldest one that does not come from a member's IP address, because the others may be peers in their TLS
+    /// handshake. If all come from members' addresses, as when everything runs on one machine, or if this node has no
+    /// TLS, it is the oldest of all.
     fn oldest_fresh(&self) -> Option<u64> {
         let mut fresh = self.connections.fresh().iter();
         let is_other = |number: &&u64| self.links.get(**number).is_some_and(|link| !link.is_from_member);
@@ -215,14 +218,15 @@ impl Server {
         let (number, has_descriptors) = (self.links.next_number(), self.links.len() < self.sockets_max);
         match self.gateway.open((number, remote, stream.local_addr().ok()), port, has_descriptors, now) {
             Ok(()) => self.add_stream(stream, remote, port, now),
-            // A new socket has room for this.
+            // One write is enough, because the send buffer of a new socket is empty.
             Err(refusal) => drop(stream.write(refusal)),
         }
-        // It may have displaced another one.
+        // The gateway may have decided to close another client's connection to make space for this one.
         self.carry_out_actions();
     }
 
-    /// Refuses a connection without adding it: one write, for which a new socket has room, and the socket is closed.
+    /// Sends an error to a new connection and closes it, without registering it. One write is enough, because the send
+    /// buffer of a new socket is empty.
     fn refuse_unopened(&mut self, mut stream: TcpStream, remote: SocketAddr, now: Time) {
         self.gateway.monitor().metrics.refused += 1;
         self.gateway.monitor().metrics.error(ErrorCode::TooManyConnections);

@@ -258,7 +258,8 @@ impl Server {
         Ok(number)
     }
 
-    /// The place of the frame that was just taken from a connection with a peer, or queued on it. `last`: its number.
+    /// The position, within its connection, of the frame that was just received from a peer or queued for it. `last`
+    /// returns that frame's number.
     pub(super) fn place_of(&self, number: u64, last: fn(&PeerSide) -> u64) -> Option<Place> {
         let side = self.links.get(number)?.peer_side.as_ref()?;
         let dialled_by = match side.state.role() {

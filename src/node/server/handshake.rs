@@ -184,7 +184,8 @@ fn look_at_dial(stream: &mio::net::TcpStream) -> io::Result<bool> {
         Err(error) if error.kind() == ErrorKind::NotConnected => return Ok(false),
         Err(error) => return Err(error),
     };
-    // The system may give a dial to an unused port of this machine that very port, and connect it to itself.
+    // When dialling an unused local port, the kernel may pick that same port as the source, which connects the socket
+    // to itself.
     if stream.local_addr()? == remote {
         return Err(ErrorKind::ConnectionRefused.into());
     }
@@ -208,7 +209,7 @@ mod tests {
     fn a_dial_that_connects_to_itself_counts_as_refused() {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
-        // As when the system gives a dial the very port that it dials.
+        // Connect the socket to itself, as happens when the kernel picks the dialled port as the source port.
         socket.connect(&socket.local_addr().unwrap()).unwrap();
         socket.set_nonblocking(true).unwrap();
         let stream = mio::net::TcpStream::from_std(socket.into());

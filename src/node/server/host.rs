@@ -57,7 +57,7 @@ impl Server {
                 }
                 Action::Close(id) => self.forget(id),
                 Action::Send(id, request_id, frame) => {
-                    // Agreement is more important than the reply to a question.
+                    // On a backed-up connection, consensus messages matter more than the reply to a debug query.
                     let is_behind =
                         self.links.get(id).is_some_and(|link| link.unsent_bytes() > DEBUG_REPLY_BEHIND_MAX_BYTES);
                     if !(is_behind && matches!(*frame, Frame::DebugReply { .. })) {

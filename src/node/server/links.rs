@@ -32,7 +32,7 @@ impl Server {
     pub(super) fn push(&mut self, number: u64, push: impl FnOnce(&mut Output)) {
         let Some(link) = self.links.get_mut(number) else { return };
         let Some(side) = &mut link.peer_side else { return };
-        // With other output queued it is dirty already, or its socket reports when it accepts more.
+        // If output is already queued, the link is either in `dirty`, or waits for its socket to become writable.
         if side.buffers.output.is_empty() {
             self.dirty.note(number);
         }
@@ -155,7 +155,7 @@ impl Server {
         self.connections.peers().get(&peer)?.incoming
     }
 
-    /// A dial has failed. `report` tells the connection protocol.
+    /// Handles a failed dial. `report` passes the failure to the connection protocol.
     fn end_dial(
         &mut self,
         peer: NodeId,

@@ -81,7 +81,7 @@ pub struct Server {
     /// The time that the clock last showed. It is read when a part of the turn begins, and after the poll; everything
     /// in between happens at this time.
     clock: Time,
-    /// When the last poll ended, plus the time that the loop has waited for syncs since.
+    /// The start of the turn's busy time: the end of the last poll, moved forward by the time spent in syncs since.
     awake_since: Option<Time>,
     syncer: Syncer,
     /// `None`: the system does not report the memory of a process.
@@ -267,7 +267,7 @@ impl Server {
         Time(u64::try_from((self.elapsed)(&self.origin).as_nanos()).unwrap_or(u64::MAX))
     }
 
-    /// Measures how long the loop was busy since the last poll. A sync waits for the disk.
+    /// Records how long the loop was busy since the last poll, not counting the time that it waited for syncs.
     fn measure_turn(&mut self) {
         if let Some(since) = self.awake_since {
             let took = self.time().since(since);
@@ -368,7 +368,7 @@ impl Server {
             let events = std::mem::replace(&mut self.events, Events::with_capacity(0));
             events.iter().for_each(|event| self.note(&Ready::of(event), now));
             let is_full = events.iter().count() == EVENTS_PER_POLL;
-            self.events = events; // with its memory
+            self.events = events; // put it back, so that its allocation is reused
             if !is_full {
                 break;
             }
@@ -482,7 +482,7 @@ impl Server {
                 None => self.on_protocol_deadline(number, machine, now),
             },
             Overdue::Frame => self.refuse_link(number, ErrorCode::TooSlow, "a frame not finished in time", None, now),
-            // If the peer continues to read, it finds the reason at the end.
+            // The error goes after the queued output, so the peer sees it if it ever resumes reading.
             Overdue::Output => self.refuse_link(number, ErrorCode::SlowReader, "did not read its frames", None, now),
             Overdue::Handshake => self.close(number, "", now),
         }

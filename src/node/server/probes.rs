@@ -1,4 +1,5 @@
-//! Begins the surveys of a node with `--join`: resolves its addresses, and dials each result.
+//! Begins *surveys*, by which a node with `--join` looks for its cluster: it resolves those addresses, and dials each
+//! result.
 
 use super::Server;
 use crate::address::Address;

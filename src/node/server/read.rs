@@ -48,8 +48,9 @@ impl Server {
                 self.ready.note(number);
                 break;
             };
-            // A queued request keeps its input buffer alive. So a long frame gets a buffer of its own size: its length is
-            // learned early, and the read stops at its end, where the buffer would double.
+            // A queued request keeps its whole input buffer alive, so a long frame should get a buffer of exactly its
+            // size. The first read is therefore short, to learn the frame's length. Later reads stop at the frame's
+            // end, because reading past it would double the buffer.
             let bytes = match buffers.missing() {
                 0 if is_peer => left.min(READ_CHUNK_BYTES),
                 0 => left,
@@ -79,7 +80,7 @@ impl Server {
             let (role, buffers) = (side.state.role(), &mut side.buffers);
             if role == Role::Fresh && first_line::is_no_frame(&buffers.input) {
                 let Some(foreign) = first_line::foreign_on_binary_port(&buffers.input, false) else {
-                    return true; // until the deadline of HELLO
+                    return true; // wait for more bytes, until the deadline for HELLO
                 };
                 self.refuse_foreign(number, foreign, now);
                 continue;
@@ -194,7 +195,7 @@ impl Server {
             place: self.place_of(number, |side| side.frames_in),
             ..FrameSummary::of(&frame, request_id)
         };
-        // The exact time: other frames of this turn have arrived since the poll.
+        // Read the clock again for the event log, because this frame may have arrived after the poll.
         let at = self.time();
         let delivery = self.gateway.faults().on_receive(now, from);
         if delivery == Delivery::Drop {

@@ -160,8 +160,8 @@ impl Server {
         self.shake_hands(number, machine, now)
     }
 
-    /// A connection waits for its handshake, and the time for its HELLO is over. The node would only shift its work to
-    /// the next attempt of the same client, so the connection waits until the client ends it.
+    /// Extends the HELLO deadline of a connection that is still queued for its TLS handshake. Closing it would not
+    /// help, because the client would reconnect and queue again. So it waits until the client gives up.
     pub(super) fn wait_longer(&mut self, number: u64, now: Time) {
         if let Some(state) = self.links.get_mut(number).and_then(Link::state) {
             state.restart(now);
@@ -179,7 +179,7 @@ impl Server {
             return false;
         };
         let began = self.origin.elapsed();
-        let scratch = &mut self.scratch[..SMALL_READ_BYTES]; // what follows the handshake has limits of its own
+        let scratch = &mut self.scratch[..SMALL_READ_BYTES]; // data after the handshake has its own read limits
         let (count, fill) = connection.fill(buffers, now, SMALL_READ_BYTES, scratch);
         self.tls.spent += self.origin.elapsed().saturating_sub(began);
         let is_complete = !connection.is_handshaking();
@@ -212,7 +212,7 @@ impl Server {
         let expiry = link.connection.tls().and_then(|session| session.next_expiry(UNIX_EPOCH));
         self.tls.expiries.extend(expiry.map(|at| (number, at)));
         if let Some(state) = link.state() {
-            state.restart(now); // for its HELLO
+            state.restart(now); // the time for its HELLO starts now
             state.secured(name);
             let hello = self.connections.connected(now, state, machine.identity());
             hello.iter().for_each(|hello| self.push_frame(number, 0, hello));
@@ -270,7 +270,8 @@ impl Server {
         self.dirty.note(number);
     }
 
-    /// Logs why an accepted connection got no TLS. A member dials again and again, and clients may run beside it.
+    /// Logs why TLS failed on an accepted connection. A member redials constantly, so repeats are suppressed. That is
+    /// done per reason, because clients on the member's machine may fail for other reasons.
     fn log_tls_failure(&mut self, remote: SocketAddr, error: &io::Error, now: Time) {
         let kind = match Failure::of(error) {
             Some(Failure::Refused(_)) => "tls_refused",
@@ -289,7 +290,7 @@ impl Server {
     /// sides does not want this connection. Otherwise the peer may just be restarting, and TLS gets a second chance.
     pub(super) fn note_tls_failure(&mut self, peer: NodeId, why: &str, is_refused: bool, now: Time) {
         if peer == ANYONE {
-            // The survey has the reason.
+            // This dial was a probe. The survey reports the reason, so it is not logged here.
             return self.tls.plain_next.extend((self.tls.security == Security::Allow).then_some(peer));
         }
         let is_first = self.tls.failures.insert(peer, why.to_string()).is_none();
@@ -297,7 +298,8 @@ impl Server {
         let address = self.addresses.get(&peer).and_then(PeerAddresses::dialled).unwrap_or_default();
         if falls_back {
             self.tls.plain_next.insert(peer);
-            // Otherwise the dials without TLS could always go to an address that is out of date.
+            // Retry the same address without TLS. Otherwise the dials with and without TLS could alternate between
+            // addresses, so that those without always go to an outdated one.
             self.addresses.get_mut(&peer).into_iter().for_each(PeerAddresses::excuse);
         }
         if self.gateway.monitor().log_limiter.allow_repeat("tls", peer, now) {
@@ -341,8 +343,8 @@ impl Server {
         }
     }
 
-    /// Checks the certificate of a connection against the present credentials and date. Links with peers that do without
-    /// TLS are dialled again: perhaps the new files are what it needs.
+    /// Checks the certificate of a connection against the current credentials and date. A link to a peer without TLS is
+    /// closed and dialled again, because TLS may work with the new files.
     fn check_again(&mut self, number: u64, now: Time, date: SystemTime) {
         let has_expired = self.tls.expiries.remove(&number).is_some_and(|at| at <= date);
         let link = self.links.get(number);

@@ -1,4 +1,4 @@
-//! The sums of the kept replies in one table of sessions or clients: of all records, and of each user's.
+//! The total size of the cached replies in one table of sessions or clients, overall and for each user.
 //!
 //! A record, with all its replies, belongs to the author of the last write that it has admitted.
 //!
@@ -11,7 +11,7 @@ use synod_proto::kv::UserNumber;
 /// What one user holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Held {
-    /// Of kept replies.
+    /// The total size of the user's cached replies.
     pub(crate) bytes: u64,
     pub(crate) records: u64,
 }

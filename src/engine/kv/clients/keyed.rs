@@ -1,6 +1,7 @@
-//! Writes under an idempotency key, whose repeats may come from different nodes and name different times.
+//! Writes under an idempotency key, whose retries may come through different nodes and carry different deadlines.
 //!
-//! Such a write has a client record of its own. The id stands for the user and the key, and the number for the request.
+//! Such a write has a client record of its own. Its client id is derived from the user and the key, and its write
+//! number from the request.
 //! * `keyed-write-runs-once`: For [`KEY_KEPT_MS`] after a keyed write has run, a write with its id and number gets its
 //!   reply, and any other write with its id is refused.
 //!
@@ -14,7 +15,7 @@ use synod_paxos::ids::{LogTime, Slot};
 use synod_paxos::rules::Rules;
 use synod_proto::kv::command::{Command, Refusal, Writer};
 
-/// A key is remembered for this many milliseconds of log time, and then for the grace of every record.
+/// An idempotency key is remembered for this many milliseconds of log time, plus [`GRACE_MS`] like every record.
 const KEY_KEPT_MS: u64 = 60_000;
 /// Marks the reply of a keyed write. No other write has this time.
 const KEYED: Mark = Mark::ValidUntil(LogTime(0));
@@ -26,7 +27,8 @@ impl Client {
 }
 
 impl ClientRecords {
-    /// Whether `command` is a keyed write that can never run, because its key is used and outlasts its time limit.
+    /// Whether `command` is a keyed write that can never run, because an earlier write has used its idempotency key,
+    /// and that write's record will not expire before the deadline of `command`.
     pub(crate) fn is_key_used<B>(&self, command: &Command<B>) -> bool {
         let Writer::Client { id, valid_until } = command.writer else {
             return false;

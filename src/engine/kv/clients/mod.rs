@@ -5,13 +5,14 @@
 //! * `records`: the table that both of them use. `replies`: the write numbers and kept replies of one client.
 //! * `users`: the numbers of the users who have written. `holdings`: how many bytes of replies each of them holds.
 //!
-//! From version 2 on, each write names the log time until which it may run, the same in all of its copies. So a record of
-//! the client is needed only until then, and a client that comes once leaves nothing for long. Invariants:
+//! From version 2 on, each write carries a deadline in log time, which is the same in all of its retries. The client's
+//! record is needed only until then, so the record of a client that has left soon expires. Invariants:
 //! * `run-writes-once`: A number runs at most once. A repeat gets the kept reply.
-//! * `one-deadline-per-number`: A number that comes with another time is refused. *Else* a late copy of it could run
-//!   after the record of the first one was dropped.
-//! * `keep-client-records`: A record stays until `GRACE_MS` after the latest time of all its writes. Only during this
-//!   grace "too late" is answered: then a record still shows whether the write ran. Later nobody can say.
+//! * `one-deadline-per-number`: A number that comes again with a different deadline is refused. *Else* a late copy of
+//!   it could run after the record of the first one was dropped.
+//! * `keep-client-records`: A record stays until `GRACE_MS` after the latest deadline of its writes. A late write is
+//!   answered "too late" only during this grace period, while the record still shows whether it ran. After that, its
+//!   outcome is unknown.
 //!
 //! All limits are constants of the state machine, so that replicas do not differ.
 
@@ -39,9 +40,10 @@ use synod_paxos::rules::Rules;
 use synod_proto::kv::UserNumber;
 use synod_proto::kv::command::{Command, Done, Op, Refusal, Writer};
 
-/// Most clients at once. Further ones are refused until records expire: nobody is evicted.
+/// Maximum number of client records. Further clients are refused until records expire; no record is evicted.
 pub const CLIENTS_MAX: usize = 262_144;
-/// The same for a write under an idempotency key. Each takes a record for long, so they leave half of the table to others.
+/// Writes under an idempotency key are refused once the table has this many records. Each of them occupies a record for
+/// a long time, so half of the table is reserved for other clients.
 pub(crate) const KEYED_CLIENTS_MAX: usize = CLIENTS_MAX / 2;
 /// Most bytes of all kept replies. Beyond it, writes are refused.
 pub const REPLIES_BYTES_MAX: u64 = 256 << 20;
@@ -281,7 +283,7 @@ fn move_group(by_end: &mut BTreeSet<(u64, u128)>, id: u128, from: LogTime, to: L
     }
 }
 
-/// Why a write that is not known does not run at `now`, if its time has passed.
+/// The refusal for a write that has no cached reply, if its deadline `until` has passed at `now`.
 fn late(now: LogTime, until: LogTime) -> Option<Refusal> {
     if now <= until {
         None
@@ -293,7 +295,8 @@ fn late(now: LogTime, until: LogTime) -> Option<Refusal> {
 }
 
 impl Client {
-    /// The reply or the refusal of a write that does not run now. `refusal`: that of a write which is not known.
+    /// The cached reply or the refusal for a write that must not run; `None`: it may run. `refusal` applies only if the
+    /// write's number is new to this client.
     fn settled(
         &self,
         number: u64,

@@ -15,7 +15,8 @@ use synod_paxos::ids::Slot;
 use synod_proto::kv::UserNumber;
 use synod_proto::kv::command::Done;
 
-/// Tables up to this size are not prefetched. Larger ones leave the cache between entries if processes share the core.
+/// Tables up to this size are not prefetched. Larger ones are evicted from the CPU cache between two entries if other
+/// processes share the core.
 const CACHED_RECORDS: usize = 8;
 /// Shards of the hash table: few, so that their headers stay in the cache.
 const SHARDS: usize = 16;
@@ -31,13 +32,13 @@ pub(in crate::kv) trait Record: Clone {
     /// As [`Record::replies`], mutable.
     fn replies_mut(&mut self) -> &mut Replies;
 
-    /// Everything else, as an item of a snapshot.
+    /// The record without its replies and owner, as an item of a snapshot.
     fn head(&self, id: u128) -> ItemRef<'static>;
 
-    /// The part of everything else in the digest of the content.
+    /// What [`Record::head`] contributes to the content digest.
     fn head_digest(&self, id: u128) -> u64;
 
-    /// The whole part in the digest of the content.
+    /// What the whole record contributes to the content digest.
     fn digest(&self, id: u128) -> u64 {
         self.head_digest(id).wrapping_add(self.replies().digest(id))
     }
@@ -52,12 +53,12 @@ pub(in crate::kv) struct Records<R> {
     cut: Option<Cut<R>>,
 }
 
-/// A snapshot of the table that is being read. Records up to `passed` were read or are being read. `kept` has the old
-/// versions of later records that have changed since. They share the bytes of replies, and are at most the whole old
-/// table.
+/// The progress of a snapshot of the table. Records with ids up to `passed` were read or are being read. If a record
+/// with a higher id changes, its old version is saved in `kept`. These copies share the bytes of their replies with the
+/// table, and are at most as large as the table was when the snapshot began.
 #[derive(Clone, Debug)]
 struct Cut<R> {
-    /// The last slot applied at the beginning. A record that a later command changed has changed since.
+    /// The last slot that was applied when the snapshot began. A record whose `changed_in` is higher has changed since.
     slot: Slot,
     passed: Option<u128>,
     kept: BTreeMap<u128, R>,
@@ -257,7 +258,8 @@ impl<R: Record> Cut<R> {
     /// The next record as it was at the beginning.
     fn next(&mut self, living: &OrderedMap<u128, R, SHARDS>) -> Option<(u128, R)> {
         let from = self.passed.map_or(Bound::Unbounded, Bound::Excluded);
-        // Changed records are in `kept`. So the search ends there, and skips only newer records.
+        // The next record is the first one in `kept`, unless an unchanged record precedes it. So the search ends there,
+        // and has to skip only records that were created after the snapshot began.
         let upto = self.kept.first_key_value();
         let upto = upto.map_or(Bound::Unbounded, |(kept, _)| Bound::Excluded(*kept));
         let mut unchanged = living.range((from.as_ref(), upto.as_ref()));

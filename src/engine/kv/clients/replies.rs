@@ -33,10 +33,10 @@ struct Limits {
     lowest_reserve: usize,
 }
 
-/// The largest reply has one value.
+/// The reserve fits the largest reply of a session, which carries one value.
 const SESSION_LIMITS: Limits =
     Limits { kept_bytes: KEPT_BYTES_MAX, lowest_reserve: SMALL_VALUE_BYTES_MAX + REPLY_OVERHEAD_BYTES };
-/// The largest reply is that of a transaction.
+/// The size of the largest reply to a client, which is that of a transaction.
 pub(crate) const CLIENT_REPLY_BYTES_MAX: usize =
     REPLY_OVERHEAD_BYTES + ACTIONS_MAX * ACTION_OVERHEAD_BYTES + ANSWER_BYTES_MAX;
 const CLIENT_LIMITS: Limits = Limits { kept_bytes: 2 * CLIENT_REPLY_BYTES_MAX, lowest_reserve: CLIENT_REPLY_BYTES_MAX };
@@ -51,7 +51,7 @@ pub(in crate::kv) struct Replies {
     /// Kept replies, ascending by number.
     kept: VecDeque<Kept>,
     bytes: usize,
-    /// The user in whose share they count.
+    /// The user whose share of the reply cache these replies count towards.
     owner: UserNumber,
 }
 
@@ -68,8 +68,9 @@ pub(in crate::kv) struct Kept {
 /// Distinguishes a repeat of a write from another write with the same number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::kv) enum Mark {
-    /// Version 1: a checksum of the operation. `None`: the reply came with a snapshot, which does not contain it. So it
-    /// may decide only the reply to a client, and never the effect of an entry.
+    /// Version 1: a checksum of the operation. `None`: the reply was loaded from a snapshot, which has no checksums.
+    /// Nodes can therefore differ here, so the checksum may decide the reply to a client, but never the effect of an
+    /// entry.
     Fingerprint(Option<NonZeroU32>),
     /// Version 2: the time that all copies of a write have in common.
     ValidUntil(LogTime),
@@ -95,7 +96,7 @@ impl Replies {
         self.owner
     }
 
-    /// Only `records::change_owner` keeps the sums and the digest right.
+    /// Call this only through `records::change_owner`, which also updates the totals and the digest.
     pub(in crate::kv) fn set_owner(&mut self, owner: UserNumber) {
         self.owner = owner;
     }
@@ -224,7 +225,7 @@ impl Replies {
 }
 
 impl Kept {
-    /// Reads the memory that dropping it will need. The result has no meaning.
+    /// Loads into the CPU cache the memory that is accessed when this reply is dropped. The result has no meaning.
     pub(in crate::kv) fn touch(&self) -> u64 {
         let reply = match &self.done.answer {
             Answer::Program(reply) => reply.first().copied(),
@@ -249,8 +250,8 @@ impl Mark {
     }
 }
 
-/// A copy of a program's reply that is about to be cloned. A short one takes a single allocation, where `Bytes` would
-/// make a second one for its reference count.
+/// Copies a program's reply into a `Bytes` that will be cloned. A short reply takes a single allocation, whereas
+/// `Bytes::copy_from_slice` would need a second one for the reference count at the first clone.
 pub(in crate::kv) fn shared_copy(reply: &[u8]) -> Bytes {
     let mut short = [0; 32];
     let Some(part) = short.get_mut(..reply.len()) else {
@@ -294,8 +295,8 @@ pub(super) fn fingerprint<B: AsRef<[u8]>>(op: &Op<B>) -> NonZeroU32 {
     NonZeroU32::new(hasher.finalize()).unwrap_or(NonZeroU32::MIN)
 }
 
-/// The size of a reply in [`Limits::kept_bytes`]. Only a large value shares its bytes with the map, and only until the
-/// key changes.
+/// The size that a reply counts towards [`Limits::kept_bytes`]. Values count in full, because only a large value shares
+/// its bytes with the map, and only until its key changes.
 pub(in crate::kv) fn reply_bytes(done: &Done) -> usize {
     let value_bytes = |carried: Option<&Versioned>| carried.map_or(0, |carried| carried.value.len());
     let answer_bytes = |answer: &ActionAnswer| {

@@ -50,7 +50,8 @@ pub(in crate::kv) struct Session {
 #[derive(Clone, Debug, Default)]
 pub struct Sessions {
     records: Records<Session>,
-    /// Sessions by one of their commands (`session-indexed-once`), with the log time there.
+    /// Sessions by the log position of their last command or an earlier one (`session-indexed-once`), with the log time
+    /// of that command.
     by_age: BTreeMap<Position, (LogTime, u128)>,
     holdings: Holdings,
 }
@@ -222,7 +223,8 @@ impl Sessions {
     /// Removes one session that has been idle for too long at log time `now`, if there is one.
     pub(crate) fn pop_idle(&mut self, now: LogTime) -> Option<SessionRef> {
         let is_idle = |since: LogTime| now.0.saturating_sub(since.0) >= IDLE_EXPIRY_MS;
-        // No session has a last command before the first one in the index.
+        // The index gives a lower bound for the time of every session's last command. If even that is recent, no
+        // session is idle.
         let (_, (earliest, _)) = self.by_age.first_key_value()?;
         if !is_idle(*earliest) {
             return None;
@@ -236,8 +238,8 @@ impl Sessions {
         Some(self.remove(id))
     }
 
-    /// The session whose last command is earliest in the log, and the log time there. Moves sessions in the index that
-    /// were used since their last move.
+    /// The session whose last command is earliest in the log, and the log time there. On the way, it moves outdated
+    /// index entries to their session's last command.
     fn oldest(&mut self) -> Option<(u128, LogTime)> {
         loop {
             let (&at, &(_, id)) = self.by_age.first_key_value()?;

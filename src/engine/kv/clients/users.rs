@@ -42,7 +42,8 @@ impl Users {
         (mark.unix_ms() > 0).then(|| Provenance::new(mark.unix_ms(), self.name(mark.user()), mark.cause()))
     }
 
-    /// The shortest way to name this user. A name that no entry could hold counts as nobody (`entries-decode`).
+    /// How an entry identifies this user: by number if the user has one, otherwise by name. The write is anonymous if
+    /// the table is full, or if the name is empty or too long for an entry (`entries-decode`).
     pub(crate) fn author(&self, name: &str) -> Author {
         match self.numbers.get(name) {
             Some(number) => Author::Number(*number),
@@ -51,7 +52,7 @@ impl Users {
         }
     }
 
-    /// The same for an author that was named when the table may have been shorter.
+    /// Replaces an author's name by its number, if the user has got one since [`Users::author`] was called.
     pub(crate) fn shortened(&self, author: &Author) -> Author {
         match author {
             Author::Name(name) => self.author(name),

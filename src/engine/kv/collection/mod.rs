@@ -54,7 +54,7 @@ impl Collection {
         &self.elements
     }
 
-    /// For the overlay, which has no use for the sum.
+    /// Changes the elements without updating `sum`. Only the overlay may do so, because it never computes a digest.
     pub(super) fn elements_mut(&mut self) -> &mut Tree {
         &mut self.elements
     }

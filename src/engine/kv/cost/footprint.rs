@@ -33,7 +33,8 @@ impl Footprint {
         self.bytes += KEY_BYTES;
     }
 
-    /// Adds `effect`. `string_bytes`: what it copies or fills of a string that it does not contain.
+    /// Adds `effect`. `string_bytes` is how much of a string the effect copies or pads, apart from the bytes that it
+    /// carries itself.
     pub(in crate::kv) fn add(&mut self, effect: Effect<'_>, string_bytes: u64) {
         match effect {
             Effect::Write { .. } | Effect::Copy { .. } | Effect::SetDeadline { .. } => self.bytes += string_bytes,

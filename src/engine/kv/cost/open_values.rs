@@ -8,7 +8,7 @@ use synod_proto::kv::Effect;
 use synod_proto::kv::command::{Op, SMALL_VALUE_BYTES_MAX, VALUE_BYTES_MAX};
 use synod_proto::kv::txn::{Action, Description, Operation, Written};
 
-/// Shorter values are not noted by key, which would cost most writes more than the exact bound is worth.
+/// Shorter values are not tracked per key. That would slow most writes, and tighten the bound only a little.
 const NOTED_BYTES_MIN: usize = 64;
 /// Maximum keys of one group. They take about 8 MiB.
 const KEYS_MAX: usize = 128 << 10;
@@ -20,7 +20,7 @@ pub(super) const NUMBER_BYTES_MAX: usize = 40;
 pub(crate) struct OpenValues {
     /// By the hash of the key. Keys with one hash share their lengths, which only raises these bounds.
     by_key: BTreeMap<u64, OpenLength>,
-    /// For all other keys: what the writes may do whose keys found no space.
+    /// The bound for keys that are not in `by_key`. It covers the writes that came after that map was full.
     of_any: OpenLength,
     /// The longest value below [`NOTED_BYTES_MIN`]. Any key may get it.
     short_bytes: usize,

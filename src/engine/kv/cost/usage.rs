@@ -46,8 +46,8 @@ impl State {
         leases.id_bytes() + LEASE_OVERHEAD_BYTES * leases.len() as u64 + attachments
     }
 
-    /// The largest reply that is kept for `op`, in bytes. A value that it repeats counts with the length that it may have
-    /// after the `open` writes of its key, and what `op` adds to it.
+    /// An upper bound for the cached reply of `op`, in bytes. If the reply contains a value, that counts with the
+    /// greatest length that the unapplied writes of its key (`open`) and `op` itself can give it.
     pub(crate) fn reply_bytes_max(&self, op: &Op, open: impl Fn(&[u8]) -> OpenLength) -> u64 {
         let value_bytes = |key: &[u8]| open(key).bytes_max(self.value_bytes(key));
         let carried = match op {

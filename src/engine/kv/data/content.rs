@@ -1,7 +1,8 @@
-//! The digest of the state's content, whatever its history.
+//! The *content digest*: a digest of the state that does not depend on the history that led to it.
 //!
-//! It is a sum of one number for each key, session and kept reply ([`of_key`], [`of_session`], [`of_reply`]). Every change
-//! updates it, and it does not depend on the order of reading. So a snapshot can be checked against it.
+//! It is a sum of one number for each key, session and cached reply ([`of_key`], [`of_session`], [`of_reply`]), which
+//! is called that item's *part*. Every change updates the sum, and the order of the items does not matter. So a
+//! snapshot can be checked against it.
 
 use super::expiry::Expiry;
 use super::item::{ClientHead, CollectionHead, ItemRef, LeaseHead, SessionHead, Summary};
@@ -27,7 +28,8 @@ pub(in crate::kv) fn of_key(key: &[u8], found: ValueRef<'_>, expiry: Option<Expi
     digest.value()
 }
 
-/// The part of the time of the last change; 0 without one, as before changes had times.
+/// The part that the time of the last change contributes. It is 0 if there is no such time, so that states of older
+/// protocol versions keep their digests.
 pub(in crate::kv) fn of_last_change(unix_ms: u64) -> u64 {
     unix_ms.wrapping_mul(MULTIPLIER)
 }
@@ -41,7 +43,8 @@ pub(super) fn of_collection(key: &[u8], head: &CollectionHead, mark: Mark, sum: 
         digest.word(word);
     }
     add_mark(&mut digest, mark);
-    // An odd factor ties the elements to this key, and still lets a reader add them one by one.
+    // Multiplying by the key's digest ties the elements to this key, and still lets a snapshot's reader add them one by
+    // one. The factor is odd, so that it loses no bits.
     (digest.value() | 1).wrapping_mul(sum.wrapping_add(1))
 }
 
@@ -60,7 +63,7 @@ pub(in crate::kv) fn of_lease(id: &[u8], head: &LeaseHead) -> u64 {
 pub(in crate::kv) struct DataParts {
     /// The part of the last collection without its elements.
     factor: u64,
-    /// That of the next keys.
+    /// The mark of the keys that follow.
     mark: Mark,
 }
 

@@ -5,7 +5,7 @@ use synod_paxos::ids::LogTime;
 /// Bits for the number of an action within its transaction.
 const INDEX_BITS: u32 = 11;
 
-/// In place of such a number, in the expiry of a key that has a lease.
+/// The action number that marks the expiry of a key with a lease. No real action has it.
 const LEASED: u64 = (1 << INDEX_BITS) - 1;
 
 const _: () = assert!((synod_proto::kv::txn::ACTIONS_MAX as u64) < LEASED);
@@ -14,7 +14,7 @@ const _: () = assert!((synod_proto::kv::txn::ACTIONS_MAX as u64) < LEASED);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LeaseNumber(pub u64);
 
-/// How long a key lasts that expires.
+/// How long an expiring key lives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lifetime {
     /// Until this log time.
@@ -56,7 +56,8 @@ impl Lifetime {
 pub struct Expiry(u64);
 
 impl Expiry {
-    /// At `time`, set by the action with this number. Times beyond 140,000 years are that far.
+    /// An expiry at `time`, set by the action with this index. Times too large to encode, over 140,000 years, are
+    /// clamped.
     pub fn new(time: LogTime, index: usize) -> Expiry {
         let latest = u64::MAX >> INDEX_BITS;
         Expiry(time.0.min(latest) << INDEX_BITS | index as u64)

@@ -13,7 +13,8 @@ pub struct Found<'a> {
     /// When it expires; `None`: never. In a read-only program, this may be slightly before
     /// [`View::now`](crate::program::View::now).
     pub deadline: Option<LogTime>,
-    /// The lease whose deadline that is. Effects keep it only with `Deadline::Keep`, or by leaving the deadline alone.
+    /// The lease that `deadline` comes from, if any. The key stays attached to it only if effects use `Deadline::Keep`,
+    /// or do not set a deadline.
     pub lease: Option<LeaseNumber>,
 }
 

@@ -16,7 +16,7 @@ const UNIX_MS_MAX: u64 = u64::MAX >> TIME_SHIFT;
 pub struct Mark(u64);
 
 impl Mark {
-    /// That of a change before version 5 of the protocol.
+    /// The mark of a change made before version 5 of the protocol.
     pub(crate) const NONE: Mark = Mark(0);
 
     /// [`Mark::NONE`] if the time is 0.

@@ -2,8 +2,8 @@
 //! that a write must know about the old value.
 //!
 //! With a million small values, the overhead counts: [`Bytes`] takes four words for each value, and three more in an
-//! allocation of its own once it was shared. Most writes change a key that was not used for long, so each place that
-//! must be read first costs a wait for memory. Invariants:
+//! allocation of its own once it was shared. Most writes change a key that has not been used for a long time, so each
+//! pointer that they must follow costs a cache miss. Invariants:
 //! * The bytes have an allocation of their own. A slice of a batch or file would keep all of it in memory as long as
 //!   the key exists.
 //! * Replacing a small value by one of the same length reads nothing of the old bytes, if neither expires.
@@ -23,8 +23,8 @@ use synod_proto::kv::history::KeyState;
 
 /// Longest value that a read copies. The frame of the answer copies it again, and sharing it would cost as much.
 const SMALL_BYTES_MAX: usize = 1024;
-/// Bytes of each number before a small value: its version, and its expiry if it has one. An allocation of 256 bytes
-/// takes no more memory with the version.
+/// The size of each number that precedes a small value: its version, and its expiry if it has one. Because the
+/// allocator rounds sizes up, the version adds no memory to a value of 256 bytes.
 const WORD_BYTES: usize = size_of::<u64>();
 /// The bit of `created` that says that the key expires. Revisions are far below it.
 const EXPIRES: u64 = 1 << 63;
@@ -46,7 +46,7 @@ const _: () = assert!(size_of::<Stored>() == 40, "a word more is a word for each
 enum Block {
     /// The version, the expiry if the key has one, and the value.
     Small(Box<[u8]>),
-    /// The pointer takes one word, and the other variant two, so the tag needs no space.
+    /// This variant takes one word and `Small` takes two, so the enum needs no extra space for its tag.
     Large(Box<Large>),
 }
 
@@ -58,7 +58,7 @@ struct Large {
     /// Empty in a collection.
     value: Bytes,
     collection: Option<Collection>,
-    /// That of the collection. It stays while the collection is taken out.
+    /// The kind of the collection. It stays set while the collection is taken out.
     kind: Option<u8>,
 }
 
@@ -243,12 +243,12 @@ impl Stored {
         self.digest
     }
 
-    /// That of the key's last change.
+    /// The mark of the key's last change.
     pub(in crate::kv) fn mark(&self) -> Mark {
         self.mark
     }
 
-    /// The digest must cover the mark.
+    /// The caller must have included `mark` in this value's digest.
     pub(in crate::kv) fn set_mark(&mut self, mark: Mark) {
         self.mark = mark;
     }
@@ -272,7 +272,8 @@ impl Stored {
         self.value().len() > SMALL_VALUE_BYTES_MAX
     }
 
-    /// The value for a reply that is kept: a note if it is large. The text of the note is part of the replicated state.
+    /// The value for a cached reply. A large value is replaced by a short note, whose text is part of the replicated
+    /// state.
     pub(in crate::kv) fn to_kept(&self) -> Versioned {
         let mut kept = self.to_versioned();
         if self.is_large() {

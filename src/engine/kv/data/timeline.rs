@@ -3,8 +3,10 @@
 //!   an earlier leader created takes effect after the barrier of a later one.
 //! * `restore-raises-revision`: The first stamped entry of a restored cluster raises the revision above all that earlier
 //!   clusters with the same data have reached.
-//! * `effects-need-their-base`: The effects of a program apply only if its base is at least the floor. The floor rises to
-//!   the last slot after which everything is as the leader of the newest entry expected.
+//! * `effects-need-their-base`: A program's *base* is the last slot that its leader had applied when it ran. Its
+//!   effects apply only if the base is at least the *floor*. The floor rises whenever an entry may have turned out
+//!   differently than the leader of the newest entry expected, so that programs that ran on a wrong prediction are
+//!   rejected.
 //!
 //! Not here: how a leader stamps entries and counts downtime (`machine::log_time`).
 
@@ -27,11 +29,11 @@ pub struct Timeline {
     pub ballot: Ballot,
     /// The latest possible Unix time of the last stamped entry, in milliseconds; 0: none is known.
     pub unix_ms: u64,
-    /// The last expiry of a lease, or that a conditional write has set. Until then a lock may be held.
+    /// The latest deadline of any lease, or of any key that a conditional write has set. Until then a lock may be held.
     pub guarded_until: LogTime,
     /// The state comes from a backup, and its revision is not raised yet.
     pub is_restored: bool,
-    /// The lowest base whose effects apply.
+    /// Effects apply only if their base is at least this slot (`effects-need-their-base`).
     pub floor: Slot,
 }
 
@@ -43,7 +45,7 @@ impl Timeline {
         Timeline { guarded_until: self.guarded_until, is_restored: true, ..Timeline::default() }
     }
 
-    /// `void-older-ballots`.
+    /// Whether an entry with this stamp is void (`void-older-ballots`).
     pub(in crate::kv) fn voids(&self, stamp: Stamp) -> bool {
         stamp.ballot < self.ballot
     }
@@ -62,12 +64,13 @@ impl Timeline {
         std::mem::take(&mut self.is_restored)
     }
 
-    /// A lease has this expiry, or a conditional write has set it.
+    /// Notes the deadline of a lease, or one that a conditional write has set, because a lock may be held until then.
     pub(in crate::kv) fn guard(&mut self, expiry: LogTime) {
         self.guarded_until = self.guarded_until.max(expiry);
     }
 
-    /// Version 3 begins. The state does not show which of its keys are locks.
+    /// Called when version 3 comes into force. The state does not show which existing keys are locks, so all keys with
+    /// a TTL count as locks, for at most [`UPGRADE_GUARD_MS`].
     pub(in crate::kv) fn begin(&mut self, now: LogTime, last_expiry: Option<LogTime>) {
         let latest = LogTime(now.0.saturating_add(UPGRADE_GUARD_MS));
         self.guard(last_expiry.unwrap_or_default().min(latest));

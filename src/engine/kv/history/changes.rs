@@ -1,7 +1,7 @@
 //! The last changes of a node's map: which key changed at which revision, and to what.
 //!
 //! Readers of many pages use them to bring all pages to one revision, and watches to report each change. They are not
-//! part of the replicated state: a node that starts, or installs a snapshot, begins anew.
+//! part of the replicated state: a node that starts, or installs a snapshot, begins with none.
 //!
 //! Invariants:
 //! * `changes-without-gaps`: Every change after `complete_after` is here, in the order of the revisions. All changes of
@@ -18,8 +18,8 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 use synod_paxos::time::Time;
 
-/// Beyond its own size, one entry adds copied values of at most this many times the bound to the [`Headroom`]. Each short
-/// append copies a whole value.
+/// Limits how far one entry can raise the [`Headroom`]: values that it rebuilds count up to the entry's own size plus
+/// this multiple of the bound. Without a limit it could grow hugely, because each short append copies a whole value.
 const COPIED_PER_BOUND: usize = 2;
 
 /// One change of a key.
@@ -207,7 +207,8 @@ impl Changes {
         }
     }
 
-    /// The value as a part of the present entry, or a copy if it is none, such as a sum.
+    /// Returns `value` as a slice of the current entry. If the entry does not contain it, as with the result of an
+    /// addition, returns a copy.
     fn keep(&mut self, value: &[u8]) -> Bytes {
         if value.is_empty() {
             return Bytes::new();
@@ -267,12 +268,13 @@ impl Changes {
     }
 }
 
-/// The bound does not count the empty places of a list, so a long one may have only a few. A short one doubles.
+/// How much spare capacity `list` may have. The bound does not count that memory, so a long list gets only a small
+/// fraction, while a short one may double.
 fn spare_places<T>(list: &VecDeque<T>) -> usize {
     (list.len() / 8).max(list.len().min(4096)) + 64
 }
 
-/// A full list would double by itself.
+/// Pushes `item`. A full list grows by [`spare_places`], instead of doubling as it would by default.
 fn push_tightly<T>(list: &mut VecDeque<T>, item: T) {
     if list.len() == list.capacity() {
         list.reserve_exact(spare_places(list));
@@ -341,7 +343,8 @@ mod tests {
         assert!((3 << 20..=4 << 20).contains(&changes.bytes), "{} bytes", changes.bytes);
     }
 
-    /// Each entry has one large part that no change needs, since it counts all the same.
+    /// Each entry is large, but its changes use only a few bytes of it. The whole entry must still count towards the
+    /// bound.
     #[test]
     fn values_share_their_entry_and_keep_all_of_it() {
         let mut changes = Changes::default();

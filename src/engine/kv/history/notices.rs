@@ -107,7 +107,8 @@ impl Notices {
         }
     }
 
-    /// Forgets the notices up to a slot, and those that exceed the memory. Only a turn that catches up adds so much.
+    /// Drops the notices up to slot `old`, and then the oldest ones until the rest fit the memory limit. Only a turn
+    /// that catches up with the log adds enough to exceed that limit.
     fn forget(&mut self, old: Slot) {
         let bytes_max = Share::Notices.bytes(self.memory_bytes) + self.headroom.bytes();
         while self.recent.front().is_some_and(|first| first.slot <= old || self.bytes > bytes_max)

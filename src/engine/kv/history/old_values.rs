@@ -1,11 +1,11 @@
 //! The recent changes with what they have replaced. Like `changes`, it is local to a node, and no write depends on it.
 //!
-//! A record is one change of a key, with the state of the key that it ended. Records are ordered by revision and then by
-//! key, and are allocated and dropped in whole chunks.
+//! A record is one change of a key, with the state that the key had before it. Records are ordered by revision and then
+//! by key, and are allocated and dropped in whole chunks.
 //!
-//! `history-lists-what-it-shows`: Every change after the oldest revision that the node can show has a record. No record has
-//! the new value: that is in the map, or in the record of the key's next change. Finding that one would slow every write, so
-//! records get their *link* to it only when a reader asks ([`History::link`]).
+//! `history-lists-what-it-shows`: Every change after the oldest revision that the node can show has a record. No record
+//! has the new value: that is in the map, or in the record of the key's next change. A record's *link* points to that
+//! next record. Setting links would slow every write, so they are set only when a reader asks ([`History::link`]).
 //!
 //! Not here: reading them (`reads::old_read`, `reads::past`).
 
@@ -35,7 +35,7 @@ pub(in crate::kv) struct History {
     complete_after: u64,
     /// The time of the last change up to that revision; 0: it has none.
     complete_unix_ms: u64,
-    /// The position of the first record that its predecessor may have no link to.
+    /// Where [`History::link`] continues: the position of the first record that it has not processed yet.
     unlinked: (u64, Vec<u8>),
 }
 
@@ -91,10 +91,10 @@ struct Head {
     created: u64,
     version: u64,
     old_mark: Mark,
-    /// Of the key in the chunk's text. It fits, because a record begins below [`CHUNK_BYTES`].
+    /// The offset of the key in the chunk's text. It fits 16 bits, because a record begins below [`CHUNK_BYTES`].
     offset: u16,
     key_bytes: u16,
-    /// None for [`Term::Never`]. Otherwise the term's number, and the id of a lease.
+    /// The length of the encoded term: 0 for [`Term::Never`], otherwise its date or serial, plus the id for a lease.
     term_bytes: u16,
     value: Kept,
     kind: EventKind,
@@ -156,7 +156,7 @@ impl<'a> Record<'a> {
 }
 
 impl Chunk {
-    /// Keeps what `head` does not hold of a state that has ended.
+    /// Stores the replaced state `old`: its revisions and mark in `head`, and its term and value in this chunk.
     #[inline]
     fn keep(&mut self, head: &mut Head, old: &Stored, term: Term<'_>) {
         (head.created, head.version, head.old_mark) = (old.created(), old.version(), old.mark());
@@ -301,7 +301,7 @@ impl History {
         (last_ms <= unix_ms).then(|| (last_ms, heads.get(index).map(|head| head.revision)))
     }
 
-    /// Links the predecessors of up to `records_max` further records to them.
+    /// Processes up to `records_max` more records. For each, it sets the link in the previous record of the same key.
     pub(in crate::kv) fn link(&mut self, records_max: usize) {
         let (mut links, mut last) = (Vec::new(), None);
         for record in self.since((self.unlinked.0, &self.unlinked.1)).take(records_max) {

@@ -11,7 +11,8 @@ const KEPT_BYTES: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(in crate::kv) struct Journal {
-    /// The keys that the unit has changed. Their places hold, since no key leaves the overlay while a unit runs.
+    /// The keys that the unit has changed. Their places stay valid, because no key is removed from the overlay while a
+    /// unit runs.
     pub(in crate::kv) keys: Vec<Changed>,
     /// The place of each change, and what it has replaced.
     changes: Vec<(Place, Before)>,

@@ -1,13 +1,15 @@
-//! What a leader expects of its open entries: the keys as their programs left them, and the keys that their native writes
-//! may change.
+//! The changes that a leader expects from its *open* entries, which are proposed but not yet applied. The overlay holds
+//! the keys that their programs have changed, and marks the keys that their native writes may change.
 //!
-//! A program sees the applied state through the overlay, so it can run while earlier entries are open. A key leaves when
-//! the entry of its last change is applied.
+//! A program sees the applied state through the overlay, so it can run while earlier entries are open. A key is removed
+//! from the overlay when the entry of its last change is applied.
 //!
 //! A collection here is the stored one under [layers](crate::kv::collection::tree) of changes. Invariants:
-//! * `layers-rest-on-the-state`: Once the entry that has set a collection is applied, the stored collection is what lies below
-//!   the layers of the open entries. The overlay holds its nodes only while a program runs, so applying copies none.
-//! * `overlay-is-bounded`: A collection has a limited number of layers, since each slows its searches. Copies that leave are freed in steps.
+//! * `layers-rest-on-the-state`: Once the entry that has set a collection is applied, the stored collection is what
+//!   lies below the layers of the open entries. The layers are attached to the stored tree (they *rest* on it) only
+//!   while a program runs. So the tree's nodes are not shared when an entry is applied, and need not be copied.
+//! * `overlay-is-bounded`: A collection has a limited number of layers, since each slows its searches. Copies that are
+//!   no longer needed are freed in steps.
 //!
 //! Not here: a running program ([`super::run`]), and why the expectation holds (`machine::clients::programs`).
 
@@ -25,7 +27,7 @@ use synod_proto::kv::command::Op;
 use synod_proto::kv::txn::{Action, Operation};
 use synod_proto::wire::effect::EffectWriter;
 
-/// Keys for which an overlay keeps memory when they have left.
+/// The capacity, in keys, that stays allocated after keys were removed from the overlay.
 const KEPT_KEYS: usize = 2048;
 
 /// The expected changes of the entries after the applied state.
@@ -36,15 +38,16 @@ pub struct Overlay {
     marks: BTreeMap<Key, Slot>,
     /// The last slot with a native write that may renew or revoke a lease. It marks every key that has a lease.
     lease_mark: Option<Slot>,
-    /// The keys of both maps, with each slot that put them there. Each list is ascending.
+    /// The keys added to `keys` (here) and to `marks` (below), in the order of their slots, so that they can be removed
+    /// once those slots are applied.
     changed: VecDeque<(Slot, Key)>,
     marked: VecDeque<(Slot, Key)>,
     /// `None`: [`OVERLAY_BYTES`].
     layer_bytes_max: Option<usize>,
-    /// Those of the running program. All programs share its memory.
+    /// The effects of the running program. The buffer is reused by all programs.
     pub(in crate::kv) effects: EffectWriter,
     pub(in crate::kv) journal: Journal,
-    /// The places of the keys whose collections rest on the stored ones while this program runs.
+    /// The places of the keys whose layers are attached to the stored collection while this program runs.
     pub(super) resting: Vec<Place>,
     pub(in crate::kv) garbage: Garbage,
 }
@@ -56,7 +59,7 @@ pub(in crate::kv) struct Pending {
     pub(in crate::kv) draft: Option<Draft>,
     /// The slot of its last change before the running unit; `None`: that unit has added it.
     pub(in crate::kv) slot: Option<Slot>,
-    /// The slot that has set the nodes below its collection's layers, by creating or copying them; zero: they are stored.
+    /// The slot that created or copied the tree below this collection's layers; zero: that tree is the stored one.
     pub(in crate::kv) base_slot: Slot,
     /// Whether it is in [`Overlay::resting`].
     pub(super) is_resting: bool,
@@ -89,7 +92,7 @@ impl Overlay {
         self.keys.is_empty() && self.marks.is_empty() && self.lease_mark.is_none()
     }
 
-    /// Frees a small part of the copies that have left. Returns whether any are still there.
+    /// Frees a small part of the collections that the overlay no longer needs. Returns whether any are left.
     pub(crate) fn free_garbage(&mut self) -> bool {
         self.garbage.step()
     }
@@ -155,7 +158,7 @@ impl Overlay {
         self.journal.clear(&mut self.garbage);
     }
 
-    /// Forgets what the state shows by itself, now that it has applied `applied`.
+    /// Drops the changes and marks of slots up to `applied`, because the state now contains their results.
     pub fn on_applied(&mut self, applied: Slot) {
         self.lease_mark.take_if(|slot| *slot <= applied);
         if self.changed.back().is_some_and(|(slot, _)| *slot <= applied) {

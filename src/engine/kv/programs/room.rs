@@ -27,9 +27,9 @@ pub(crate) struct UnitLimits {
     pub(crate) bytes: usize,
     /// Whether the version in force has chains. Without them, the changes must fit one entry.
     pub(crate) has_chains: bool,
-    /// That of the member that has least.
+    /// The spare memory of the member that has the least.
     pub(crate) memory: UnitMemory,
-    /// That of this node.
+    /// The spare memory of this node.
     pub(crate) own_memory: UnitMemory,
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct UnitMemory {
 }
 
 impl UnitLimits {
-    /// Those of one entry, with unlimited memory.
+    /// Limits under which the changes must fit one entry, and memory is unlimited.
     pub(crate) const DEFAULT: UnitLimits = UnitLimits {
         bytes: UNIT_BYTES,
         has_chains: false,
@@ -81,7 +81,7 @@ impl UnitLimits {
         self.bytes.saturating_mul(HEAP_PER_UNIT).min(self.working_bytes())
     }
 
-    /// Why a script gets no more than that.
+    /// The error for a script that allocates more than [`UnitLimits::heap_bytes`].
     pub(super) fn heap_limit(&self) -> Stop {
         match self.heap_bytes() {
             bytes if bytes / HEAP_PER_UNIT < self.bytes => self.own_memory.refusal(),
@@ -103,7 +103,7 @@ impl UnitMemory {
     }
 }
 
-/// What the leader has left for a program.
+/// The space that the leader still has for a program, in the entry and under its other limits.
 #[derive(Clone, Copy)]
 pub(crate) struct EntryRoom<'a> {
     /// Decides whether the program may have this cost.
@@ -145,7 +145,7 @@ impl EntryRoom<'_> {
         if needs_own_entry || needs_chain && !(self.may_chain)() {
             Err(Stop::Later)
         } else if is_logged || !progress.removes_data || effect_bytes == 0 {
-            // Nodes hold a longer reply beside the state.
+            // A longer reply is held outside the replicated state, so it does not count towards the reply cache.
             let kept_bytes = if logged_bytes <= ANSWER_BYTES_MAX { logged_bytes } else { 0 };
             let cost = WriteCost {
                 log_bytes: (COMMAND_HEAD_BYTES + effect_bytes + logged_bytes) as u64,

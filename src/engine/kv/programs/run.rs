@@ -27,7 +27,8 @@ use synod_proto::versions::Capability;
 const UNIT_COST: u64 = 50;
 const LOOKUP_COST: u64 = 15;
 const SCANNED_KEY_COST: u64 = 10;
-/// [`CHANGED_KEY_COST`] has paid for this, but perhaps in an earlier turn.
+/// The cost of sorting one key of the overlay before a scan. [`CHANGED_KEY_COST`] has already charged for it, but
+/// perhaps in an earlier turn, so a scan checks that the sorting fits this attempt.
 const SORTED_KEY_COST: u64 = 20;
 const EFFECT_COST: u64 = 50;
 const CHANGED_KEY_COST: u64 = 100;
@@ -100,7 +101,7 @@ pub struct Run<'a> {
     footprint: Footprint,
 }
 
-/// What a program has left.
+/// The result of running a program.
 #[derive(Debug)]
 pub struct Ran {
     /// The overlay with its effects.
@@ -131,16 +132,18 @@ struct Meter {
     /// The part of `unit_steps` that a unit gets in this attempt, and whether one has needed more.
     attempt_steps: u64,
     is_cut_short: bool,
-    /// The limit of a slow unit, and the one that it has reached.
+    /// The time limit of a slow unit. `reached` is set once the unit has stopped at a time limit.
     time_limit: Option<TimeLimit>,
     reached: Option<TimeLimit>,
-    /// With it, steps only decide when the clock is read: once `spent` has reached `check_at`.
+    /// If there is a timer, it limits the unit instead of the sum of its steps. The steps then decide when to read the
+    /// clock, which is whenever `spent` reaches `check_at`.
     timer: Option<Timer>,
     check_at: u64,
     /// Steps of the program, and their number when this unit began.
     spent: u64,
     spent_before: u64,
-    /// Keys that are due at this time, and not absent, make the program wait for the next slot.
+    /// The leader's clock and the next slot, for a read-only program. If the program meets a key that is due by this
+    /// clock but not yet by log time, it waits for that slot.
     waits_by: Option<(LogTime, Slot)>,
     stopped: Option<Stop>,
     waits_for: Slot,
@@ -309,7 +312,8 @@ impl<'a> Run<'a> {
         self.touch(at, steps).map(|()| at)
     }
 
-    /// Precedes each change of an element.
+    /// Enforces the limit on a collection's layers, by waiting or by flattening them. Must precede each change of an
+    /// element.
     fn bound_layers(&mut self, at: Located<'_>) -> Result<(), Stop> {
         match self.keys.relief(at) {
             None => Ok(()),
@@ -462,7 +466,8 @@ impl View for Run<'_> {
         let mut absent = BTreeMap::new();
         for (key, revision) in keys {
             let at = self.open(key, LOOKUP_COST)?;
-            // The client's node is ahead of this one. Without open entries, this node cannot be the leader any more.
+            // A revision that this node has not reached means that the client's node is ahead. If entries are open,
+            // wait for them. If none are, this node cannot be the leader any more.
             let is_ahead = *revision > state.revision();
             if is_ahead && state.applied().next() < self.terms.slot {
                 return Err(self.meter.wait_for(state.applied().next()));
@@ -601,7 +606,7 @@ impl View for Run<'_> {
     }
 
     fn reserve_reply(&mut self, bytes: usize) -> Result<(), Stop> {
-        // A unit that has met a bound fails for that reason.
+        // A unit that was already stopped must fail with that error, not with a quota error, so its growth is ignored.
         let growth = if self.meter.stopped.is_none() { self.keys.growth() } else { 0 };
         let progress = Progress {
             effect_bytes: self.effect_bytes(),
@@ -675,7 +680,7 @@ impl Meter {
     #[cold]
     fn check(&mut self, steps: u64) -> Result<(), Stop> {
         self.expect(steps)?;
-        // Work is charged before it is done, so work that exceeds the budget takes no time from the turn.
+        // Work is charged before it is done. So work that exceeds the budget never runs, and is not added to `spent`.
         if let Some(timer) = self.timer.as_ref().filter(|_| self.spent.saturating_add(steps) >= self.check_at) {
             timer.check(steps).map_err(|limit| self.reach(limit))?;
             self.check_at = self.spent + steps + Timer::CHECK_STEPS;

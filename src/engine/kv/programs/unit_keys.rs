@@ -29,8 +29,8 @@ const KEPT_KEYS: usize = 64;
 pub(in crate::kv) enum Relief {
     /// The unit waits until this slot, the last to change it, is applied.
     Wait(Slot),
-    /// No earlier unit has changed it. So this many changes are made in a copy of its nodes, which also takes the later
-    /// changes of this entry.
+    /// No earlier unit has changed the collection. So its layers, which hold this many changes, are merged into a copy
+    /// of its tree. Later changes in this entry go directly into that copy.
     Flatten(usize),
 }
 
@@ -73,7 +73,8 @@ impl<'a> UnitKeys<'a> {
         if !pending.is_resting
             && let Some(elements) = pending.elements_over(self.state)
         {
-            // It still has its own nodes if their entry was applied after the last program.
+            // If the entry that created or copied this tree was applied since the last program, the overlay still holds
+            // its own copy. Drop that, and use the stored tree instead.
             elements.lift(&mut self.overlay.garbage);
             pending.rest(at.key, self.state);
             pending.is_resting = true;
@@ -263,7 +264,7 @@ impl Drafts for UnitKeys<'_> {
             Some(pending) => pending.draft.clone()?,
             None => Draft::of(self.state.store().get(at.key)?),
         };
-        // Its nodes are shared, so changes must leave them alone.
+        // The copy shares its tree nodes with the original, so its changes must go into a layer.
         if let Some(collection) = copy.collection().filter(|collection| collection.elements().layer_count() == 0) {
             collection.elements_mut().open_layer(self.slot);
         }
@@ -307,12 +308,12 @@ impl Pending {
         Some(self.draft.as_mut()?.collection()?.elements_mut())
     }
 
-    /// Its elements, if the nodes below their layers are those that `state` has.
+    /// The collection's elements, if the tree below their layers is the one stored in `state`.
     fn elements_over(&mut self, state: &State) -> Option<&mut Tree> {
         (self.base_slot <= state.applied()).then(|| self.elements())?
     }
 
-    /// `layers-rest-on-the-state`
+    /// Attaches the collection's layers to the stored tree, if that is their base (`layers-rest-on-the-state`).
     pub(in crate::kv) fn rest(&mut self, key: &[u8], state: &State) {
         if let Some(elements) = self.elements_over(state) {
             let stored = state.store().get(key).and_then(Stored::collection);

@@ -175,7 +175,7 @@ impl Filling {
     }
 }
 
-/// Ascending entries in the direction of `range`.
+/// Iterates over `entries`, which are in ascending order, backwards if `range` is reversed.
 pub(super) fn range_order<I: DoubleEndedIterator>(range: &Range, mut entries: I) -> impl Iterator<Item = I::Item> {
     std::iter::from_fn(move || if range.reverse { entries.next_back() } else { entries.next() })
 }

@@ -1,8 +1,9 @@
 //! Large values in the answers of writes.
 //!
-//! `kept-replies-hold-no-large-value`: The reply that is kept for a repeat has a note in place of a large value, so its
-//! limits are those of version 3. Only a write that leaves the key unchanged may answer with such a value. So the node that
-//! sends the answer can take the value from the map, unless a later write has replaced it. No client gets a note.
+//! `kept-replies-hold-no-large-value`: A cached reply has a short placeholder, a *note*, instead of a large value. So
+//! the size limits of cached replies are the same as in version 3, which has no large values. Only a write that leaves
+//! the key unchanged may answer with such a value. So the node that sends the answer can take the value from the map,
+//! unless a later write has replaced it. No client gets a note.
 
 use crate::kv::state::State;
 use crate::kv::{ActionAnswer, ActionError, Answer, Op, Versioned};
@@ -24,7 +25,8 @@ impl State {
                 let actions = match op {
                     Op::Txn(txn) if done.held => &txn.then[..],
                     Op::Txn(txn) => &txn.otherwise[..],
-                    // A settle names no key, and no other write gets this answer.
+                    // Only a settle can also get this answer, and it names no keys from which a value could be
+                    // restored.
                     Op::Open
                     | Op::Close
                     | Op::Settle
@@ -55,7 +57,7 @@ impl State {
     }
 }
 
-/// No key is created at revision 0.
+/// A note has `created` set to 0, which no real key has.
 fn is_note(kept: &Versioned) -> bool {
     kept.created == 0
 }

@@ -16,7 +16,7 @@ use synod_proto::kv::query::{PAGE_KEYS_MAX, Query, Range, RangeContent};
 #[derive(Debug)]
 pub(crate) struct OldRead {
     revision: u64,
-    /// Of keys, or of a range.
+    /// A query for keys or for a range.
     query: Query,
     /// The position of the next record to examine.
     next: (u64, Key),
@@ -40,8 +40,8 @@ impl OldRead {
         &self.query
     }
 
-    /// Examines up to `records_left` records, and subtracts them. `None`: it needs more. The page is marked as compacted
-    /// if the node cannot show the revision.
+    /// Continues the search, and subtracts the records that it examines from `records_left`. Returns `None` if those
+    /// run out first. The page is marked as compacted if the node cannot show the revision.
     pub(crate) fn advance(&mut self, state: &State, records_left: &mut usize, page_bytes: usize) -> Option<Filled> {
         let mut filling = Filling::new(page_bytes);
         match self.query.clone() {

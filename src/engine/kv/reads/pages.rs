@@ -39,8 +39,8 @@ impl State {
         filling.finish()
     }
 
-    /// A due key that is not removed yet is no change, so this query must wait until there is none
-    /// ([`State::has_expiry_backlog`]).
+    /// A key that is due but not yet removed is missing from the recent changes. So the caller must wait until there is
+    /// no such key ([`State::has_expiry_backlog`]).
     fn query_changes(&self, range: &Range, after: u64, now: LogTime, filling: &mut Filling) {
         let changed = self.store().recent.after(after);
         let Some(changed) = changed.filter(|changed| changed.len() <= CHANGES_MAX) else {

@@ -10,7 +10,7 @@ use synod_proto::kv::history::{TRANSITION_HEAD_BYTES, encode_transition};
 use synod_proto::kv::typed::push_tagged;
 use synod_proto::kv::{Details, Expires, KeyChange};
 
-/// A change whose values may not be found yet.
+/// A change in the history. [`State::step`] looks up its new value.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PastChange<'a>(Record<'a>);
 
@@ -73,7 +73,7 @@ impl State {
         (revision >= self.oldest_revision()).then(|| self.store().history.since((revision + 1, &[])).map(PastChange))
     }
 
-    /// One of them.
+    /// The history's record of this recent change; `None`: it was dropped.
     pub(crate) fn past_change(&self, change: &Recorded) -> Option<PastChange<'_>> {
         let record = self.store().history.record(change.revision(), change.key());
         record.filter(|_| change.revision() > self.oldest_revision()).map(PastChange)

@@ -14,7 +14,7 @@ use synod_proto::kv::{Author, UserNumber};
 use synod_proto::versions::Capability;
 use synod_proto::wire::{DecodeError, body};
 
-/// No further key expires in an entry after the values of this many bytes.
+/// An entry stops expiring keys once it has removed values of this many bytes.
 const EXPIRED_BYTES_MAX: usize = 16 << 20;
 
 impl State {
@@ -72,7 +72,8 @@ impl State {
         self.digest.void();
     }
 
-    /// `chain-is-atomic`, `snapshot-precedes-chain`. No chain goes on after the last slot of a configuration.
+    /// Collects one part of a chain (`chain-is-atomic`, `snapshot-precedes-chain`). A chain cannot continue past the
+    /// last slot of a configuration, so a part in that slot is void.
     fn apply_part(&mut self, slot: Slot, stamp: Stamp, part: &Part<impl AsRef<[u8]>>, before: Option<Chain>) {
         let ends_configuration = self.configurations.pending().is_some_and(|next| next.first <= slot.next());
         self.chain = Chain::after(before, slot, stamp.ballot, part).filter(|_| !ends_configuration);
@@ -163,8 +164,8 @@ impl State {
         }
     }
 
-    /// The sums of the content already cover the keys, the writer and its kept reply. Before version 5, a command is hashed
-    /// a second time.
+    /// Adds a command's outcome to the digest. From version 5 on, it adds the content digest, which covers the keys,
+    /// the writer and its cached reply. The command itself is hashed only if it was refused, or in earlier versions.
     fn note_in_digest<B: AsRef<[u8]>>(&mut self, command: &Command<B>, effect: &Applied) {
         let takes_sums = self.has(Capability::ContentDigest);
         if takes_sums {
@@ -193,7 +194,8 @@ impl State {
         Applied::Done(Done { slot, revision: self.store.revision(), answer: Answer::Version(self.version) })
     }
 
-    /// Puts a version in force. Only a salvage, if that entry is lost, and the playground do so without an entry.
+    /// Puts a protocol version in force. Normally an entry does that. Only the playground, and a salvage that has lost
+    /// the entry, call this directly.
     pub(crate) fn raise_version(&mut self, version: u16) {
         if !self.has(Capability::Timeline) && Capability::Timeline.is_in(version) {
             self.timeline.begin(self.log_time, self.store.last_expiry());

@@ -23,7 +23,7 @@ pub(in crate::kv) struct Chain {
     first: Slot,
     last: Slot,
     body: Vec<u8>,
-    /// What the body has become with the last part, until that slot is applied.
+    /// The batch that the parts form, from the arrival of the last part until its slot is applied.
     batch: Option<Entry>,
 }
 
@@ -75,7 +75,7 @@ impl Chain {
 
     /// Makes the batch of a chain that has its last part.
     pub(super) fn join(mut self) -> Result<Chain, DecodeError> {
-        self.body.shrink_to_fit(); // recent changes may keep it
+        self.body.shrink_to_fit(); // the recent changes may hold on to this buffer
         Ok(Chain { batch: Some(body::join(std::mem::take(&mut self.body))?), ..self })
     }
 }

@@ -62,7 +62,7 @@ pub struct State {
     rules: Rules,
     /// Number of keys that expired since this process started.
     expired_keys: u64,
-    /// This node's own clock. Only the broken rule of a lesson uses it.
+    /// This node's own clock. It is used only by the lesson that turns off `expire-by-log-time`.
     clock: LogTime,
     /// The snapshot that is being read.
     snapshot: Option<SnapshotCursor>,

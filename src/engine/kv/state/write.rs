@@ -81,7 +81,8 @@ impl State {
             Ok(client) if is_valid && client.has_space(command.number, &done) => client,
             not_run => {
                 let applied = not_run.map_or_else(|(applied, _)| applied, |_| Applied::Refused(Refusal::Busy));
-                // Later programs of this leader have seen these effects.
+                // These effects are not applied, but later programs of the same leader have seen them. Raising the
+                // floor rejects the effects of those programs too.
                 if self.has(Capability::Timeline) && !effects.encoded.as_ref().is_empty() {
                     self.timeline.floor = at.slot;
                 }
@@ -111,7 +112,7 @@ impl State {
         done.revision = self.store.revision();
         client.keep(command.number, &done).expect("there is space for the reply");
         self.notices.end_program(done.revision);
-        // No sum of the content covers a message.
+        // Published messages are not part of the content digest, so the command itself is hashed.
         if has_messages && self.has(Capability::ContentDigest) {
             self.digest.command(command);
         }
@@ -210,8 +211,8 @@ impl<'a, B: AsRef<[u8]>> PendingChange<'a, B> {
     }
 }
 
-/// The record that will keep the reply of a write, or the result of a write that does not run, with the refusal
-/// that its client gets instead if it used a number twice.
+/// Admits a write, and returns the record that will cache its reply. If the write must not run, the error holds its
+/// result, and the refusal that the client gets instead if it used a number twice.
 #[inline]
 fn admit<'r, B: AsRef<[u8]>>(
     sessions: &'r mut Sessions,

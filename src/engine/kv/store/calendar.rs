@@ -19,7 +19,7 @@ pub(in crate::kv) struct Calendar {
 }
 
 impl Calendar {
-    /// That of a snapshot.
+    /// The calendar of a state that was loaded from a snapshot.
     pub(in crate::kv) fn loaded(last_change_ms: u64, today: (LogTime, u64)) -> Calendar {
         Calendar { last_change_ms, next: Mark::NONE, today }
     }

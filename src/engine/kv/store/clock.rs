@@ -23,7 +23,7 @@ pub(in crate::kv) struct Clock {
 pub(in crate::kv) struct Past;
 
 impl Clock {
-    /// When a key with this TTL expires. `kept`: when it did so far.
+    /// The lifetime of a key that is given this TTL. `kept` is its lifetime so far, which [`Ttl::Keep`] retains.
     pub(in crate::kv) fn lifetime(self, ttl: Ttl, kept: Option<Lifetime>) -> Result<Option<Lifetime>, Past> {
         let after = |ms: u64| Some(Lifetime::Until(LogTime(self.log_time.0.saturating_add(ms))));
         match ttl {

@@ -16,8 +16,8 @@ use std::ops::Bound;
 /// The number of bytes that a skipped key counts in a slice of a snapshot, so that no slice skips too many keys.
 const SKIP_BYTES: usize = 64;
 
-/// Keys up to `passed` were read. `kept` has the old versions of later keys that have changed since: at most the whole
-/// old map.
+/// The progress of a snapshot of the map. Keys up to `passed` were read. If a later key changes, its old version is
+/// saved in `kept`, which can grow to the size of the whole map as it was when the snapshot began.
 #[derive(Clone, Debug)]
 pub(in crate::kv) struct MapCut {
     /// The store's revision at the beginning. Keys with a higher version have changed since.
@@ -26,7 +26,7 @@ pub(in crate::kv) struct MapCut {
     kept: BTreeMap<Key, Stored>,
     /// The collection of the last key, and the rank of its next element, until all of them were read.
     open: Option<(Collection, usize)>,
-    /// That of the last key.
+    /// The mark of the last key that was read.
     mark: Mark,
 }
 

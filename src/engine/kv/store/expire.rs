@@ -74,7 +74,7 @@ impl Store {
         (head.deadline <= now).then(|| self.end_lease(head.number, digest))
     }
 
-    /// `lease-ends-whole`.
+    /// Removes an expired lease and all its keys in one revision (`lease-ends-whole`).
     fn end_lease(&mut self, number: LeaseNumber, digest: &mut Digest) -> Expired {
         digest.lease_expired(number.0);
         let keys: Vec<Key> = self.leases.keys(number, b"").cloned().collect();

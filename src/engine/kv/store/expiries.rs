@@ -24,8 +24,8 @@ const CHUNK_KEYS: usize = 128;
 
 /// The places of all keys that have a deadline of their own, the first one to expire first.
 ///
-/// They are in sorted chunks. Most keys expire after all that are there already, and then chunks are full, whereas the
-/// nodes of a `BTreeMap` would be half empty. With a million keys, this counts.
+/// They are stored in sorted chunks. A new key usually expires later than all others, so it is appended and the chunks
+/// end up full. The nodes of a `BTreeMap` would stay half empty, which matters with a million keys.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Expiries {
     /// By a lower bound of their keys. No chunk is empty.
@@ -73,7 +73,7 @@ impl Expiries {
             chunk.insert(at, due);
             return;
         }
-        // At its end, a full chunk stays full. Elsewhere, it is split.
+        // The chunk is full. A key at its end starts a new chunk, so this one stays full. Otherwise the chunk is split.
         let mut later = chunk.split_off(at.max(CHUNK_KEYS / 2));
         if at < CHUNK_KEYS / 2 {
             chunk.insert(at, due);

@@ -23,7 +23,8 @@ pub(in crate::kv) struct Lease {
     pub(in crate::kv) id: Key,
     pub(in crate::kv) head: LeaseHead,
     pub(in crate::kv) size: Size,
-    /// Tells it from every earlier lease in this node's history. Ids and numbers may be used again. It is not replicated.
+    /// Distinguishes this lease from every earlier one in this node's history, because ids and numbers may be reused.
+    /// It is not replicated.
     pub(in crate::kv) serial: u64,
 }
 
@@ -43,7 +44,7 @@ pub(in crate::kv) struct Leases {
     deadlines: BTreeSet<(LogTime, LeaseNumber)>,
     attached: BTreeSet<(LeaseNumber, Key)>,
     id_bytes: u64,
-    /// The sum of their digests. Those of the keys cover the attachments.
+    /// The sum of the leases' digests. Which keys are attached is covered by the digests of those keys.
     content: u64,
     cut: Option<Cut>,
     last_serial: u64,
@@ -138,7 +139,8 @@ impl Leases {
         count
     }
 
-    /// Adds a lease, or renews it. A new one takes the id from a lease that is about to be removed.
+    /// Adds a lease, or renews it. A new lease may have the id of one that is about to be removed; the id then refers
+    /// to the new one.
     pub(in crate::kv) fn set(&mut self, id: &[u8], head: LeaseHead) {
         self.keep_for_cut(head.number);
         if let Some(lease) = self.by_number.get_mut(&head.number) {

@@ -71,7 +71,7 @@ pub(super) struct Store {
     cut: Option<MapCut>,
     /// Large collections that are no longer used.
     pub(super) garbage: Garbage,
-    /// Since it was last taken.
+    /// The work done since the state last collected this counter.
     pub(super) work: Work,
     /// Always empty. Each program reuses its allocation.
     pub(super) staging: KeyTable<Staging>,

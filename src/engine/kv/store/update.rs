@@ -127,7 +127,7 @@ impl Store {
         }
     }
 
-    /// The last entry may have taken the place of a removed one.
+    /// A removal moves the map's last entry into `place`. This updates that entry's place in the expiry index.
     fn note_moved(&mut self, place: Place) {
         if (place as usize) < self.map.len() {
             let (_, moved) = self.map.at(place);

@@ -23,7 +23,7 @@ pub(in crate::kv) struct KeyTable<V> {
     hasher: FixedState,
     /// A guess for the next search, since a command uses one key several times.
     last: Place,
-    /// All keys, from [`KeyTable::sort`] until the table is empty.
+    /// All keys in order. [`KeyTable::sort`] builds it, and it is maintained until the table becomes empty.
     order: Option<BTreeSet<Key>>,
 }
 

@@ -1,9 +1,9 @@
-//! An ordered map with a short way to each key.
+//! An ordered map with a hash index for fast lookups.
 //!
-//! A search in a tree waits for memory at each level, and the next step depends on the result of the last one. So the
+//! A search in a tree has a cache miss at each level, and the next step depends on the result of the last one. So the
 //! tree holds only the order of the keys. Entries are stored beside it, and a hash table finds them in three steps,
-//! whatever the number of keys. A batch takes each step for all of its keys at once, so their memory is waited for
-//! together ([`OrderedMap::prefetch`]). Invariants:
+//! whatever the number of keys. A batch takes each step for all of its keys at once, so their cache misses overlap
+//! ([`OrderedMap::prefetch`]). Invariants:
 //! * `map-indexes-agree`: The tree, the table and the entries hold the same keys, and the tree and the table agree on
 //!   the place of each entry.
 //! * `hash-order-is-invisible`: No result depends on how keys are hashed or where entries are stored. The table is

@@ -236,7 +236,8 @@ fn a_session_expires_by_log_time_alone() {
     let idle = log.open(1);
     let busy = log.open(2);
     log.wait_ms(IDLE_EXPIRY_MS - 1);
-    // Any number of entries, each one millisecond too early. A repeat and a refusal keep the session alive, too.
+    // These entries come one millisecond before the expiry, so none of them ends a session. The refused write below
+    // keeps its session alive.
     for _ in 0..100 {
         log.entry(&[]);
     }
@@ -348,7 +349,7 @@ fn kept_replies_are_bounded_in_bytes_and_the_lowest_number_always_fits() {
     assert_eq!(log.state.get(b"k"), before, "refused, and ran all the same");
     let kept = |log: &Log| log.state.session_views().next().unwrap().kept_bytes;
     assert!(kept(&log) + 2 * large.len() > KEPT_BYTES_MAX && kept(&log) + large.len() < KEPT_BYTES_MAX);
-    // A write with a small reply, but not small enough, is refused, too. Number 2 itself is not.
+    // Number 2 still runs, because the lowest outstanding number may use the reserve.
     assert!(is_done(&log.one(&swap(2, 2))));
     assert!(kept(&log) <= KEPT_BYTES_MAX);
     // There is space again after the mark has risen.
@@ -473,8 +474,8 @@ proptest! {
         let mut originals = vec![Vec::new(); entries.len()];
         for (which, to) in copies {
             let (at, index) = all[which.index(all.len())];
-            // The copy stays within the life of its session. It keeps the session alive, so later entries could have
-            // other effects.
+            // The copy goes before the next pause that is long enough to end its session. A later copy could keep the
+            // session alive, and so change the effects of later entries.
             let end = (at + 1..entries.len()).find(|later| entries[*later].0 >= IDLE_EXPIRY_MS).unwrap_or(entries.len());
             let to = at + to.index(end - at);
             repeated[to].1.push(entries[at].1[index].clone());

@@ -41,7 +41,7 @@ fn with_lease() -> Programs {
     log
 }
 
-/// Makes keys due at the present time that one entry cannot remove.
+/// Adds more keys with this TTL than one entry can expire.
 fn add_backlog(log: &mut Programs, ttl_ms: u64) {
     let put = |key| Action::put_with_ttl(format!("backlog{key}"), "", Ttl::After(ttl_ms));
     run(log, (0..1024).map(put));

@@ -13,8 +13,8 @@ use super::State;
 use super::item::{Item, ItemRef, Summary};
 use super::snapshot::{Checker, Loader};
 
-/// Reads the snapshot that `state` has begun. The result loads a state from the items that a filter keeps, unless the loader
-/// and the checker refuse them.
+/// Reads the snapshot that `state` has begun, and returns a function that loads a state from the items that pass a
+/// filter. That function returns `None` if the loader and the checker refuse the items.
 fn loader_of(state: &mut State, summary: Summary) -> impl Fn(fn(&Item) -> bool) -> Option<State> + use<> {
     let mut items = Vec::new();
     let give = &mut |item: ItemRef<'_>| {

@@ -205,7 +205,7 @@ fn layers_predict_busy_collections_while_their_entries_are_applied() {
         println!("seed {seed}");
         let (mut rng, mut log) = (Rng::with_seed(seed), Programs::new());
         log.run(|view| [b"a", b"b"].map(|key| fill(view, key, 0..5)));
-        // It gets every entry at once, so it never has an overlay.
+        // The reference state. It applies every entry immediately, so it never has an overlay.
         let mut ahead = Programs::new();
         ahead.run(|view| [b"a", b"b"].map(|key| fill(view, key, 0..5)));
         let (mut overlay, mut open) = (Overlay::new(0, (seed as usize % 4) << 17), std::collections::VecDeque::new());

@@ -37,7 +37,7 @@ fn happened(node: &OneNode, what: Event) -> bool {
     places_of(node, what).next().is_some()
 }
 
-/// The place of each frame with this event, which `what` does not name.
+/// The `place` of each logged frame that matches the event `what`. Places are ignored in the comparison.
 fn places_of(node: &OneNode, what: Event) -> impl Iterator<Item = Option<Place>> {
     let places = node.ask(move |node| {
         let event_log = &node.server_mut().gateway.monitor().event_log;

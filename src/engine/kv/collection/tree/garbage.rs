@@ -6,16 +6,17 @@ use std::fmt;
 use std::hint::black_box;
 use std::sync::Arc;
 
-/// Nodes that a step frees at least. One takes two microseconds, but hundreds while glibc sorts its blocks into long lists
-/// of free ones.
+/// The minimum number of nodes that a step frees. Freeing one takes two microseconds, but hundreds of microseconds
+/// while glibc is sorting freed blocks into long free lists.
 pub(super) const STEP_NODES: usize = 4;
 /// Maximum nodes that are freed without [`settle_allocator`].
 const UNSETTLED_NODES_MAX: usize = 128;
 /// The packed bytes of a leaf that is half full.
 const NODE_BYTES: usize = 2048;
-/// An element takes at least this many of them, because the number of elements in a leaf is limited too.
+/// Each element counts as at least this many bytes, because the number of elements in a leaf is limited too.
 const ELEMENT_BYTES: usize = 64;
-/// Freeing this many bytes of large elements counts as one node. Each counts at least [`NODE_BYTES`].
+/// Freeing this many bytes of large elements counts as freeing one node. Each large element counts as at least
+/// [`NODE_BYTES`].
 const LARGE_BYTES_PER_NODE: usize = 32 << 10;
 /// About the memory of a leaf and the branches above it, which a change of a clone copies.
 pub(in crate::kv) const PATH_BYTES: usize = 4 * NODE_BYTES;
@@ -39,8 +40,8 @@ impl Garbage {
         self.nodes.extend(root.filter(is_unshared));
     }
 
-    /// The owner has made nodes of about this size. The next step frees as much more, so that a busy owner cannot make
-    /// garbage faster than it is freed.
+    /// Notes that the owner has allocated nodes of about this size. The next step frees that much in addition, so that
+    /// a busy owner cannot create garbage faster than it is freed.
     pub fn note_growth(&mut self, bytes: usize) {
         self.grown_bytes = self.grown_bytes.saturating_add(bytes);
     }
@@ -87,11 +88,11 @@ fn is_unshared(node: &Arc<Node>) -> bool {
     Arc::strong_count(node) == 1
 }
 
-/// Makes the allocator do now what it has put off for the blocks that were just freed.
+/// Makes the allocator do the bookkeeping for the blocks that were just freed, instead of deferring it.
 ///
-/// glibc merges and sorts freed blocks only when it searches for a large one. Some later turn would do that for a whole
-/// collection, in tens of milliseconds. The search ends at the first block of the exact size, which may be the one from
-/// the last call, so there are two sizes.
+/// glibc merges and sorts freed blocks only when it searches for a large one. Without this call, some later turn would
+/// do that for a whole collection, which takes tens of milliseconds. The search stops at the first block of exactly the
+/// requested size, which may be the one that the last call freed. So this allocates two different sizes.
 pub(in crate::kv) fn settle_allocator() {
     for bytes in [8 << 10, 16 << 10] {
         drop(black_box(Vec::<u8>::with_capacity(bytes)));

@@ -1,4 +1,6 @@
-//! Changes of a tree that leave its nodes alone: a piece table over the ranks of what lies below.
+//! A *layer* records changes to a tree without modifying its nodes. It is a piece table, as in a text editor: a list of
+//! new elements, and of runs of unchanged elements from below. "Below" means the tree with all lower layers, and a
+//! *rank* is an element's position in key order.
 //!
 //! A leader predicts its open entries with layers, so it copies nothing of a stored collection. Applying an entry makes
 //! the stored tree equal to that entry's layers, which are then dropped. The ranks in the layers above stay right.
@@ -31,7 +33,8 @@ pub(super) struct Layer {
 /// An optional element of its own, followed by a run of elements from below.
 #[derive(Clone, Copy)]
 struct Piece {
-    /// The rank below at which the run begins. It is also the rank below of the own element's key.
+    /// The rank at which the run begins, in the elements below this layer. The key of `own` would be inserted at the
+    /// same rank there.
     below: usize,
     own: Option<Own>,
 }
@@ -47,7 +50,7 @@ struct Own {
 /// Where the element of a rank is.
 pub(super) enum Located<'a> {
     Own(&'a [u8], &'a [u8]),
-    /// At this rank below, within this run of ranks below.
+    /// Below this layer: its rank there, and the ranks there of the whole run that contains it.
     Below(usize, Range<usize>),
 }
 
@@ -84,7 +87,8 @@ impl Layer {
         let (Ok(rank) | Err(rank)) = below;
         let has_lower_key = |piece: &Piece| piece.own.is_some_and(|own| self.element(own).0 < key);
         let is_before = |piece: &Piece| piece.below < rank || piece.below == rank && has_lower_key(piece);
-        // Ranks are compared without branches, and mostly decide alone. Otherwise the key is often at an end of others.
+        // Search by rank first, which needs no branches and usually finds the piece. Keys are compared only among
+        // pieces with the same rank. The key often comes before or after all of them, so those cases are tried first.
         let mut next = match self.pieces.last() {
             Some(last) if last.below > rank => self.pieces.partition_point(|piece| piece.below <= rank),
             _ => self.pieces.len(),
@@ -114,11 +118,12 @@ impl Layer {
         }
     }
 
-    /// Adds an absent key, which gets `rank` here and would get `below` there.
+    /// Adds a key that is absent. It gets `rank` in this layer, and would get the rank `below` among the elements below
+    /// it.
     pub(super) fn insert(&mut self, (rank, below): (usize, usize), key: &[u8], value: &[u8]) {
         let offset = |bytes: usize| u32::try_from(self.bytes.len() + bytes).expect("an element has at most 32 MiB");
         let own = Some(Own { key: offset(0), value: offset(key.len()), end: offset(key.len() + value.len()) });
-        // At once, or a short value behind a large key would double the buffer.
+        // Reserve space for both at once. Otherwise a short value after a large key would double the buffer.
         self.bytes.reserve(key.len() + value.len());
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(value);

@@ -67,7 +67,8 @@ impl Tree {
     /// Makes the changes of all layers in the nodes, which copies those that are shared.
     pub(in crate::kv) fn flatten(&mut self) {
         let Some(layers) = self.layers.take() else { return };
-        // Only the elements of the result count, so no removal may take the sum below zero.
+        // `bytes` already describes the result. Replaying the layers would subtract from it again and could underflow,
+        // so a large dummy value stands in meanwhile.
         let bytes = std::mem::replace(&mut self.bytes, u64::MAX / 2);
         self.len = layers[0].len_below;
         for layer in layers.iter() {
@@ -82,7 +83,8 @@ impl Tree {
         garbage.push_root(self.root.take());
     }
 
-    /// Takes the nodes of `stored`, which has the changes up to slot `applied`, and drops the layers of those.
+    /// Puts the layers on top of the nodes of `stored`. That tree has all changes up to slot `applied`, so the layers
+    /// of those slots are dropped.
     pub(in crate::kv) fn rest_on(&mut self, stored: &Tree, applied: Slot) {
         let count = self.layers().partition_point(|layer| layer.slot <= applied);
         if count == self.layer_count() {

@@ -13,7 +13,8 @@ pub(super) const ELEMENTS_MAX: usize = 64;
 const PACKED_BYTES_MAX: usize = 4096;
 /// An element is large if its key and value have at least this many bytes together.
 const LARGE: u8 = u8::MAX;
-/// The buffer grows by this much beyond its need, or by two more such elements. Doubling it would waste a third of all memory.
+/// When the buffer grows, it gets at most this many spare bytes, or space for two more elements like the new one if
+/// that is more. Doubling it would waste a third of all memory.
 const GROWTH_BYTES: usize = 256;
 /// Removed elements take at most this fraction of each buffer.
 const SIZE_PER_GAP: usize = 4;
@@ -23,7 +24,8 @@ const SIZE_PER_GAP: usize = 4;
 pub(super) struct Leaf {
     prefix: Prefix,
     slots: Vec<Slot>,
-    /// The key and the value of each small element, and the bytes that belong to removed ones.
+    /// The key and the value of each small element. `packed_gaps` counts the bytes in it that belong to removed
+    /// elements.
     packed: Vec<u8>,
     packed_gaps: u16,
     /// The large elements, and the number of removed ones, which are `None`.
@@ -99,8 +101,8 @@ impl Leaf {
         }
     }
 
-    /// Reads the slots, and the end of the buffer. Each step of a search would wait for memory. These reads do not depend
-    /// on each other, so they wait together.
+    /// Loads the slots and the end of the buffer into the CPU cache. Otherwise each step of a search would have its own
+    /// cache miss. These reads are independent, so their misses overlap.
     pub(super) fn touch(&self) -> u32 {
         let end = self.packed.last().map_or(0, |byte| u32::from(*byte));
         let (lines, rest) = self.slots.as_chunks::<{ CACHE_LINE_BYTES / size_of::<Slot>() }>();
@@ -185,7 +187,7 @@ impl Leaf {
         let mut right = self.take(index..self.len());
         *self = self.take(0..index);
         for leaf in [self, &mut right] {
-            // One key says nothing about those that will follow it.
+            // A single key is no basis for a prefix, because the keys that are added later may not share it.
             if leaf.len() > 1 {
                 leaf.fit_prefix();
             }
@@ -218,7 +220,7 @@ impl Leaf {
         }
     }
 
-    /// [`Leaf::move_to`] a new leaf, which has no gaps.
+    /// Moves elements into a new leaf, which has no gaps. See [`Leaf::move_to`].
     fn take(&mut self, indexes: Range<usize>) -> Leaf {
         let mut leaf = Leaf { prefix: self.prefix, ..Leaf::default() };
         self.move_to(indexes, &mut leaf);
@@ -243,7 +245,7 @@ impl Leaf {
     }
 }
 
-/// Grows a list in steps that take a half-full leaf to its split in two.
+/// Makes space for one more item. The increments are such that a half-full leaf reallocates twice before it is split.
 fn reserve_one<T>(list: &mut Vec<T>) {
     if list.len() == list.capacity() {
         list.reserve_exact(list.len().clamp(2, ELEMENTS_MAX / 4 + 1));

@@ -84,7 +84,7 @@ impl Tree {
         while searches.peek().is_some() {
             paths.reserve(PREFETCHED_PATHS);
             paths.extend(searches.by_ref().take(PREFETCHED_PATHS));
-            // Keys in order, as those of a list, are mostly in one leaf.
+            // Sorted keys, such as those of a list, are usually in one leaf, so prefetching them is not worth the time.
             let keys = || paths.iter().map(|(_, key)| *key);
             if keys().is_sorted() || keys().rev().is_sorted() {
                 paths.clear();

@@ -12,7 +12,8 @@ pub struct Range<'a> {
     root: Option<&'a Node>,
     layers: &'a [Arc<Layer>],
     ranks: ops::Range<usize>,
-    /// The leaf that was read last, the ranks that it has in a row, and the index of the first of them.
+    /// The leaf that was read last, a range of ranks that are stored consecutively in it, and the index in the leaf of
+    /// the first of those ranks.
     leaf: Option<(&'a Leaf, ops::Range<usize>, usize)>,
 }
 
@@ -30,7 +31,8 @@ impl<'a> Range<'a> {
         if let Some((leaf, ranks, first)) = self.leaf.as_ref().filter(|(_, ranks, _)| ranks.contains(&rank)) {
             return Some(leaf.at(first + rank - ranks.start));
         }
-        // The numbers of neighbours, before it and from it on, that no layer separates from this element.
+        // `before` and `after` count the neighbours on each side that no layer has changed, so that they can be read
+        // from the same leaf. `after` includes this element.
         let (mut below, mut before, mut after) = (rank, usize::MAX, usize::MAX);
         for layer in self.layers.iter().rev() {
             match layer.locate(below) {

@@ -155,7 +155,7 @@ fn a_deep_tree_keeps_its_keys_while_its_branches_merge() {
 fn a_leaf_reuses_the_space_of_replaced_elements() {
     for lengths in [[252, 253], [253, 254], [254, 254]] {
         let mut tree = Tree::from_iter([("a", "first"), ("z", "last")]);
-        // More than the offsets in a leaf can count.
+        // Enough replacements to overflow the 16-bit offsets of a leaf that does not reuse its space.
         for step in 0..70_000 {
             let value = &[step as u8; 254][..lengths[step % 2]];
             tree.insert(b"k", value);

@@ -78,7 +78,8 @@ impl SnapshotCursor {
         given > 0
     }
 
-    /// Passes the next of all other items to `give`, up to `bytes_max` too. Returns whether there are more.
+    /// Passes the next sessions, clients, leases or keys to `give`, until the sizes that it returns reach `bytes_max`.
+    /// Returns whether there are more.
     pub(in crate::kv) fn advance(
         &mut self,
         sessions: &mut Sessions,

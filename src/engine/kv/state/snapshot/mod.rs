@@ -67,11 +67,11 @@ enum RecordId {
     Client(u128),
 }
 
-/// The times that a snapshot has named so far.
+/// The times of changes that have been read from a snapshot so far.
 #[derive(Debug, Default)]
 struct Marks {
     last_change_ms: u64,
-    /// That of the next keys.
+    /// The mark (time, user and cause of the last change) of the keys that follow.
     next: Mark,
 }
 
@@ -80,7 +80,8 @@ impl Marks {
         std::mem::replace(&mut self.last_change_ms, unix_ms) == 0
     }
 
-    /// Returns false if no earlier change can have made this mark.
+    /// Sets the mark of the keys that follow. Returns false if its time is after the last change, or its user is
+    /// unknown.
     fn set_next(&mut self, mark: Mark, users: &Users) -> bool {
         self.next = mark;
         mark.unix_ms() <= self.last_change_ms && usize::from(mark.user().0) <= users.len()

@@ -44,7 +44,8 @@ struct Run<'s, 'a> {
     index: usize,
     /// Bytes that are left for values in the answer.
     bytes_left: usize,
-    /// Whether all actions are `get`, so that the map keeps the values that they find.
+    /// Whether all actions are `get`. Only then may one return a large value, because the map still holds it
+    /// afterwards.
     only_reads: bool,
     /// Bytes of large values that actions may still rebuild. A short transaction could otherwise copy gigabytes.
     rewritable_bytes: usize,
@@ -195,7 +196,7 @@ impl<'a> Run<'_, 'a> {
         }
     }
 
-    /// The expiry of `key` in a lease that has space for it.
+    /// Attaches `key` to `lease`, and returns the key's new expiry. Fails if the lease is missing or full.
     fn attach(&mut self, key: &'a [u8], lease: &'a [u8]) -> Result<Expiry, ActionError> {
         let before = self.lease_of(key);
         let lifetime = self.changes.leases.attach(self.store.leases(), lease, key, before)?;
@@ -267,7 +268,8 @@ impl<'a> Run<'_, 'a> {
         Ok(ActionAnswer::Done)
     }
 
-    /// Changes only the expiry and the version of a key. It copies the value, which the caller has reserved.
+    /// Changes only the expiry and the version of a key. This copies the value, so the caller must first call
+    /// [`Run::reserve`].
     fn set_expiry(&mut self, key: &'a [u8], expiry: Option<Expiry>) {
         if let Some(current) = self.current(key) {
             let (value, collection) = (current.value.to_vec(), current.collection.cloned());
@@ -349,7 +351,7 @@ impl<'a> Run<'_, 'a> {
         self.changes.replaced_bytes += old.map_or(0, |old| old.value.len());
     }
 
-    /// When a key expires that this action changes.
+    /// The expiry that `key` gets if this action sets `ttl`.
     fn expiry(&self, key: &[u8], ttl: Ttl) -> Result<Option<Expiry>, Past> {
         let kept = matches!(ttl, Ttl::Keep).then(|| self.kept(key)).flatten();
         let lifetime = self.clock.lifetime(ttl, kept.map(Expiry::lifetime))?;
