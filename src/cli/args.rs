@@ -239,7 +239,8 @@ pub(super) fn mistyped_flags(cli: &Cli, words: &[OsString]) -> Vec<String> {
     places.into_iter().filter_map(hint).chain(meant_prefix_of_watch(command)).collect()
 }
 
-/// A watch of the wrong key would wait in silence.
+/// A hint if a watch's key looks like a prefix, or its prefix like a pattern. Such a watch would otherwise wait forever
+/// without output.
 fn meant_prefix_of_watch(command: &DataCommand) -> Option<String> {
     let hint = match command {
         DataCommand::Watch { prefix: Some(prefix), .. } => data::hints::pattern_hint(prefix),

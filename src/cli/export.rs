@@ -1,4 +1,4 @@
-//! `synod export`: keys with their values as lines of JSON, all as of one revision. `synod import` reads them.
+//! `synod export`: keys with their values as JSON Lines, all as of one revision. `synod import` reads them.
 //!
 //! They come from a cluster or, with `--backup`, from a backup file, which is verified before the first line is printed.
 //!

@@ -19,7 +19,7 @@ const DESTRUCTIVE_COMMANDS: &str =
 /// The same for flags that override a safety check.
 const DESTRUCTIVE_FLAGS: &str = "--force --skip --skip-unsupported --yes";
 
-/// The words of a line before `--`, sorted without any check.
+/// The words of a command line before `--`, split into commands, flags and the rest, without validating them.
 struct Line<'a> {
     /// The command and its subcommand, such as `lease` and `grant`.
     path: Vec<&'a str>,
@@ -32,7 +32,7 @@ struct Line<'a> {
 }
 
 impl<'a> Line<'a> {
-    /// `root` is built.
+    /// The caller must have called `build` on `root`.
     fn read(root: &'a Command, words: &'a [OsString]) -> Line<'a> {
         let mut line = Line { path: Vec::new(), command: root, flags: Vec::new(), others: Vec::new() };
         let mut words = words.iter().skip(1).take_while(|word| *word != "--").map(|word| word.to_string_lossy());

@@ -10,7 +10,7 @@
 //!   command of `watch`.
 //! * [`inspect`]: the contents of a node's files. [`backup`] and [`restore`]: a cluster's state in one file, and back.
 //!   [`salvage`]: a backup from data directories. `data_file`, `backup_file`: their input and output, also through pipes.
-//! * [`export`] and [`import`]: keys and values as lines of JSON, and back.
+//! * [`export`] and [`import`]: keys and values as JSON Lines, and back.
 //! * [`load`]: `run` and `bench`; also a script under `synod cluster --run`, which may kill and start nodes.
 //! * [`members`]: lists and changes the members.
 //! * [`certs`]: the certificates of a cluster. [`ready`]: the health check of one node.

@@ -143,7 +143,8 @@ impl Target<'_> {
         let owner = Owner::of(path);
         let restore = Restore::begin(Disk::new(path))?;
         if let Some(owner) = &owner {
-            // A repeated restore finds the owner by the directory. `finish` reports a failure.
+            // Set the owner now, because a repeated restore takes it from the directory. If this fails, `finish` tries
+            // again and reports the error.
             owner.give(&restore.names_of_beginning()?).unwrap_or_default();
         }
         Ok(Target { path, restore, owner })

@@ -243,7 +243,8 @@ fn warnings(args: &SalvageArgs, salvaged: &Salvaged) -> Vec<String> {
     }
     let logs = salvaged.damaged_logs.iter();
     warnings.extend(logs.map(|directory| format!("{directory} has a damaged log, whose readable entries were used")));
-    // A damaged or missing log may lack what a damaged snapshot held.
+    // Say that nothing is lost only if the coverage is complete. Otherwise a damaged or missing log may lack what a
+    // damaged snapshot held.
     let is_replaced = salvaged.coverage.is_complete();
     let effect = if is_replaced { "; other files have this data, so nothing is lost" } else { "" };
     let damage = salvaged.harmless_damage.iter().take(DAMAGE_SHOWN_MAX);

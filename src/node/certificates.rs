@@ -25,7 +25,7 @@ pub(crate) struct Certificates {
     own_name: Name,
     credentials: Credentials,
     watch: FileWatch,
-    /// Why the present files are not in use.
+    /// Why the current files are not in use.
     problem: Option<String>,
     next_note: Time,
 }
@@ -66,7 +66,7 @@ impl Certificates {
         self.problem.clone().or_else(|| end_note(&self.credentials, now))
     }
 
-    /// Whether the present files were refused, so that older ones are in use.
+    /// Whether the current files were refused, so that older ones are in use.
     pub(crate) fn are_refused(&self) -> bool {
         self.problem.is_some()
     }

@@ -55,7 +55,7 @@ pub fn print_with(write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::R
     }
 }
 
-/// Whether standard output is a pipe or a terminal that nobody reads any more. A program that writes rarely would learn
+/// Whether standard output is a pipe or a terminal whose reader has gone. A program that writes rarely would learn
 /// it only with its next line.
 pub fn is_output_closed() -> bool {
     let stdout = io::stdout();

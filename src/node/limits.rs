@@ -94,7 +94,7 @@ pub(crate) const LOG_QUEUE_BYTES: usize = 1 << 20;
 pub(crate) const LAST_LINES_TIMEOUT: Duration = Duration::from_millis(300);
 /// Time limit of a clean shutdown.
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
-/// Most addresses that one survey of `--join` dials: one of each family for the largest cluster.
+/// Maximum number of addresses that one survey of `--join` dials: one of each family for the largest cluster.
 pub(crate) const PROBES_MAX: usize = 2 * synod_paxos::membership::MEMBERS_MAX;
 /// Before `synod init`, a survey discards DNS results older than this, because the name may since have come to include
 /// nodes with data. It waits at most this long for a new result.

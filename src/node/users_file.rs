@@ -25,7 +25,7 @@ pub struct UsersFile {
     path: PathBuf,
     /// The beginning of the file's SHA-256, by which nodes can be compared.
     hash: u64,
-    /// Why the present file is not in force.
+    /// Why the current file is not in force.
     problem: Option<String>,
     watch: FileWatch,
 }
@@ -48,7 +48,7 @@ impl UsersFile {
         self.hash
     }
 
-    /// Why the present file is not in force.
+    /// Why the current file is not in force.
     pub fn problem(&self) -> Option<&str> {
         self.problem.as_deref()
     }

@@ -45,7 +45,8 @@ const DIALS_MAX: u32 = 8;
 /// Number of restarts because the snapshot being copied was replaced by a newer one.
 const RESTARTS_MAX: u32 = 10;
 
-/// How long a node that has too little free space for a snapshot gets to make room. It reads its free space every second.
+/// How long a node that has too little free space for a snapshot gets to free some. It reads its free space every
+/// second.
 const PATIENCE_WHEN_FULL: Duration = Duration::from_secs(2);
 /// The default of `--disk-reserve`, which a node keeps free beside a new snapshot.
 const DISK_RESERVE_BYTES: u64 = 16 << 20;
@@ -77,7 +78,7 @@ struct Offer {
 struct Wanted {
     /// Their lowest slot.
     floor: Slot,
-    /// Only that of this stranded node.
+    /// If set, only a snapshot from this stranded node will do.
     stranded: Option<NodeId>,
 }
 
@@ -175,7 +176,8 @@ fn last_slot(client: &mut Client) -> io::Result<End> {
     }
 }
 
-/// A stranded node, unless another node has applied more: `synod salvage` gets that from its directory.
+/// The stranded node to back up from. `None`: there is none, or another node has applied more, in which case `synod
+/// salvage` gets more from that node's directory.
 fn last_copy<E>(statuses: &[Result<Value, E>]) -> Option<NodeId> {
     let is_stranded = |status: &Value| {
         status["damage"].as_array().is_some_and(|damage| damage.iter().any(|found| found["kind"] == UNWRITABLE))
@@ -320,7 +322,7 @@ struct SnapshotWait {
     floor: Slot,
     timeout: Duration,
     progress: [u64; 4],
-    /// The most free space so far. It rises while the node removes files to make room.
+    /// The most free space so far. It rises while the node removes files to make space.
     free_bytes_max: u64,
     /// When `progress` last changed, and when `free_bytes_max` did.
     progress_at: Duration,
@@ -342,7 +344,8 @@ impl SnapshotWait {
     /// `now`: the time since the wait began.
     fn check(&mut self, status: &Value, now: Duration) -> Result<(), CopyError> {
         let number = |name: &str| status[name].as_u64().unwrap_or_default();
-        // Entries after the floor bring the snapshot no nearer. A node without room for one may apply them for ever.
+        // Applying entries after `floor` does not count as progress. A node without space for a snapshot could keep
+        // applying them forever.
         let applied = number("applied").min(self.floor.0);
         let [taking, written, newest] = ["snapshot_taking", "snapshot_written", "snapshot_slot"].map(number);
         if self.progress != [applied, taking, written, newest] {

@@ -11,7 +11,7 @@ use synod_proto::kv::{ChangeCause, DetailedTransition, Details, Entry, Expires, 
 
 /// A change of a watch with details.
 pub(super) struct Change {
-    /// With its type.
+    /// The change, whose value still has its type tag.
     pub(super) change: KeyChange,
     pub(super) details: Details,
     /// `None`: the watch has no previous values.

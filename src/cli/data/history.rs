@@ -23,7 +23,8 @@ use synod_proto::wire::{RequestOp, Served};
 
 /// Time between two checks whether the watch has passed the last revision.
 const CHECK_EVERY: Duration = Duration::from_millis(10);
-/// Attempts to find the beginning. Busy nodes keep dropping their oldest changes, so each skips more of them.
+/// Maximum number of retries to find the oldest change that the nodes still have. Busy nodes keep dropping their oldest
+/// changes, so each retry skips further ahead.
 const ATTEMPTS_MAX: u64 = 16;
 
 /// Print the recent changes of KEY or a prefix, with old values
@@ -88,7 +89,8 @@ struct History<'a> {
 }
 
 impl History<'_> {
-    /// Begins later if no node has the first changes, up to `attempts_max` times.
+    /// Prints the changes. If the nodes have dropped the first ones, retries from a later revision, up to
+    /// `attempts_max` times.
     fn print_from_oldest(&mut self, client: &mut Client, range: &Range, attempts_max: u64) -> Result<(), Error> {
         let mut attempt = 0;
         loop {
@@ -121,8 +123,9 @@ pub(super) fn each_change(
         let Err(error) = follow(global, client, &mut watch, end, visit) else { return Ok(()) };
         let Error::NotDone(failure) = &error else { return Err(error) };
         let Some(large) = failure.oldest_revision() else { return Err(error) };
-        // A watch also ends as compacted at a revision that exceeds one reply. If the nodes can still show the revision
-        // before it, that was the reason, and each half of the keys is read by itself.
+        // A watch also fails as "compacted" if the changes of one revision do not fit into one reply. That was the
+        // cause if the nodes can still show the revision before it. Then split the keys into two halves, and read each
+        // separately.
         let span = (watch.revision(), large.min(end));
         let middle = match &changed_keys(client, range, span)?[..] {
             [] if large > end => return Ok(()),

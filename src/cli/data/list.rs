@@ -45,7 +45,8 @@ pub(super) fn run(
             read_level(client, Level::new(range, folders), at, &mut lines)?
         }
         (None, 0) => lines.spool.read(client, range, at, |entry| lines.form.render(entry))?,
-        // Changes may remove keys, and then others count. That needs the keys in memory, which the limit bounds.
+        // If a key is deleted during the scan, another one moves into the limit. So the keys are held in memory, where
+        // the limit bounds their number.
         (None, _) => read_some(client, range, at, &mut lines)?,
     };
     let code = match read {

@@ -39,7 +39,7 @@ use synod_proto::units::months_warning;
 use synod_proto::wire::RequestOp;
 
 /// Runs one command on the data and returns the exit code. For a write, the exit code always reports the outcome of the
-/// write, even if printing fails. The caller closes the client after that: nobody need wait for it.
+/// write, even if printing fails. The caller closes the client afterwards, so that closing does not delay the output.
 ///
 /// # Errors
 /// The operating system failed this process, or the result of a read cannot be written.
@@ -55,7 +55,8 @@ pub(super) fn run_with(
     more: &MoreFlags,
 ) -> io::Result<u8> {
     let mut command = command.clone();
-    // The command language knows only revisions, so a time stays outside until it is resolved.
+    // `DataCommand` accepts only a revision for `--from`. So a time is taken out here, and put back once it has been
+    // resolved to a revision.
     let since = match &mut command {
         DataCommand::Watch { from: Some(word), .. } => match String::from_utf8_lossy(word).parse() {
             Ok(Point::Revision(_)) => None,

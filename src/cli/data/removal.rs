@@ -52,7 +52,8 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
     let mut removal = Removal::new(range);
     let mut revisions = Vec::new();
     let ended = run_all(client, &mut removal, Removal::next_op, |removal, served| {
-        // A transaction that removes nothing is answered with the revision of another client's write.
+        // Record only transactions that removed a key. Any other is answered with the current revision, which belongs
+        // to another client's write.
         if let Served::Done(Done { revision, answer: Answer::Txn(txn), .. }) = &served {
             revisions.extend(txn.answers.contains(&ActionAnswer::Done).then_some(*revision));
         }

@@ -1,7 +1,8 @@
-//! A range of keys as of one revision, whatever their number, as text for each key.
+//! Buffers the output for a range of keys of any size, until it is consistent as of one revision.
 //!
-//! The pages of a range are read one after another, and changes of earlier pages follow. So nothing can be printed before
-//! all is read. The text is kept in memory up to [`MEMORY_BYTES`], then in a temporary file. Only changes stay in memory.
+//! The pages of a range are read one after another, and then the changes that were made to earlier pages meanwhile. So
+//! nothing can be printed before all is read. The text is kept in memory up to [`MEMORY_BYTES`], then in a temporary
+//! file. The changes always stay in memory.
 
 use super::requests::run_all;
 use bytes::Bytes;
@@ -36,7 +37,7 @@ impl Spool {
     /// Returns the revision at which all is exact.
     ///
     /// # Errors
-    /// The operating system failed this process, or there is no room for a temporary file.
+    /// The operating system failed this process, or there is no space for a temporary file.
     pub(in crate::cli) fn read(
         &mut self,
         client: &mut Client,
@@ -72,7 +73,7 @@ impl Spool {
     /// Adds the next key.
     ///
     /// # Errors
-    /// There is no room for a temporary file.
+    /// There is no space for a temporary file.
     pub(in crate::cli) fn push(&mut self, key: &[u8], text: &[u8]) -> io::Result<()> {
         let lengths = [key.len(), text.len()].map(|length| (length as u64).to_le_bytes());
         let mut parts = [&lengths[0][..], &lengths[1], key, text].into_iter();

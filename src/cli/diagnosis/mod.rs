@@ -43,8 +43,8 @@ pub(super) enum Diagnosis {
     IdInUse { nodes: Vec<(NodeId, String)> },
     /// No node has a cluster. The `listed` ones use `--cluster`, and the others `--join`.
     MixedFlags { listed: Vec<NodeId> },
-    /// The nodes that answer have no cluster, and others are silent. `joins`: they use `--join`. `has_begun`: one holds a
-    /// roster, which no founding with fewer nodes may replace.
+    /// The nodes that answer have no cluster, and others are silent. `joins`: they use `--join`. `has_begun`: one of
+    /// them already holds a roster from `synod init`, so the cluster must not be initialized with fewer nodes instead.
     NodesMissing { missing: Vec<String>, joins: bool, has_begun: bool },
     /// The same, but some have lost a cluster's data.
     CopiesMissing { missing: Vec<String>, copies: Copies },
@@ -61,7 +61,8 @@ pub(super) enum Diagnosis {
     /// Too few voters have their data, even if the silent ones do.
     /// With `has_backups`, all of `lost` are restored, as in the middle of a restore of one node after the other.
     LostMajority { lost: Vec<NodeId>, copies: Copies, has_backups: bool },
-    /// The cluster needs `silent` voters. `salvage`: the other copies, if they are too few for empty nodes to recover.
+    /// There is no majority without the `silent` voters. `salvage` lists the other copies of the data, if those are too
+    /// few for the silent nodes to recover from, should they come back empty.
     NoMajority { silent: Vec<NodeId>, salvage: Option<Copies> },
     /// Members without data, which have enough peers to recover from.
     Recovering { nodes: Vec<NodeId> },
@@ -85,7 +86,8 @@ pub(super) enum Diagnosis {
     Stranded { node: NodeId, has_peers: bool },
     /// A node's data differs from another's. `can_recover`: a majority has outvoted it, and still answers.
     Diverged { node: NodeId, can_recover: bool },
-    /// Like `Diverged` without `can_recover`, but this user is not told whether a restart would meet damaged files.
+    /// Like `Diverged` without `can_recover`, but this user lacks the right to see whether the node's files are also
+    /// damaged, which matters for a restart.
     DivergedMaybeDamaged { node: NodeId },
     /// A node's disk hangs, or it applies nothing.
     Stalled { node: NodeId },
@@ -101,7 +103,7 @@ pub(super) enum Diagnosis {
     NoLeader,
     /// A running node is no member. `was_member`: it has been removed.
     NotAMember { node: NodeId, address: String, was_member: bool },
-    /// Nobody answers at an endpoint, and no member has its address.
+    /// No node answers at an endpoint, and no member has its address.
     UnusedEndpoint { address: String },
 }
 
@@ -166,8 +168,8 @@ pub(super) fn of(global: &Global, rows: &[NodeStatus]) -> io::Result<Option<Diag
     Ok(rules::diagnose(&nodes))
 }
 
-/// Who the nodes without a cluster have found at their `--join` addresses, or have heard of since they lost their state. Such
-/// nodes name no members to a survey.
+/// Further nodes to ask, which the survey cannot find because nodes without a cluster report no members. They are the
+/// nodes that those have found at their `--join` addresses, or have heard of since they lost their state.
 fn leads(rows: &[NodeStatus]) -> BTreeSet<(Option<NodeId>, String)> {
     let states = Vec::from_iter(rows.iter().flat_map(|row| &row.answer).map(State::of));
     let has_cluster = states.iter().any(|state| state.cluster.is_some());
@@ -177,7 +179,8 @@ fn leads(rows: &[NodeStatus]) -> BTreeSet<(Option<NodeId>, String)> {
     let heard_of = heard_of.filter_map(|(id, address)| Some((Some(id), address?)));
     let unfounded = states.iter().filter(|state| state.cluster.is_none());
     let places = unfounded.flat_map(|state| state.join_addresses.clone()).chain(heard_of);
-    // A cluster knows best who is missing.
+    // If there is a cluster, its member list shows which nodes are missing, so addresses without a known node are
+    // skipped.
     places.filter(|(id, _)| id.is_some() || !has_cluster).collect()
 }
 

@@ -50,7 +50,7 @@ pub(super) struct State {
     pub(super) cluster_name: Option<String>,
     /// Whether it uses `--join`.
     pub(super) joins: bool,
-    /// Who it has found at those addresses, and where; no id if nobody answered. Empty until it has probed them.
+    /// Who it has found at those addresses, and where; no id if no node answered. Empty until it has probed them.
     pub(super) join_addresses: Vec<(Option<NodeId>, String)>,
     /// After a loss of state, the nodes that it has heard of, with their addresses if it knows them.
     pub(super) heard_of: Vec<(NodeId, Option<String>)>,

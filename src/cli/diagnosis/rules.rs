@@ -160,7 +160,7 @@ fn misnamed(nodes: &[Node], name: &str) -> Option<Diagnosis> {
     Some(Diagnosis::WrongName { node: state.id, name: name.into(), is_restored: state.holds != Holds::Nothing })
 }
 
-/// What `state` lacks beside `other` (`new-node-is-as-secure`).
+/// The diagnosis if `other` requires TLS or has users, and `state` does not (`new-node-is-as-secure`).
 fn less_secure(state: &State, other: &State) -> Option<Diagnosis> {
     let tls = (other.requires_tls && !state.requires_tls).then_some(Flag::TlsRequired);
     let flag = tls.or((other.has_users && !state.has_users).then_some(Flag::Users))?;
@@ -181,7 +181,7 @@ fn heard_of(nodes: &[Node]) -> impl Iterator<Item = &NodeId> {
 struct Founded<'a> {
     nodes: &'a [Node],
     cluster: &'a Cluster,
-    /// Of the newest configuration that a node reports.
+    /// The voters of the newest configuration that a node reports.
     voters: Vec<NodeId>,
     learners: Vec<NodeId>,
     /// The members that answer.
@@ -211,11 +211,13 @@ impl<'a> Founded<'a> {
     fn diagnose(&self) -> Option<Diagnosis> {
         let rules = [
             Founded::duplicate_id,
-            // A node does not report this if the member is the only one at its `--join` addresses.
+            // An empty node with a member's id cannot report the conflict itself if that member is the only node at its
+            // `--join` addresses.
             |all: &Self| id_in_use(all.nodes, |state| state.holds == Holds::Nothing && all.has_twin(state)),
             |all: &Self| without_tls(all.nodes),
             Founded::unfinished_founding,
-            // The next two rules would salvage its directory, and stop it.
+            // This comes before the next two rules, which would advise stopping a stranded node and salvaging its
+            // incomplete directory.
             Founded::stranded,
             Founded::lost_majority,
             Founded::no_majority,
@@ -342,8 +344,9 @@ impl<'a> Founded<'a> {
         (!nodes.is_empty()).then_some(Diagnosis::FullDisk { nodes, refuses_writes })
     }
 
-    /// A node that has set its log aside also reports damage, until it has recovered. A diverged one cannot repair it, and
-    /// is restarted if it can recover.
+    /// Finds a member with damaged files. It skips a node that has set its log aside, which reports damage until it has
+    /// recovered. It also skips a diverged node that can recover from its peers, because the advice for that one is a
+    /// restart.
     fn damage(&self) -> Option<Diagnosis> {
         let mut damaged =
             self.members.iter().filter(|state| state.is_damaged == Some(true) && state.holds == Holds::Data);
@@ -400,7 +403,8 @@ impl<'a> Founded<'a> {
         if let Some(found) = unreachable(rows) {
             return Some(found);
         }
-        // If the cluster serves, and too few voters answer here to explain that, the others are running too.
+        // A silent member is only unreachable from here, not down, if another node is connected to it, or if the voters
+        // that answer are too few to explain that the cluster serves.
         let is_connected = |id: &NodeId| self.members.iter().any(|state| state.peers_up.contains(id));
         match nodes.iter().find(|id| is_connected(id) || !self.can_recover(**id)) {
             Some(node) => {

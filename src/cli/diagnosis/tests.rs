@@ -413,7 +413,7 @@ fn combinations() -> impl Iterator<Item = Vec<Kind>> {
     small.chain(large)
 }
 
-/// Judges the text that an operator reads, by what the nodes really hold.
+/// Checks the text that an operator reads against what the nodes really hold.
 #[test]
 fn no_advice_gives_up_the_only_copy() {
     for kinds in combinations() {

@@ -14,7 +14,7 @@ use synod_proto::units::round_size;
 
 /// A node that lacks more slots will be busy for a while to catch up.
 const LAG_MAX: u64 = 1_000;
-/// Room for some time.
+/// Less free space than this gets a hint, so that the operator can act before writes are refused.
 const FREE_BYTES_LOW: u64 = 1 << 30;
 /// A node that could not measure its disk reports more than this.
 const FREE_BYTES_UNKNOWN: u64 = 1 << 62;
@@ -47,8 +47,8 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
     findings
 }
 
-/// What to say of the subjects that have no finding: `ok` only as far as there was something to check.
-/// `members` have answered, of `expected` nodes.
+/// Findings for the subjects in which no problem was found. A subject is `ok` only if it could be checked; the others
+/// are listed as unchecked. `members` are the nodes that have answered, out of `expected`.
 fn without_finding(findings: &[Finding], members: &[&Facts], expected: usize) -> Vec<Finding> {
     let count_if = |is_known: bool| if is_known { members.len() } else { 0 };
     let can_compare = members.len() >= expected.min(2);
@@ -290,7 +290,8 @@ mod tests {
         found.map(|finding| (finding.level, finding.subject, finding.node)).collect()
     }
 
-    /// The texts that are `ok` for the whole cluster, but for the quota, and the text on what was not checked.
+    /// The texts of the cluster-wide `ok` findings other than the quota's, and of the finding that lists what was not
+    /// checked.
     fn claims(found: &[Finding]) -> Vec<&str> {
         let is_claim =
             |found: &&Finding| found.level == Level::Fine && found.node.is_none() && found.subject != "quota";

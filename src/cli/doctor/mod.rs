@@ -95,7 +95,7 @@ impl Finding {
         Finding { level, subject, node: None, text, advice }
     }
 
-    /// Judges how long syncs take: the median, and the time that one in a hundred exceeds.
+    /// Rates how long syncs take: the median, and the time that one in a hundred exceeds.
     fn sync(median: Duration, p99: Duration) -> Finding {
         let text =
             format!("a sync takes {}; one in a hundred takes {} or more", round_duration(median), round_duration(p99));

@@ -12,9 +12,9 @@ use synod_proto::units::round_duration;
 
 /// Two round trips of this length take a third of the default election timeout.
 const ROUND_TRIP_LONG: Duration = Duration::from_millis(50);
-/// Logs cannot be compared any more.
+/// With clocks this far apart, the logs of two nodes can no longer be compared.
 const CLOCKS_APART: Duration = Duration::from_secs(1);
-/// Fresh certificates may be refused.
+/// With clocks this far apart, a node may refuse a new certificate as not yet valid.
 const CLOCKS_WRONG: Duration = Duration::from_secs(300);
 
 /// Examines the reports of all nodes.

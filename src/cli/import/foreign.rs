@@ -1,4 +1,5 @@
-//! What other programs write: the entries of etcd and Consul, which are decoded, and files that are only named.
+//! The formats of other programs. Entries of etcd and Consul are decoded. Other files are only recognised, so that the
+//! error can say what they are.
 
 use crate::cli::data_file::{container, is_etcd_snapshot};
 use base64::Engine;

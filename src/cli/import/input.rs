@@ -87,7 +87,8 @@ impl Input {
     /// # Errors
     /// The input cannot be read, or the entry is wrong; the cause, with the number.
     pub(super) fn next(&mut self, from: u64) -> Result<Option<(u64, Entry)>, String> {
-        // etcd leaves out empty values, and with `--keys-only` all values. That export would erase existing ones.
+        // etcd omits empty values, and with `--keys-only` all values. Importing such an export would erase existing
+        // values, so entries are held back until one has a value.
         while self.held.is_empty() || self.foreign.lacks_values() {
             match self.read(from)? {
                 Some(entry) if self.held.len() < HELD_MAX => self.held.push_back(entry),

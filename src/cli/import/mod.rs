@@ -146,7 +146,8 @@ struct Stopped {
     why: Option<String>,
 }
 
-/// Lets a signal print how the import continues, with the line in the result: the first one that may not be written.
+/// Makes a signal print the command that resumes the import. The caller keeps the returned number at the first line
+/// that may not have been written.
 fn on_interrupt(
     continuation: Continuation,
     from_line: u64,

@@ -66,7 +66,8 @@ pub(super) struct Writer {
 /// How entries are written.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
-    /// Keys that exist are kept. The condition of a transaction applies to all of it, so each entry has one of its own.
+    /// Existing keys are not overwritten. A condition applies to a whole transaction, so each entry then gets its own
+    /// transaction.
     is_if_absent: bool,
     entries_per_txn: usize,
     txns_in_flight: usize,
@@ -205,7 +206,7 @@ impl Writer {
         let _ = self.pool.close(CLOSE_TIMEOUT, &mut Vec::new());
     }
 
-    /// Begins the next transaction, once there is room for it.
+    /// Begins the next transaction, once there is space for it.
     fn send(&mut self) -> io::Result<()> {
         let batch = std::mem::take(&mut self.next);
         if batch.entries.is_empty() {
@@ -236,7 +237,8 @@ impl Writer {
         self.turn(true)
     }
 
-    /// Asks before a collection's first part replaces the key, since the cluster itself would refuse only the large part.
+    /// Returns a refusal if the cluster lacks [`Capability::IndexedLoads`]. This is checked in advance, because the
+    /// cluster would refuse only the large part, after the collection's first part has already replaced the key.
     fn refusal_of_indexed_loads(&mut self) -> io::Result<Option<End>> {
         self.wait(|writer| writer.open.is_empty())?;
         // The client knows the version once it is connected.

@@ -1,9 +1,10 @@
 //! The file of `synod init --record`, which holds the id of the cluster that was founded.
 //!
-//! `record-founds-once`: While the file exists, the command founds no second empty store. The file is written when all
-//! founders but one hold the roster. No cluster is founded without the last, so the file is never too late. And a command
-//! that was interrupted after writing it leaves nodes that can show that the recorded cluster has never served. Nodes that
-//! are merely empty show nothing: their volumes may be copies from before the founding.
+//! `record-founds-once`: While the file exists, the command does not initialize a second empty cluster. The file is
+//! written when all founders but one hold the roster. The cluster cannot start without the last one, so the file always
+//! exists before the cluster does. If the command is interrupted after writing it, the nodes that hold the roster prove
+//! that the recorded cluster has never served, so another attempt is allowed. Nodes that are merely empty prove
+//! nothing: their volumes may be copies from before the founding.
 
 use super::plan::Cluster;
 use std::fs::{self, File};
@@ -40,7 +41,8 @@ impl Record {
         }
     }
 
-    /// Removes the record of another founding that was interrupted. The new roster is about to replace the proof of that.
+    /// Removes the file if it records an earlier, interrupted founding. The old rosters are the only proof that this
+    /// cluster never served, and the new roster is about to replace them.
     fn forget_failed_founding(&self, id: u64, hellos: &[Hello]) -> Result<(), String> {
         if !self.read()?.is_some_and(|recorded| recorded != text(id) && has_never_served(&recorded, id, hellos)) {
             return Ok(());
@@ -102,9 +104,11 @@ fn held_back(id: u64, hellos: &[Hello]) -> Option<usize> {
     lacking.skip(1).last()
 }
 
-/// Whether half of the recorded cluster's founders still wait for its founding, so that it has never had a quorum. A
-/// single founder gets the roster after the file is written. It has the same `id` only until it restarts
-/// (`one-id-one-store`).
+/// Whether the recorded cluster has certainly never served. That is so if at least half of its founders still wait for
+/// its founding, because it then never had a quorum.
+///
+/// A single founder gets the roster only after the file is written, so it is recognised by `id` instead. It would found
+/// a cluster with the same id only until it restarts (`one-id-one-store`).
 fn has_never_served(recorded: &str, id: u64, unfounded: &[Hello]) -> bool {
     let holders = Vec::from_iter(unfounded.iter().filter(|hello| text(hello.cluster_id) == recorded));
     match holders.first().map(|hello| &hello.kind) {

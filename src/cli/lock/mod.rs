@@ -101,7 +101,7 @@ pub fn run(global: &Global, args: &LockArgs) -> io::Result<u8> {
     let mut guarded = Guarded::begin()?;
     client.interrupt_by(guarded.signals.flag());
 
-    // An error here is any result of the wait but the lock.
+    // `Err` stands for every outcome in which the command did not run, including a lock that stayed busy.
     let ran = match (obtain(&mut client, args, &guarded.notes), guarded.take_signal()) {
         (_, Some(code)) => Ok(code),
         (Ok(Once::Held(lock)), None) => hold(*lock, global, args, &mut guarded).map_err(|error| Err(Error::Io(error))),
@@ -118,7 +118,7 @@ pub fn run(global: &Global, args: &LockArgs) -> io::Result<u8> {
     })
 }
 
-/// Waits for the lock. At a terminal, it says for whom.
+/// Waits for the lock. At a terminal, it says who holds it.
 fn obtain(client: &mut Client, args: &LockArgs, notes: &Notes) -> Result<Once, Error> {
     let name = args.name.as_bytes();
     let usual = LockOptions::default().wait.max(args.keep.unwrap_or_default());

@@ -36,7 +36,7 @@ impl Digest {
         Digest(value)
     }
 
-    /// The present value.
+    /// The current value.
     pub(crate) fn value(self) -> u64 {
         self.0
     }

@@ -1,6 +1,7 @@
 //! The meaning of the entries that Paxos agrees on: an ordered map. Pure, and the same on every node.
 //!
-//! The state depends only on the log: not on a clock, on randomness, or on the order of a hash table. Kept replies make
+//! The state depends only on the log: not on a clock, on randomness, or on the order of a hash table. Cached replies
+//! make
 //! each write run exactly once, after an idea in Ongaro, "Consensus: Bridging Theory and Practice", 2014, section 6.3.
 //!
 //! Each folder imports only from those below it in this list. Start with [`state`].

@@ -67,7 +67,7 @@ impl ClientLog {
         }
     }
 
-    /// Applies an entry at the present time.
+    /// Applies an entry at the current time.
     pub fn entry(&mut self, commands: &[Command]) -> Vec<Applied> {
         self.apply(&EntryContent::Commands { unix_ms: Some(self.unix_ms), commands: commands.to_vec() })
     }
@@ -164,7 +164,7 @@ impl Programs {
         Programs(log)
     }
 
-    /// Runs `unit` at the present time, and applies its effects unless it has met a bound. It may also end its unit and
+    /// Runs `unit` at the current time, and applies its effects unless it has met a bound. It may also end its unit and
     /// begin others, as an executor does.
     pub fn run<T>(&mut self, unit: impl FnOnce(&mut dyn View) -> T) -> T {
         let mut run = self.view();

@@ -290,7 +290,7 @@ impl Server {
     }
 
     /// Queues a frame for a peer. Relayed requests and replies may be many and large, so they wait in a queue of their
-    /// own until there is room in the output. Their order relative to other frames does not matter.
+    /// own until there is space in the output. Their order relative to other frames does not matter.
     fn push_or_hold(&mut self, (number, to): (u64, NodeId), request_id: u64, frame: Frame, summary: FrameSummary) {
         let is_relayed = matches!(frame, Frame::Forward { .. } | Frame::ForwardReply(_));
         match self.links.get_mut(number).and_then(|link| link.peer_side.as_mut()) {
@@ -306,7 +306,7 @@ impl Server {
         }
     }
 
-    /// Encodes waiting relayed frames of a link while there is room in its output.
+    /// Encodes waiting relayed frames of a link while there is space in its output.
     fn push_relayed(&mut self, number: u64) {
         while let Some(side) = self.links.get_mut(number).and_then(|link| link.peer_side.as_mut())
             && side.buffers.output.len() <= PeerOutput::within(self.config.buffer_bytes).relayed_bytes

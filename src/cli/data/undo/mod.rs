@@ -65,7 +65,7 @@ struct Tally {
     to: Option<u64>,
     written: u64,
     skipped: u64,
-    /// Those of the undo itself.
+    /// The revisions that the undo itself has created.
     revisions: Vec<u64>,
 }
 
@@ -78,7 +78,7 @@ pub(in crate::cli) fn run(global: &Global, args: &UndoArgs) -> io::Result<u8> {
         Ok((range, _)) => range,
         Err(error) => return refuse(&error),
     };
-    // It means a later point at each run, so a repeat could delete what the first run has restored.
+    // A relative time means a later point on each run, so a second run could delete what the first has restored.
     if args.yes && !args.dry_run && matches!(args.to, Some(Point::Time(Moment::Ago(_)))) {
         let words = "--yes needs a revision or date, because a time ago moves on; --dry-run prints the revision";
         return refuse(&ParseError::usage(words));
@@ -110,7 +110,7 @@ pub(in crate::cli) fn run(global: &Global, args: &UndoArgs) -> io::Result<u8> {
     let skipped = steps.iter().filter(|step| matches!(step.verdict, Verdict::Skip)).count() as u64;
     let writes = Vec::from_iter(steps.iter().filter(|step| matches!(step.verdict, Verdict::Write(..))));
     let batches = batches(&writes);
-    // Before the writes, so that it is there after any interruption.
+    // Print this before the writes, so that the user has it even if the command is interrupted.
     if let Some(to) = to {
         print_error(&format!("this returns to revision {to}; to run or repeat exactly this undo, use --to {to}"));
     }

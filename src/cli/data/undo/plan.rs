@@ -28,7 +28,7 @@ struct State {
 }
 
 struct Track {
-    /// Of the first undone change.
+    /// The revision of the first undone change.
     revision: u64,
     /// Before that change; `None`: absent.
     old: Option<State>,
@@ -83,7 +83,7 @@ impl Plan {
             );
         }
         let Some(track) = self.0.get_mut(&change.key) else { return };
-        // A key that expires after the mistake does so because of it.
+        // Only a later write is a conflict. A later expiry is a consequence of the change that is being undone.
         if !is_undone && is_write {
             track.later = Some(describe_change(change.revision, &details));
         }

@@ -33,7 +33,8 @@ const SIGINT: i32 = Signal::INT.as_raw();
 pub(super) struct Hook<'a> {
     program: OsString,
     arguments: Vec<OsString>,
-    /// Its variables lead `synod` to the same cluster, which is known only once the watch has begun.
+    /// The source of the environment variables that point a nested `synod` to the same cluster. They are read at each
+    /// run, because the cluster's id is known only once the watch has begun.
     global: &'a Global,
     signals: RefCell<Catcher>,
 }
@@ -117,7 +118,8 @@ fn describe(change: &KeyChange, command: &mut Command) -> io::Result<OwnedFd> {
         return File::open("/dev/null").map(OwnedFd::from);
     };
     let (reader, mut writer) = io::pipe()?;
-    // The command need not read it, and may leave another process behind that holds it open.
+    // Write from a detached thread, because the write may block: the command may never read its input, and may leave
+    // behind a process that holds the pipe open.
     thread::Builder::new().spawn(move || writer.write_all(&value))?;
     Ok(reader.into())
 }

@@ -28,7 +28,7 @@ use synod_node::console::{is_output_closed, print_all, print_error};
 use synod_proto::kv::{KeyChange, Range};
 use synod_proto::units::parse_positive_duration;
 
-/// While nothing changes, the watch looks after this time whether it was interrupted, or nobody reads its output.
+/// While nothing changes, the watch looks after this time whether it was interrupted, or its output was closed.
 const LOOK: Duration = Duration::from_millis(200);
 
 /// An outage is reported after this time. Moving to another node takes less.
@@ -40,7 +40,7 @@ enum Start {
     Now,
     /// After this revision.
     After(u64),
-    /// With the present keys.
+    /// With the current keys.
     Present,
 }
 
@@ -54,7 +54,7 @@ struct Sink<'a> {
 
 enum Action<'a> {
     Print(Output),
-    /// With a time: once for all changes that follow each other within it.
+    /// Runs a command. With a `--debounce` time, it runs once for all changes that follow each other within that time.
     Run(Hook<'a>, Option<Duration>),
 }
 
@@ -103,7 +103,7 @@ fn parse_quiet(word: &[u8]) -> Result<Duration, ParseError> {
 
 type Begun = Result<(Present, Watch), ParseError>;
 
-/// Begins the watch. Returns the present keys, too, if they come first.
+/// Begins the watch. Returns the current keys, too, if they come first.
 fn begin(client: &mut Client, range: Range, start: Start) -> Result<Begun, Error> {
     match start {
         Start::Now => Ok(Ok((Present::new(), client.watch(range, None)?))),
@@ -124,7 +124,7 @@ fn begin(client: &mut Client, range: Range, start: Start) -> Result<Begun, Error
 }
 
 impl Sink<'_> {
-    /// Handles the present keys and then every change, until one of them ends the command.
+    /// Handles the current keys and then every change, until one of them ends the command.
     fn follow(&self, global: &Global, client: &Client, mut present: Present, mut watch: Watch) -> io::Result<u8> {
         let mut is_waiting = false;
         let backlog = Backlog::of(move |timeout| {
@@ -142,7 +142,7 @@ impl Sink<'_> {
                 burst.add(change);
             }
             if let Some(code) = self.take(&burst)? {
-                // Not `--from`: the nodes may have forgotten the change that set this key.
+                // Do not suggest `--from`, because the nodes may have dropped the change that set this key.
                 return Ok(self.end(code, "--initial restarts from the current keys"));
             }
         }

@@ -1,4 +1,4 @@
-//! What clients request and how nodes reply, in frames, entries and kept replies.
+//! What clients request and how nodes reply, in frames, entries and cached replies.
 
 use super::{as_object, id, session, versioned};
 use serde_json::{Map, Value, json};
@@ -220,7 +220,7 @@ fn effect(of: Effect<'_>) -> Value {
     Value::Object(fields)
 }
 
-/// A kept reply. The answers to reads are never kept.
+/// A cached reply. The answers to reads are never cached.
 pub(super) fn done_fields(done: &Done) -> Value {
     let (name, carried) = match &done.answer {
         Answer::Opened { .. } => ("opened", None),

@@ -33,7 +33,7 @@ impl Add for Held {
 }
 
 impl Holdings {
-    /// Bytes of all kept replies.
+    /// Bytes of all cached replies.
     pub(in crate::kv) fn bytes(&self) -> u64 {
         self.bytes
     }

@@ -2,12 +2,12 @@
 //!
 //! * [`ClientRecords`]: the clients of protocol version 2 and later. `keyed`: their writes under an idempotency key.
 //! * [`session`]: the same for version 1, whose clients open a session first.
-//! * `records`: the table that both of them use. `replies`: the write numbers and kept replies of one client.
+//! * `records`: the table that both of them use. `replies`: the write numbers and cached replies of one client.
 //! * `users`: the numbers of the users who have written. `holdings`: how many bytes of replies each of them holds.
 //!
 //! From version 2 on, each write carries a deadline in log time, which is the same in all of its retries. The client's
 //! record is needed only until then, so the record of a client that has left soon expires. Invariants:
-//! * `run-writes-once`: A number runs at most once. A repeat gets the kept reply.
+//! * `run-writes-once`: A number runs at most once. A repeat gets the cached reply.
 //! * `one-deadline-per-number`: A number that comes again with a different deadline is refused. *Else* a late copy of
 //!   it could run after the record of the first one was dropped.
 //! * `keep-client-records`: A record stays until `GRACE_MS` after the latest deadline of its writes. A late write is
@@ -45,13 +45,13 @@ pub const CLIENTS_MAX: usize = 262_144;
 /// Writes under an idempotency key are refused once the table has this many records. Each of them occupies a record for
 /// a long time, so half of the table is reserved for other clients.
 pub(crate) const KEYED_CLIENTS_MAX: usize = CLIENTS_MAX / 2;
-/// Most bytes of all kept replies. Beyond it, writes are refused.
+/// Maximum number of bytes of all cached replies. Beyond it, writes are refused.
 pub const REPLIES_BYTES_MAX: u64 = 256 << 20;
 /// A record stays for this time after its last write could run, in milliseconds of log time.
 pub(crate) const GRACE_MS: u64 = 15_000;
 /// The leader refuses writes that may run for longer than this. *Else* one client could keep its record for ever.
 pub const VALID_MS_REFUSED: u64 = 90_000;
-/// Most records that one entry removes.
+/// Maximum number of records that one entry removes.
 const EXPIRED_MAX: usize = 1_000;
 /// Records are removed in groups of this many milliseconds, a power of two. So most writes of a client do not move it
 /// in the index.
@@ -91,7 +91,7 @@ impl ClientRecords {
         self.records.is_empty()
     }
 
-    /// Bytes of all kept replies.
+    /// Bytes of all cached replies.
     pub fn bytes(&self) -> u64 {
         self.holdings.bytes()
     }
@@ -256,7 +256,7 @@ impl ClientRecords {
         self.by_end.insert((group(head.until), head.id));
     }
 
-    /// Loads a kept reply of client `id`. Returns false if the client cannot have it.
+    /// Loads a cached reply of client `id`. Returns false if the client cannot have it.
     pub(super) fn load_reply(&mut self, id: u128, number: u64, until: LogTime, done: Done) -> bool {
         self.records.load_reply(id, number, (Mark::ValidUntil(until), done), &mut self.holdings)
     }

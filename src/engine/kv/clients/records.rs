@@ -1,4 +1,4 @@
-//! A table of clients by id, each with the replies that are kept for it. Sessions and clients are such tables.
+//! A table of clients by id, each with the replies that are cached for it. Sessions and clients are such tables.
 //!
 //! While a snapshot is written, a record is kept as it was before its first change ([`Cut`]).
 //!
@@ -26,7 +26,7 @@ pub(in crate::kv) trait Record: Clone {
     /// The slot of its last change. Every change sets it, so it identifies a version of the record.
     fn changed_in(&self) -> Slot;
 
-    /// Its kept replies.
+    /// Its cached replies.
     fn replies(&self) -> &Replies;
 
     /// As [`Record::replies`], mutable.
@@ -147,7 +147,7 @@ impl<R: Record> Records<R> {
         );
     }
 
-    /// Loads a kept reply of record `id`. Returns false if the record cannot have it.
+    /// Loads a cached reply of record `id`. Returns false if the record cannot have it.
     pub(in crate::kv) fn load_reply(
         &mut self,
         id: u128,

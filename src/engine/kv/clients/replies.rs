@@ -1,6 +1,6 @@
-//! The numbers of one client's writes, and the replies that are kept for repeats.
+//! The numbers of one client's writes, and the replies that are cached for repeats.
 //!
-//! `kept-replies-are-bounded`: Kept numbers are in `low .. low + IN_FLIGHT_MAX`, and kept replies take at most
+//! `kept-replies-are-bounded`: Kept numbers are in `low .. low + IN_FLIGHT_MAX`, and cached replies take at most
 //! [`Limits::kept_bytes`].
 //!
 //! Not here: the tables of sessions ([`super::session`]) and clients ([`super::ClientRecords`]).
@@ -17,14 +17,14 @@ use synod_proto::kv::command::{
 };
 use synod_proto::kv::txn::{ACTIONS_MAX, ANSWER_BYTES_MAX, ActionAnswer};
 
-/// Most bytes of kept replies of one session. Beyond it: [`Refusal::Busy`].
+/// Maximum number of bytes of cached replies of one session. Beyond it: [`Refusal::Busy`].
 pub const KEPT_BYTES_MAX: usize = 4 << 20;
-/// Size of a kept reply without the values that it contains.
+/// Size of a cached reply without the values that it contains.
 pub(crate) const REPLY_OVERHEAD_BYTES: usize = 128;
 /// Size of one answer in the reply to a transaction, without its value.
 pub(in crate::kv) const ACTION_OVERHEAD_BYTES: usize = 64;
 
-/// Bounds on the kept replies of one client.
+/// Bounds on the cached replies of one client.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
     kept_bytes: usize,
@@ -43,12 +43,12 @@ const CLIENT_LIMITS: Limits = Limits { kept_bytes: 2 * CLIENT_REPLY_BYTES_MAX, l
 
 const _: () = assert!(SESSION_LIMITS.kept_bytes >= 2 * SESSION_LIMITS.lowest_reserve + KEY_BYTES_MAX);
 
-/// The numbers and kept replies of one client.
+/// The numbers and cached replies of one client.
 #[derive(Clone, Debug)]
 pub(in crate::kv) struct Replies {
     /// The client has settled all numbers below this one. They never run, and are no longer answered. Only rises.
     low: u64,
-    /// Kept replies, ascending by number.
+    /// Cached replies, ascending by number.
     kept: VecDeque<Kept>,
     bytes: usize,
     /// The user whose share of the reply cache these replies count towards.
@@ -106,28 +106,28 @@ impl Replies {
         self.low
     }
 
-    /// Number of kept replies.
+    /// Number of cached replies.
     pub(in crate::kv) fn len(&self) -> usize {
         self.kept.len()
     }
 
-    /// Bytes of kept replies.
+    /// Bytes of cached replies.
     pub(in crate::kv) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Bytes of the kept replies with numbers below `end`.
+    /// Bytes of the cached replies with numbers below `end`.
     pub(in crate::kv) fn bytes_below(&self, end: u64) -> usize {
         let others = self.kept.iter().rev().take_while(|kept| kept.number >= end);
         self.bytes - others.map(|kept| reply_bytes(&kept.done)).sum::<usize>()
     }
 
-    /// The kept reply at this index.
+    /// The cached reply at this index.
     pub(in crate::kv) fn get(&self, index: usize) -> Option<&Kept> {
         self.kept.get(index)
     }
 
-    /// The kept reply of this number.
+    /// The cached reply of this number.
     pub(in crate::kv) fn find(&self, number: u64) -> Option<&Kept> {
         let place = self.kept.binary_search_by_key(&number, |kept| kept.number).ok()?;
         Some(&self.kept[place])
@@ -206,7 +206,7 @@ impl Replies {
         dropped
     }
 
-    /// Loads a kept reply from a snapshot. Returns false if the client cannot have it.
+    /// Loads a cached reply from a snapshot. Returns false if the client cannot have it.
     pub(in crate::kv) fn load(&mut self, number: u64, mark: Mark, done: Done, part: u64) -> bool {
         let is_ascending = self.kept.back().is_none_or(|last| last.number < number);
         let is_in_range = number >= self.low && is_in_span(self.low, number);

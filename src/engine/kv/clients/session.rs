@@ -3,15 +3,15 @@
 //!
 //! A session is named by the client's random id *and* the slot that opened it. With the id alone, a late copy of OPEN
 //! could create an empty table, and a late copy of a write would run again. Invariants:
-//! * `run-writes-once`: A number runs at most once. A repeat gets the kept reply. A number below `low` is refused.
+//! * `run-writes-once`: A number runs at most once. A repeat gets the cached reply. A number below `low` is refused.
 //! * `session-indexed-once`: The index by age holds each session once, at its last command or at an earlier one. A
 //!   command does not move its session in the index; the search for the oldest session does. Log time never falls, so
 //!   one index gives both the order of last commands and the order of expiry.
 //!
 //! All limits are constants of the state machine, so that replicas do not differ.
 //!
-//! Not here: the table itself and its snapshot (`records`), the numbers and kept replies of one session (`replies`), the
-//! clients of version 2 ([`super::ClientRecords`]), and the effect of a command on the map (`store`).
+//! Not here: the table itself and its snapshot (`records`), the numbers and cached replies of one session (`replies`),
+//! the clients of version 2 ([`super::ClientRecords`]), and the effect of a command on the map (`store`).
 
 pub use super::replies::KEPT_BYTES_MAX;
 pub use synod_proto::kv::command::{IDLE_EXPIRY_MS, IN_FLIGHT_MAX};
@@ -27,7 +27,8 @@ use synod_paxos::rules::Rules;
 use synod_proto::kv::UserNumber;
 use synod_proto::kv::command::{Answer, Command, Done, Refusal, SessionRef, Writer};
 
-/// Most sessions at once. A new one beyond that evicts the session whose last command is earliest in the log.
+/// Maximum number of sessions at once. A new one beyond that evicts the session whose last command is earliest in the
+/// log.
 pub(crate) const SESSIONS_MAX: usize = 65_536;
 /// Places that a leader does not give to new sessions (see [`Sessions::has_place_for`]).
 const SESSIONS_RESERVE: usize = 1024;
@@ -88,9 +89,9 @@ pub struct SessionView {
     pub session: SessionRef,
     /// Lowest outstanding number.
     pub low: u64,
-    /// Number of kept replies.
+    /// Number of cached replies.
     pub kept: usize,
-    /// Bytes of kept replies.
+    /// Bytes of cached replies.
     pub kept_bytes: usize,
     /// Slot of its last command.
     pub last_slot: Slot,
@@ -296,7 +297,7 @@ impl Sessions {
         self.by_age.insert(head.last, (head.last_time, head.session.id));
     }
 
-    /// Loads a kept reply of session `id`. Returns false if the session cannot have it.
+    /// Loads a cached reply of session `id`. Returns false if the session cannot have it.
     pub(in crate::kv) fn load_reply(&mut self, id: u128, number: u64, done: Done) -> bool {
         self.records.load_reply(id, number, (Mark::Fingerprint(None), done), &mut self.holdings)
     }

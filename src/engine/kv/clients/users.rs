@@ -3,7 +3,7 @@
 //! `user-numbers-are-final`: A number is never removed or given to another name, not even by a restore. So any node may
 //! replace a name by the number that it finds here, and the write has the same author in whichever later slot it is applied.
 //! Only a salvage that leaves out entries can lose a user's first write. Later names then get lower numbers than the log
-//! means, so kept replies may count towards the wrong share until they expire, and changes may show the wrong user.
+//! means, so cached replies may count towards the wrong share until they expire, and changes may show the wrong user.
 //!
 //! Not here: who may connect (`synod_gateway`), and what each user holds (`holdings`).
 

@@ -30,7 +30,7 @@ pub struct WriteCost {
     pub log_bytes: u64,
     /// In memory, as the quota counts data. 0: it adds no data.
     pub data_bytes: u64,
-    /// Among the replies that are kept for repeats.
+    /// Among the replies that are cached for repeats.
     pub reply_bytes: u64,
 }
 

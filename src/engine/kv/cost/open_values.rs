@@ -99,7 +99,7 @@ impl OpenLength {
         }
     }
 
-    /// The longest that a value of `applied_bytes` can become in a kept reply, which holds no large one.
+    /// The longest that a value of `applied_bytes` can become in a cached reply, which holds no large one.
     pub(in crate::kv) fn bytes_max(self, applied_bytes: usize) -> usize {
         self.estimate(applied_bytes).min(SMALL_VALUE_BYTES_MAX)
     }

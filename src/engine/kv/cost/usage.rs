@@ -25,12 +25,12 @@ const LEASE_OVERHEAD_BYTES: u64 = 160;
 const ATTACHMENT_OVERHEAD_BYTES: u64 = 56;
 
 impl State {
-    /// Bytes of keys, values, lease ids and kept replies, and an overhead for each key, element and lease.
+    /// Bytes of keys, values, lease ids and cached replies, and an overhead for each key, element and lease.
     pub fn usage(&self) -> u64 {
         self.data_usage() + self.kept_reply_bytes()
     }
 
-    /// [`State::usage`] without the kept replies, which have a limit of their own.
+    /// [`State::usage`] without the cached replies, which have a limit of their own.
     pub fn data_usage(&self) -> u64 {
         self.bytes() + KEY_OVERHEAD_BYTES * self.keys() as u64 + self.collection_overhead_bytes() + self.lease_usage()
     }

@@ -93,7 +93,7 @@ impl DataParts {
     }
 }
 
-/// The part of a session, without its kept replies.
+/// The part of a session, without its cached replies.
 pub(in crate::kv) fn of_session(head: &SessionHead) -> u64 {
     let mut digest = Digest::default();
     digest.session(head.session);
@@ -105,7 +105,7 @@ pub(in crate::kv) fn of_session(head: &SessionHead) -> u64 {
     digest.value()
 }
 
-/// The part of a client, without its kept replies.
+/// The part of a client, without its cached replies.
 pub(in crate::kv) fn of_client(head: &ClientHead) -> u64 {
     let mut digest = Digest::default();
     digest.id(head.id);
@@ -133,7 +133,7 @@ pub(in crate::kv) fn of_owner(id: u128, owner: UserNumber) -> u64 {
     digest.value()
 }
 
-/// The part of a kept reply of a session or, with the time until which the write could run, of a client.
+/// The part of a cached reply of a session or, with the time until which the write could run, of a client.
 pub(in crate::kv) fn of_reply(id: u128, number: u64, valid_until: Option<LogTime>, done: &Done) -> u64 {
     let mut digest = Digest::default();
     digest.id(id);

@@ -10,7 +10,7 @@ const LEASED: u64 = (1 << INDEX_BITS) - 1;
 
 const _: () = assert!((synod_proto::kv::txn::ACTIONS_MAX as u64) < LEASED);
 
-/// Identifies a lease within the state. A later grant has a higher number than all present leases.
+/// Identifies a lease within the state. A later grant has a higher number than all current leases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LeaseNumber(pub u64);
 

@@ -1,5 +1,5 @@
-//! The items of a snapshot: configurations, users, sessions, clients, their kept replies, leases, keys and elements; and
-//! the summary of a snapshot.
+//! The items of a snapshot: configurations, users, sessions, clients, their cached replies, leases, keys and elements;
+//! and the summary of a snapshot.
 //!
 //! Not here: how a state is cut into items and loaded from them ([`crate::kv::snapshot`]).
 
@@ -78,7 +78,7 @@ pub struct ClientHead {
     pub until: LogTime,
     /// The client has settled all numbers below this one.
     pub low: u64,
-    /// Number of kept replies. They follow.
+    /// Number of cached replies. They follow.
     pub replies: usize,
 }
 
@@ -95,7 +95,7 @@ pub struct SessionHead {
     pub last_time: LogTime,
     /// The client has settled all numbers below this one.
     pub low: u64,
-    /// Number of kept replies. They follow.
+    /// Number of cached replies. They follow.
     pub replies: usize,
 }
 
@@ -150,7 +150,7 @@ pub enum ItemRef<'a> {
     Session(SessionHead),
     /// A client of version 2; its replies follow.
     Client(ClientHead),
-    /// A kept reply of the preceding session or client.
+    /// A cached reply of the preceding session or client.
     Reply {
         /// The number of the write.
         number: u64,
@@ -196,7 +196,7 @@ pub enum ItemRef<'a> {
         /// Its name.
         name: &'a str,
     },
-    /// The user to whom the preceding session or client belongs.
+    /// The user who owns the preceding session or client.
     Owner(UserNumber),
     /// The time of the last change, if it has one.
     LastChange {

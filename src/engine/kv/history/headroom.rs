@@ -11,7 +11,7 @@ const LASTS: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Headroom {
-    /// Bytes that the present entry has added.
+    /// Bytes that the current entry has added.
     entry_bytes: usize,
     /// The most that a recent entry has added, and when an entry last came close to that.
     largest: (usize, Time),
@@ -23,7 +23,7 @@ impl Headroom {
         self.entry_bytes = 0;
     }
 
-    /// The present entry adds these bytes to the list.
+    /// The current entry adds these bytes to the list.
     #[inline]
     pub(in crate::kv) fn add(&mut self, bytes: usize) {
         self.entry_bytes += bytes;

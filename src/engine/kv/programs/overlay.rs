@@ -82,7 +82,7 @@ impl Overlay {
         Overlay { keys: KeyTable::seeded(seed), layer_bytes_max: Some(layer_bytes_max), ..Overlay::default() }
     }
 
-    /// The most layers of a collection.
+    /// The maximum number of layers of a collection.
     pub(super) fn layers_max(&self) -> usize {
         (self.layer_bytes_max.unwrap_or(OVERLAY_BYTES) / LAYER_BYTES).max(1)
     }

@@ -1,4 +1,4 @@
-//! The space that a leader has for one program: in the quota, in the entry, and among the kept replies. And the
+//! The space that a leader has for one program: in the quota, in the entry, and among the cached replies. And the
 //! limits of each unit, at any node.
 //!
 //! `removals-keep-their-reply`: A unit that removes a key or an element takes effect only if the log holds its reply. *Else*
@@ -114,17 +114,17 @@ pub(crate) struct EntryRoom<'a> {
     pub(crate) may_chain: &'a dyn Fn() -> bool,
 }
 
-/// A program up to the end of its present unit.
+/// A program up to the end of its current unit.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::kv) struct Progress {
     pub(super) effect_bytes: usize,
     pub(in crate::kv) reply_bytes: usize,
-    /// What the program adds to the usage; 0 if the present unit adds nothing.
+    /// What the program adds to the usage; 0 if the current unit adds nothing.
     pub(in crate::kv) data_bytes: u64,
     pub(super) allowance: Allowance,
     /// Whether an earlier unit has a part in the reply.
     pub(super) has_earlier_units: bool,
-    /// Whether the present unit removes a key or an element, or is [marked](crate::program::View::mark_consuming).
+    /// Whether the current unit removes a key or an element, or is [marked](crate::program::View::mark_consuming).
     pub(super) removes_data: bool,
 }
 
@@ -135,7 +135,7 @@ impl EntryRoom<'_> {
             || (limits.has_chains && effect_bytes > 0 && effect_bytes + reply_bytes <= limits.bytes)
     }
 
-    /// Decides whether the present unit may end.
+    /// Decides whether the current unit may end.
     pub(super) fn check(&self, progress: Progress, limits: &UnitLimits) -> Result<(), Stop> {
         let Progress { effect_bytes, reply_bytes, data_bytes, .. } = progress;
         let is_logged = self.logs_reply(effect_bytes, reply_bytes, limits);

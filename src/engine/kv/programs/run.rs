@@ -95,7 +95,7 @@ pub struct Run<'a> {
     limits: UnitLimits,
     /// Whether a unit has reserved its reply.
     has_reply: bool,
-    /// These are of the present unit.
+    /// These are of the current unit.
     allowance: Allowance,
     removes_data: bool,
     footprint: Footprint,
@@ -338,7 +338,7 @@ impl<'a> Run<'a> {
         self.meter.spend(4 * steps_for(after - before))
     }
 
-    /// The steps of `effect` that depend on the present value of `key`, which for a copy is its source.
+    /// The steps of `effect` that depend on the current value of `key`, which for a copy is its source.
     fn cost(&self, effect: Effect<'_>, key: Located<'_>, is_first: bool) -> u64 {
         let value_of = |key| self.keys.find(key).map(|found| found.value);
         // The state copies and hashes a whole string, whichever part of it changes.

@@ -2,7 +2,7 @@
 //!
 //! * `pages`: the answers to queries. `filling`: one page of them. `txn`: transactions that only read.
 //! * `old_read`: queries at an old revision. `past`: changes with their previous values, times and authors.
-//! * `large_values`: the large values in the answer to a write, which its kept reply leaves out.
+//! * `large_values`: the large values in the answer to a write, which its cached reply leaves out.
 //!
 //! Not here: when a node may answer a read (`machine::clients`).
 

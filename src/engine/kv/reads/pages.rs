@@ -10,7 +10,8 @@ use synod_proto::kv::command::Versioned;
 use synod_proto::kv::lease::{LeaseInfo, LeaseQuery};
 use synod_proto::kv::query::{Entry, PAGE_BYTES, Page, Query, Range, RangeContent};
 
-/// Most changes that a node goes through for one page. If there are more, it answers as if it had forgotten some.
+/// Maximum number of changes that a node goes through for one page. If there are more, it answers as if it had
+/// forgotten some.
 const CHANGES_MAX: usize = 30_000;
 
 impl State {

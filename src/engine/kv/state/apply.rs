@@ -186,7 +186,7 @@ impl State {
         number
     }
 
-    /// A lower version than the present one changes nothing.
+    /// A lower version than the current one changes nothing.
     fn apply_version(&mut self, slot: Slot, stamp: Stamp, version: u16) -> Applied {
         self.begin_entry(slot, stamp, 0);
         self.raise_version(version);

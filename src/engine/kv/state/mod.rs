@@ -42,7 +42,7 @@ use synod_proto::versions::Capability;
 /// Commands whose sessions and keys are prefetched at once. With values of some hundred bytes, this number fits the
 /// processor's inner caches.
 const PREFETCHED_COMMANDS: usize = 256;
-/// Most keys that expire in one entry.
+/// Maximum number of keys that expire in one entry.
 pub(crate) const EXPIRED_KEYS_MAX: u64 = 500;
 
 /// The replicated state.
@@ -140,7 +140,7 @@ impl State {
     }
 
     /// The messages and events after `slot`, in order; `None`: this node has forgotten some of them. It keeps those of
-    /// the present turn.
+    /// the current turn.
     pub fn notices_after(&self, slot: Slot) -> Option<impl ExactSizeIterator<Item = &Notice>> {
         self.notices.after(slot)
     }

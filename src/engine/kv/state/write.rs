@@ -54,7 +54,7 @@ impl State {
         (effect, None)
     }
 
-    /// `effects-need-their-base`. The client's record decides first, so a repeat gets the kept reply.
+    /// `effects-need-their-base`. The client's record decides first, so a repeat gets the cached reply.
     fn run_effects<B: AsRef<[u8]>>(
         &mut self,
         (command, author): (&Command<B>, UserNumber),

@@ -1,4 +1,4 @@
-//! Looking up the sessions, clients and users that have written, and the replies that are kept for them.
+//! Looking up the sessions, clients and users that have written, and the replies that are cached for them.
 
 use super::State;
 use crate::kv::clients::ClientRecords;
@@ -35,7 +35,7 @@ impl State {
         self.sessions.has_place_for(id)
     }
 
-    /// Bytes of the replies that are kept for sessions and clients.
+    /// Bytes of the replies that are cached for sessions and clients.
     pub fn kept_reply_bytes(&self) -> u64 {
         self.sessions.holdings().bytes() + self.clients.bytes()
     }
@@ -59,12 +59,12 @@ impl State {
         self.users.author(name)
     }
 
-    /// The replies that are kept for the client or session with this id.
+    /// The replies that are cached for the client or session with this id.
     fn replies_of(&self, id: u128) -> impl Iterator<Item = &Replies> {
         self.clients().replies_of(id).into_iter().chain(self.sessions.replies_of(id))
     }
 
-    /// Bytes of the replies that are kept for client `id`, with numbers below `end`.
+    /// Bytes of the replies that are cached for client `id`, with numbers below `end`.
     pub fn kept_bytes_of(&self, id: u128, end: u64) -> u64 {
         self.replies_of(id).map(|replies| replies.bytes_below(end) as u64).sum()
     }

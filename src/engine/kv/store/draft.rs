@@ -106,7 +106,7 @@ pub(in crate::kv) fn apply(effect: Effect<'_>, key: Located<'_>, keys: &mut impl
         (Effect::Remove { .. }, Some(_)) => keys.set(key, None),
         (Effect::Copy { from, .. }, _) => {
             let from = keys.locate(from);
-            // The copy gets the present deadline of a lease, but does not join it: that takes a right to the lease.
+            // The copy gets the current deadline of a lease, but does not join it: that takes a right to the lease.
             if let Some(deadline) = keys.find(from).map(|found| found.deadline)
                 && let Some(copy) = keys.copy(from)
             {

@@ -19,7 +19,7 @@ struct Due {
 
 const _: () = assert!(size_of::<Due>() == 20, "each key with a time to live takes this much");
 
-/// Most keys in a chunk. Inserting moves half of them on average.
+/// Maximum number of keys in a chunk. Inserting moves half of them on average.
 const CHUNK_KEYS: usize = 128;
 
 /// The places of all keys that have a deadline of their own, the first one to expire first.

@@ -97,7 +97,7 @@ impl Leases {
         later.map_while(move |(of, key)| (*of == number).then_some(key))
     }
 
-    /// A number above those of all leases. It depends only on the present ones, so snapshots need no counter.
+    /// A number above those of all leases. It depends only on the current ones, so snapshots need no counter.
     pub(super) fn next_number(&self) -> LeaseNumber {
         let last = self.by_number.last_key_value();
         last.map_or_else(LeaseNumber::default, |(number, _)| number.next())
@@ -196,7 +196,7 @@ impl Leases {
         &mut lease.expect("lease-ends-whole: no key outlives its lease").size
     }
 
-    /// Begins a snapshot of the present leases.
+    /// Begins a snapshot of the current leases.
     pub(in crate::kv) fn begin_cut(&mut self) {
         self.cut = Some(Cut::default());
     }

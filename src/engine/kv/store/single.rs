@@ -36,7 +36,7 @@ impl Store {
     /// proposed.
     pub(in crate::kv) fn decide<'a, B: AsRef<[u8]>>(&self, op: &'a Op<B>) -> Result<(Answer, Change<'a>), Refusal> {
         Ok(match op {
-            // A plain put ignores the present value, so only the commit searches for the key.
+            // A plain put ignores the current value, so only the commit searches for the key.
             Op::Put { key, value, if_absent: false, want_previous: false } => {
                 (written(None, false)?, Change::set(key, value))
             }

@@ -8,7 +8,7 @@ use crate::kv::tables::key::Key;
 use crate::kv::tables::ordered_map::Place;
 
 impl Store {
-    /// Begins a snapshot of the present leases and keys. Ends an earlier one.
+    /// Begins a snapshot of the current leases and keys. Ends an earlier one.
     pub(in crate::kv) fn begin_cut(&mut self) {
         self.end_cut();
         self.cut = Some(MapCut::new(self.revision));

@@ -42,7 +42,7 @@ pub(in crate::kv) struct OrderedMap<K, V, const SHARDS: usize = MANY_SHARDS> {
     /// Empty until the first key, so that an empty map has no allocation.
     index: Vec<HashTable<Place>>,
     entries: Entries<K, V>,
-    /// Each node draws its own seed, so that nobody can prepare keys that collide. This does not protect against
+    /// Each node draws its own seed, so that no client can prepare keys that collide. This does not protect against
     /// someone who measures response times.
     hasher: FixedState,
 }

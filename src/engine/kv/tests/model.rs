@@ -270,7 +270,7 @@ impl Replay {
         for ((applied, command), mut expected) in applied.into_iter().zip(content.commands()).zip(expected) {
             let found = expected_of(applied);
             let Writer::Client { valid_until, .. } = command.writer else { unreachable!("clients write this log") };
-            // After the grace the record may be gone, and nobody can say.
+            // After the grace the record may be gone, and the outcome is unknown.
             let forgotten = Expected::Refused(Refusal::NumberForgotten);
             if self.state.log_time().0 > valid_until.0 + GRACE_MS && found == forgotten {
                 expected = forgotten;

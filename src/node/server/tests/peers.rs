@@ -321,7 +321,7 @@ fn a_trace_asks_no_older_build_and_names_who_did_not_report() {
     let (question, line) = next_question(&mut link);
     assert!(line.starts_with(b"json "), "{line:?}");
     let text = Bytes::from_static(b"ERR busy try again\n");
-    // The second answer is for a question that nobody asked.
+    // The second answer is for a question that was never asked.
     link.send(question, &Frame::DebugReply { text: text.clone() });
     link.send(question + 9, &Frame::DebugReply { text });
     assert_eq!(problems(&asked.join().unwrap()), [Some("ERR busy try again".into()), no_connection()]);

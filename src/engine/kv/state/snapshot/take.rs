@@ -16,7 +16,7 @@ use synod_paxos::ids::LogTime;
 use synod_paxos::rules::Rules;
 
 impl State {
-    /// The summary for a snapshot of the present state.
+    /// The summary for a snapshot of the current state.
     pub fn summary(&self) -> Summary {
         let mut summary = Summary {
             slot: self.snapshot_slot(),
@@ -37,8 +37,8 @@ impl State {
         summary
     }
 
-    /// Begins a snapshot of the present state. Entries that are applied later do not change it. Ends an earlier
-    /// snapshot. Needs memory for everything that changes before it was read, at most as much as the present state.
+    /// Begins a snapshot of the current state. Entries that are applied later do not change it. Ends an earlier
+    /// snapshot. Needs memory for everything that changes before it was read, at most as much as the current state.
     pub fn begin_snapshot(&mut self) -> Summary {
         let summary = self.summary();
         self.sessions.begin_cut(self.applied);

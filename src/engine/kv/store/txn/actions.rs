@@ -4,7 +4,7 @@
 //! end (`Store::commit_all`), after the client's record has reserved space for the answer.
 //!
 //! `unread-values-stay`: A transaction is refused whole if a `get` fails because its value is too large, and a later action
-//! removes or overwrites that value. *Else* "get, then delete" would destroy a value that nobody has seen.
+//! removes or overwrites that value. *Else* "get, then delete" would destroy a value that no client has seen.
 
 use super::changes::{Changes, NewValue};
 use super::conditions::whole_number;
@@ -40,7 +40,7 @@ struct Run<'s, 'a> {
     store: &'s Store,
     clock: Clock,
     changes: Changes<'a>,
-    /// The number of the present action.
+    /// The number of the current action.
     index: usize,
     /// Bytes that are left for values in the answer.
     bytes_left: usize,
@@ -358,7 +358,7 @@ impl<'a> Run<'_, 'a> {
         Ok(lifetime.map(|lifetime| Expiry::of(lifetime, self.index)))
     }
 
-    /// The present expiry of the key, with the number of this action (`expire-in-order`).
+    /// The current expiry of the key, with the number of this action (`expire-in-order`).
     fn kept(&self, key: &[u8]) -> Option<Expiry> {
         let before = self.current(key)?.expiry?;
         Some(Expiry::of(before.lifetime(), self.index))
