@@ -1,6 +1,6 @@
-//! The users file of a node: checked at a start, and taken again when it has changed.
+//! The users file of a node: checked at startup, and reloaded when it changes.
 //!
-//! A file that is wrong stops a start. A running node keeps the users that it has, and reports the reason.
+//! An invalid file prevents the node from starting. A running node keeps the users that it has, and reports the reason.
 
 use super::file_watch::FileWatch;
 use std::fs::{self, File, Metadata};
@@ -25,7 +25,7 @@ pub struct UsersFile {
     path: PathBuf,
     /// The beginning of the file's SHA-256, by which nodes can be compared.
     hash: u64,
-    /// Why the present file is not in force.
+    /// Why the current file is not in force.
     problem: Option<String>,
     watch: FileWatch,
 }
@@ -48,7 +48,7 @@ impl UsersFile {
         self.hash
     }
 
-    /// Why the present file is not in force.
+    /// Why the current file is not in force.
     pub fn problem(&self) -> Option<&str> {
         self.problem.as_deref()
     }
@@ -58,7 +58,7 @@ impl UsersFile {
         self.watch.due_at()
     }
 
-    /// Takes the file again if it has changed, or `at_once`. Returns the users to put in force, if they differ.
+    /// Reloads the file if it has changed, or if `at_once` is set. Returns the users to put in force, if they differ.
     pub fn take_again(&mut self, now: Time, at_once: bool) -> Option<Users> {
         if !at_once && !self.watch.have_changed(now) {
             return None;

@@ -258,7 +258,8 @@ impl Server {
         Ok(number)
     }
 
-    /// The place of the frame that was just taken from a connection with a peer, or queued on it. `last`: its number.
+    /// The position, within its connection, of the frame that was just received from a peer or queued for it. `last`
+    /// returns that frame's number.
     pub(super) fn place_of(&self, number: u64, last: fn(&PeerSide) -> u64) -> Option<Place> {
         let side = self.links.get(number)?.peer_side.as_ref()?;
         let dialled_by = match side.state.role() {
@@ -289,7 +290,7 @@ impl Server {
     }
 
     /// Queues a frame for a peer. Relayed requests and replies may be many and large, so they wait in a queue of their
-    /// own until there is room in the output. Their order relative to other frames does not matter.
+    /// own until there is space in the output. Their order relative to other frames does not matter.
     fn push_or_hold(&mut self, (number, to): (u64, NodeId), request_id: u64, frame: Frame, summary: FrameSummary) {
         let is_relayed = matches!(frame, Frame::Forward { .. } | Frame::ForwardReply(_));
         match self.links.get_mut(number).and_then(|link| link.peer_side.as_mut()) {
@@ -305,7 +306,7 @@ impl Server {
         }
     }
 
-    /// Encodes waiting relayed frames of a link while there is room in its output.
+    /// Encodes waiting relayed frames of a link while there is space in its output.
     fn push_relayed(&mut self, number: u64) {
         while let Some(side) = self.links.get_mut(number).and_then(|link| link.peer_side.as_mut())
             && side.buffers.output.len() <= PeerOutput::within(self.config.buffer_bytes).relayed_bytes

@@ -1,6 +1,6 @@
-//! The numbers of one client's writes, and the replies that are kept for repeats.
+//! The numbers of one client's writes, and the replies that are cached for repeats.
 //!
-//! `kept-replies-are-bounded`: Kept numbers are in `low .. low + IN_FLIGHT_MAX`, and kept replies take at most
+//! `kept-replies-are-bounded`: Kept numbers are in `low .. low + IN_FLIGHT_MAX`, and cached replies take at most
 //! [`Limits::kept_bytes`].
 //!
 //! Not here: the tables of sessions ([`super::session`]) and clients ([`super::ClientRecords`]).
@@ -17,14 +17,14 @@ use synod_proto::kv::command::{
 };
 use synod_proto::kv::txn::{ACTIONS_MAX, ANSWER_BYTES_MAX, ActionAnswer};
 
-/// Most bytes of kept replies of one session. Beyond it: [`Refusal::Busy`].
+/// Maximum number of bytes of cached replies of one session. Beyond it: [`Refusal::Busy`].
 pub const KEPT_BYTES_MAX: usize = 4 << 20;
-/// Size of a kept reply without the values that it contains.
+/// Size of a cached reply without the values that it contains.
 pub(crate) const REPLY_OVERHEAD_BYTES: usize = 128;
 /// Size of one answer in the reply to a transaction, without its value.
 pub(in crate::kv) const ACTION_OVERHEAD_BYTES: usize = 64;
 
-/// Bounds on the kept replies of one client.
+/// Bounds on the cached replies of one client.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
     kept_bytes: usize,
@@ -33,25 +33,25 @@ struct Limits {
     lowest_reserve: usize,
 }
 
-/// The largest reply has one value.
+/// The reserve fits the largest reply of a session, which carries one value.
 const SESSION_LIMITS: Limits =
     Limits { kept_bytes: KEPT_BYTES_MAX, lowest_reserve: SMALL_VALUE_BYTES_MAX + REPLY_OVERHEAD_BYTES };
-/// The largest reply is that of a transaction.
+/// The size of the largest reply to a client, which is that of a transaction.
 pub(crate) const CLIENT_REPLY_BYTES_MAX: usize =
     REPLY_OVERHEAD_BYTES + ACTIONS_MAX * ACTION_OVERHEAD_BYTES + ANSWER_BYTES_MAX;
 const CLIENT_LIMITS: Limits = Limits { kept_bytes: 2 * CLIENT_REPLY_BYTES_MAX, lowest_reserve: CLIENT_REPLY_BYTES_MAX };
 
 const _: () = assert!(SESSION_LIMITS.kept_bytes >= 2 * SESSION_LIMITS.lowest_reserve + KEY_BYTES_MAX);
 
-/// The numbers and kept replies of one client.
+/// The numbers and cached replies of one client.
 #[derive(Clone, Debug)]
 pub(in crate::kv) struct Replies {
     /// The client has settled all numbers below this one. They never run, and are no longer answered. Only rises.
     low: u64,
-    /// Kept replies, ascending by number.
+    /// Cached replies, ascending by number.
     kept: VecDeque<Kept>,
     bytes: usize,
-    /// The user in whose share they count.
+    /// The user whose share of the reply cache these replies count towards.
     owner: UserNumber,
 }
 
@@ -68,8 +68,9 @@ pub(in crate::kv) struct Kept {
 /// Distinguishes a repeat of a write from another write with the same number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::kv) enum Mark {
-    /// Version 1: a checksum of the operation. `None`: the reply came with a snapshot, which does not contain it. So it
-    /// may decide only the reply to a client, and never the effect of an entry.
+    /// Version 1: a checksum of the operation. `None`: the reply was loaded from a snapshot, which has no checksums.
+    /// Nodes can therefore differ here, so the checksum may decide the reply to a client, but never the effect of an
+    /// entry.
     Fingerprint(Option<NonZeroU32>),
     /// Version 2: the time that all copies of a write have in common.
     ValidUntil(LogTime),
@@ -95,7 +96,7 @@ impl Replies {
         self.owner
     }
 
-    /// Only `records::change_owner` keeps the sums and the digest right.
+    /// Call this only through `records::change_owner`, which also updates the totals and the digest.
     pub(in crate::kv) fn set_owner(&mut self, owner: UserNumber) {
         self.owner = owner;
     }
@@ -105,28 +106,28 @@ impl Replies {
         self.low
     }
 
-    /// Number of kept replies.
+    /// Number of cached replies.
     pub(in crate::kv) fn len(&self) -> usize {
         self.kept.len()
     }
 
-    /// Bytes of kept replies.
+    /// Bytes of cached replies.
     pub(in crate::kv) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Bytes of the kept replies with numbers below `end`.
+    /// Bytes of the cached replies with numbers below `end`.
     pub(in crate::kv) fn bytes_below(&self, end: u64) -> usize {
         let others = self.kept.iter().rev().take_while(|kept| kept.number >= end);
         self.bytes - others.map(|kept| reply_bytes(&kept.done)).sum::<usize>()
     }
 
-    /// The kept reply at this index.
+    /// The cached reply at this index.
     pub(in crate::kv) fn get(&self, index: usize) -> Option<&Kept> {
         self.kept.get(index)
     }
 
-    /// The kept reply of this number.
+    /// The cached reply of this number.
     pub(in crate::kv) fn find(&self, number: u64) -> Option<&Kept> {
         let place = self.kept.binary_search_by_key(&number, |kept| kept.number).ok()?;
         Some(&self.kept[place])
@@ -205,7 +206,7 @@ impl Replies {
         dropped
     }
 
-    /// Loads a kept reply from a snapshot. Returns false if the client cannot have it.
+    /// Loads a cached reply from a snapshot. Returns false if the client cannot have it.
     pub(in crate::kv) fn load(&mut self, number: u64, mark: Mark, done: Done, part: u64) -> bool {
         let is_ascending = self.kept.back().is_none_or(|last| last.number < number);
         let is_in_range = number >= self.low && is_in_span(self.low, number);
@@ -224,7 +225,7 @@ impl Replies {
 }
 
 impl Kept {
-    /// Reads the memory that dropping it will need. The result has no meaning.
+    /// Loads into the CPU cache the memory that is accessed when this reply is dropped. The result has no meaning.
     pub(in crate::kv) fn touch(&self) -> u64 {
         let reply = match &self.done.answer {
             Answer::Program(reply) => reply.first().copied(),
@@ -249,8 +250,8 @@ impl Mark {
     }
 }
 
-/// A copy of a program's reply that is about to be cloned. A short one takes a single allocation, where `Bytes` would
-/// make a second one for its reference count.
+/// Copies a program's reply into a `Bytes` that will be cloned. A short reply takes a single allocation, whereas
+/// `Bytes::copy_from_slice` would need a second one for the reference count at the first clone.
 pub(in crate::kv) fn shared_copy(reply: &[u8]) -> Bytes {
     let mut short = [0; 32];
     let Some(part) = short.get_mut(..reply.len()) else {
@@ -294,8 +295,8 @@ pub(super) fn fingerprint<B: AsRef<[u8]>>(op: &Op<B>) -> NonZeroU32 {
     NonZeroU32::new(hasher.finalize()).unwrap_or(NonZeroU32::MIN)
 }
 
-/// The size of a reply in [`Limits::kept_bytes`]. Only a large value shares its bytes with the map, and only until the
-/// key changes.
+/// The size that a reply counts towards [`Limits::kept_bytes`]. Values count in full, because only a large value shares
+/// its bytes with the map, and only until its key changes.
 pub(in crate::kv) fn reply_bytes(done: &Done) -> usize {
     let value_bytes = |carried: Option<&Versioned>| carried.map_or(0, |carried| carried.value.len());
     let answer_bytes = |answer: &ActionAnswer| {

@@ -3,15 +3,15 @@
 //!
 //! A session is named by the client's random id *and* the slot that opened it. With the id alone, a late copy of OPEN
 //! could create an empty table, and a late copy of a write would run again. Invariants:
-//! * `run-writes-once`: A number runs at most once. A repeat gets the kept reply. A number below `low` is refused.
+//! * `run-writes-once`: A number runs at most once. A repeat gets the cached reply. A number below `low` is refused.
 //! * `session-indexed-once`: The index by age holds each session once, at its last command or at an earlier one. A
 //!   command does not move its session in the index; the search for the oldest session does. Log time never falls, so
 //!   one index gives both the order of last commands and the order of expiry.
 //!
 //! All limits are constants of the state machine, so that replicas do not differ.
 //!
-//! Not here: the table itself and its snapshot (`records`), the numbers and kept replies of one session (`replies`), the
-//! clients of version 2 ([`super::ClientRecords`]), and the effect of a command on the map (`store`).
+//! Not here: the table itself and its snapshot (`records`), the numbers and cached replies of one session (`replies`),
+//! the clients of version 2 ([`super::ClientRecords`]), and the effect of a command on the map (`store`).
 
 pub use super::replies::KEPT_BYTES_MAX;
 pub use synod_proto::kv::command::{IDLE_EXPIRY_MS, IN_FLIGHT_MAX};
@@ -27,7 +27,8 @@ use synod_paxos::rules::Rules;
 use synod_proto::kv::UserNumber;
 use synod_proto::kv::command::{Answer, Command, Done, Refusal, SessionRef, Writer};
 
-/// Most sessions at once. A new one beyond that evicts the session whose last command is earliest in the log.
+/// Maximum number of sessions at once. A new one beyond that evicts the session whose last command is earliest in the
+/// log.
 pub(crate) const SESSIONS_MAX: usize = 65_536;
 /// Places that a leader does not give to new sessions (see [`Sessions::has_place_for`]).
 const SESSIONS_RESERVE: usize = 1024;
@@ -50,7 +51,8 @@ pub(in crate::kv) struct Session {
 #[derive(Clone, Debug, Default)]
 pub struct Sessions {
     records: Records<Session>,
-    /// Sessions by one of their commands (`session-indexed-once`), with the log time there.
+    /// Sessions by the log position of their last command or an earlier one (`session-indexed-once`), with the log time
+    /// of that command.
     by_age: BTreeMap<Position, (LogTime, u128)>,
     holdings: Holdings,
 }
@@ -87,9 +89,9 @@ pub struct SessionView {
     pub session: SessionRef,
     /// Lowest outstanding number.
     pub low: u64,
-    /// Number of kept replies.
+    /// Number of cached replies.
     pub kept: usize,
-    /// Bytes of kept replies.
+    /// Bytes of cached replies.
     pub kept_bytes: usize,
     /// Slot of its last command.
     pub last_slot: Slot,
@@ -222,7 +224,8 @@ impl Sessions {
     /// Removes one session that has been idle for too long at log time `now`, if there is one.
     pub(crate) fn pop_idle(&mut self, now: LogTime) -> Option<SessionRef> {
         let is_idle = |since: LogTime| now.0.saturating_sub(since.0) >= IDLE_EXPIRY_MS;
-        // No session has a last command before the first one in the index.
+        // The index gives a lower bound for the time of every session's last command. If even that is recent, no
+        // session is idle.
         let (_, (earliest, _)) = self.by_age.first_key_value()?;
         if !is_idle(*earliest) {
             return None;
@@ -236,8 +239,8 @@ impl Sessions {
         Some(self.remove(id))
     }
 
-    /// The session whose last command is earliest in the log, and the log time there. Moves sessions in the index that
-    /// were used since their last move.
+    /// The session whose last command is earliest in the log, and the log time there. On the way, it moves outdated
+    /// index entries to their session's last command.
     fn oldest(&mut self) -> Option<(u128, LogTime)> {
         loop {
             let (&at, &(_, id)) = self.by_age.first_key_value()?;
@@ -294,7 +297,7 @@ impl Sessions {
         self.by_age.insert(head.last, (head.last_time, head.session.id));
     }
 
-    /// Loads a kept reply of session `id`. Returns false if the session cannot have it.
+    /// Loads a cached reply of session `id`. Returns false if the session cannot have it.
     pub(in crate::kv) fn load_reply(&mut self, id: u128, number: u64, done: Done) -> bool {
         self.records.load_reply(id, number, (Mark::Fingerprint(None), done), &mut self.holdings)
     }

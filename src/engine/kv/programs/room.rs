@@ -1,4 +1,4 @@
-//! The space that a leader has for one program: in the quota, in the entry, and among the kept replies. And the
+//! The space that a leader has for one program: in the quota, in the entry, and among the cached replies. And the
 //! limits of each unit, at any node.
 //!
 //! `removals-keep-their-reply`: A unit that removes a key or an element takes effect only if the log holds its reply. *Else*
@@ -27,9 +27,9 @@ pub(crate) struct UnitLimits {
     pub(crate) bytes: usize,
     /// Whether the version in force has chains. Without them, the changes must fit one entry.
     pub(crate) has_chains: bool,
-    /// That of the member that has least.
+    /// The spare memory of the member that has the least.
     pub(crate) memory: UnitMemory,
-    /// That of this node.
+    /// The spare memory of this node.
     pub(crate) own_memory: UnitMemory,
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct UnitMemory {
 }
 
 impl UnitLimits {
-    /// Those of one entry, with unlimited memory.
+    /// Limits under which the changes must fit one entry, and memory is unlimited.
     pub(crate) const DEFAULT: UnitLimits = UnitLimits {
         bytes: UNIT_BYTES,
         has_chains: false,
@@ -81,7 +81,7 @@ impl UnitLimits {
         self.bytes.saturating_mul(HEAP_PER_UNIT).min(self.working_bytes())
     }
 
-    /// Why a script gets no more than that.
+    /// The error for a script that allocates more than [`UnitLimits::heap_bytes`].
     pub(super) fn heap_limit(&self) -> Stop {
         match self.heap_bytes() {
             bytes if bytes / HEAP_PER_UNIT < self.bytes => self.own_memory.refusal(),
@@ -103,7 +103,7 @@ impl UnitMemory {
     }
 }
 
-/// What the leader has left for a program.
+/// The space that the leader still has for a program, in the entry and under its other limits.
 #[derive(Clone, Copy)]
 pub(crate) struct EntryRoom<'a> {
     /// Decides whether the program may have this cost.
@@ -114,17 +114,17 @@ pub(crate) struct EntryRoom<'a> {
     pub(crate) may_chain: &'a dyn Fn() -> bool,
 }
 
-/// A program up to the end of its present unit.
+/// A program up to the end of its current unit.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::kv) struct Progress {
     pub(super) effect_bytes: usize,
     pub(in crate::kv) reply_bytes: usize,
-    /// What the program adds to the usage; 0 if the present unit adds nothing.
+    /// What the program adds to the usage; 0 if the current unit adds nothing.
     pub(in crate::kv) data_bytes: u64,
     pub(super) allowance: Allowance,
     /// Whether an earlier unit has a part in the reply.
     pub(super) has_earlier_units: bool,
-    /// Whether the present unit removes a key or an element, or is [marked](crate::program::View::mark_consuming).
+    /// Whether the current unit removes a key or an element, or is [marked](crate::program::View::mark_consuming).
     pub(super) removes_data: bool,
 }
 
@@ -135,7 +135,7 @@ impl EntryRoom<'_> {
             || (limits.has_chains && effect_bytes > 0 && effect_bytes + reply_bytes <= limits.bytes)
     }
 
-    /// Decides whether the present unit may end.
+    /// Decides whether the current unit may end.
     pub(super) fn check(&self, progress: Progress, limits: &UnitLimits) -> Result<(), Stop> {
         let Progress { effect_bytes, reply_bytes, data_bytes, .. } = progress;
         let is_logged = self.logs_reply(effect_bytes, reply_bytes, limits);
@@ -145,7 +145,7 @@ impl EntryRoom<'_> {
         if needs_own_entry || needs_chain && !(self.may_chain)() {
             Err(Stop::Later)
         } else if is_logged || !progress.removes_data || effect_bytes == 0 {
-            // Nodes hold a longer reply beside the state.
+            // A longer reply is held outside the replicated state, so it does not count towards the reply cache.
             let kept_bytes = if logged_bytes <= ANSWER_BYTES_MAX { logged_bytes } else { 0 };
             let cost = WriteCost {
                 log_bytes: (COMMAND_HEAD_BYTES + effect_bytes + logged_bytes) as u64,

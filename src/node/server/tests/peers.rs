@@ -37,7 +37,7 @@ fn happened(node: &OneNode, what: Event) -> bool {
     places_of(node, what).next().is_some()
 }
 
-/// The place of each frame with this event, which `what` does not name.
+/// The `place` of each logged frame that matches the event `what`. Places are ignored in the comparison.
 fn places_of(node: &OneNode, what: Event) -> impl Iterator<Item = Option<Place>> {
     let places = node.ask(move |node| {
         let event_log = &node.server_mut().gateway.monitor().event_log;
@@ -321,7 +321,7 @@ fn a_trace_asks_no_older_build_and_names_who_did_not_report() {
     let (question, line) = next_question(&mut link);
     assert!(line.starts_with(b"json "), "{line:?}");
     let text = Bytes::from_static(b"ERR busy try again\n");
-    // The second answer is for a question that nobody asked.
+    // The second answer is for a question that was never asked.
     link.send(question, &Frame::DebugReply { text: text.clone() });
     link.send(question + 9, &Frame::DebugReply { text });
     assert_eq!(problems(&asked.join().unwrap()), [Some("ERR busy try again".into()), no_connection()]);

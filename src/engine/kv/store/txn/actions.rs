@@ -4,7 +4,7 @@
 //! end (`Store::commit_all`), after the client's record has reserved space for the answer.
 //!
 //! `unread-values-stay`: A transaction is refused whole if a `get` fails because its value is too large, and a later action
-//! removes or overwrites that value. *Else* "get, then delete" would destroy a value that nobody has seen.
+//! removes or overwrites that value. *Else* "get, then delete" would destroy a value that no client has seen.
 
 use super::changes::{Changes, NewValue};
 use super::conditions::whole_number;
@@ -40,11 +40,12 @@ struct Run<'s, 'a> {
     store: &'s Store,
     clock: Clock,
     changes: Changes<'a>,
-    /// The number of the present action.
+    /// The number of the current action.
     index: usize,
     /// Bytes that are left for values in the answer.
     bytes_left: usize,
-    /// Whether all actions are `get`, so that the map keeps the values that they find.
+    /// Whether all actions are `get`. Only then may one return a large value, because the map still holds it
+    /// afterwards.
     only_reads: bool,
     /// Bytes of large values that actions may still rebuild. A short transaction could otherwise copy gigabytes.
     rewritable_bytes: usize,
@@ -195,7 +196,7 @@ impl<'a> Run<'_, 'a> {
         }
     }
 
-    /// The expiry of `key` in a lease that has space for it.
+    /// Attaches `key` to `lease`, and returns the key's new expiry. Fails if the lease is missing or full.
     fn attach(&mut self, key: &'a [u8], lease: &'a [u8]) -> Result<Expiry, ActionError> {
         let before = self.lease_of(key);
         let lifetime = self.changes.leases.attach(self.store.leases(), lease, key, before)?;
@@ -267,7 +268,8 @@ impl<'a> Run<'_, 'a> {
         Ok(ActionAnswer::Done)
     }
 
-    /// Changes only the expiry and the version of a key. It copies the value, which the caller has reserved.
+    /// Changes only the expiry and the version of a key. This copies the value, so the caller must first call
+    /// [`Run::reserve`].
     fn set_expiry(&mut self, key: &'a [u8], expiry: Option<Expiry>) {
         if let Some(current) = self.current(key) {
             let (value, collection) = (current.value.to_vec(), current.collection.cloned());
@@ -349,14 +351,14 @@ impl<'a> Run<'_, 'a> {
         self.changes.replaced_bytes += old.map_or(0, |old| old.value.len());
     }
 
-    /// When a key expires that this action changes.
+    /// The expiry that `key` gets if this action sets `ttl`.
     fn expiry(&self, key: &[u8], ttl: Ttl) -> Result<Option<Expiry>, Past> {
         let kept = matches!(ttl, Ttl::Keep).then(|| self.kept(key)).flatten();
         let lifetime = self.clock.lifetime(ttl, kept.map(Expiry::lifetime))?;
         Ok(lifetime.map(|lifetime| Expiry::of(lifetime, self.index)))
     }
 
-    /// The present expiry of the key, with the number of this action (`expire-in-order`).
+    /// The current expiry of the key, with the number of this action (`expire-in-order`).
     fn kept(&self, key: &[u8]) -> Option<Expiry> {
         let before = self.current(key)?.expiry?;
         Some(Expiry::of(before.lifetime(), self.index))
