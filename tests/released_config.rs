@@ -1,10 +1,11 @@
 //! A program that was written for the `Config` of release 0.4.0 still compiles, and its node has the settings that it gives.
 
+use crate::support::now;
 use clap::Parser;
 use serde_json::{Value, json};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use synod::node::flags::{Arguments, Config, DebugListen, Flags, UsageError};
 use synod::node::metrics::prometheus::{Observation, render};
 use synod::node::{Node, Port, Server};
@@ -30,14 +31,14 @@ fn shown_config(node: &mut Node) -> Value {
     let mut stream = TcpStream::connect(node.server().address(Port::Debug).expect("a debug port")).expect("it listens");
     stream.write_all(b"json config\n").expect("the socket takes a line");
     stream.set_nonblocking(true).expect("a socket");
-    let (mut text, deadline) = (Vec::new(), Instant::now() + Duration::from_secs(30));
+    let (mut text, deadline) = (Vec::new(), now() + Duration::from_secs(30));
     loop {
         node.turn().expect("the node runs");
         assert_eq!(stream.read_to_end(&mut text).map_err(|error| error.kind()), Err(ErrorKind::WouldBlock));
         if let Some(value) = text.split(|byte| *byte == b'\n').find_map(|line| serde_json::from_slice(line).ok()) {
             return value;
         }
-        assert!(Instant::now() < deadline, "{}", String::from_utf8_lossy(&text));
+        assert!(now() < deadline, "{}", String::from_utf8_lossy(&text));
     }
 }
 
