@@ -388,20 +388,37 @@ mod tests {
     }
 
     #[test]
+    fn one_typing_error_in_a_destructive_command_is_corrected() {
+        for (line, meant) in [
+            ("restor", "'restore'"),
+            ("dell k", "'del'"),
+            ("inti", "'init'"),
+            ("improt", "'import'"),
+            ("members remov 3", "'remove'"),
+            ("lease revok 7", "'revoke'"),
+            ("undo --forc", "'--force'"),
+        ] {
+            let error = parse(&words(&format!("synod {line}"))).expect_err(line).to_string();
+            assert!(error.contains(meant), "{line}: {error}");
+        }
+    }
+
+    #[test]
     fn a_harmless_word_never_leads_to_a_destructive_command() {
         for (line, absent, present) in [
             ("lease renew 7", "revoke", "`synod lease keep-alive ID`"),
             ("lease review 7", "revoke", ""),
             ("members rename 3", "remove", ""),
             ("members replica 3", "replace", ""),
-            ("user remote bob", "remove", ""),
+            ("user remote-add bob", "remove", ""),
+            ("restoring", "similar", ""),
             ("restart", "restore", ""),
             ("exprot", "expire", "'export'"),
             ("touch k", "expire", "redis-cli"),
             ("undo --forward", "--force", ""),
             ("--forward undo", "--force", ""),
             ("backup f --for", "--force", ""),
-            ("del a b --predix", "--prefix'", ""),
+            ("del a b --predict", "--prefix'", ""),
             ("lease delete 7", "similar", "`synod lease revoke ID`, which also deletes"),
         ] {
             let error = parse(&words(&format!("synod {line}"))).expect_err(line).to_string();

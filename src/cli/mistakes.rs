@@ -12,8 +12,8 @@ use synod_command::render::quote;
 
 pub(super) const LITERAL: &str = "--literal";
 
-/// Commands that delete or overwrite data, remove members or users, or cannot be undone. Similar spelling is no reason to
-/// suggest one: `renew` resembles `revoke`, and `restart` resembles `restore`. Only `habits` does, for words of that meaning.
+/// Commands that delete or overwrite data, remove members or users, or cannot be undone. One is suggested only for a
+/// single typing error, or by `habits`. Similar spelling is not enough: `renew` resembles `revoke`, and `restart` `restore`.
 const DESTRUCTIVE_COMMANDS: &str =
     "bench cancel del expire finish-upgrade import init remove replace restore revoke undo";
 /// The same for flags that override a safety check.
@@ -139,6 +139,7 @@ pub(super) fn explain(mut error: clap::Error, mut root: Command, words: &[OsStri
         let named = ContextValue::String(format!("{flag} (from {variable})"));
         error.insert(ContextKind::InvalidArg, named);
     }
+    remove_risky_guesses(&mut error, &line.name());
     let lacks_dashes = line.runs_a_command() && !words.iter().any(|word| word == "--");
     let tip = match error.kind() {
         ErrorKind::InvalidSubcommand => line.foreign_command(),
@@ -156,7 +157,6 @@ pub(super) fn explain(mut error: clap::Error, mut root: Command, words: &[OsStri
     {
         error.insert(ContextKind::SuggestedArg, ContextValue::String(flag));
     }
-    remove_destructive_guesses(&mut error, &line.name());
     error
 }
 
@@ -166,23 +166,28 @@ fn is_destructive(command: &str, guess: &str) -> bool {
         || (command, guess) == ("del", "--prefix")
 }
 
-/// Keeps only the harmless ones among the commands and flags that clap has found by similar spelling.
-fn remove_destructive_guesses(error: &mut clap::Error, command: &str) {
+/// Removes the destructive commands and flags that clap has guessed, unless the word is one typing error away from them.
+fn remove_risky_guesses(error: &mut clap::Error, command: &str) {
+    let typed = error.get(ContextKind::InvalidSubcommand).or(error.get(ContextKind::InvalidArg));
+    let typed = typed.map(ToString::to_string).unwrap_or_default();
+    let is_risky = |guess: &str| is_destructive(command, guess) && strsim::osa_distance(&typed, guess) > 1;
     // The guess for a flag before its command is a sentence: 'del --prefix' exists.
-    let is_about_destructive = |tip: &StyledStr| {
+    let is_risky_tip = |tip: &StyledStr| {
         let guess = tip.to_string();
         let guess = guess.strip_suffix("' exists").and_then(|guess| guess.rsplit_once(' '));
-        guess.is_some_and(|(_, flag)| is_destructive(command, flag))
+        guess.is_some_and(|(_, flag)| is_risky(flag))
     };
     for kind in [ContextKind::SuggestedSubcommand, ContextKind::SuggestedArg, ContextKind::Suggested] {
         let kept = match error.remove(kind) {
-            Some(ContextValue::String(guess)) if is_destructive(command, &guess) => None,
+            Some(ContextValue::String(guess)) if is_risky(&guess) => None,
+            // The best guess comes last. Without it, the others would only mislead.
+            Some(ContextValue::Strings(guesses)) if guesses.last().is_some_and(|best| is_risky(best)) => None,
             Some(ContextValue::Strings(mut guesses)) => {
-                guesses.retain(|guess| !is_destructive(command, guess));
-                (!guesses.is_empty()).then_some(ContextValue::Strings(guesses))
+                guesses.retain(|guess| !is_risky(guess));
+                Some(ContextValue::Strings(guesses))
             }
             Some(ContextValue::StyledStrs(mut tips)) => {
-                tips.retain(|tip| !is_about_destructive(tip));
+                tips.retain(|tip| !is_risky_tip(tip));
                 (!tips.is_empty()).then_some(ContextValue::StyledStrs(tips))
             }
             other => other,
@@ -220,9 +225,10 @@ fn nearest_flag(command: &Command, word: &OsStr) -> Option<String> {
     }
     // clap suggests a similar flag only if values may not begin with hyphens.
     let strict = command.clone().mut_args(|arg| arg.allow_hyphen_values(false));
-    let error = strict.try_get_matches_from([OsStr::new(command.get_name()), word]).err()?;
+    let mut error = strict.try_get_matches_from([OsStr::new(command.get_name()), word]).err()?;
+    remove_risky_guesses(&mut error, command.get_name());
     match error.get(ContextKind::SuggestedArg) {
-        Some(ContextValue::String(flag)) if !is_destructive(command.get_name(), flag) => Some(flag.clone()),
+        Some(ContextValue::String(flag)) => Some(flag.clone()),
         _ => None,
     }
 }
