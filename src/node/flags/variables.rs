@@ -18,6 +18,10 @@ const OF_OTHER_PROGRAMS: [&str; 3] = [
     "IMAGE RELEASE_DIR URLS",
 ];
 
+/// Words that people expect in the name of a setting, each with what the real name has in its place.
+const OTHER_WORDS: [(&str, &str); 5] =
+    [("CERTIFICATE", "CERT"), ("METRICS_LISTEN", "HTTP_LISTEN"), ("FILE", ""), ("PATH", ""), ("NODE_", "")];
+
 /// A warning for each unknown variable among these pairs of name and value, in the order of the names.
 pub fn unknown_variables<T: AsRef<OsStr>>(environment: impl IntoIterator<Item = (T, T)>) -> Vec<String> {
     let definition = Arguments::command();
@@ -62,13 +66,17 @@ fn is_of_kubernetes(name: &str, value: &OsStr) -> bool {
     names_service || names_port || name.ends_with("_PORT") && is_url
 }
 
-/// The setting that `name` misspells, or whose words it shortens (`DATA`) or extends (`USERS_FILE`).
+/// The setting that `name` misspells, or whose words it shortens (`DATA`) or continues (`QUOTA_BYTES`). A word in front of
+/// a setting changes the meaning: `ADMIN_LISTEN` is not `LISTEN`.
 fn nearest<'a>(name: &str, settings: &'a [String]) -> Option<&'a String> {
-    let has_words_of = |long: &str, short: &str| short.split('_').all(|word| long.split('_').any(|own| own == word));
+    let name = OTHER_WORDS.iter().fold(name.to_owned(), |name, (other, own)| name.replace(other, own));
+    let name = name.trim_matches('_');
+    let shortens = |setting: &str| name.split('_').all(|word| setting.split('_').any(|own| own == word));
+    let continues = |setting: &str| name.strip_prefix(setting).is_some_and(|rest| rest.starts_with('_'));
     let distance = |setting: &str| strsim::osa_distance(name, setting);
-    let similar = settings.iter().filter(|setting| {
-        distance(setting) <= (setting.len() / 4).min(2) || has_words_of(name, setting) || has_words_of(setting, name)
-    });
+    let similar = settings
+        .iter()
+        .filter(|setting| distance(setting) <= (setting.len() / 4).min(2) || shortens(setting) || continues(setting));
     similar.min_by_key(|setting| distance(setting))
 }
 
@@ -89,6 +97,12 @@ mod tests {
             ("SYNOD_DATA", "SYNOD_DATA_DIR?"),
             ("SYNOD_NODE_ID", "SYNOD_ID?"),
             ("SYNOD_TLS_CERT_FILE", "SYNOD_TLS_CERT?"),
+            ("SYNOD_USER_FILE", "SYNOD_USERS?"),
+            ("SYNOD_USERFILE", "SYNOD_USERS?"),
+            ("SYNOD_TLS_CERTIFICATE", "SYNOD_TLS_CERT?"),
+            ("SYNOD_METRICS_LISTEN", "SYNOD_HTTP_LISTEN?"),
+            ("SYNOD_QUOTA_BYTES", "SYNOD_QUOTA?"),
+            ("SYNOD_ADMIN_LISTEN", "--help"),
             ("SYNOD_PORT", "--help"),
             ("SYNOD_REDIS_PORT", "--help"),
             ("SYNOD_IP", "--help"),
