@@ -197,6 +197,12 @@ impl Members {
         self.reached.get(&peer).map(|address| &**address)
     }
 
+    /// The same, unless the address is only a guess from the source of the peer's connection.
+    pub(in crate::machine) fn listed_link(&self, peer: NodeId) -> Option<&str> {
+        let listed = self.dial_list.get(&peer)?;
+        self.reached_at(peer).filter(|reached| listed.iter().any(|address| **address == **reached))
+    }
+
     /// The address of a node in `--cluster` or in `synod init`.
     pub(in crate::machine) fn listed_address(&self, node: NodeId) -> Option<&str> {
         self.listed.get(&node).map(|address| &**address)
@@ -399,6 +405,11 @@ mod tests {
         members.update(Time::ZERO);
         members.on_reached(peer, "10.0.0.2:7001");
         assert_eq!(Vec::from_iter(members.peer_addresses()), [(peer, "10.0.0.2:7001".into())]);
+        assert_eq!(members.listed_link(peer), Some("10.0.0.2:7001"));
+
+        members.on_reached(peer, "10.0.0.9:7001");
+        assert_eq!(Vec::from_iter(members.peer_addresses()), [(peer, "10.0.0.9:7001".into())]);
+        assert_eq!(members.listed_link(peer), None, "a guess is not for the configuration");
     }
 
     #[test]

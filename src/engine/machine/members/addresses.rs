@@ -53,7 +53,7 @@ impl Machine {
     /// named comes first, and an address that nobody has tried comes last.
     pub(super) fn founder_address(&self, node: NodeId) -> String {
         let named = self.settings.addresses.get(&node).map(String::as_str);
-        let tried = [self.identity.members.listed_address(node), named, self.identity.members.reached_at(node)];
+        let tried = [self.identity.members.listed_address(node), named, self.identity.members.listed_link(node)];
         let heard = self.identity.address_of(node);
         let untried = self.identity.members.discovered_addresses(node).iter().chain([&heard]);
         let mut known = tried.into_iter().flatten().chain(untried.map(|address| &**address));
