@@ -7,10 +7,13 @@
 //! 2. What the listed addresses resolve to, beginning with the IP address that the peer has connected from.
 //! 3. That IP address with each listed port: the peer has moved, and its name has not followed yet.
 //!
+//! A last link at an unlisted address comes first only once in a row. The next time it comes after step 2, so that the
+//! node returns to a listed address that works again.
+//!
 //! Invariant:
 //! * `source-address-comes-last`: The source of a connection is dialled only after its handshake has named the peer,
-//!   and after all listed addresses have failed since. So a proxy or a NAT that works is never bypassed. The dial has a
-//!   handshake of its own, like any other.
+//!   and after all listed addresses have failed since. A name counts as failed if its first look-up fails or is slow.
+//!   Only then can a proxy or a NAT that works be bypassed. The dial has a handshake of its own, like any other.
 //!
 //! Not here: when a peer is dialled ([`connections`](synod_engine::connections)).
 
@@ -64,6 +67,8 @@ struct Reached {
     at: SocketAddr,
     /// Whether a listed address has led there.
     is_listed: bool,
+    /// Whether the link was made by going to the last link's address first.
+    is_repeat: bool,
     /// Whether a dial there has failed since.
     has_failed: bool,
 }
@@ -90,6 +95,16 @@ impl PeerAddresses {
 
     fn last_link(&self) -> Option<SocketAddr> {
         self.reached.filter(|reached| !reached.has_failed).map(|reached| reached.at)
+    }
+
+    /// The last link, if it comes before the listed addresses. A refusal there is the fastest sign that the peer has ended.
+    fn first_choice(&self) -> Option<SocketAddr> {
+        self.last_link().filter(|_| self.reached.is_some_and(|reached| reached.is_listed || !reached.is_repeat))
+    }
+
+    /// Whether a listed address leads there.
+    pub(crate) fn lists(&self, at: SocketAddr) -> bool {
+        self.known().any(|known| known == at)
     }
 
     /// Where a dial that begins now goes. `ask` begins the look-up of a name, whose result is for
@@ -129,7 +144,7 @@ impl PeerAddresses {
     ) -> Option<SocketAddr> {
         let is_untried = |at: &SocketAddr| !self.failed.contains(at);
         let is_source = |at: &SocketAddr| incoming.is_some_and(|incoming| is_same_ip(incoming.source.ip(), at.ip()));
-        if let Some(at) = self.last_link() {
+        if let Some(at) = self.first_choice() {
             return Some(at);
         }
         let is_source_listed = self.known().any(|at| is_source(&at) && is_untried(&at));
@@ -142,7 +157,7 @@ impl PeerAddresses {
             }
         }
         let ports = self.listed.iter().filter_map(|address| Some(split_port(&address.text)?.1));
-        ports.filter_map(|port| incoming?.source_at(port)).find(is_untried)
+        self.last_link().or_else(|| ports.filter_map(|port| incoming?.source_at(port)).find(is_untried))
     }
 
     /// Where the dial under way goes, as a listed address if there is one for it.
@@ -155,8 +170,8 @@ impl PeerAddresses {
     /// The handshake of the dial succeeded. Returns its address.
     pub(crate) fn reached(&mut self) -> Option<String> {
         let (text, at) = (self.dialled()?, self.dialled.take()?);
-        let is_listed = self.known().any(|known| known == at);
-        self.reached = Some(Reached { at, is_listed, has_failed: false });
+        let (is_listed, is_repeat) = (self.lists(at), self.first_choice() == Some(at));
+        self.reached = Some(Reached { at, is_listed, is_repeat, has_failed: false });
         self.failed.clear();
         self.is_first_round = false;
         Some(text)

@@ -148,6 +148,23 @@ fn a_source_is_given_up_with_its_first_failure_and_the_stale_name_shows_no_end()
 }
 
 #[test]
+fn a_source_does_not_stay_first_and_a_refusal_there_still_shows_the_end() {
+    let reconnected = || {
+        let mut addresses = moved();
+        assert_eq!(dial(&mut addresses, None), NEW);
+        addresses.reached();
+        addresses
+    };
+    let mut addresses = reconnected();
+    assert_eq!(dial(&mut addresses, None), OLD);
+    assert_eq!(addresses.reached().as_deref(), Some(NAME), "the proxy works again");
+
+    let mut addresses = reconnected();
+    let ends = [(); 3].map(|()| (dial(&mut addresses, None), addresses.failed()));
+    assert_eq!(ends, [(OLD.into(), false), (NEW.into(), true), (OLD.into(), false)]);
+}
+
+#[test]
 fn a_name_is_watched_until_it_has_followed() {
     let mut addresses = moved();
     for (answer, news) in [(OLD, None), (NEW, Some(News::NameHasFollowed))] {
