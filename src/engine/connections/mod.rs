@@ -294,10 +294,10 @@ impl Connections {
                 if let Err((code, detail)) = refused {
                     actions.push(Action::Refuse(id, Refusal::of(Some(peer), code, detail)));
                     // This node must learn of another cluster at the addresses of its peers, because its own data
-                    // directory may be in the wrong place. A node that dials in proves nothing of this kind.
+                    // directory may be in the wrong place. A node that dials in, or a guessed address, proves nothing.
                     let is_peer = matches!(&hello.kind, HelloKind::Node(node) if node.node == peer);
                     let is_trusted = is_peer && self.security.check(&hello.kind, &state.channel).is_ok();
-                    if code == ErrorCode::WrongCluster {
+                    if code == ErrorCode::WrongCluster && !state.is_guess {
                         let (from, dialled) = (peer, false);
                         actions.push(Action::Deliver(Input::Hello { from, hello, dialled }));
                     } else if matches!(code, ErrorCode::UnknownNode | ErrorCode::NotAllowed) && is_trusted {

@@ -42,6 +42,8 @@ pub enum Role {
 pub struct State {
     pub(super) role: Role,
     pub(super) channel: Channel,
+    /// Whether it was dialled at an address that is not listed for the peer.
+    pub(super) is_guess: bool,
     /// When the connection took this role.
     since: Time,
     next_ping: Time,
@@ -143,7 +145,12 @@ impl Role {
 impl State {
     /// A connection that takes this role now.
     pub fn new(role: Role, now: Time) -> State {
-        State { role, channel: Channel::Plain, since: now, next_ping: now + PING_EVERY, pinged: None }
+        State { role, channel: Channel::Plain, is_guess: false, since: now, next_ping: now + PING_EVERY, pinged: None }
+    }
+
+    /// The dial goes to an address that is not listed for the peer. Behind a NAT, any other cluster may answer there.
+    pub fn mark_as_guess(&mut self) {
+        self.is_guess = true;
     }
 
     /// What the connection is for.

@@ -166,6 +166,15 @@ fn a_node_of_another_cluster_is_refused_on_both_sides_and_reported_where_it_was_
 }
 
 #[test]
+fn another_cluster_at_a_guessed_address_is_refused_and_not_reported() {
+    let (mut one, two) = (node(1, |_| {}), node(2, |settings| settings.cluster_name = "other".into()));
+    let (mut dialled, _) = one.dial(ID, 2);
+    dialled.mark_as_guess();
+    let actions = one.receive((ID, &mut dialled), two.machine.identity().hello_to(Some(NodeId(1))));
+    assert_eq!((refusal(&actions), actions.len()), ((ID, ErrorCode::WrongCluster, false), 1));
+}
+
+#[test]
 fn only_the_dialled_peer_may_answer_a_dial() {
     let (mut one, three) = (node(1, |_| {}), node(3, |_| {}));
     for (reply, code) in [

@@ -126,7 +126,10 @@ impl Server {
         });
         match dialled {
             Ok((stream, remote, number)) => {
-                let state = self.connections.dialled(now, number, peer);
+                let mut state = self.connections.dialled(now, number, peer);
+                if self.addresses.get(&peer).is_some_and(|addresses| !addresses.lists(remote)) {
+                    state.mark_as_guess();
+                }
                 let mut connection = Connection::new(stream, remote, now);
                 let uses_tls = self.tls.dials_with_tls(peer);
                 connection.decide(self.tls.session(peer).filter(|_| uses_tls), now);
