@@ -1,6 +1,7 @@
 //! Limits and timers of sockets and threads that have no flag. `protocol.md` also lists the timers.
 
 use std::time::Duration;
+use synod_paxos::acceptor::AHEAD_BYTES_MAX;
 use synod_proto::wire::frame::FRAME_BYTES_MAX;
 
 /// Bytes read from one peer in a turn. It is more than from a client, so that all entries that have arrived from a leader share one sync.
@@ -108,15 +109,24 @@ pub(crate) struct PeerOutput {
     /// Above this, large messages (ACCEPT, CHOSEN, PROMISE) are discarded. Retries and catch-up replace them. This limits
     /// the delay of a heartbeat.
     pub(crate) bulk_bytes: usize,
+    /// The same for the further parts of a PROMISE or RECOVER_ANSWER whose first part was queued. Such an answer counts only
+    /// whole, so the largest one fits on top of `bulk_bytes`.
+    pub(crate) answer_bytes: usize,
     /// Above this, the connection is closed, because the peer does not even read small frames.
     pub(crate) bytes_max: usize,
 }
 
 impl PeerOutput {
-    /// This output counts towards `--buffer-bytes`, so two slow peers get only half of that. But the open slots must
-    /// always fit beside one further frame.
+    /// This output counts towards `--buffer-bytes`, so two slow peers get only half of that for bulk data. But the
+    /// open slots must always fit beside one further frame.
     pub(crate) fn within(buffer_bytes: usize) -> PeerOutput {
         let bulk_bytes = (buffer_bytes / 4).clamp(2 * FRAME_BYTES_MAX, 24 << 20);
-        PeerOutput { relayed_bytes: bulk_bytes / 3, bulk_bytes, bytes_max: bulk_bytes + 2 * FRAME_BYTES_MAX }
+        let answer_bytes = bulk_bytes + AHEAD_BYTES_MAX + FRAME_BYTES_MAX;
+        PeerOutput {
+            relayed_bytes: bulk_bytes / 3,
+            bulk_bytes,
+            answer_bytes,
+            bytes_max: answer_bytes + 2 * FRAME_BYTES_MAX,
+        }
     }
 }

@@ -36,6 +36,8 @@ pub(crate) struct PeerSide {
     pub(crate) buffers: Buffers,
     /// Relayed requests and replies that wait for room in the output, with their request ids.
     pub(crate) relayed: VecDeque<(u64, Frame)>,
+    /// Whether a part of a PROMISE or RECOVER_ANSWER was queued, and the last part is still to come.
+    pub(crate) is_answering: bool,
     /// Frames taken from the input, and frames queued for sending. The other side counts the same frames.
     pub(crate) frames_in: u64,
     pub(crate) frames_out: u64,
@@ -76,6 +78,7 @@ impl Link {
             state,
             buffers: Buffers::default(),
             relayed: VecDeque::new(),
+            is_answering: false,
             frames_in: 0,
             frames_out: 0,
         };

@@ -17,6 +17,7 @@ use synod_engine::input::TurnInput;
 use synod_engine::machine::{Machine, Memory, Note, RequestId};
 use synod_gateway::buffers::{Flush, Output};
 use synod_gateway::faults::Delivery;
+use synod_paxos::message::RecoverAnswer;
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{EntryKind, Message, NodeId, Slot};
 use synod_proto::wire::message::ErrorCode;
@@ -241,18 +242,25 @@ impl Server {
     }
 
     /// The connection for a frame to a peer, or the reason why the frame is dropped.
-    fn link_for(&self, to: NodeId, frame: &Frame) -> Result<u64, &'static str> {
+    fn link_for(&mut self, to: NodeId, frame: &Frame) -> Result<u64, &'static str> {
         let number = self.connections.peers().get(&to).and_then(|peer| peer.link_for(frame));
         let number = number.ok_or("no link")?;
-        let link = self.links.get(number).ok_or("no link")?;
+        let link = self.links.get_mut(number).ok_or("no link")?;
+        let (unsent, limits) = (link.unsent_bytes(), PeerOutput::within(self.config.buffer_bytes));
         // Bulk data must not delay heartbeats and votes. Catch-up sends it again later.
-        let is_bulk = matches!(
-            frame,
-            Frame::Paxos(
-                Message::Accept { .. } | Message::Chosen { .. } | Message::Promise(_) | Message::RecoverAnswer(_)
-            ) | Frame::Transfer(Transfer::Chunk { .. })
-        );
-        if is_bulk && link.unsent_bytes() > PeerOutput::within(self.config.buffer_bytes).bulk_bytes {
+        let fits = match frame {
+            Frame::Paxos(Message::Promise(part) | Message::RecoverAnswer(RecoverAnswer { promise: part, .. })) => {
+                let side = link.peer_side.as_mut().ok_or("no link")?;
+                let fits = unsent <= if side.is_answering { limits.answer_bytes } else { limits.bulk_bytes };
+                side.is_answering = fits && !part.is_last;
+                fits
+            }
+            Frame::Paxos(Message::Accept { .. } | Message::Chosen { .. }) | Frame::Transfer(Transfer::Chunk { .. }) => {
+                unsent <= limits.bulk_bytes
+            }
+            _ => true,
+        };
+        if !fits {
             return Err("the peer is slow");
         }
         Ok(number)

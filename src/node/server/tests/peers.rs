@@ -5,7 +5,9 @@ use crate::limits::{PeerOutput, UNSENT_BYTES_MAX};
 use synod_engine::env::Environment;
 use synod_engine::event::{FrameSummary, Place};
 use synod_gateway::limits::TRACE_TIMEOUT;
-use synod_paxos::{Ballot, Message};
+use synod_paxos::acceptor::AHEAD_BYTES_MAX;
+use synod_paxos::message::{AcceptedEntry, Promise};
+use synod_paxos::{Ballot, Entry, EntryKind, Incarnation, LogTime, Message, Voter};
 use synod_proto::wire::Transfer;
 
 /// The features of a played peer. Regular reports would come between the frames that a test expects.
@@ -211,6 +213,41 @@ fn a_peer_that_does_not_read_misses_bulk_and_keeps_its_link_and_its_heartbeats()
         }
     }
     assert!((1..400).contains(&pieces), "{pieces} pieces came");
+}
+
+#[test]
+fn the_largest_promise_is_queued_whole_and_its_repetition_is_dropped_whole() {
+    const PARTS: u64 = (AHEAD_BYTES_MAX >> 20) as u64 + 3;
+    let (node, listener) = node_with_a_played_peer();
+    let _link = take_dialled(&node, &listener);
+    let entry = Entry { kind: EntryKind::Batch, stamp: LogTime(0), body: vec![7; 1 << 20].into(), crc: 0 };
+    let part = move |slot| Promise {
+        ballot: Ballot::default(),
+        attempt: 1,
+        first: Slot(slot),
+        last: Slot(slot),
+        is_last: slot == PARTS,
+        chosen_upto: Slot(0),
+        log_time: LogTime(0),
+        voter: Voter { incarnation: Incarnation { generation: 1, token: 1 }, generations: Vec::new().into() },
+        accepted: vec![AcceptedEntry {
+            slot: Slot(slot),
+            ballot: Ballot::default(),
+            chosen: false,
+            entry: entry.clone(),
+        }],
+    };
+    let queued = node.ask(move |node| {
+        let server = node.server_mut();
+        let number = server.connections.peers()[&NodeId(2)].outgoing.unwrap();
+        let frames = |server: &Server| server.links.get(number).unwrap().peer_side.as_ref().unwrap().frames_out;
+        [(); 2].map(|()| {
+            let before = frames(server);
+            (1..=PARTS).for_each(|slot| server.send(NodeId(2), 0, Frame::Paxos(Message::Promise(part(slot)))));
+            frames(server) - before
+        })
+    });
+    assert_eq!(queued, [PARTS, 0]);
 }
 
 #[test]
