@@ -360,7 +360,7 @@ fn an_unfounded_node_with_a_roster_keeps_its_members() {
     cluster.run_for(latency / 4); // until the roster is on its disk
     assert!(!cluster.machine(FIRST).expect("it runs").is_founded());
     let words = cluster.start_with_list(FIRST, 1).expect_err("it would found a cluster of one").text;
-    assert!(words.contains("begun to found a cluster of nodes 1, 2, 3"), "{words}");
+    assert!(words.contains("begun to initialize a cluster of nodes 1, 2, 3"), "{words}");
 }
 
 #[test]

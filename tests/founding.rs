@@ -62,9 +62,9 @@ fn a_cluster_is_founded_once_and_waits_for_a_restore_when_all_data_is_lost() {
     let recorded = format!("{all} --record {record}");
     wait_for_reason(&mut cluster, 2, "waits for a cluster");
     synod(&cluster, &format!("{recorded} --restored")).shows(3, "the nodes are empty");
-    synod(&cluster, &recorded).shows(0, "is founded with nodes 1 2 3: the store is empty");
+    synod(&cluster, &recorded).shows(0, "is initialized with nodes 1 2 3: the store is empty");
     synod(&cluster, "put color blue").shows(0, "OK");
-    synod(&cluster, &all).shows(0, "founded already, with nodes 1 2 3: it began empty, and has 1 key");
+    synod(&cluster, &all).shows(0, "already initialized, with nodes 1 2 3: it began empty, and has 1 key");
     synod(&cluster, &format!("backup {backup}")).ok();
 
     // A node that was not added waits, and is no founder of another cluster.
@@ -101,7 +101,7 @@ fn a_cluster_is_founded_once_and_waits_for_a_restore_when_all_data_is_lost() {
     wait_for_reason(&mut cluster, 3, "waits for `synod init --restored`");
     synod(&cluster, &format!("{recorded} --restored")).shows(0, "with 1 key");
     synod(&cluster, "get color").shows(0, "blue");
-    synod(&cluster, &recorded).shows(0, "founded already");
+    synod(&cluster, &recorded).shows(0, "already initialized");
 }
 
 #[test]
@@ -125,12 +125,12 @@ fn init_changes_nothing_until_the_list_is_right_and_every_join_address_answers()
     cluster.set_listed(vec![3, 4]);
     start(&mut cluster, 3);
     synod(&cluster, &init(&cluster, &[1, 2, 3])).shows(3, "n3 runs with --cluster");
-    synod(&cluster, &both).shows(3, "leads to n3, which is founding a cluster of n3 n4");
+    synod(&cluster, &both).shows(3, "leads to n3, which is initializing a cluster of n3 n4");
 
     cluster.kill_node(3);
     cluster.set_uses_join(true);
     start(&mut cluster, 3);
-    synod(&cluster, &both).shows(0, "is founded with nodes 1 2");
+    synod(&cluster, &both).shows(0, "is initialized with nodes 1 2");
 
     let record = tempfile::NamedTempFile::new().expect("a file");
     fs::write(&record, "00000000000000c1\r\n").expect("it is written");
@@ -156,7 +156,7 @@ fn nodes_switch_from_cluster_to_join_with_one_address_for_all() {
 #[test]
 fn an_empty_node_waits_while_its_id_is_in_use_and_then_replaces_that_node() {
     let mut cluster = waiting(4, 3, &[1], &[]);
-    synod(&cluster, &init(&cluster, &[1, 2, 3])).shows(0, "is founded");
+    synod(&cluster, &init(&cluster, &[1, 2, 3])).shows(0, "is initialized");
     synod(&cluster, "put color blue").shows(0, "OK");
     let mut command = Command::new(support::SYNODD);
     command.args(["--id", "3", "--exit-with-parent", "--segment-bytes", "8MiB", "--data-dir"]);
@@ -195,7 +195,7 @@ fn a_request_waits_for_a_new_look_up_of_a_name() {
 #[test]
 fn emptied_nodes_lead_to_a_survivor_that_is_in_no_list() {
     let mut cluster = waiting(3, 3, &[1, 2], &[]);
-    synod(&cluster, &init(&cluster, &[1, 2, 3])).shows(0, "is founded");
+    synod(&cluster, &init(&cluster, &[1, 2, 3])).shows(0, "is initialized");
     (1..=2).for_each(|id| empty(&mut cluster, id));
     (1..=2).for_each(|id| start(&mut cluster, id));
     wait_for_reason(&mut cluster, 1, "remembered by n3");

@@ -329,7 +329,7 @@ fn a_damaged_script_is_refused_with_its_line_and_the_cause() {
         ("> put n1 x=1".into(), "line 1: the first command must be `cluster`"),
         ("> cluster 300".into(), "line 1: \"300\" is not a number from 1 to 9"),
         ("> cluster 3 golden=off".into(), "line 1: there is no rule \"golden\""),
-        ("> cluster 3 plain version=3".into(), "line 1: a plain cluster is founded already, and has version 2"),
+        ("> cluster 3 plain version=3".into(), "line 1: a plain cluster is already initialized, and has version 2"),
         (saved.replacen("x=1", "x=2", 1), "line 6: the script has \"n1 -> n2 n3  ACCEPT"),
         (saved[..saved.find("n2 -> n1").expect("a vote")].into(), "line 7: the output \"n2 -> n1"),
         (saved.replace("> settle", "settle"), "line 7: \"settle\" is neither a command nor its output"),

@@ -187,7 +187,7 @@ fn init_takes_neither_reverted_volumes_nor_a_half_done_restore_for_its_cluster()
                 run(&format!("{init} --restored")).shows(3, "n1 holds a backup, but n2 belongs to cluster");
             }
         }
-        run(&format!("{init} --restored")).shows(0, "is founded with nodes 1 2: the store is restored");
+        run(&format!("{init} --restored")).shows(0, "is initialized with nodes 1 2: the store is restored");
         run("get color").shows(0, "blue");
         run("put color red").ok();
     }

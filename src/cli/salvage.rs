@@ -28,7 +28,8 @@ pub struct SalvageArgs {
     /// The backup to write; - means standard output
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// A data directory of the cluster, or a copy of one. Repeat it for all that survive, including those of learners
+    /// A data directory of the cluster, or a copy of one. Repeat it for all that survive, including those of
+    /// non-voting members
     #[arg(long = "data-dir", required = true, value_name = "DIR")]
     data_dirs: Vec<PathBuf>,
     /// What to do with entries after a slot that no directory has
@@ -55,7 +56,7 @@ enum GapAction {
 
 const HELP: &str = "\
 The directories are only read, and no cluster is contacted. No acknowledged write is lost if the directories of
-2 of 3 voters, or 3 of 5, are given; with fewer, the latest writes may be missing. Then found a new cluster:
+2 of 3 voters, or 3 of 5, are given; with fewer, the latest writes may be missing. Then initialize a new cluster:
   synod salvage saved.snap --data-dir /data/2
   synod restore saved.snap --data-dir /data/new    # on each new node; start it with --join
   synod init --restored 1=db1:7001 2=db2:7001 3=db3:7001

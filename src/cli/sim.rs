@@ -95,7 +95,7 @@ pub struct SimArgs {
     /// Whether an operator changes the members [default: random]
     #[arg(long)]
     pub members: Option<bool>,
-    /// Whether nodes have --join, and `synod init` founds the cluster [default: random]
+    /// Whether nodes have --join, and `synod init` initializes the cluster [default: random]
     #[arg(long)]
     pub join: Option<bool>,
     /// Whether the faults are followed by overload and every kind of refusal [default: overload and a few refusals]

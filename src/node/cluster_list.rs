@@ -83,7 +83,7 @@ impl FromStr for ClusterList {
             members.push(member);
         }
         if members.len() > MEMBERS_MAX {
-            return Err(format!("{} nodes; at most {MEMBERS_MAX} can found a cluster", members.len()));
+            return Err(format!("{} nodes; at most {MEMBERS_MAX} can initialize a cluster", members.len()));
         }
         members.sort_by_key(|member| member.node);
         Ok(ClusterList(members))

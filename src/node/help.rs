@@ -6,7 +6,7 @@ use clap::{Command, CommandFactory};
 
 const TEMPLATE: &str = "\
 {about-with-newline}
-Example, a cluster of one node (`synod help init` founds a larger one):
+Example, a cluster of one node (`synod help init` explains how to initialize a larger one):
   synodd --id 1 --cluster 1=127.0.0.1:7001 --data-dir data/1
 
 {usage-heading} {usage}

@@ -73,7 +73,7 @@ table! {
         },
         steps: &[("lost_majority", "run `synod salvage` on the directory of n2", |site, advice| {
             site.wait_for("synod --endpoints db1:7001 --timeout 200ms get a", |shown| {
-                shown.contains("no_quorum") && shown.contains("lost its data") && !shown.contains("founded")
+                shown.contains("no_quorum") && shown.contains("lost its data") && !shown.contains("founded") && !shown.contains("initialized")
             });
             salvage(site, advice);
         })],
@@ -102,7 +102,7 @@ table! {
             site.endpoints = vec![1];
         },
         steps: &[
-            ("nodes_missing", "Found no cluster before all nodes answer", |site, _| site.start(&[3])),
+            ("nodes_missing", "Do not initialize a cluster before all nodes answer", |site, _| site.start(&[3])),
             ("waits_for_init", "restore a backup on each", |site, _| restore(site, "monday.snap", &[2])),
             ("partial_restore", "leave n2 alone. Stop n1 and n3", |site, _| restore(site, "other.snap", &[1, 3])),
             ("different_backups", "move their directories aside", |site, _| restore(site, "monday.snap", &[1, 3])),

@@ -222,7 +222,7 @@ fn a_record_of_another_cluster_or_one_that_is_out_of_reach_stops_the_command() {
     let path = |name: &str| directory.path().join(name).display().to_string();
     let (record, waiting) = (path("record"), || Script::of([1, 2].map(empty)));
     fs::write(&record, "00000000000000c1\n").expect("it is written");
-    waiting().assert_refused(&["--record", &record], "records that cluster 00000000000000c1 was founded");
+    waiting().assert_refused(&["--record", &record], "records that cluster 00000000000000c1 was initialized");
     Script::of(founded()).assert_refused(&["--record", &record], "records cluster 00000000000000c1, but the nodes");
     assert_eq!(fs::read_to_string(&record).expect("it is still there"), "00000000000000c1\n");
     waiting().assert_refused(&["--record", &path("")], "cannot read");
@@ -239,7 +239,7 @@ fn a_cluster_that_exists_is_recorded_and_gets_the_addresses_again_even_if_it_doe
     support::wait_for("the command asks both nodes, and then gives up", || {
         let (ran, asked) = Script::of(founded()).run(&["--record", &record, "--timeout", "200ms"]);
         let has_addresses = asked == [Asked::Found(1), Asked::Found(2)];
-        has_addresses && ran.code == Some(4) && ran.stderr.contains("is founded, but does not serve")
+        has_addresses && ran.code == Some(4) && ran.stderr.contains("is initialized, but does not serve")
     });
     assert_eq!(fs::read_to_string(&record).expect("it is written"), format!("{:016x}\n", founded()[0].cluster_id));
 }
@@ -290,7 +290,7 @@ fn the_exit_code_of_a_timeout_says_whether_anything_has_changed() {
     assert_eq!(times_out(|| Script::of([Some(empty(1)), None]), 3, "nothing was changed: n2 at"), []);
     times_out(|| Script::of([1, 2].map(empty)), 4, "have not confirmed it to each other");
     let unaware = || Script::of([founded()[0].clone(), empty(2)]);
-    times_out(unaware, 3, "is founded, but n2 has not heard of it");
+    times_out(unaware, 3, "is initialized, but n2 has not heard of it");
 }
 
 #[test]

@@ -113,9 +113,9 @@ fn a_node_refuses_if_any_of_its_addresses_leads_to_another_cluster_or_founding()
         (founded, "leads to n3 of cluster"),
         (recovering(), "leads to n1, which was a member of a cluster"),
         (second.emptied(), "leads to another data directory of n3"),
-        (founding(&[]), "leads to n4, which is founding a cluster of n4"),
-        (founding(&[&second]), "leads to n4, which is founding a cluster of n3 n4"),
-        (Node::listing(4, &[4, 6]), "leads to n4, which is founding a cluster of n4 n6"),
+        (founding(&[]), "leads to n4, which is initializing a cluster of n4"),
+        (founding(&[&second]), "leads to n4, which is initializing a cluster of n3 n4"),
+        (Node::listing(4, &[4, 6]), "leads to n4, which is initializing a cluster of n4 n6"),
         (Node::restored(4, BACKUP), "leads to n4, which holds a backup of slot 9"),
     ] {
         assert_refuses(&mut node.clone(), &init, &[&neighbour, &idle], &format!("seed0:7001 {words}"));

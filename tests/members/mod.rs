@@ -211,7 +211,7 @@ fn a_read_replica_serves_but_never_leads_and_a_preferred_voter_takes_over() {
     assert!(shown.contains("2 of 3 nodes had to store it"), "{shown}");
     assert!(!operator.try_run("synod doctor").1.contains("does not count as a voter"));
     let (code, shown) = operator.try_run("synod members leader 4");
-    assert!(code == Some(3) && shown.contains("it is a learner"), "{code:?} {shown}");
+    assert!(code == Some(3) && shown.contains("it is a non-voting member"), "{code:?} {shown}");
 
     for leader in [2, 3, 1] {
         assert_eq!(operator.run(&format!("synod members leader {leader}")), format!("OK n{leader} leads\n"));

@@ -140,7 +140,7 @@ fn the_diagnosis_follows_from_the_states_of_all_nodes() {
         (&[Down], "no_answer", "keep its directory, which `synod salvage`"),
         (&[Closed, Down], "no_answer", "clients need TLS"),
         (&[Empty, Empty, Down], "nodes_missing", "start n3, or repair the network. Use the old data"),
-        (&[Restored, Restored, Down], "nodes_missing", "Found no cluster"),
+        (&[Restored, Restored, Down], "nodes_missing", "Do not initialize a cluster"),
         (&[Emptied, Emptied, Down], "nodes_missing", "the only copy"),
         (&[Empty, Empty, Closed], "unreachable", "n3"),
         (&[Empty, Restored, Empty], "partial_restore", "leave n2 alone. Stop n1 and n3"),

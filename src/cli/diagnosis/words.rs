@@ -56,7 +56,7 @@ impl Diagnosis {
                 format!("an empty node has the id of a running member: {}", and(&nodes))
             }
             Diagnosis::MixedFlags { listed } => format!(
-                "the nodes cannot found a cluster: --cluster is used on {}, and --join on the others",
+                "the nodes cannot initialize a cluster: --cluster is used on {}, and --join on the others",
                 and(listed)
             ),
             Diagnosis::NodesMissing { missing, .. } | Diagnosis::CopiesMissing { missing, .. } => {
@@ -66,7 +66,7 @@ impl Diagnosis {
                 "all nodes are empty: the cluster is new, or has lost all its data".into()
             }
             Diagnosis::WaitsForInitRestored { slot, .. } => {
-                format!("all nodes hold a backup of slot {slot}, and wait for the founding")
+                format!("all nodes hold a backup of slot {slot}, and wait for the cluster to be initialized")
             }
             Diagnosis::PartialRestore { restored, empty } => format!(
                 "the restore is incomplete: there is a backup on {}, and nothing on {}",
@@ -163,16 +163,16 @@ impl Diagnosis {
             ),
             Diagnosis::MixedFlags { listed } => format!("restart {} with --join in place of --cluster", and(listed)),
             Diagnosis::NodesMissing { missing, joins, has_begun } => format!(
-                "start {}, or repair the network. Use the old data if there is any: it may be the only copy. Found no cluster \
-                 before all nodes answer. If a machine is gone for good, take it out of --endpoints, and restart the nodes \
+                "start {}, or repair the network. Use the old data if there is any: it may be the only copy. Do not initialize \
+                 a cluster before all nodes answer. If a machine is gone for good, take it out of --endpoints, and restart the nodes \
                  without it in {}{}",
                 and(missing),
                 match joins {
                     true => "--join",
-                    false => "--cluster. If the cluster had data, first restore a backup on each, or they found an empty store",
+                    false => "--cluster. If the cluster had data, first restore a backup on each, or they initialize an empty store",
                 },
                 match has_begun {
-                    true => ". A founding has begun with it, so first move their directories aside, and repeat any restore",
+                    true => ". Initialization has begun with it, so first move their directories aside, and repeat any restore",
                     false => "",
                 }
             ),

@@ -34,7 +34,7 @@ const PAUSE: Duration = Duration::from_millis(25);
 /// The command says what it waits for after this time.
 const QUIET: Duration = Duration::from_secs(2);
 
-/// Found a cluster on nodes that were started with --join
+/// Initialize a cluster on nodes that were started with --join
 ///
 /// All named nodes must run, and be empty or restored from one backup. The command is safe to interrupt and to repeat: if
 /// the cluster exists, it changes nothing. It tries for 30 s unless --timeout is given. In a cluster with users, it
@@ -44,11 +44,11 @@ pub struct InitArgs {
     /// All nodes of the new cluster, as words or separated by commas
     #[arg(required = true, value_name = "ID=HOST:PORT")]
     nodes: Vec<String>,
-    /// Refuse to found an empty store
+    /// Refuse to initialize an empty store
     #[arg(long)]
     restored: bool,
-    /// Found an empty store only once: write the cluster's id to this file, and found no other while the file exists. For
-    /// scripts that run at every deployment; keep the file outside the data directories
+    /// Initialize an empty store only once: write the cluster's id to this file, and initialize no other while the file
+    /// exists. For scripts that run at every deployment; keep the file outside the data directories
     #[arg(long, value_name = "FILE")]
     record: Option<PathBuf>,
 }
@@ -193,7 +193,7 @@ impl Init<'_> {
         match self.global.security().ok().and_then(Security::cluster_id) {
             Some(pinned) if Some(pinned) != ClusterId::new(id) => Err(refused(format!(
                 "no node knows the pinned cluster {pinned}, and a new or restored cluster gets a new id: leave out \
-                 --cluster-id and SYNOD_CLUSTER_ID to found one"
+                 --cluster-id and SYNOD_CLUSTER_ID to initialize one"
             ))),
             _ => Ok(()),
         }
@@ -203,7 +203,7 @@ impl Init<'_> {
     fn await_service(&self, sources: &mut [Source], cluster: Cluster) -> Result<(Cluster, u64), Setback> {
         self.record().map_or(Ok(()), |record| record.note_existing(&cluster)).map_err(refused)?;
         self.repeat_addresses(sources, &cluster);
-        let is_founded = format!("cluster {:016x} is founded", cluster.id);
+        let is_founded = format!("cluster {:016x} is initialized", cluster.id);
         if let Some(node) = cluster.unaware.first() {
             let reason = format!("{is_founded}, but {node} has not heard of it: check its log");
             return Err(Setback::NotYet(reason));
@@ -265,17 +265,17 @@ impl Init<'_> {
                 "keys": keys,
             })
             .to_string(),
-            (_, true, 0) => format!("cluster {id} is founded with nodes {names}: the store is empty"),
+            (_, true, 0) => format!("cluster {id} is initialized with nodes {names}: the store is empty"),
             (_, true, _) => {
                 format!(
-                    "cluster {id} is founded with nodes {names}: the store is restored from slot {slot}, with {count}"
+                    "cluster {id} is initialized with nodes {names}: the store is restored from slot {slot}, with {count}"
                 )
             }
             (_, false, 0) => {
-                format!("cluster {id} is founded already, with nodes {names}: it began empty, and has {count}")
+                format!("cluster {id} is already initialized, with nodes {names}: it began empty, and has {count}")
             }
             (_, false, _) => format!(
-                "cluster {id} is founded already, with nodes {names}: it was restored from slot {slot}, and has {count}"
+                "cluster {id} is already initialized, with nodes {names}: it was restored from slot {slot}, and has {count}"
             ),
         };
         report(format!("{line}\n").as_bytes());

@@ -80,7 +80,7 @@ pub(super) fn next_step(nodes: &[Named], terms: Terms) -> Result<Step, String> {
     }
     if let Some((named, ..)) = seen.iter().find(|(_, hello, _)| hello.features & FEATURE_JOIN == 0) {
         return Err(format!(
-            "{} runs with --cluster, and founds a cluster by itself: start all nodes with --join, or leave out `synod init`",
+            "{} runs with --cluster, and initializes a cluster by itself: start all nodes with --join, or leave out `synod init`",
             named.node
         ));
     }

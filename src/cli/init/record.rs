@@ -20,8 +20,8 @@ impl Record {
     pub(super) fn check_founding(&self, id: u64, hellos: &[Hello], is_restored: bool) -> Result<(), String> {
         match self.read()? {
             Some(recorded) if !is_restored && !has_never_served(&recorded, id, hellos) => Err(format!(
-                "{} records that cluster {} was founded, but no node knows it, so no new one is founded: start the nodes \
-                 with their data, or restore a backup and run `synod init --restored`; to begin with an empty store, \
+                "{} records that cluster {} was initialized, but no node knows it, so no new one is initialized: start \
+                 the nodes with their data, or restore a backup and run `synod init --restored`; to begin with an empty store, \
                  remove that file",
                 self.0.display(),
                 recorded.escape_debug()

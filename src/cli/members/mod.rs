@@ -38,7 +38,7 @@ pub struct MembersArgs {
 enum Action {
     /// List the members, with their roles and lag (the default)
     List,
-    /// Add nodes, or change the address or role of a member; new voters are learners until they have caught up
+    /// Add nodes, or change the address or role of a member; new nodes do not vote until they have caught up
     Add {
         /// Add read replicas, which serve clients but never vote or lead
         #[arg(long)]

@@ -81,8 +81,8 @@ pub(super) fn how_to_start(op: &MembersOp, view: &MembersView) -> Option<String>
     let absent = ids(view, |member| is_added(member) && !is_voter(member) && member.lag.is_none());
     let what = match absent.len() {
         0 => return None,
-        1 => "is a learner. Unless it is running, start it",
-        _ => "are learners. Unless they are running, start each",
+        1 => "is a non-voting member. Unless it is running, start it",
+        _ => "are non-voting members. Unless they are running, start each",
     };
     let voters = view.members.iter().filter(|member| is_voter(member));
     let addresses = voters.map(|voter| &voter.address[..]).filter(|address| !address.is_empty());

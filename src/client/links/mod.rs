@@ -353,7 +353,7 @@ impl Links {
     pub(super) fn bind(&mut self, endpoint: usize) -> Vec<(usize, Trouble)> {
         match ClusterId::new(self.endpoints[endpoint].cluster_id) {
             None => {
-                let trouble = Trouble::passing("the cluster was founded after the handshake");
+                let trouble = Trouble::passing("the cluster was initialized after the handshake");
                 vec![(endpoint, trouble)]
             }
             Some(_) if self.binding.bound().is_some() => Vec::new(),

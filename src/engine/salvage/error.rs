@@ -88,7 +88,7 @@ impl fmt::Display for SalvageError {
             ),
             SalvageError::NeverJoined(directory) => write!(
                 f,
-                "{directory} holds no data of a founded cluster: its node has not joined one since the directory was \
+                "{directory} holds no data of an initialized cluster: its node has not joined one since the directory was \
                  created, restored or damaged; leave it out"
             ),
             SalvageError::MixedClusters { first, other } => {

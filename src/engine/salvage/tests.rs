@@ -339,7 +339,7 @@ fn directories_that_do_not_belong_together_are_refused() {
     let new = SimDisk::new(1);
     assert!(refusal(&[&one, &new]).contains("IDENTITY is missing"));
     append(&new, ("test", 3), &[]);
-    assert!(refusal(&[&one, &new]).contains("holds no data of a founded cluster"));
+    assert!(refusal(&[&one, &new]).contains("holds no data of an initialized cluster"));
     let name = add_snapshot(&one, &foreign);
     assert!(refusal(&[&one]).contains(&format!("{name} belongs to another cluster")));
 }

@@ -243,7 +243,7 @@ impl<Fs: Files> Snapshots<Fs> {
         } else if !context.machine.is_sound() {
             Some("the state differs from that of the other nodes")
         } else if !context.machine.is_founded() {
-            Some("the cluster is not founded")
+            Some("the cluster is not initialized")
         } else if context.storage.wal().is_refused() || context.now < self.not_before {
             Some("the disk has no room")
         } else {

@@ -255,7 +255,7 @@ impl Stage {
             self.add(settings(*id, ids.clone(), &options)?);
         }
         if self.is_plain && (words == ["apart"] || self.nodes.values().any(|node| node.settings.version != 2)) {
-            return Err("a plain cluster is founded already, and has version 2 of the protocol".into());
+            return Err("a plain cluster is already initialized, and has version 2 of the protocol".into());
         }
         let entry_bytes = options.iter().find_map(|option| option.strip_prefix("entry_bytes="));
         self.entry_bytes =

@@ -54,8 +54,8 @@ An unknown SYNOD_ variable is ignored, with a warning in the log.";
 #[command(name = "synodd")]
 #[non_exhaustive]
 pub struct Arguments {
-    /// Where to look for the cluster: HOST:PORT of any nodes, or one DNS name for all. The node never founds a cluster by
-    /// itself; `synod init` does. A list as for --cluster works too, and then gives --id auto and the node's own address
+    /// Where to look for the cluster: HOST:PORT of any nodes, or one DNS name for all. The node never initializes a
+    /// cluster by itself; `synod init` does. A list as for --cluster works too, and then gives --id auto and the node's own address
     #[arg(long, env = "SYNOD_JOIN", value_name = "ADDRESSES")]
     pub join: Option<JoinList>,
 
@@ -206,13 +206,13 @@ pub struct Flags {
     #[arg(long, env = "SYNOD_ELECTION_TIMEOUT", value_name = "DURATION", default_value = "300ms", value_parser = units::parse_positive_duration)]
     pub election_timeout: Duration,
 
-    /// Let the leader serve reads under a lease of this length instead of asking a quorum; at least 3 heartbeats. Fixed
-    /// when the cluster is founded. After a leader fails, the election waits for its lease to expire [default: no
-    /// leases]
+    /// Let the leader serve reads under a read lease of this length instead of asking a quorum; at least 3 heartbeats.
+    /// Fixed when the cluster is initialized. After a leader fails, the election waits for its read lease to expire
+    /// [default: no read leases]
     #[arg(long, env = "SYNOD_READ_LEASE", value_name = "DURATION", value_parser = units::parse_positive_duration)]
     pub read_lease: Option<Duration>,
 
-    /// Maximum clock drift of any node, in parts per million; leases are safe only within this bound
+    /// Maximum clock drift of any node, in parts per million; read leases are safe only within this bound
     #[arg(long, env = "SYNOD_CLOCK_RATE_BOUND", value_name = "PPM", default_value_t = CLOCK_RATE_BOUND_PPM, value_parser = clap::value_parser!(u32).range(0..=300_000))]
     pub clock_rate_bound: u32,
 
@@ -247,7 +247,7 @@ pub struct Flags {
     #[arg(long, env = "SYNOD_SCRUB_BYTES_PER_SECOND", value_name = "SIZE", default_value = "1MiB", value_parser = units::parse_size)]
     pub scrub_bytes_per_second: u64,
 
-    /// Memory limit for keys, values and replies kept for retries. Above it, writes fail with `no_space` and deletes
+    /// Memory limit for keys, values and cached replies. Above it, writes fail with `no_space` and deletes
     /// still work. The lowest quota of all nodes applies [default: half of the memory left after the three limits below
     /// and 64MiB]
     #[arg(long, env = "SYNOD_QUOTA", value_name = "SIZE", value_parser = units::parse_size)]

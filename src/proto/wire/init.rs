@@ -25,7 +25,7 @@ impl InitRequest {
     /// Checks counts, ids, backups and addresses. Returns the reason if one is invalid.
     pub(super) fn check(&self) -> Result<(), String> {
         if !(1..=MEMBERS_MAX).contains(&self.founders.len()) {
-            return Err(format!("a cluster has 1 to {MEMBERS_MAX} founders"));
+            return Err(format!("a new cluster has 1 to {MEMBERS_MAX} nodes"));
         }
         let (base, mut above) = (self.founders[0].0.base, NodeId(0));
         for (entry, address) in &self.founders {
@@ -33,7 +33,7 @@ impl InitRequest {
                 return Err("node ids ascend from 1".into());
             }
             if entry.base != base {
-                return Err("all founders must hold the same backup, or none".into());
+                return Err("all nodes of a new cluster must hold the same backup, or none".into());
             }
             if address.len() > ADDRESS_BYTES_MAX || split_port(address).is_none() {
                 return Err(format!("{address:?} of {} is not host:port", entry.node));

@@ -35,7 +35,7 @@ fn refused_to_client<B>(refusal: Refusal, command: &Command<B>, state: &State) -
         Refusal::TooLarge => (Code::TooLarge, LARGE_PREVIOUS.into()),
         Refusal::NumberForgotten => (
             Code::NumberForgotten,
-            format!("number {number} is settled, or its time has passed for too long to know whether it ran"),
+            format!("number {number} was finished or given up by its client, or is too old to know whether it ran"),
         ),
         Refusal::Busy if number.saturating_sub(low) >= IN_FLIGHT_MAX => (
             Code::Busy,

@@ -93,6 +93,6 @@ impl SlowWait {
 
 /// Refuses a job that cannot get its turn in the slow queue.
 pub(super) fn no_turn(retry_after_ms: u32) -> Outcome {
-    let detail = "too many slow commands or scripts wait for their turn".into();
+    let detail = "too many slow commands or scripts are waiting to run".into();
     Outcome::NotDone { code: Code::Busy, retry_after_ms, detail }
 }

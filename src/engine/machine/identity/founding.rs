@@ -150,7 +150,7 @@ impl Founding {
         }
         let names = |nodes: &[u16]| nodes.iter().map(u16::to_string).collect::<Vec<_>>().join(", ");
         Err(format!(
-            "this data directory has begun to found a cluster of nodes {}, and --cluster lists {}: start the node with the \
+            "this data directory has begun to initialize a cluster of nodes {}, and --cluster lists {}: start the node with the \
              first list, or move the directory aside",
             names(&ids(&founders)),
             names(&ids(self.listed()))

@@ -197,7 +197,7 @@ impl Identity {
         if self.founding.has_founded() {
             Err(format!("it belongs to cluster {own_id:016x} already: check `synod status`"))
         } else if self.join.is_none() {
-            Err("it runs with --cluster, and founds a cluster by itself: restart it with --join instead".into())
+            Err("it runs with --cluster, and initializes a cluster by itself: restart it with --join instead".into())
         } else if self.lost_state().is_some() || matches!(self.origin, Origin::Cluster(_)) {
             Err("it was a member of a cluster, and waits to recover: run `synod doctor`".into())
         } else if !roster.iter().any(is_own) {
@@ -222,7 +222,7 @@ impl Identity {
         } else if peer.founded {
             Err(format!(
                 "leads to {node} of cluster {:016x}: add nodes to that cluster with `synod members add`, or stop it and \
-                 correct --join to found another",
+                 correct --join to initialize another",
                 hello.cluster_id
             ))
         } else if hello.features & FEATURE_LOST_STATE != 0 {
@@ -233,12 +233,12 @@ impl Identity {
             ))
         } else if peer.listed.iter().any(|founder| named(*founder).is_none()) {
             Err(format!(
-                "leads to {node}, which is founding a cluster of {}: found only one, by repeating one `synod init`",
+                "leads to {node}, which is initializing a cluster of {}: initialize only one, by repeating one `synod init`",
                 names(&peer.listed)
             ))
         } else if peer.base.slot.0 > 0 && peer.base != self.info.base {
             Err(format!(
-                "leads to {node}, which holds a backup of slot {}: restore all founders from one backup",
+                "leads to {node}, which holds a backup of slot {}: restore all nodes of the new cluster from one backup",
                 peer.base.slot
             ))
         } else {
@@ -289,8 +289,8 @@ impl Identity {
                 format!("it holds a backup of slot {}, and waits for `synod init --restored`{silent}", base.slot)
             }
             _ => format!(
-                "it waits for a cluster: start the nodes that have the data, restore a backup, or found an empty store with \
-                 `synod init`{silent}"
+                "it waits for a cluster: start the nodes that have the data, restore a backup, or initialize an empty \
+                 store with `synod init`{silent}"
             ),
         })
     }

@@ -663,7 +663,7 @@ impl Identity {
         }
         if named != own {
             let reason = format!(
-                "{from} knows the cluster as founded with incarnation {named} of this node, not {own}: the data directory \
+                "{from} knows the cluster as initialized with incarnation {named} of this node, not {own}: the data directory \
                  was lost or replaced"
             );
             self.state_loss.lose(reason, 0);

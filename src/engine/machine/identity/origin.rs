@@ -48,12 +48,12 @@ impl Origin {
             Origin::Backup(own) if base == Some(own) => Ok(()),
             Origin::Cluster(own) if own == cluster_id(name, roster) => Ok(()),
             Origin::Backup(own) => Err(format!(
-                "the data directory of {node} holds a backup (slot {}, digest {:016x}) that is no part of this founded cluster: \
+                "the data directory of {node} holds a backup (slot {}, digest {:016x}) that is no part of this initialized cluster: \
                  keep it, and run `synod status` for the next step",
                 own.slot, own.digest
             )),
             Origin::Cluster(own) => Err(format!(
-                "the data directory of {node} holds a snapshot of cluster {own:016x}, not of this founded cluster: keep it, \
+                "the data directory of {node} holds a snapshot of cluster {own:016x}, not of this initialized cluster: keep it, \
                  and run `synod status` for the next step"
             )),
         }
@@ -63,7 +63,7 @@ impl Origin {
     pub(super) fn check_founder(self, roster: &[RosterEntry], own: (NodeId, Incarnation)) -> Result<(), String> {
         match self {
             Origin::Backup(base) if !is_founder(roster, own) => Err(format!(
-                "the data directory of {} holds a backup (slot {}) from which this cluster was founded earlier: to go back to \
+                "the data directory of {} holds a backup (slot {}) from which this cluster was initialized earlier: to go back to \
                  the backup, restore it on all nodes; to keep the cluster, start this node with an empty directory",
                 own.0, base.slot
             )),

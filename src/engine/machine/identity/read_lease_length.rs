@@ -77,7 +77,7 @@ impl ReadLeaseLength {
     pub(super) fn check_asked(self) -> Result<(), String> {
         match self.fixed_ms {
             Some(fixed) if self.asked_ms > 0 && fixed != self.asked_ms => Err(format!(
-                "--read-lease {}ms: this cluster was founded {}, and that cannot be changed",
+                "--read-lease {}ms: this cluster was initialized {}, and that cannot be changed",
                 self.asked_ms,
                 named(fixed)
             )),
@@ -100,8 +100,8 @@ impl ReadLeaseLength {
 
 fn named(ms: u32) -> String {
     match ms {
-        0 => "without leases".into(),
-        ms => format!("with leases of {ms}ms"),
+        0 => "without read leases".into(),
+        ms => format!("with read leases of {ms}ms"),
     }
 }
 

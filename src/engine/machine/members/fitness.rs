@@ -161,7 +161,7 @@ impl Fitness<'_> {
             address => format!("{}={address}", member.node.0),
         });
         Err(format!(
-            "{} could found a second cluster after a disk loss: restart {} with --join, or with --cluster {}",
+            "{} could start a second cluster after a disk loss: restart {} with --join, or with --cluster {}",
             names(&short),
             if short.len() == 1 { "it" } else { "them, one at a time," },
             Vec::from_iter(list).join(",")

@@ -119,7 +119,7 @@ pub(super) fn prefer(before: &[Member], preferred: &[NodeId]) -> Result<Vec<Memb
 pub(super) fn check_voter(members: &[Member], node: NodeId) -> Result<(), String> {
     match members.iter().find(|member| member.node == node) {
         Some(member) if member.is_voter() => Ok(()),
-        Some(_) => Err(format!("{node} cannot lead: it is a learner")),
+        Some(_) => Err(format!("{node} cannot lead: it is a non-voting member")),
         None => Err(format!("{node} is not a member: check `synod members`")),
     }
 }
@@ -221,7 +221,7 @@ mod tests {
         let taken = NewMember { node, ..new(2, Voter) };
         assert_eq!(change(&cluster(), &[taken], &[]), invalid("db2:7001 is the address of n2"));
         assert_eq!(change(&cluster()[..1], &[], &[NodeId(1)]), invalid("n1 is the last voter"));
-        assert_eq!(prefer(&cluster(), &[NodeId(7)]), invalid("n7 cannot lead: it is a learner"));
+        assert_eq!(prefer(&cluster(), &[NodeId(7)]), invalid("n7 cannot lead: it is a non-voting member"));
         let many: Vec<NewMember> = (10..71).map(|node| new(node, Learner)).collect();
         assert_eq!(change(&cluster(), &many, &[]), invalid("a cluster has at most 64 members"));
     }

@@ -102,7 +102,11 @@ fn agreement(page: &mut Page, now: &Observation<'_>) {
         status.config,
     );
     page.gauge("synod_voters", "Voters in that configuration.", status.voters.len());
-    page.gauge("synod_learners", "Learners in that configuration, including read replicas.", status.learners.len());
+    page.gauge(
+        "synod_learners",
+        "Non-voting members in that configuration, including read replicas.",
+        status.learners.len(),
+    );
     page.gauge(
         "synod_ballot_round",
         "Round of the ballot at which the node leads or follows. It restarts in each configuration.",

@@ -138,7 +138,7 @@ fn a_restored_directory_joins_only_as_a_founder() {
     for cluster in [&cluster, &without_founder] {
         let mut node = restored(&[]);
         let (_, refusal) = node.check_hello(&cluster.hello_of(1)).expect_err("it would take over later writes");
-        assert!(refusal.contains("founded earlier"), "{refusal}");
+        assert!(refusal.contains("initialized earlier"), "{refusal}");
         assert_eq!(node.on_roster(NodeId(1), true, &cluster.roster, 0), []);
     }
 
