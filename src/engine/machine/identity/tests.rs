@@ -26,7 +26,7 @@ fn identity_of(node: NodeId) -> Identity {
     Identity::new(&settings)
 }
 
-/// The HELLO of a peer that knows the cluster as founded with an older incarnation of this node.
+/// The HELLO of a peer that knows the cluster as initialized with an older incarnation of this node.
 fn hello_of_founded_peer() -> Hello {
     let roster = ALL.map(|node| RosterEntry {
         node,
