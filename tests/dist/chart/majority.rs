@@ -28,10 +28,14 @@ fn check_the_policy_after_it_was_off(plane: &ControlPlane) {
         });
     };
     set_ready(plane, 4);
-    for is_on in [true, false, true] {
+    for is_on in [true, false] {
         shell(&format!("{UPGRADE} --set admissionPolicy={is_on}"));
         wait_for_policy(is_on);
     }
+    // A rollback to 0.4.0 removes the annotation first.
+    shell("kubectl annotate statefulset synod synod-admission-policy-");
+    wait_for_policy(true);
+    shell(&format!("{UPGRADE} --set admissionPolicy=true"));
     set_ready(plane, 5);
     wait_for_policy(false);
 

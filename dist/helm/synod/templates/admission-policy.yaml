@@ -6,7 +6,8 @@
 # The StatefulSet controller retries a deletion that is denied, so its rolling update waits.
 #
 # When the last bound policy with a StatefulSet as its parameter is deleted, an API server stops following StatefulSets
-# until it restarts, and later policies see outdated ones. So both objects stay, and the StatefulSet turns them on.
+# until it restarts, and later policies see outdated ones. So both objects stay, and the StatefulSet turns them off.
+# One without the annotation leaves them on, because a rollback to 0.4.0 restores the StatefulSet before the policy.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -27,7 +28,7 @@ spec:
         request.userInfo.username in
         ['system:serviceaccount:kube-system:statefulset-controller', 'system:kube-controller-manager']
     - name: is-turned-on
-      expression: params != null && params.metadata.?annotations[?'synod-admission-policy'].hasValue()
+      expression: params != null && params.metadata.?annotations[?'synod-admission-policy'].orValue('true') != 'false'
     - name: pod-is-ready
       expression: oldObject.status.?conditions.orValue([]).exists(c, c.type == 'Ready' && c.status == 'True')
   variables:

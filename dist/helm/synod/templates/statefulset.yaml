@@ -14,9 +14,7 @@ metadata:
   labels: {{- include "synod.nodeLabels" . | nindent 4 }}
   annotations:
     synod-older-image: {{ include "synod.olderImage" . | default "none" | quote }}
-    {{- if .Values.admissionPolicy }}
-    synod-admission-policy: "true"
-    {{- end }}
+    synod-admission-policy: {{ .Values.admissionPolicy | default false | quote }}
 spec:
   serviceName: {{ include "synod.name" . }}
   replicas: {{ int .Values.replicas }}
