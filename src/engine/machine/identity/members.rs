@@ -197,10 +197,10 @@ impl Members {
         self.reached.get(&peer).map(|address| &**address)
     }
 
-    /// The same, unless the address is only a guess from the source of the peer's connection.
+    /// The same, unless the address is only a guess from the source of the peer's connection. A guess is always numeric.
     pub(in crate::machine) fn listed_link(&self, peer: NodeId) -> Option<&str> {
-        let listed = self.dial_list.get(&peer)?;
-        self.reached_at(peer).filter(|reached| listed.iter().any(|address| **address == **reached))
+        let is_listed = |at: &str| self.dial_list.get(&peer).into_iter().flatten().any(|listed| **listed == *at);
+        self.reached_at(peer).filter(|at| is_listed(at) || at.parse::<std::net::SocketAddr>().is_err())
     }
 
     /// The address of a node in `--cluster` or in `synod init`.
