@@ -195,7 +195,7 @@ fn a_request_is_refused_if_it_is_malformed_or_forwarded_or_the_node_shuts_down()
     let mut portless = init.clone();
     portless.founders[1].1 = "nowhere".into();
     for (malformed, words) in [
-        (init_of(&[]), "a cluster has 1 to"),
+        (init_of(&[]), "a new cluster has 1 to"),
         (init_of(&[&second, &node]), "node ids ascend"),
         (init_of(&[&node, &node]), "node ids ascend"),
         (init_of(&[&node, &Node::restored(2, BACKUP)]), "the same backup"),
