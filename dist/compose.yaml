@@ -57,7 +57,7 @@ services:
     ports: ["127.0.0.1:7003:7001", "127.0.0.1:7103:7101", "127.0.0.1:7203:7201", "127.0.0.1:7403:7401"]
     volumes: ["data-3:/var/lib/synod"]
 
-  # Runs at every `up`, but founds a cluster only once: it records the cluster's id in its own volume.
+  # Runs at every `up`, but initializes a cluster only once: it records the cluster's id in its own volume.
   init:
     <<: *command
     entrypoint: [synod, init, --record=/var/lib/synod/cluster-id, --timeout=10m, "1=synod-1:7001,2=synod-2:7001,3=synod-3:7001"]

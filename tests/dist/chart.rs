@@ -272,7 +272,7 @@ fn a_blocked_job_founds_nothing_after_a_manual_founding() {
         release.kubelet.pending.insert("synod-init".into());
         release.shell(&format!("helm install {}", plain(IMAGE)));
         release.wait_for_pods(3, 3, 0);
-        release.shell(&documented("found an empty cluster"));
+        release.shell(&documented("initialize an empty cluster"));
         release.shell(UPGRADE);
         release.lose_volumes(&[0, 1, 2]);
         release.kubelet.pending.clear();
@@ -329,7 +329,7 @@ fn a_cluster_is_founded_only_once() {
             release.assert_unfounded();
         }
         release.wait_for_pods(3, 3, 0);
-        release.shell(&documented("found an empty cluster"));
+        release.shell(&documented("initialize an empty cluster"));
         assert_eq!(release.synod("synod-0", "list --count"), "0");
 
         // After maintenance mode, not even a render that counts as an installation founds a cluster.

@@ -4,7 +4,7 @@ imagePullPolicy: IfNotPresent
 imagePullSecrets: []
 
 # The number of nodes. Pod N is node N + 1. After the first start, change it only together with `synod members`: see
-# "Growing and shrinking" in docs/members.md.
+# "Growing and shrinking on Kubernetes" in docs/members.md.
 replicas: 3
 
 # The --cluster-name of the nodes. It is part of every certificate, and cannot change.
@@ -23,7 +23,7 @@ storage:
   size: 10Gi
   className: "" # the default class
 
-# A Job founds the cluster once, and records that on a volume of its own, which `helm uninstall` does not delete.
+# A Job initializes the cluster once, and records that on a volume of its own, which `helm uninstall` does not delete.
 init:
   # With `false`, there is neither Job nor volume, and you run `synod init` yourself.
   enabled: true

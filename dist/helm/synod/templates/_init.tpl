@@ -54,8 +54,8 @@ spec:
           {{- end }}
           : >>/record/done
           sync /record/done /record
-          echo 'From now on, this release founds no cluster. Nodes that have lost all data wait for a restore.'
-          echo 'To start with an empty store instead, see "Founding" in docs/deployment.md.'
+          echo 'From now on, this release initializes no cluster. Nodes that have lost all data wait for a restore.'
+          echo 'To start with an empty store instead, see "How the cluster is initialized" in docs/deployment.md.'
       env:
         {{- include "synod.clientEnv" . | nindent 8 }}
       volumeMounts:
