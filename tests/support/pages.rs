@@ -2,7 +2,7 @@
 
 /// The pages with procedures.
 pub const PAGE: &str = concat!(
-    include_str!("../../docs/operations.md"),
+    include_str!("../../docs/setup.md"),
     include_str!("../../docs/members.md"),
     include_str!("../../docs/backup.md"),
     include_str!("../../docs/restore.md"),
