@@ -1,4 +1,4 @@
-//! When the alerts of `docs/monitoring.md` fire, according to `promtool test rules`.
+//! When the alerts of `docs/operations.md` fire, according to `promtool test rules`.
 
 #![expect(clippy::unwrap_used, reason = "a failed step panics with its location")]
 

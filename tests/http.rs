@@ -1,4 +1,4 @@
-//! The HTTP endpoints for monitoring at real nodes, and the Prometheus configuration in `docs/monitoring.md`.
+//! The HTTP endpoints for monitoring at real nodes, and the Prometheus configuration in `docs/operations.md`.
 
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
@@ -9,7 +9,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use synod_lab::cluster::local::LocalCluster;
 
-pub(crate) const MONITORING: &str = include_str!("../docs/monitoring.md");
+pub(crate) const MONITORING: &str = include_str!("../docs/operations.md");
 fn metrics(cluster: &TestCluster, id: u16) -> String {
     let (code, text) = get(cluster.nodes.debug_address(id), "/metrics", "localhost");
     assert_eq!(code, 200, "{text}");
@@ -36,7 +36,7 @@ fn each_node_shows_what_it_knows_and_whether_it_is_ready() {
         assert!(has(&text, &role) && has(&text, "synod_ready 1"), "{text}");
         assert_eq!(text.matches("\nsynod_peer_connected{").count(), 2, "{text}");
         assert_eq!(text.contains("\nsynod_peer_lag_slots{"), id == leader, "{text}");
-        for (place, others) in [("docs/monitoring.md", MONITORING), ("the dashboard", DASHBOARD)] {
+        for (place, others) in [("docs/operations.md", MONITORING), ("the dashboard", DASHBOARD)] {
             assert!(names(others).is_subset(&names(&text)), "{place} names others");
         }
     }
@@ -55,7 +55,7 @@ fn each_node_shows_what_it_knows_and_whether_it_is_ready() {
     assert_eq!(get(address, "/livez", "127.0.0.1").0, 200);
 }
 
-/// The block of code in `docs/monitoring.md` that begins with this comment.
+/// The block of code in `docs/operations.md` that begins with this comment.
 pub(crate) fn block(title: &str) -> &'static str {
     let (_, rest) = MONITORING.split_once(&format!("```yaml\n# {title}\n")).unwrap();
     rest.split_once("```").unwrap().0
