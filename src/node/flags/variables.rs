@@ -20,7 +20,7 @@ const OF_OTHER_PROGRAMS: [&str; 3] = [
 
 /// Words that people expect in the name of a setting, each with what the real name has in its place.
 const OTHER_WORDS: [(&str, &str); 5] =
-    [("CERTIFICATE", "CERT"), ("METRICS_LISTEN", "HTTP_LISTEN"), ("FILE", ""), ("PATH", ""), ("NODE_", "")];
+    [("CERTIFICATE", "CERT"), ("METRICS_LISTEN", "HTTP_LISTEN"), ("FILE", ""), ("PATH", ""), ("NODE_ID", "ID")];
 
 /// A warning for each unknown variable among these pairs of name and value, in the order of the names.
 pub fn unknown_variables<T: AsRef<OsStr>>(environment: impl IntoIterator<Item = (T, T)>) -> Vec<String> {
@@ -70,11 +70,12 @@ fn is_of_kubernetes(name: &str, value: &OsStr) -> bool {
 /// The setting that `name` misspells, or whose words it shortens (`DATA`) or continues (`QUOTA_BYTES`). A word in front of
 /// a setting changes the meaning: `ADMIN_LISTEN` is not `LISTEN`.
 fn nearest<'a>(name: &str, settings: &'a [String]) -> Option<&'a String> {
+    let given = name;
     let name = OTHER_WORDS.iter().fold(name.to_owned(), |name, (other, own)| name.replace(other, own));
     let name = name.trim_matches('_');
     let shortens = |setting: &str| name.split('_').all(|word| setting.split('_').any(|own| own == word));
     let continues = |setting: &str| name.strip_prefix(setting).is_some_and(|rest| rest.starts_with('_'));
-    let distance = |setting: &str| strsim::osa_distance(name, setting);
+    let distance = |setting: &str| strsim::osa_distance(name, setting).min(strsim::osa_distance(given, setting));
     let similar = settings
         .iter()
         .filter(|setting| distance(setting) <= (setting.len() / 4).min(2) || shortens(setting) || continues(setting));
@@ -103,6 +104,8 @@ mod tests {
             ("SYNOD_TLS_CERTIFICATE", "SYNOD_TLS_CERT?"),
             ("SYNOD_METRICS_LISTEN", "SYNOD_HTTP_LISTEN?"),
             ("SYNOD_QUOTA_BYTES", "SYNOD_QUOTA?"),
+            ("SYNOD_START_FILE", "SYNOD_STARTED_FILE?"),
+            ("SYNOD_NODE_NAME", "--help"),
             ("SYNOD_ADMIN_LISTEN", "--help"),
             ("SYNOD_PORT", "--help"),
             ("SYNOD_REDIS_PORT", "--help"),
