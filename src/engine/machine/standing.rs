@@ -98,7 +98,7 @@ pub(super) fn voter_reason(consensus: &Consensus) -> String {
     } else if own.number < newest && !consensus.replica.votes() {
         format!("it is catching up from configuration {} to {newest}", own.number)
     } else if !own.contains(consensus.node) {
-        "it is a learner".into()
+        "it is a non-voting member".into()
     } else if consensus.replica.digests().is_diverged() {
         "its state differs from a quorum's".into()
     } else if consensus.replica.acceptor().is_none() {
