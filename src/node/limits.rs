@@ -111,7 +111,7 @@ pub(crate) struct PeerOutput {
     /// the delay of a heartbeat.
     pub(crate) bulk_bytes: usize,
     /// The same for the further parts of a PROMISE or RECOVER_ANSWER whose first part was queued. Such an answer counts only
-    /// whole, so the largest one fits on top of `bulk_bytes`.
+    /// whole, so one of [`AHEAD_BYTES_MAX`] fits on top of `bulk_bytes`.
     pub(crate) answer_bytes: usize,
     /// Above this, the connection is closed, because the peer does not even read small frames.
     pub(crate) bytes_max: usize,
