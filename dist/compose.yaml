@@ -10,7 +10,8 @@ name: synod
 x-environment: &environment
   SYNOD_JOIN: synod-1:7001,synod-2:7001,synod-3:7001 # any nodes: a new one need not be listed
   SYNOD_REDIS_LISTEN: 0.0.0.0:7201
-  # A published port cannot reach a container's loopback. Other containers gain nothing: port 7001 takes the same commands.
+  # The debug port listens on all interfaces, because a published port cannot reach a container's loopback. This gives
+  # other containers no new access: port 7001 takes the same commands.
   SYNOD_DEBUG_LISTEN: 0.0.0.0:7101
   SYNOD_DEBUG_ALLOW_REMOTE: "true"
   SYNOD_API_LISTEN: 127.0.0.1:7501 # turns on the key browser of the web UI
@@ -64,8 +65,8 @@ services:
     depends_on: [synod-1, synod-2, synod-3]
     volumes: ["founding:/var/lib/synod"]
 
-  # For `run --rm --no-deps client status`. `up` does not start it, but needs it: `up --wait` lets a service exit only if
-  # another one waits for that.
+  # For `run --rm --no-deps client status`. `up` does not start this service, but needs its `depends_on`: `up --wait`
+  # accepts the exit of `init` only if another service waits for its completion.
   client:
     <<: *command
     entrypoint: [synod]

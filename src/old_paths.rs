@@ -38,7 +38,8 @@ pub(crate) mod wire {
 /// Further modules of `synod`.
 #[rustfmt::skip]
 pub(crate) mod modules {
-    pub use synod_platform::process; // a function and a module, which one name cannot import apart
+    // `process` is both a module and a function, and `use` cannot import one without the other.
+    pub use synod_platform::process;
     pub mod access {
         pub use synod_gateway::access::{Denied, Grant, Identity, Right, SecretHash, User, Users, UsersError};
         pub mod edit { pub use synod_gateway::access::edit::{with_user, without_user}; }

@@ -1,4 +1,4 @@
-//! Nodes with certificates: from open to closed and back under load, a wrong certificate, and many clients at once.
+//! Nodes with certificates: turning TLS on and off under load, a wrong certificate, and many clients at once.
 
 mod reconnect;
 mod refusals;
@@ -35,7 +35,7 @@ fn today() -> SystemTime {
     SystemTime::now()
 }
 
-/// A cluster on its way from open to closed, and back.
+/// A cluster that switches from plaintext to TLS, and back.
 struct Change {
     cluster: TestCluster,
     folder: Folder,
@@ -43,7 +43,7 @@ struct Change {
 }
 
 impl Change {
-    /// An open cluster, and certificates that it does not use yet.
+    /// Starts a cluster without TLS, and creates certificates that it does not use yet.
     fn start() -> Change {
         let cluster = start_cluster(3, &[]);
         let directory = tempfile::tempdir().expect("a directory");
@@ -212,6 +212,6 @@ fn a_node_with_a_wrong_certificate_is_named_on_both_sides_and_joins_once_it_has_
     for (file, bytes) in [&ca, &certificate, &key].into_iter().zip(right) {
         fs::write(file, bytes).expect("it can be written");
     }
-    // Nobody tells the node: it looks.
+    // The node gets no signal: it notices by itself that the files have changed.
     wait_for_links(&mut cluster);
 }

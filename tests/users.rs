@@ -16,10 +16,10 @@ use synod::tls::{Credentials, Expected, Files, Session};
 use synod_lab::cluster::local::REDIS_ADDRESS;
 use synod_node::certs::Holder;
 
-/// Certainly not done.
+/// The exit code of a command that was certainly not carried out.
 const NOT_DONE: i32 = 3;
 
-/// `synod` without variables of the machine.
+/// `synod` without the secrets and the users file that the test's own environment may name.
 fn synod(words: &[&str]) -> Command {
     let mut command = run::synod(words);
     for name in ["SYNOD_SECRET", "SYNOD_SECRET_FILE", "SYNOD_USERS"] {
@@ -33,11 +33,11 @@ fn user(file: &Path, words: &[&str]) -> String {
     synod(&["user"]).args(words).arg("--users").arg(file).run().ok().stdout.trim_end().to_owned()
 }
 
-/// `synod` as the user with this secret; as nobody if it is empty.
+/// `synod` as the user with this secret, or without a user if the secret is empty.
 fn synod_as(variables: &[(&str, OsString)], secret: &str, words: &[&str]) -> Command {
     let mut command = synod(words);
     command.envs(variables.iter().map(|(name, value)| (name, value)));
-    // They are those of the admin.
+    // `variables` name the admin's certificate, which would identify the client as the admin.
     command.env_remove("SYNOD_TLS_CERT").env_remove("SYNOD_TLS_KEY");
     command.env("SYNOD_SECRET", secret);
     command

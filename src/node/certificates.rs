@@ -58,7 +58,7 @@ impl Certificates {
         &self.credentials
     }
 
-    /// Who must answer a dial to `node`.
+    /// The identity that the other side's certificate must show when this node dials `node`.
     pub(crate) fn expected(&self, node: NodeId) -> Expected {
         let cluster = self.own_name.cluster.clone();
         match node {

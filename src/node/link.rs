@@ -21,8 +21,8 @@ pub(crate) struct Link {
     /// The gateway has adopted it after the HELLO of a client.
     pub(crate) is_adopted: bool,
     pub(crate) class: Class,
-    /// It may use TLS and came from the address of a member, so its handshake goes first, and it is not closed to make
-    /// room.
+    /// Whether it came from the address of a member and may use TLS. If so, its handshake goes first, and it is not
+    /// closed in favour of a newer connection.
     pub(crate) is_from_member: bool,
     pub(crate) timer: Timer,
     /// Its part of the budget's sums, without what the gateway counts.
@@ -34,7 +34,7 @@ pub(crate) struct Link {
 pub(crate) struct PeerSide {
     pub(crate) state: State,
     pub(crate) buffers: Buffers,
-    /// Relayed requests and replies that wait for room in the output, with their request ids.
+    /// Relayed requests and replies that wait for space in the output, with their request ids.
     pub(crate) relayed: VecDeque<(u64, Frame)>,
     /// Whether a part of a PROMISE or RECOVER_ANSWER was queued, and the last part is still to come.
     pub(crate) is_answering: bool,
@@ -56,7 +56,8 @@ pub(crate) enum Overdue {
     Handshake,
 }
 
-/// How much a client has last sent at once. Each class has its own time in a turn.
+/// The class of a client, by how much it last sent at once. In each turn, every class has its own time budget for
+/// reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Class {
     /// Little, and no Redis command: the renewal of a lease, for example.

@@ -21,7 +21,8 @@ use std::time::SystemTime;
 /// The queue of this process, after [`start`] was called.
 static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
 
-/// Two loggers, whose lines may use different parts of the queue.
+/// Writes to the queue through two loggers. Warnings and errors take the `urgent` one, whose lines may use extra space
+/// in the queue, so that a flood of other lines does not crowd them out.
 struct QueuedLog {
     urgent: Logger,
     ordinary: Logger,
@@ -127,7 +128,8 @@ fn write_journal_line(out: &mut Formatter, record: &Record<'_>) -> io::Result<()
     out.write_all(journal_lines(level, &format!("[{level:<5}] {}", record.args())).as_bytes())
 }
 
-/// env_logger's own format, with the time from the crate that also reads durations.
+/// Writes a line in env_logger's default format. The time is formatted by `humantime`, which Synod needs anyway to
+/// parse durations.
 #[expect(clippy::disallowed_methods, reason = "people read these times")]
 fn write_line(out: &mut Formatter, record: &Record<'_>) -> io::Result<()> {
     let time = humantime::format_rfc3339_millis(SystemTime::now());

@@ -3,12 +3,12 @@
 //! A peer's *listed* addresses come from the flags, the configuration and its own HELLO. Any of them may be out of date,
 //! so dials go in rounds, which try each socket address once, in this order:
 //!
-//! 1. Where the last link was, until a dial there fails.
+//! 1. The address of the last link (the last dial whose handshake succeeded), until a dial there fails.
 //! 2. What the listed addresses resolve to, beginning with the IP address that the peer has connected from.
-//! 3. That IP address with each listed port: the peer has moved, and its name has not followed yet.
+//! 3. That IP address with each listed port: the peer may have moved before DNS was updated.
 //!
-//! A last link at an unlisted address comes first only once in a row. The next time it comes after step 2, so that the
-//! node returns to a listed address that works again.
+//! If the last link was at an unlisted address, step 1 is not taken twice in a row. The second time, that address comes
+//! after step 2, so that the node returns to a listed address that works again.
 //!
 //! Invariant:
 //! * `source-address-comes-last`: The source of a connection is dialled only after its handshake has named the peer,
@@ -36,7 +36,8 @@ pub(crate) struct Incoming {
 }
 
 impl Incoming {
-    /// The source with another port. `None`: that is this node itself, as behind a proxy on its own machine.
+    /// The connection's source IP address with this port. `None`: that address would be this node's own, as happens
+    /// behind a proxy on the same machine.
     fn source_at(&self, port: u16) -> Option<SocketAddr> {
         // A link-local IPv6 address keeps its scope.
         let (mut at, ip) = (self.source, self.source.ip().to_canonical());
@@ -54,7 +55,7 @@ pub(crate) struct PeerAddresses {
     dialled: Option<SocketAddr>,
     /// Where dials have failed in this round.
     failed: Vec<SocketAddr>,
-    /// The peer's connection at the last dial.
+    /// The connection from the peer that was open when this node last dialled it.
     incoming: Option<ConnectionId>,
     /// Whether this is the first round since that connection was opened.
     is_first_round: bool,
@@ -67,7 +68,7 @@ struct Reached {
     at: SocketAddr,
     /// Whether a listed address has led there.
     is_listed: bool,
-    /// Whether the link was made by going to the last link's address first.
+    /// Whether the link came from step 1, which dials the address of the previous link again.
     is_repeat: bool,
     /// Whether a dial there has failed since.
     has_failed: bool,
@@ -97,7 +98,8 @@ impl PeerAddresses {
         self.reached.filter(|reached| !reached.has_failed).map(|reached| reached.at)
     }
 
-    /// The last link, if it comes before the listed addresses. A refusal there is the fastest sign that the peer has ended.
+    /// The address of the last link, if it is to be dialled before the listed addresses. A refused connection there is
+    /// the fastest sign that the peer's process has ended.
     fn first_choice(&self) -> Option<SocketAddr> {
         self.last_link().filter(|_| self.reached.is_some_and(|reached| reached.is_listed || !reached.is_repeat))
     }
@@ -194,8 +196,8 @@ impl PeerAddresses {
         self.listed.len() == 1 && self.known().eq([at]) && self.reached.is_none_or(|reached| reached.is_listed)
     }
 
-    /// Whether the next dial needs no backoff if the one under way fails. The peer's connection shows that it is up, so
-    /// one round goes by without pauses.
+    /// Whether the next dial needs no backoff if the current one fails. A new connection from the peer shows that it is
+    /// up, so the first round after that tries all addresses without pauses.
     pub(crate) fn is_in_a_hurry(&self, incoming: Option<ConnectionId>) -> bool {
         self.dialled.is_some() && incoming.is_some() && (self.is_first_round || incoming != self.incoming)
     }

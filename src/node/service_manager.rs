@@ -20,7 +20,8 @@ pub fn announce_start(file: Option<&Path>) {
     }
 }
 
-/// Whether standard error is the journal. The variable alone does not tell: a child with another stream inherits it.
+/// Whether standard error is the journal. It is not enough that `JOURNAL_STREAM` is set, because a child process
+/// inherits the variable even if its standard error is redirected.
 pub(crate) fn logs_to_journal() -> bool {
     let Ok(stream) = env::var("JOURNAL_STREAM") else { return false };
     let status = io::stderr().as_fd().try_clone_to_owned().and_then(|copy| File::from(copy).metadata());

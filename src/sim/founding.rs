@@ -34,7 +34,8 @@ struct Run {
     rng: Rng,
     /// Whether every node has the addresses of all in `--join`.
     has_full_lists: bool,
-    /// How many of four further nodes a command names. Small clusters can exist side by side.
+    /// A command names one node, and each other node with a chance of N in 4, where N is drawn from this range. With a
+    /// low N, small clusters can exist side by side.
     shares: RangeInclusive<u8>,
     /// The roster of each command, by the id of its store.
     commands: BTreeMap<u64, Vec<RosterEntry>>,
@@ -115,7 +116,8 @@ impl Run {
             }
             16 => self.lose_disk(node),
             17 => {
-                // All that know a store, which leaves the nodes that have missed the end of its founding.
+                // Every node that records a store loses its disk. Only the nodes that missed the end of the founding
+                // keep theirs.
                 let lost = Vec::from_iter((0..size).filter(|node| self.stores[*node].is_some()));
                 lost.into_iter().for_each(|node| self.lose_disk(node));
             }
@@ -124,7 +126,7 @@ impl Run {
         Ok(())
     }
 
-    /// A command sees these nodes, if all of them run.
+    /// Begins a `synod init` for these nodes, and returns its roster. `None`: one of them is not running.
     fn begin_command(&mut self, nodes: &[usize]) -> Option<Vec<RosterEntry>> {
         let entries = nodes.iter().map(|node| entry_of(&self.world.cluster.nodes[*node]));
         let roster: Vec<RosterEntry> = entries.collect::<Option<_>>()?;
@@ -152,7 +154,8 @@ impl Run {
     fn lose_disk(&mut self, node: usize) {
         self.world.cluster.stop_process_for(node, StopCause::PowerLost, 100_000);
         disk_loss::lose(&mut self.world.cluster, node);
-        self.world.cluster.nodes[node].was_founded = false; // or it might start without `--read-lease`
+        // A node that was founded sometimes starts without `--read-lease`, but one with an empty disk needs the flag.
+        self.world.cluster.nodes[node].was_founded = false;
         let had_store = self.stores[node].take().is_some();
         let is_last = had_store && self.stores.iter().all(Option::is_none);
         self.counts.marks("stores lost", is_last.into());

@@ -291,7 +291,7 @@ fn a_backup_that_no_node_can_provide_names_salvage_and_the_endpoints() {
     let mut cluster = start_cluster(1, &[]);
     let written = client(&cluster.addresses(), PATIENCE).put("key", "value");
     written.expect("writes are served");
-    // No disk has room for a snapshot beside this reserve.
+    // With this reserve, no disk has space for a snapshot.
     assert!(cluster.kill_node(1));
     cluster.set_flags(vec!["--disk-reserve=1000000GiB".into()]);
     cluster.start_node(1).expect("it starts again");

@@ -119,7 +119,8 @@ fn root_restores_for_the_owner_of_the_volume_or_the_node_says_what_to_run() {
     fs::write(&file, golden_backup()).expect("it can be written");
     fs::create_dir(&volume).expect("a directory");
     chown(&volume, Some(NOBODY), Some(NOBODY)).expect("root may");
-    // The build directory may be closed to other users. A copy by this process could still be open in another's fork.
+    // The program is copied, because the build directory may be closed to other users. A child process makes the copy:
+    // if this one did, another test's fork could inherit the open file, and running it would fail with ETXTBSY.
     let copied = Command::new("install").arg(SYNODD).arg(&synodd).status();
     assert!(copied.expect("install runs").success());
     let start_as_nobody = |directory: &Path| {
@@ -140,7 +141,8 @@ fn root_restores_for_the_owner_of_the_volume_or_the_node_says_what_to_run() {
         assert!(code == Some(3) && log.contains("belongs to user 0"), "{log}");
         log
     };
-    // One holds the files of others, and the node cannot see what the other holds.
+    // The node must not advise `chown` for these directories: the first holds unrelated files, and it cannot list the
+    // second.
     for directory in [place.path(), &of_root] {
         let log = advice_for(directory);
         assert!(log.contains("check --data-dir") && !log.contains("chown"), "{log}");

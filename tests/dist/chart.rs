@@ -122,7 +122,7 @@ fn restore(release: &mut Release<'_>, keys: u8) {
     release.roll_out(3);
 }
 
-/// The advice for an empty users file works.
+/// An empty users file is refused, with advice on how to turn users off. This follows that advice.
 fn turn_users_off(release: &mut Release<'_>) {
     let refusal = release.refused(&format!("{UPGRADE} --set users="), "the users file is empty");
     release.upgrade(refusal.rsplit_once("--set ").unwrap().1);
@@ -229,7 +229,8 @@ fn the_released_chart_upgrades_in_place_and_no_upgrade_stops_a_second_node() {
         assert!(writer.finish() > 0);
         release.synod("synod-0", "verify");
 
-        // The upgrade has left a record, although the chart did not found this cluster.
+        // The chart did not initialize this cluster, but the upgrade has marked the init volume. So a new installation
+        // on empty volumes must not initialize one.
         uninstall(release, &format!("-l {NODES}"));
         release.shell(&format!("helm install {}", plain(IMAGE)));
         release.assert_unfounded();
@@ -241,7 +242,7 @@ fn plain(image: &str) -> String {
     format!("synod dist/helm/synod --set minReadySeconds=0,image={image}")
 }
 
-/// Also deletes the volume claims that these arguments of `kubectl` select.
+/// Uninstalls the release, and deletes the volume claims that the `kubectl` arguments in `claims` select.
 fn uninstall(release: &mut Release<'_>, claims: &str) {
     // The kubelet pauses, so that it starts no pod whose ConfigMaps are gone.
     let plane = release.plane;
@@ -253,7 +254,8 @@ fn uninstall(release: &mut Release<'_>, claims: &str) {
         .shell(&format!("while kubectl get pods -o name | grep -q .; do sleep 0.3; done; kubectl delete pvc {claims}"));
 }
 
-/// The Job was interrupted after `synod init`, so only `--record` has left a trace.
+/// Runs `sync` as if the Job had been interrupted right after `synod init`: its volume has the file of `--record`, but
+/// not the file `done`. The new Job must refuse to initialize a second cluster.
 fn sync_after_an_interrupted_job(release: &mut Release<'_>, sync: &str) {
     fs::remove_file(release.kubelet.directory_of("synod-init").unwrap().join("done")).unwrap();
     release.kubelet.job_log.clear();
@@ -302,7 +304,7 @@ fn an_upgrade_does_not_renew_a_job_that_has_failed() {
 #[test]
 fn a_cluster_is_founded_only_once() {
     with_release(|release, _| {
-        // An upgrade completes an installation that has founded nothing.
+        // The installation has a wrong image, so it initializes no cluster. The upgrade that corrects the image does.
         release.shell(&format!("helm install {}", plain("localhost/typo")));
         release.shell(&format!("{UPGRADE} --set image={IMAGE}; kubectl delete --wait=false pods -l {NODES}"));
         release.roll_out(3);
@@ -310,7 +312,7 @@ fn a_cluster_is_founded_only_once() {
         release.synod("synod-0", "put color blue");
         release.shell("kubectl exec synod-0 -- synod backup - >backup.snap");
 
-        // Without the record, an installation finds that the nodes have a cluster.
+        // The init volume is deleted, but the data stays. A new installation must keep the cluster that the nodes have.
         uninstall(release, "synod-init");
         release.shell(&format!("helm install --wait --wait-for-jobs {}", plain(IMAGE)));
         assert_eq!(release.synod("synod-1", "get color"), "blue");
@@ -332,7 +334,8 @@ fn a_cluster_is_founded_only_once() {
         release.shell(&documented("initialize an empty cluster"));
         assert_eq!(release.synod("synod-0", "list --count"), "0");
 
-        // After maintenance mode, not even a render that counts as an installation founds a cluster.
+        // `helm template` always renders an installation. After maintenance mode, even that must not initialize a
+        // cluster.
         release.shell("kubectl delete jobs --all");
         uninstall(release, "--all");
         release.shell(&format!("helm install --wait --wait-for-jobs {},maintenance=true", plain(IMAGE)));

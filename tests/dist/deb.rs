@@ -67,7 +67,8 @@ fn needrestart_leaves_the_units_alone(machine: &Machine) {
     assert_eq!(overrides, "synodd@12.service=0 synod-backup.service=0");
 }
 
-/// The disk is a bind mount, which fails while a file is in the way of its source. It stays mounted for the other steps.
+/// Checks that the units do not start while their disk cannot be mounted. The disk is a bind mount from below `/disk`,
+/// which fails as long as `/disk` is a plain file. Afterwards it can be mounted, and the later steps use it.
 fn the_units_need_their_disk(machine: &Machine) {
     let line = documented("in /etc/fstab").replace("LABEL=synod", "/disk/data").replace("ext4", "none");
     let line = line.trim().replace("nofail", "nofail,bind");
@@ -88,7 +89,7 @@ fn a_start_fails_over_wrong_settings(machine: &Machine) {
     }
     machine.ok(&format!("echo {SETTINGS} >/etc/synod/synodd.env; systemctl start synodd@1"));
     machine.ok("test -e /disk/data/1/data/IDENTITY");
-    // This is found later, when the node opens its directory.
+    // A wrong cluster name is detected later than a wrong flag: only when the node opens its directory.
     let renamed = "echo SYNOD_CLUSTER_NAME=other >/etc/synod/synodd-1.env; systemctl restart synodd@1";
     fails(machine.run(renamed), "Job for synodd@1.service failed");
     assert_eq!(machine.node_property("ExecMainStatus"), "3");
@@ -102,7 +103,7 @@ fn the_journal_has_priorities_and_one_time(machine: &Machine) {
     assert!(machine.wait_for_line("info", "listening on").starts_with("[INFO ] listening on"));
 }
 
-/// Stops the node.
+/// Leaves the node stopped, because the last backup must fail.
 fn backups_are_pruned_only_after_a_success(machine: &Machine) {
     let back_up = |settings: &str| {
         let start = "systemctl reset-failed; systemctl start synod-backup";
@@ -117,7 +118,8 @@ fn backups_are_pruned_only_after_a_success(machine: &Machine) {
     }
     let old = ["20010101T000000Z.snap", "20020101T000000Z.snap", "20030101T000000Z.snap.tmp", "manual.snap"];
     let old = old.map(|name| format!("synod-{name}"));
-    machine.ok(&format!("cd {BACKUPS}; rm -f *; touch {}", old.join(" "))); // others stay unless they are backups
+    // The files are empty, because pruning keeps any other file whose header it cannot read as a backup.
+    machine.ok(&format!("cd {BACKUPS}; rm -f *; touch {}", old.join(" ")));
     assert_eq!(back_up("KEEP=2"), "0");
     let kept = backups();
     assert!(kept.len() == 3 && kept[0] == old[1] && kept[2] == old[3], "{kept:?}");
@@ -130,7 +132,8 @@ fn backups_are_pruned_only_after_a_success(machine: &Machine) {
     machine.ok("systemctl start synod-backup.timer");
 }
 
-/// To systemd, a long replay and a rolled-back `synodd` look the same: the node runs, and creates no file.
+/// Checks that `systemctl start` succeeds for a node that runs, but does not create `--started-file`. That is how both
+/// a long replay of the log and a rolled-back `synodd` look to systemd.
 fn a_start_outlasts_a_node_that_does_not_report(machine: &Machine) {
     let drop_in = "/run/systemd/system/synodd@1.service.d";
     let lines = "[Service] ExecStart= 'ExecStart=env -u SYNOD_STARTED_FILE synodd'";

@@ -100,7 +100,8 @@ impl<'a> Engine<'a> {
         String::new()
     }
 
-    /// `up --wait` waits for the completion of the services that others depend on in this way, and for the health of the rest.
+    /// Plays `up --wait`. A service that another one depends on with `service_completed_successfully` must exit with 0.
+    /// All other services must become healthy.
     fn up_all(&mut self, services: &Value) -> String {
         let all = services.as_object().unwrap();
         let completes = |name: &&String| {
@@ -145,7 +146,7 @@ impl<'a> Engine<'a> {
 
     fn stop(&mut self, name: &str) {
         if let Some(Running { mut container, .. }) = self.running.remove(name) {
-            // Before that, it would not handle the signal.
+            // A node that is still starting would not handle SIGTERM yet.
             poll("the node listens", || container.log().contains("listening on"));
             container.stop();
             self.names.set(name, None);

@@ -27,8 +27,8 @@ pub(crate) struct Image {
     directory: TempDir,
 }
 
-/// buildah without a network, and with all its files in `directory`. It keeps caches and locks in `/var/lib` and `/run`
-/// wherever its storage is, so it gets empty ones.
+/// A buildah command without a network, and with all its files in `directory`. Wherever its storage is, buildah keeps
+/// caches and locks in `/var/lib` and `/run`, so an empty tmpfs is mounted on each of them.
 fn buildah(directory: &Path, arguments: &str) -> Command {
     let script = r#"mount -t tmpfs none /var/lib; mount -t tmpfs none /run; exec buildah "$@""#;
     let mut command = Command::new("unshare");

@@ -193,7 +193,8 @@ impl<'a> Kubelet<'a> {
                 self.names.set(&names, None);
             }
         }
-        // A pod that never ran goes away by itself, and its successor has the same name.
+        // A pod that never ran goes away by itself, and its successor has the same name. The precondition keeps this
+        // request from deleting the successor.
         let options = json!({"gracePeriodSeconds": 0, "preconditions": {"uid": object["metadata"]["uid"]}});
         self.plane.request("DELETE", &path_of(name), &options);
     }

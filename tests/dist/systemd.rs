@@ -141,7 +141,7 @@ fn a_released_installation_is_upgraded_without_losing_the_majority() {
     let Some(network) = Network::create() else { return };
     let Some(released) = released_files() else { return };
     let directory = tempfile::tempdir().unwrap();
-    // The programs are today's, and apt must still see an older version.
+    // The old package is built with the current programs. Its version is set by hand, so that apt sees an upgrade.
     let script = released.path().join("dist/deb/build");
     write(&script, fs::read_to_string(&script).unwrap().replace("\nmaintainer=", "\nversion=0.3.0\nmaintainer="));
     let old_package = build_package(released.path(), directory.path());

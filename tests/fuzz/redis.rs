@@ -172,7 +172,7 @@ fn fuzzed_redis_requests_have_the_same_replies_however_their_bytes_arrive() {
         "SET k v EX 10\nINCR n\nAPPEND k w\nGET k\nTTL k\nRENAME k l\nMGET k l n\n",
         "WATCH k\nMULTI\nSET k 1\nINCR k\nGET k\nEXEC\nDEL k n\n",
         "HELLO 3 SETNAME me\nMSET a 1 b 2 c 3\nSCAN 0 COUNT 2\nKEYS [ab]\nDBSIZE\nFLUSHALL\n",
-        // Odd lengths, so that the cluster has collections.
+        // These seeds have odd lengths, which selects protocol version 3 below, the one with collections.
         "XADD k * f vv\nGET k\nMGET k n\nGET n\nGET k\nSET k v\nGET k\n",
         "LPUSH k aa\nGET k\nAPPEND k w\nSADD n m\nGETSET n v\nSET n v\nLPOP k\n",
     ];

@@ -171,7 +171,8 @@ fn behind_nginx_no_write_runs_twice_or_is_wrongly_reported_as_not_done() {
     };
     let writers = Vec::from_iter(KINDS.repeat(WRITERS_PER_KIND).into_iter().enumerate().map(start_writer));
 
-    // Every node is killed, and the kills go on until nginx has hidden a completed write of each kind.
+    // Every node is killed at least once. The kills go on until, for each kind, a write has run whose outcome nginx
+    // reported as unknown.
     let until = now() + 3 * PATIENCE;
     for (round, id) in cluster.ids().into_iter().cycle().enumerate() {
         writers.iter().for_each(|writer| writer.wait_for_more(&mut cluster, 3));

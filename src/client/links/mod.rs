@@ -122,8 +122,9 @@ impl Links {
         Some(format!("{address} is not a node of cluster {}", self.binding.bound()?))
     }
 
-    /// Returns the endpoints whose connections must now be closed, with the reasons. They may be dialled again soon, because
-    /// a name may have further addresses.
+    /// Sets which cluster the client belongs to. Returns the endpoints whose connections must now be closed, with the
+    /// reasons. They may be dialled again soon, because a host name may have other addresses that lead to the right
+    /// cluster.
     pub(super) fn set_binding(&mut self, binding: Binding) -> Vec<(usize, Trouble)> {
         self.binding = binding;
         let connected = self.open().into_iter().filter(|endpoint| self.is_up(*endpoint));
@@ -184,7 +185,8 @@ impl Links {
         self.members = list;
     }
 
-    /// Takes the member list of another client. If the first endpoint is not in it, begins where that client is.
+    /// Copies the member list of another client. If this client's current endpoint is not in that list, it switches to
+    /// the other client's current endpoint.
     pub(super) fn inherit(&mut self, other: &Links) {
         self.learn(other.members.clone());
         let addresses = &self.members.addresses;
@@ -255,8 +257,8 @@ impl Links {
         }
     }
 
-    /// The first endpoint in `order` that may be dialled. An unproven one comes after the others that have not failed
-    /// lately, so learning addresses never slows a failover between configured ones.
+    /// The first endpoint in `order` that may be dialled. A learned endpoint that has never answered comes after the
+    /// others that have not failed lately, so learning addresses never slows a failover between configured ones.
     fn next_to_dial(&self, order: impl Iterator<Item = usize> + Clone, now: Time) -> Option<usize> {
         let mut ready = order.filter(|place| self.endpoints[*place].may_dial(now));
         let first = ready.next()?;
@@ -281,8 +283,8 @@ impl Links {
         }
     }
 
-    /// These endpoints have just answered a census. If the current one has not, it may be silent, so one of them is dialled
-    /// as well, like a hinted leader.
+    /// Takes the endpoints that have just answered a census (see `binding`). If the current endpoint is neither
+    /// connected nor among them, it may be down. So one of them is dialled as well, like a hinted leader.
     pub(super) fn prefer(&mut self, answered: Vec<usize>, now: Time, options: &Options, effects: &mut Vec<Effect>) {
         let is_promising = self.is_up(self.current) || answered.contains(&self.current);
         if options.follow_leader
@@ -376,7 +378,8 @@ impl Links {
     /// The connection or the dial of `endpoint` has ended.
     pub(super) fn down(&mut self, endpoint: usize, trouble: Trouble, now: Time, options: &Options) {
         if self.is_within_node {
-            // Only the attempts are lost. Nothing would answer a new dial.
+            // The endpoint is this process's own node, which cannot be dialled. So it stays connected, and only its
+            // attempts are lost.
             self.endpoints[endpoint].forget_attempts();
             return;
         }
@@ -426,7 +429,8 @@ impl Links {
     fn leave(&mut self, endpoint: usize) {
         let next = self.after(endpoint);
         if self.reader == endpoint {
-            // This also happens if the reader was dialled in vain, since no other is dialled during a dial.
+            // The reader also moves on if its dial is slow or has failed. Otherwise no other endpoint would be dialled
+            // for reads.
             self.reader = next;
         }
         if self.current == endpoint {

@@ -27,8 +27,9 @@ use webpki::{EndEntityCert, KeyUsage};
 )]
 fn provider() -> CryptoProvider {
     CryptoProvider {
-        // Without P-384, which takes several times as long as all the rest of a handshake. A server of `rustls` prefers it
-        // to the others whatever their order is, and asks a client that began with another one to begin again.
+        // P-384 is left out, because it takes several times as long as all the rest of a handshake. Listing it last
+        // would not help: a `rustls` server prefers it whatever the order, and makes a client that began with another
+        // group start again.
         kx_groups: vec![ring::kx_group::X25519, ring::kx_group::SECP256R1],
         ..ring::default_provider()
     }
@@ -36,7 +37,7 @@ fn provider() -> CryptoProvider {
 
 const ALL_VERSIONS: &[&SupportedProtocolVersion] = &[&version::TLS13, &version::TLS12];
 
-/// Larger files are no keys.
+/// [`is_key_of`] does not read a file above this size, because it cannot be a key.
 const KEY_BYTES_MAX: u64 = 64 * 1024;
 
 /// Where the credentials of a process are. All files are PEM.
@@ -48,7 +49,7 @@ pub struct Files {
     pub own: Option<(PathBuf, PathBuf)>,
 }
 
-/// All files of one moment. Clones share their memory.
+/// The certificates and the key, as they were when the files were read. Clones share their memory.
 #[derive(Clone)]
 pub struct Credentials {
     shared: Arc<Shared>,
@@ -62,7 +63,7 @@ struct Shared {
     own: Option<Own>,
     trust: Arc<Trust>,
     accepted: Arc<AcceptVerifier>,
-    /// For dials, except for who must answer.
+    /// The configuration for dials. Each dial adds a verifier for the node that it expects.
     client: ClientConfig,
     server: Arc<ServerConfig>,
     /// Also takes TLS 1.2.
@@ -164,7 +165,8 @@ impl Credentials {
         &self.shared.ca_file
     }
 
-    /// Checks the certificate of the other side. `expected`: it must answer this dial.
+    /// Checks the certificate of the other side. `expected` is the identity that a dialled node must have, or `None`
+    /// for an accepted connection.
     pub(super) fn check(
         &self,
         expected: Option<&Expected>,
@@ -186,7 +188,7 @@ impl Credentials {
         let mut config = self.shared.client.clone();
         let trust = self.shared.trust.clone();
         config
-            .dangerous() // it is the only way to a check of URIs
+            .dangerous() // only a custom verifier can check the URI in a certificate
             .set_certificate_verifier(Arc::new(DialVerifier { trust, expected }));
         Arc::new(config)
     }
@@ -307,7 +309,8 @@ fn read_key(
     }
 }
 
-/// The name and dates of the own certificate, which the trusted CAs must accept: the other side will have the same ones.
+/// Reads the name and dates of this process's certificate. The CAs that it trusts must accept the certificate, because
+/// the other side will check it against the same CAs.
 fn read_own(
     file: &Path,
     chain: &[CertificateDer<'_>],

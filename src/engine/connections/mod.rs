@@ -13,15 +13,16 @@
 //!
 //! A node with `--join` also dials [`ANYONE`], to find out who is at an address (`survey`).
 //!
-//! After the handshake a frame costs no action: [`Role::next_frame`] checks its type, and [`Role::peer_input`] or the
-//! caller makes it an [`Input`]. Bytes reach this point through the transport of a connection and the frames of `wire`;
-//! another transport (TLS) or another protocol for clients has its place beside those two, and ends in the same inputs.
+//! After the handshake, frames do not pass through [`Connections`]: [`Role::next_frame`] checks the type of each, and
+//! [`Role::peer_input`] or the caller turns it into an [`Input`]. The transport (TCP or TLS) and the framing (`wire`)
+//! are outside this module, so another transport or client protocol only has to produce the same inputs.
 //!
 //! Invariants:
-//! * `node-shows-its-certificate`: With TLS required, only the certificate of a node makes a node (`security`).
+//! * `node-shows-its-certificate`: With TLS required, a connection counts as a node's only if it presents that node's
+//!   certificate (`security`).
 //! * `hello-before-messages`: Only HELLO is permitted before the handshake, and none after it ([`Role::next_frame`]).
-//! * The records of a peer hold a connection until it closes: [`Connections::closed`] takes its [`State`], so it runs
-//!   once.
+//! * A [`Peer`] refers to a connection until it closes. [`Connections::closed`] consumes the connection's [`State`], so
+//!   it cannot run twice.
 //! * The first frame that an accepted connection gets is this node's HELLO, also when the connection is refused.
 //!
 //! Not here: whether a node belongs to this cluster (`Identity::check_hello`), addresses
@@ -117,7 +118,7 @@ impl Connections {
         }
     }
 
-    /// What connections must show from now on.
+    /// Sets what this node requires of connections from now on: whether they must use TLS and present a certificate.
     pub fn demand(&mut self, security: Security) {
         self.security = security;
     }
@@ -192,7 +193,8 @@ impl Connections {
         self.surveys.postpone(now);
     }
 
-    /// Takes those dials. A probe without a connection has failed already. If all have, the survey is returned at once.
+    /// Records the dials that were begun for a survey. A probe without a connection has failed already. If all have
+    /// failed, the finished survey is returned at once.
     pub fn begin_survey(&mut self, now: Time, probes: Vec<(Probe, Option<ConnectionId>)>) -> Option<Input> {
         self.surveys.begin(now, probes)
     }
@@ -293,8 +295,9 @@ impl Connections {
                 let refused = refused.and_then(|()| self.security.check(&hello.kind, &state.channel));
                 if let Err((code, detail)) = refused {
                     actions.push(Action::Refuse(id, Refusal::of(Some(peer), code, detail)));
-                    // This node must learn of another cluster at the addresses of its peers, because its own data
-                    // directory may be in the wrong place. A node that dials in, or a guessed address, proves nothing.
+                    // The machine must hear of another cluster at a peer's address, because this node's own data
+                    // directory may be the wrong one. A foreign node that dials in, or that answers at a guessed
+                    // address, is no such evidence.
                     let is_peer = matches!(&hello.kind, HelloKind::Node(node) if node.node == peer);
                     let is_trusted = is_peer && self.security.check(&hello.kind, &state.channel).is_ok();
                     if code == ErrorCode::WrongCluster && !state.is_guess {
@@ -383,8 +386,9 @@ impl Connections {
             let own = Frame::Hello(identity.hello_to(None));
             return actions.push(Action::Dismiss(id, frame::encode_to_bytes(&own, 0)));
         }
-        // Made before the machine takes the peer's HELLO: it reports what was remembered of the peer until now. A node
-        // that lost its durable state learns it from this, also when it is refused.
+        // This node's HELLO is built before the machine handles the peer's, so that it reports what this node
+        // remembered of the peer until now. A peer that has lost its durable state learns of the loss from this, even
+        // if it is refused.
         let own = identity.hello_to(Some(from));
         if let Err((code, detail)) = identity.check_hello(&hello) {
             let refusal = Refusal { hello: Some(own), ..Refusal::of(Some(from), code, detail) };
@@ -395,7 +399,8 @@ impl Connections {
         let features = hello.features & own.features;
         actions.push(Action::Write(id, Frame::Hello(own)));
         actions.push(Action::Deliver(Input::Hello { from, hello, dialled: true }));
-        // A peer that is ahead may be unknown here. It is dialled once the machine has taken its HELLO.
+        // The peer may be a member of a newer configuration than this node knows. It is then dialled only after the
+        // machine has handled its HELLO.
         let peer = self.peers.entry(from).or_insert_with(|| Peer::unwanted(from, now));
         let older = peer.accepted(id, features);
         actions.extend(older.map(|older| {
@@ -466,7 +471,7 @@ impl Connections {
 }
 
 impl Refusal {
-    /// On a connection whose other side has this node's HELLO.
+    /// A refusal without a HELLO, for a connection on which this node has already sent its HELLO.
     pub fn of(peer: Option<NodeId>, code: ErrorCode, detail: String) -> Refusal {
         Refusal { hello: None, code, detail, peer }
     }

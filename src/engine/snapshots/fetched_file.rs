@@ -1,4 +1,5 @@
-//! The file of a snapshot that is fetched: written piece by piece, then synced, loaded and proven.
+//! The file of a snapshot that is being fetched. It is written piece by piece, then synced and loaded. It is *proven*
+//! once its contents are verified to be the state that was offered.
 
 use super::info::Offer;
 use crate::kv::State;
@@ -17,7 +18,7 @@ pub(super) struct FetchedFile<F> {
     file: F,
     unsynced_bytes: u64,
     stage: Stage<F>,
-    /// Whether the memory has room for its state beside the old one, as far as is known.
+    /// Whether there is enough memory, as far as is known, to load the snapshot's state beside the old state.
     may_load: bool,
 }
 

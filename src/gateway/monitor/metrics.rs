@@ -176,7 +176,7 @@ pub struct Gauges {
     pub http: usize,
     /// Connections of the HTTP API.
     pub api: usize,
-    /// Connections of clients of Redis.
+    /// Connections of Redis clients.
     pub redis: usize,
     /// What these clients have done.
     pub redis_counts: Counts,

@@ -51,7 +51,7 @@ impl Readiness {
         }
     }
 
-    /// Whether it serves all that the cluster can serve.
+    /// Whether the node is ready: it serves every kind of request that the cluster as a whole can serve now.
     pub fn is_ready(&self) -> bool {
         self.obstacle().is_none()
     }
@@ -61,7 +61,8 @@ impl Readiness {
         self.obstacle().unwrap_or(&self.can_write)
     }
 
-    /// Without disk space at a majority, no other node can write either, and clients need one for reads and deletes.
+    /// The first part that does not hold. A lack of disk space at a majority does not count: no other node could write
+    /// either, and clients still need a ready node for reads and deletes.
     fn obstacle(&self) -> Option<&Part> {
         let is_cluster_full = self.can_write.reason.starts_with(Code::NoSpace.name());
         let can_write = (!is_cluster_full).then_some(&self.can_write);

@@ -9,8 +9,9 @@ use std::ffi::OsStr;
 
 const PREFIX: &str = "SYNOD_";
 
-/// The names, without the prefix, that `synod` reads, that it passes to the commands that it runs, and that the project's
-/// Compose file, Makefile and examples use. `tests/variables.rs` finds those that are missing here.
+/// Variables that are not settings of `synodd`, but no mistakes either, without the prefix. The three groups are those
+/// that `synod` reads, those that it passes to the commands that it runs, and those of the project's Compose file,
+/// Makefile and examples. `tests/variables.rs` fails if one is missing here.
 const OF_OTHER_PROGRAMS: [&str; 3] = [
     "BASE_PORT CLUSTER_ID ENDPOINTS HISTORY NODES SECRET SECRET_FILE TIMEOUT",
     "CHANGE CHANGES CHANGE_CAUSE CHANGE_TIME CHANGE_USER CLUSTER_FOUND KEY LEASE OWNER PREVIOUS_VERSION REVISION SHELL_PIPE \
@@ -67,8 +68,9 @@ fn is_of_kubernetes(name: &str, value: &OsStr) -> bool {
     names_service || names_port || name.ends_with("_PORT") && is_url
 }
 
-/// The setting that `name` misspells, or whose words it shortens (`DATA`) or continues (`QUOTA_BYTES`). A word in front of
-/// a setting changes the meaning: `ADMIN_LISTEN` is not `LISTEN`.
+/// The setting that `name` probably means. It may be a misspelling, a part of the setting (`DATA` for `DATA_DIR`), or
+/// the setting with more words after it (`QUOTA_BYTES` for `QUOTA`). A word in front of a setting changes the meaning:
+/// `ADMIN_LISTEN` is not `LISTEN`.
 fn nearest<'a>(name: &str, settings: &'a [String]) -> Option<&'a String> {
     let name = OTHER_WORDS.iter().fold(name.to_owned(), |name, (other, own)| name.replace(other, own));
     let name = name.trim_matches('_');

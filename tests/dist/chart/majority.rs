@@ -17,7 +17,8 @@ fn set_ready(plane: &ControlPlane, ready: u8) {
     }
 }
 
-/// An API server stops following StatefulSets for good when the last policy that reads them is deleted.
+/// Checks that the policy works again after it was turned off or uninstalled. If the chart deleted it, it would not: an
+/// API server stops following StatefulSets once the last policy that reads them is gone.
 fn check_the_policy_after_it_was_off(plane: &ControlPlane) {
     let shell = |script: &str| run(&mut plane.shell(script));
     let wait_for_policy = |is_denied: bool| {
@@ -32,7 +33,7 @@ fn check_the_policy_after_it_was_off(plane: &ControlPlane) {
         shell(&format!("{UPGRADE} --set admissionPolicy={is_on}"));
         wait_for_policy(is_on);
     }
-    // A rollback to 0.4.0 removes the annotation first.
+    // A rollback to 0.4.0 removes the annotation before it restores the policy. The policy must apply meanwhile.
     shell("kubectl annotate statefulset synod synod-admission-policy-");
     wait_for_policy(true);
     shell(&format!("{UPGRADE} --set admissionPolicy=true"));

@@ -70,7 +70,7 @@ impl Release<'_> {
         self.shell(&format!("{UPGRADE} --set {values}"));
     }
 
-    /// Waits until the controller has seen the StatefulSet as it is, and these numbers of pods.
+    /// Waits until the controller has seen the latest change of the StatefulSet, and reports these numbers of pods.
     pub(super) fn wait_for_pods(&mut self, all: u64, updated: u64, available: u64) {
         let plane = self.plane;
         let what = format!("{updated} of {all} pods are up to date, and {available} available");
@@ -127,7 +127,7 @@ impl Release<'_> {
         self.kubelet.pending.retain(|name| !successors.contains(name));
     }
 
-    /// Checks that all three nodes wait for a cluster, and that no Job is left to found one.
+    /// Checks that all Jobs have ended without initializing a cluster, and that all three nodes wait for one.
     pub(super) fn assert_unfounded(&mut self) {
         self.wait_for_jobs();
         assert!(self.kubelet.job_log.contains("wait for a restore"));

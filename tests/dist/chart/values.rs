@@ -9,7 +9,8 @@ use std::process::Command;
 /// The commit of release 0.3.0, whose chart starts the nodes with `--cluster`.
 const RELEASED: &str = "0aa015b";
 
-/// Writes the released chart to `directory/released`. `false`, after a message: this clone does not have it.
+/// Writes the released chart to `directory/released`. In a shallow clone, which may lack that commit, it prints a
+/// message and returns false.
 pub(super) fn export_released_chart(directory: &Path) -> bool {
     let git = || {
         let mut git = Command::new("git");
@@ -65,7 +66,8 @@ fn values_that_depend_on_the_platform() {
         output
     };
     assert!(!render("--set image=i,userId=auto,backup.schedule=@daily").contains("65532"));
-    // Otherwise the first change after an upgrade of Kubernetes would restart all pods.
+    // The output must not depend on the version of Kubernetes. Otherwise the first `helm upgrade` after an upgrade of
+    // Kubernetes would restart all pods.
     let older = render("--set image=i --kube-version 1.25.0");
     assert!(older == render("--set image=i --kube-version 1.99.0"));
     assert!(!render("--set image=i,init.enabled=false").contains("synod-init"));
@@ -102,7 +104,8 @@ fn another_chart_can_depend_on_it() {
     assert!(objects.contains("kind: StatefulSet"));
 }
 
-/// `helm upgrade --reuse-values` renders the new templates with the old defaults. Only the pause has changed since.
+/// `helm upgrade --reuse-values` renders the new templates with the old defaults. Only the default of `minReadySeconds`
+/// has changed since that release, so the test sets it.
 #[test]
 fn the_released_defaults_render_what_the_current_ones_do() {
     let directory = tempfile::tempdir().unwrap();

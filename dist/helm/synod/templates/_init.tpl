@@ -4,9 +4,9 @@
 {{- end }}
 
 {{/*
-Not empty if the Job may found the cluster: at an installation, and at an upgrade that repairs one whose Job is still
-trying. Maintenance mode is for data that exists. To `helm template`, every render is an installation, so the last word
-is with the Job's volume.
+Not empty if the Job may initialize the cluster. It may at an installation, and at an upgrade while the installation's
+Job is still trying. It may not in maintenance mode, which is for existing data. `helm template` treats every render as
+an installation, so the Job also checks its own volume before it initializes anything.
 */}}
 {{- define "synod.mayFound" -}}
 {{- if .Values.maintenance -}}
@@ -24,8 +24,9 @@ true
 {{- end }}
 
 {{/*
-The Job's pod. Takes the root context, and whether it may found. The file `done` ends all founding, whatever cluster the
-nodes have later. Until it exists, --record keeps a Job that was interrupted from founding a second cluster.
+The Job's pod. Takes the root context, and whether it may initialize the cluster. Once the file `done` exists, no Job
+initializes a cluster again, whatever happens to the nodes. Until then, --record keeps a Job that was interrupted from
+initializing a second cluster.
 */}}
 {{- define "synod.initPod" -}}
 {{- $mayFound := .mayFound }}

@@ -2,9 +2,9 @@
 Refuses an upgrade that would stop too many nodes. Takes the root context, the checksum of the new pod template, and
 whether the update is a rolling one. Without access to the API server, it finds no pods and refuses nothing.
 
-The controller replaces Parallel pods from the highest ordinal down, and waits for each, but ignores the lower ones. So a
-pod that is down is a danger only below a running one that must restart. At the top, where a bad image leaves it, it is
-replaced first.
+With podManagementPolicy Parallel, the controller replaces pods from the highest ordinal down. It waits for each one
+that it has replaced, but does not check the lower ones. So a pod that is down is a danger only if a running pod with a
+higher ordinal must restart. After a bad image, the pod that is down is the highest one, and is safely replaced first.
 */}}
 {{- define "synod.keepMajority" -}}
 {{- $name := include "synod.name" .root }}
@@ -30,11 +30,11 @@ replaced first.
     {{- end }}
   {{- end }}
 {{- end }}
-{{- /* A removed node is not ready, so these are still members. Other members may be down or gone, so none can be spared. */}}
+{{- /* These pods are ready, so their nodes are still members. Others may be down or gone, so none can be spared. */}}
 {{- if $leaving }}
   {{- fail (printf "replicas=%d would stop members (%s), which could stop the cluster. Run `synod members remove` first, and repeat the upgrade when their pods are no longer ready" $replicas (join ", " $leaving)) }}
 {{- end }}
-{{- /* A pod that leaves while it is not ready may be a member that is down. */}}
+{{- /* A pod that scaling removes may be a member that is down. A restart would then stop a second one. */}}
 {{- if and $restarts (lt $replicas $before) }}
   {{- fail "this upgrade would lower replicas and restart pods, which could stop the cluster. Run `synod members remove`, and change only replicas first. If other changes must come with it, add --set updateStrategy=OnDelete, and upgrade with --set updateStrategy=RollingUpdate afterwards" }}
 {{- end }}

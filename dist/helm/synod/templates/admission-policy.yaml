@@ -6,8 +6,9 @@
 # The StatefulSet controller retries a deletion that is denied, so its rolling update waits.
 #
 # When the last bound policy with a StatefulSet as its parameter is deleted, an API server stops following StatefulSets
-# until it restarts, and later policies see outdated ones. So both objects stay, and the StatefulSet turns them off.
-# One without the annotation leaves them on, because a rollback to 0.4.0 restores the StatefulSet before the policy.
+# until it restarts, and later policies see outdated ones. So the chart never deletes the policy or its binding. An
+# annotation on the StatefulSet turns the policy off instead. Without that annotation the policy applies, because a
+# rollback to 0.4.0 restores the StatefulSet before the policy.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

@@ -2,7 +2,8 @@
 {{- $name := include "synod.name" . }}
 {{- $mayFound := include "synod.mayFound" . }}
 {{- $pod := include "synod.initPod" (dict "root" . "mayFound" $mayFound) }}
-# Not a hook: `helm install --wait` runs those when the pods are ready, and the pods wait for this Job.
+# This Job is not a Helm hook. `helm install --wait` would run a hook only once the pods are ready, but they become
+# ready only after this Job has run.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -16,7 +17,7 @@ metadata:
   {{- end }}
 spec:
   {{- if $mayFound }}
-  # A Job that is blocked must not found a store long after, when the nodes may have had a cluster and lost it.
+  # A blocked Job must not initialize an empty store much later, when the nodes may have had a cluster and lost it.
   activeDeadlineSeconds: 3600
   {{- end }}
   template:

@@ -1,7 +1,7 @@
 {{- $pod := include "synod.nodePod" . }}
 {{- $labels := include "synod.podLabels" (dict "root" . "component" "node") }}
 {{- $annotations := .Values.podAnnotations | default dict }}
-{{- /* Tells a later upgrade which pods it would restart. */}}
+{{- /* Each pod is annotated with this checksum, so a later upgrade can see which pods it would restart. */}}
 {{- $template := list (fromYaml $pod) $labels $annotations | toJson | sha256sum | trunc 16 }}
 {{- $isRolling := ne (.Values.updateStrategy | default "") "OnDelete" }}
 {{- if and .Release.IsUpgrade (not .Values.maintenance) }}

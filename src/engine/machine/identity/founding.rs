@@ -98,7 +98,8 @@ impl Founding {
         self.met.insert(peer, member);
     }
 
-    /// The roster of this node and all that it met, of which `node` is as given; `None` while a member was not met.
+    /// Builds a roster from this node and the peers that it has met, with `member` as the entry of `node`. `None`: a
+    /// listed node has not been met yet.
     pub(super) fn roster_with(&self, own: Member, (node, member): (NodeId, Member)) -> Option<Vec<RosterEntry>> {
         let mut all = self.met.clone();
         all.extend([(self.own, own), (node, member)]);
@@ -112,7 +113,7 @@ impl Founding {
         self.replaced.contains(&cluster_id(&self.cluster_name, roster))
     }
 
-    /// Takes a roster in place of the one before, which `record` keeps.
+    /// Replaces the roster. `record` is the number of the log record that stores the new one.
     pub(super) fn replace_roster(&mut self, roster: Vec<RosterEntry>, record: u64) {
         if !self.roster.is_empty() && self.roster != roster {
             self.replaced.insert(self.cluster_id);

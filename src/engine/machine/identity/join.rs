@@ -1,12 +1,14 @@
 //! A node with `--join`: what it concludes from a survey of its addresses, and whether it accepts `synod init`.
 //!
-//! Such a node never makes up a roster. It takes one from a founded peer, or from an operator's request, and then
-//! confirms it like any founder (`founding`). Invariants:
+//! A *survey* asks each address of `--join` which node is there.
+//!
+//! A node with `--join` never makes up a roster. It takes one from a founded peer, or from an operator's request, and
+//! then confirms it like any founder (`founding`). Invariants:
 //! * `found-only-by-init`: A node with `--join` founds a cluster only with a roster that a request has named. The roster
 //!   names each founder's incarnation, so an old request founds nothing once a founder has been emptied.
 //! * `survey-before-init`: It accepts the request only if each of its addresses has answered since the request arrived,
-//!   and none belongs to another cluster or founding. Meanwhile its own answers show the request. So of two requests for
-//!   different nodes that know each other's addresses, at least one sees the other.
+//!   and none belongs to another cluster or founding. While it waits, its own answers to surveys list the request's
+//!   founders. So if two nodes that know each other's addresses get different requests, at least one sees the other's.
 //! * `empty-node-takes-no-running-id`: An empty node connects to no cluster in which it sees a node with its id running. It
 //!   would otherwise recover, and so supersede that node.
 //! * `later-roster-keeps-founders`: A roster replaces another only if it has all of its nodes. One of them may have
@@ -46,7 +48,7 @@ pub(super) struct Join {
     silent: Option<String>,
     /// A founded node whose configuration lists this unfounded one, by the last survey.
     invited_by: Option<NodeId>,
-    /// `empty-node-takes-no-running-id`: where that node is.
+    /// `empty-node-takes-no-running-id`: the address of a running member that has this node's id.
     rival: Option<String>,
     /// See [`Identity::join_addresses`].
     addresses: Vec<(Option<NodeId>, String)>,
@@ -106,7 +108,8 @@ impl Identity {
             }
             let addresses = found.entry(peer.node).or_default();
             addresses.extend([peer.advertise.as_str(), probe.address.as_str()]);
-            // Only a founded node has shown the id of the cluster.
+            // A founded node takes second-hand addresses only from founded peers, because only those have shown that
+            // they belong to its cluster.
             hints.extend(answer.addresses.iter().filter(|_| peer.founded || !is_founded));
             match !is_founded && peer.founded && config_of(peer).lists(own) {
                 true => drop(invited.insert(peer.node)),
@@ -128,8 +131,8 @@ impl Identity {
         self.members.discover(found, invited);
     }
 
-    /// Checks a request to found a cluster against this node's own state. Returns whether it needs a survey, which
-    /// [`Identity::end_init`] takes. Otherwise this node has that roster already.
+    /// Checks a request to found a cluster against this node's own state. Returns true if a survey is needed, whose
+    /// result goes to [`Identity::end_init`]. Returns false if this node has that roster already.
     pub(in crate::machine) fn begin_init(&mut self, request: &InitRequest) -> Result<bool, InitRefusal> {
         let roster = request.roster();
         if self.join.is_some() && self.founding.roster() == roster {
@@ -168,7 +171,7 @@ impl Identity {
         self.join.iter_mut().for_each(|join| join.requested = None);
         let roster = request.roster();
         if self.founding.roster() == roster {
-            return Ok(Records::new()); // from a founded peer, meanwhile
+            return Ok(Records::new()); // a founded peer has supplied this roster meanwhile
         }
         self.check_roster(&roster).map_err(InitRefusal::Final)?;
         for (probe, answer, peer) in survey.answers() {
@@ -246,8 +249,9 @@ impl Identity {
         }
     }
 
-    /// Who was at the addresses of `--join` in the last survey; no id if nobody answered. After a loss of state, also the
-    /// peers that remember this node: they may hold the only copy. `None` without `--join`.
+    /// The addresses of `--join`, each with the id of the node that answered there in the last survey, if any. After a
+    /// loss of state, this includes the peers that remember this node, because they may hold the only copy of the data.
+    /// `None` without `--join`.
     pub fn join_addresses(&self) -> Option<BTreeSet<(Option<NodeId>, String)>> {
         let surveyed = self.join.as_ref()?.addresses.iter().cloned();
         let witnesses = self.witnesses().into_iter().flat_map(|(met, _)| met);

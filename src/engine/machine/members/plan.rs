@@ -48,7 +48,8 @@ pub(super) fn change(before: &[Member], add: &[NewMember], remove: &[NodeId]) ->
     })
 }
 
-/// A member that has its role already cannot take the place of another: the cluster would only shrink.
+/// Refuses a replacement whose "new" node is already a member with that role. The request would then only remove a
+/// member, which suggests a mistyped id.
 fn check_replacement(before: &[Member], add: &[NewMember], remove: &[NodeId]) -> Result<(), String> {
     let leaving = before.iter().filter(|member| member.target.is_some());
     let leaving = Vec::from_iter(leaving.map(|member| member.node).filter(|node| remove.contains(node)));

@@ -222,7 +222,8 @@ fn a_start_sets_an_unreadable_log_aside_and_knows_its_loss_after_any_crash_or_la
     };
     for nth in 1..40 {
         let copy = disk.fork();
-        // The first record is read after the start was recorded.
+        // The power cut is armed when the first record is read back. By then, the node has recorded its start on the
+        // disk.
         let is_armed = std::cell::Cell::new(false);
         let arm = || _ = (!is_armed.replace(true)).then(|| copy.cut_power_after(nth));
         let is_through = start_with_peers(&copy, arm).is_ok();

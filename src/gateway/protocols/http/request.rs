@@ -1,6 +1,6 @@
-//! HTTP for machines and for the page: from the bytes of a request to the bytes of its response.
+//! HTTP for probes, scrapers and the web UI: from the bytes of a request to the bytes of its response.
 //!
-//! Each connection carries one request, and the response announces its end. Prometheus, probes, curl and the page need
+//! Each connection carries one request, and closes after the response. Prometheus, probes, curl and the web UI need
 //! no more, and nothing that follows a request has any effect.
 //!
 //! A web page can make the browser on an operator's machine send requests to this node. It must neither read a response
@@ -9,13 +9,13 @@
 //! * A page whose own host name resolves to this node (DNS rebinding) counts as the same site. So a request is answered
 //!   only if its `Host` names this node ([`Hosts`]), and if its `Origin`, which browsers set, is that same host
 //!   (`http-host-is-known`). Browsers always send a `Host`, so probes and `/metrics` may omit it in HTTP/1.0.
-//! * GET and HEAD change nothing. The one POST needs a header that only the page of this node sends. For a page from
-//!   another site, the browser would first ask this node, which refuses (`page-sends-its-header`).
+//! * GET and HEAD change nothing. The one POST needs a header that only this node's web UI sends. For a page from
+//!   another site, the browser would first send a CORS preflight, which is refused (`page-sends-its-header`).
 //! * No browser sends `Authorization: Bearer` by itself, unlike a cookie or a password.
 //! * No response may be shown in a frame, and none may run a script, except those of the web UI.
 //!
 //! Not here: sockets with their limits and deadlines (`server`), the content of `/metrics`
-//! ([`prometheus`](crate::monitor::metrics::prometheus)) and of the page.
+//! ([`prometheus`](crate::monitor::metrics::prometheus)) and of the web UI.
 
 pub mod standalone;
 
@@ -39,7 +39,7 @@ const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// What can be requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Page {
-    /// `/`: the page for browsers; on the port for machines, a list of the others.
+    /// `/`: the web UI. On the port for probes and scrapers, a list of the other pages.
     Index,
     /// `/metrics`.
     Metrics,
@@ -91,7 +91,7 @@ pub struct HttpRequest {
 pub struct Site<'a> {
     /// Its names.
     pub hosts: &'a Hosts,
-    /// It serves only machines without a user.
+    /// Whether it is the HTTP-only port, which serves probes and scrapers without asking for a user.
     pub is_public: bool,
 }
 
@@ -183,7 +183,7 @@ fn live_page(query: &str) -> Result<Page, Response> {
     }
 }
 
-/// The number of events in a query such as `events=200`. Everything else counts as none.
+/// The number of events in a query such as `events=200`. A missing or invalid number gives the default.
 fn events(query: &str) -> usize {
     let value = query.split('&').find_map(|part| part.strip_prefix("events="));
     let count = value.and_then(|value| value.parse().ok());
@@ -216,7 +216,7 @@ impl Response {
         Response::text("200 OK", words)
     }
 
-    /// The node cannot do what the page stands for.
+    /// `503 Service Unavailable`: the node is not live or not ready, or cannot serve the request now.
     pub fn unavailable(words: &str) -> Response {
         Response::text("503 Service Unavailable", words)
     }
