@@ -260,7 +260,7 @@ impl Subscribers {
         if self.flags.is_some() {
             return self.notify(event, key, &is_new);
         }
-        // SET with a TTL has two events. Unless `notify-keyspace-events` is set, subscribers get only one `set` for it.
+        // SET with a TTL has two events. Unless notify-keyspace-events is set, subscribers get only one `set` for it.
         let follows_set = |previous: &Notice| match &previous.what {
             What::Event { key: other, code } => other == key && event_of(*code) == Some(Event::SET),
             What::Message { .. } | What::ShardMessage { .. } => false,

@@ -82,7 +82,7 @@ fn a_bad_request_is_told_its_cause_and_reaches_no_machine() {
     let lock = |name: &str, body: &str| request(&format!("POST /v1/locks/{name}"), JSON, body);
     let too_many = format!("{{\"if\":[{}{{}}]}}", "{},".repeat(1024));
     for (request, status, words) in [
-        ("*1\r\n$4\r\nPING\r\n".into(), 400, "not an HTTP/1.1 request"),
+        ("hello there\r\n\r\n".into(), 400, "not an HTTP/1.1 request"),
         (get("/metrics"), 404, "keys are at /v1/keys/KEY"),
         (get("/v1/txn"), 405, "Allow: POST"),
         (request("POST /v1/keys/k", "", ""), 405, "Allow: GET, HEAD, PUT, DELETE\r\n"),
