@@ -117,6 +117,9 @@ impl Race {
             winners.extend(search.winners(&world));
             for next_move in search.moves(&world) {
                 let next = search.after(world.clone(), next_move);
+                if next == world {
+                    continue;
+                }
                 let is_final = |(old, new): (&StateId, &StateId)| {
                     search.states[*old].store.is_none_or(|store| search.states[*new].store == Some(store))
                 };

@@ -60,7 +60,10 @@ impl Model {
         loop {
             let Some(Filled { page, .. }) = read.advance(&self.log.state, &mut rng.usize(..9), rng.usize(1..200))
             else {
-                self.step(rng);
+                // With a write after every few records, the search would barely gain on the changes that it must scan.
+                if rng.u8(..3) == 0 {
+                    self.step(rng);
+                }
                 continue;
             };
             assert_eq!(page.is_compacted, revision < self.log.state.oldest_revision());
