@@ -207,7 +207,7 @@ impl Machine {
 
     // What the event loop waits for.
 
-    /// When [`Input::Deadline`] is due, if nothing comes before.
+    /// When [`Input::Deadline`](super::Input::Deadline) is due, if nothing comes before.
     pub fn deadline(&self) -> Option<Time> {
         earliest([
             self.consensus.replica.deadline(),

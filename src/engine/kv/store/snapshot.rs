@@ -59,7 +59,7 @@ impl Store {
         }));
     }
 
-    /// Reserves space for `keys` keys in one part of the table ([`OrderedMap::reserve`]).
+    /// Reserves space for `keys` keys in one part of the table (`OrderedMap::reserve`).
     pub(in crate::kv) fn reserve(&mut self, part: usize, keys: usize) {
         self.map.reserve(part, keys);
     }
