@@ -1,7 +1,6 @@
 //! Limits and timers of sockets and threads that have no flag. `protocol.md` also lists the timers.
 
 use std::time::Duration;
-use synod_paxos::acceptor::AHEAD_BYTES_MAX;
 use synod_proto::wire::frame::FRAME_BYTES_MAX;
 
 /// Bytes read from one peer in a turn. It is more than from a client, so that all entries that have arrived from a leader share one sync.
@@ -104,15 +103,12 @@ pub(crate) const RESOLVED_FOR_INIT: Duration = Duration::from_secs(2);
 /// The limits of the unsent bytes on one connection to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PeerOutput {
-    /// Above this, relayed requests and their replies wait unencoded, and share their values with the store. The machine
-    /// limits their number.
+    /// Above this, relayed requests, their replies and the parts of a promise wait unencoded, and share their values
+    /// with the store. The machine limits the number of requests, and only one promise waits at a time.
     pub(crate) relayed_bytes: usize,
     /// Above this, large messages (ACCEPT, CHOSEN, PROMISE) are discarded. Retries and catch-up replace them. This limits
     /// the delay of a heartbeat.
     pub(crate) bulk_bytes: usize,
-    /// The same for the further parts of a PROMISE or RECOVER_ANSWER whose first part was queued. Such an answer counts only
-    /// whole, so one of [`AHEAD_BYTES_MAX`] fits on top of `bulk_bytes`.
-    pub(crate) answer_bytes: usize,
     /// Above this, the connection is closed, because the peer does not even read small frames.
     pub(crate) bytes_max: usize,
 }
@@ -123,12 +119,6 @@ impl PeerOutput {
     /// frame must always fit.
     pub(crate) fn within(buffer_bytes: usize) -> PeerOutput {
         let bulk_bytes = (buffer_bytes / 4).clamp(2 * FRAME_BYTES_MAX, 24 << 20);
-        let answer_bytes = bulk_bytes + AHEAD_BYTES_MAX + FRAME_BYTES_MAX;
-        PeerOutput {
-            relayed_bytes: bulk_bytes / 3,
-            bulk_bytes,
-            answer_bytes,
-            bytes_max: answer_bytes + 2 * FRAME_BYTES_MAX,
-        }
+        PeerOutput { relayed_bytes: bulk_bytes / 3, bulk_bytes, bytes_max: bulk_bytes + 2 * FRAME_BYTES_MAX }
     }
 }

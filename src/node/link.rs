@@ -34,7 +34,7 @@ pub(crate) struct Link {
 pub(crate) struct PeerSide {
     pub(crate) state: State,
     pub(crate) buffers: Buffers,
-    /// Relayed requests and replies that wait for space in the output, with their request ids.
+    /// Relayed requests, replies and parts of a promise that wait for space in the output, with their request ids.
     pub(crate) relayed: VecDeque<(u64, Frame)>,
     /// Whether a part of a PROMISE or RECOVER_ANSWER was queued, and the last part is still to come.
     pub(crate) is_answering: bool,

@@ -15,9 +15,8 @@ use super::{Ballot, Entry, LogTime, Slot};
 use std::collections::BTreeMap;
 
 /// The maximum total size of the accepted entries that are not known to be chosen. It exceeds a leader's window plus
-/// one entry, so only a node that is missing slots can reach it. The output for a peer has space for a promise of
-/// this size (`node/limits.rs`).
-pub const AHEAD_BYTES_MAX: usize = 20 << 20;
+/// one entry, so only a node that is missing slots can reach it.
+pub(crate) const AHEAD_BYTES_MAX: usize = 20 << 20;
 /// The maximum number of accepted entries that are not known to be chosen. It allows for several windows of a leader,
 /// and bounds the work of checking the votes against a watermark.
 pub const AHEAD_SLOTS_MAX: usize = 4096;

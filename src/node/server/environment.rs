@@ -17,7 +17,7 @@ use synod_engine::input::TurnInput;
 use synod_engine::machine::{Machine, Memory, Note, RequestId};
 use synod_gateway::buffers::{Flush, Output};
 use synod_gateway::faults::Delivery;
-use synod_paxos::message::RecoverAnswer;
+use synod_paxos::message::{Promise, RecoverAnswer};
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{EntryKind, Message, NodeId, Slot};
 use synod_proto::wire::message::ErrorCode;
@@ -246,18 +246,21 @@ impl Server {
         let number = self.connections.peers().get(&to).and_then(|peer| peer.link_for(frame));
         let number = number.ok_or("no link")?;
         let link = self.links.get_mut(number).ok_or("no link")?;
-        let (unsent, limits) = (link.unsent_bytes(), PeerOutput::within(self.config.buffer_bytes));
+        let has_space = link.unsent_bytes() <= PeerOutput::within(self.config.buffer_bytes).bulk_bytes;
         // Bulk data must not delay heartbeats and votes. Catch-up sends it again later.
-        let fits = match frame {
-            Frame::Paxos(Message::Promise(part) | Message::RecoverAnswer(RecoverAnswer { promise: part, .. })) => {
+        let fits = match (frame, part_of_promise(frame)) {
+            // A promise counts only whole, so its first part decides for all.
+            (_, Some(part)) => {
                 let side = link.peer_side.as_mut().ok_or("no link")?;
-                let fits = unsent <= if side.is_answering { limits.answer_bytes } else { limits.bulk_bytes };
+                let fits = side.is_answering
+                    || has_space && side.relayed.iter().all(|(_, waiting)| part_of_promise(waiting).is_none());
                 side.is_answering = fits && !part.is_last;
                 fits
             }
-            Frame::Paxos(Message::Accept { .. } | Message::Chosen { .. }) | Frame::Transfer(Transfer::Chunk { .. }) => {
-                unsent <= limits.bulk_bytes
-            }
+            (
+                Frame::Paxos(Message::Accept { .. } | Message::Chosen { .. }) | Frame::Transfer(Transfer::Chunk { .. }),
+                _,
+            ) => has_space,
             _ => true,
         };
         if !fits {
@@ -297,10 +300,12 @@ impl Server {
         pieces
     }
 
-    /// Queues a frame for a peer. Relayed requests and replies may be many and large, so they wait in a queue of their
-    /// own until there is space in the output. Their order relative to other frames does not matter.
+    /// Queues a frame for a peer. Relayed requests, replies and the parts of a promise may be many and large, so they
+    /// wait in a queue of their own until there is space in the output. Their order relative to other frames does not
+    /// matter.
     fn push_or_hold(&mut self, (number, to): (u64, NodeId), request_id: u64, frame: Frame, summary: FrameSummary) {
-        let is_relayed = matches!(frame, Frame::Forward { .. } | Frame::ForwardReply(_));
+        let is_relayed =
+            matches!(frame, Frame::Forward { .. } | Frame::ForwardReply(_)) || part_of_promise(&frame).is_some();
         match self.links.get_mut(number).and_then(|link| link.peer_side.as_mut()) {
             Some(side) if is_relayed => {
                 side.relayed.push_back((request_id, frame));
@@ -379,6 +384,16 @@ impl Server {
         link.count(self.gateway.budget());
         self.push_relayed(number);
         self.arm(number);
+    }
+}
+
+/// The content of a PROMISE, or of a RECOVER_ANSWER, which has the same form.
+fn part_of_promise(frame: &Frame) -> Option<&Promise> {
+    match frame {
+        Frame::Paxos(Message::Promise(part) | Message::RecoverAnswer(RecoverAnswer { promise: part, .. })) => {
+            Some(part)
+        }
+        _ => None,
     }
 }
 

@@ -5,7 +5,6 @@ use crate::limits::{PeerOutput, UNSENT_BYTES_MAX};
 use synod_engine::env::Environment;
 use synod_engine::event::{FrameSummary, Place};
 use synod_gateway::limits::TRACE_TIMEOUT;
-use synod_paxos::acceptor::AHEAD_BYTES_MAX;
 use synod_paxos::message::{AcceptedEntry, Promise};
 use synod_paxos::{Ballot, Entry, EntryKind, Incarnation, LogTime, Message, Voter};
 use synod_proto::wire::Transfer;
@@ -216,8 +215,8 @@ fn a_peer_that_does_not_read_misses_bulk_and_keeps_its_link_and_its_heartbeats()
 }
 
 #[test]
-fn the_largest_promise_is_queued_whole_and_its_repetition_is_dropped_whole() {
-    const PARTS: u64 = (AHEAD_BYTES_MAX >> 20) as u64 + 3;
+fn a_large_promise_waits_whole_and_unencoded_and_its_repetition_is_dropped_whole() {
+    const PARTS: u64 = 40;
     let (node, listener) = node_with_a_played_peer();
     let _link = take_dialled(&node, &listener);
     let entry = Entry { kind: EntryKind::Batch, stamp: LogTime(0), body: vec![7; 1 << 20].into(), crc: 0 };
@@ -240,7 +239,12 @@ fn the_largest_promise_is_queued_whole_and_its_repetition_is_dropped_whole() {
     let queued = node.ask(move |node| {
         let server = node.server_mut();
         let number = server.connections.peers()[&NodeId(2)].outgoing.unwrap();
-        let frames = |server: &Server| server.links.get(number).unwrap().peer_side.as_ref().unwrap().frames_out;
+        let frames = |server: &Server| {
+            let link = server.links.get(number).unwrap();
+            assert!(link.unsent_bytes() <= PeerOutput::within(server.config.buffer_bytes).bulk_bytes);
+            let side = link.peer_side.as_ref().unwrap();
+            side.frames_out + side.relayed.len() as u64
+        };
         [(); 2].map(|()| {
             let before = frames(server);
             (1..=PARTS).for_each(|slot| server.send(NodeId(2), 0, Frame::Paxos(Message::Promise(part(slot)))));
