@@ -246,22 +246,26 @@ impl Server {
         let number = self.connections.peers().get(&to).and_then(|peer| peer.link_for(frame));
         let number = number.ok_or("no link")?;
         let link = self.links.get_mut(number).ok_or("no link")?;
-        let has_space = link.unsent_bytes() <= PeerOutput::within(self.config.buffer_bytes).bulk_bytes;
-        // Bulk data must not delay heartbeats and votes. Catch-up sends it again later.
-        let fits = match (frame, part_of_promise(frame)) {
+        let unsent_bytes = link.unsent_bytes();
+        let side = link.peer_side.as_mut().ok_or("no link")?;
+        // Bulk data must not delay heartbeats and votes, or keep a waiting promise out of the output. Catch-up sends it
+        // again later.
+        let has_space = || {
+            unsent_bytes <= PeerOutput::within(self.config.buffer_bytes).bulk_bytes
+                && side.relayed.iter().all(|(_, waiting)| part_of_promise(waiting).is_none())
+        };
+        let is_bulk = matches!(
+            frame,
+            Frame::Paxos(Message::Accept { .. } | Message::Chosen { .. }) | Frame::Transfer(Transfer::Chunk { .. })
+        );
+        let fits = match part_of_promise(frame) {
             // A promise counts only whole, so its first part decides for all.
-            (_, Some(part)) => {
-                let side = link.peer_side.as_mut().ok_or("no link")?;
-                let fits = side.is_answering
-                    || has_space && side.relayed.iter().all(|(_, waiting)| part_of_promise(waiting).is_none());
+            Some(part) => {
+                let fits = side.is_answering || has_space();
                 side.is_answering = fits && !part.is_last;
                 fits
             }
-            (
-                Frame::Paxos(Message::Accept { .. } | Message::Chosen { .. }) | Frame::Transfer(Transfer::Chunk { .. }),
-                _,
-            ) => has_space,
-            _ => true,
+            None => !is_bulk || has_space(),
         };
         if !fits {
             return Err("the peer is slow");

@@ -218,7 +218,7 @@ fn a_peer_that_does_not_read_misses_bulk_and_keeps_its_link_and_its_heartbeats()
 fn a_large_promise_waits_whole_and_unencoded_and_its_repetition_is_dropped_whole() {
     const PARTS: u64 = 40;
     let (node, listener) = node_with_a_played_peer();
-    let _link = take_dialled(&node, &listener);
+    let mut link = take_dialled(&node, &listener);
     let entry = Entry { kind: EntryKind::Batch, stamp: LogTime(0), body: vec![7; 1 << 20].into(), crc: 0 };
     let part = move |slot| Promise {
         ballot: Ballot::default(),
@@ -248,10 +248,20 @@ fn a_large_promise_waits_whole_and_unencoded_and_its_repetition_is_dropped_whole
         [(); 2].map(|()| {
             let before = frames(server);
             (1..=PARTS).for_each(|slot| server.send(NodeId(2), 0, Frame::Paxos(Message::Promise(part(slot)))));
+            server.send(NodeId(2), 0, Frame::Transfer(Transfer::chunk(Slot(1), 0, Bytes::from_static(b"bulk"))));
             frames(server) - before
         })
     });
-    assert_eq!(queued, [PARTS, 0]);
+    assert_eq!(queued, [PARTS, 0], "other bulk data does not pass the promise");
+    let mut slots = Vec::new();
+    while slots.len() < PARTS as usize {
+        match link.receive().expect("the link stays") {
+            (_, Frame::Paxos(Message::Promise(part))) => slots.push(part.first.0),
+            (_, Frame::Ping { nonce }) => link.send(0, &Frame::Pong { nonce }),
+            _ => {}
+        }
+    }
+    assert_eq!(slots, Vec::from_iter(1..=PARTS));
 }
 
 #[test]
