@@ -93,8 +93,9 @@ fn cut_off_an_increment(cluster: &mut TestCluster) {
     let mut operator = Redis::connect(cluster.redis_address(leader));
     assert!(followers.iter().all(|id| cluster.signal(*id, Signal::STOP)));
     cluster.rest(Duration::from_millis(100));
-    operator.talk(&format!("CLIENT KILL LADDR {}", cluster.redis_address(leader)));
+    let closed = operator.talk(&format!("CLIENT KILL LADDR {}", cluster.redis_address(leader)));
     assert!(followers.iter().all(|id| cluster.signal(*id, Signal::CONT)));
+    assert!(closed.starts_with(':'), "{closed}");
     wait_for_increments(cluster, leader);
 }
 
