@@ -219,7 +219,8 @@ fn a_large_promise_waits_whole_and_unencoded_and_its_repetition_is_dropped_whole
     const PARTS: u64 = 40;
     let (node, listener) = node_with_a_played_peer();
     let mut link = take_dialled(&node, &listener);
-    let entry = Entry { kind: EntryKind::Batch, stamp: LogTime(0), body: vec![7; 1 << 20].into(), crc: 0 };
+    let body = Bytes::from(vec![7; 1 << 20]);
+    let entry = Entry { kind: EntryKind::Batch, stamp: LogTime(0), crc: crc32fast::hash(&body), body };
     let part = move |slot| Promise {
         ballot: Ballot::default(),
         attempt: 1,
