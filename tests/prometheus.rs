@@ -89,10 +89,12 @@ fn dashboard_queries() -> Vec<String> {
 /// The expression of every documented alert, rewritten so that it always returns a number. In a healthy cluster, a
 /// comparison or `unless` returns nothing, so comparisons get `bool`, and `unless` becomes `and`.
 fn alert_queries() -> Vec<String> {
-    let lines = MONITORING.lines();
-    let queries = lines.filter_map(|line| line.trim_start().strip_prefix("expr: "));
+    let queries = MONITORING.split(" expr: ").skip(1).map(|rest| match rest.strip_prefix("|\n") {
+        Some(block) => block.split_once(" for: ").unwrap().0,
+        None => rest.lines().next().unwrap(),
+    });
     let with_numbers = |query: &str| {
-        let words = query.split(' ').map(|word| match word {
+        let words = query.split_whitespace().map(|word| match word {
             "==" | "!=" | "<" | ">" | "<=" | ">=" => format!("{word} bool"),
             "unless" => "and".into(),
             _ => word.into(),
