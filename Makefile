@@ -67,7 +67,12 @@ SEEDS ?= 2000
 WORKLOAD ?= workloads/smoke.workload
 CARGO ?= cargo
 SYNOD = target/release/synod
-TEST = $(CARGO) test --locked
+# The build of the tests. PROFILE=dev shares the incremental build of plain Cargo instead.
+PROFILE ?= suite
+COLD = --config .cargo/cold.toml
+SUITE = --locked --profile $(PROFILE) $(if $(filter suite,$(PROFILE)),$(COLD))
+TEST = $(CARGO) test $(SUITE)
+LAB = target/$(PROFILE:dev=debug)/synod
 WORDS ?=
 PROMTOOL ?= promtool
 PROMETHEUS ?= prometheus
@@ -101,12 +106,12 @@ help-all:
 
 # The links keep one path for every kind of build. `cargo build --release` replaces them with optimized programs.
 build:
-	$(CARGO) build --profile quick --locked --bins
+	$(CARGO) build $(COLD) --profile quick --locked --bins
 	@mkdir -p target/release && ln -sf ../quick/synod ../quick/synodd target/release
 
-# target/debug/synod, whose simulator and checker are optimized. With --examples, it is the same build as for the tests.
+# A `synod` whose simulator and checker are optimized. With --examples, it is the same build as for the tests.
 build-lab:
-	$(CARGO) build --locked --bins --examples
+	$(CARGO) build $(SUITE) --bins --examples
 
 install:
 	$(CARGO) build --release --locked --bins
@@ -169,10 +174,10 @@ bench-micro:
 	$(CARGO) bench --locked --bench micro -- $(WORDS)
 
 torture: build-lab
-	target/debug/synod cluster --nodes 5 --torture $(or $(DURATION),60s) $(if $(SEED),--seed $(SEED))
+	$(LAB) cluster --nodes 5 --torture $(or $(DURATION),60s) $(if $(SEED),--seed $(SEED))
 
 test:
-	@CARGO="$(CARGO)" tests/run
+	@TEST="$(TEST)" tests/run
 
 test-all: test
 	$(MAKE) -j1 test-unit PACKAGES="workload sim lab" test-members test-recipes test-generated test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
@@ -221,7 +226,7 @@ test-dist:
 	BUILT=$(BUILT) $(TEST) --test dist -- $(FILTER)
 
 test-reconnect:
-	CONNECTIONS=$(CONNECTIONS) $(TEST) --release --test all tls::reconnect -- --ignored --nocapture --test-threads=1
+	CONNECTIONS=$(CONNECTIONS) $(CARGO) test --locked --release --test all tls::reconnect -- --ignored --nocapture --test-threads=1
 
 test-promtool:
 	PROMTOOL=$(PROMTOOL) $(TEST) --test all -- --ignored http::promtool alerts::
@@ -231,7 +236,7 @@ test-prometheus:
 
 # The programs, and the tests in tests/external.
 build-external:
-	$(CARGO) build --locked --workspace --bins --test external
+	$(CARGO) build $(SUITE) --workspace --bins --test external
 
 test-page: build-external
 	CHROMIUM=$(CHROMIUM) $(TEST) --workspace --test external page::
@@ -266,19 +271,19 @@ $(REDIS_CLIENTS)/go-redis: $(wildcard tests/clients/go/*)
 	go build -C tests/clients/go -buildvcs=false -o $@
 
 sim: build-lab
-	@target/debug/synod sim $(if $(SEED),--seed $(SEED),--duration $(or $(DURATION),60s)) $(FLAGS)
+	@$(LAB) sim $(if $(SEED),--seed $(SEED),--duration $(or $(DURATION),60s)) $(FLAGS)
 
 model:
 	MODEL=all $(TEST) --test model -- --nocapture
 
 lesson: build-lab
-	@target/debug/synod lesson $(LESSON)
+	@$(LAB) lesson $(LESSON)
 
 lessons:
 	$(TEST) --test all -- --include-ignored lesson shrink:: is_reduced
 
 lessons-page: build-lab
-	@target/debug/synod lesson --page > target/lessons.md
+	@$(LAB) lesson --page > target/lessons.md
 
 # TARGET, SEED, INPUT and KEEP=1 (new cases into tests/corpus) reach it as environment.
 fuzz:
