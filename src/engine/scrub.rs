@@ -99,6 +99,12 @@ impl<Fs: Files> Scrubber<Fs> {
         self.suspect.is_some()
     }
 
+    /// Whether the block that is being examined is unreadable now.
+    pub(super) fn still_fails(&self, storage: &Storage<Fs>) -> bool {
+        let fails = |suspect: &Suspect| unreadable::probe(storage.files(), &suspect.finding.damage) != Probe::Readable;
+        self.suspect.as_ref().is_some_and(fails)
+    }
+
     /// The progress of the scrub.
     pub(super) fn view(&self) -> ScrubView {
         self.view

@@ -96,7 +96,7 @@ pub struct Turn<F: Files> {
     scrub: Scrubber<F>,
     /// Damage that was found at the start or by a read.
     damage: Vec<Damage>,
-    /// When missing files are looked for next, and how often that was done.
+    /// When missing files are looked for next, also by a stranded node, and how often that was done before.
     presence_at: Time,
     presence_checks: u64,
     stranded_by: Option<Fatal>,
@@ -257,6 +257,7 @@ impl<F: Files> Turn<F> {
         } else {
             self.ended = env.now();
         }
+        self.end_if_files_are_back(env)?;
         self.free_garbage(env);
         assert!(
             !self.machine.has_to_apply(),
@@ -369,7 +370,10 @@ impl<F: Files> Turn<F> {
         if !self.inputs.is_empty() || has_work && !is_stuck {
             return Some(Duration::ZERO);
         }
-        let files = self.file_work_at(now).filter(|_| self.syncing.is_none() && self.stranded_by.is_none());
+        let files = match self.stranded_by {
+            Some(_) => Some(self.presence_at),
+            None => self.file_work_at(now).filter(|_| self.syncing.is_none()),
+        };
         let garbage = self.has_garbage.then(|| now + FREE_PAUSE);
         let next = earliest([self.machine.deadline(), files, garbage, self.snapshots.serves_from_memory_at(now)]);
         next.map(|at| at.since(now))

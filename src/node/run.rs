@@ -247,7 +247,7 @@ impl StartError {
                 | ServerError::Users(_),
             ) => 2,
             // A supervisor does not restart a node after exit code 3, and these errors may be temporary.
-            StartError::Directory(error) if error.is_no_space() || error.is_read_outage() => 1,
+            StartError::Directory(error) if error.is_no_space() || error.is_io_error() => 1,
             StartError::Directory(_)
             | StartError::OtherOwner(..)
             | StartError::CannotApply(_)
@@ -279,6 +279,24 @@ impl std::error::Error for StartError {
             StartError::Server(error) => Some(error),
             StartError::Fatal(error) => Some(error),
             StartError::Randomness(_) | StartError::CannotApply(_) | StartError::OptionsMismatch(_) => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rustix::io::Errno;
+    use synod_engine::storage::Failure;
+
+    #[test]
+    fn a_start_on_a_failing_disk_has_an_exit_code_after_which_it_is_repeated() {
+        for (errno, code) in [(Errno::IO, 1), (Errno::NOSPC, 1), (Errno::ACCESS, 3)] {
+            let failed = ["read", "write", "sync"].map(|op| Failure::new(op, "data/IDENTITY", errno.into()).into());
+            let unlocked = OpenError::CannotWrite { directory: "data".into(), source: errno.into() };
+            for error in failed.into_iter().chain([unlocked]).map(StartError::Directory) {
+                assert_eq!(error.exit_code(), code, "{error}");
+            }
         }
     }
 }

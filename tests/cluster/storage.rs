@@ -4,6 +4,8 @@ use super::{Writers, verify};
 use crate::support::run::Run;
 use crate::support::{PATIENCE, SHORT_ELECTION_TIMEOUT, TestCluster, client, start_cluster};
 use std::os::unix::fs::FileExt;
+use std::path::Path;
+use synod_engine::storage::files::{Disk, Files, LockError};
 
 /// Waits until a node votes.
 fn wait_until_it_votes(cluster: &mut TestCluster, id: u16, generation: u64) {
@@ -56,7 +58,7 @@ fn a_node_that_lost_its_data_recovers_its_vote() {
     writers.finish(&mut cluster);
 }
 
-fn copy_directory(from: &std::path::Path, to: &std::path::Path) {
+fn copy_directory(from: &Path, to: &Path) {
     std::fs::create_dir(to).expect("a new directory");
     for entry in std::fs::read_dir(from).expect("it is there") {
         let name = entry.expect("it can be listed").file_name();
@@ -65,7 +67,7 @@ fn copy_directory(from: &std::path::Path, to: &std::path::Path) {
 }
 
 /// Total size of all files in a directory.
-fn directory_bytes(directory: &std::path::Path) -> u64 {
+fn directory_bytes(directory: &Path) -> u64 {
     let files = std::fs::read_dir(directory).expect("the directory is there");
     let sizes = files.map(|file| file.and_then(|file| file.metadata()).map_or(0, |data| data.len()));
     sizes.sum()
@@ -187,28 +189,56 @@ fn disk_corruption_is_repaired_at_run_time_and_at_start() {
 }
 
 #[test]
-fn the_only_node_writes_a_deleted_directory_again_but_leaves_another_one_alone_and_serves_a_backup() {
+fn the_only_node_writes_the_files_of_its_emptied_directory_again_with_the_lock() {
     let mut cluster = start_cluster(1, &["--scrub-bytes-per-second", "0"]);
     let directory = cluster.data_dir(1);
     client(&cluster.addresses(), PATIENCE).put("color", "blue").expect("it serves");
-    // Renaming is atomic, while a removal could race with the repair.
-    std::fs::rename(&directory, directory.with_extension("first")).expect("it is there");
+    for name in Disk::new(&directory).list().expect("it is there") {
+        let _ = std::fs::remove_file(directory.join(name)); // the repair may have renamed it already
+    }
     cluster.wait_for_line(&["repaired: the damage in", "wal-"]);
+    assert!(matches!(Disk::new(&directory).lock(), Err(LockError::Held(_))));
+    cluster.wait_for("IDENTITY is back", |_| directory.join("IDENTITY").exists());
     assert!(cluster.kill_node(1));
     cluster.start_node(1).expect("it starts");
-    client(&cluster.addresses(), PATIENCE).put("size", "large").expect("it serves again");
+    assert!(client(&cluster.addresses(), PATIENCE).get("color").expect("it serves again").is_some());
+}
 
-    // The first directory is an old copy by now. Copying its `IDENTITY` and removing `LOCK` makes it look as if it had
-    // replaced the directory in use.
-    let identity = std::fs::read(directory.with_extension("first").join("IDENTITY")).expect("it was moved");
-    let (lock, own) = (directory.join("LOCK"), directory.join("IDENTITY"));
-    std::fs::write(&own, &identity).expect("it can be written");
-    std::fs::remove_file(lock).expect("it is there");
-    cluster.wait_for_status(1, |status| status["voter"] == false && status["damage"][0]["kind"] == "unwritable");
-    let file = directory.with_extension("snap").display().to_string();
-    let backup = cluster.synod(["--timeout", "2s", "backup", &file]).run();
-    backup.shows(0, "2 keys").reports(0, "the memory of node 1");
-    assert!(std::fs::read(own).expect("it stays") == identity);
+#[test]
+fn a_node_whose_directory_is_renamed_writes_nothing_at_the_path_and_stays_up_until_the_directory_is_back() {
+    for is_replaced in [false, true] {
+        let mut cluster = start_cluster(1, &["--scrub-bytes-per-second", "0"]);
+        let directory = cluster.data_dir(1);
+        let (moved, copy) = (directory.with_extension("moved"), directory.with_extension("copy"));
+        let mut writer = client(&cluster.addresses(), PATIENCE);
+        writer.put("color", "blue").expect("it serves");
+        copy_directory(&directory, &copy);
+        writer.put("size", "large").expect("it serves");
+        let contents = |path: &Path| {
+            let names = Disk::new(path).list().ok()?;
+            Some(Vec::from_iter(names.into_iter().map(|name| (std::fs::read(path.join(&name)).ok(), name))))
+        };
+        let expected = contents(&copy).filter(|_| is_replaced);
+
+        std::fs::rename(&directory, &moved).expect("it is there");
+        if is_replaced {
+            std::fs::rename(&copy, &directory).expect("the path is free");
+        }
+        cluster.wait_for_line(&["no longer votes", "was renamed"]);
+        cluster.wait_for_status(1, |status| status["voter"] == false && status["damage"][0]["kind"] == "unwritable");
+        let file = directory.with_extension("snap").display().to_string();
+        let backup = cluster.synod(["--timeout", "2s", "backup", &file]).run();
+        backup.shows(0, "2 keys").reports(0, "the memory of node 1");
+        assert!(contents(&directory) == expected, "replaced: {is_replaced}");
+
+        if is_replaced {
+            std::fs::remove_dir_all(&directory).expect("it is there");
+        }
+        std::fs::rename(&moved, &directory).expect("the path is free");
+        assert_eq!(cluster.wait_for_end(1).code(), Some(1), "a service manager restarts it after this code");
+        cluster.start_node(1).expect("it starts");
+        assert!(client(&cluster.addresses(), PATIENCE).get("size").expect("it serves again").is_some());
+    }
 }
 
 /// Every write to `/dev/full` fails as on a full disk.

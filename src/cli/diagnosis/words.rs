@@ -276,11 +276,13 @@ impl Diagnosis {
                 see("Damage")
             ),
             Diagnosis::Stranded { node, has_peers: true } => format!(
-                "stop {node}, move its directory aside, repair the disk, and start it with an empty one. Keep the other nodes up {}",
+                "if its disk or directory comes back, {node} exits for a restart. Otherwise stop {node}, move its directory \
+                 aside, repair the disk, and start it with an empty one. Keep the other nodes up {}",
                 see("Damage")
             ),
             Diagnosis::Stranded { node, .. } => format!(
-                "do not stop {node} before `synod backup` has succeeded. Then start any voter that is down. If too few have intact \
+                "do not stop {node} before `synod backup` has succeeded. If its disk or directory comes back, it exits for a \
+                 restart. Otherwise start any voter that is down. If too few have intact \
                  data, stop all nodes, keep their directories, and restore that backup as a new cluster {}",
                 see("Restoring")
             ),

@@ -4,6 +4,7 @@
 //! * **A segment of the log**, and all segments before it. The next segment is made at once, and takes all new records.
 //!   Votes for slots that are not applied are written again; a snapshot replaces what is applied; a checkpoint repeats
 //!   the promises. Then the log is truncated after the damage, as it is after any snapshot.
+//! * **The segment ahead** has no records yet, so it is only removed.
 //! * **`IDENTITY`** is written again.
 //!
 //! A missing file is repaired in the same way. While a repair waits for free space, the node accepts no entries, since
@@ -70,17 +71,27 @@ impl<Fs: Files> Snapshots<Fs> {
         if self.damage.add(found.clone()) {
             context.note(Note::DamageFound(found));
         }
-        match place {
-            Place::Segment(segment) => self.on_damaged_segment(segment),
-            Place::Snapshot(slot) => self.on_damaged_snapshot(slot, context),
-            Place::Identity => match context.storage.write_identity_again() {
-                Ok(()) => self.clear_damage(|found| found.file == file, context),
-                // `full-disk-never-ends-node`: the next pass of the scrub finds the damage again.
-                Err(StorageError::Failed(failure)) if failure.may_pass() => {
-                    log::warn!("{failure}; the repair is tried again");
-                }
-                Err(error) => return Err(Fatal::Storage(error)),
-            },
+        let repaired = match place {
+            Place::Segment(segment) if context.storage.wal().is_ahead(segment) => {
+                context.storage.wal_mut().drop_ahead()
+            }
+            Place::Identity => context.storage.write_identity_again(),
+            Place::Segment(segment) => {
+                self.on_damaged_segment(segment);
+                return Ok(());
+            }
+            Place::Snapshot(slot) => {
+                self.on_damaged_snapshot(slot, context);
+                return Ok(());
+            }
+        };
+        match repaired {
+            Ok(()) => self.clear_damage(|found| found.file == file, context),
+            // `full-disk-never-ends-node`: the next check finds the damage again.
+            Err(StorageError::Failed(failure)) if failure.may_pass() => {
+                log::warn!("{failure}; the repair is tried again")
+            }
+            Err(error) => return Err(Fatal::Storage(error)),
         }
         Ok(())
     }

@@ -5,10 +5,13 @@ use super::files::{Files, LockError};
 
 /// Creates the directory if it is missing, and locks it (`one-process-per-directory`).
 pub(super) fn take_directory<Fs: Files>(files: &Fs) -> Result<Fs::Lock, OpenError> {
+    files.create_directory().map_err(|source| OpenError::CannotWrite { directory: files.directory(), source })?;
+    lock_directory(files)
+}
+
+/// Locks a directory that exists.
+pub(super) fn lock_directory<Fs: Files>(files: &Fs) -> Result<Fs::Lock, OpenError> {
     let directory = files.directory();
-    if let Err(source) = files.create_directory() {
-        return Err(OpenError::CannotWrite { directory, source });
-    }
     match files.lock() {
         Ok(lock) => Ok(lock),
         Err(LockError::Held(pid)) => Err(OpenError::Locked { directory, pid }),

@@ -304,6 +304,11 @@ impl OpenError {
         matches!(self, OpenError::Failed(failure) if failure.op == "read" && failure.is_unreadable())
     }
 
+    /// Whether the disk has answered any call with an I/O error, which may pass.
+    pub fn is_io_error(&self) -> bool {
+        matches!(self, OpenError::Failed(Failure { source, .. }) | OpenError::CannotWrite { source, .. } if is_unreadable(source))
+    }
+
     /// The description without the next step.
     pub fn finding(&self) -> impl fmt::Display {
         Finding(self)

@@ -7,14 +7,19 @@
 //!   [`Files::sync_directory`]. A crash before that keeps any part of the change.
 //! * After a failed write or sync, the content of the disk is unknown, and a later success does not change that.
 //!
+//! `writes-stay-in-locked-directory`: From its first lock on, a [`Disk`] reaches its files through the open directory and
+//! not through the path. So it never changes another directory that somebody has put at that path.
+//!
 //! Two temporary shortages are not reported as failures. Without a free descriptor, [`Disk`] opens a file with one of
 //! its reserve. If the system does not report the free space, the last known value is used.
 //!
 //! Not here: the meaning of the bytes (unit.rs, identity.rs), and the reaction to a failure (wal.rs).
 
 use super::error::{is_no_space, is_unreadable};
+use rustix::fs::{AtFlags, CWD, Dir, Mode, OFlags};
 use std::io::{self, IoSlice, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
@@ -81,9 +86,15 @@ pub trait Files: Clone + fmt::Debug {
         true
     }
 
-    /// Whether the path still leads to the file system on which the directory was locked, even if the directory is gone.
-    fn is_on_same_disk(&self) -> bool {
+    /// Whether the path still leads to the directory that was locked. True if the disk cannot tell at present.
+    fn is_in_place(&self) -> bool {
         true
+    }
+
+    /// The released name of [`Files::is_in_place`].
+    #[doc(hidden)]
+    fn is_on_same_disk(&self) -> bool {
+        self.is_in_place()
     }
 
     /// The name of a file in errors and logs.
@@ -171,8 +182,8 @@ pub struct Disk {
     directory: PathBuf,
     reserve: Arc<Reserve>,
     is_read_only: bool,
-    /// The device of the directory when it was first locked.
-    device: Arc<OnceLock<Option<u64>>>,
+    /// The directory, once it was locked.
+    locked: Arc<OnceLock<fs::File>>,
 }
 
 /// Reserves for moments in which the system is short of something.
@@ -186,7 +197,7 @@ struct Reserve {
 impl Disk {
     /// The directory at `path`, which need not exist yet.
     pub fn new(path: impl Into<PathBuf>) -> Disk {
-        Disk { directory: path.into(), reserve: Arc::default(), is_read_only: false, device: Arc::default() }
+        Disk { directory: path.into(), reserve: Arc::default(), is_read_only: false, locked: Arc::default() }
     }
 
     /// Like [`Disk::new`], but existing files are opened for reading only, which also works on a read-only mount.
@@ -198,17 +209,20 @@ impl Disk {
         self.directory.join(name)
     }
 
-    /// The device on which the directory is, or would be created.
-    fn device(&self) -> Option<u64> {
-        let mut paths = self.directory.ancestors().chain([Path::new(".")]);
-        paths.find_map(|path| fs::metadata(path).ok()).map(|found| found.dev())
+    /// The directory and the path with which a system call reaches `name` (`writes-stay-in-locked-directory`).
+    fn locate(&self, name: &str) -> (BorrowedFd<'_>, PathBuf) {
+        match self.locked.get() {
+            Some(directory) => (directory.as_fd(), name.into()),
+            None => (CWD, self.join(name)),
+        }
     }
 
-    fn open_with(&self, name: &str, options: &fs::OpenOptions) -> io::Result<fs::File> {
-        let path = self.join(name);
-        let file = self.reserve.open(&path, || options.open(&path))?;
+    fn open_with(&self, name: &str, flags: OFlags) -> io::Result<fs::File> {
+        let (directory, path) = self.locate(name);
+        let open = || Ok(rustix::fs::openat(directory, &path, flags | OFlags::CLOEXEC, Mode::RUSR | Mode::WUSR)?);
+        let file = self.reserve.open(&self.join(name), open)?;
         self.reserve.fill(&self.directory);
-        Ok(file)
+        Ok(file.into())
     }
 }
 
@@ -302,9 +316,11 @@ impl Files for Disk {
     }
 
     fn lock(&self) -> Result<fs::File, LockError> {
-        let mut options = fs::OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(false).mode(0o600);
-        let mut file = options.open(self.join(LOCK_NAME)).map_err(LockError::Io)?;
+        if self.locked.get().is_none() {
+            let directory = self.open_with(".", OFlags::RDONLY).map_err(LockError::Io)?;
+            self.locked.get_or_init(|| directory);
+        }
+        let mut file = self.open_with(LOCK_NAME, OFlags::RDWR | OFlags::CREATE).map_err(LockError::Io)?;
         match file.try_lock() {
             Ok(()) => {}
             Err(fs::TryLockError::WouldBlock) => {
@@ -313,7 +329,6 @@ impl Files for Disk {
             }
             Err(fs::TryLockError::Error(error)) => return Err(LockError::Io(error)),
         }
-        self.device.get_or_init(|| self.device());
         // The next process that tries to lock the directory reads this id for its message. The lock itself belongs to
         // the kernel and ends with this process. The file is overwritten without being emptied first, since a full disk
         // might not give the block back.
@@ -325,28 +340,31 @@ impl Files for Disk {
     }
 
     fn open(&self, name: &str) -> io::Result<fs::File> {
-        self.open_with(name, fs::OpenOptions::new().read(true).write(!self.is_read_only))
+        self.open_with(name, if self.is_read_only { OFlags::RDONLY } else { OFlags::RDWR })
     }
 
     fn create(&self, name: &str) -> io::Result<fs::File> {
-        let mut options = fs::OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(true).mode(0o600);
-        self.open_with(name, &options)
+        // A missing file is created again at once, but that would never succeed in a deleted directory.
+        let created = self.open_with(name, OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC);
+        created.map_err(|error| if self.is_in_place() { error } else { out_of_place() })
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        fs::rename(self.join(from), self.join(to))
+        let ((directory, from), (_, to)) = (self.locate(from), self.locate(to));
+        Ok(rustix::fs::renameat(directory, from, directory, to)?)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        fs::remove_file(self.join(name))
+        let (directory, path) = self.locate(name);
+        Ok(rustix::fs::unlinkat(directory, path, AtFlags::empty())?)
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
-        for entry in self.reserve.open(&self.directory, || fs::read_dir(&self.directory))? {
+        for entry in Dir::new(self.open_with(".", OFlags::RDONLY)?)? {
             // Names that are not text belong to other programs.
-            names.extend(entry?.file_name().into_string());
+            names
+                .extend(entry?.file_name().to_str().ok().filter(|name| !matches!(*name, "." | "..")).map(String::from));
         }
         self.reserve.fill(&self.directory);
         names.sort_unstable();
@@ -354,12 +372,11 @@ impl Files for Disk {
     }
 
     fn sync_directory(&self) -> io::Result<()> {
-        let opened = self.reserve.open(&self.directory, || fs::File::open(&self.directory));
-        opened?.sync_all()
+        self.open_with(".", OFlags::RDONLY)?.sync_all()
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
-        let found = rustix::fs::statvfs(&self.directory);
+        let found = self.locked.get().map_or_else(|| rustix::fs::statvfs(&self.directory), rustix::fs::fstatvfs);
         let bytes = found.map(|found| found.f_bavail.saturating_mul(found.f_frsize));
         self.reserve.free_bytes(&self.directory, bytes.map_err(io::Error::from))
     }
@@ -369,20 +386,33 @@ impl Files for Disk {
     }
 
     fn is_named(&self, name: &str, file: &fs::File) -> bool {
-        match (fs::metadata(self.join(name)), file.metadata()) {
-            (Ok(named), Ok(open)) => (named.dev(), named.ino()) == (open.dev(), open.ino()),
-            (Err(error), _) => !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory),
-            (Ok(_), Err(error)) => error.kind() != io::ErrorKind::StaleNetworkFileHandle,
-        }
+        leads_to(&self.join(name), file)
     }
 
     fn holds(&self, lock: &fs::File) -> bool {
         self.is_named(LOCK_NAME, lock)
     }
 
-    fn is_on_same_disk(&self) -> bool {
-        self.device.get().is_none_or(|locked| *locked == self.device())
+    fn is_in_place(&self) -> bool {
+        self.locked.get().is_none_or(|directory| leads_to(&self.directory, directory))
     }
+}
+
+/// Whether `path` names this open file or directory. True if the disk cannot tell at present.
+fn leads_to(path: &Path, file: &fs::File) -> bool {
+    match (fs::metadata(path), file.metadata()) {
+        (Ok(named), Ok(open)) => (named.dev(), named.ino()) == (open.dev(), open.ino()),
+        (Err(error), _) => !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory),
+        (Ok(_), Err(error)) => error.kind() != io::ErrorKind::StaleNetworkFileHandle,
+    }
+}
+
+/// The error of a directory for which [`Files::is_in_place`] is false.
+pub(super) fn out_of_place() -> io::Error {
+    io::Error::other(
+        "the data directory was renamed, deleted, replaced or unmounted; if it was only renamed, rename it back, or \
+         restart the node with the new --data-dir",
+    )
 }
 
 impl File for fs::File {
@@ -493,6 +523,35 @@ mod tests {
         }
         drop(lock);
         assert!(disk.lock().is_ok(), "a dropped lock is free");
+    }
+
+    #[test]
+    fn a_locked_directory_is_followed_and_another_one_at_its_path_is_left_alone() {
+        let temp = tempfile::tempdir().unwrap();
+        let (path, moved) = (temp.path().join("data"), temp.path().join("moved"));
+        let disk = Disk::new(&path);
+        disk.create_directory().unwrap();
+        let _lock = disk.lock().unwrap();
+        fs::rename(&path, &moved).unwrap();
+        assert!(!disk.is_in_place());
+        fs::create_dir(&path).unwrap();
+        fs::write(path.join("a"), "foreign").unwrap();
+        assert!(!disk.is_in_place());
+
+        disk.create("a").unwrap();
+        disk.rename("a", "b").unwrap();
+        disk.create("a").unwrap();
+        disk.remove("a").unwrap();
+        disk.sync_directory().unwrap();
+        assert_eq!(disk.list().unwrap(), [LOCK_NAME, "b"]);
+        assert_eq!(Disk::new(&path).list().unwrap(), ["a"]);
+        assert_eq!(fs::read(path.join("a")).unwrap(), b"foreign");
+
+        fs::remove_dir_all(&path).unwrap();
+        fs::rename(&moved, &path).unwrap();
+        assert!(disk.is_in_place());
+        fs::remove_dir_all(&path).unwrap();
+        assert_ne!(disk.create("a").unwrap_err().kind(), io::ErrorKind::NotFound, "that would be tried again");
     }
 
     #[test]

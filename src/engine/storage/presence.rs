@@ -1,22 +1,24 @@
-//! Whether the files of a running node are still there: somebody may delete, rename or replace them, or the directory.
+//! Whether the files of a running node are still there: somebody may delete, rename or replace them.
 //!
 //! An open file keeps working without its name, and a pass of the scrub can take hours. So the names and headers
-//! are checked separately. Invariant:
+//! are checked separately. Invariants:
 //! * `missing-file-is-damage`: A file that has lost its name is reported like any other damage. An operation that does
 //!   not find its file is given up or repeated, and does not count as a disk failure.
+//! * `lost-directory-is-final`: If the path no longer leads to the locked directory, the files have failed for good. The
+//!   node cannot know from which directory its operator will start it next.
 //!
 //! Not here: when the check runs (`turn::file_work`), and the repair (`snapshots::repair`).
 
-use super::directory::{names, take_directory};
+use super::directory::{lock_directory, names};
 use super::error::{Damage, DamageKind, Failure, OpenError, StorageError, unless_missing};
 use super::file_names::{DAMAGED_SUFFIX, IDENTITY_NAME, archived_name};
-use super::files::{File, Files};
+use super::files::{File, Files, out_of_place};
 use super::identity::Identity;
 use super::scrub::Finding;
 use super::segment::{check_header, segment_name, segment_of};
-use super::snapshot::{SnapshotReader, snapshot_name, snapshot_of};
+use super::snapshot::{SnapshotReader, snapshot_name};
 use super::unreadable::Retry;
-use super::{Storage, replacement, restore};
+use super::{Storage, replacement};
 use std::io;
 use synod_paxos::Slot;
 
@@ -25,11 +27,9 @@ impl<Fs: Files> Storage<Fs> {
     /// those that the node keeps.
     ///
     /// # Errors
-    /// The directory is gone and cannot be created again, or another one has taken its place.
+    /// The path leads elsewhere or nowhere, or another process has locked the directory.
     pub(crate) fn find_missing(&mut self, snapshots: &[Slot]) -> Result<Vec<Finding>, StorageError> {
-        if !self.files.holds(&self.lock) {
-            self.take_directory_again(snapshots)?;
-        }
+        self.keep_lock().map_err(|why| Failure::new("keep using", self.files.directory(), why))?;
         let Ok(names) = names(&self.files) else {
             return Ok(Vec::new()); // `passing-error-costs-no-file`
         };
@@ -44,25 +44,25 @@ impl<Fs: Files> Storage<Fs> {
         let others = snapshots.iter().map(|slot| snapshot_name(*slot)).chain([IDENTITY_NAME.into()]);
         let missing = others.filter(|name| !is_there(name)).chain(self.wal.find_missing(is_there).map(segment_name));
         let mut found = Vec::from_iter(missing.map(|name| Damage::missing(self.files.path(&name))));
-        if found.is_empty() {
-            found.extend(self.find_replaced(snapshots));
-        }
+        found.extend(self.find_replaced(snapshots));
         Ok(found.into_iter().filter_map(Finding::of).collect())
     }
 
-    /// A file whose header shows that something else has taken its name. Read errors are left to the scrub.
-    fn find_replaced(&self, snapshots: &[Slot]) -> Option<Damage> {
+    /// The files whose headers show that they were replaced, cut or overwritten. Read errors are left to the scrub.
+    fn find_replaced(&self, snapshots: &[Slot]) -> Vec<Damage> {
         let (files, retry) = (&self.files, Retry::NoWait);
         let segments = self.wal.needed_segments().map(|it| check_header(files, it, self.identity.log_id, retry).err());
         let snapshots =
             snapshots.iter().map(|slot| SnapshotReader::open_with(files, &snapshot_name(*slot), retry).err());
-        segments.chain(snapshots).chain([Identity::read_with(files, retry).err()]).find_map(|error| match error? {
+        let errors = segments.chain(snapshots).chain([Identity::read_with(files, retry).err()]);
+        Vec::from_iter(errors.filter_map(|error| match error? {
             OpenError::Damage(damage) if damage.kind != DamageKind::Unreadable => Some(damage),
             _ => None,
-        })
+        }))
     }
 
-    /// Whether a start would find `IDENTITY`, the log and these snapshots, as far as their headers on the disk show.
+    /// Whether a start would find this directory with `IDENTITY`, the log and these snapshots, as far as their headers
+    /// on the disk show.
     pub(crate) fn could_start(&self, snapshots: &[Slot]) -> bool {
         let is_readable = |name: &str| self.files.open(name).map(|file| file.forget_cached(0, 0)).is_ok();
         let has_segment = |segment| {
@@ -71,39 +71,23 @@ impl<Fs: Files> Storage<Fs> {
         };
         let has_snapshot =
             |name: String| is_readable(&name) && SnapshotReader::open_with(&self.files, &name, Retry::NoWait).is_ok();
-        self.has_own_identity() == Some(true)
+        let is_own = |found: Identity| found.starts == self.identity.starts;
+        self.files.is_in_place()
+            && self.files.holds(&self.lock)
+            && Identity::read_with(&self.files, Retry::NoWait).is_ok_and(|found| found.is_some_and(is_own))
             && self.wal.needed_segments().all(has_segment)
             && snapshots.iter().map(|slot| snapshot_name(*slot)).all(has_snapshot)
     }
 
-    /// Whether `IDENTITY` is that of this start; `None` if the file is missing or damaged, and so shows nothing.
-    fn has_own_identity(&self) -> Option<bool> {
-        match Identity::read_with(&self.files, Retry::NoWait) {
-            Ok(None) | Err(OpenError::Damage(_)) => None,
-            found => Some(found.is_ok_and(|found| found.is_some_and(|found| found.starts == self.identity.starts))),
+    /// `one-process-per-directory`: a lock is lost with its file, so it is taken again.
+    fn keep_lock(&mut self) -> io::Result<()> {
+        if !self.files.is_in_place() {
+            return Err(out_of_place()); // `lost-directory-is-final`
         }
-    }
-
-    /// `one-process-per-directory`: the lock was lost with its file. Data that somebody has put at this path, such as a
-    /// restored backup, is never overwritten.
-    fn take_directory_again(&mut self, snapshots: &[Slot]) -> Result<(), StorageError> {
-        let directory = self.files.directory();
-        let refusal = |why: String| Failure::new("keep using", &directory, io::Error::other(why)).into();
-        let is_foreign = |name: &String| {
-            name == restore::MARKER_NAME
-                || segment_of(name).is_some_and(|segment| !self.wal.has_segment(segment))
-                || snapshot_of(name).is_some_and(|slot| !snapshots.contains(&slot))
-        };
-        let names = unless_missing(names(&self.files))?.unwrap_or_default();
-        if !self.has_own_identity().unwrap_or_else(|| !names.iter().any(is_foreign)) {
-            return Err(refusal("it was replaced by a directory with other data".into()));
+        if !self.files.holds(&self.lock) {
+            self.lock = lock_directory(&self.files).map_err(io::Error::other)?;
+            log::warn!("the lock file of {} was deleted or replaced, and is written again", self.files.directory());
         }
-        if !self.files.is_on_same_disk() {
-            return Err(refusal("its disk is no longer mounted there".into()));
-        }
-        self.lock = take_directory(&self.files).map_err(|error| refusal(error.to_string()))?;
-        self.has_spare = true;
-        log::warn!("{directory} or its lock file was deleted or replaced; this node has locked it again");
         Ok(())
     }
 

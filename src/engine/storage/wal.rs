@@ -25,7 +25,7 @@ mod ahead;
 mod read;
 mod truncate;
 
-use super::error::{Failure, OpenError, StorageError};
+use super::error::{Failure, OpenError, StorageError, unless_missing};
 use super::files::{File, Files, ZEROS};
 use super::identity::Identity;
 use super::index::{Place, SlotIndex};
@@ -368,14 +368,9 @@ impl<Fs: Files> Wal<Fs> {
     pub(super) fn find_missing(&mut self, is_there: impl Fn(&String) -> bool) -> Option<u32> {
         let State::Open(Tip { file: Some(file), end, .. }) = &self.state else { return None };
         let (current, ahead) = (end.segment, end.segment + 1);
-        let has_size =
-            |file: &Fs::File, segment| !file.length().is_ok_and(|bytes| bytes != self.segments[&segment].into());
-        let is_current_there = self.files.is_named(&segment_name(current), file) && has_size(file, current);
-        let is_ahead_there = || match self.files.open(&segment_name(ahead)) {
-            Ok(file) => has_size(&file, ahead),
-            Err(error) => error.kind() != std::io::ErrorKind::NotFound,
-        };
-        if self.has_segment(ahead) && !is_ahead_there() {
+        let has_size = !file.length().is_ok_and(|bytes| bytes != self.segments[&current].into());
+        let is_current_there = self.files.is_named(&segment_name(current), file) && has_size;
+        if !is_there(&segment_name(ahead)) {
             self.segments.remove(&ahead);
         }
         match is_current_there {
@@ -384,8 +379,19 @@ impl<Fs: Files> Wal<Fs> {
         }
     }
 
-    pub(super) fn has_segment(&self, segment: u32) -> bool {
-        self.segments.contains_key(&segment)
+    /// Whether this is the segment ahead.
+    pub(crate) fn is_ahead(&self, segment: u32) -> bool {
+        self.end().is_some_and(|end| segment == end.segment + 1)
+    }
+
+    /// Removes the segment ahead, which is damaged. It has no units, and is created again when it is due.
+    pub(crate) fn drop_ahead(&mut self) -> Result<(), StorageError> {
+        let ahead = self.tip()?.end.segment + 1;
+        let name = segment_name(ahead);
+        let removed = self.files.remove(&name).and_then(|()| self.files.sync_directory());
+        unless_missing(removed.map_err(|source| Failure::new("remove", self.files.path(&name), source)))?;
+        self.segments.remove(&ahead);
+        Ok(())
     }
 
     /// Records that segments up to `upto` are damaged. Returns whether no further record is written to them. The

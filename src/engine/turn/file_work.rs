@@ -23,7 +23,7 @@ use synod_proto::wire::Transfer;
 /// Maximum number of offers and pieces of snapshots that wait for the end of a sync. A node requests fewer pieces at once.
 const TRANSFERS_WAITING_MAX: usize = 32;
 /// Interval between two searches for missing files.
-const PRESENCE_EVERY: Duration = Duration::from_secs(1);
+pub(super) const PRESENCE_EVERY: Duration = Duration::from_secs(1);
 
 /// A read that the machine has requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -48,7 +48,7 @@ impl<F: Files> Turn<F> {
         }
     }
 
-    pub(super) fn needs_repair(&self) -> bool {
+    fn needs_repair(&self) -> bool {
         self.snapshots.is_repairing() || self.scrub.has_suspect()
     }
 

@@ -1,14 +1,19 @@
 //! What follows when the files fail for good. Invariant:
 //! * `exit-keeps-data`: A failure of the files ends the process only if a start can read back what it has stored.
-//!   Otherwise its memory may be the last copy, and the node is *stranded*: it touches no file again and never votes or
-//!   leads, but it serves stale reads and backups until it is told to end.
+//!   Otherwise its memory may be the last copy, and the node is *stranded*: it changes no file again and never votes or
+//!   leads, but it serves stale reads and backups. It ends as soon as a start could read its files, so that its service
+//!   manager restarts it.
 //!
 //! To the machine, a stranded node's disk is one that hangs: no sync ends, so no claim about it leaves.
 
 use super::Turn;
+use super::file_work::PRESENCE_EVERY;
 use crate::env::Environment;
 use crate::fatal::Fatal;
 use crate::storage::{Files, StorageError};
+
+/// A failing disk may take long to answer. After each look at it, a stranded node serves for this many times as long.
+const REST_PER_LOOK: u32 = 10;
 
 impl<F: Files> Turn<F> {
     /// The failure of the files that has stranded this node. Its turns go on, and [`Turn::finish`] returns the failure.
@@ -31,9 +36,24 @@ impl<F: Files> Turn<F> {
         }
     }
 
+    /// Ends a stranded node whose files are back, unless it is serving a backup.
+    pub(super) fn end_if_files_are_back(&mut self, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
+        let now = self.ended;
+        let Some(Fatal::Storage(error)) = self.stranded_by.as_ref().filter(|_| now >= self.presence_at) else {
+            return Ok(());
+        };
+        let is_back = self.snapshots.serves_from_memory_at(now).is_none() && self.could_start_after(error);
+        let ended = env.now();
+        self.presence_at = ended + PRESENCE_EVERY + ended.since(now) * REST_PER_LOOK;
+        let Some(fatal) = self.stranded_by.take_if(|_| is_back) else { return Ok(()) };
+        log::warn!("the files of this node are back, so it exits: it votes again after a restart");
+        Err(fatal)
+    }
+
     fn could_start_after(&self, error: &StorageError) -> bool {
-        let is_damaged = matches!(error, StorageError::Damage(_)) || !self.damage.is_empty() || self.needs_repair();
-        !is_damaged && self.storage.could_start(&self.snapshots.kept_slots())
+        let is_damaged =
+            matches!(error, StorageError::Damage(_)) || !self.damage.is_empty() || self.snapshots.is_repairing();
+        !is_damaged && self.storage.could_start(&self.snapshots.kept_slots()) && !self.scrub.still_fails(&self.storage)
     }
 
     fn strand(&mut self, error: StorageError, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
@@ -42,9 +62,9 @@ impl<F: Files> Turn<F> {
             other => other.to_string(),
         };
         let reason = format!(
-            "its files are incomplete and cannot be written again ({cause}). Its memory may be the last copy of the \
-             data: unless the other nodes serve, run `synod backup` before you stop it (docs/troubleshooting.md, \
-             \"Damage\")"
+            "its files cannot be used ({cause}). It exits for a restart if they come back whole. Until then its memory \
+             may be the last copy of the data: unless the other nodes serve, run `synod backup` before you stop it \
+             (docs/troubleshooting.md, \"Damage\")"
         );
         log::error!("this node no longer votes: {reason}");
         self.stranded_by = Some(Fatal::Storage(error));

@@ -33,9 +33,13 @@ impl Node {
     }
 
     fn write(&mut self) -> String {
+        self.write_bytes(VALUE_BYTES)
+    }
+
+    fn write_bytes(&mut self, bytes: usize) -> String {
         self.requests += 1;
         let number = self.requests;
-        let told = ask(&mut self.turn, &mut self.env, number, put(number.to_string(), vec![1; VALUE_BYTES]));
+        let told = ask(&mut self.turn, &mut self.env, number, put(number.to_string(), vec![1; bytes]));
         self.acknowledged.extend((told == "done").then_some(number));
         told
     }
@@ -130,9 +134,9 @@ fn a_file_that_is_renamed_or_replaced_is_written_again_before_a_clean_end() {
 }
 
 #[test]
-fn a_file_that_another_one_replaces_is_written_again_also_if_the_lock_is_gone() {
+fn a_file_that_another_one_replaces_is_written_again() {
     let names = Node::with_writes(50).disk.list().unwrap();
-    for (name, is_lock_gone) in names.iter().flat_map(|name| [(name, false), (name, true)]) {
+    for name in &names {
         let mut node = Node::with_writes(50);
         node.run_for(1);
         if node.disk.contents(name).is_none() {
@@ -141,14 +145,122 @@ fn a_file_that_another_one_replaces_is_written_again_also_if_the_lock_is_gone() 
         node.disk.delete(name);
         node.disk.create(name).unwrap();
         node.disk.overwrite(name, 0, b"something else");
-        if is_lock_gone {
-            node.delete("LOCK");
-        }
         node.run_for(3);
-        let case = format!("{name}, lock gone: {is_lock_gone}");
-        assert_eq!(node.write(), "done", "{case}");
-        node.assert_kept(&case);
+        assert_eq!(node.write(), "done", "{name}");
+        node.assert_kept(name);
     }
+}
+
+#[test]
+fn a_damaged_segment_ahead_is_repaired_without_a_write_to_it() {
+    for (is_cut, is_ending) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut node = Node::with_writes(10);
+        let ahead = "wal-0000000002.log";
+        assert!(node.turn.storage.wal().is_ahead(2));
+        match is_cut {
+            true => node.disk.open(ahead).unwrap().truncate(5_000).unwrap(),
+            false => node.disk.overwrite(ahead, 0, &[0; 512]),
+        }
+        match is_ending {
+            true => node.turn.finish(&mut node.env).unwrap(),
+            false => node.run_for(2),
+        }
+        let damage = node.turn.snapshots.damage();
+        assert_eq!((damage.found(), damage.repaired()), (1, 1));
+        node.assert_kept(&format!("cut: {is_cut}, ending: {is_ending}"));
+    }
+}
+
+/// A fault of the files, which a node notices at its next check.
+#[derive(Clone, Copy, Debug)]
+enum Loss {
+    Deleted(&'static str),
+    Overwritten(&'static str),
+}
+
+impl Node {
+    fn suffer(&mut self, loss: Loss) {
+        match loss {
+            Loss::Deleted(suffix) => self.delete(suffix),
+            Loss::Overwritten(suffix) => {
+                let names = self.disk.list().unwrap().into_iter().filter(|name| name.ends_with(suffix));
+                names.for_each(|name| self.disk.overwrite(&name, 0, &[0; 32]));
+            }
+        }
+        self.env.requests.push(TurnInput::Scrub); // the check is not delayed, so that it meets this step
+    }
+
+    /// A node that has repaired a loss for this number of turns, with a write in each. `None`: that was enough.
+    fn repairing(loss: Loss, turns: usize) -> Option<Node> {
+        let mut node = Node::with_writes(24);
+        node.suffer(loss);
+        (0..turns).for_each(|_| assert_eq!(node.write_bytes(1), "done"));
+        node.turn.snapshots.is_repairing().then_some(node)
+    }
+
+    /// Runs until the node first reports that nothing is damaged. No later snapshot can hide a wrong repair.
+    fn finish_repair(&mut self, case: &str) {
+        let until = self.env.now + Duration::from_secs(30);
+        loop {
+            self.turn.run(&mut self.env).unwrap_or_else(|fatal| panic!("{case}: {fatal}"));
+            if !self.turn.snapshots.is_repairing() && self.turn.snapshots.damage().findings().is_empty() {
+                return;
+            }
+            assert!(self.env.now < until, "{case}: {:?}", self.turn.snapshots.damage());
+        }
+    }
+}
+
+const LOSSES: [Loss; 5] = [
+    Loss::Deleted(".log"),
+    Loss::Deleted(".snap"),
+    Loss::Deleted(""),
+    Loss::Overwritten(".log"),
+    Loss::Overwritten(".snap"),
+];
+
+/// Calls `check` with a node at each step of the repair of each loss.
+fn at_each_step_of_a_repair(check: impl Fn(Node, String)) {
+    for first in LOSSES {
+        let nodes = (1..100).map_while(|turns| Some((turns, Node::repairing(first, turns)?)));
+        let steps = nodes.map(|(turns, node)| check(node, format!("turn {turns} after {first:?}"))).count();
+        assert!((3..99).contains(&steps), "the repair after {first:?} takes {steps} turns");
+    }
+}
+
+#[test]
+fn a_second_loss_at_any_step_of_a_repair_is_repaired_too() {
+    for second in LOSSES.into_iter().chain([Loss::Deleted(".tmp")]) {
+        at_each_step_of_a_repair(|mut node, step| {
+            let case = format!("{second:?} at {step}");
+            node.suffer(second);
+            node.finish_repair(&case);
+            node.assert_kept(&case);
+        });
+    }
+}
+
+#[test]
+fn a_full_disk_at_any_step_of_a_repair_only_delays_it() {
+    at_each_step_of_a_repair(|mut node, step| {
+        node.disk.set_capacity(node.disk.used_bytes());
+        node.run_for(1);
+        node.write();
+        node.disk.set_capacity(u64::MAX);
+        node.finish_repair(&step);
+        node.assert_kept(&step);
+    });
+}
+
+#[test]
+fn after_a_crash_at_any_step_of_a_repair_a_start_has_every_write_or_is_refused() {
+    at_each_step_of_a_repair(|node, step| {
+        node.disk.crash();
+        // A directory without any file is that of a new node.
+        if !node.disk.list().unwrap().is_empty() && start(&node.disk.fork()).is_ok() {
+            node.assert_kept(&step);
+        }
+    });
 }
 
 #[test]
@@ -208,4 +320,46 @@ fn a_failed_write_ends_a_node_only_if_its_files_can_be_read() {
         assert_eq!(told.is_err(), is_readable, "{told:?}");
         assert_eq!(node.turn.stranded_by().is_none(), is_readable);
     }
+}
+
+#[test]
+fn a_stranded_node_ends_when_its_disk_is_back_but_not_during_a_backup() {
+    for has_suspect in [false, true] {
+        let mut node = Node::with_writes(5);
+        node.disk.fail_all_reads(u64::MAX);
+        if has_suspect {
+            let path = node.disk.path("wal-0000000001.log");
+            node.turn.scrub.examine(node.env.now, crate::storage::unreadable::damage(&path, 4096));
+        }
+        node.disk.fail(DiskOp::Sync, 1, Fault::Io);
+        assert_ne!(node.write(), "done");
+        node.run_for(5);
+        node.assert_backup();
+        node.disk.fail_all_reads(0);
+        node.run_for(3);
+        node.assert_backup();
+
+        let (changes, until) = (node.disk.changes(), node.env.now + Duration::from_secs(7));
+        let fatal = loop {
+            match node.turn.run(&mut node.env) {
+                Ok(_) => assert!(node.env.now < until, "it stays stranded; suspect: {has_suspect}"),
+                Err(fatal) => break fatal,
+            }
+        };
+        assert!(matches!(fatal, Fatal::Storage(_)), "{fatal}");
+        assert_eq!(node.disk.changes(), changes, "failed-sync-is-final");
+        node.assert_kept("after the outage");
+    }
+}
+
+#[test]
+fn a_node_stays_stranded_while_a_block_of_its_log_is_unreadable() {
+    let mut node = Node::with_writes(5);
+    let name = "wal-0000000001.log";
+    node.disk.make_unreadable(name, 4096, u64::MAX);
+    node.turn.scrub.examine(node.env.now, crate::storage::unreadable::damage(&node.disk.path(name), 4096));
+    node.disk.fail(DiskOp::Sync, 1, Fault::Io);
+    assert_ne!(node.write(), "done");
+    node.run_for(5);
+    assert!(node.turn.stranded_by().is_some());
 }
