@@ -41,6 +41,8 @@ pub(crate) struct Client {
     pub(crate) is_paused: bool,
     /// The client has closed its direction. Its requests still get their replies.
     pub(crate) has_input_ended: bool,
+    /// The poll has reported that, and input before the end may still be unread.
+    pub(crate) has_hung_up: bool,
     /// It has begun a watch, so the machine must learn when it closes.
     pub(crate) has_watched: bool,
     pub(crate) state: State,
@@ -107,6 +109,7 @@ impl Client {
             stalled: StalledInput::default(),
             is_paused: false,
             has_input_ended: false,
+            has_hung_up: false,
             has_watched: false,
             state: State::Open,
             counted: Held::default(),

@@ -253,6 +253,13 @@ impl Gateway {
         }
     }
 
+    /// The poll has reported that the client has closed its direction. Its input may be read only some turns later.
+    pub fn on_hang_up(&mut self, id: u64) {
+        if let Some(connection) = self.table.get_mut(id) {
+            connection.client.has_hung_up = true;
+        }
+    }
+
     /// The client has closed its direction. [`Gateway::process`] must follow.
     pub fn on_input_ended(&mut self, id: u64) {
         if let Some(connection) = self.table.get_mut(id) {

@@ -1,4 +1,4 @@
-//! How long input may have waited without the node's knowledge, because its process or its event loop stood still.
+//! How long input may have waited without the node's knowledge, because it was starting or stood still.
 //!
 //! `given-up-write-runs-soon-or-never`: Redis and HTTP requests carry no deadline, and their clients may have given up and
 //! repeated them elsewhere. So the time of a write counts from the last moment at which the node knew that it had not arrived,

@@ -103,10 +103,10 @@ impl RedisSession {
     /// `write-that-ran-is-answered`: a reservation lasts until the operation ends. An earlier attempt may have run, so
     /// a retry must not have to compete for the memory again.
     fn admit(&mut self, context: &mut Context<'_>, id: u64, request: Request) {
+        if self.is_abandoned(context.client) {
+            return context.close();
+        }
         if self.reserved_bytes.is_none() {
-            if self.is_abandoned(context.client) {
-                return context.close();
-            }
             let budget = &context.shared.budget;
             // The commands and their reply share one limit, so that a large command never uses up the memory for its
             // own reply.
@@ -123,7 +123,7 @@ impl RedisSession {
 
     /// Whether the client of a blocked command is gone. No further attempt may take an element for it.
     fn is_abandoned(&self, client: &Client) -> bool {
-        client.has_input_ended && self.commands.has_waited()
+        (client.has_hung_up || client.has_input_ended) && self.commands.has_waited()
     }
 
     /// When a blocked command stops waiting for memory. None of its attempts is in doubt, so it can end at any time.

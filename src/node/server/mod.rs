@@ -171,6 +171,8 @@ impl Server {
         let mut gateway = Gateway::new(config.clone(), users, seed, unix_us());
         gateway.set_process(host::process_figures);
         listeners.addresses().for_each(|(port, address)| gateway.listening(port, address));
+        // Clients can connect from now on. So the time in which the node reads its data counts as a stall.
+        gateway.on_polled(Time::ZERO, Time::ZERO, |_| false);
         let mut connections = Connections::new([], config.max_connections, Time::ZERO, fastrand::u64(..));
         connections.demand(config.security());
         Ok(Server {
@@ -447,6 +449,9 @@ impl Server {
                 link.connection.note_ready(event.readable, event.writable, event.closed);
                 if event.readable && link.peer_side.is_none() {
                     self.gateway.on_readable(number, now);
+                    if event.closed {
+                        self.gateway.on_hang_up(number);
+                    }
                 }
                 self.ready.note(number);
             }

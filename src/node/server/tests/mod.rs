@@ -1,6 +1,7 @@
 //! Tests of a node in this process, with clients over real sockets. Tests move the node's clock instead of waiting for
 //! its timers.
 
+mod abandoned;
 mod clients;
 mod clock;
 mod http;
