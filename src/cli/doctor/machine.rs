@@ -66,11 +66,21 @@ fn nearest(directory: &Path) -> io::Result<PathBuf> {
 fn sync_time(directory: &Path) -> Finding {
     match measure(directory) {
         Ok(times) => judge(&times),
-        Err(error) => Finding::change(
-            "sync",
-            format!("a file in {} cannot be written: {error}", directory.display()),
-            "make the node's user the owner of the directory, or free up space",
-        ),
+        Err(error) => {
+            let text = format!("a file in {} cannot be written: {error}", directory.display());
+            Finding::change("sync", text, advice_for_write(&error))
+        }
+    }
+}
+
+fn advice_for_write(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => "make the node's user the owner of the directory, and run this as that user",
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free up space",
+        io::ErrorKind::ReadOnlyFilesystem => {
+            "mount the file system for writing; if it has turned read-only by itself, check the disk and the system log first"
+        }
+        _ => "check the disk and the system log",
     }
 }
 
@@ -181,6 +191,19 @@ mod tests {
         assert_eq!(level(&[1, 1, 400]), Level::Change);
         let text = judge(&millis(&[2; 100])).text;
         assert_eq!(text, "a sync takes 2 ms; one in a hundred takes 2 ms or more");
+    }
+
+    #[test]
+    fn the_advice_for_a_failed_write_follows_its_cause() {
+        use rustix::io::Errno;
+        for (errno, words) in [
+            (Errno::ROFS, "mount the file system for writing"),
+            (Errno::ACCESS, "make the node's user the owner"),
+            (Errno::DQUOT, "free up space"),
+            (Errno::IO, "check the disk"),
+        ] {
+            assert!(advice_for_write(&errno.into()).starts_with(words), "{errno}");
+        }
     }
 
     #[test]
