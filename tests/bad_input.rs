@@ -63,6 +63,7 @@ fn a_failed_start_prints_its_reason_and_has_the_documented_exit_code() {
     let port = taken.local_addr().expect("bound").port();
     let ports = Ports::reserve();
     let list = &ports.members(3);
+    let for_all = format!("0.0.0.0:{}", ports.base + 100);
     let on_taken = format!("1=127.0.0.1:{port}");
     std::fs::write(directory.path().join("file"), "no directory").expect("written");
     let (fresh, file) = (data("fresh"), data("file"));
@@ -77,7 +78,7 @@ fn a_failed_start_prints_its_reason_and_has_the_documented_exit_code() {
         ),
         (
             "debug port for all",
-            vec!["--id", "1", "--cluster", list, "--data-dir", &fresh, "--debug-listen", "0.0.0.0:29101"],
+            vec!["--id", "1", "--cluster", list, "--data-dir", &fresh, "--debug-listen", &for_all],
             2,
             "debug-allow-remote",
         ),
