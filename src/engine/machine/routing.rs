@@ -383,7 +383,7 @@ impl Machine {
             consensus.drain(state, directives);
         }
         reports.forget_lowered_quotas(now);
-        clients.on_turn(now, unix_ms);
+        clients.on_turn(now, unix_ms, consensus.time.majority_date());
         state.on_turn(now);
         clients.writes.large_replies.drop_released(state);
         clients.limit_units(

@@ -124,9 +124,9 @@ impl Clients {
         }
     }
 
-    /// A turn begins. `unix_ms`: this node's wall clock.
-    pub(super) fn on_turn(&mut self, now: Time, unix_ms: u64) {
-        self.reads.on_turn(now, unix_ms);
+    /// A turn begins. `unix_ms`: this node's wall clock. `majority_ms`: the date by a majority, which only a leader knows.
+    pub(super) fn on_turn(&mut self, now: Time, unix_ms: u64, majority_ms: Option<u64>) {
+        self.reads.on_turn(now, majority_ms.unwrap_or(unix_ms));
         self.runner.on_turn(now, unix_ms);
         self.runner.slow.is_full_taken = self.writes.queue().first_attempt().is_some_and(Attempt::is_full);
     }

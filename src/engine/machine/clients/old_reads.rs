@@ -18,13 +18,15 @@ use synod_proto::wire::{Code, Outcome, Served};
 const TURN_RECORDS_MAX: usize = 10_000;
 /// A date may be this far ahead of the node's clock, in milliseconds, because the client's clock may be.
 const AHEAD_MS_MAX: u64 = 60_000;
+/// The last change may be dated this far ahead of the node's clock, in milliseconds, because the clocks of nodes differ.
+const SKEW_MS_MAX: u64 = 1_000;
 
 #[derive(Debug)]
 pub(super) struct OldReads {
     waiting: VecDeque<Waiting>,
     records_left: usize,
     page_bytes: usize,
-    /// This node's wall clock.
+    /// The date by a majority of the wall clocks at a leader, and otherwise by this node's.
     unix_ms: u64,
 }
 
@@ -93,7 +95,16 @@ impl OldReads {
                 Code::NotSupported,
                 format!("changes have no times in version {} of the protocol, so name a revision", state.version()),
             ),
-            _ if unix_ms > self.unix_ms.max(state.last_change_ms()).saturating_add(AHEAD_MS_MAX) => (
+            // After clocks were set back, all changes get the date of the last one, so their dates tell nothing.
+            _ if state.last_change_ms() > self.unix_ms.saturating_add(SKEW_MS_MAX) => (
+                Code::BadRequest,
+                format!(
+                    "a clock is or was wrong, so name a revision: the last change is dated {}, but it is {}",
+                    format_date(state.last_change_ms()),
+                    format_date(self.unix_ms)
+                ),
+            ),
+            _ if unix_ms > self.unix_ms.saturating_add(AHEAD_MS_MAX) => (
                 Code::BadRequest,
                 format!("{} is in the future: it is {}", format_date(unix_ms), format_date(self.unix_ms)),
             ),

@@ -90,7 +90,7 @@ impl Reads {
         self.queue.push_stale(read, at_least);
     }
 
-    /// A turn begins. `unix_ms`: this node's wall clock.
+    /// A turn begins. `unix_ms`: the date that reads of the past count from.
     pub(super) fn on_turn(&mut self, now: Time, unix_ms: u64) {
         self.exports.on_turn(now);
         self.old.on_turn(unix_ms);

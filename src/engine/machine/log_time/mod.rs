@@ -447,7 +447,12 @@ impl Timekeeper {
 
     /// The Unix time in milliseconds that this leader would give a change now.
     pub(super) fn date_of_next_change(&self, state: &State) -> Option<u64> {
-        Some(self.dates()?.earliest.max(state.last_change_ms()))
+        Some(self.majority_date()?.max(state.last_change_ms()))
+    }
+
+    /// The Unix time in milliseconds that a majority of the wall clocks has reached. Only a leader knows it.
+    pub(super) fn majority_date(&self) -> Option<u64> {
+        Some(self.dates()?.earliest)
     }
 
     fn dates(&self) -> Option<Dates> {
