@@ -59,9 +59,10 @@ impl FromStr for Point {
     }
 }
 
-/// `humantime` knows only UTC, so the offset is applied here. In a URL, its `+` arrives as a space.
+/// `humantime` knows only UTC, so the offset is applied here. In a URL, its `+` arrives as a space. The web UI
+/// writes ` UTC` for `Z`.
 fn parse_date(text: &str) -> Option<SystemTime> {
-    let text = text.to_ascii_uppercase();
+    let text = text.to_ascii_uppercase().replace(" UTC", "Z");
     let (local, zone) = text.split_at_checked(text.len().checked_sub(if text.ends_with('Z') { 1 } else { 6 })?)?;
     let local = humantime::parse_rfc3339(&format!("{}Z", local.replacen(' ', "T", 1))).ok()?;
     let &[sign, h1, h2, b':', m1, m2] = zone.as_bytes() else { return (zone == "Z").then_some(local) };
@@ -92,6 +93,7 @@ mod tests {
             ("2026-01-31T13:30:00+01:30", noon(0)),
             ("2026-01-31T13:00:00 01:00", noon(0)),
             ("2026-01-31 07:00:00.001-05:00", noon(1)),
+            ("2026-01-31 12:00:00.871 UTC", noon(871)),
             ("2026-01-31T12:00:00", None),
             ("2026-01-31T12:00:00+25:00", None),
             ("2026-02-30T12:00:00Z", None),

@@ -12,7 +12,7 @@ function stateText(row) {
  * @param {string | undefined} time in RFC 3339
  * @returns {string}
  */
-const timeText = (time) => (time === undefined ? "unknown: before protocol version 5" : time.replace("T", " ").replace(/\.\d+Z$/, " UTC"));
+const timeText = (time) => (time === undefined ? "unknown: before protocol version 5" : time.replace("T", " ").replace("Z", " UTC"));
 
 /**
  * @param {{ user?: string, cause?: string }} change
