@@ -90,6 +90,8 @@ fn conditions(api: &mut Api<'_>) {
         ("GET /v1/keys/color", differs, "", 304),
         ("GET /v1/keys/color", matches, "", 200),
         ("GET /v1/keys/color", &weak, "", 200),
+        ("GET /v1/keys/color", &format!("If-Match: , ,{tag},"), "", 200),
+        ("GET /v1/keys/color", "If-Match: ,", "", 400),
         ("PUT /v1/keys/color", "If-Match: W/\"999999\"", "green", 412),
         ("PUT /v1/keys/color", "If-None-Match: *", "green", 412),
         ("PUT /v1/keys/color", &weak, "red", 200),

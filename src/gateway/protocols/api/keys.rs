@@ -79,8 +79,9 @@ impl Tags {
     /// changes it. A weak tag still names exactly one version, so it matches, although RFC 9110 compares `If-Match`
     /// strongly. A tag that is no version matches nothing.
     fn parse(name: &str, header: Option<&str>) -> Result<Option<Tags>, ApiError> {
-        let versions = |mut rest: &str| {
-            let mut versions = Vec::new();
+        const SEPARATORS: [char; 3] = [',', ' ', '\t'];
+        let versions = |list: &str| {
+            let (mut versions, mut rest) = (Vec::new(), list.trim_start_matches(SEPARATORS));
             while !rest.is_empty() {
                 let next = rest.strip_prefix("W/").unwrap_or(rest);
                 let (tag, after) = match next.strip_prefix('"') {
@@ -89,7 +90,7 @@ impl Tags {
                 };
                 let version = decimal(tag.trim_end().as_bytes()).filter(|version| *version <= 1 << 62);
                 versions.push(version.or(next.starts_with('"').then_some(NO_VERSION))?);
-                rest = after.trim_start_matches([',', ' ', '\t']);
+                rest = after.trim_start_matches(SEPARATORS);
             }
             Some(versions).filter(|versions| !versions.is_empty())
         };
