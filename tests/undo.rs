@@ -1,8 +1,14 @@
 //! `synod undo`.
 
+mod model;
+
 use crate::support::redis::Redis;
-use crate::support::run::{Run, with_path};
-use crate::support::{PATIENCE, client, start_cluster};
+use crate::support::run::{self, Ran, Run, with_path};
+use crate::support::{PATIENCE, TLS, TestCluster, client, directory, read_some, start_cluster, wait_for};
+use std::io::{self, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::process::Stdio;
+use std::sync::Mutex;
 use std::time::Duration;
 use synod::kv::{Action, Expires, Range, Txn};
 use synod_lab::cluster::local::REDIS_ADDRESS;
@@ -12,10 +18,63 @@ fn actions(output: &str) -> Vec<String> {
     output.lines().map(|line| Vec::from_iter(line.split('\t').take(2)).join(" ")).collect()
 }
 
+/// Runs `synod undo`, and `writer` between its plan and its first transaction. The command prints its plan before it
+/// writes, so a proxy holds back what it sends after its first output.
+fn undo_beside(cluster: &TestCluster, words: &[String], writer: impl FnOnce() + Send) -> Ran {
+    let output = tempfile::NamedTempFile::new().expect("a file");
+    let proxy = TcpListener::bind("127.0.0.1:0").expect("a port");
+    proxy.set_nonblocking(true).expect("a socket");
+    let (address, node) = (proxy.local_addr().expect("it is bound").to_string(), cluster.address(1));
+    let mut command = run::synod(["--endpoints", &address, "--timeout", "30s", "undo"]);
+    command.args(words).stdout(output.reopen().expect("it exists")).stderr(Stdio::piped());
+    let (mut child, writer) = (command.spawn().expect("it starts"), Mutex::new(Some(writer)));
+    let forward = |mut near: TcpStream, mut far: &TcpStream| -> io::Result<()> {
+        let mut bytes = vec![0; 1 << 16];
+        while let count @ 1.. = read_some(&mut near, &mut bytes)? {
+            let mut waiting = writer.lock().expect("the writer does not fail");
+            if output.as_file().metadata()?.len() > 0
+                && let Some(writer) = waiting.take()
+            {
+                writer();
+            }
+            drop(waiting);
+            far.write_all(&bytes[..count])?;
+        }
+        Ok(())
+    };
+    std::thread::scope(|scope| {
+        wait_for("the undo ends", || {
+            while let Ok((near, _)) = proxy.accept() {
+                let far = TcpStream::connect(node).expect("the node listens");
+                let [mut replies, mut back] = [&far, &near].map(|it| it.try_clone().expect("a descriptor"));
+                scope.spawn(move || io::copy(&mut replies, &mut back));
+                scope.spawn(move || (forward(near, &far), far.shutdown(Shutdown::Both)));
+            }
+            child.try_wait().expect("it is a child").is_some()
+        });
+    });
+    let mut ran = Ran::end_of(child);
+    ran.stdout = std::fs::read_to_string(output.path()).expect("text");
+    ran
+}
+
+/// Runs a line of the shell on a terminal. Returns its output, and the undo command in it.
+fn on_terminal(cluster: &TestCluster, line: &str) -> (String, Option<String>) {
+    let mut script = with_path("script");
+    script.args(["-qec", line, "/dev/null"]).env("SHELL", "/bin/sh").envs(cluster.variables()).stdin(Stdio::null());
+    let said = script.run().ok().stdout;
+    let offer = said.lines().find_map(|line| Some(line.split_once("to take it back: ")?.1.to_owned()));
+    (said, offer)
+}
+
+fn shell(cluster: &TestCluster, line: &str) -> Ran {
+    with_path("bash").args(["-eo", "pipefail", "-c", line]).envs(cluster.variables()).run()
+}
+
 #[test]
 fn an_undo_keeps_expiries_and_later_changes_and_names_what_it_cannot_restore() {
     let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
-    let run = |line: &str| with_path("bash").args(["-eo", "pipefail", "-c", line]).envs(cluster.variables()).run();
+    let run = |line: &str| shell(&cluster, line);
     let (mut client, hour) = (client(&cluster.addresses(), PATIENCE), Duration::from_secs(3600));
     let leases = ["live", "ends", "lock/job/1"].map(|id| Action::grant(id, hour));
     let leased = [("leased", "live"), ("orphan", "ends"), ("lock/job", "lock/job/1")];
@@ -43,6 +102,7 @@ fn an_undo_keeps_expiries_and_later_changes_and_names_what_it_cannot_restore() {
     ];
     let undo = |more: &str| run(&format!("synod undo {brief}..{mistake} {more}"));
     assert_eq!(actions(&undo("--dry-run").reports(1, "would change 3 keys").stdout), planned);
+    undo("--dry-run").reports(1, &format!("only a part of revision {mistake},"));
     assert_eq!(run("synod list").stdout, "again\n");
     assert_eq!(actions(&undo("").reports(1, "2 keys cannot be restored").stdout), planned);
     assert_eq!(run("synod list --values").stdout, "again\t2\nleased\t1\nplain\t1\nttl\t1\n");
@@ -110,4 +170,89 @@ fn an_undo_destroys_a_collection_only_if_it_is_forced() {
         assert!(synod(line).reports(1, "cannot be restored").stdout.contains("skip\th2\tit is now a hash"));
     }
     synod(&format!("{to} --force")).reports(0, "changed 1 key");
+}
+
+#[test]
+fn the_printed_commands_undo_a_delete_and_then_the_import_before_it() {
+    let (cluster, folder) = (start_cluster(1, &[]), directory());
+    let file = folder.path().join("bad.jsonl");
+    let lines = ["a", "b", "new"].map(|name| format!(r#"{{"key":"my app/{name}","value":"bad"}}"#));
+    std::fs::write(&file, lines.join("\n") + "\n" + r#"{"key":"set","type":"set","elements":["a"]}"#).expect("written");
+    shell(&cluster, "synod put 'my app/a' good; synod put 'my app/b' good").ok();
+    let (said, import) = on_terminal(&cluster, &format!("synod import {}", file.display()));
+    assert!(said.contains("--prefix 'my app/'") && said.contains("not the 1 collection"), "{said}");
+    shell(&cluster, "synod put 'my app/b' repaired").ok();
+    let (_, delete) = on_terminal(&cluster, "synod del --prefix my --yes");
+
+    shell(&cluster, &delete.expect("a command")).reports(0, "changed 3 keys");
+    let undone = shell(&cluster, &import.expect("a command")).reports(1, "changed 2 keys");
+    assert_eq!(actions(&undone.stdout), ["restore my app/a", "skip my app/b", "delete my app/new"]);
+    assert_eq!(shell(&cluster, "synod list my --values").stdout, "my app/a\tgood\nmy app/b\trepaired\n");
+}
+
+#[test]
+fn a_delete_that_exceeds_the_history_is_undone_as_far_as_the_history_reaches() {
+    let cluster = start_cluster(1, &["--history-bytes", "1MiB"]);
+    let mut client = client(&cluster.addresses(), PATIENCE);
+    // The deletes are revisions 4 to 6. The history holds one of them, and a part of another.
+    for part in 0..3 {
+        let puts = (0..1000).map(|number| Action::put(format!("app/{part}/{number}"), vec![b'v'; 600]));
+        client.txn(Txn::default().then(puts)).expect("written");
+    }
+    let (said, offer) = on_terminal(&cluster, "synod del --prefix app/ --yes");
+    assert!(said.contains("only its last part"), "{said}");
+    assert_eq!(offer.as_deref(), Some("synod undo 6 --prefix app/"));
+    shell(&cluster, "synod undo 4..5").reports(3, "compacted");
+    shell(&cluster, "synod undo --to 3 --prefix app/ --yes").reports(3, "compacted");
+    shell(&cluster, "synod undo 6 --prefix app/ --dry-run").reports(0, "would change 1000 keys");
+    shell(&cluster, "synod undo 4..6").reports(1, "no longer has the changes up to revision 5");
+    assert_eq!(client.count(Range::of_prefix("app/2/")).expect("read"), 1000);
+
+    client.put("large", vec![0; 2 << 20]).expect("written");
+    let (said, offer) = on_terminal(&cluster, "synod del --prefix large --yes");
+    assert!(said.contains("cannot be undone") && offer.is_none(), "{said}");
+}
+
+#[test]
+fn keys_that_change_after_the_plan_cost_no_further_transaction() {
+    let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
+    let mut client = client(&cluster.addresses(), PATIENCE);
+    let keys = || (0..500).map(|number| format!("app/{number:03}"));
+    let leased = [Action::grant("lease", Duration::from_secs(3600)), Action::put_with_lease("app/l", "old", "lease")];
+    client.txn(Txn::default().then(keys().map(|key| Action::put(key, "old")).chain(leased))).expect("written");
+    client.del_range(Range::default()).expect("deleted");
+    let ran = undo_beside(&cluster, &["2".into()], || {
+        let puts = keys().step_by(10).map(|key| Action::put(key, "new"));
+        client.txn(Txn::default().then(puts).then([Action::Revoke { lease: "lease".into() }])).expect("written");
+    });
+    ran.reports(1, "changed 450 keys in revision 4\n").reports(1, "51 keys cannot be restored");
+
+    // Reading the keys again fails if one has become a collection.
+    client.del_range(Range::default()).expect("deleted");
+    let mut redis = Redis::connect(cluster.redis_address(1));
+    let ran = undo_beside(&cluster, &["5".into()], || drop(redis.ask("SADD app/007 x")));
+    assert!(
+        ran.reports(1, "changed 499 keys").stdout.ends_with("app/007\tthe key or its lease has changed meanwhile\n")
+    );
+}
+
+#[test]
+fn the_changes_of_one_user_are_found_and_undone_except_for_a_forbidden_key() {
+    let folder = directory();
+    let users = folder.path().join("users");
+    std::fs::write(&users, "admin no-secret admin\n").expect("written");
+    let secret = run::synod(["user", "add", "bob", "write=app/", "--users"]).arg(&users).run().ok().stdout;
+    let cluster = start_cluster(1, &[TLS, "--users", users.to_str().expect("text")]);
+    let admin = |line: &str| shell(&cluster, line);
+    let bob = |line: &str| admin(&format!("unset SYNOD_TLS_CERT SYNOD_TLS_KEY; SYNOD_SECRET={} {line}", secret.trim()));
+    admin("synod put app/a 1; synod put app/b 1 --lease $(synod lease grant 1h); synod put app/c 1").ok();
+    bob("synod del app/a app/b app/c").ok();
+    admin("synod put app/d 1").ok();
+    bob("synod put app/e 1").ok();
+
+    let history = admin("synod history --user bob | grep -v was | cut -f1-3").ok().stdout;
+    assert_eq!(history, "4\tdel\tapp/a\n4\tdel\tapp/b\n4\tdel\tapp/c\n6\tput\tapp/e\n");
+    let undone = bob("synod undo --to 3 --user bob --prefix app/ --yes").reports(1, "changed 3 keys");
+    assert!(undone.stdout.contains("skip\tapp/b\tbob may not"), "{}", undone.stdout);
+    assert_eq!(admin("synod list").stdout, "app/a\napp/c\napp/d\n");
 }

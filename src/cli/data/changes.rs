@@ -42,6 +42,11 @@ impl Change {
         Ok(Change { change: transition.change, details, before: Some(before) })
     }
 
+    /// Whether this user has made the change. `None` selects every change.
+    pub(super) fn is_by(&self, user: Option<&str>) -> bool {
+        user.is_none() || self.details.provenance.as_ref().is_some_and(|it| it.user.as_deref() == user)
+    }
+
     /// In text, `REVISION<tab>was<tab>KEY<tab>VALUE` comes first if there is a previous value. `is_long`: each revision is
     /// followed by the time and user that belong to the line's value.
     pub(super) fn lines(&self, output: Output, is_long: bool) -> Vec<u8> {

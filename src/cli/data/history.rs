@@ -34,7 +34,7 @@ const ATTEMPTS_MAX: u64 = 16;
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct HistoryArgs {
     /// 1 to 1024 bytes
-    #[arg(required_unless_present = "prefix", conflicts_with = "prefix")]
+    #[arg(required_unless_present_any = ["prefix", "user"], conflicts_with = "prefix")]
     key: Option<OsString>,
     /// Show all keys with this prefix; '' shows every key
     #[arg(long, value_name = "PREFIX", allow_hyphen_values = true)]
@@ -42,6 +42,9 @@ pub(in crate::cli) struct HistoryArgs {
     /// Start after this revision or time (10m, 2026-01-31T12:00:00Z) instead of the oldest one
     #[arg(long, value_name = "REV|TIME")]
     from: Option<Point>,
+    /// Only the changes of this user; without KEY or --prefix, those of every key
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
     /// Print the time and user of each change after its revision
     #[arg(long)]
     long: bool,
@@ -51,6 +54,7 @@ pub(in crate::cli) struct HistoryArgs {
 pub(in crate::cli) fn run(global: &Global, args: &HistoryArgs) -> io::Result<u8> {
     let [key, prefix] = [&args.key, &args.prefix].map(|word| word.clone().map(|word| Bytes::from(word.into_vec())));
     let hint = prefix.as_deref().and_then(pattern_hint);
+    let prefix = prefix.or(key.is_none().then(Bytes::new));
     let watch = DataCommand::Watch { key, prefix, from: None, initial: false, debounce: None, command: Vec::new() };
     let hint = hint.or_else(|| Some(prefix_hint(&watch)?.replace("`synod watch", "`synod history")));
     let range = match watched(watch) {
@@ -60,14 +64,14 @@ pub(in crate::cli) fn run(global: &Global, args: &HistoryArgs) -> io::Result<u8>
     let mut client = global.client()?;
     let after = args.from.map_or(Ok(0), |from| revision_of(&mut client, from, false));
     let mut history = match after.and_then(|after| Ok((after, client.revision()?))) {
-        Ok((after, end)) => History { global, is_long: args.long, after, end, printed: 0 },
+        Ok((after, end)) => History { global, args, after, end, printed: 0 },
         Err(error) => return show_error(global, error),
     };
     if history.after > history.end {
         let words = format!("--from {} is in the future: the revision of the store is {}", history.after, history.end);
         return refuse(&ParseError::usage(words));
     }
-    match history.print_from_oldest(&mut client, &range, if args.from.is_some() { 0 } else { ATTEMPTS_MAX }) {
+    match history.print_from_oldest(&mut client, &range) {
         Ok(()) => {
             let History { after, end, printed, .. } = history;
             print_note(format_args!("{} after revision {after}, up to {end}", counted(printed, "change")));
@@ -82,32 +86,41 @@ pub(in crate::cli) fn run(global: &Global, args: &HistoryArgs) -> io::Result<u8>
 /// The changes after one revision and up to another.
 struct History<'a> {
     global: &'a Global,
-    is_long: bool,
+    args: &'a HistoryArgs,
     after: u64,
     end: u64,
     printed: u64,
 }
 
 impl History<'_> {
-    /// Prints the changes. If the nodes have dropped the first ones, retries from a later revision, up to
-    /// `attempts_max` times.
-    fn print_from_oldest(&mut self, client: &mut Client, range: &Range, attempts_max: u64) -> Result<(), Error> {
+    /// Prints the changes. Without `--from`, it retries from a later revision if the nodes have dropped the first ones.
+    fn print_from_oldest(&mut self, client: &mut Client, range: &Range) -> Result<(), Error> {
         let mut attempt = 0;
         loop {
             let read = each_change(self.global, client, range, (self.after, self.end), &mut |change| {
+                if !change.is_by(self.args.user.as_deref()) {
+                    return Ok(());
+                }
                 self.printed += 1;
-                print_all(&change.lines(self.global.output, self.is_long))
+                print_all(&change.lines(self.global.output, self.args.long))
             });
             match read {
-                Err(Error::NotDone(failure)) if self.printed == 0 && attempt < attempts_max => {
-                    let oldest = failure.oldest_revision().ok_or(Error::NotDone(failure))?.min(self.end);
-                    self.after = oldest + (self.end - oldest) / ATTEMPTS_MAX * attempt;
+                Err(error) if self.printed == 0 && self.args.from.is_none() => {
+                    self.after = next_start(&error, attempt, self.end).ok_or(error)?;
                     attempt += 1;
                 }
                 ended => return ended,
             }
         }
     }
+}
+
+/// The revision after which to read the changes up to `end` again, if the nodes had dropped the first ones. `attempt`
+/// counts from 0. `None`: the error has another cause, or there were enough attempts.
+pub(super) fn next_start(error: &Error, attempt: u64, end: u64) -> Option<u64> {
+    let Error::NotDone(failure) = error else { return None };
+    let oldest = failure.oldest_revision().filter(|_| attempt < ATTEMPTS_MAX)?.min(end);
+    Some(oldest + (end - oldest) / ATTEMPTS_MAX * attempt)
 }
 
 /// Visits the changes of a range after one revision and up to another, with their previous values.

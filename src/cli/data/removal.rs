@@ -3,8 +3,7 @@
 use super::hints::explain_no_key;
 use super::requests::run_all;
 use super::show::{confirm, line, show_failure};
-use super::undo::Revisions;
-use crate::cli::global::cluster_flags;
+use super::undo;
 use crate::cli::{Global, Output, exit};
 use bytes::Bytes;
 use serde_json::json;
@@ -15,8 +14,8 @@ use synod_client::tasks::Task;
 use synod_client::tasks::count::Count;
 use synod_client::tasks::removal::KEYS_PER_TXN;
 use synod_client::tasks::removal::Removal;
-use synod_command::render::{field, quote};
-use synod_node::console::{counted, print_error, print_note, report};
+use synod_command::render::quote;
+use synod_node::console::{counted, print_error, report};
 use synod_proto::kv::{ActionAnswer, Answer, Done, Query, Range, RangeContent};
 use synod_proto::wire::{RequestOp, Served};
 
@@ -86,9 +85,7 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
     if code != exit::DONE && removed > 0 {
         print_error(&format!("{} removed so far; repeat the command to remove the rest", counted(removed, "key")));
     }
-    if !revisions.is_empty() && io::stdout().is_terminal() {
-        suggest_undo(global, &prefix, &revisions);
-    }
+    undo::offer(global, client, &prefix, revisions);
     Ok(code)
 }
 
@@ -119,13 +116,4 @@ fn is_wanted(keys: u64, prefix: &[u8], samples: &[Bytes]) -> io::Result<bool> {
         writeln!(stderr, "  and {} more", keys - samples.len() as u64)?;
     }
     confirm(&format!("Remove {} that begin with {}?", counted(keys, "key"), quote(prefix)))
-}
-
-/// Prints the command that brings the keys back. With the prefix, it needs no right to other keys.
-fn suggest_undo(global: &Global, prefix: &[u8], revisions: &[u64]) {
-    let mut words = vec!["synod undo".into(), Revisions::list(revisions)];
-    let printable = std::str::from_utf8(prefix).ok().filter(|_| field(prefix) == prefix);
-    words.extend(printable.and_then(|prefix| Some(format!("--prefix {}", shlex::try_quote(prefix).ok()?))));
-    words.extend(cluster_flags(global));
-    print_note(format_args!("to take it back: {}", words.join(" ")));
 }

@@ -1,18 +1,22 @@
 //! `synod undo`: takes changes back, with the history and conditional transactions.
 //!
 //! * `plan`: what happens to each key. `revisions`: the argument that names the changes.
+//! * `writes`: the transactions. `offer`: the undo command that other commands print.
 
+mod offer;
 mod plan;
 mod revisions;
+mod writes;
 
-pub(super) use revisions::Revisions;
+pub(in crate::cli) use offer::offer;
 
-use super::history::{each_change, revision_of};
+use super::history::{each_change, next_start, revision_of};
 use crate::cli::data::show::{confirm, line, refuse, show_error};
 use crate::cli::{Global, Output, exit};
 use bytes::Bytes;
 use clap::{ArgGroup, Args};
 use plan::{Plan, Step, Verdict};
+use revisions::Revisions;
 use serde_json::{Map, Value, json};
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
@@ -22,16 +26,16 @@ use synod_client::blocking::{Client, Error};
 use synod_command::request::watched;
 use synod_command::{DataCommand, ParseError, render};
 use synod_node::console::{counted, print, print_error, print_note, report};
-use synod_proto::kv::command::VALUE_BYTES_MAX;
-use synod_proto::kv::txn::ACTIONS_MAX;
-use synod_proto::kv::{ActionAnswer, Moment, Point, Range, Txn};
+use synod_proto::kv::{Moment, Point, Range};
 use synod_proto::wire::Code;
+use writes::{Tally, Write, Writer, batches};
 
 /// Take back revisions, or return a key or prefix to an earlier point
 ///
-/// It prints a line for each key, with tabs, and then writes. Keys get their original expiry. Locks, and keys
-/// whose TTL or lease has ended, stay gone. A key that was changed again is skipped, and so is a collection: then the exit
-/// code is 1. After an interruption, repeat the command with the same revisions or date. `synod history` shows the revisions.
+/// It prints a line for each key, with tabs, and then writes. Keys get their original expiry. Locks of `synod lock`,
+/// and keys whose TTL or lease has ended, stay gone. A key that was changed again is skipped, and so is a collection:
+/// then the exit code is 1. Undo several mistakes newest first. After an interruption, repeat the command with the same
+/// revisions or date. `synod history` shows the revisions.
 #[derive(Args, Clone, Debug)]
 #[command(group(ArgGroup::new("keys").args(["key", "prefix"])))]
 pub(in crate::cli) struct UndoArgs {
@@ -47,6 +51,9 @@ pub(in crate::cli) struct UndoArgs {
     /// Only keys with this prefix; '' means every key
     #[arg(long, allow_hyphen_values = true)]
     prefix: Option<OsString>,
+    /// Only the changes of this user
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
     /// Show what would be done, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -56,17 +63,6 @@ pub(in crate::cli) struct UndoArgs {
     /// With --to and a revision or date, do not ask for confirmation
     #[arg(long)]
     yes: bool,
-}
-
-/// How far the writes have come.
-#[derive(Default)]
-struct Tally {
-    /// The revision that `--to` stands for.
-    to: Option<u64>,
-    written: u64,
-    skipped: u64,
-    /// The revisions that the undo itself has created.
-    revisions: Vec<u64>,
 }
 
 /// Runs the command and returns the exit code.
@@ -94,8 +90,8 @@ pub(in crate::cli) fn run(global: &Global, args: &UndoArgs) -> io::Result<u8> {
         Ok(to) => to,
         Err(error) => return show_error(global, error),
     };
-    let steps = match read_steps(global, &mut client, (args, to), range) {
-        Ok(Ok(steps)) => steps,
+    let (steps, lost_up_to) = match read_steps(global, &mut client, (args, to), &range) {
+        Ok(Ok(read)) => read,
         Ok(Err(words)) => return refuse(&ParseError::usage(words)),
         Err(error) => {
             let is_forbidden = matches!(&error, Error::NotDone(it) if it.cause == Cause::Code(Code::Forbidden));
@@ -108,51 +104,78 @@ pub(in crate::cli) fn run(global: &Global, args: &UndoArgs) -> io::Result<u8> {
     };
     steps.iter().try_for_each(|step| print(&step_line(global, step.name(), &step.key, &step.words)))?;
     let skipped = steps.iter().filter(|step| matches!(step.verdict, Verdict::Skip)).count() as u64;
-    let writes = Vec::from_iter(steps.iter().filter(|step| matches!(step.verdict, Verdict::Write(..))));
+    let writes = Vec::from_iter(steps.iter().filter_map(Write::of));
     let batches = batches(&writes);
-    // Print this before the writes, so that the user has it even if the command is interrupted.
-    if let Some(to) = to {
-        print_error(&format!("this returns to revision {to}; to run or repeat exactly this undo, use --to {to}"));
-    }
-    if batches.len() > 1 {
-        print_note(format_args!("this takes {} transactions, so others may see a part of it", batches.len()));
-    }
-    if asks && !writes.is_empty() && !confirm(&format!("Change {}?", counted(writes.len() as u64, "key")))? {
+    let (keys, transactions) = (counted(writes.len() as u64, "key"), batches.len());
+    announce(&steps, to, lost_up_to, transactions);
+    if asks && !writes.is_empty() && !confirm(&format!("Change {keys}?"))? {
         print_error("nothing was changed");
         return Ok(exit::NO);
     }
-    let mut tally = Tally { to, skipped, ..Tally::default() };
+    let mut tally = Tally { skipped, ..Tally::default() };
+    let on_skip = |key: &[u8], why: &str| report(&step_line(global, "skip", key, why));
+    let mut writer = Writer { client: &mut client, tally: &mut tally, on_skip: &on_skip };
     if args.dry_run {
         tally.written = writes.len() as u64;
-    } else if let Err(error) = batches.iter().try_for_each(|batch| tally.write(global, &mut client, batch)) {
-        let (written, all) = (tally.written, counted(writes.len() as u64, "key"));
-        let with = to.map(|to| format!(" with --to {to}")).unwrap_or_default();
-        print_error(&format!("the undo has stopped after {written} of {all}; repeat the command{with} for the rest"));
+    } else if let Err(error) = batches.into_iter().try_for_each(|batch| writer.write(batch)) {
+        let (written, with) = (tally.written, to.map(|to| format!(" with --to {to}")).unwrap_or_default());
+        print_error(&format!("the undo has stopped after {written} of {keys}; repeat the command{with} for the rest"));
         return show_error(global, error).or_else(|error| {
             print_error(&format!("unknown, the last transaction may or may not take effect: {error}"));
             Ok(exit::UNKNOWN)
         });
     }
-    tally.summarize(global, args.dry_run, batches.len());
-    Ok(if tally.skipped > 0 { exit::NO } else { exit::DONE })
+    match global.output {
+        Output::Json => report(&line(&json!({
+            "outcome": "done", "answer": "undo", "dry_run": args.dry_run, "changed": tally.written,
+            "skipped": tally.skipped, "transactions": if args.dry_run { transactions } else { tally.revisions.len() },
+            "revisions": tally.revisions, "to": to, "lost_up_to": lost_up_to,
+        }))),
+        Output::Text => summarize(&tally, args.dry_run),
+    }
+    Ok(if tally.skipped > 0 || lost_up_to.is_some() { exit::NO } else { exit::DONE })
 }
+
+/// The steps, and the revision up to which the history has lost changes that the user has named.
+type Steps = (Vec<Step>, Option<u64>);
 
 /// Reads the history, and decides about each key. The inner error is a mistake in the arguments.
 fn read_steps(
     global: &Global,
     client: &mut Client,
     (args, to): (&UndoArgs, Option<u64>),
-    range: Range,
-) -> Result<Result<Vec<Step>, String>, Error> {
+    range: &Range,
+) -> Result<Result<Steps, String>, Error> {
     let end = client.revision()?;
-    let after = to.or(args.revisions.iter().map(|it| it.first - 1).min()).unwrap_or(end);
-    let last = args.revisions.iter().map(|it| it.last).max().unwrap_or(end).max(after);
+    let wanted = to.or(args.revisions.iter().map(|it| it.first - 1).min()).unwrap_or(end);
+    let last = args.revisions.iter().map(|it| it.last).max().unwrap_or(end).max(wanted);
     if last > end {
         return Ok(Err(format!("revision {last} is in the future: the revision of the store is {end}")));
     }
+    let (mut after, mut attempt) = (wanted, 0);
+    loop {
+        let error = match plan_steps(global, client, args, range, [after, last, end]) {
+            Ok(steps) => return Ok(Ok((steps, (after > wanted).then_some(after)))),
+            Err(error) => error,
+        };
+        // Named revisions are taken back as far as the history has them. With `--to`, that would be another point.
+        after = next_start(&error, attempt, last).filter(|after| to.is_none() && *after < last).ok_or(error)?;
+        attempt += 1;
+    }
+}
+
+/// The steps that take back the selected changes after `after` and up to `last`, in a store at revision `end`.
+fn plan_steps(
+    global: &Global,
+    client: &mut Client,
+    args: &UndoArgs,
+    range: &Range,
+    [after, last, end]: [u64; 3],
+) -> Result<Vec<Step>, Error> {
     let mut plan = Plan::default();
-    each_change(global, client, &range, (after, last), &mut |change| {
-        let is_undone = to.is_some() || args.revisions.iter().any(|it| it.contains(change.change.revision));
+    each_change(global, client, range, (after, last), &mut |change| {
+        let is_named = args.to.is_some() || args.revisions.iter().any(|it| it.contains(change.change.revision));
+        let is_undone = is_named && change.is_by(args.user.as_deref());
         plan.add(change, is_undone);
         Ok(())
     })?;
@@ -168,89 +191,39 @@ fn read_steps(
         let entry = client.scan_at(Range::of_key(key).with_details(), revision)?.entries.pop();
         now_ms = unix_ms.saturating_sub(entry.and_then(|entry| entry.ttl_ms).unwrap_or(0));
     }
-    Ok(Ok(plan.steps(now_ms, args.force, to.is_none())))
+    Ok(plan.steps(now_ms, args.force, args.to.is_none()))
 }
 
-/// The writes of each transaction.
-fn batches<'a>(mut writes: &'a [&'a Step]) -> Vec<&'a [&'a Step]> {
-    let mut batches = Vec::new();
-    while !writes.is_empty() {
-        let (mut conditions, mut bytes) = (0, 0);
-        let fitting = writes.iter().take_while(|step| {
-            if let Verdict::Write(own, action) = &step.verdict {
-                conditions += own.len();
-                bytes += action.describe().value.map_or(0, Bytes::len);
-            }
-            conditions <= ACTIONS_MAX && bytes <= VALUE_BYTES_MAX
-        });
-        let (batch, rest) = writes.split_at(fitting.count().max(1));
-        batches.push(batch);
-        writes = rest;
+/// Prints what the user must know before the writes, and still needs if they are interrupted.
+fn announce(steps: &[Step], to: Option<u64>, lost_up_to: Option<u64>, transactions: usize) {
+    if let Some(to) = to {
+        print_error(&format!("this returns to revision {to}; to run or repeat exactly this undo, use --to {to}"));
     }
-    batches
+    if let Some(lost) = lost_up_to {
+        print_error(&format!(
+            "the history no longer has the changes up to revision {lost}, so this takes back only the later ones"
+        ));
+    }
+    let split = plan::split_revisions(steps);
+    if !split.is_empty() {
+        let list = Revisions::list(&split);
+        print_error(&format!("this takes back only a part of revision {list}, whose keys were changed together"));
+    }
+    if transactions > 1 {
+        print_note(format_args!("this takes {transactions} transactions, so others may see a part of it"));
+    }
 }
 
-impl Tally {
-    /// Runs one transaction. If a key has changed since the plan, its halves follow, so that only that key is left out.
-    fn write(&mut self, global: &Global, client: &mut Client, batch: &[&Step]) -> Result<(), Error> {
-        let mut txn = Txn::default();
-        for step in batch {
-            if let Verdict::Write(conditions, action) = &step.verdict {
-                txn.conditions.extend_from_slice(conditions);
-                txn.then.push(action.clone());
-            }
-        }
-        let done = match client.txn(txn) {
-            // Before version 4 of the protocol, transactions are smaller.
-            Err(Error::NotDone(it)) if batch.len() > 1 && it.cause == Cause::Code(Code::NotSupported) => None,
-            done => Some(done?).filter(|done| done.held),
-        };
-        match (done, batch) {
-            (Some(done), _) => {
-                self.revisions.push(done.revision);
-                for (step, answer) in batch.iter().zip(done.answers) {
-                    match answer {
-                        ActionAnswer::Failed(error) => self.skip(global, step, &error.to_string()),
-                        _ => self.written += 1,
-                    }
-                }
-            }
-            (None, [step]) => self.skip(global, step, "the key or its lease has changed meanwhile"),
-            (None, _) => {
-                let (one, other) = batch.split_at(batch.len() / 2);
-                return [one, other].into_iter().try_for_each(|half| self.write(global, client, half));
-            }
-        }
-        Ok(())
+fn summarize(Tally { written, skipped, revisions }: &Tally, is_dry: bool) {
+    let keys = counted(*written, "key");
+    match (written, is_dry) {
+        (0, _) if *skipped == 0 => print_note("there is nothing to undo"),
+        (0, _) => {}
+        (_, true) => print_note(format_args!("this would change {keys}")),
+        (_, false) => print_note(format_args!("changed {keys} in revision {}", Revisions::list(revisions))),
     }
-
-    fn skip(&mut self, global: &Global, step: &Step, why: &str) {
-        self.skipped += 1;
-        report(&step_line(global, "skip", &step.key, why));
-    }
-
-    fn summarize(&self, global: &Global, is_dry: bool, planned_transactions: usize) {
-        let Tally { to, written, skipped, revisions } = self;
-        if global.output == Output::Json {
-            let transactions = if is_dry { planned_transactions } else { revisions.len() };
-            return report(&line(&json!({
-                "outcome": "done", "answer": "undo", "dry_run": is_dry, "changed": written, "skipped": skipped,
-                "transactions": transactions, "revisions": revisions, "to": to,
-            })));
-        }
-        let keys = counted(*written, "key");
-        match (written, is_dry) {
-            (0, _) if *skipped == 0 => print_note("there is nothing to undo"),
-            (0, _) => {}
-            (_, true) => print_note(format_args!("this would change {keys}")),
-            (_, false) => print_note(format_args!("changed {keys} in revision {}", Revisions::list(revisions))),
-        }
-        if *skipped > 0 {
-            print_error(&format!(
-                "{} cannot be restored: see the lines that begin with `skip`",
-                counted(*skipped, "key")
-            ));
-        }
+    if *skipped > 0 {
+        print_error(&format!("{} cannot be restored: see the lines that begin with `skip`", counted(*skipped, "key")));
     }
 }
 

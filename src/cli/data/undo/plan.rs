@@ -1,12 +1,12 @@
 //! What an undo does with each key, decided from the history alone.
 //!
-//! `undo-overwrites-nothing-unasked`: A key that was changed outside the undone revisions, or is now a collection, is left
-//! alone. Every write requires the version that the plan has seen. A key that already has its old state needs no write, so a
-//! repeat is safe.
+//! `undo-overwrites-nothing-unasked`: A key that does not hold what the undone changes have left, or is now a collection, is
+//! left alone. States are compared, and not versions, because an undo of a later mistake gives the key a new version. Every
+//! write requires the version that the plan has seen. A key that already has its old state needs no write, so a repeat is safe.
 
 use crate::cli::data::changes::Change;
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use synod_command::render::quote;
 use synod_proto::kv::details::format_date;
 use synod_proto::kv::{Action, ChangeCause, Condition, Details, Expires, Range, Test, Ttl, TypedValue, lock, query};
@@ -21,23 +21,29 @@ const SHOWN_BYTES_MAX: usize = 60;
 pub(super) struct Plan(BTreeMap<Bytes, Track>);
 
 /// A key that exists.
+#[derive(Clone)]
 struct State {
     value: TypedValue,
     version: u64,
     expires: Option<Expires>,
 }
 
+#[derive(Default)]
 struct Track {
-    /// The revision of the first undone change.
-    revision: u64,
-    /// Before that change; `None`: absent.
+    /// The revisions of the undone changes; never empty.
+    revisions: Vec<u64>,
+    /// Before the first of them; `None`: absent.
     old: Option<State>,
+    /// After the last of them, and after the expiry of its value.
+    left: Option<State>,
     /// After the last change that was seen.
     current: Option<State>,
     /// The first undone change was the end of a TTL or lease.
     has_ended: bool,
-    /// The last write that is not undone, in words.
+    /// The last write that is not undone, in words, while `current` differs from `left`.
     later: Option<String>,
+    /// Such a write that an undone change has replaced. Returning to `old` would take it back too.
+    between: Option<String>,
 }
 
 /// What happens to one key.
@@ -46,6 +52,8 @@ pub(super) struct Step {
     pub(super) verdict: Verdict,
     /// For people.
     pub(super) words: String,
+    /// The undone revisions that have changed the key.
+    revisions: Vec<u64>,
 }
 
 pub(super) enum Verdict {
@@ -67,6 +75,15 @@ impl Step {
     }
 }
 
+/// The revisions of which some keys are written, and others skipped, in order.
+pub(super) fn split_revisions(steps: &[Step]) -> Vec<u64> {
+    let of = |is_wanted: fn(&Verdict) -> bool| {
+        BTreeSet::from_iter(steps.iter().filter(|step| is_wanted(&step.verdict)).flat_map(|step| &step.revisions))
+    };
+    let (written, skipped) = (of(|it| matches!(it, Verdict::Write(..))), of(|it| matches!(it, Verdict::Skip)));
+    written.intersection(&skipped).map(|revision| **revision).collect()
+}
+
 impl Plan {
     /// Takes the next change of the history.
     pub(super) fn add(&mut self, Change { change, details, before }: Change, is_undone: bool) {
@@ -77,18 +94,23 @@ impl Plan {
                 version: entry.value.version,
                 expires: details.expires,
             });
-            self.0.insert(
-                change.key.clone(),
-                Track { revision: change.revision, old, current: None, has_ended: !is_write, later: None },
-            );
+            self.0.insert(change.key.clone(), Track { old, has_ended: !is_write, ..Track::default() });
         }
         let Some(track) = self.0.get_mut(&change.key) else { return };
-        // Only a later write is a conflict. A later expiry is a consequence of the change that is being undone.
-        if !is_undone && is_write {
+        let state = |value| State { value, version: change.revision, expires: details.expires.clone() };
+        track.current = change.typed_value().map(state);
+        if is_undone {
+            track.revisions.push(change.revision);
+            track.between = track.later.take().or(track.between.take());
+            track.left.clone_from(&track.current);
+        } else if is_same(track.left.as_ref(), track.current.as_ref()) {
+            track.later = None;
+        } else if is_write {
             track.later = Some(describe_change(change.revision, &details));
+        } else if track.later.is_none() {
+            // This expiry is no conflict, but a consequence of the change that is being undone.
+            track.left = None;
         }
-        track.current =
-            change.typed_value().map(|value| State { value, version: change.revision, expires: details.expires });
     }
 
     /// The smallest range with all keys; `None`: there are none.
@@ -100,7 +122,7 @@ impl Plan {
     /// The old value that expires last by a TTL of its own: its key, a revision that has it, and its date.
     pub(super) fn last_expiry(&self) -> Option<(Bytes, u64, u64)> {
         let dates = self.0.iter().filter_map(|(key, track)| match track.old.as_ref()?.expires {
-            Some(Expires::At(unix_ms)) => Some((key.clone(), track.revision - 1, unix_ms)),
+            Some(Expires::At(unix_ms)) => Some((key.clone(), track.revisions[0] - 1, unix_ms)),
             _ => None,
         });
         dates.max_by_key(|(.., unix_ms)| *unix_ms)
@@ -109,9 +131,10 @@ impl Plan {
     /// Keys that need nothing have no step. `is_forced`: later changes and collections are overwritten.
     /// `names_revisions`: the user has chosen these very changes, and not a point before them.
     pub(super) fn steps(self, now_ms: u64, is_forced: bool, names_revisions: bool) -> Vec<Step> {
-        let step = |(key, track): (Bytes, Track)| {
+        let step = |(key, mut track): (Bytes, Track)| {
+            let revisions = std::mem::take(&mut track.revisions);
             let (verdict, words) = track.decide(&key, now_ms, is_forced, names_revisions)?;
-            Some(Step { key, verdict, words })
+            Some(Step { key, verdict, words, revisions })
         };
         self.0.into_iter().filter_map(step).collect()
     }
@@ -119,7 +142,7 @@ impl Plan {
 
 impl Track {
     fn decide(self, key: &Bytes, now_ms: u64, is_forced: bool, names_revisions: bool) -> Option<(Verdict, String)> {
-        let Track { old, current, has_ended, later, .. } = self;
+        let Track { old, current, has_ended, later, between, .. } = self;
         if is_same(old.as_ref(), current.as_ref()) {
             return None;
         }
@@ -150,7 +173,7 @@ impl Track {
             TypedValue::Collection(name) => Some(format!("it is now a {name}, whose elements no undo can bring back")),
             TypedValue::String(_) => None,
         });
-        let words = match Vec::from_iter(later.into_iter().chain(loss)).join(", and ") {
+        let words = match Vec::from_iter(later.or(between).into_iter().chain(loss)).join(", and ") {
             risks if risks.is_empty() => words,
             risks if is_forced => format!("{words}; {risks}"),
             risks => return Some((Verdict::Skip, format!("{risks}; --force overwrites that"))),

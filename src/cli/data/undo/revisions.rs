@@ -5,7 +5,7 @@ use synod_proto::wire::bytes::COUNT_MAX;
 
 /// Consecutive revisions, from 1 on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct Revisions {
+pub(super) struct Revisions {
     pub(super) first: u64,
     pub(super) last: u64,
 }
@@ -16,7 +16,7 @@ impl Revisions {
     }
 
     /// The arguments for exactly these revisions, which ascend.
-    pub(in crate::cli) fn list(revisions: &[u64]) -> String {
+    pub(super) fn list(revisions: &[u64]) -> String {
         let runs = revisions.chunk_by(|one, next| one + 1 == *next).map(|run| match run {
             [first, .., last] => format!("{first}..{last}"),
             _ => run[0].to_string(),

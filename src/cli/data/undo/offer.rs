@@ -1,0 +1,56 @@
+//! The `synod undo` command that `del --prefix` and `import` print on a terminal.
+
+use super::revisions::Revisions;
+use crate::cli::Global;
+use crate::cli::global::cluster_flags;
+use std::io::{self, IsTerminal};
+use synod_client::blocking::Client;
+use synod_command::render::field;
+use synod_node::console::{print_error, print_note};
+use synod_proto::kv::Query;
+use synod_proto::wire::{RequestOp, Served};
+
+/// Prints the command that takes back these revisions, as far as the history still has them. All their keys begin with
+/// `prefix`, so the command needs no right to other keys. Returns whether it has printed one.
+pub(in crate::cli) fn offer(global: &Global, client: &mut Client, prefix: &[u8], mut revisions: Vec<u64>) -> bool {
+    if revisions.is_empty() || !io::stdout().is_terminal() {
+        return false;
+    }
+    revisions.sort_unstable();
+    // If the cluster does not answer now, the user needs the revisions all the more.
+    if let Ok(Served::Compacted { after }) = client.call(RequestOp::Query(Query::Keys(Vec::new()).at(revisions[0] - 1)))
+    {
+        revisions.retain(|revision| *revision > after);
+        let lost = match revisions.is_empty() {
+            true => "it cannot be undone, and only a backup has the old values",
+            false => "undo takes back only its last part, and the rest needs a backup",
+        };
+        print_error(&format!("the history (--history-bytes) does not hold this whole change, so {lost}"));
+        if revisions.is_empty() {
+            return false;
+        }
+    }
+    let mut words = vec!["synod undo".into(), Revisions::list(&revisions)];
+    words.extend(shlex::try_quote(printable_start(prefix)).map(|prefix| format!("--prefix {prefix}")));
+    words.extend(cluster_flags(global));
+    print_note(format_args!("to take it back: {}", words.join(" ")));
+    true
+}
+
+/// The part of a prefix before its first byte that a terminal would not show as it is.
+fn printable_start(prefix: &[u8]) -> &str {
+    let text = prefix.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    let is_escaped = |c: char| c != '"' && field(c.to_string().as_bytes()).starts_with(b"\"");
+    &text[..text.find(is_escaped).unwrap_or(text.len())]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_prefix_ends_before_a_control_character_or_half_a_letter() {
+        let prefixes = ["grün/ a".as_bytes(), b"app/\x1b[2J", b"app/\xc3", b"\xffa"];
+        assert_eq!(prefixes.map(printable_start), ["grün/ a", "app/", "app/", ""]);
+    }
+}

@@ -1,0 +1,146 @@
+//! The transactions of an undo. A key that has changed since the plan, or that the user may not write, is skipped, and
+//! the other keys of its transaction are still written.
+
+use super::plan::{Step, Verdict};
+use bytes::Bytes;
+use std::collections::BTreeSet;
+use synod_client::Cause;
+use synod_client::blocking::{Client, Error};
+use synod_proto::kv::command::VALUE_BYTES_MAX;
+use synod_proto::kv::txn::ACTIONS_MAX;
+use synod_proto::kv::{Action, ActionAnswer, Condition, Test, Txn};
+use synod_proto::wire::Code;
+
+/// Attempts of one transaction, each without the keys that have changed. Other clients may change its keys faster than
+/// that, so it is then split.
+const ATTEMPTS_MAX: usize = 3;
+const CHANGED: &str = "the key or its lease has changed meanwhile";
+
+/// The write of one key.
+#[derive(Clone, Copy)]
+pub(super) struct Write<'a> {
+    conditions: &'a [Condition],
+    action: &'a Action,
+}
+
+/// How far the writes have come.
+#[derive(Default)]
+pub(super) struct Tally {
+    pub(super) written: u64,
+    pub(super) skipped: u64,
+    /// The revisions that the undo itself has created.
+    pub(super) revisions: Vec<u64>,
+}
+
+pub(super) struct Writer<'a> {
+    pub(super) client: &'a mut Client,
+    pub(super) tally: &'a mut Tally,
+    /// Receives each skipped key, and the reason.
+    pub(super) on_skip: &'a dyn Fn(&[u8], &str),
+}
+
+impl Write<'_> {
+    pub(super) fn of(step: &Step) -> Option<Write<'_>> {
+        let Verdict::Write(conditions, action) = &step.verdict else { return None };
+        Some(Write { conditions, action })
+    }
+}
+
+/// The writes of each transaction.
+pub(super) fn batches<'a>(mut writes: &[Write<'a>]) -> Vec<Vec<Write<'a>>> {
+    let mut batches = Vec::new();
+    while !writes.is_empty() {
+        let (mut conditions, mut bytes) = (0, 0);
+        let fitting = writes.iter().take_while(|write| {
+            conditions += write.conditions.len();
+            bytes += write.action.value().map_or(0, Bytes::len);
+            conditions <= ACTIONS_MAX && bytes <= VALUE_BYTES_MAX
+        });
+        let (batch, rest) = writes.split_at(fitting.count().max(1));
+        batches.push(batch.to_vec());
+        writes = rest;
+    }
+    batches
+}
+
+impl Writer<'_> {
+    /// Writes a batch, in one transaction if that is possible.
+    pub(super) fn write(&mut self, mut batch: Vec<Write<'_>>) -> Result<(), Error> {
+        let mut why = CHANGED.to_owned();
+        for _ in 0..ATTEMPTS_MAX {
+            match self.attempt(&batch) {
+                Ok(true) => return Ok(()),
+                Ok(false) if self.drop_changed(&mut batch)? => {}
+                Ok(false) => break,
+                Err(Error::NotDone(it)) if it.cause == Cause::Code(Code::Forbidden) => {
+                    why = it.detail;
+                    break;
+                }
+                // Before version 4 of the protocol, transactions are smaller.
+                Err(Error::NotDone(it)) if it.cause == Cause::Code(Code::NotSupported) && batch.len() > 1 => break,
+                Err(error) => return Err(error),
+            }
+            if batch.is_empty() {
+                return Ok(());
+            }
+            if let [_] = batch[..] {
+                return self.write(batch); // it cannot be split, so it needs an attempt of its own
+            }
+        }
+        if let [write] = batch[..] {
+            self.skip(write, &why);
+            return Ok(());
+        }
+        // Rights belong to prefixes of keys and of leases. In this order, the forbidden writes end up in few halves.
+        batch.sort_by_key(|write| write.action.lease());
+        let second = batch.split_off(batch.len() / 2);
+        self.write(batch)?;
+        self.write(second)
+    }
+
+    /// Runs one transaction. Returns whether its conditions held.
+    fn attempt(&mut self, batch: &[Write<'_>]) -> Result<bool, Error> {
+        let conditions = batch.iter().flat_map(|write| write.conditions).cloned();
+        let done = self.client.txn(Txn::when(conditions).then(batch.iter().map(|write| write.action.clone())))?;
+        if done.held {
+            // A transaction that changes nothing is answered with the revision of another client's write.
+            self.tally.revisions.extend(done.answers.contains(&ActionAnswer::Done).then_some(done.revision));
+            for (write, answer) in batch.iter().zip(done.answers) {
+                match answer {
+                    ActionAnswer::Failed(error) => self.skip(*write, &error.to_string()),
+                    _ => self.tally.written += 1,
+                }
+            }
+        }
+        Ok(done.held)
+    }
+
+    /// Reads the keys and leases again, and skips the writes whose conditions are false. Returns whether there were any.
+    fn drop_changed(&mut self, batch: &mut Vec<Write<'_>>) -> Result<bool, Error> {
+        let values = match self.client.get_many(batch.iter().map(|write| write.action.key().clone())) {
+            Err(Error::NotDone(it)) if it.cause == Cause::Code(Code::WrongType) => return Ok(false), // a collection
+            values => values?,
+        };
+        let mut ended = BTreeSet::new();
+        for id in BTreeSet::from_iter(batch.iter().filter_map(|write| write.action.lease())) {
+            ended.extend(self.client.lease(id.clone())?.is_none().then_some(id));
+        }
+        let before = batch.len();
+        for (write, value) in std::mem::take(batch).into_iter().zip(values) {
+            let holds = |condition: &Condition| match &condition.test {
+                Test::Lease => !ended.contains(&condition.key),
+                test => *test == Test::of_version(value.as_ref().map_or(0, |value| value.version)),
+            };
+            match write.conditions.iter().all(holds) {
+                true => batch.push(write),
+                false => self.skip(write, CHANGED),
+            }
+        }
+        Ok(batch.len() < before)
+    }
+
+    fn skip(&mut self, write: Write<'_>, why: &str) {
+        self.tally.skipped += 1;
+        (self.on_skip)(write.action.key(), why);
+    }
+}
