@@ -218,7 +218,9 @@ fn an_import_stops_if_another_client_changes_a_collection_between_two_parts() {
     let folder = tempfile::tempdir().expect("a directory");
     let items = vec!["\"\""; 100_000].join(",");
     let list = format!(r#"{{"key":"queue","type":"list","elements":[{items}]}}"#);
-    let file = write(folder.path(), "list.jsonl", &list);
+    // The list overtakes the first string. Both strings wait for it, and are never sent.
+    let lines = [r#"{"key":"s","value":"1"}"#, &list, r#"{"key":"queue","value":"1"}"#];
+    let file = write(folder.path(), "list.jsonl", &lines.join("\n"));
     let mut other = client(&cluster.addresses(), PATIENCE);
     // A proxy puts the key before it passes on anything that the import sends.
     let proxy = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -235,7 +237,7 @@ fn an_import_stops_if_another_client_changes_a_collection_between_two_parts() {
         Ok(())
     });
     let error = run::synod(["--endpoints", &address, "import", &file]).run().shows(3, "").stderr;
-    for words in ["another client has changed a collection", "\"queue\" is incomplete", "--from-line 1"] {
+    for words in ["another client has changed a collection", "\"queue\" is incomplete", "--from-line 1 "] {
         assert!(error.contains(words), "{error}");
     }
     assert_eq!(synod(&cluster, &["get", "queue"]).1, "text\n");
@@ -254,5 +256,24 @@ fn a_key_with_a_lease_is_exported_with_the_time_that_is_left() {
         let line: serde_json::Value = serde_json::from_str(&synod(&cluster, words).1).expect("one line");
         let ttl_ms = line["ttl_ms"].as_u64().expect("a TTL");
         assert!((3_500_000..=3_600_000).contains(&ttl_ms), "{line}");
+    }
+}
+
+#[test]
+fn strings_share_a_transaction_although_collections_lie_between_them() {
+    let cluster = start_cluster(1, &[]);
+    let folder = tempfile::tempdir().expect("a directory");
+    let string = |key: &str| format!("{{\"key\":\"{key}\",\"value\":\"1\"}}\n");
+    let set = |key: &str| format!("{{\"key\":\"{key}\",\"type\":\"set\",\"elements\":[\"a\"]}}\n");
+    let mixed = String::from_iter((0..100).map(|number| string(&format!("s{number}")) + &set(&format!("c{number}"))));
+    command(&cluster, &["import", &write(folder.path(), "mixed", &mixed)]).run().shows(0, "imported 200 lines");
+    assert_eq!(client(&cluster.addresses(), PATIENCE).revision().expect("read"), 101);
+
+    let twice = write(folder.path(), "twice", &[string("a"), set("b"), set("a"), string("b")].concat());
+    for (flags, types) in [(&[][..], ["set", "string"]), (&["--if-absent"], ["string", "set"])] {
+        command(&cluster, &[&["import", &twice], flags].concat()).run().ok();
+        let found = ["a", "b"].map(|key| command(&cluster, &["--output", "json", "stat", key]).run().json());
+        assert_eq!(found.map(|stat| stat["type"].clone()), types, "{flags:?}");
+        command(&cluster, &["del", "a", "b"]).run().ok();
     }
 }

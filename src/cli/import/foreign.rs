@@ -12,8 +12,6 @@ use synod_node::console::counted;
 const OF_ETCD: &str = "`etcdctl get '' --prefix -w json`";
 const OF_CONSUL: &str = "`consul kv export`";
 const FROM_REDIS: &str = "with `redis-cli --pipe`, as docs/redis.md shows under \"Migrating from Redis\"";
-const FROM_ENV: &str = r#"jq -Rc 'capture("^\ufeff?(export +)?(?<key>[\\w.-]+)=(?<q>[\"\u0027]?)(?<value>.*?)\\k<q>\r?$") | del(.q)' FILE"#;
-const FROM_CSV: &str = r#"python3 -c 'import csv, json; [print(json.dumps({"key": k, "value": v})) for k, v in csv.reader(open(0, encoding="utf-8-sig", newline=""))]' <FILE"#;
 
 /// The names in an entry of Consul. Other programs have `flags`, too, and their values are not base64.
 const CONSUL_NAMES: [&str; 9] =
@@ -111,20 +109,12 @@ pub(super) fn binary_file(head: &[u8]) -> Option<String> {
     })
 }
 
-/// What a line that is not JSON looks like, and how to convert its file.
+/// What to import instead of the file with this line, which is not JSON.
 pub(super) fn text_file(line: &str) -> String {
-    let convert = |what, command: &str| format!("{what} can be converted:\n  {command} | synod import -\n");
-    let name = line.strip_prefix("export ").unwrap_or(line).split_once('=');
-    let is_name = |(name, _): (&str, &str)| name.trim().chars().all(|c| c.is_alphanumeric() || "_.-".contains(c));
-    let delimiter = line.chars().find(|c| ",;".contains(*c));
-    match delimiter {
-        _ if line.starts_with('#') => convert("JSON has no comments, but a .env file", FROM_ENV),
-        _ if name.is_some_and(is_name) => convert("a .env file with one line for each value", FROM_ENV),
-        _ if line.contains('\t') => {
-            "instead of the lines of `synod list --values`, import those of `synod export`".into()
+    match line.contains('\t') {
+        true => "instead of the lines of `synod list --values`, import those of `synod export`".into(),
+        false => {
+            format!("import reads one such object per line, a Redis dump, or the output of {OF_ETCD} or {OF_CONSUL}")
         }
-        Some(';') => convert("CSV with two columns and no header", &FROM_CSV.replace("))]", "), delimiter=\";\")]")),
-        Some(_) => convert("CSV with two columns and no header", FROM_CSV),
-        None => format!("import reads the output of `synod export`, {OF_ETCD} and {OF_CONSUL}"),
     }
 }

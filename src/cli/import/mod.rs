@@ -20,6 +20,7 @@ use super::global::cluster_flags;
 use super::progress::Progress;
 use super::{Global, Output, exit};
 use crate::cli::data::show::show_failure;
+use crate::cli::data::undo;
 use clap::Args;
 use input::Input;
 use serde_json::json;
@@ -33,7 +34,7 @@ use synod_client::End;
 use synod_command::render::quote;
 use synod_command::text;
 use synod_node::console::{counted, print_error, report, signals};
-use writer::Writer;
+use writer::{Changes, Writer};
 
 /// Import a Synod, etcd or Consul export, or a Redis dump; existing keys are overwritten, and others are kept
 #[derive(Args, Debug)]
@@ -67,10 +68,7 @@ Redis dumps, and etcd and Consul exports, are detected automatically:
 /// Runs the command and returns the exit code.
 pub fn run(global: &Global, args: &ImportArgs) -> io::Result<u8> {
     let refuse = |why: &dyn std::fmt::Display| {
-        // A cause may end with a command on a line of its own.
-        let why = format!("{}: {why}", text::name(&args.file));
-        let separator = if why.ends_with('\n') { "" } else { "; " };
-        print_error(&format!("{why}{separator}nothing was written"));
+        print_error(&format!("{}: {why}; nothing was written", text::name(&args.file)));
         Ok(exit::USAGE)
     };
     let mut progress = Progress::new(global);
@@ -115,7 +113,13 @@ pub fn run(global: &Global, args: &ImportArgs) -> io::Result<u8> {
         input.warnings(args.file.is_dir()).iter().for_each(|warning| print_error(warning));
     }
     let code = conclude(global, args, &writer, unit, stopped);
-    writer.close();
+    let Changes { revisions, prefix, collections } = writer.close();
+    if let (Some(prefix), Ok(mut client)) = (prefix, global.client())
+        && undo::offer(global, &mut client, &prefix, revisions)
+        && collections > 0
+    {
+        print_error(&format!("that takes back only the strings, and not the {}", counted(collections, "collection")));
+    }
     Ok(code)
 }
 
@@ -223,7 +227,7 @@ fn conclude(global: &Global, args: &ImportArgs, writer: &Writer, unit: &str, sto
             exit::of(end)
         }
         None => {
-            print_error(&format!("{}: {}", text::name(&args.file), why.unwrap_or_default().trim_end()));
+            print_error(&format!("{}: {}", text::name(&args.file), why.unwrap_or_default()));
             exit::USAGE
         }
     };

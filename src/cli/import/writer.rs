@@ -6,8 +6,10 @@
 //! A collection is written alone, and a large one in several parts, one after another. Other clients see a valid
 //! collection after each part. If one of them changes it, the next part fails: it could contradict that change, and leave
 //! a sorted set with two scores for one member.
+//!
+//! Collections overtake the strings that wait for their transaction to fill, because the types alternate in a Redis dump.
 
-use super::entry::Entry;
+use super::entry::{Entry, unix_ms};
 use crate::cli::Global;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +29,20 @@ use synod_redis::dump::{Content, in_write_order};
 const BATCH_BYTES: usize = 256 << 10;
 /// Bytes of keys and values in flight, beyond which nothing is added.
 const IN_FLIGHT_BYTES: usize = 4 << 20;
+/// Lines by which collections may overtake a string. An interrupted import repeats them.
+const OVERTAKING_LINES_MAX: u64 = 10_000;
+/// A key that expires within this time may be gone before it is written, also by a cluster's clock that is ahead.
+const EXPIRES_SOON_MS: u64 = 60_000;
+
+/// What an import has changed, for its undo command.
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    /// The revisions that have written strings.
+    pub(super) revisions: Vec<u64>,
+    /// The common prefix of their keys; `None`: there are none.
+    pub(super) prefix: Option<Bytes>,
+    pub(super) collections: u64,
+}
 
 /// Entries that are written together.
 #[derive(Debug, Default)]
@@ -49,7 +65,7 @@ pub(super) struct Writer {
     client: usize,
     timeout: Duration,
     limits: Limits,
-    /// The entries of the next transaction.
+    /// The strings of the next transaction.
     next: Batch,
     /// Transactions in flight, by token.
     open: BTreeMap<u64, Batch>,
@@ -57,7 +73,8 @@ pub(super) struct Writer {
     token: u64,
     written: u64,
     kept: u64,
-    /// Why an entry could not be written, and its line. Then no other transaction begins.
+    changes: Changes,
+    /// The first line that is not written, and why an entry could not be written. Then no other transaction begins.
     failed: Option<(u64, End)>,
     /// Collections of which only some parts may be written.
     incomplete: Vec<Bytes>,
@@ -78,6 +95,26 @@ const IF_ABSENT: Limits = Limits { is_if_absent: true, entries_per_txn: 1, txns_
 
 /// Maximum number of writes in flight, including those of collections, most of which are small.
 const WRITES_IN_FLIGHT: usize = 128;
+
+impl Changes {
+    /// Notes a batch that is written completely, and the store's revision after it.
+    fn add(&mut self, batch: &Batch, revision: u64) {
+        if batch.elements().is_some() {
+            self.collections += 1;
+            return;
+        }
+        // If all keys had expired, nothing may have changed, and the revision is that of another client's write.
+        let soon_ms = unix_ms() + EXPIRES_SOON_MS;
+        if batch.entries.iter().all(|entry| matches!(entry.ttl, Ttl::At(date) if date < soon_ms)) {
+            return;
+        }
+        self.revisions.push(revision);
+        for Entry { key, .. } in &batch.entries {
+            let prefix = self.prefix.get_or_insert_with(|| key.clone());
+            prefix.truncate(prefix.iter().zip(key).take_while(|(one, other)| one == other).count());
+        }
+    }
+}
 
 impl Batch {
     /// The number of elements, if it is a collection.
@@ -147,6 +184,7 @@ impl Writer {
             token: 0,
             written: 0,
             kept: 0,
+            changes: Changes::default(),
             failed: None,
             incomplete: Vec::new(),
         })
@@ -182,9 +220,15 @@ impl Writer {
     /// Adds an entry. It is written with the next ones, at the latest by [`Writer::finish`].
     pub(super) fn add(&mut self, line: u64, entry: Entry) -> io::Result<()> {
         let bytes = entry.key.len() + entry.value_bytes();
-        let is_full = self.next.entries.len() >= self.limits.entries_per_txn || self.next.elements().is_some();
-        if is_full || matches!(entry.content, Content::Collection(..)) || (self.next.bytes + bytes > BATCH_BYTES) {
-            self.send()?;
+        if let Content::Collection(..) = entry.content {
+            let has_key = self.next.entries.iter().any(|waiting| waiting.key == entry.key);
+            if has_key || line - self.next.line > OVERTAKING_LINES_MAX {
+                self.send_strings()?;
+            }
+            return self.send(Batch { line, entries: vec![entry], bytes, ..Batch::default() });
+        }
+        if self.next.entries.len() >= self.limits.entries_per_txn || self.next.bytes + bytes > BATCH_BYTES {
+            self.send_strings()?;
         }
         if self.next.entries.is_empty() {
             self.next.line = line;
@@ -196,19 +240,24 @@ impl Writer {
 
     /// Waits until all entries are written, or one has failed.
     pub(super) fn finish(&mut self) -> io::Result<()> {
-        self.send()?;
+        self.send_strings()?;
         self.wait(|writer| writer.open.is_empty())
     }
 
-    /// Closes the connections.
-    pub(super) fn close(mut self) {
+    /// Closes the connections, and returns what was changed.
+    pub(super) fn close(mut self) -> Changes {
         // A session that is not closed expires, so failures do not matter.
         let _ = self.pool.close(CLOSE_TIMEOUT, &mut Vec::new());
+        self.changes
     }
 
-    /// Begins the next transaction, once there is space for it.
-    fn send(&mut self) -> io::Result<()> {
+    fn send_strings(&mut self) -> io::Result<()> {
         let batch = std::mem::take(&mut self.next);
+        self.send(batch)
+    }
+
+    /// Begins to write a batch, once there is space for it.
+    fn send(&mut self, batch: Batch) -> io::Result<()> {
         if batch.entries.is_empty() {
             return Ok(());
         }
@@ -227,8 +276,8 @@ impl Writer {
         {
             self.fail(&batch, end);
         }
-        if self.failed.is_some() {
-            self.next = batch;
+        if let Some((line, _)) = &mut self.failed {
+            *line = batch.line.min(*line);
             return Ok(());
         }
         self.open_keys.extend(batch.entries.iter().map(|entry| entry.key.clone()));
@@ -310,7 +359,10 @@ impl Writer {
                     (batch.ranks.start, batch.version) = (batch.ranks.end, NonZeroU64::new(done.revision));
                     return self.submit(batch);
                 }
-                _ => self.written += batch.entries.len() as u64,
+                _ => {
+                    self.written += batch.entries.len() as u64;
+                    self.changes.add(&batch, done.revision);
+                }
             },
             End::Unknown(_)
                 if !batch.is_unknown
