@@ -249,7 +249,7 @@ test-clients: $(REDIS_CLIENTS)/installed $(REDIS_CLIENTS)/java/Failover.class $(
 	$(TEST) --workspace --test external redis_rs::
 	REDIS_SERVER=$(REDIS_SERVER) $(TEST) --lib redis:: -- --ignored
 	REDIS_CLI=$(REDIS_CLI) REDIS_BENCHMARK=$(REDIS_BENCHMARK) PYTHON=$(REDIS_CLIENTS)/python/bin/python NODE_PACKAGES=$(REDIS_CLIENTS) \
-		CLASSPATH='$(JAVA_CLIENTS)' GO_REDIS=$(REDIS_CLIENTS)/go-redis $(TEST) --test all -- --ignored --nocapture redis:: tls::refusals
+		CLASSPATH='$(JAVA_CLIENTS)' GO_REDIS=$(REDIS_CLIENTS)/go-redis REDIS_SERVER=$(REDIS_SERVER) $(TEST) --test all -- --ignored --nocapture redis:: tls::refusals
 
 redis-recordings:
 	RECORD=1 REDIS_SERVER=$(REDIS_SERVER) $(TEST) -p synod-redis -p synod-gateway -p synod-external-tests --lib a_real_server_gives -- --ignored

@@ -8,6 +8,7 @@ mod applications;
 mod programs;
 mod recorded;
 mod sharding;
+mod way_back;
 
 use crate::support::redis::{REDIS_FLAGS, resp};
 use crate::support::{PATIENCE, SHORT_ELECTION_TIMEOUT, TestCluster, now, read_some, start_cluster};
