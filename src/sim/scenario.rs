@@ -22,7 +22,7 @@ use super::world::World;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use synod_engine::machine::{Machine, Settings, Status};
+use synod_engine::machine::{Input, Machine, Settings, Status};
 use synod_engine::storage::sim::SimDisk;
 use synod_gateway::Port;
 use synod_gateway::monitor::readiness::Readiness;
@@ -209,6 +209,11 @@ impl Scenario {
     /// Kills the process of a node for good.
     pub fn kill(&mut self, node: NodeId) {
         self.world.cluster.end_process(place(node), StopCause::Killed);
+    }
+
+    /// Begins the clean shutdown of a node's machine, as SIGTERM does.
+    pub fn stop(&mut self, node: NodeId) {
+        self.deliver(node, Arrival::Input(Box::new(Input::Shutdown)));
     }
 
     /// Pauses the process of a node: it does not notice that time passes.

@@ -205,6 +205,10 @@ impl Relay {
                 let lost = self.lost(Code::LeaderLost);
                 reply.outcome = Reply::decode(&self.parts.into()).map_or(lost, |whole| whole.outcome);
             }
+            // These describe the leader. The client would take them to be about this node, which can wait for a successor.
+            Outcome::NotDone { code: Code::ShuttingDown | Code::Diverged, .. } => {
+                reply.outcome = not_done(Code::NotLeader);
+            }
             _ => {}
         }
         reply
