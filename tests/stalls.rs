@@ -1,4 +1,4 @@
-//! Redis clients, watches and readiness while the majority or a single node stalls, in simulated time.
+//! Redis clients, watches and readiness while nodes stall, stop or are cut off, in simulated time.
 
 use std::time::Duration;
 use synod::kv::Range;
@@ -128,6 +128,7 @@ fn a_node_that_stops_applying_sends_its_waiting_clients_away_until_it_has_caught
         assert!(cluster.status(stalled).has_quorum, "it still hears the leader");
         assert!(!cluster.readiness(stalled).is_ready());
         assert_eq!(waiting.map(|socket| cluster.is_open(socket)), [false; 3]);
+        assert_eq!(replies(&mut cluster, waiting[2]), "*3 $9 subscribe $4 news :1", "an error would end a worker");
         assert_eq!(cluster.status(stalled).watches, 0);
         assert_eq!(talk(&mut cluster, stalled, "PING"), "", "the port is closed");
         assert!(cluster.readiness(other).is_ready() && cluster.is_open(elsewhere));
@@ -165,7 +166,7 @@ fn writes_that_were_sent_to_a_paused_node_are_refused_when_it_wakes_up_much_late
         cluster.run_for(6 * SECOND);
 
         let refusals = replies(&mut cluster, holder);
-        assert_eq!(refusals.matches("-TRYAGAIN this node stood still").count(), 2, "{refusals}");
+        assert_eq!(refusals.matches("-LOADING this node stood still").count(), 2, "{refusals}");
         assert!(replies(&mut cluster, flusher).contains("stood still"), "the last command of a pipeline is old too");
         assert!(replies(&mut cluster, popper).contains("stood still"));
         assert!(replies(&mut cluster, caller).starts_with("HTTP/1.1 503"));
@@ -175,4 +176,76 @@ fn writes_that_were_sent_to_a_paused_node_are_refused_when_it_wakes_up_much_late
         assert_eq!(replies(&mut cluster, holder), ":1 *2 $3 new $2 me");
         assert_eq!(replies(&mut cluster, waiter), "*2 $5 zjobs $3 job");
     }
+}
+
+#[test]
+fn clients_of_other_nodes_do_not_notice_a_clean_stop_of_the_leader() {
+    let put = "PUT /v1/keys/zk HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\n";
+    for seed in SEEDS {
+        let (mut cluster, [leader, one, other]) = started(seed, SECOND * 3 / 2);
+        let mut sockets = Vec::new();
+        for step in 0..20 {
+            if step == 5 {
+                cluster.stop(leader);
+            }
+            let caller = cluster.connect(other, Port::Api);
+            cluster.send(caller, format!("{put}v{step:02}").as_bytes());
+            sockets.push((caller, "HTTP/1.1 200"));
+            sockets.push((redis(&mut cluster, one, "INCR zn"), ":"));
+            sockets.push((redis(&mut cluster, one, "EXISTS zn"), ":"));
+            cluster.run_for(Duration::from_millis(1));
+        }
+        cluster.run_for(2 * SECOND);
+        for (socket, expected) in sockets {
+            let reply = replies(&mut cluster, socket);
+            assert!(reply.starts_with(expected), "{reply}");
+        }
+        assert_eq!(talk(&mut cluster, other, "GET zn"), "$2 20");
+    }
+}
+
+#[test]
+fn a_node_that_is_cut_off_closes_connections_that_are_never_idle() {
+    let (mut cluster, [_, alone, _]) = started(0, SECOND * 3 / 2);
+    cluster.isolate(alone);
+    let socket = redis(&mut cluster, alone, "INCR zn");
+    let mut unanswered = 1;
+    for _ in 0..8_000 {
+        cluster.run_for(Duration::from_millis(1));
+        if !cluster.receive(socket).is_empty() {
+            unanswered = usize::from(cluster.is_open(socket));
+            send(&mut cluster, socket, "INCR zn");
+        }
+    }
+    assert!(!cluster.is_open(socket));
+    assert_eq!(unanswered, 0, "the command that was under way gets its reply first");
+}
+
+#[test]
+fn a_node_that_is_paused_during_a_pop_delivers_the_job_or_leaves_it_in_the_queue() {
+    let mut delivered = 0;
+    for seed in 0..12 {
+        let (mut cluster, mut nodes) = started(seed, SECOND * 3 / 2);
+        nodes.rotate_left(seed as usize % 2); // the leader or a follower is paused
+        let [paused, other, _] = nodes;
+        assert_eq!(talk(&mut cluster, other, "RPUSH zjobs job"), ":1");
+        cluster.set_latency(Duration::from_millis(10), Duration::from_millis(10));
+        let worker = redis(&mut cluster, paused, "BRPOP zjobs 0");
+        cluster.run_for(Duration::from_millis(3 + seed));
+        // Whatever is sent to the node during its pause is lost, so it has to ask for the outcome.
+        nodes[1..].iter().for_each(|node| cluster.cut(*node, paused));
+        cluster.pause(paused, [2, 4, 9][seed as usize % 3] * SECOND);
+        cluster.run_for(SECOND * 3 / 2);
+        cluster.heal();
+        cluster.run_for(10 * SECOND);
+
+        let (reply, left) = (replies(&mut cluster, worker), talk(&mut cluster, other, "LLEN zjobs"));
+        if reply == "*2 $5 zjobs $3 job" {
+            assert_eq!(left, ":0");
+            delivered += 1;
+        } else {
+            assert!(reply.starts_with("-LOADING ") && left == ":1", "{reply} {left}");
+        }
+    }
+    assert!(delivered > 0);
 }

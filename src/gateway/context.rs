@@ -123,6 +123,13 @@ impl Context<'_> {
         Now { real: self.now, clock: self.shared.service_clock }
     }
 
+    /// The longest stall of this node through which the client's current request may have waited.
+    #[inline]
+    pub(crate) fn stall(&self) -> Duration {
+        // The second term covers a stall within the current turn, which no poll has noticed yet.
+        self.client.stalled.longest().max(self.shared.stalls.of_input(self.service_time()))
+    }
+
     /// The time left for an operation whose request has no deadline of its own. The time that the request has `waited`
     /// to be read is taken off `timeout` for its first write only.
     ///
@@ -138,8 +145,7 @@ impl Context<'_> {
         if !op.has_effect() || op.read_only_txn().is_some() {
             return Ok(timeout);
         }
-        // The last term covers a stall within the current turn, which no poll has noticed yet.
-        let late = (*waited).max(self.client.stalled.longest()).max(self.shared.stalls.of_input(self.service_time()));
+        let late = (*waited).max(self.stall());
         if late < timeout {
             return Ok(timeout - std::mem::take(waited));
         }

@@ -184,12 +184,6 @@ impl Driver<'_> {
         is_done && client.buffers.is_flushed() && !self.session.is_waiting(client)
     }
 
-    /// Whether the session waits for nothing but the client's next request.
-    pub(crate) fn is_idle(&self) -> bool {
-        let client = &*self.context.client;
-        client.is_silent() && client.buffers.is_flushed() && !self.session.is_waiting(client)
-    }
-
     /// The deadlines of the connection: that of its session, of authentication, of unread output, and of an unfinished
     /// request.
     #[inline]

@@ -404,18 +404,14 @@ impl Gateway {
         self.shared.inputs.extend(faults.into_iter().map(TurnInput::from));
     }
 
-    /// Opens or closes a port. Closing it also closes its idle connections. The others first get their replies.
+    /// Opens or closes a port. Closing it also closes its connections, each after the replies that are under way.
     fn keep_port(&mut self, port: Port, is_open: bool, now: Time) {
         self.shared.actions.push(Action::Listen(port, is_open));
         if is_open {
             return;
         }
         for id in self.shared.connections(port).clone() {
-            self.step(id, now, |driver| {
-                if driver.is_idle() {
-                    driver.context.close();
-                }
-            });
+            self.step(id, now, |driver| driver.session.dismiss());
         }
     }
 

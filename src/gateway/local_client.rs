@@ -106,6 +106,10 @@ pub(crate) struct LocalClient {
     refusal: Option<Outcome>,
     /// Why the fate of an attempt is unknown, from the first such reply.
     lost: Option<Code>,
+    /// Whether an attempt has lost its leader, or found none.
+    has_lost_leader: bool,
+    /// Whether [`LocalClient::settle_late`] has moved `ends_at`.
+    is_extended: bool,
     kept: KeptReplies,
 }
 
@@ -165,6 +169,7 @@ impl LocalClient {
             client.release_unknown_writes();
         }
         (self.refusal, self.lost, self.latest_end) = (None, None, None);
+        (self.has_lost_leader, self.is_extended) = (false, false);
         self.operations += 1;
         let (token, deadline) = (self.operations, now.service_time() + timeout);
         (self.is_asking, self.ends_at, self.attempts_until) = (false, deadline, now.real + timeout + PAUSED_WRITE_MAX);
@@ -188,6 +193,23 @@ impl LocalClient {
     /// real time. This also bounds how long the write stays valid, which depends on its deadline.
     pub(crate) fn limit_delay(&mut self, latest_end: Time) {
         self.latest_end = Some(latest_end);
+    }
+
+    /// Whether an attempt of the last operation has lost its leader, or found none.
+    pub(crate) fn has_lost_leader(&self) -> bool {
+        self.has_lost_leader
+    }
+
+    /// Gives a write that is in doubt at its deadline the time that a `stall` of this node took from it, once. The write
+    /// is only settled then, because its client may have given up (`given-up-write-runs-soon-or-never`).
+    pub(crate) fn settle_late(&mut self, now: Now, stall: Duration) {
+        let now = now.service_time();
+        if now >= self.ends_at
+            && !(stall.is_zero() || self.is_extended)
+            && self.client.as_mut().is_some_and(|client| client.settle_doubtful_write_by(now, now + stall))
+        {
+            (self.ends_at, self.attempts_until, self.is_extended) = (now + stall, Time::ZERO, true);
+        }
     }
 
     /// When [`LocalClient::on_deadline`] is due, in real time.
@@ -230,9 +252,11 @@ impl LocalClient {
             Outcome::NotDone { code, .. } => {
                 final_code = Some(*code).filter(|code| is_final_here(*code));
                 self.refusal = Some(reply.outcome.clone());
+                self.has_lost_leader |= matches!(code, Code::NotLeader | Code::NoLeader | Code::NoQuorum);
             }
             Outcome::Unknown { code } => {
                 self.lost.get_or_insert(*code);
+                self.has_lost_leader |= *code == Code::LeaderLost;
             }
         }
         let next = self.step(now, Input::Frame { endpoint: 0, request_id, frame: Frame::Reply(reply) });
@@ -247,7 +271,7 @@ impl LocalClient {
     /// Takes back the attempt of a write that [`LocalStep::Ask`] has asked for, and makes no further one. If an earlier
     /// attempt is in doubt, the write is settled.
     fn withhold(&mut self, now: Now, request_id: u64) -> LocalStep {
-        let outcome = not_done(Code::Busy, "slow commands or scripts have paused the cluster for too long".into());
+        let outcome = not_done(Code::Busy, "slow commands or a stall have held up this node for too long".into());
         let next = self.on_reply(now, request_id, Reply { outcome, leader: None });
         match self.settle_doubtful_write(now) {
             true => next,
@@ -633,6 +657,32 @@ mod tests {
             }
             assert!(matches!(ended(next), Outcome::NotDone { code: Code::Busy, .. }));
         }
+    }
+
+    #[test]
+    fn after_a_stall_a_write_in_doubt_is_settled_once_and_never_repeated() {
+        let stall = Duration::from_secs(1);
+        let settling = || {
+            let mut client = LocalClient::default();
+            client.set_cluster(cluster(70_000, at(0)));
+            let (id, _) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
+            client.on_reply(unpaused(at(1)), id, lost());
+            client.settle_late(unpaused(at(7_000)), stall);
+            let (id, settle) = asked(client.on_deadline(unpaused(at(7_000))));
+            assert_eq!(settle.op.write(), Some(&Op::Settle));
+            (client, id)
+        };
+        let (mut client, id) = settling();
+        assert_eq!(ended(client.on_reply(unpaused(at(7_001)), id, written())), written().outcome);
+
+        let (mut client, id) = settling();
+        client.on_reply(unpaused(at(7_001)), id, refused(Code::TooLate));
+        assert!(matches!(ended(client.on_deadline(unpaused(at(7_900)))), Outcome::NotDone { .. }));
+
+        let (mut client, id) = settling();
+        client.on_reply(unpaused(at(7_001)), id, lost());
+        client.settle_late(unpaused(at(8_000)), stall);
+        assert!(matches!(ended(client.on_deadline(unpaused(at(8_000)))), Outcome::Unknown { .. }));
     }
 
     #[test]

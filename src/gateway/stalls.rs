@@ -186,6 +186,8 @@ mod tests {
     use crate::Port;
     use crate::testing::{Bench, found};
     use std::time::Duration;
+    use synod_engine::kv::testing::not_done;
+    use synod_proto::wire::{Code, Reply};
 
     const PUT: &[u8] = b"PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nv\r\n";
 
@@ -236,7 +238,7 @@ mod tests {
     #[test]
     fn after_a_long_stall_a_write_is_refused_and_the_next_one_runs() {
         for (port, write, refusal) in
-            [(Port::Redis, &b"SET k v\r\n"[..], "-TRYAGAIN "), (Port::Api, PUT, "HTTP/1.1 503 ")]
+            [(Port::Redis, &b"SET k v\r\n"[..], "-LOADING "), (Port::Api, PUT, "HTTP/1.1 503 ")]
         {
             let (mut bench, id) = polled(port);
             stall(&mut bench, id);
@@ -273,17 +275,61 @@ mod tests {
     fn a_client_that_never_pauses_gets_past_a_stall() {
         let (mut bench, id) = polled(Port::Redis);
         stall(&mut bench, id);
-        bench.send(id, b"SET k old\r\nSET k ");
-        assert!(bench.requests().is_empty() && bench.text(id).contains("stood still"));
+        bench.send(id, b"PING\r\nSET k ");
         run_for_2_s(&mut bench);
         bench.send(id, b"new\r\nSET k ");
         assert_eq!(bench.requests().len(), 1);
     }
 
     #[test]
-    fn a_socket_that_is_never_empty_gets_past_a_stall() {
+    fn a_refused_pipeline_that_arrives_in_pieces_never_goes_on_and_is_closed() {
         let (mut bench, id) = polled(Port::Redis);
-        let write = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$500000\r\n{}\r\n", "v".repeat(500_000));
+        stall(&mut bench, id);
+        for piece in ["SET k 1\r\nSET k ", "2\r\n", "SET k 3\r\nSET k "] {
+            bench.send(id, piece.as_bytes());
+            bench.pass(Duration::from_millis(200));
+            poll(&mut bench);
+            assert!(bench.text(id).starts_with("-LOADING ") && bench.requests().is_empty(), "{piece}");
+        }
+        bench.pass(Duration::from_millis(400));
+        assert!(!bench.is_open(id));
+    }
+
+    #[test]
+    fn a_refused_pipeline_that_has_ended_leaves_its_connection_open() {
+        let (mut bench, id) = polled(Port::Redis);
+        stall(&mut bench, id);
+        bench.send(id, b"SET k 1\r\nSET k 2\r\n");
+        assert_eq!(bench.text(id).matches("-LOADING ").count(), 2);
+        bench.pass(Duration::from_secs(2));
+        assert!(bench.is_open(id));
+    }
+
+    #[test]
+    fn a_busy_cluster_is_called_overloaded_only_if_the_command_has_met_no_outage() {
+        for (first, stall_ms, error) in
+            [(Code::Busy, 0, "-TRYAGAIN "), (Code::NoLeader, 0, "-LOADING "), (Code::Busy, 2_000, "-LOADING ")]
+        {
+            let (mut bench, id) = polled(Port::Redis);
+            bench.send(id, b"GET k\r\n");
+            for step in 0..40 {
+                for (request, _) in bench.requests() {
+                    let outcome = not_done(if step == 0 { first } else { Code::Busy }, "");
+                    bench.reply(request, Reply { outcome, leader: None });
+                }
+                bench.pass(Duration::from_millis(if step == 0 { stall_ms } else { 50 }));
+                poll(&mut bench);
+            }
+            let text = bench.text(id);
+            assert!(text.starts_with(error), "{first:?} {stall_ms}: {text}");
+        }
+    }
+
+    #[test]
+    fn a_socket_that_is_never_empty_gets_past_a_stall() {
+        let (mut bench, id) = polled(Port::Api);
+        let head = "PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 500000\r\n\r\n";
+        let write = head.to_owned() + &"v".repeat(500_000);
         stall(&mut bench, id);
         let mut sent = 0;
         while bench.requests().is_empty() {

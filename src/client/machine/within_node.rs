@@ -95,6 +95,15 @@ impl ClientMachine {
         operation.is_some_and(|operation| operation.settle_from(now))
     }
 
+    /// The same, and moves the deadline of that write to `deadline`.
+    pub fn settle_doubtful_write_by(&mut self, now: Time, deadline: Time) -> bool {
+        let serial = self.operations.find(Operation::is_caller).pop();
+        let operation = serial.and_then(|serial| self.operations.get_mut(serial));
+        let Some(operation) = operation.filter(|operation| operation.settles_at().is_some()) else { return false };
+        operation.deadline = deadline;
+        operation.settle_from(now)
+    }
+
     /// From when a write that is in doubt is settled instead of repeated. `None`: there is no such write.
     pub fn settles_at(&self) -> Option<Time> {
         let serial = self.operations.find(Operation::is_caller).pop()?;

@@ -70,6 +70,7 @@ impl RedisSession {
                 _ if self.commands.has_waited() => timeout,
                 Ok(left) => left,
                 Err(refusal) => {
+                    self.commands.set_outage(true);
                     ask = run(context, |_, _, inner| self.commands.on_outcome(refusal, inner));
                     continue;
                 }
@@ -91,6 +92,9 @@ impl RedisSession {
             LocalStep::End(outcome) => {
                 self.reserved_bytes = None;
                 context.release(self.cluster.release(Occasion::Answered));
+                // A shorter stall has left the request most of its time, so it does not explain a refusal.
+                let has_stalled = context.stall() >= context.shared.redis.shared.timeout() / 2;
+                self.commands.set_outage(has_stalled || self.cluster.has_lost_leader());
                 return run(context, |_, _, inner| self.commands.on_outcome(outcome, inner));
             }
         }
@@ -234,7 +238,7 @@ impl ProtocolSession for RedisSession {
 
     fn deadline(&self) -> Option<Time> {
         let of_command = self.cluster.deadline().or(self.commands.timeout());
-        earliest([of_command, self.space_deadline(), self.silence_deadline()])
+        earliest([of_command, self.space_deadline(), self.silence_deadline(), self.commands.dismissal_deadline()])
     }
 
     fn on_deadline(&mut self, context: &mut Context<'_>, node: &Node<'_>) {
@@ -243,12 +247,16 @@ impl ProtocolSession for RedisSession {
             context.shared.monitor.connection_error(&context.client.address(), ErrorCode::TooSlow, detail, context.now);
             return context.finish(refusal(detail));
         }
+        if self.commands.dismissal_deadline().is_some_and(|deadline| deadline <= context.now) {
+            return self.commands.dismiss();
+        }
         observe(context.shared, node, context.now);
         self.wake(context, |session, context| {
             if !session.cluster.is_busy() {
                 return run(context, |_, _, inner| session.commands.on_timeout(inner));
             }
             session.cluster.set_cluster(context.shared.redis.cluster);
+            session.cluster.settle_late(context.clocks(), context.stall().min(context.shared.redis.shared.timeout()));
             let next = match session.space_deadline().is_some_and(|deadline| deadline <= context.now) {
                 true => session.cluster.give_up()?,
                 false => session.cluster.on_deadline(context.clocks()),
@@ -263,6 +271,10 @@ impl ProtocolSession for RedisSession {
         if let Some((id, request)) = self.cluster.close(context.shared.config.request_timeout) {
             context.admit(id, request, Cost::SMALL);
         }
+    }
+
+    fn dismiss(&mut self) {
+        self.commands.dismiss();
     }
 
     fn has_quit(&self) -> bool {
@@ -314,6 +326,10 @@ impl ProtocolSession for SentinelSession {
             let mut message = self.0.announce(&port.view.service, from, to);
             context.write(&mut message);
         }
+    }
+
+    fn dismiss(&mut self) {
+        self.0.dismiss();
     }
 
     fn has_quit(&self) -> bool {

@@ -110,9 +110,6 @@ impl RedisPort {
             places,
         };
         self.switch = self.switches.next(&self.view);
-        if !self.view.is_serving {
-            self.shared.dismiss_blocked();
-        }
         let was_lost = std::mem::replace(&mut self.was_lost, is_lost);
         let was_lagging = std::mem::replace(&mut self.was_lagging, is_lagging);
         if is_lost && !was_lost {

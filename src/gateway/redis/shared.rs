@@ -92,8 +92,6 @@ pub struct Process {
 pub(super) enum Signal {
     /// CLIENT UNBLOCK, with the error that the client gets instead of a timeout.
     Unblock(Option<Error>),
-    /// The port has closed, so the connection ends as soon as its blocked command has no attempt in flight.
-    Dismiss,
     /// Its subscriptions and its tracking cannot go on, for this reason.
     EndSubscriptions(&'static str),
     /// The rights for its subscriptions may have changed.
@@ -215,13 +213,6 @@ impl Shared {
     /// their caches.
     pub fn end_subscriptions(&mut self, why: &'static str) {
         self.signal_subscribers(&Signal::EndSubscriptions(why));
-    }
-
-    /// Disconnects all blocked clients, including those that have sent further commands and so are never idle.
-    pub(super) fn dismiss_blocked(&mut self) {
-        for connection in self.blocked.clone() {
-            self.signal(connection, Signal::Dismiss);
-        }
     }
 
     /// Sets the time, before [`Shared::advance`] and [`Shared::answer`].

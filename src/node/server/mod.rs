@@ -315,15 +315,12 @@ impl Server {
     /// Waits for the sockets, and reads the peers that are ready. All other connections move to `ready_clients`.
     fn poll_and_read_peers(&mut self, machine: &Machine, wait: Option<Duration>) -> io::Result<()> {
         self.measure_turn();
-        let began = self.time();
-        let is_complete = self.poll_all(wait, machine.clients().await_few_reads_only())?;
+        let began = self.poll_all(wait, machine.clients().await_few_reads_only())?;
         let now = self.clock;
         self.awake_since = Some(now);
         self.gateway.after_poll(now, unix_us());
         self.accept_all(machine, now);
-        if is_complete {
-            self.gateway.on_polled(began, now, |port| self.listeners.has_backlog(port));
-        }
+        self.gateway.on_polled(began, now, |port| self.listeners.has_backlog(port));
         self.carry_out_actions();
         let mut ready = std::mem::take(&mut self.taken);
         self.ready.take(&mut ready);
@@ -356,17 +353,18 @@ impl Server {
     }
 
     /// Polls until a batch of events is not full, so that the turn knows all input that arrived before it
-    /// (`deadlines-after-inputs`). Returns `false` if a signal has ended the poll, as when the process was stopped.
-    fn poll_all(&mut self, wait: Option<Duration>, stays_awake: bool) -> io::Result<bool> {
-        let mut wait = self.wait(wait);
+    /// (`deadlines-after-inputs`). Returns the time before which all input is known.
+    fn poll_all(&mut self, wait: Option<Duration>, stays_awake: bool) -> io::Result<Time> {
+        let (mut began, mut wait) = (self.time(), self.wait(wait));
         for _ in 0..POLLS_PER_GATHER {
-            let polled = self.next_events(wait, stays_awake);
-            let now = self.read_clock();
-            match polled {
-                Ok(()) => {}
-                Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(false),
-                Err(error) => return Err(error),
+            // A process that was stopped wakes with this error. Its deadlines are due, but their answers may have arrived.
+            while let Err(error) = self.next_events(wait, stays_awake) {
+                if error.kind() != ErrorKind::Interrupted {
+                    return Err(error);
+                }
+                (began, wait) = (self.time(), Some(Duration::ZERO));
             }
+            let now = self.read_clock();
             let events = std::mem::replace(&mut self.events, Events::with_capacity(0));
             events.iter().for_each(|event| self.note(&Ready::of(event), now));
             let is_full = events.iter().count() == EVENTS_PER_POLL;
@@ -376,7 +374,7 @@ impl Server {
             }
             wait = Some(Duration::ZERO);
         }
-        Ok(true)
+        Ok(began)
     }
 
     /// One batch of events, or none after `wait`. `stays_awake`: the expected event is so near that sleeping would cost

@@ -57,6 +57,10 @@ impl Sentinel {
         &self.session
     }
 
+    pub(crate) fn dismiss(&mut self) {
+        self.session.dismiss();
+    }
+
     /// Answers all whole requests in the input.
     pub fn receive(&mut self, input: &mut BytesMut, view: &View, context: &mut ProcessorContext<'_>) {
         while let Some(words) = self.session.next_words(input, context) {

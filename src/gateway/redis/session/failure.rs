@@ -1,8 +1,13 @@
 //! Failed requests in the words of Redis.
 //!
 //! Many clients repeat a command whose error has a certain code, such as LOADING, and some repeat the whole pipeline in
-//! which it stood. `no-blind-repeat`: Such a code is only used if repeating everything that the client has sent since it
-//! could last read a reply is harmless.
+//! which it stood. Invariants:
+//! * `no-blind-repeat`: Such a code is only used if repeating everything that the client has sent since it could last read
+//!   a reply is harmless.
+//! * `hiccup-ends-no-worker`: TRYAGAIN means overload alone. After a stall or without a leader the code is LOADING, which
+//!   is the only one that Celery's workers survive.
+//! * `pipeline-stops-at-refusal`: No command runs after a failed one of its pipeline. If the node cannot tell where that
+//!   pipeline ends, it closes the connection.
 
 use crate::redis::error::Error;
 use crate::redis::run::Failure;
@@ -11,7 +16,7 @@ use synod_client::Cause;
 use synod_paxos::time::Time;
 use synod_proto::wire::Code;
 
-/// For how long the commands behind a failed one are refused, if more of them keep coming.
+/// For how long the commands behind a failed one are refused before the connection is closed.
 const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// What has become of the commands that a client has sent without waiting for replies.
@@ -19,15 +24,34 @@ const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Pipeline {
     /// One of them may have changed keys.
     pub(super) has_changed_keys: bool,
-    /// The error for those behind a failed one, and until when it is used.
+    /// The last request has met a stall of this node, or the loss of a leader.
+    pub(super) has_met_outage: bool,
+    /// The error for those behind a failed one, and when the connection is closed unless the pipeline has ended.
     refusal: Option<(Error, Time)>,
+    /// The refused commands arrive in pieces, so a gap between two of them is no sign of the pipeline's end.
+    is_split: bool,
 }
 
 impl Pipeline {
     /// Why the next command is not run. A client that repeats a pipeline expects that it stopped at the first error.
-    pub(super) fn refusal(&self, now: Time) -> Option<Error> {
-        let (error, until) = self.refusal.as_ref()?;
-        (now < *until).then(|| error.clone())
+    pub(super) fn refusal(&self) -> Option<Error> {
+        self.refusal.as_ref().map(|(error, _)| error.clone())
+    }
+
+    pub(super) fn closes_at(&self) -> Option<Time> {
+        self.refusal.as_ref().map(|(_, at)| *at)
+    }
+
+    /// The input has ended within a command.
+    pub(super) fn on_split(&mut self) {
+        self.is_split = self.refusal.is_some();
+    }
+
+    /// The input has ended between two commands, so the client may be reading its replies.
+    pub(super) fn on_gap(&mut self) {
+        if !self.is_split {
+            *self = Pipeline::default();
+        }
     }
 
     /// The errors for the commands of a failed request, and for those behind them.
@@ -35,7 +59,7 @@ impl Pipeline {
         if let Some(error) = failure.final_error() {
             return (error.clone(), error);
         }
-        let error = error_of(failure, self.has_changed_keys);
+        let error = self.error_of(failure);
         let rest = match failure.is_unknown {
             true => Error::new("NOTDONE a command before this one is uncertain, nothing was done"),
             false => error.clone(),
@@ -44,26 +68,26 @@ impl Pipeline {
         self.refusal = Some((rest.clone(), now + REFUSAL_TIME_MAX));
         (error, rest)
     }
-}
 
-fn error_of(failure: &Failure, has_changed_keys: bool) -> Error {
-    if failure.is_unknown {
-        return Error::new(
-            "UNCERTAIN the write may have been done or not: wait 3 seconds, then read before you try again",
-        );
+    fn error_of(&self, failure: &Failure) -> Error {
+        if failure.is_unknown {
+            return Error::new(
+                "UNCERTAIN the write may have been done or not: wait 3 seconds, then read before you try again",
+            );
+        }
+        let words = match failure.code {
+            Code::Busy | Code::ShuttingDown if !failure.detail.is_empty() => &failure.detail,
+            Code::Busy => "too much to do",
+            Code::ShuttingDown => "this node is shutting down",
+            Code::Diverged => "this node has damaged data",
+            Code::NoLeader | Code::NotLeader => "no leader at present",
+            code => Cause::Code(code).words(),
+        };
+        let code = match failure.code {
+            _ if self.has_changed_keys => "NOTDONE", // the commands before this one would run again
+            Code::Busy if !self.has_met_outage => "TRYAGAIN",
+            _ => "LOADING",
+        };
+        Error::new(format!("{code} {words}, nothing was done"))
     }
-    let words = Cause::Code(failure.code).words();
-    let (code, words) = match failure.code {
-        Code::Busy if !failure.detail.is_empty() => ("TRYAGAIN", &*failure.detail),
-        Code::Busy => ("TRYAGAIN", "too much to do"),
-        Code::ShuttingDown if !failure.detail.is_empty() => ("LOADING", &*failure.detail),
-        Code::ShuttingDown => ("LOADING", "this node is shutting down"),
-        Code::Diverged => ("LOADING", "this node has damaged data"),
-        Code::NoLeader | Code::NotLeader => ("LOADING", "no leader at present"),
-        Code::NoQuorum | Code::NotFounded | Code::NotCaughtUp | Code::Expired => ("LOADING", words),
-        _ => ("TRYAGAIN", words),
-    };
-    // The commands before this one would run again.
-    let code = if has_changed_keys { "NOTDONE" } else { code };
-    Error::new(format!("{code} {words}, nothing was done"))
 }

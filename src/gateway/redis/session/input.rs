@@ -33,6 +33,9 @@ impl CommandProcessor {
             } else if !self.batch.is_empty() {
                 self.begin_batch(context)
             } else {
+                if !input.is_empty() || self.reader.is_within_request() {
+                    self.pipeline.on_split();
+                }
                 break;
             };
         }

@@ -106,7 +106,6 @@ impl CommandProcessor {
         for signal in context.shared.signals.remove(&self.id).unwrap_or_default() {
             match signal {
                 Signal::Unblock(error) => self.unblock(error, context),
-                Signal::Dismiss => self.has_ended = true,
                 Signal::EndSubscriptions(why) => self.end_subscriptions(why, context),
                 Signal::CheckRights => self.check_subscriptions(context),
                 Signal::Invalidate(keys) => self.push_invalidation(keys, context),

@@ -157,6 +157,21 @@ impl CommandProcessor {
         self.has_ended
     }
 
+    /// Takes no further command. Those in progress get their replies, except for a blocked one that has taken nothing.
+    pub(in crate::redis) fn dismiss(&mut self) {
+        self.has_ended = true;
+    }
+
+    /// When the connection must be dismissed, because a failed pipeline has not ended (`pipeline-stops-at-refusal`).
+    pub(in crate::redis) fn dismissal_deadline(&self) -> Option<Time> {
+        self.pipeline.closes_at().filter(|_| !self.has_ended)
+    }
+
+    /// Sets whether the request whose outcome follows has met a stall or the loss of a leader.
+    pub(in crate::redis) fn set_outage(&mut self, has_met_outage: bool) {
+        self.pipeline.has_met_outage = has_met_outage;
+    }
+
     /// The version of the protocol that the client has chosen.
     pub(in crate::redis) fn protocol(&self) -> Protocol {
         self.protocol
@@ -210,7 +225,7 @@ impl CommandProcessor {
         let rests = self.needs_input();
         // TCP may split a pipeline anywhere, but no client waits for replies in the middle of a command.
         if rests && !self.reader.is_within_request() {
-            self.pipeline = Pipeline::default();
+            self.pipeline.on_gap();
         }
         rests
     }

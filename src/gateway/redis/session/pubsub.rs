@@ -239,11 +239,17 @@ impl CommandProcessor {
         let is_denied =
             |topic: &Topic| topic.channel().judge(context.node.has_programs(), |needed| context.judge(needed)).is_err();
         if context.node.users().is_some() && self.subscriptions.iter().any(is_denied) {
-            self.end_subscriptions("its user may not read these keys any more", context);
+            let why = "its user may not read these keys any more";
+            self.end_subscriptions(why, context);
+            // While a command is in progress, the client would take this error for that command's reply.
+            if !self.is_waiting() {
+                self.push(&Error::new(format!("ERR the subscription has ended: {why}")).into(), context);
+            }
         }
     }
 
-    /// Ends the connection, because it would miss messages or invalidations.
+    /// Ends the connection, because it would miss messages or invalidations. The client gets no error, because libraries
+    /// reconnect after a close, but some exit on an error (`hiccup-ends-no-worker`).
     pub(super) fn end_subscriptions(&mut self, why: &str, context: &mut ProcessorContext<'_>) {
         if matches!(self.work, Work::Pubsub(_)) {
             context.shared.subscribers.forget(self.id);
@@ -261,10 +267,7 @@ impl CommandProcessor {
         }
         self.subscriptions.clear(self.id, context.shared);
         self.has_ended = true;
-        // While a command is in progress, the client would take this error for that command's reply.
-        if !self.is_waiting() {
-            self.push(&Error::new(format!("ERR the subscription has ended: {why}")).into(), context);
-        }
+        log::debug!("{}: disconnecting a Redis subscriber: {why}", self.address);
     }
 
     fn confirm(&mut self, what: &str, kind: Kind, name: Reply, context: &mut ProcessorContext<'_>) {

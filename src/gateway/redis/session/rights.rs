@@ -45,7 +45,7 @@ impl CommandProcessor {
             _ if context.unread_bytes() > OUTPUT_BYTES_MAX => Some(error::UNREAD),
             // These need no cluster, so the failure of an earlier command does not concern them.
             Needs::User => None,
-            Needs::Read | Needs::Channels => self.pipeline.refusal(context.now),
+            Needs::Read | Needs::Channels => self.pipeline.refusal(),
         }
     }
 

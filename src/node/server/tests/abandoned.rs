@@ -40,7 +40,7 @@ fn a_write_that_has_waited_through_a_slow_start_is_refused() {
     node.server_mut().read_clock();
     clock::advance(Duration::from_secs(9));
     let refusal = reply(&mut node, &mut stream);
-    assert!(refusal.starts_with("-TRYAGAIN") && refusal.contains("stood still"), "{refusal}");
+    assert!(refusal.starts_with("-LOADING") && refusal.contains("stood still"), "{refusal}");
 }
 
 #[test]
