@@ -32,7 +32,8 @@
 ##   make test-clients [REDIS_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real clients and applications; docs/internals/testing.md says what it needs
 ##   make test-async                                    the async client and its example under tokio, across leader kills
 ##   make test-members                                  real nodes change their members under load, also with crashes
-##   make test-recipes [PYTHON=python3]                 the recipes in Python and Node.js, and the API behind nginx, while nodes are killed
+##   make test-recipes [PYTHON=python3]                 the recipes in Python, Go and Node.js, and the API behind nginx, while nodes are killed
+##   make test-libraries [FILTER=word]                  the libraries in clients/ under faults, with planted bugs, and installed from their packages
 ##   make test-generated                                clients from openapi-python-client and openapi-typescript run every route
 ##   make test-hosts                                    nodes and tools on separate hosts, in network namespaces (root)
 ##   make test-page [CHROMIUM=chromium]                 the web UI in a real browser
@@ -47,6 +48,8 @@
 ##   make redis-recordings [REDIS_SERVER=...]           record the answers of redis-server 7.2 again; review the diff
 ##   make test-reconnect [CONNECTIONS=10000]            TLS clients connect at once while a follower restarts (optimized)
 ##   make check-package                                 package every crate, and type-check the packages
+##   make lint-clients                                  ruff, mypy, gofmt, go vet, staticcheck, eslint and tsc on clients/ and the recipes
+##   make client-packages [OUT=target/client-packages]  the packages of the libraries for Python, Go and JavaScript
 ##   make check-macos                                   type-check for macOS; needs the target aarch64-apple-darwin
 ##
 ## Benchmarks, on an optimized build
@@ -85,6 +88,8 @@ REDIS_CLIENTS = $(CURDIR)/target/clients
 JAVA_CLIENTS = $(REDIS_CLIENTS)/java:$(REDIS_CLIENTS)/java/jars/*
 # Generators of clients for the HTTP API.
 GENERATORS = $(CURDIR)/target/generators
+# What checks and packages the libraries in clients/.
+CLIENT_TOOLS = $(CURDIR)/target/client-tools
 
 .DEFAULT_GOAL := help
 .PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster playground run-workload bench bench-compare bench-instructions bench-micro test-cost \
@@ -180,7 +185,7 @@ test:
 	@TEST="$(TEST)" tests/run
 
 test-all: test
-	$(MAKE) -j1 test-unit PACKAGES="workload sim lab" test-members test-recipes test-generated test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
+	$(MAKE) -j1 test-unit PACKAGES="workload sim lab" test-members test-recipes test-libraries test-generated test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
 	$(MAKE) -j2 soak SEEDS=100 model test-slow lessons fuzz
 	$(MAKE) test-cost
 	@if [ "$$(git rev-parse --is-shallow-repository)" = false ]; then $(MAKE) test-upgrade; \
@@ -206,6 +211,29 @@ test-members:
 
 test-recipes:
 	$(TEST) --test all recipes:: -- --ignored --test-threads=4
+
+.PHONY: test-libraries lint-clients client-packages
+# The scenario mostly waits, so the other tests run beside it.
+test-libraries: $(CLIENT_TOOLS)/installed
+	$(TEST) --test all --no-run
+	BUILT=$(dir $(LAB)) CLIENT_TOOLS=$(CLIENT_TOOLS) $(CLIENT_TOOLS)/python/bin/python -B -m pytest -q -p no:cacheprovider \
+		-n 3 --dist loadfile $(if $(FILTER),-k '$(FILTER)') clients/tests
+
+lint-clients: $(CLIENT_TOOLS)/installed $(CLIENT_TOOLS)/staticcheck
+	clients/tools/lint $(CLIENT_TOOLS)
+
+client-packages: $(CLIENT_TOOLS)/installed
+	clients/tools/package $(CLIENT_TOOLS) '$(or $(OUT),target/client-packages)'
+
+$(CLIENT_TOOLS)/installed: clients/tools/requirements.txt clients/tools/package.json
+	python3 -m venv $(CLIENT_TOOLS)/python
+	$(CLIENT_TOOLS)/python/bin/pip install --quiet --no-cache-dir --disable-pip-version-check -r clients/tools/requirements.txt
+	cp clients/tools/package.json $(CLIENT_TOOLS)
+	npm install --prefix $(CLIENT_TOOLS) --cache $(CLIENT_TOOLS)/cache --no-audit --no-fund --no-package-lock --ignore-scripts
+	touch $@
+
+$(CLIENT_TOOLS)/staticcheck:
+	GOBIN=$(CLIENT_TOOLS) go install honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 test-generated: $(GENERATORS)/installed
 	GENERATORS=$(GENERATORS) $(TEST) --test all api::generated:: -- --ignored

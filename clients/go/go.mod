@@ -1,0 +1,3 @@
+module synod.invalid/synod
+
+go 1.23

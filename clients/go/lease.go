@@ -1,0 +1,204 @@
+package synod
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"sync"
+	"time"
+)
+
+// Percentages of the TTL. They leave time to try three nodes before a lease counts as lost, and to stop after that.
+const (
+	renewAfter = 25
+	attemptFor = 20
+	lostAfter  = 70
+)
+
+// The longest wait of one lock request. A paused node is noticed only after it.
+const pollMax = 5 * time.Second
+
+// Lease is a lease that a goroutine renews until it is released or lost.
+type Lease struct {
+	ID    string
+	Fence Cond // for transactions; it holds only while the cluster still has this lease or lock
+
+	client  *Client
+	ttl     time.Duration
+	ctx     context.Context
+	end     context.CancelCauseFunc
+	mutex   sync.Mutex
+	renewed time.Time
+}
+
+// Lock is a lock that is held.
+type Lock struct {
+	*Lease
+	Token int64 // larger than that of every earlier holder
+}
+
+// LockOptions has the settings of a lock. Every field has a default.
+type LockOptions struct {
+	TTL    time.Duration // at least 3 s; 10 s by default
+	Holder string        // tells people who has the lock; the host name by default
+}
+
+// Context ends when the lease is released. It ends with the cause [ErrLost] when the lease is gone, or when 70% of the
+// TTL has passed without a renewal.
+func (l *Lease) Context() context.Context { return l.ctx }
+
+// Held reports whether [Lease.Context] is still alive. It reads the clock, so it is right even just after a pause of
+// the process.
+func (l *Lease) Held() bool {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return l.check()
+}
+
+func (l *Lease) check() bool {
+	if time.Since(l.renewed) >= l.ttl/100*lostAfter {
+		l.end(fmt.Errorf("%w: it could not be renewed in time", ErrLost))
+	}
+	return l.ctx.Err() == nil
+}
+
+// Release revokes the lease, which deletes its keys. It takes no context, so that it also works in a program that is
+// being stopped, and gives up after the client's Timeout or the TTL. After an error, the lease expires instead.
+func (l *Lease) Release() error {
+	l.end(nil)
+	return l.client.revoke(l.ID, l.ttl)
+}
+
+// Lease creates a lease that renews itself, also after ctx has ended. Its id begins with prefix, which the user must
+// have rights to write.
+func (c *Client) Lease(ctx context.Context, prefix string, ttl time.Duration) (*Lease, error) {
+	id, sent, err := c.grant(ctx, prefix, ttl)
+	if err != nil {
+		return nil, err
+	}
+	return c.keep(id, ttl, sent, Cond{object{}.with("lease", id)}), nil
+}
+
+// Lock waits in a lock's queue, through any outage, until it has the lock or ctx ends. The lock outlives ctx.
+func (c *Client) Lock(ctx context.Context, name string, options LockOptions) (*Lock, error) {
+	return c.acquire(ctx, name, options, true)
+}
+
+// TryLock is like [Client.Lock], but fails with [ErrLockHeld] if the lock is taken, and with [ErrUnavailable] in an
+// outage.
+func (c *Client) TryLock(ctx context.Context, name string, options LockOptions) (*Lock, error) {
+	return c.acquire(ctx, name, options, false)
+}
+
+// WithLock waits for a lock, calls work, and releases the lock. The context of work also ends when the lock is lost.
+func (c *Client) WithLock(
+	ctx context.Context, name string, options LockOptions, work func(context.Context, *Lock) error,
+) error {
+	lock, err := c.Lock(ctx, name, options)
+	if err != nil {
+		return err
+	}
+	defer lock.Release()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(lock.ctx, func() { cancel(context.Cause(lock.ctx)) })()
+	return work(ctx, lock)
+}
+
+func (c *Client) acquire(ctx context.Context, name string, options LockOptions, waits bool) (lock *Lock, err error) {
+	host, _ := os.Hostname() // the holder may be empty
+	ttl, id, poll := cmp.Or(options.TTL, 10*time.Second), "", time.Duration(0)
+	if waits {
+		poll = min(ttl/100*renewAfter, pollMax)
+	}
+	defer func() {
+		if lock == nil && id != "" {
+			_ = c.revoke(id, ttl) // it expires anyway
+		}
+	}()
+	for {
+		if err = nil; id == "" {
+			id, _, err = c.grant(ctx, "lock/"+name+"/", ttl)
+		}
+		var claim *response
+		if err == nil {
+			// Each request renews the lease, which keeps the place in the queue.
+			claim, err = c.send(ctx, request{
+				path:           "/v1/locks/" + url.PathEscape(name),
+				body:           object{"holder": cmp.Or(options.Holder, host), "wait_ms": milliseconds(poll)}.with("lease", id),
+				timeout:        poll + c.config.Timeout,
+				attemptTimeout: poll + c.attemptTimeout(ttl),
+			})
+		}
+		var failure *Error
+		switch {
+		case err == nil && claim.Held:
+			return &Lock{c.keep(id, ttl, claim.sent, IfVersion("lock/"+name, claim.Token)), claim.Token}, nil
+		case err == nil:
+			err = newError(ErrLockHeld, "lock_held", fmt.Sprintf("the lock %q is taken", name))
+		case errors.As(err, &failure) && failure.Code == "no_lease":
+			id, err = "", newError(ErrUnavailable, failure.Code, "the lease expired during the wait for the lock")
+		case !errors.Is(err, ErrUnavailable):
+			return nil, err
+		}
+		if !waits {
+			return nil, err
+		}
+	}
+}
+
+func (c *Client) attemptTimeout(ttl time.Duration) time.Duration {
+	return min(c.config.AttemptTimeout, ttl/100*attemptFor)
+}
+
+// grant returns the id of a new lease, and a time before its TTL began.
+func (c *Client) grant(ctx context.Context, prefix string, ttl time.Duration) (string, time.Time, error) {
+	if ttl < time.Millisecond {
+		return "", time.Time{}, newError(ErrNotDone, "bad_request", fmt.Sprintf("a TTL of %v is too short", ttl))
+	}
+	// A repeat makes a new lease, so the time is right for it. The unused one has no keys, and expires.
+	body := object{"ttl_ms": milliseconds(ttl)}.with("prefix", prefix)
+	granted, err := c.send(ctx, request{path: "/v1/leases", body: body, attemptTimeout: c.attemptTimeout(ttl)})
+	if err != nil {
+		return "", time.Time{}, err
+	}
+	return granted.ID + string(granted.IDBytes), granted.sent, nil
+}
+
+func (c *Client) revoke(id string, ttl time.Duration) error {
+	body := Txn{Then: []Op{{object{"op": "revoke"}.with("lease", id)}}}.body()
+	_, err := c.send(context.Background(), request{path: "/v1/txn", body: body, timeout: min(c.config.Timeout, ttl)})
+	return err
+}
+
+func (c *Client) keep(id string, ttl time.Duration, renewed time.Time, fence Cond) *Lease {
+	l := &Lease{ID: id, Fence: fence, client: c, ttl: ttl, renewed: renewed}
+	l.ctx, l.end = context.WithCancelCause(context.Background())
+	go l.renew(Txn{If: []Cond{fence}, Then: []Op{{object{"op": "keep_alive"}.with("lease", id)}}}.body())
+	return l
+}
+
+func (l *Lease) renew(body object) {
+	r := request{path: "/v1/txn", body: body, attemptTimeout: l.client.attemptTimeout(l.ttl)}
+	r.timeout = l.ttl / 100 * lostAfter // the signal ends the request before that
+	for l.Held() {
+		// The timer gives the signal, whatever the request is doing.
+		alarm := time.AfterFunc(time.Until(l.renewed.Add(l.ttl/100*lostAfter)), func() { l.Held() })
+		sleep(l.ctx, time.Until(l.renewed.Add(l.ttl/100*renewAfter)))
+		result, err := l.client.send(l.ctx, r)
+		l.mutex.Lock()
+		switch {
+		case err != nil:
+			l.end(fmt.Errorf("%w: %v", ErrLost, err))
+		case !result.Held:
+			l.end(fmt.Errorf("%w: it has expired or was deleted", ErrLost))
+		case l.check():
+			l.renewed = result.sent
+		}
+		l.mutex.Unlock()
+		alarm.Stop()
+	}
+}

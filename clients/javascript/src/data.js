@@ -1,0 +1,114 @@
+// The parts of requests and results, and their JSON.
+import { isUtf8 } from 'node:buffer';
+
+/** @typedef {string | Uint8Array} Bytes */
+/** @typedef {Record<string, any>} Json */
+
+/**
+ * Version 0 means that the key is absent. For `number`, an absent key counts as 0.
+ * @typedef {{ key: Bytes, exists: boolean } | { key: Bytes, value: Bytes } | { key: Bytes, version: number }
+ *   | { key: Bytes, number: Partial<Record<'lt' | 'le' | 'eq' | 'ne' | 'ge' | 'gt', number>> }
+ *   | { lease: string }} Condition
+ */
+
+/**
+ * @typedef {{ op: 'get' | 'delete', key: Bytes } | { op: 'incr', key: Bytes, by?: number }
+ *   | { op: 'put', key: Bytes, value: Bytes, ttlMs?: number, lease?: string }
+ *   | { op: 'append', key: Bytes, value: Bytes }} Action
+ */
+
+/** @typedef {{ if?: Condition[], then?: Action[], else?: Action[] }} Txn */
+
+/**
+ * @typedef {object} Answer The result of one action of a transaction.
+ * @property {boolean} found False if `get` or `delete` has found no key, or if the action has failed.
+ * @property {string} value
+ * @property {number} version
+ * @property {number} number The sum after `incr`, or the length after `append`. It is exact below 2 ** 53.
+ * @property {string} [error] Why the action has failed, such as `not_a_number`. The other actions have still run.
+ */
+
+/** @typedef {{ held: boolean, answers: Answer[], revision: number }} TxnResult */
+
+/**
+ * @typedef {object} Entry A key that was read.
+ * @property {string} key
+ * @property {string} value Empty for a Redis collection.
+ * @property {number} version The revision of the key's last change.
+ * @property {number} [ttlMs] The remaining time, if the key expires.
+ * @property {number} revision The store's revision at the read. A watch after it reports every later change.
+ */
+
+/** @typedef {{ key: string, value: string | undefined }} Change Without a value, the key was deleted or has expired. */
+/** @typedef {{ revision: number, changes: Change[] }} WatchEvent All watched changes of one revision. */
+/** @typedef {{ revision: number, values: Map<string, string> }} Snapshot The keys with a prefix at one revision. */
+
+// In bytes that are not UTF-8, each byte above 0x7f becomes a lone surrogate. So any key or value fits a string.
+const ESCAPE = 0xdc00;
+
+/**
+ * The exact bytes of a key or value that was read, even if they are not UTF-8.
+ * @param {Bytes} text
+ * @returns {Buffer}
+ */
+export function toBytes(text) {
+  if (text instanceof Uint8Array) return Buffer.from(text.buffer, text.byteOffset, text.length);
+  if (typeof text !== 'string') throw new TypeError(`keys and values are strings or bytes, not ${typeof text}`);
+  if (!/\p{Surrogate}/u.test(text)) return Buffer.from(text);
+  if (/(?![\udc80-\udcff])\p{Surrogate}/u.test(text)) throw new TypeError('the string has half a surrogate pair');
+  const parts = text.split(/([\udc80-\udcff]+)/u);
+  return Buffer.concat(parts.map((part, index) => Buffer.from(part, index % 2 ? 'latin1' : 'utf8')));
+}
+
+/** @type {(fields: Json, name: string) => string} */
+export function textOf(fields, name) {
+  const encoded = fields[`${name}_base64`];
+  if (encoded === undefined) return fields[name] ?? '';
+  const units = Uint16Array.from(Buffer.from(encoded, 'base64'), (byte) => (byte < 0x80 ? byte : ESCAPE + byte));
+  return Buffer.from(units.buffer).toString('utf16le');
+}
+
+/** @type {(text: Bytes) => string} */
+export function escape(text) {
+  const percent = (/** @type {string} */ byte) => `%${byte.charCodeAt(0).toString(16).padStart(2, '0')}`;
+  return toBytes(text).toString('latin1').replace(/[^\w-]/g, percent);
+}
+
+/**
+ * The JSON of a condition, an action or another request. The node refuses fields that it does not know.
+ * @type {(fields: Json) => Json}
+ */
+export function encode(fields) {
+  const encoded = Object.entries(fields).map(([name, value]) => {
+    // JSON would turn NaN into null, which means the default.
+    if (typeof value === 'number' && !Number.isSafeInteger(value)) {
+      throw new RangeError(`${name} must be a whole number below 2 ** 53, not ${value}`);
+    }
+    if (value === undefined || !['key', 'value', 'lease', 'prefix'].includes(name)) {
+      return [name === 'ttlMs' ? 'ttl_ms' : name, value];
+    }
+    const bytes = toBytes(value);
+    return isUtf8(bytes) ? [name, bytes.toString()] : [`${name}_base64`, bytes.toString('base64')];
+  });
+  return Object.fromEntries(encoded);
+}
+
+/** @type {(json: Json, revision: number) => Entry} */
+export function entryOf(json, revision) {
+  const { version, ttl_ms: ttlMs } = json;
+  return { key: textOf(json, 'key'), value: textOf(json, 'value'), version, ttlMs, revision };
+}
+
+/** @type {(json: Json) => Answer} */
+export function answerOf(json) {
+  const { answer, version = 0, length = 0, number = length, error } = json;
+  return { found: answer !== 'not_found' && answer !== 'failed', value: textOf(json, 'value'), version, number, error };
+}
+
+/** @type {(json: Json) => Change[]} */
+export function changesOf({ changes = [] }) {
+  return changes.map((/** @type {Json} */ json) => ({
+    key: textOf(json, 'key'),
+    value: json.change === 'put' ? textOf(json, 'value') : undefined,
+  }));
+}

@@ -1,0 +1,17 @@
+// A client for Synod's HTTP API: keys, transactions, watches, leases and locks. Begin with `Client`.
+export { Client } from './client.js';
+export { toBytes } from './data.js';
+export * from './errors.js';
+export { Lease, Lock } from './lease.js';
+
+/** @typedef {import('./transport.js').ClientOptions} ClientOptions */
+/** @typedef {import('./lease.js').LockOptions} LockOptions */
+/** @typedef {import('./data.js').Condition} Condition */
+/** @typedef {import('./data.js').Action} Action */
+/** @typedef {import('./data.js').Txn} Txn */
+/** @typedef {import('./data.js').TxnResult} TxnResult */
+/** @typedef {import('./data.js').Answer} Answer */
+/** @typedef {import('./data.js').Entry} Entry */
+/** @typedef {import('./data.js').Change} Change */
+/** @typedef {import('./data.js').WatchEvent} WatchEvent */
+/** @typedef {import('./data.js').Snapshot} Snapshot */

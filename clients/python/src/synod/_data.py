@@ -1,0 +1,179 @@
+"""The parts of requests and results, and their JSON."""
+
+from __future__ import annotations
+
+import base64
+import math
+from dataclasses import dataclass
+from typing import Any, Literal
+
+Json = dict[str, Any]
+
+
+def to_bytes(text: str | bytes) -> bytes:
+    """The exact bytes of a key or value that was read, even if they are not UTF-8."""
+    if isinstance(text, str):
+        return text.encode("utf-8", "surrogateescape")
+    if isinstance(text, bytes):
+        return text
+    raise TypeError(f"keys and values are str or bytes, not {type(text).__name__}")
+
+
+def field(name: str, text: str | bytes) -> Json:
+    data = to_bytes(text)
+    try:
+        return {name: data.decode()}
+    except UnicodeDecodeError:
+        return {name + "_base64": base64.b64encode(data).decode()}
+
+
+def text_of(fields: Json, name: str) -> str:
+    if encoded := fields.get(name + "_base64"):
+        return base64.b64decode(encoded).decode("utf-8", "surrogateescape")
+    return str(fields.get(name, ""))
+
+
+def milliseconds(ttl: float) -> int:
+    if not 0 < ttl < math.inf:
+        raise ValueError(f"a TTL is a positive number of seconds, not {ttl}")
+    return math.ceil(ttl * 1000)
+
+
+@dataclass(frozen=True)
+class If:
+    """A condition of a transaction."""
+
+    json: Json
+
+    @staticmethod
+    def exists(key: str | bytes) -> If:
+        return If({**field("key", key), "exists": True})
+
+    @staticmethod
+    def absent(key: str | bytes) -> If:
+        return If({**field("key", key), "exists": False})
+
+    @staticmethod
+    def value(key: str | bytes, value: str | bytes) -> If:
+        return If({**field("key", key), **field("value", value)})
+
+    @staticmethod
+    def version(key: str | bytes, version: int) -> If:
+        """Version 0 means that the key is absent."""
+        return If({**field("key", key), "version": version})
+
+    @staticmethod
+    def number(key: str | bytes, comparison: Literal["<", "<=", "==", "!=", ">=", ">"], number: int) -> If:
+        """An absent key counts as 0."""
+        return If({**field("key", key), "number": {comparison: number}})
+
+
+@dataclass(frozen=True)
+class Op:
+    """An action of a transaction."""
+
+    json: Json
+
+    @staticmethod
+    def get(key: str | bytes) -> Op:
+        return Op({"op": "get", **field("key", key)})
+
+    @staticmethod
+    def put(key: str | bytes, value: str | bytes, *, ttl: float | None = None, lease: str | None = None) -> Op:
+        """The key expires after `ttl` seconds, or with the lease whose id is `lease`, or else never."""
+        json = {"op": "put", **field("key", key), **field("value", value)}
+        if ttl is not None:
+            json["ttl_ms"] = milliseconds(ttl)
+        if lease is not None:
+            json |= field("lease", lease)
+        return Op(json)
+
+    @staticmethod
+    def delete(key: str | bytes) -> Op:
+        return Op({"op": "delete", **field("key", key)})
+
+    @staticmethod
+    def incr(key: str | bytes, by: int = 1) -> Op:
+        return Op({"op": "incr", **field("key", key), "by": by})
+
+    @staticmethod
+    def append(key: str | bytes, value: str | bytes) -> Op:
+        return Op({"op": "append", **field("key", key), **field("value", value)})
+
+
+@dataclass(frozen=True)
+class Entry:
+    """A key that was read."""
+
+    key: str
+    value: str
+    """Empty for a Redis collection."""
+    version: int
+    """The revision of the key's last change."""
+    ttl: float | None
+    """The remaining seconds. None: the key does not expire."""
+    revision: int
+    """The store's revision at the read. A watch after it reports every later change."""
+
+
+@dataclass(frozen=True)
+class Answer:
+    """The result of one action of a transaction."""
+
+    found: bool
+    """False if `get` or `delete` has found no key, or if the action has failed."""
+    value: str
+    version: int
+    number: int
+    """The sum after `incr`, or the length after `append`."""
+    error: str | None
+    """Why the action has failed, such as `not_a_number`. The other actions have still run."""
+
+
+@dataclass(frozen=True)
+class TxnResult:
+    held: bool
+    """Whether all conditions held, so that `then` has run instead of `otherwise`."""
+    answers: list[Answer]
+    revision: int
+
+
+@dataclass(frozen=True)
+class Change:
+    key: str
+    value: str | None
+    """None: the key was deleted, or has expired."""
+
+
+@dataclass(frozen=True)
+class Event:
+    """All watched changes of one revision."""
+
+    revision: int
+    changes: list[Change]
+
+
+class Snapshot(dict[str, str]):
+    """The keys with a prefix and their values, as they were at `revision`."""
+
+    def __init__(self, values: dict[str, str], revision: int) -> None:
+        super().__init__(values)
+        self.revision = revision
+
+
+def entry_of(json: Json, revision: int) -> Entry:
+    ttl = json["ttl_ms"] / 1000 if "ttl_ms" in json else None
+    return Entry(text_of(json, "key"), text_of(json, "value"), json["version"], ttl, revision)
+
+
+def answer_of(json: Json) -> Answer:
+    found = json["answer"] not in ("not_found", "failed")
+    number = json.get("number") or json.get("length", 0)
+    return Answer(found, text_of(json, "value"), json.get("version", 0), number, json.get("error"))
+
+
+def changes_of(json: Json) -> list[Change]:
+    return [
+        Change(text_of(change, "key"), text_of(change, "value") if change["change"] == "put" else None)
+        for change in json.get("changes", [])
+    ]

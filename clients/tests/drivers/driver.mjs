@@ -1,0 +1,87 @@
+// Calls the JavaScript library for the tests. `harness.Driver` describes the protocol.
+import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
+import * as synod from 'synod-client';
+
+const client = new synod.Client({ timeoutMs: Number(process.argv[2]) });
+const hexed = (text) => (text === undefined ? null : synod.toBytes(text).toString('hex'));
+const hexedPairs = (pairs) => Object.fromEntries([...pairs].map((pair) => pair.map(hexed)));
+const say = (reply) => console.log(JSON.stringify(reply ?? null));
+const isReasonOf = (signal, promise) => promise.then(Boolean, (error) => error === signal.reason);
+let kept;
+
+const ops = {
+  async get(key) {
+    const entry = await client.get(key);
+    return entry && [hexed(entry.value), entry.version, entry.ttlMs !== undefined];
+  },
+  put: (key, value, n) => client.put(key, value, { ttlMs: n || undefined }),
+  cas: (key, value, version) => client.compareAndSet(key, value, { version }),
+  delete: (key) => client.delete(key),
+  incr: (key, _, n) => client.incr(key, n),
+  async count(key, value) {
+    return (await client.txn({ then: [{ op: 'incr', key }, { op: 'append', key: `${key}/log`, value }] })).held;
+  },
+  async txn(key, value, version) {
+    const [number, none] = [`${key}/n`, `${key}/none`];
+    const conditions = [{ key, exists: true }, { key: none, exists: false }, { key, value }, { key, version }];
+    const { held, answers } = await client.txn({
+      if: [...conditions, { key: number, number: { lt: 1 } }],
+      then: [{ op: 'incr', key: number, by: 2 }, { op: 'get', key }, { op: 'incr', key }, { op: 'delete', key: none }],
+      else: [{ op: 'get', key: number }],
+    });
+    return [held, ...answers.map((it) => [it.found, hexed(it.value), it.number, Boolean(it.error)])];
+  },
+  async list(prefix, value) {
+    const keys = [];
+    for await (const { key } of client.list(prefix)) {
+      if (keys.push(hexed(key)) === 1) await client.delete(value);
+    }
+    return keys;
+  },
+  async watch(key, value, after) {
+    for await (const { revision, changes } of client.watch(key, { prefix: value.length > 0, after })) {
+      say([revision, hexedPairs(changes.map((it) => [it.key, it.value]))]);
+    }
+  },
+  async follow(prefix) {
+    for await (const { revision, values } of client.follow(prefix)) say([revision, hexedPairs(values)]);
+  },
+  cancel_watch(key, _, n) {
+    const signal = AbortSignal.timeout(n);
+    return isReasonOf(signal, client.watch(key, { signal }).next().then(() => false));
+  },
+  cancel_lock(key, _, n) {
+    const signal = AbortSignal.timeout(n);
+    return isReasonOf(signal, client.lock(String(key), { signal }).then(() => false));
+  },
+  async lease(key, _, ttlMs) {
+    kept = await client.lease({ ttlMs, prefix: String(key) });
+  },
+  attach: (key, value) => client.put(key, value, { lease: kept.id }),
+  lock: async (key, value, ttlMs) => (kept = await client.lock(String(key), { ttlMs, holder: String(value) })).token,
+  async try_lock(key, value, ttlMs) {
+    kept = await client.tryLock(String(key), { ttlMs, holder: String(value) });
+    return kept?.token;
+  },
+  hold: (_key, _value, n) => sleep(n, undefined, { signal: kept.signal }).then(() => kept.held, () => false),
+  fenced: async (key) => (await client.txn({ if: [kept.fence], then: [{ op: 'incr', key }] })).held,
+  release: () => kept.release().then(() => kept.held),
+};
+
+const KINDS = {
+  UnknownOutcomeError: 'unknown',
+  UnavailableError: 'unavailable',
+  CompactedError: 'compacted',
+  NotDoneError: 'not_done',
+};
+
+for await (const line of createInterface({ input: process.stdin })) {
+  const [op, key, value, n] = line.split(' ');
+  try {
+    say(await ops[op](Buffer.from(key, 'hex'), Buffer.from(value, 'hex'), Number(n)));
+  } catch (error) {
+    if (!(error instanceof synod.SynodError)) throw error;
+    say({ error: KINDS[error.name], code: error.code });
+  }
+}

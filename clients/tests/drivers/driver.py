@@ -1,0 +1,101 @@
+"""Calls the Python library for the tests. `harness.Driver` describes the protocol."""
+
+import json
+import os
+import sys
+import threading
+
+import synod
+from synod import If, Op
+
+client = synod.Client(timeout=int(sys.argv[1]) / 1000)
+kept = None
+
+
+def hexed(text):
+    return None if text is None else synod.to_bytes(text).hex()
+
+
+def say(reply):
+    print(json.dumps(reply), flush=True)
+
+
+def run(op, key, value, n):
+    global kept
+    match op:
+        case "get":
+            entry = client.get(key)
+            return entry and [hexed(entry.value), entry.version, entry.ttl is not None]
+        case "put":
+            return client.put(key, value, ttl=n / 1000 if n else None)
+        case "cas":
+            return client.compare_and_set(key, value, version=n)
+        case "delete":
+            return client.delete(key)
+        case "incr":
+            return client.incr(key, n)
+        case "count":
+            return client.txn(then=[Op.incr(key), Op.append(key + b"/log", value)]).held
+        case "txn":
+            number, none = key + b"/n", key + b"/none"
+            when = [If.exists(key), If.absent(none), If.value(key, value), If.version(key, n)]
+            then = [Op.incr(number, 2), Op.get(key), Op.incr(key), Op.delete(none)]
+            result = client.txn([*when, If.number(number, "<", 1)], then, [Op.get(number)])
+            return [result.held, *([it.found, hexed(it.value), it.number, bool(it.error)] for it in result.answers)]
+        case "list":
+            keys = []
+            for entry in client.list(key):
+                if not keys:
+                    client.delete(value)
+                keys.append(hexed(entry.key))
+            return keys
+        case "watch":
+            for event in client.watch(key, prefix=bool(value), after=n):
+                say([event.revision, {hexed(it.key): hexed(it.value) for it in event.changes}])
+        case "follow":
+            for values in client.follow(key):
+                say([values.revision, {hexed(name): hexed(text) for name, text in values.items()}])
+        case "cancel_watch":
+            threading.Timer(n / 1000, client.close).start()
+            return list(client.watch(key)) == []
+        case "cancel_lock":
+            try:
+                client.lock(key.decode(), wait=n / 1000)
+            except synod.LockHeldError:
+                return True
+        case "lease":
+            kept = client.lease(n / 1000, prefix=key.decode())
+        case "attach":
+            return client.put(key, value, lease=kept.id)
+        case "lock" | "try_lock":
+            kept = getattr(client, op)(key.decode(), ttl=n / 1000, holder=value.decode())
+            return kept and kept.token
+        case "hold":
+            return not kept.wait_lost(n / 1000)
+        case "fenced":
+            return client.txn([kept.fence], [Op.incr(key)]).held
+        case "release":
+            kept.release()
+            return kept.held
+        case "fork":
+            child = os.fork()
+            own, step = (key, 1) if child else (value, -1)
+            is_exact = all(client.incr(own, step) == step * count for count in range(1, n + 1))
+            if not child:
+                os._exit(not is_exact)
+            return is_exact and os.waitpid(child, 0)[1] == 0
+
+
+KINDS = {
+    synod.UnknownOutcomeError: "unknown",
+    synod.UnavailableError: "unavailable",
+    synod.CompactedError: "compacted",
+    synod.NotDoneError: "not_done",
+}
+
+for line in sys.stdin:
+    op, key, value, n = line.split(" ")
+    try:
+        say(run(op, bytes.fromhex(key), bytes.fromhex(value), int(n)))
+    except synod.SynodError as error:
+        say({"error": KINDS[type(error)], "code": error.code})

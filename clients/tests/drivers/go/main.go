@@ -1,0 +1,188 @@
+// Command driver calls the Go library for the tests. `harness.Driver` describes the protocol.
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"log"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"synod.invalid/synod"
+)
+
+var (
+	client *synod.Client
+	kept   *synod.Lease
+)
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		log.Fatal(err)
+	}
+	return value
+}
+
+func hexed(text string) string { return hex.EncodeToString([]byte(text)) }
+
+func say(reply any) { must(0, json.NewEncoder(os.Stdout).Encode(reply)) }
+
+func run(ctx context.Context, op, key, value string, n int64) (any, error) {
+	span := time.Duration(n) * time.Millisecond
+	switch op {
+	case "get":
+		entry, err := client.Get(ctx, key)
+		return []any{hexed(entry.Value), entry.Version, entry.TTL > 0}, err
+	case "put":
+		if n != 0 {
+			return client.Put(ctx, key, value, synod.WithTTL(span))
+		}
+		return client.Put(ctx, key, value)
+	case "cas":
+		return client.CompareAndSet(ctx, key, value, n)
+	case "delete":
+		return client.Delete(ctx, key)
+	case "incr":
+		return client.Incr(ctx, key, n)
+	case "count":
+		result, err := client.Txn(ctx, synod.Txn{Then: []synod.Op{synod.OpIncr(key, 1), synod.OpAppend(key+"/log", value)}})
+		return result.Held, err
+	case "txn":
+		number, none := key+"/n", key+"/none"
+		result, err := client.Txn(ctx, synod.Txn{
+			If: []synod.Cond{
+				synod.IfExists(key), synod.IfAbsent(none), synod.IfValue(key, value), synod.IfVersion(key, n),
+				synod.IfNumber(number, "<", 1),
+			},
+			Then: []synod.Op{synod.OpIncr(number, 2), synod.OpGet(key), synod.OpIncr(key, 1), synod.OpDelete(none)},
+			Else: []synod.Op{synod.OpGet(number)},
+		})
+		reply := []any{result.Held}
+		for _, it := range result.Answers {
+			reply = append(reply, []any{it.Found, hexed(it.Value), it.Number, it.Err != nil})
+		}
+		return reply, err
+	case "list":
+		keys := []string{}
+		for entry, err := range client.List(ctx, key) {
+			if err != nil {
+				return nil, err
+			}
+			if keys = append(keys, hexed(entry.Key)); len(keys) == 1 {
+				must(client.Delete(ctx, value))
+			}
+		}
+		return keys, nil
+	case "watch":
+		options := []synod.WatchOption{synod.After(n)}
+		if value != "" {
+			options = append(options, synod.WithPrefix())
+		}
+		for event, err := range client.Watch(ctx, key, options...) {
+			if err != nil {
+				return nil, err
+			}
+			changes := map[string]any{}
+			for _, it := range event.Changes {
+				if changes[hexed(it.Key)] = hexed(it.Value); it.Deleted {
+					changes[hexed(it.Key)] = nil
+				}
+			}
+			say([]any{event.Revision, changes})
+		}
+	case "follow":
+		for snapshot, err := range client.Follow(ctx, key) {
+			if err != nil {
+				return nil, err
+			}
+			values := map[string]string{}
+			for name, text := range snapshot.Values {
+				values[hexed(name)] = hexed(text)
+			}
+			say([]any{snapshot.Revision, values})
+		}
+	case "cancel_watch":
+		ctx, cancel := context.WithTimeout(ctx, span)
+		defer cancel()
+		for _, err := range client.Watch(ctx, key) {
+			return errors.Is(err, context.DeadlineExceeded), nil
+		}
+	case "cancel_lock":
+		ctx, cancel := context.WithTimeout(ctx, span)
+		defer cancel()
+		_, err := client.Lock(ctx, key, synod.LockOptions{})
+		return errors.Is(err, context.DeadlineExceeded), nil
+	case "lease":
+		var err error
+		kept, err = client.Lease(ctx, key, span)
+		return nil, err
+	case "attach":
+		return client.Put(ctx, key, value, synod.WithLease(kept.ID))
+	case "lock", "try_lock":
+		acquire := client.Lock
+		if op == "try_lock" {
+			acquire = client.TryLock
+		}
+		lock, err := acquire(ctx, key, synod.LockOptions{TTL: span, Holder: value})
+		if err != nil {
+			return nil, err
+		}
+		kept = lock.Lease
+		return lock.Token, nil
+	case "hold":
+		select {
+		case <-kept.Context().Done():
+			return !errors.Is(context.Cause(kept.Context()), synod.ErrLost), nil
+		case <-time.After(span):
+			return kept.Held(), nil
+		}
+	case "fenced":
+		result, err := client.Txn(ctx, synod.Txn{If: []synod.Cond{kept.Fence}, Then: []synod.Op{synod.OpIncr(key, 1)}})
+		return result.Held, err
+	case "release":
+		_ = kept.Release() // it fails in an outage
+		return kept.Held(), nil
+	}
+	return nil, errors.New("no result for " + op)
+}
+
+// outcome is the reply for an error. Those that the other languages report as a missing result become null.
+func outcome(err error) any {
+	var details *synod.Error
+	if !errors.As(err, &details) || errors.Is(err, synod.ErrNotDone) == errors.Is(err, synod.ErrUnknownOutcome) {
+		log.Fatal(err)
+	}
+	kind := "not_done"
+	switch {
+	case errors.Is(err, synod.ErrNotFound), errors.Is(err, synod.ErrConflict), errors.Is(err, synod.ErrLockHeld):
+		return nil
+	case errors.Is(err, synod.ErrUnknownOutcome):
+		kind = "unknown"
+	case errors.Is(err, synod.ErrUnavailable):
+		kind = "unavailable"
+	case errors.Is(err, synod.ErrCompacted):
+		kind = "compacted"
+	}
+	return map[string]string{"error": kind, "code": details.Code}
+}
+
+func main() {
+	client = must(synod.New(synod.Config{Timeout: must(time.ParseDuration(os.Args[1] + "ms"))}))
+	defer client.Close()
+	lines := bufio.NewScanner(os.Stdin)
+	for lines.Buffer(nil, 1<<26); lines.Scan(); {
+		words := strings.Split(lines.Text(), " ")
+		key, value := must(hex.DecodeString(words[1])), must(hex.DecodeString(words[2]))
+		n := must(strconv.ParseInt(words[3], 10, 64))
+		reply, err := run(context.Background(), words[0], string(key), string(value), n)
+		if err != nil {
+			reply = outcome(err)
+		}
+		say(reply)
+	}
+}

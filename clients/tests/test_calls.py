@@ -1,0 +1,230 @@
+"""What each call of each library returns, also for bad input, and with TLS and users."""
+
+import contextlib
+import http.server
+import socket
+import time
+
+import pytest
+from harness import BUILT, LANGUAGES, Cluster, Driver, Link, build, hexed, in_background, run, unhexed, wait_for
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with Cluster(tmp_path_factory.mktemp("plain"), size=1) as cluster:
+        cluster.start_all()
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def secure(tmp_path_factory):
+    with Cluster(folder := tmp_path_factory.mktemp("secure"), size=1) as cluster:
+        for name in ("certs", "other"):
+            run(BUILT / "synod", "certs", "init", name, "--nodes", cluster.members, cwd=folder)
+        add = [BUILT / "synod", "user", "add", "--users", folder / "users"]
+        run(*add, "admin", "admin", "--no-secret")
+        (folder / "secret").write_text(run(*add, "shop", "write=shop/", "write=lock/shop/"))
+        cluster.flags = ["--users", "users", "--tls-ca", "certs/node-1/ca.crt"]
+        cluster.flags += ["--tls-cert", "certs/node-1/tls.crt", "--tls-key", "certs/node-1/tls.key"]
+        cluster.start(0)
+        yield cluster
+
+
+@pytest.fixture(scope="module", params=LANGUAGES)
+def language(request):
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def command(language, tmp_path_factory):
+    return build(language, tmp_path_factory.mktemp(language))
+
+
+@pytest.fixture
+def start(command, cluster):
+    with contextlib.ExitStack() as drivers:
+        yield lambda urls=None, **options: drivers.enter_context(Driver(command, urls or cluster.urls(), **options))
+
+
+@pytest.fixture
+def key(request, language):
+    return f"{language}/{request.function.__name__}"
+
+
+def failure(kind, code):
+    return {"error": kind, "code": code}
+
+
+def test_keys(start, key):
+    call = start()
+    assert call("get", key) is None
+    version = call("put", key, "blue", 60_000)
+    assert call("get", key) == [hexed("blue"), version, True]
+    assert call("cas", key, "red", 0) is None
+    assert call("cas", key, "red", version + 1) is None
+    newer = call("cas", key, "", version)
+    assert call("get", key) == ["", newer, False]
+    assert [call("delete", key), call("delete", key)] == [True, False]
+    assert [call("incr", key, "", 5), call("incr", key, "", -7)] == [5, -2]
+
+
+def test_any_bytes_are_keys_and_values(start, key):
+    call = start()
+    names = [
+        b"/../a",
+        b"/.",
+        b"//",
+        b"?a=b&c#d",
+        b" +%41",
+        "é\U0001f480\u2028".encode(),
+        b"\r\ndata: x",
+        b"\xff\0\xc3\xa9",
+    ]
+    pairs = {key.encode() + name: name * 2 for name in names}
+    for name, value in pairs.items():
+        version = call("put", name, value)
+        assert call("get", name) == [hexed(value), version, False]
+    assert call("list", key, "none") == sorted(map(hexed, pairs))
+    assert call("follow", key)[1] == {hexed(name): hexed(value) for name, value in pairs.items()}
+
+
+def test_a_large_value_crosses_a_watch(start, key):
+    call, value = start(), "é" * 700_000
+    version = call("put", key, value)
+    assert call("get", key)[0] == hexed(value)
+    assert call("watch", key, "", version - 1) == [version, {hexed(key): hexed(value)}]
+
+
+def test_refusals_are_not_done_and_the_next_call_works(start, key):
+    call = start()
+    call("put", key, "text")
+    assert call("incr", key, "", 1) == failure("not_done", "not_a_number")
+    assert call("get", "") == failure("not_done", "bad_request")
+    assert call("put", "k" * 2000, "")["error"] == "not_done"
+    assert call("lock", key, "", 1000) == failure("not_done", "bad_request")
+    assert call("watch", key, "", 1 << 40) == failure("compacted", "compacted")
+    assert call("get", key)[0] == hexed("text")
+
+
+def test_transactions(start, key):
+    call = start()
+    version = call("put", key, "text")
+    assert call("txn", key, "other", version) == [False, [False, "", 0, False]]
+    answers = [[True, "", 2, False], [True, hexed("text"), 0, False], [False, "", 0, True], [False, "", 0, False]]
+    assert call("txn", key, "text", version) == [True, *answers]
+    assert call("txn", key, "text", version) == [False, [True, hexed("2"), 0, False]]
+
+
+def test_the_pages_of_a_list_show_one_revision(start, cluster, key):
+    keys = [f"{key}/{number:04} +&" for number in range(2100)]
+    for first in range(0, len(keys), 700):
+        cluster.write(*({"op": "put", "key": name, "value": ""} for name in keys[first : first + 700]))
+    call = start()  # it deletes the last key after the first page
+    assert call("list", key, keys[-1]) == [hexed(name) for name in keys]
+    assert call("get", keys[-1]) is None
+
+
+def test_a_watch_of_one_key_and_its_end(start, cluster, key):
+    call = start()
+    version = call("put", key, "")
+    cluster.write({"op": "put", "key": key + "/other", "value": ""})
+    call("delete", key)
+    assert unhexed(call("watch", key, "", version - 1)[1]) == {key: ""}
+    assert unhexed(call.receive()[1]) == {key: None}
+    began = time.monotonic()
+    assert start()("cancel_watch", key, "", 300) is True
+    assert time.monotonic() - began < 10, "it does not wait for the next event"
+
+
+def test_a_lease_outlives_its_ttl_until_it_is_released(start, key):
+    call = start()
+    call("lease", key, "", 3000)
+    call("attach", key, "here")
+    assert call("hold", "", "", 3500) is True
+    assert call("get", key)[0] == hexed("here")
+    assert call("release") is False
+    assert call("get", key) is None
+    assert call("attach", key, "here") == failure("not_done", "no_lease")
+
+
+def test_locks(start, cluster, key):
+    first, second = start(), start()
+    token = first("try_lock", key, "first", 5000)
+    assert cluster.read(f"lock/{key}")[f"lock/{key}"].startswith("first,")
+    assert second("try_lock", key, "", 5000) is None
+    assert second("cancel_lock", key, "", 500) is True
+    assert cluster.read(f"lock-queue/{key}") == {}
+    assert first("fenced", key) is True
+
+    second.send("lock", key, "", 5000)
+    cluster.write({"op": "delete", "key": f"lock/{key}"})
+    assert second.receive() > token
+    assert first("hold", "", "", 50_000) is False
+    assert first("fenced", key) is False
+    first("release")
+    assert second("fenced", key) is True
+    second("release")
+    assert cluster.read(f"lock/{key}") == {}
+
+
+def test_outcomes_without_an_answer(start, cluster, key):
+    with socket.socket() as closed, Link(cluster) as link:
+        closed.bind((cluster.host, 0))
+        call = start(f"http://{cluster.host}:{closed.getsockname()[1]}", timeout_ms=500)
+        assert call("incr", key, "", 1)["error"] == "unavailable"
+        assert call("try_lock", key, "", 5000)["error"] == "unavailable"
+        link.cuts_after_loss, link.replies_to_lose = True, 1
+        call = start(link.urls, timeout_ms=1000)
+        assert call("incr", key, "", 1)["error"] == "unknown"
+        assert call("get", key)["error"] == "unavailable"
+
+
+def test_a_proxys_own_error_is_unknown(start, cluster, key):
+    class BadGateway(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.rfile.read(int(self.headers["Content-Length"]))
+            self.send_error(502)
+
+    with http.server.HTTPServer((cluster.host, 0), BadGateway) as proxy:
+        in_background(proxy.serve_forever, 0.05)
+        url = f"http://{cluster.host}:{proxy.server_port}"
+        assert start(url, timeout_ms=500)("incr", key, "", 1)["error"] == "unknown"
+        assert start(f"{url}, {cluster.urls()}/")("incr", key, "", 1) == 1
+        proxy.shutdown()
+
+
+def test_tls_and_users(start, secure, key):
+    url, folder = secure.urls(scheme="https"), secure.directory
+    ca, admin = folder / "certs/user-admin/ca.crt", folder / "certs/user-admin"
+    call = start(url, SYNOD_TLS_CA=ca, SYNOD_TLS_CERT=admin / "tls.crt", SYNOD_TLS_KEY=admin / "tls.key")
+    wait_for("the node serves", lambda: call("incr", key, "", 0) == 0)
+
+    call = start(url, SYNOD_TLS_CA=ca, SYNOD_SECRET_FILE=folder / "secret")
+    assert call("incr", f"shop/{key}", "", 1) == 1
+    assert call("incr", key, "", 1) == failure("not_done", "forbidden")
+    assert call("follow", key) == failure("not_done", "forbidden")
+    assert call("lock", key, "", 5000) == failure("not_done", "forbidden")
+    assert call("lock", f"shop/{key}", "", 5000) > 0
+    assert call("cancel_watch", f"shop/{key}", "", 300) is True
+
+    secret = (folder / "secret").read_text().strip()
+    assert start(url, SSL_CERT_FILE=ca, NODE_EXTRA_CA_CERTS=ca, SYNOD_SECRET=secret)("get", "shop/none") is None
+    assert start(url, SYNOD_TLS_CA=ca, SYNOD_SECRET="wrong")("get", key) == failure("not_done", "unauthorized")
+    assert start(url, SYNOD_TLS_CA=folder / "other/user-admin/ca.crt")("follow", key) == failure("not_done", "tls")
+
+
+def test_bad_settings_name_their_cause(start, cluster, secure, tmp_path):
+    for cause, urls, options in [
+        ("is not a URL", cluster.urls().removeprefix("http://"), {}),
+        ("unencrypted", cluster.urls(), {"SYNOD_SECRET": "secret"}),
+        ("at most 55", cluster.urls(), {"timeout_ms": 60_000}),
+        ("SYNOD_TLS_CA", secure.urls(scheme="https"), {"SYNOD_TLS_CA": tmp_path / "none"}),
+    ]:
+        reply = start(urls, **options).receive()
+        assert reply["error"] == "exited" and cause in reply["code"]
+
+
+def test_a_forked_python_process_has_its_own_connections(cluster, tmp_path):
+    with Driver(build("python", tmp_path), cluster.urls()) as call:
+        assert call("get", "parent") is None
+        assert call("fork", "parent", "child", 50) is True

@@ -1,0 +1,129 @@
+"""The packages of `make client-packages` install and work outside the checkout."""
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from harness import ENVIRONMENT, PATIENCE, ROOT, Cluster, Driver, build_driver, in_background, run
+
+TOOLS = Path(os.environ.get("CLIENT_TOOLS") or ROOT / "target/client-tools")
+VERSION = (ROOT / "Cargo.toml").read_text().split('\nversion = "')[1].split('"')[0]
+DRIVERS = ROOT / "clients/tests/drivers"
+
+
+@pytest.fixture(scope="module")
+def packages(tmp_path_factory):
+    run(ROOT / "clients/tools/package", TOOLS, out := tmp_path_factory.mktemp("packages"))
+    return out
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with Cluster(tmp_path_factory.mktemp("cluster"), size=1) as cluster:
+        cluster.start_all()
+        yield cluster
+
+
+def assert_works(command, cluster, key):
+    with Driver(command, cluster.urls()) as call:
+        assert call("incr", key, "", 7) == 7
+
+
+@pytest.mark.parametrize("source", ["wheel", "sdist", "git"])
+def test_pip(source, packages, cluster, tmp_path):
+    if source == "git":  # a repository with the files as they are now, committed or not
+        shutil.copytree(ROOT / "clients/python", tmp_path / "synod/clients/python")
+        for words in (["init"], ["add", "."], ["commit", "-m", "test", "--no-verify", "--no-gpg-sign"]):
+            run("git", "-c", "user.name=test", "-c", "user.email=test@synod.invalid", *words, cwd=tmp_path / "synod")
+    package = {
+        "wheel": packages / f"synod_client-{VERSION}-py3-none-any.whl",
+        "sdist": packages / f"synod_client-{VERSION}.tar.gz",
+        "git": f"git+file://{tmp_path}/synod#subdirectory=clients/python",
+    }[source]
+    # The tools have the build backend, so that this needs no network.
+    offline = ["--no-index", "--no-build-isolation", "--no-cache-dir"]
+    run(sys.executable, "-m", "pip", "install", *offline, "--target", tmp_path / "app", package)
+    assert (tmp_path / "app/synod/py.typed").exists()
+    assert_works([sys.executable, "-S", shutil.copy(DRIVERS / "driver.py", tmp_path / "app")], cluster, source)
+
+
+def test_npm_and_typescript(packages, cluster, tmp_path):
+    (tmp_path / "package.json").write_text("{}")
+    offline = ["--offline", "--no-audit", "--no-fund", "--cache", tmp_path / "cache"]
+    run("npm", "install", *offline, packages / f"synod-client-{VERSION}.tgz", cwd=tmp_path)
+    assert_works(["node", shutil.copy(DRIVERS / "driver.mjs", tmp_path)], cluster, "npm")
+    (tmp_path / "app.mts").write_text("""
+        import { Client, type Entry } from 'synod-client';
+        const client = new Client({ timeoutMs: 1000 });
+        export const entry: Entry | undefined = await client.get('a');
+        export const token: number = await client.withLock('a', {}, async (lock) => {
+          await client.txn({ if: [lock.fence], then: [{ op: 'put', key: 'a', value: 'b', ttlMs: 1 }] });
+          return lock.token;
+        });
+        // @ts-expect-error: a put needs a value
+        await client.txn({ then: [{ op: 'put', key: 'a' }] });
+    """)
+    types = ["--typeRoots", TOOLS / "node_modules/@types", "--types", "node", "--skipLibCheck", "--lib", "es2022"]
+    run(
+        TOOLS / "node_modules/.bin/tsc", "--strict", "--noEmit", "--module", "nodenext", *types, "app.mts", cwd=tmp_path
+    )
+
+
+def test_go_with_a_replace_line(packages, cluster, tmp_path):
+    run("tar", "-xf", packages / f"synod-go-{VERSION}.tar.gz", cwd=tmp_path)
+    assert_works(build_driver("go", tmp_path, tmp_path / f"synod-go-{VERSION}"), cluster, "go")
+
+
+@pytest.mark.parametrize(
+    ("page", "language"), [("README.md", "python"), *(("docs/libraries.md", it) for it in ("python", "go", "js"))]
+)
+def test_the_first_program_of_the_manual(page, language, cluster, tmp_path):
+    code = (ROOT / page).read_text().split(f"```{language}\n")[1].split("```")[0]
+    if language == "python":
+        command = [sys.executable, "-Bu", "-c", code]
+    elif language == "js":
+        (tmp_path / "package.json").write_text("{}")
+        offline = ["--offline", "--no-audit", "--no-fund", "--cache", tmp_path / "cache"]
+        run("npm", "install", *offline, ROOT / "clients/javascript", cwd=tmp_path)
+        command = ["node", "--input-type=module", "-e", code]
+    else:
+        head = 'package main\nimport ("context"; "fmt"; "synod.invalid/synod")\nvar ctx = context.Background()'
+        head += "\nfunc check(err error) { if err != nil { panic(err) } }"
+        (tmp_path / "main.go").write_text(f"{head}\nfunc main() {{\n{code}}}")
+        for words in (["init", "app"], ["edit", "-replace", f"synod.invalid/synod={ROOT}/clients/go"], ["tidy"]):
+            run("go", "mod", *words, cwd=tmp_path, GOPROXY="off")
+        run("go", "build", "-buildvcs=false", cwd=tmp_path)
+        command = [tmp_path / "app"]
+    cluster.write({"op": "delete", "key": "config/color"})
+    env = ENVIRONMENT | {"SYNOD_URLS": cluster.urls(), "PYTHONPATH": str(ROOT / "clients/python/src")}
+    with subprocess.Popen(command, cwd=tmp_path, env=env, stdout=subprocess.PIPE, text=True) as program:
+        lines = []
+        in_background(lambda: lines.append(program.stdout.readline())).join(PATIENCE)
+        program.kill()
+    assert "blue" in lines[0]
+
+
+def test_the_module_of_the_node_recipes_keeps_its_exports(cluster):
+    script = """
+        import assert from 'node:assert/strict';
+        import { SynodError, follow, lease, lock, send, succeeds, txn } from './synod.mjs';
+        await lease('old/', async (id) => {
+          const { answers } = await txn([{ lease: id }], [{ op: 'put', key: 'old/a', value: '1', lease: id }]);
+          assert.deepEqual(answers, [{ answer: 'done' }]);
+          assert.equal(await send('GET', '/v1/keys/old/a?raw', undefined, { read: (it) => it.text() }), '1');
+          for await (const keys of follow('old/')) {
+            assert.deepEqual(keys, new Map([['old/a', '1']]));
+            break;
+          }
+        });
+        await assert.rejects(send('GET', '/v1/keys/old/a'), (it) => it instanceof SynodError && it.status === 404);
+        const held = await lock('old', {}, async (fence) => {
+          assert.equal(await lock('old', { wait: false }, () => 'twice'), undefined);
+          return (await txn([fence], [])).held;
+        });
+        assert.deepEqual([held, await succeeds(['true']), await succeeds(['false'])], [true, true, false]);
+    """
+    run("node", "--input-type=module", "-e", script, cwd=ROOT / "examples/recipes", SYNOD_URLS=cluster.urls())
