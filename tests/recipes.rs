@@ -1,18 +1,20 @@
-//! Runs the code of `docs/recipes.md` while the cluster's leader is killed, and checks what each recipe promises.
+//! Runs the scripts of `docs/recipes.md` and the programs in `examples/recipes` while the cluster's leader is killed, and
+//! checks what each recipe promises.
 //!
-//! All languages have programs with the same names and arguments, so each scenario runs once for each. Those in Python and
-//! Node.js belong to `make test-recipes`.
+//! All languages have programs with the same names and arguments, so each scenario runs once for each. Those in Python, Go
+//! and Node.js belong to `make test-recipes`.
 
 mod proxy;
 
 use crate::support::run::{Run, synod, with_path};
 use crate::support::{PATIENCE, TestCluster, client, now, start_cluster};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
-use std::path::Path;
-use std::process::{Child, Stdio};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
 use std::time::Duration;
 use synod_lab::cluster::local::API_ADDRESS;
 
@@ -30,14 +32,45 @@ const COMMANDS: [(&str, &str); 2] = [
 enum Language {
     Shell,
     Python,
+    Go,
     Node,
+}
+
+impl Language {
+    /// The command that runs the program of this name.
+    fn command(self, name: &str) -> Command {
+        let (interpreter, file) = match self {
+            Language::Shell => ("sh".into(), format!("{name}.sh").into()),
+            Language::Python => (std::env::var("PYTHON").unwrap_or("python3".into()), example(&format!("{name}.py"))),
+            Language::Go => return Command::new(GO_PROGRAMS.join(name)),
+            Language::Node => ("node".into(), example(&format!("{name}.mjs"))),
+        };
+        let mut command = with_path(interpreter);
+        command.arg(file).env("PYTHONPATH", format!("{ROOT}/clients/python/src")).env("PYTHONDONTWRITEBYTECODE", "1");
+        command
+    }
+}
+
+/// The directory of the compiled recipes.
+static GO_PROGRAMS: LazyLock<PathBuf> = LazyLock::new(|| {
+    let directory = concat!(env!("CARGO_TARGET_TMPDIR"), "/go-recipes/");
+    Command::new("go")
+        .args(["build", "-buildvcs=false", "-o", directory, "./..."])
+        .current_dir(example("go"))
+        .run()
+        .ok();
+    directory.into()
+});
+
+fn example(name: &str) -> PathBuf {
+    Path::new(ROOT).join("examples/recipes").join(name)
 }
 
 fn page(name: &str) -> String {
     fs::read_to_string(Path::new(ROOT).join("docs").join(name)).expect("the page exists")
 }
 
-/// The code blocks of the page, by the file name in the comment that begins each, and the files for Node.js.
+/// The code blocks of the page, by the file name in the comment that begins each.
 fn files() -> BTreeMap<String, String> {
     let page = page("recipes.md");
     let blocks = page.split("\n```").skip(1).step_by(2).map(|block| {
@@ -45,11 +78,7 @@ fn files() -> BTreeMap<String, String> {
         let name = code.strip_prefix("# ").and_then(|rest| rest.split_whitespace().next());
         (name.expect("a block begins with its file name").into(), format!("{code}\n"))
     });
-    let examples = fs::read_dir(Path::new(ROOT).join("examples/recipes")).expect("the folder exists").map(|file| {
-        let file = file.expect("an entry");
-        (file.file_name().to_string_lossy().into(), fs::read_to_string(file.path()).expect("text"))
-    });
-    blocks.chain(examples).collect()
+    blocks.collect()
 }
 
 /// A cluster, and a directory with the page's files. Dropping it kills the programs that it has started.
@@ -75,11 +104,6 @@ impl Scene {
     }
 
     fn start_with(&mut self, line: &str, variables: &[(&str, &str)]) -> usize {
-        let (interpreter, extension) = match self.language {
-            Language::Shell => ("sh".into(), "sh"),
-            Language::Python => (std::env::var("PYTHON").unwrap_or("python3".into()), "py"),
-            Language::Node => ("node".into(), "mjs"),
-        };
         let url = |id| format!("http://{}", self.cluster.api_address(id));
         let mut words = line.split(' ');
         let number = self.programs.len();
@@ -88,8 +112,9 @@ impl Scene {
         let mut ids = self.cluster.ids();
         let leader = self.cluster.leader();
         ids.sort_by_key(|id| Some(*id) != leader);
-        let program = with_path(interpreter)
-            .arg(format!("{}.{extension}", words.next().expect("a name")))
+        let program = self
+            .language
+            .command(words.next().expect("a name"))
             .args(words)
             .current_dir(self.directory.path())
             .envs(self.cluster.variables())
@@ -232,7 +257,8 @@ fn discovery(language: Language) {
 
 fn election(language: Language) {
     let mut scene = Scene::new(language);
-    let candidates = ["a", "b", "c"].map(|name| scene.start(&format!("campaign {name}:5432")));
+    let names = ["a", "b", "c"];
+    let candidates = names.map(|name| scene.start(&format!("campaign {name}:5432")));
     let leaders = |scene: &Scene| -> Vec<usize> {
         let mut leaders = candidates.to_vec();
         leaders.retain(|candidate| !scene.output(*candidate).is_empty());
@@ -244,6 +270,9 @@ fn election(language: Language) {
         leaders(scene)[count - 1]
     };
     let first = wait_for_leader(&mut scene, 1);
+    let mut client = scene.client();
+    let queue = || synod::kv::Range::of_prefix("lock-queue/primary/");
+    scene.wait_until("the others wait", |_| client.count(queue()).expect("the cluster answers") == 2);
 
     scene.kill_leader();
     let written = scene.numbers(first).len();
@@ -253,9 +282,9 @@ fn election(language: Language) {
     // The first leader does not know of this until its next write or renewal.
     scene.client().del("lock/primary").expect("the cluster answers");
     let second = wait_for_leader(&mut scene, 2);
-    assert_ne!(scene.wait_for_exit(first), Some(0), "a deposed leader stops");
 
     if matches!(language, Language::Shell) {
+        assert_ne!(scene.wait_for_exit(first), Some(0), "a deposed leader stops");
         // `synod lock` may have ended the job before its next write. A job that was suspended would still try.
         let token = scene.numbers(first)[0][0].to_string();
         let resumed = scene.start_with("lead", &[("SYNOD_TOKEN", &token)]);
@@ -266,7 +295,16 @@ fn election(language: Language) {
     let third = wait_for_leader(&mut scene, 3);
     scene.signal(third, Signal::TERM);
     scene.wait_for_exit(third);
-    assert_eq!(scene.client().get("lock/primary").expect("the cluster answers"), None, "a stopped leader resigns");
+    let holder = scene.client().get("lock/primary").expect("the cluster answers");
+    assert!(holder.is_none_or(|it| it.value.starts_with(names[first].as_bytes())), "a stopped leader resigns");
+    if !matches!(language, Language::Shell) {
+        let token = scene.numbers(third)[0][0];
+        let leads_again = |scene: &mut Scene| scene.numbers(first).iter().any(|line| line[0] > token);
+        scene.wait_until("the deposed leader has joined the queue again", leads_again);
+        scene.signal(first, Signal::TERM);
+        scene.wait_for_exit(first);
+        assert_eq!(scene.client().get("lock/primary").expect("the cluster answers"), None);
+    }
 
     // Each line is a token and an invoice number.
     let mut invoices: Vec<_> = candidates.iter().flat_map(|leader| scene.numbers(*leader)).collect();
@@ -321,6 +359,34 @@ fn job_queue(language: Language) {
     scene.wait_until("another worker takes over", |_| has_done("3"));
     assert_eq!(runs(&scene), ["@$(text)", "fails", "fails", "hangs"]);
     assert_eq!(scene.client().count(synod::kv::Range::of_prefix("jobs/")).expect("the cluster answers"), 0);
+}
+
+/// The outage is longer than the libraries' timeout, and than every TTL.
+#[test]
+#[ignore = "needs Python, Go and Node.js: make test-recipes"]
+fn the_services_outlast_an_outage() {
+    let mut scene = Scene::new(Language::Python);
+    let services = [Language::Python, Language::Go, Language::Node].map(|language| {
+        scene.language = language;
+        let register = format!("register {} address", language as u8);
+        ["configure", "campaign a", &register, "work"].map(|line| scene.start(line))
+    });
+    let has_instances = |scene: &mut Scene| scene.run("discover").lines().count() == services.len();
+    scene.wait_until("all register", has_instances);
+    scene.cluster.kill_all();
+    scene.cluster.rest(Duration::from_secs(16));
+    (1..=3).for_each(|node| scene.cluster.start_node(node).expect("it starts"));
+    scene.cluster.wait_for_leader();
+
+    let invoices = |scene: &Scene| services.iter().map(|[_, leader, ..]| scene.numbers(*leader).len()).sum::<usize>();
+    let before = invoices(&scene);
+    scene.run("publish db7 7");
+    scene.wait_until("a leader goes on", |scene| invoices(scene) > before + 1);
+    scene.wait_until("all register again", has_instances);
+    for [reader, ..] in services {
+        scene.wait_until("a reader goes on", |scene| scene.numbers(reader).last() == Some(&vec![7, 7]));
+    }
+    assert!(services.concat().into_iter().all(|service| scene.is_running(service)));
 }
 
 #[test]
@@ -379,15 +445,22 @@ fn the_audit_file_resumes_within_a_revision_and_reports_a_gap() {
     assert!(scene.read(&format!("{third}.err")).contains("compacted"));
 }
 
-/// Only `traefik.sh` has no scenario.
+/// Only `traefik.sh` has no scenario. `make test-libraries` tests `synod.mjs`.
 #[test]
 fn the_scenarios_know_every_file() {
     let started = ["publish", "configure", "register", "discover", "campaign", "nightly", "enqueue", "work"];
-    let started = started.iter().flat_map(|name| ["sh", "py", "mjs"].map(|extension| format!("{name}.{extension}")));
-    let others = ["lead.sh", "audit.sh", "users.sh", "traefik.sh", "synod.py", "synod.mjs"];
-    let mut expected: Vec<String> = started.chain(others.map(String::from)).collect();
-    expected.sort();
-    assert_eq!(files().into_keys().collect::<Vec<_>>(), expected);
+    let named = |extension: &str| started.map(|name| format!("{name}{extension}")).to_vec();
+    let sorted = |names: Vec<String>, others: &[&str]| {
+        BTreeSet::from_iter(names.into_iter().chain(others.iter().map(|name| name.to_string())))
+    };
+    let listed = |folder| {
+        let entries = fs::read_dir(example(folder)).expect("the folder exists");
+        BTreeSet::from_iter(entries.map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned()))
+    };
+    let scripts = sorted(named(".sh"), &["lead.sh", "audit.sh", "users.sh", "traefik.sh"]);
+    assert_eq!(BTreeSet::from_iter(files().into_keys()), scripts);
+    assert_eq!(listed(""), sorted([named(".py"), named(".mjs")].concat(), &["go", "synod.mjs"]));
+    assert_eq!(listed("go"), sorted(named(""), &["go.mod"]));
 }
 
 macro_rules! in_all_languages {
@@ -402,6 +475,12 @@ macro_rules! in_all_languages {
             #[ignore = "needs Python: make test-recipes"]
             fn in_python() {
                 super::$scenario(super::Language::Python);
+            }
+
+            #[test]
+            #[ignore = "needs Go: make test-recipes"]
+            fn in_go() {
+                super::$scenario(super::Language::Go);
             }
 
             #[test]

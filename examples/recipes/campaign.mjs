@@ -1,12 +1,22 @@
 // node campaign.mjs ADDRESS
 import { setTimeout as sleep } from 'node:timers/promises';
-import { lock, txn } from './synod.mjs';
+import { Client, isOutage } from '../../clients/javascript/src/index.js';
 
-await lock('primary', { holder: process.argv[2] }, async (fence) => {
-  for (;;) {
-    const { held, answers } = await txn([fence], [{ op: 'incr', key: 'invoices' }]);
-    if (!held) throw new Error('no longer the leader');
-    console.log(`token ${fence.version} number ${answers[0].number}`);
-    await sleep(500);
+const [client, stop] = [new Client(), new AbortController()];
+for (const name of ['SIGTERM', 'SIGINT']) process.once(name, () => stop.abort());
+const { signal } = stop;
+
+async function lead(lock) {
+  while (lock.held) {
+    const result = await client.txn({ if: [lock.fence], then: [{ op: 'incr', key: 'invoices' }] }, { signal });
+    if (!result.held) return;
+    console.log(`token ${lock.token} number ${result.answers[0].number}`);
+    await sleep(500, undefined, { signal });
   }
-});
+}
+
+while (!signal.aborted) {
+  await client.withLock('primary', { holder: process.argv[2], ttlMs: 5000, signal }, lead).catch((error) => {
+    if (!signal.aborted && !isOutage(error)) throw error;
+  });
+}

@@ -1,6 +1,6 @@
 // node configure.mjs
-import { follow } from './synod.mjs';
+import { Client } from '../../clients/javascript/src/index.js';
 
-for await (const settings of follow('config/')) {
-  console.log('reloading with', JSON.stringify(Object.fromEntries(settings)));
+for await (const { values } of new Client().follow('config/')) {
+  console.log('reloading with', JSON.stringify(Object.fromEntries(values)));
 }

@@ -1,7 +1,5 @@
 // node discover.mjs
-import { follow } from './synod.mjs';
+import { Client } from '../../clients/javascript/src/index.js';
 
-for await (const instances of follow('services/web/')) {
-  for (const [key, address] of instances) console.log(`${key}\t${address}`);
-  break; // go on to keep a load balancer up to date
-}
+// Or `follow`, to keep a load balancer up to date.
+for await (const { key, value } of new Client().list('services/web/')) console.log(`${key}\t${value}`);

@@ -1,5 +1,5 @@
 // node enqueue.mjs TEXT
-import { txn } from './synod.mjs';
+import { Client } from '../../clients/javascript/src/index.js';
 
-const { answers } = await txn([], [{ op: 'incr', key: 'job-ids' }]);
-await txn([], [{ op: 'put', key: `jobs/${String(answers[0].number).padStart(12, '0')}`, value: process.argv[2] }]);
+const client = new Client();
+await client.put(`jobs/${String(await client.incr('job-ids')).padStart(12, '0')}`, process.argv[2]);

@@ -1,10 +1,16 @@
 // node nightly.mjs [COMMAND...]
-import { lock, succeeds, txn } from './synod.mjs';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { Client } from '../../clients/javascript/src/index.js';
 
-const command = process.argv.length > 2 ? process.argv.slice(2) : ['date'];
-await lock('nightly', {}, async (fence) => {
-  if ((await txn([{ key: 'done/nightly', exists: true }], [])).held) return;
-  if (!(await succeeds(command))) throw new Error('the job has failed');
-  const { held } = await txn([fence], [{ op: 'put', key: 'done/nightly', value: '', ttl_ms: 3_600_000 }]);
-  if (!held) throw new Error('the lock was lost');
+const [client, stop] = [new Client(), new AbortController()];
+for (const name of ['SIGTERM', 'SIGINT']) process.once(name, () => stop.abort());
+const [program = 'date', ...args] = process.argv.slice(2);
+await client.withLock('nightly', { ttlMs: 5000, signal: stop.signal }, async (lock) => {
+  if (await client.get('done/nightly')) return;
+  const signal = AbortSignal.any([stop.signal, lock.signal]);
+  const [code] = await once(spawn(program, args, { stdio: 'inherit', signal, killSignal: 'SIGKILL' }), 'exit');
+  if (code !== 0) throw new Error('the job has failed');
+  const done = { op: 'put', key: 'done/nightly', value: '', ttlMs: 3_600_000 };
+  if (!(await client.txn({ if: [lock.fence], then: [done] })).held) throw new Error('the lock was lost');
 });

@@ -1,8 +1,10 @@
 // node publish.mjs HOST PORT
-import { txn } from './synod.mjs';
+import { Client } from '../../clients/javascript/src/index.js';
 
 const [host, port] = process.argv.slice(2);
-await txn([], [
-  { op: 'put', key: 'config/db/host', value: host },
-  { op: 'put', key: 'config/db/port', value: port },
-]);
+await new Client().txn({
+  then: [
+    { op: 'put', key: 'config/db/host', value: host },
+    { op: 'put', key: 'config/db/port', value: port },
+  ],
+});

@@ -1,0 +1,7 @@
+module recipes
+
+go 1.23
+
+require synod.invalid/synod v0.6.0
+
+replace synod.invalid/synod => ../../../clients/go
