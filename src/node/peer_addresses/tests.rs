@@ -11,7 +11,7 @@ fn listing(texts: &[&str]) -> PeerAddresses {
     addresses
 }
 
-fn resolve(addresses: &mut PeerAddresses, to: &[&str]) -> Option<News> {
+fn resolve(addresses: &mut PeerAddresses, to: &[&str]) -> bool {
     addresses.found(Time::ZERO, NAME, &Ok(to.iter().map(|text| text.parse().unwrap()).collect()))
 }
 
@@ -23,7 +23,7 @@ fn stale() -> PeerAddresses {
 }
 
 fn from(source: &str) -> Option<Incoming> {
-    Some(Incoming { id: 1, source: source.parse().unwrap(), local: "10.0.0.1:7001".parse().unwrap() })
+    Some(Incoming { source: source.parse().unwrap(), local: "10.0.0.1:7001".parse().unwrap() })
 }
 
 fn dial(addresses: &mut PeerAddresses, incoming: Option<Incoming>) -> String {
@@ -44,6 +44,11 @@ fn moved() -> PeerAddresses {
     addresses
 }
 
+/// Where the next dials go if all fail, and whether a refusal there would show that the peer has ended.
+fn ends<const N: usize>(addresses: &mut PeerAddresses) -> [(String, bool); N] {
+    [(); N].map(|()| (dial(addresses, None), addresses.failed().is_some_and(|at| addresses.is_home(at))))
+}
+
 #[test]
 fn a_round_tries_each_socket_address_once_and_only_a_refusal_where_the_peer_was_shows_its_end() {
     let mut addresses = listing(&[NAME, OLD, NEW]);
@@ -51,12 +56,9 @@ fn a_round_tries_each_socket_address_once_and_only_a_refusal_where_the_peer_was_
     assert_eq!(failing(&mut addresses, None), ["[::1]:7001", OLD, NEW, "[::1]:7001"]);
     dial(&mut addresses, None);
     assert_eq!(addresses.reached().as_deref(), Some(NAME));
-    let ends = [(); 3].map(|()| (dial(&mut addresses, None), addresses.failed()));
-    assert_eq!(ends, [(OLD.into(), true), ("[::1]:7001".into(), false), (NEW.into(), false)]);
+    assert_eq!(ends(&mut addresses), [(OLD.into(), true), ("[::1]:7001".into(), false), (NEW.into(), false)]);
 
-    let mut only = stale();
-    dial(&mut only, None);
-    assert!(only.failed(), "it can be nowhere else");
+    assert_eq!(ends(&mut stale()), [(OLD.into(), true)], "it can be nowhere else");
     assert!(listing(&[]).dial(Time::ZERO, from("10.0.0.9:50000"), |_| Ok(())).is_err());
 }
 
@@ -72,11 +74,11 @@ fn a_handshake_proves_only_the_address_that_was_dialled() {
 fn the_source_is_dialled_after_the_listed_addresses_have_failed_since_the_peer_connected() {
     let (mut addresses, incoming) = (stale(), from("10.0.0.9:50000"));
     assert_eq!(failing(&mut addresses, None), [OLD, OLD]);
-    assert_eq!(failing(&mut addresses, incoming), [OLD, NEW, OLD]);
-    let newer = incoming.map(|incoming| Incoming { id: 2, ..incoming });
-    assert_eq!(failing(&mut addresses, newer), [OLD]);
+    dial(&mut addresses, None);
+    addresses.begin_round();
+    addresses.failed();
+    assert_eq!(failing(&mut addresses, incoming), [OLD, NEW, OLD], "the dial under way does not count");
     assert_eq!(failing(&mut addresses, None), [OLD, OLD], "the connection has closed");
-    assert_eq!(failing(&mut listing(&[OLD, NEW]), incoming), [NEW, OLD, NEW], "the source is listed");
 }
 
 #[test]
@@ -95,23 +97,10 @@ fn the_source_gets_a_listed_port_and_is_never_this_node() {
 }
 
 #[test]
-fn only_the_first_round_after_the_peer_has_connected_has_no_backoff() {
-    let mut addresses = stale();
-    dial(&mut addresses, None);
-    assert!(!addresses.is_in_a_hurry(None) && addresses.is_in_a_hurry(Some(1)));
-    addresses.failed();
-    let hurries = [(); 4].map(|()| {
-        dial(&mut addresses, from("10.0.0.9:50000"));
-        (addresses.is_in_a_hurry(Some(1)), addresses.failed()).0
-    });
-    assert_eq!(hurries, [true, true, false, false]);
-}
-
-#[test]
 fn a_slow_look_up_holds_back_the_other_addresses_only_briefly() {
     let (mut addresses, incoming) = (listing(&[NAME]), from("10.0.0.9:50000"));
     assert!(addresses.dial(Time::ZERO, incoming, |_| Ok(())).is_err());
-    assert!(!addresses.is_in_a_hurry(Some(1)) && !addresses.failed());
+    assert_eq!(addresses.failed(), None);
     let later = addresses.dial(Time::ZERO + LOOK_UP_WAIT, incoming, |_| panic!("it is pending"));
     assert_eq!(later.unwrap().to_string(), NEW);
 
@@ -123,8 +112,10 @@ fn a_slow_look_up_holds_back_the_other_addresses_only_briefly() {
 }
 
 #[test]
-fn a_name_is_looked_up_again_after_a_round_has_failed() {
+fn a_name_is_looked_up_again_after_a_dial_has_failed() {
     let (mut addresses, mut asked) = (stale(), 0);
+    dial(&mut addresses, None);
+    addresses.reached();
     for expected in [0, 1, 1] {
         let ask = |_: &str| {
             asked += 1;
@@ -134,7 +125,7 @@ fn a_name_is_looked_up_again_after_a_round_has_failed() {
         addresses.failed();
         assert_eq!(asked, expected);
     }
-    assert_eq!(resolve(&mut addresses, &[NEW]), Some(News::OtherAddresses));
+    assert!(resolve(&mut addresses, &[NEW]));
     assert_eq!(dial(&mut addresses, None), NEW);
 }
 
@@ -142,40 +133,27 @@ fn a_name_is_looked_up_again_after_a_round_has_failed() {
 fn a_source_is_given_up_with_its_first_failure_and_the_stale_name_shows_no_end() {
     let mut addresses = moved();
     assert!(addresses.is_at([10, 0, 0, 9].into()));
-    let ends = [(); 3].map(|()| (dial(&mut addresses, None), addresses.failed()));
-    assert_eq!(ends, [(NEW.into(), true), (OLD.into(), false), (OLD.into(), false)]);
+    assert_eq!(ends(&mut addresses), [(NEW.into(), true), (OLD.into(), false), (OLD.into(), false)]);
     assert!(!addresses.is_at([10, 0, 0, 9].into()));
 }
 
 #[test]
-fn a_source_does_not_stay_first_and_a_refusal_there_still_shows_the_end() {
-    let reconnected = || {
-        let mut addresses = moved();
-        assert_eq!(dial(&mut addresses, None), NEW);
-        addresses.reached();
-        addresses
-    };
-    let mut addresses = reconnected();
-    assert_eq!(dial(&mut addresses, None), OLD);
-    assert_eq!(addresses.reached().as_deref(), Some(NAME), "the proxy works again");
-
-    let mut addresses = reconnected();
-    let ends = [(); 3].map(|()| (dial(&mut addresses, None), addresses.failed()));
-    assert_eq!(ends, [(OLD.into(), false), (NEW.into(), true), (OLD.into(), false)]);
-}
-
-#[test]
 fn a_name_is_watched_until_it_has_followed() {
-    let mut addresses = moved();
-    for (answer, news) in [(OLD, None), (NEW, Some(News::NameHasFollowed))] {
-        let mut asked = String::new();
-        addresses.watch_names(Time::ZERO + RESOLVE_EVERY, |name| {
-            asked.push_str(name);
-            Ok(())
-        });
-        assert_eq!((asked.as_str(), resolve(&mut addresses, &[answer])), (NAME, news));
+    // A probe may have reported the address of the link.
+    for listed in [&[NAME][..], &[NAME, NEW]] {
+        let mut addresses = moved();
+        addresses.set(&Vec::from_iter(listed.iter().map(|text| Arc::from(*text))));
+        for (answer, shown) in [(OLD, NEW), (NEW, NAME)] {
+            let mut asked = String::new();
+            addresses.watch_names(Time::ZERO + RESOLVE_EVERY, |name| {
+                asked.push_str(name);
+                Ok(())
+            });
+            resolve(&mut addresses, &[answer]);
+            assert_eq!((asked.as_str(), addresses.dialled().as_deref()), (NAME, Some(shown)));
+        }
+        addresses.watch_names(Time::ZERO + RESOLVE_EVERY, |_| panic!("it has followed"));
     }
-    addresses.watch_names(Time::ZERO + RESOLVE_EVERY, |_| panic!("it has followed"));
 }
 
 #[test]
@@ -183,6 +161,6 @@ fn an_excused_dial_is_repeated_at_the_same_address() {
     let mut addresses = listing(&[OLD, NEW]);
     dial(&mut addresses, None);
     addresses.excuse();
-    assert!(!addresses.failed());
+    assert_eq!(addresses.failed(), None);
     assert_eq!(failing(&mut addresses, None), [OLD, NEW]);
 }

@@ -3,6 +3,7 @@
 
 use super::Server;
 use crate::link::Link;
+use crate::peer_addresses::PeerAddresses;
 use bytes::Bytes;
 use std::io::{self, ErrorKind};
 use synod_engine::connections::Role;
@@ -25,6 +26,7 @@ impl Server {
         self.connections.on_hello(now, (number, state), received, machine.identity(), &mut actions);
         let (is_client, channel) = (state.role() == Role::Client, state.channel().clone());
         if let Role::From(peer) = state.role() {
+            self.addresses.get_mut(&peer).into_iter().for_each(PeerAddresses::begin_round);
             self.connections.hurry_dial(now, peer);
         }
         if channel == Channel::Plain {
@@ -46,6 +48,7 @@ impl Server {
             Some(Role::To(peer)) => {
                 if let Some(addresses) = self.addresses.get_mut(&peer) {
                     addresses.watch_names(now, |name| self.resolver.ask(name));
+                    self.inputs.extend(addresses.dialled().map(|address| Input::Reached { peer, address }.into()));
                 }
             }
             _ => {}

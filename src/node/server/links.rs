@@ -4,7 +4,7 @@ use super::Server;
 use super::handshake::dial_failure;
 use crate::connection::Connection;
 use crate::link::Link;
-use crate::peer_addresses::{Incoming, News, PeerAddresses};
+use crate::peer_addresses::{Incoming, PeerAddresses};
 use crate::socket;
 use mio::net::TcpStream;
 use mio::{Interest, Token};
@@ -146,16 +146,14 @@ impl Server {
 
     /// The socket address to dial; begins a look-up if the peer's host name needs one.
     fn address_of(&mut self, peer: NodeId, now: Time) -> io::Result<SocketAddr> {
-        let incoming = self.incoming_of(peer).and_then(|id| {
-            let connection = &mut self.links.get_mut(id)?.connection;
-            Some(Incoming { id, source: connection.remote(), local: connection.stream().local_addr().ok()? })
-        });
+        let incoming = self.incoming_of(peer);
         let addresses = self.addresses.get_mut(&peer).ok_or_else(|| io::Error::other("its address is not known"))?;
         addresses.dial(now, incoming, |name| self.resolver.ask(name))
     }
 
-    fn incoming_of(&self, peer: NodeId) -> Option<u64> {
-        self.connections.peers().get(&peer)?.incoming
+    fn incoming_of(&mut self, peer: NodeId) -> Option<Incoming> {
+        let connection = &mut self.links.get_mut(self.connections.peers().get(&peer)?.incoming?)?.connection;
+        Some(Incoming { source: connection.remote(), local: connection.stream().local_addr().ok()? })
     }
 
     /// Handles a failed dial. `report` passes the failure to the connection protocol.
@@ -168,8 +166,11 @@ impl Server {
         report: impl FnOnce(&mut Connections, DialFailure) -> Option<Input>,
     ) {
         let incoming = self.incoming_of(peer);
-        let is_in_a_hurry = self.addresses.get(&peer).is_some_and(|addresses| addresses.is_in_a_hurry(incoming));
-        let is_where_it_was = self.addresses.get_mut(&peer).is_some_and(PeerAddresses::failed);
+        let failed = self.addresses.get_mut(&peer).and_then(PeerAddresses::failed).zip(self.addresses.get(&peer));
+        let is_where_it_was = failed.is_some_and(|(at, addresses)| addresses.is_home(at));
+        // A peer that has connected is up, so the backoff comes only at the end of a round.
+        let is_in_a_hurry =
+            incoming.is_some() && failed.is_some_and(|(_, addresses)| addresses.untried(incoming).is_some());
         let died = report(&mut self.connections, if is_where_it_was { failure } else { DialFailure::Other });
         if is_in_a_hurry {
             self.connections.hurry_dial(now, peer);
@@ -193,10 +194,8 @@ impl Server {
                 address.found(now, &found);
             }
             for (&peer, addresses) in &mut self.addresses {
-                let Some(news) = addresses.found(now, &name, &found) else { continue };
-                self.connections.hurry_dial(now, peer);
-                if news == News::NameHasFollowed {
-                    self.inputs.push(Input::Reached { peer, address: name.clone() }.into());
+                if addresses.found(now, &name, &found) {
+                    self.connections.hurry_dial(now, peer);
                 }
             }
         }

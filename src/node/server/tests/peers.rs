@@ -307,6 +307,14 @@ fn a_peer_whose_name_is_out_of_date_is_dialled_where_it_has_connected_from() {
     // Other nodes learn the address from the answer to a probe.
     let address = || node.ask(|node| node.machine().identity().peer_addresses().next().unwrap().1);
     wait_for("the link's address is passed on", || address() == real.to_string());
+
+    node.ask(move |node| {
+        let (server, name) = (node.server_mut(), format!("two.test:{}", real.port()));
+        server.resolver.look_up = Arc::new(move |_| Ok(vec![real]));
+        server.addresses.entry(NodeId(2)).or_default().found(server.clock, &name, &Ok(vec![real]));
+    });
+    node.move_clock(synod_engine::limits::PING_EVERY);
+    wait_for("the name has followed", || address().starts_with("two.test:"));
 }
 
 #[test]
