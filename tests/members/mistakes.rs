@@ -127,3 +127,34 @@ fn nodes_that_advertise_a_wrong_address_keep_the_one_that_works() {
         });
     }
 }
+
+/// `voter-is-reached-at-its-address`
+#[test]
+fn a_node_that_is_reached_only_by_a_guess_is_named_and_does_not_become_a_voter() {
+    let mut operator = Operator { cluster: support::start_cluster_within(0, 2, &[]) };
+    operator.cluster.set_uses_join(true);
+    operator.launch(&[1], &[1]);
+    operator.run("synod init 1=db1:7001");
+    operator.wait_for_members(|view| view["complete"] == true);
+    let real = operator.cluster.address(2);
+    let wrong = SocketAddr::from(([127, 0, 0, 9], real.port()));
+    let launch = |operator: &mut Operator, advertise: SocketAddr| {
+        let flags = support::SMALL.iter().map(|flag| (*flag).into()).chain([format!("--advertise={advertise}")]);
+        operator.cluster.set_flags(flags.collect());
+        operator.launch(&[2], &[1]);
+    };
+    launch(&mut operator, wrong);
+    let add = operator.spawn(&format!("synod --timeout 100s members add 2={wrong}"));
+    let problem = format!("is reached only by a guess, at {real}: its address {wrong} does not lead to it");
+    operator.wait_for_members(|view| {
+        assert_ne!(view["members"][1]["role"], "voter");
+        view["members"][1]["problem"] == problem && view["waits_for"] == format!("n2 {problem}")
+    });
+    let (_, shown) = operator.try_run("synod doctor");
+    assert!(shown.contains(&format!("node 1: it reaches node 2 only by a guess, at {real}: {wrong} does")), "{shown}");
+
+    operator.stop(2);
+    launch(&mut operator, real);
+    let (status, shown) = operator.wait(add);
+    assert!(status.success() && shown.contains("voters n1 n2;"), "{shown}");
+}

@@ -31,6 +31,7 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
         findings.extend(leader(&facts));
         findings.extend(facts.iter().flat_map(|node| state(node)));
         findings.extend(linked.iter().flat_map(|node| links(node, &linked)));
+        findings.extend(members.iter().flat_map(|node| guessed_links(node)));
         findings.extend(lag(&members));
         findings.extend(facts.iter().flat_map(|node| [sync(node), free_space(node)]).flatten());
         findings.extend(memory(&members));
@@ -174,6 +175,18 @@ fn links(node: &Facts, all: &[&Facts]) -> Vec<Finding> {
         let reason = failure.map(|failure| format!(": {}", status::cell(&failure["reason"])));
         let text = format!("it cannot connect to node {id}{}", reason.unwrap_or_default());
         Finding::symptom("links", text)
+    });
+    at(node, findings.collect())
+}
+
+/// Only a hint, because a name normally follows a restarted container within a minute.
+fn guessed_links(node: &Facts) -> Vec<Finding> {
+    let findings = node.status["guessed_links"].as_array().into_iter().flatten().map(|link| {
+        let [id, address, listed] = ["id", "address", "listed"].map(|name| status::cell(&link[name]));
+        let text = format!("it reaches node {id} only by a guess, at {address}: {listed} does not lead to it");
+        let advice = "unless DNS is about to follow, correct the name or the member's address: after a restart, the nodes \
+                      may not find each other (docs/members.md, \"Changing a node's address\")";
+        Finding::hint("addresses", text, advice)
     });
     at(node, findings.collect())
 }
@@ -350,7 +363,8 @@ mod tests {
     fn each_problem_is_found_at_its_node() {
         use Level::{Change, Hint};
         type Case = (fn(&mut Facts), Level, &'static str);
-        let cases: [Case; 13] = [
+        let cases: [Case; 14] = [
+            (|node| node.status["guessed_links"] = json!([{ "id": 3, "address": "a:1", "listed": "b:1" }]), Hint, "addresses"),
             (|node| node.status["quota_used_bytes"] = json!(800), Change, "quota"),
             (|node| node.status["voter"] = json!(false), Change, "votes"),
             (|node| node.status["faults"] = json!(["isolate"]), Change, "faults"),

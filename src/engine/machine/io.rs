@@ -60,7 +60,8 @@ pub enum Input {
     NoTls { peer: NodeId },
     /// Who is at the addresses of `--join`.
     Survey(Survey),
-    /// The address from the dial list at which `peer` has answered. Its [`Input::LinkUp`] is next.
+    /// The address from the dial list at which `peer` has answered. It comes before [`Input::LinkUp`], and again while
+    /// the link is open, because a name may follow the peer later.
     Reached { peer: NodeId, address: String },
     /// A connection that this node dialled has completed its handshake: this node can send to `peer` from now on.
     LinkUp { peer: NodeId },

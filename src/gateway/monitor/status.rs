@@ -155,7 +155,11 @@ fn ids(nodes: &[NodeId]) -> Vec<u16> {
 }
 
 fn members(machine: &Machine, status: &Status, now: Time) -> Value {
-    let mut members = machine.member_planner(now).view().members.into_iter();
+    let members = machine.member_planner(now).view().members;
+    let guessed = members.iter().filter_map(|member| {
+        let at = machine.identity().guessed_link(member.node).filter(|at| *at != member.address)?;
+        Some(json!({ "id": member.node.0, "address": at, "listed": member.address }))
+    });
     let join = machine.identity().join_addresses();
     let addresses = join.iter().flatten();
     let addresses = addresses.map(|(node, address)| json!({ "id": node.map(|node| node.0), "address": address }));
@@ -164,11 +168,12 @@ fn members(machine: &Machine, status: &Status, now: Time) -> Value {
         "config": status.config,
         "voters": ids(&status.voters),
         "learners": ids(&status.learners),
-        "outdated_list": members.any(|member| member.node == status.id && member.has_outdated_list),
+        "outdated_list": members.iter().any(|member| member.node == status.id && member.has_outdated_list),
         "cluster_name": machine.settings().cluster_name.as_str(),
         "joins": join.is_some(),
         "join_addresses": addresses.collect::<Vec<Value>>(),
         "known_peers": peers.collect::<Vec<Value>>(),
+        "guessed_links": guessed.collect::<Vec<Value>>(),
     })
 }
 

@@ -81,6 +81,11 @@ impl Identity {
         self.members.peer_addresses()
     }
 
+    /// The address of the open link to `peer`, if it is only a guess. After a restart, this node may not find it again.
+    pub fn guessed_link(&self, peer: NodeId) -> Option<&str> {
+        self.members.guessed_link(peer).filter(|_| self.is_connected(peer))
+    }
+
     /// Whether this node can send to `peer`.
     pub(crate) fn is_connected(&self, peer: NodeId) -> bool {
         self.links.connected().contains(&peer)

@@ -203,6 +203,14 @@ impl Members {
         self.reached_at(peer).filter(|at| is_listed(at) || at.parse::<std::net::SocketAddr>().is_err())
     }
 
+    /// The same, if neither the operator nor the peer has named that address. It is then the source of the peer's
+    /// connection, or comes from a survey, which passes on such sources too.
+    pub(super) fn guessed_link(&self, peer: NodeId) -> Option<&str> {
+        let at = self.reached.get(&peer)?;
+        let is_named = [&self.listed, &self.configured, &self.advertised].iter().any(|all| all.get(&peer) == Some(at));
+        (!is_named).then_some(at)
+    }
+
     /// The address of a node in `--cluster` or in `synod init`.
     pub(in crate::machine) fn listed_address(&self, node: NodeId) -> Option<&str> {
         self.listed.get(&node).map(|address| &**address)
@@ -411,6 +419,18 @@ mod tests {
         members.on_reached(peer, "10.0.0.9:7001");
         assert_eq!(Vec::from_iter(members.peer_addresses()), [(peer, "10.0.0.9:7001".into())]);
         assert_eq!(members.listed_link(peer), None, "a guess is not for the configuration");
+    }
+
+    #[test]
+    fn a_guess_stays_one_if_a_survey_passes_it_on() {
+        let (peer, mut members) = (NodeId(2), node_in(1, &config(2, &[1, 2])));
+        members.configured.insert(peer, "db2:7001".into());
+        members.discover([(peer, vec!["10.0.0.9:7001"])].into(), BTreeSet::new());
+        members.update(Time::ZERO);
+        members.on_reached(peer, "10.0.0.9:7001");
+        assert_eq!(members.guessed_link(peer), Some("10.0.0.9:7001"));
+        members.on_reached(peer, "db2:7001");
+        assert_eq!(members.guessed_link(peer), None);
     }
 
     #[test]

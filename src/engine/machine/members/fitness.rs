@@ -6,6 +6,8 @@
 //! * `list-has-majority`: The voters change only if the `--cluster` of each connected future voter lists a majority of
 //!   them. Otherwise the nodes of that list could lose their disks and found a second, empty store, although the first
 //!   one still has its majority.
+//! * `voter-is-reached-at-its-address`: A learner becomes a voter only while the leader's link to it is no guess. Voters
+//!   whose addresses lead nowhere would not find each other after a restart.
 
 use super::plan;
 use super::plan::names;
@@ -107,12 +109,21 @@ impl Fitness<'_> {
         median.is_some_and(|median| median > self.settings.heartbeat)
     }
 
+    /// The problem of a member that this node reaches only by a guess, as the rest of a sentence that begins with its name.
+    pub(super) fn guess_problem(&self, member: &Member) -> Option<String> {
+        let at = self.identity.guessed_link(member.node).filter(|at| *at != member.address)?;
+        Some(format!("is reached only by a guess, at {at}: its address {} does not lead to it", member.address))
+    }
+
     /// What prevents the leader from giving all `members` their target roles; empty if nothing does.
     pub(super) fn obstacles_to_targets(&self, members: &[Member]) -> Vec<String> {
         let next = plan::finish(members);
         let (voters, span) = (plan::voters(&next), self.settings.promote_after);
         let joining = members.iter().filter(|member| plan::is_joining(member));
-        let unready = joining.filter_map(|member| self.check_ready(member.node, &voters, span).err());
+        let unready = joining.filter_map(|member| match self.guess_problem(member) {
+            Some(problem) => Some(format!("{} {problem}", member.node)),
+            None => self.check_ready(member.node, &voters, span).err(),
+        });
         let mut obstacles: Vec<String> = unready.collect();
         if obstacles.is_empty() {
             obstacles.extend(self.check_majority(&voters).err());

@@ -62,6 +62,7 @@ impl Planner<'_> {
         let problem = |member: &Member| {
             (addresses.move_problem(member))
                 .or_else(|| fitness.current_for(member.node, &voters).err())
+                .or_else(|| fitness.guess_problem(member))
                 .or_else(|| addresses.address_problem(member))
         };
         let view = |member: &Member| MemberView {
