@@ -63,7 +63,7 @@ fn log_quota(machine: &Machine) {
 
 /// One line with the node's addresses, and whether TLS and users are on.
 fn describe_ports(config: &Config, server: &Server) -> String {
-    let ports = Port::configured(config).filter_map(|(port, _)| Some(format!("{} ({port})", server.address(port)?)));
+    let ports = server.listening().map(|(port, address)| format!("{address} ({port})"));
     let tls = match config.tls.as_ref().map(|tls| tls.mode) {
         None => "off",
         Some(TlsMode::Allow) => "optional",

@@ -81,7 +81,7 @@ pub(crate) fn evicted(shared: &Shared, newcomer: u64) -> Option<u64> {
 /// Records the address of a port, for the protocols that depend on it.
 pub(crate) fn listening(shared: &mut Shared, port: Port, address: SocketAddr) {
     match port {
-        Port::Debug => shared.is_debug_remote = !address.ip().is_loopback(),
+        Port::Debug => shared.is_debug_remote |= !address.ip().is_loopback(),
         Port::Redis => shared.redis.facts.port = address.port(),
         Port::Binary | Port::Http | Port::Api | Port::Sentinel => {}
     }

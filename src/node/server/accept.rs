@@ -39,18 +39,13 @@ impl Listeners {
     pub(super) fn open(config: &Config, registry: &Registry) -> Result<Listeners, ServerError> {
         let mut open = Vec::new();
         for (port, given) in Port::configured(config) {
-            let (mut socket, address) = bind(given)?;
-            port.check_exposure(given, address, config).map_err(ServerError::NotLoopback)?;
-            let token = Token(FIRST_LISTENER + open.len());
-            let registered = registry.register(&mut socket, token, Interest::READABLE);
-            registered.map_err(ServerError::System)?;
-            open.push(Listener {
-                port,
-                token,
-                address: socket.local_addr().map_err(ServerError::System)?,
-                socket: Some(socket),
-                is_ready: false,
-            });
+            for mut socket in bind(given)? {
+                let address = socket.local_addr().map_err(ServerError::System)?;
+                port.check_exposure(given, address, config).map_err(ServerError::NotLoopback)?;
+                let token = Token(FIRST_LISTENER + open.len());
+                registry.register(&mut socket, token, Interest::READABLE).map_err(ServerError::System)?;
+                open.push(Listener { port, token, address, socket: Some(socket), is_ready: false });
+            }
         }
         Ok(Listeners { open, paused_until: None })
     }
@@ -103,24 +98,35 @@ impl Listeners {
     }
 }
 
-/// Listens on the first address of the name that belongs to this machine.
-fn bind(text: &str) -> Result<(TcpListener, SocketAddr), ServerError> {
-    let failed = |source| ServerError::Listen { address: text.to_string(), source };
-    let found = text.to_socket_addrs().map_err(|error| failed(not_found(text, &error)))?;
+fn bind(text: &str) -> Result<Vec<TcpListener>, ServerError> {
+    let found = text.to_socket_addrs().map_err(|error| not_found(text, &error));
+    let bound = found.and_then(|found| bind_each_family(found.collect()));
+    bound.map_err(|source| ServerError::Listen { address: text.to_string(), source })
+}
+
+/// Listens on the first IPv4 address that belongs to this machine, and on the first such IPv6 address. Many clients try
+/// only one family.
+fn bind_each_family(mut found: Vec<SocketAddr>) -> io::Result<Vec<TcpListener>> {
+    found.sort_by_key(SocketAddr::is_ipv6);
     let mut last = io::Error::new(ErrorKind::NotFound, "the name stands for no address");
-    for address in found {
+    let (mut listeners, mut bound) = (Vec::new(), None::<SocketAddr>);
+    for mut address in found {
+        match bound {
+            Some(bound) if bound.is_ipv6() == address.is_ipv6() => continue,
+            Some(bound) => address.set_port(bound.port()), // the system has chosen it if 0 was given
+            None => {}
+        }
         match TcpListener::bind(address) {
             Ok(listener) => {
-                socket::lengthen_queue(&listener).map_err(failed)?;
-                return Ok((listener, address));
+                socket::lengthen_queue(&listener)?;
+                bound = Some(listener.local_addr()?);
+                listeners.push(listener);
             }
-            // The name may also resolve to addresses that this machine does not have, or whose family (IPv4 or IPv6) it
-            // does not support. Those are skipped; any other error is reported.
-            Err(error) if error.kind() == ErrorKind::AddrNotAvailable || is_of_no_family(&error) => last = error,
-            Err(error) => return Err(failed(error)),
+            Err(error) if is_not_local(&error) => last = error,
+            Err(error) => return Err(error),
         }
     }
-    Err(failed(last))
+    if listeners.is_empty() { Err(last) } else { Ok(listeners) }
 }
 
 fn not_found(text: &str, error: &io::Error) -> io::Error {
@@ -128,8 +134,9 @@ fn not_found(text: &str, error: &io::Error) -> io::Error {
     io::Error::other(format!("{error}; an IP address needs no name server, and 0.0.0.0:{port} means all of them"))
 }
 
-fn is_of_no_family(error: &io::Error) -> bool {
-    error.raw_os_error() == Some(Errno::AFNOSUPPORT.raw_os_error())
+/// Whether this machine lacks the address or its family, or the address is link-local and names no interface.
+fn is_not_local(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::ADDRNOTAVAIL | Errno::AFNOSUPPORT | Errno::INVAL))
 }
 
 impl Server {
@@ -306,5 +313,15 @@ mod tests {
         let error = bind("no-such-host.invalid:7001").unwrap_err().to_string();
         assert!(error.contains("no-such-host.invalid:7001") && error.contains("0.0.0.0:7001"), "{error}");
         assert!(bind("localhost:0").is_ok());
+    }
+
+    #[test]
+    fn a_name_with_both_families_takes_clients_of_each_at_one_port() {
+        let found = ["[::1]:0", "192.0.2.1:0", "127.0.0.1:0", "127.0.0.2:0"].map(|text| text.parse().unwrap());
+        let listeners = bind_each_family(found.into()).unwrap();
+        let bound = Vec::from_iter(listeners.iter().map(|listener| listener.local_addr().unwrap()));
+        let expected = [found[2], found[0]].map(|address| SocketAddr::new(address.ip(), bound[0].port()));
+        let families = if TcpListener::bind(found[0]).is_ok() { 2 } else { 1 };
+        assert_eq!(bound, expected[..families]);
     }
 }

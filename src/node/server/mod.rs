@@ -68,7 +68,7 @@ const PARENT: Token = Token(1);
 const HELPERS: Token = Token(2);
 /// The listeners have the tokens from here on, in their order.
 const FIRST_LISTENER: usize = 3;
-/// Lower numbers are tokens of other sources than connections.
+/// Lower numbers are tokens of other sources than connections. Each of the six ports may have two listeners.
 const FIRST_CONNECTION: u64 = 16;
 
 /// The sockets of one node.
@@ -225,7 +225,12 @@ impl Server {
         Ok(())
     }
 
-    /// Where a port listens. `None`: it is off.
+    /// Where each port listens.
+    pub(crate) fn listening(&self) -> impl Iterator<Item = (Port, SocketAddr)> {
+        self.listeners.addresses()
+    }
+
+    /// Where a port listens; of two addresses, the IPv4 one. `None`: it is off.
     pub fn address(&self, port: Port) -> Option<SocketAddr> {
         self.listeners.addresses().find_map(|(open, address)| (open == port).then_some(address))
     }
