@@ -10,7 +10,7 @@ use crate::faults::Faults;
 use crate::first_line::Foreign;
 use crate::host::{Action, Node};
 use crate::kept_replies::RELEASE_ID;
-use crate::limits::{CLIENT_OUTPUT_LOW_BYTES, USER_TIMEOUT};
+use crate::limits::{NO_DESCRIPTORS, CLIENT_OUTPUT_LOW_BYTES, USER_TIMEOUT};
 use crate::monitor::Monitor;
 use crate::monitor::metrics::Gauges;
 use crate::port::Port;
@@ -166,7 +166,8 @@ impl Gateway {
         now: Time,
     ) -> Result<(), &'static [u8]> {
         if let Room::Full(refusal) = protocols::room(&self.shared, port, has_descriptors) {
-            self.shared.monitor.metrics.refused += 1;
+            let why = if has_descriptors { &format!("the {port} port is at its limit") } else { NO_DESCRIPTORS };
+            self.shared.monitor.refuse_connection(&remote.to_string(), why, now);
             self.shared.redis.shared.counts.rejected_connections += u64::from(port == Port::Redis);
             return Err(refusal);
         }

@@ -50,6 +50,8 @@ pub const CLIENT_ANSWERS_CROWDED_BYTES: usize = 256 * 1024;
 /// Maximum bytes of one `read` from a connection without HELLO. Also applies at the limit of `--buffer-bytes`, in addition
 /// to the rest of a started frame.
 pub const SMALL_READ_BYTES: usize = 4 * 1024;
+/// Why a connection is refused although its port is below its limit.
+pub const NO_DESCRIPTORS: &str = "the node is close to its open file limit";
 /// Maximum number of connections of the debug port.
 pub const DEBUG_CONNECTIONS_MAX: usize = 512;
 /// Maximum number of connections that speak HTTP, on both ports. A new one closes the oldest, so that idle connections

@@ -83,6 +83,8 @@ pub(crate) const DEBUG_REPLY_BEHIND_MAX_BYTES: usize = 1 << 20;
 /// File descriptors for other purposes than connections: log, lock, listeners, poll, signals and standard streams, with
 /// a reserve. Connections must not use them, because a node ends if it cannot open its next log segment.
 pub(crate) const OTHER_DESCRIPTORS: usize = 32;
+/// File descriptors that Redis and HTTP API clients leave to other connections, unless that is over a quarter of all.
+pub(crate) const KEPT_DESCRIPTORS: usize = 256;
 /// Pause of accepting after file descriptors have run out.
 pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 

@@ -162,6 +162,11 @@ fn state(node: &Facts) -> Vec<Finding> {
         let text = format!("{refused} requests were refused as busy since its start");
         findings.push(Finding::hint("load", text, "use fewer clients, or faster disks"));
     }
+    if let Some(refused) = node.counter("connections_refused").filter(|refused| *refused > 0) {
+        let text = format!("{refused} connections were refused since its start");
+        let advice = "look for clients that leak connections; its log names the limit, usually --max-connections";
+        findings.push(Finding::hint("connections", text, advice));
+    }
     at(node, findings)
 }
 
@@ -363,7 +368,8 @@ mod tests {
     fn each_problem_is_found_at_its_node() {
         use Level::{Change, Hint};
         type Case = (fn(&mut Facts), Level, &'static str);
-        let cases: [Case; 14] = [
+        let cases: [Case; 15] = [
+            (|node| node.counters["connections_refused"] = json!(3), Hint, "connections"),
             (|node| node.status["guessed_links"] = json!([{ "id": 3, "address": "a:1", "listed": "b:1" }]), Hint, "addresses"),
             (|node| node.status["quota_used_bytes"] = json!(800), Change, "quota"),
             (|node| node.status["voter"] = json!(false), Change, "votes"),

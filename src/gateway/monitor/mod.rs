@@ -56,6 +56,12 @@ impl Monitor {
         self.warn(code.name(), now, &format!("{who}: {code}: {detail}"));
     }
 
+    /// Counts and logs that `who` is turned away at a limit of connections.
+    pub fn refuse_connection(&mut self, who: &str, why: &str, now: Time) {
+        self.metrics.refused += 1;
+        self.connection_error(who, ErrorCode::TooManyConnections, why, now);
+    }
+
     pub(crate) fn request(&mut self, at: Time, id: RequestId, op: &RequestOp) {
         self.event_log.recorder.request(at, id, op);
         let (name, event) = (op.name(), self.event_log.next_event(at));

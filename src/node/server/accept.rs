@@ -4,7 +4,7 @@ use super::{FIRST_LISTENER, Server, ServerError};
 use crate::connection::Connection;
 use crate::limits::{ACCEPT_PAUSE, ACCEPTS_PER_TURN, RESERVED_CONNECTIONS};
 use crate::link::Link;
-use crate::socket;
+use crate::{rlimit, socket};
 use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Registry, Token};
 use rustix::io::Errno;
@@ -13,6 +13,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use synod_engine::machine::Machine;
 use synod_gateway::Port;
 use synod_gateway::config::Config;
+use synod_gateway::limits::NO_DESCRIPTORS;
 use synod_paxos::time::Time;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Frame, frame};
@@ -193,18 +194,24 @@ impl Server {
         self.gateway.monitor().warn("accept", now, &line);
     }
 
+    /// Whether the file descriptors allow another client at this port.
+    pub(super) fn has_descriptor_for(&self, port: Port) -> bool {
+        self.links.len() < rlimit::sockets_max_for(port, self.sockets_max)
+    }
+
     fn add_fresh(&mut self, stream: TcpStream, remote: SocketAddr, machine: &Machine, now: Time) {
         let is_spoken_for = self.gateway.clients(Port::Binary) + self.connections.fresh().len()
             >= self.config.max_connections + RESERVED_CONNECTIONS;
-        if is_spoken_for || self.links.len() >= self.sockets_max {
-            let Some(oldest) = self.oldest_fresh() else {
-                return self.refuse_unopened(stream, remote, now);
-            };
+        // Connections without a HELLO may be clients, so they too must leave descriptors for probes.
+        let is_crowded = is_spoken_for || !self.has_descriptor_for(Port::Debug);
+        if is_crowded && let Some(oldest) = self.oldest_fresh() {
             // Peers must be able to connect, so the oldest connection without a HELLO is closed at once.
             let detail = "said nothing, and others wait";
             self.refuse_link(oldest, ErrorCode::TooManyConnections, detail, Some(machine), now);
             self.flush_link(oldest, now);
             self.close(oldest, "", now);
+        } else if self.links.len() >= self.sockets_max {
+            return self.refuse_unopened(stream, remote, now);
         }
         self.add_stream(stream, remote, Port::Binary, now);
     }
@@ -222,7 +229,7 @@ impl Server {
     }
 
     fn add_client(&mut self, mut stream: TcpStream, remote: SocketAddr, port: Port, now: Time) {
-        let (number, has_descriptors) = (self.links.next_number(), self.links.len() < self.sockets_max);
+        let (number, has_descriptors) = (self.links.next_number(), self.has_descriptor_for(port));
         match self.gateway.open((number, remote, stream.local_addr().ok()), port, has_descriptors, now) {
             Ok(()) => self.add_stream(stream, remote, port, now),
             // One write is enough, because the send buffer of a new socket is empty.
@@ -235,12 +242,9 @@ impl Server {
     /// Sends an error to a new connection and closes it, without registering it. One write is enough, because the send
     /// buffer of a new socket is empty.
     fn refuse_unopened(&mut self, mut stream: TcpStream, remote: SocketAddr, now: Time) {
-        self.gateway.monitor().metrics.refused += 1;
-        self.gateway.monitor().metrics.error(ErrorCode::TooManyConnections);
-        let detail = format!("{} connections are the limit", self.config.max_connections);
-        let error = Frame::Error { code: ErrorCode::TooManyConnections, detail: detail.clone() };
+        self.gateway.monitor().refuse_connection(&remote.to_string(), NO_DESCRIPTORS, now);
+        let error = Frame::Error { code: ErrorCode::TooManyConnections, detail: NO_DESCRIPTORS.into() };
         let _ = stream.write(&frame::encode_to_bytes(&error, 0));
-        self.gateway.monitor().warn("turned_away", now, &format!("{remote}: refused: {detail}"));
     }
 
     fn add_stream(&mut self, mut stream: TcpStream, remote: SocketAddr, port: Port, now: Time) {

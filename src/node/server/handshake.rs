@@ -11,12 +11,19 @@ use synod_engine::connections::{Action, Channel, DialFailure, Refusal, error_fol
 use synod_engine::event::Event;
 use synod_engine::machine::{Input, Machine};
 use synod_gateway::Port;
+use synod_gateway::limits::NO_DESCRIPTORS;
 use synod_paxos::time::Time;
-use synod_proto::wire::Hello;
+use synod_proto::wire::hello::FEATURE_PROBE;
+use synod_proto::wire::{Hello, HelloKind};
 use synod_proto::wire::message::ErrorCode;
 
 impl Server {
     pub(super) fn on_hello(&mut self, number: u64, hello: Hello, machine: &Machine, now: Time) {
+        // A node that looks for its cluster greets as a client too.
+        let would_stay = matches!(hello.kind, HelloKind::Client { .. }) && hello.features & FEATURE_PROBE == 0;
+        if would_stay && !self.has_descriptor_for(Port::Binary) {
+            return self.refuse_link(number, ErrorCode::TooManyConnections, NO_DESCRIPTORS, Some(machine), now);
+        }
         let Some(side) = self.links.get_mut(number).and_then(|link| link.peer_side.as_mut()) else {
             return;
         };

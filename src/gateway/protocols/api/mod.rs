@@ -252,7 +252,9 @@ pub(super) fn open(
     now: Time,
 ) -> (Port, Box<dyn ProtocolSession>) {
     let is_surplus = shared.connections(Port::Api).len() >= shared.config.max_connections;
-    shared.monitor.metrics.refused += u64::from(is_surplus);
+    if is_surplus {
+        shared.monitor.refuse_connection(&client.address(), &format!("the {} port is at its limit", Port::Api), now);
+    }
     client.buffers.keep_input();
     let session = ApiSession {
         is_on_debug_port,

@@ -395,6 +395,53 @@ fn above_the_limit_clients_are_refused_politely_and_peers_keep_their_reserve() {
     drop(silent);
 }
 
+/// Sends `request` on a new connection, and returns that if the reply begins with `welcome`.
+fn admitted(port: SocketAddr, request: &[u8], welcome: &[u8]) -> Option<Client> {
+    let (mut client, mut reply) = (Client::new(TcpStream::connect(port).unwrap()), vec![0; welcome.len()]);
+    client.stream.write_all(request).and_then(|()| client.stream.read_exact(&mut reply)).ok()?;
+    (reply == welcome).then_some(client)
+}
+
+#[test]
+fn clients_of_all_ports_leave_descriptors_for_peers_and_probes() {
+    const SOCKETS: usize = 64;
+    let peer = Member { node: NodeId(2), address: "127.0.0.1:2".into() };
+    let node = OneNode::start_with(SOCKETS, vec![peer], |config| config.api_listen = Some("127.0.0.1:0".into()));
+    let api = node.ask(|node| {
+        node.server_mut().sockets_max = SOCKETS;
+        node.server().address(Port::Api).unwrap()
+    });
+    let greeted = || {
+        let mut client = node.connect();
+        client.send(0, &client_hello("test"));
+        client.send(0, &Frame::Ping { nonce: 1 });
+        client.receive();
+        matches!(client.receive(), Some((_, Frame::Pong { .. }))).then_some(client)
+    };
+    let get = |port, path| admitted(port, format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes(), b"HTTP/1.1 200");
+    let applications = Vec::from_iter(std::iter::from_fn(|| get(api, "/v1")));
+    let tools = Vec::from_iter(std::iter::from_fn(greeted));
+    let sessions = Vec::from_iter(std::iter::from_fn(|| admitted(node.debug, b"ping\n", b"OK")));
+    assert!(applications.len() > SOCKETS / 2 && !tools.is_empty() && !sessions.is_empty());
+    let _silent = Vec::from_iter((0..SOCKETS).map(|_| node.connect()));
+    let _peer = node.greet(node.hello_of(2));
+    assert!(get(node.http, "/livez").is_some());
+}
+
+#[test]
+fn refused_redis_and_http_clients_are_counted() {
+    let node = OneNode::start_with(1, Vec::new(), |config| config.api_listen = Some("127.0.0.1:0".into()));
+    let [redis, api] = node.ask(|node| [Port::Redis, Port::Api].map(|port| node.server().address(port).unwrap()));
+    node.assert_serves();
+    let http = b"GET /v1 HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    for (port, request, welcome) in [(redis, &b"PING\r\n"[..], &b"+PONG"[..]), (api, http, b"HTTP/1.1 200")] {
+        let before = node.errors(ErrorCode::TooManyConnections);
+        let _first = admitted(port, request, welcome).unwrap();
+        assert!(admitted(port, request, welcome).is_none());
+        assert_eq!(node.errors(ErrorCode::TooManyConnections), before + 1);
+    }
+}
+
 #[test]
 fn the_debug_port_answers_lines_also_after_the_end_of_input() {
     let node = OneNode::start(100);
