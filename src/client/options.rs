@@ -63,7 +63,7 @@ pub enum ReadsFrom {
 pub struct Options {
     /// Time limit of operations for which the caller gives none.
     pub timeout: Duration,
-    /// Time limit of a dial and its handshake.
+    /// Time limit of a dial and its handshake. While nodes accept connections but none answers in time, it doubles twice.
     pub connect_timeout: Duration,
     /// Time limit of the first attempt. Each later attempt has twice the limit of the previous one, up to eight times
     /// the first.

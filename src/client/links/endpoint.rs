@@ -7,6 +7,7 @@ use crate::backoff::full_jitter;
 use crate::keepalive::Keepalive;
 use crate::options::{FAULT_RETRY, LINK_IDLE_MAX, Options, TLS_TIMEOUT};
 use fastrand::Rng;
+use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::hello::{NodeHello, PROTOCOL_VERSION_MAX};
@@ -18,7 +19,7 @@ enum Link {
     Down,
     /// Being dialled. The handshake must end by this time.
     Dialling(Time),
-    /// Connected; waits for the HELLO of the node. The same time limit applies.
+    /// Connected; waits for the HELLO of the node until this time.
     Greeting(Time),
     /// The handshake has ended.
     Up,
@@ -159,8 +160,9 @@ impl Endpoint {
         self.slow_at = None;
     }
 
-    /// The dial has succeeded. Returns false if the connection was closed meanwhile.
-    pub(super) fn connected(&mut self, is_tls: bool) -> bool {
+    /// The dial has succeeded. Returns false if the connection was closed meanwhile. `grace`: more time for a HELLO
+    /// without TLS.
+    pub(super) fn connected(&mut self, is_tls: bool, grace: Duration) -> bool {
         let Link::Dialling(until) = self.link else {
             return false;
         };
@@ -168,7 +170,7 @@ impl Endpoint {
             self.slow_at = Some(until);
             self.link = Link::Greeting(until + TLS_TIMEOUT);
         } else {
-            self.link = Link::Greeting(until);
+            self.link = Link::Greeting(until + grace);
         }
         true
     }

@@ -48,6 +48,8 @@ pub(super) struct Links {
     /// Whether the only endpoint is the node of this process.
     is_within_node: bool,
     is_tls: bool,
+    /// How much longer than `connect_timeout` a node may take for its HELLO. It grows while every HELLO comes too late.
+    hello_grace: Duration,
     /// The cluster's version and log time, by the last HELLO of a node.
     clock: ClusterClock,
     /// Since when no endpoint was reached, if a dial has failed.
@@ -70,6 +72,7 @@ impl Links {
             binding: Binding::Free,
             is_within_node: false,
             is_tls: false,
+            hello_grace: Duration::ZERO,
             clock: ClusterClock::default(),
             unreachable_since: None,
             rng,
@@ -303,7 +306,7 @@ impl Links {
 
     /// The dial succeeded: sends HELLO.
     pub(super) fn connected(&mut self, endpoint: usize, options: &Options, effects: &mut Vec<Effect>) {
-        if !self.endpoints[endpoint].connected(self.is_tls) {
+        if !self.endpoints[endpoint].connected(self.is_tls, self.hello_grace) {
             return; // an event of a connection that was closed meanwhile
         }
         let cluster_id = self.binding.bound().map_or(0, ClusterId::get);
@@ -332,7 +335,7 @@ impl Links {
         let found = &mut self.endpoints[endpoint];
         let was_slow = self.is_tls && !found.may_become_slow();
         found.greeted(node, cluster.map_or(0, ClusterId::get), hello.version_max, now);
-        self.unreachable_since = None;
+        (self.unreachable_since, self.hello_grace) = (None, Duration::ZERO);
         if was_slow {
             found.has_refused = false;
         }
@@ -552,6 +555,16 @@ impl Links {
     pub(super) fn overdue(&self, now: Time) -> Vec<usize> {
         let late = |endpoint: &Endpoint| endpoint.handshake_deadline().is_some_and(|until| until <= now);
         (0..self.endpoints.len()).filter(|endpoint| late(&self.endpoints[*endpoint])).collect()
+    }
+
+    /// The handshake with `endpoint` has timed out. If that was connected and no other node has answered, the client may
+    /// be far away, so the time limit doubles, twice at most. A dial that nothing accepts keeps its limit: that machine
+    /// is probably gone, and a longer wait would delay a failover.
+    pub(super) fn note_overdue(&mut self, endpoint: usize, options: &Options) {
+        if self.endpoints[endpoint].is_greeting() && !self.endpoints.iter().any(Endpoint::is_up) {
+            let limit = options.connect_timeout;
+            self.hello_grace = self.hello_grace.saturating_mul(2).saturating_add(limit).min(limit.saturating_mul(3));
+        }
     }
 
     /// When a dial, handshake or keepalive is due or, if an operation waits for a connection, when the next dial is allowed.

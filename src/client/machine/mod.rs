@@ -286,6 +286,7 @@ impl ClientMachine {
     fn on_deadline(&mut self, now: Time, effects: &mut Vec<Effect>) {
         self.links.pass_over_slow(now);
         for endpoint in self.links.overdue(now) {
+            self.links.note_overdue(endpoint, &self.options);
             self.drop_link(now, endpoint, Trouble::passing("no answer to the dial in time"), effects);
         }
         self.check_keepalives(now, effects);

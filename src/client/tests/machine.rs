@@ -502,6 +502,31 @@ fn the_session_of_a_cluster_that_was_founded_after_the_handshake_is_opened_once_
 }
 
 #[test]
+fn the_time_for_a_hello_doubles_while_none_arrives_in_time() {
+    let mut script = Script::new(&["a"]);
+    let deadline = script.now + Duration::from_secs(60);
+    script.step(Input::Submit { token: 1, op: get(), deadline });
+    for (accepts, limit_ms) in [(false, 1_000), (true, 1_000), (true, 2_000), (true, 4_000), (true, 4_000), (false, 1_000)] {
+        assert_eq!(script.did(), "connect a");
+        if accepts {
+            script.connected("a");
+            script.did();
+        }
+        script.wait(limit_ms - 2);
+        assert_eq!(script.did(), "", "{limit_ms}");
+        let before = script.now;
+        script.wait_until_it_acts();
+        assert_eq!(script.trace.remove(0), "close a");
+        assert!(script.now.since(before) <= Duration::from_millis(2), "{limit_ms}");
+        script.wait_until_it_acts();
+    }
+    script.connected("a");
+    script.wait(1_200);
+    script.hello("a", 1);
+    assert_eq!(script.did(), "connect a; a< HELLO; a< get");
+}
+
+#[test]
 fn no_more_than_256_writes_are_in_flight_behind_the_lowest() {
     let mut script = Script::with_session();
     for token in 2..=300 {
