@@ -10,7 +10,7 @@ use crate::faults::Faults;
 use crate::first_line::Foreign;
 use crate::host::{Action, Node};
 use crate::kept_replies::RELEASE_ID;
-use crate::limits::{NO_DESCRIPTORS, CLIENT_OUTPUT_LOW_BYTES, USER_TIMEOUT};
+use crate::limits::{CLIENT_OUTPUT_LOW_BYTES, NO_DESCRIPTORS, USER_TIMEOUT};
 use crate::monitor::Monitor;
 use crate::monitor::metrics::Gauges;
 use crate::port::Port;

@@ -326,7 +326,7 @@ impl Diagnosis {
                  that the nodes have matching flags"
             ),
             Diagnosis::NoLeader => {
-                "wait for the election. If it does not end, check `synod doctor` for faults and slow disks".into()
+                "wait for the election. If it does not end, check `synod doctor` for faults, slow disks and long round trips".into()
             }
             Diagnosis::NotAMember {
                 node,

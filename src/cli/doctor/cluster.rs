@@ -370,7 +370,11 @@ mod tests {
         type Case = (fn(&mut Facts), Level, &'static str);
         let cases: [Case; 15] = [
             (|node| node.counters["connections_refused"] = json!(3), Hint, "connections"),
-            (|node| node.status["guessed_links"] = json!([{ "id": 3, "address": "a:1", "listed": "b:1" }]), Hint, "addresses"),
+            (
+                |node| node.status["guessed_links"] = json!([{ "id": 3, "address": "a:1", "listed": "b:1" }]),
+                Hint,
+                "addresses",
+            ),
             (|node| node.status["quota_used_bytes"] = json!(800), Change, "quota"),
             (|node| node.status["voter"] = json!(false), Change, "votes"),
             (|node| node.status["faults"] = json!(["isolate"]), Change, "faults"),

@@ -506,7 +506,9 @@ fn the_time_for_a_hello_doubles_while_none_arrives_in_time() {
     let mut script = Script::new(&["a"]);
     let deadline = script.now + Duration::from_secs(60);
     script.step(Input::Submit { token: 1, op: get(), deadline });
-    for (accepts, limit_ms) in [(false, 1_000), (true, 1_000), (true, 2_000), (true, 4_000), (true, 4_000), (false, 1_000)] {
+    for (accepts, limit_ms) in
+        [(false, 1_000), (true, 1_000), (true, 2_000), (true, 4_000), (true, 4_000), (false, 1_000)]
+    {
         assert_eq!(script.did(), "connect a");
         if accepts {
             script.connected("a");

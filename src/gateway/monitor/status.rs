@@ -170,6 +170,7 @@ fn members(machine: &Machine, status: &Status, now: Time) -> Value {
         "learners": ids(&status.learners),
         "outdated_list": members.iter().any(|member| member.node == status.id && member.has_outdated_list),
         "cluster_name": machine.settings().cluster_name.as_str(),
+        "election_timeout_ms": millis(machine.settings().election_timeout),
         "joins": join.is_some(),
         "join_addresses": addresses.collect::<Vec<Value>>(),
         "known_peers": peers.collect::<Vec<Value>>(),

@@ -14,8 +14,8 @@ use synod_gateway::Port;
 use synod_gateway::limits::NO_DESCRIPTORS;
 use synod_paxos::time::Time;
 use synod_proto::wire::hello::FEATURE_PROBE;
-use synod_proto::wire::{Hello, HelloKind};
 use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Hello, HelloKind};
 
 impl Server {
     pub(super) fn on_hello(&mut self, number: u64, hello: Hello, machine: &Machine, now: Time) {

@@ -418,7 +418,9 @@ fn clients_of_all_ports_leave_descriptors_for_peers_and_probes() {
         client.receive();
         matches!(client.receive(), Some((_, Frame::Pong { .. }))).then_some(client)
     };
-    let get = |port, path| admitted(port, format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes(), b"HTTP/1.1 200");
+    let get = |port, path| {
+        admitted(port, format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes(), b"HTTP/1.1 200")
+    };
     let applications = Vec::from_iter(std::iter::from_fn(|| get(api, "/v1")));
     let tools = Vec::from_iter(std::iter::from_fn(greeted));
     let sessions = Vec::from_iter(std::iter::from_fn(|| admitted(node.debug, b"ping\n", b"OK")));
