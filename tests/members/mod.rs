@@ -11,7 +11,7 @@ mod mistakes;
 pub(crate) mod operator;
 mod procedures;
 
-use crate::support::redis::REDIS_FLAGS;
+use crate::support::redis::{REDIS_FLAGS, Redis};
 use crate::support::signals::restore_defaults_for_children;
 use crate::support::{self, TLS};
 use clients::Clients;
@@ -92,6 +92,25 @@ fn every_node_is_replaced_twice_under_load_without_a_restart() {
     assert_eq!(operator.run(get), counter);
     let (_, shown) = operator.try_run("export SYNOD_ENDPOINTS=db7:7001; synod members; synod status; synod doctor");
     assert!(!shown.contains("--cluster"), "{shown}");
+}
+
+#[test]
+fn a_paused_read_replica_fails_no_command_and_holds_up_no_restart() {
+    let mut operator = Operator::start(1, 2, &REDIS_FLAGS);
+    operator.launch(&[2], &[1, 2]);
+    operator.run("synod members add --replica 2=db2:7001");
+    assert!(operator.run("synod ready --all").contains("ok: all "));
+    operator.wait_until_ready(2);
+    let mut client = Redis::connect(operator.cluster.redis_address(1));
+
+    assert!(operator.cluster.signal(2, Signal::STOP));
+    for command in ["SLOWLOG LEN", "CLIENT LIST"] {
+        let reply = client.ask(command);
+        assert!(!reply.starts_with('-'), "{command}: {reply}");
+    }
+    assert!(operator.cluster.kill_node(2));
+    assert!(operator.run("synod ready --all").contains("ok: all voters are ready"));
+    assert!(operator.run("synod ready --all --except 1").contains("ok: all other voters are ready"));
 }
 
 #[test]

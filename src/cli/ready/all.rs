@@ -1,6 +1,8 @@
 //! `synod ready --all`: waits until every member is ready, so that one of them can be stopped without losing the majority.
 //! With `--except`, it also waits while writes depend on the disk space of those nodes.
 //!
+//! No majority needs a read replica. So `--except` checks only voters, and without it a replica is awaited only if it answers.
+//!
 //! It uses only debug commands that the nodes of an older release also know. They are the ones that get upgraded.
 
 use crate::cli::diagnosis::disk_reserve;
@@ -48,11 +50,11 @@ pub(super) fn wait(global: &Global, except: &[NodeId]) -> io::Result<u8> {
     #[expect(clippy::disallowed_methods, reason = "a tool lives in real time")]
     let began = Instant::now();
     let mut reported = String::new();
-    loop {
+    let ready = loop {
         let mut survey = global.survey(PROBE_TIMEOUT)?;
         survey.complete()?;
         let obstacle = match check(&survey, except) {
-            Ok(()) => break,
+            Ok(ready) => break ready,
             Err(obstacle) => obstacle,
         };
         if !obstacle.can_pass() || began.elapsed() >= global.timeout {
@@ -64,36 +66,48 @@ pub(super) fn wait(global: &Global, except: &[NodeId]) -> io::Result<u8> {
             reported = obstacle.reason;
         }
         thread::sleep(POLL_INTERVAL);
-    }
+    };
     let other = if except.is_empty() { "" } else { " other" };
-    report(format!("ok: all{other} members are ready\n").as_bytes());
+    report(format!("ok: all{other} {ready} are ready\n").as_bytes());
     Ok(exit::DONE)
 }
 
-fn check(survey: &Survey, except: &[NodeId]) -> Result<(), Obstacle> {
+/// Returns who is ready: all "members", or only all "voters".
+fn check(survey: &Survey, except: &[NodeId]) -> Result<&'static str, Obstacle> {
     let members = survey.members();
     if members.is_empty() {
         let reasons = [survey.silent_endpoints(), survey.stray_endpoints()].concat();
         return Err(Obstacle { reason: format!("no member answers: {}", reasons.join("; ")), code: exit::UNREACHABLE });
     }
-    for node in members.iter().filter(|node| !except.contains(node)) {
-        if let Some(reason) = why_not_ready(survey.open(*node)?)? {
-            let reason = format!("node {}: {reason}", node.0);
+    let mut ready = "members";
+    for &node in members.iter().filter(|node| !except.contains(node)) {
+        let (ask, id) = (|| why_not_ready(survey.open(node)?), node.0);
+        let reason = if !survey.learners().contains(&node) {
+            ask()?.map(|reason| format!("node {id}: {reason}"))
+        } else if except.is_empty()
+            && let Ok(reason) = ask()
+        {
+            reason.map(|reason| format!("node {id}: {reason}; it does not vote, so you may go on with --except {id}"))
+        } else {
+            ready = "voters";
+            None
+        };
+        if let Some(reason) = reason {
             return Err(Obstacle { reason, code: exit::NO });
         }
     }
     // With a mistyped id, the caller would go on to restart some other node.
     match except.iter().find(|node| !members.contains(node)) {
         Some(&node) => Err(DebugError::NoSuchNode { node, members }.into()),
-        None if except.is_empty() => Ok(()),
-        None => check_space(survey, except),
+        None if except.is_empty() => Ok(ready),
+        None => check_space(survey, except).map(|()| ready),
     }
 }
 
 /// A node with a full disk is ready, but does not count towards the majority that a write needs.
 fn check_space(survey: &Survey, except: &[NodeId]) -> Result<(), Obstacle> {
     let members = survey.members();
-    let remaining = members.iter().filter(|node| !except.contains(node));
+    let remaining = members.iter().filter(|node| !except.contains(node) && !survey.learners().contains(node));
     let remaining = remaining.map(|node| Report::of(survey, *node));
     let mut remaining = remaining.collect::<Result<Vec<_>, _>>()?;
     let voters = remaining.first().and_then(|report| report.ids("voters"));

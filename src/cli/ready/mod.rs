@@ -32,8 +32,8 @@ pub struct ReadyArgs {
     /// flags, and the admin right
     #[arg(long, conflicts_with = "live")]
     all: bool,
-    /// With --all, leave out these members, such as the one that you are about to restart. Also waits while writes
-    /// depend on them, because another voter is below its --disk-reserve
+    /// With --all, leave out these members, such as the one that you are about to restart, and all read replicas. Also
+    /// waits while writes depend on those members, because another voter is below its --disk-reserve
     #[arg(long, requires = "all", value_name = "ID", value_delimiter = ',', value_parser = clap::value_parser!(u16).range(1..))]
     except: Vec<u16>,
 }

@@ -20,6 +20,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
 use synod_paxos::NodeId;
+use synod_proto::wire::nodes::NodeRole;
 
 /// Timeout for each step while a tool looks for nodes. A node that needs longer is shown as silent.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -58,6 +59,8 @@ pub struct Survey {
     pending: usize,
     /// The addresses of the members; empty where no node knows it.
     members: BTreeMap<NodeId, String>,
+    /// Those of them that do not vote.
+    learners: Vec<NodeId>,
     /// The number of the configuration with these members. `None`: no node has reported it.
     config: Option<u64>,
 }
@@ -96,6 +99,7 @@ impl Survey {
             arrivals: mpsc::channel(),
             pending: 0,
             members: BTreeMap::new(),
+            learners: Vec::new(),
             config: None,
         }
     }
@@ -163,6 +167,11 @@ impl Survey {
     /// The members, after [`Survey::complete`].
     pub fn members(&self) -> Vec<NodeId> {
         self.members.keys().copied().collect()
+    }
+
+    /// The members that are known not to vote, after [`Survey::complete`].
+    pub fn learners(&self) -> &[NodeId] {
+        &self.learners
     }
 
     /// The endpoints at which no node answers, each with the reason.
@@ -313,6 +322,10 @@ impl Survey {
             probe.contact.as_mut().ok()?.node_list()
         })?;
         for list in lists.into_iter().flatten() {
+            if Some(list.config) > self.config {
+                let learners = list.nodes.iter().filter(|record| record.role == NodeRole::Learner);
+                self.learners = learners.map(|record| record.node).collect();
+            }
             let nodes = list.nodes.into_iter().map(|record| (record.node, record.advertise));
             self.learn(Some(list.config), nodes);
         }

@@ -132,9 +132,12 @@ impl<'a> Upgrade<'a> {
         let is_replica = |node| current.and_then(|current| current.member(node)).is_some_and(Member::is_read_replica);
         let (absent, older) = self.consensus.identity.version_obstacles(version, is_replica);
         let names = |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(" ");
+        let replicas = Vec::from_iter(older.iter().copied().filter(|node| is_replica(*node)));
+        let advice = (!replicas.is_empty())
+            .then(|| format!("upgrade or stop the read replicas among them: {}", names(&replicas)));
         let older = (!older.is_empty()).then(|| format!("older builds run on: {}", names(&older)));
         let absent = (!absent.is_empty()).then(|| format!("not connected: {}", names(&absent)));
-        let obstacles: Vec<String> = older.into_iter().chain(absent).collect();
+        let obstacles: Vec<String> = older.into_iter().chain(advice).chain(absent).collect();
         (!obstacles.is_empty()).then(|| obstacles.join("; "))
     }
 

@@ -356,7 +356,11 @@ fn complete(
         exchange.copies().filter(|(id, _)| question.counts_subscribers() && !matches!(answers.get(id), Some(Ok(_))));
     let mut all: Vec<Bytes> = copies.map(|(_, copy)| question.answer_from(copy)).collect();
     let is_cut_off = |id: NodeId| node.host.peers().get(&id).is_some_and(|peer| !peer.is_up() && !peer.is_absent());
+    let is_voter = |id: NodeId| node.machine.replica().membership().contains(id);
     let is_missed = |id: NodeId, reason: &str| match question {
+        // A silent read replica is left out like one without a connection, so that it cannot fail everybody's commands.
+        Question::SlowLog(_) if !is_voter(id) => false,
+        Question::Clients(question) if !is_voter(id) && !question.names(id.0) => false,
         _ if reason.starts_with(NO_ANSWER) => true,
         Question::Clients(question) => reason == CONNECTION_LOST || question.names(id.0) && is_cut_off(id),
         _ => question.counts_subscribers() && exchange.is_partial(id),

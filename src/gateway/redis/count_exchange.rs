@@ -5,12 +5,12 @@
 //! subscribers or a PUBSUB command. A frame is a *report*, and its *stamp* is a time that rises with each step of the
 //! sender. A *run* is a number that identifies one start of a node. Frames may be lost, repeated and reordered.
 //! Invariants:
-//! * `subscription-is-counted`: A subscription is confirmed only after the leader and a majority count it. Any other peer is
+//! * `subscription-is-counted`: A subscription is confirmed only after the leader and a majority count it. Any other voter is
 //!   awaited too, unless it has stopped answering.
 //! * `silent-subscribers-count`: A node drops a silent peer's copy only after that peer's lease. A node closes its
 //!   subscribers when the leader and a majority have answered no report that it sent within its lease.
-//! * `counts-are-complete`: PUBSUB first hears from all peers, or from a majority of which none has a newer copy of a silent
-//!   node's table, or may have lost one in a restart. Otherwise it fails.
+//! * `counts-are-complete`: PUBSUB first hears from all voters and all peers with subscribers, or from a majority of
+//!   which none has a newer copy of a silent node's table, or may have lost one in a restart. Otherwise it fails.
 //!
 //! Not here: the tables (`count_table`), and the commands that wait (`session::pubsub`, `session::peers`).
 
@@ -385,8 +385,9 @@ impl Exchange {
     }
 
     fn is_counted(&self, version: u64, since: Time, now: Time) -> bool {
+        let mut voters = self.peers.voters.iter().filter_map(|node| self.contacts.get(node));
         self.at_leader_and_majority(|contact| contact.held) >= version
-            && self.contacts.values().all(|contact| contact.held >= version || !contact.is_awaited(since, now))
+            && voters.all(|contact| contact.held >= version || !contact.is_awaited(since, now))
     }
 
     /// A node that may have subscribers which were confirmed before `stamp`, and are not in the totals.
@@ -408,7 +409,9 @@ impl Exchange {
                         false => self.at(**voter, vouched) >= stamp,
                     };
                     let has_majority = 2 * self.peers.voters.iter().filter(vouches).count() > self.peers.voters.len();
-                    contact.is_awaited(since, now) || !has_majority || copies.any(is_newer)
+                    // The majority knows of a read replica's new subscribers, but not that its last ones have left.
+                    let matters = self.peers.voters.contains(node) || !contact.copy.is_empty();
+                    (matters && contact.is_awaited(since, now)) || !has_majority || copies.any(is_newer)
                 }
             }
         };

@@ -248,10 +248,13 @@ impl Server {
         let link = self.links.get_mut(number).ok_or("no link")?;
         let unsent_bytes = link.unsent_bytes();
         let side = link.peer_side.as_mut().ok_or("no link")?;
+        // All learners share the space of one peer. Otherwise four slow ones would leave none for clients.
+        let is_shared = matches!(frame, Frame::Paxos(Message::Chosen { .. })) && self.learners.contains(&to);
+        let shares = if is_shared { self.learners.len() } else { 1 };
         // Bulk data must not delay heartbeats and votes, or keep a waiting promise out of the output. Catch-up sends it
         // again later.
         let has_space = || {
-            unsent_bytes <= PeerOutput::within(self.config.buffer_bytes).bulk_bytes
+            unsent_bytes <= PeerOutput::within(self.config.buffer_bytes).bulk_bytes / shares
                 && side.relayed.iter().all(|(_, waiting)| part_of_promise(waiting).is_none())
         };
         let is_bulk = matches!(

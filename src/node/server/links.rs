@@ -101,6 +101,7 @@ impl Server {
 
     /// Takes the peers to dial, and their addresses, from the machine.
     pub(super) fn follow_peers(&mut self, machine: &Machine) {
+        machine.replica().membership().learners().clone_into(&mut self.learners);
         if !self.connections.follow(machine.identity(), self.clock) {
             return;
         }

@@ -126,6 +126,8 @@ pub struct Server {
     election_log: ElectionLog,
     /// The last ACCEPT, encoded once for all peers.
     encoded: Option<(Frame, [Bytes; 2])>,
+    /// The members that do not vote.
+    learners: Vec<NodeId>,
     /// `None`: authorization is off.
     users: Option<UsersFile>,
     /// SIGHUP asks for the users file to be read again.
@@ -208,6 +210,7 @@ impl Server {
             delayed: Delayed::default(),
             election_log: ElectionLog::default(),
             encoded: None,
+            learners: Vec::new(),
             users: users_file,
             must_take_users: false,
             ending_since: None,

@@ -62,9 +62,9 @@ pub struct Limits<'a> {
 pub(in crate::machine) struct UnitMemories {
     /// At this node.
     pub(in crate::machine) own: UnitMemory,
-    /// At the member that has least.
+    /// At the voter that has least.
     pub(in crate::machine) least: UnitMemory,
-    /// At the member that has least, among those that measure their memory.
+    /// At the voter that has least, among those that measure their memory.
     pub(in crate::machine) least_measured: UnitMemory,
 }
 
@@ -176,10 +176,10 @@ impl Limits<'_> {
         }
     }
 
-    /// `units-fit-memory`. Learners apply every chain too, so their memory counts here.
+    /// `units-fit-memory`. As with the quota, only voters count: a small read replica must not limit everybody's writes.
     pub(in crate::machine) fn unit_memories(&self) -> UnitMemories {
-        let (own, members) = (self.capacity.node, self.members);
-        let peers = members.voters().iter().chain(members.learners()).filter(|node| **node != own);
+        let own = self.capacity.node;
+        let peers = self.members.voters().iter().filter(|node| **node != own);
         let reported = peers.filter_map(|node| Some(self.unit_memory_at(*node, self.reports.of(*node)?.quota_bytes)));
         let own_memory = self.unit_memory_at(own, self.capacity.own_quota_bytes());
         let (mut least, mut least_measured) = (UnitMemory::UNLIMITED, UnitMemory::UNLIMITED);
@@ -234,6 +234,7 @@ mod tests {
     use super::*;
     use crate::machine::reports::own_progress;
     use crate::machine::testing::{OWN, Parts};
+    use synod_paxos::{Configuration, Member, MemberRole};
 
     #[test]
     fn the_lowest_quota_of_a_voter_counts_once_the_version_shares_it() {
@@ -257,6 +258,24 @@ mod tests {
         reports.note_free_memory(OWN, 100 << 20, parts.state.usage());
         let memories = capacity.limits(&parts.state, &parts.consensus, &reports).unit_memories();
         assert_eq!([memories.own, memories.least, memories.least_measured].map(|memory| memory.bytes), [50 << 20; 3]);
+    }
+
+    #[test]
+    fn a_small_voter_limits_a_unit_and_a_small_read_replica_does_not() {
+        let (mut parts, small) = (Parts::of(2), NodeId(2));
+        let (capacity, mut reports) = (Capacity::new(&parts.settings), Reports::new(&parts.settings));
+        let report = own_progress(parts.now, &parts.consensus, Default::default(), 0, Default::default(), false);
+        reports.on_progress(parts.now, small, report, &mut parts.consensus.replica);
+        reports.note_free_memory(small, 78 << 20, 0);
+        for (role, does_limit) in [(MemberRole::Voter, true), (MemberRole::Learner, false)] {
+            let members =
+                vec![Member::new(OWN, "a:1".into(), MemberRole::Voter), Member::new(small, "b:1".into(), role)];
+            let members = &Membership::of(&Configuration { number: 2, first: Default::default(), members });
+            let limits = Limits { members, ..capacity.limits(&parts.state, &parts.consensus, &reports) };
+            let memories = limits.unit_memories();
+            let is_limited = |memory: UnitMemory| memory.bytes <= 39 << 20;
+            assert_eq!([memories.least, memories.least_measured].map(is_limited), [does_limit; 2], "{role:?}");
+        }
     }
 
     #[test]

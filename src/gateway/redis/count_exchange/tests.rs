@@ -173,3 +173,22 @@ fn a_node_that_has_just_started_vouches_for_no_silent_peer() {
         assert_eq!(network.ask(reader), Verdict::Done);
     }
 }
+
+#[test]
+fn a_silent_read_replica_delays_no_subscription_and_no_count() {
+    let mut network = Network::new(1, 0);
+    network.nodes.iter_mut().for_each(|node| node.peers.voters.truncate(2));
+    network.nodes[2].set(&channel("a"), 1);
+    network.confirm(2);
+    assert_eq!((network.ask(1), network.count(1, &channel("a"))), (Verdict::Done, 1));
+    network.nodes[2].set(&channel("a"), 0);
+    network.confirm(2);
+    assert_eq!((network.ask(1), network.count(1, &channel("a"))), (Verdict::Done, 0));
+
+    network.nodes[2].peers.links.values_mut().for_each(|link| *link = Link::Down);
+    let began = network.now;
+    network.nodes[1].set(&channel("b"), 1);
+    network.confirm(1);
+    assert_eq!(network.ask(1), Verdict::Done);
+    assert!(network.now.since(began) < RENEW_EVERY / 2);
+}

@@ -2,7 +2,7 @@
 //!
 //! The peers are asked while the command, or the EXEC of its transaction, is prepared. The command then runs without a wait.
 //!
-//! `no-partial-answer`: If a connected peer does not answer in time, a command whose reply would lack its part fails.
+//! `no-partial-answer`: If a connected voter does not answer in time, a command whose reply would lack its part fails.
 //!
 //! Not here: the questions (`redis::questions`), and scripts that a node lacks (`scripts`).
 

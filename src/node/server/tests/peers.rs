@@ -215,6 +215,23 @@ fn a_peer_that_does_not_read_misses_bulk_and_keeps_its_link_and_its_heartbeats()
 }
 
 #[test]
+fn learners_that_do_not_read_share_the_output_of_one_peer() {
+    let (node, listener) = node_with_a_played_peer();
+    let _link = take_dialled(&node, &listener);
+    let entries = vec![Entry { kind: EntryKind::Batch, stamp: LogTime(0), body: vec![7; 256 << 10].into(), crc: 0 }];
+    let chosen = Frame::Paxos(Message::Chosen { first: Slot(1), entries, chosen_upto: Slot(1) });
+    let (waits, limits) = node.ask(move |node| {
+        let server = node.server_mut();
+        server.learners = (2..10).map(NodeId).collect();
+        for _ in 0..400 {
+            server.send(NodeId(2), 0, chosen.clone());
+        }
+        (server.gateway.budget().held().output, PeerOutput::within(server.config.buffer_bytes))
+    });
+    assert!((1..limits.bulk_bytes / 8 + (512 << 10)).contains(&waits), "{waits} bytes");
+}
+
+#[test]
 fn a_large_promise_waits_whole_and_unencoded_and_its_repetition_is_dropped_whole() {
     const PARTS: u64 = 40;
     let (node, listener) = node_with_a_played_peer();
