@@ -86,6 +86,16 @@ pub trait View {
     /// Shows `visit` the keys within the bounds, in order, until it breaks.
     fn scan(&mut self, bounds: (Bound<&[u8]>, Bound<&[u8]>), visit: &mut Visitor<'_>) -> Result<(), Stop>;
 
+    /// The number of keys in a [database](crate::kv::databases). `None`: only a scan can tell.
+    fn count_keys(&mut self, _db: u8) -> Result<Option<u64>, Stop> {
+        Ok(None)
+    }
+
+    /// A random key of any database, which [`View::get`] may no longer find. `None`: only a scan can find one.
+    fn draw_key(&mut self) -> Result<Option<&[u8]>, Stop> {
+        Ok(None)
+    }
+
     /// Whether one of these keys has changed or expired after the revision beside it. Also true if that is not known any
     /// more.
     fn any_changed(&mut self, keys: &[(Bytes, u64)]) -> Result<bool, Stop>;

@@ -365,6 +365,48 @@ impl CommandContext<'_> {
         }
     }
 
+    /// The number of keys in the database. It takes the right to read all of them.
+    pub(crate) fn count_keys(&mut self) -> Result<u64, Error> {
+        self.check()?;
+        self.program.user.as_ref().map_or(Ok(()), |user| user.may_scan(database::prefix(self.db)))?;
+        if let Some(count) = self.view.count_keys(self.db).map_err(|stop| remember(&mut self.halt, stop.into()))? {
+            return Ok(count);
+        }
+        let mut count = 0;
+        self.scan(self.db, b"", b"", &mut |_, _| {
+            count += 1;
+            ControlFlow::Continue(())
+        })?;
+        Ok(count)
+    }
+
+    /// The name of a random key of the database; `None`: it is empty.
+    pub(crate) fn random_key(&mut self) -> Result<Option<Bytes>, Error> {
+        let count = self.count_keys()?;
+        // Draws miss if other databases have most keys. After as many draws as this one has keys, a scan is cheaper.
+        for _ in 0..count {
+            let drawn = self.view.draw_key().map_err(|stop| remember(&mut self.halt, stop.into()))?;
+            let Some((db, name)) = drawn.map(database::split) else { break };
+            if db == self.db {
+                let name = Bytes::copy_from_slice(name);
+                let found = self.view.get(&database::stored_key(db, &name));
+                if found.map_err(|stop| remember(&mut self.halt, stop.into()))?.is_some() {
+                    return Ok(Some(name));
+                }
+            }
+        }
+        let (mut skipped, mut chosen) = (self.random() % count.max(1), None);
+        self.scan(self.db, b"", b"", &mut |name, _| {
+            if skipped == 0 {
+                chosen = Some(Bytes::copy_from_slice(name));
+                return ControlFlow::Break(());
+            }
+            skipped -= 1;
+            ControlFlow::Continue(())
+        })?;
+        Ok(chosen)
+    }
+
     /// Shows `visit` the keys of a database that begin with `prefix` and are not below `from`, in order, until it breaks.
     /// All three are names within the database.
     pub fn scan(&mut self, db: u8, prefix: &[u8], from: &[u8], visit: &mut Visitor<'_>) -> Result<(), Error> {

@@ -11,7 +11,6 @@ use crate::access::Right;
 use bytes::Bytes;
 use fastrand::Rng;
 use synod_client::tasks::Task as _;
-use synod_client::tasks::count::Count;
 use synod_client::tasks::removal::Removal;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::query::{PAGE_KEYS_MAX, end_of_prefix, next_key};
@@ -42,17 +41,13 @@ enum Kind {
         keys: Vec<Bytes>,
         bytes: usize,
     },
-    /// `seen`: the number of keys so far.
-    Random {
+    /// DBSIZE or RANDOMKEY in a cluster without programs. `seen`: the number of keys so far.
+    Walk {
         pages: Pages,
+        is_count: bool,
         rng: Rng,
         seen: u64,
         chosen: Option<Bytes>,
-    },
-    Count {
-        ranges: Ranges,
-        current: Option<Box<Count>>,
-        keys: u64,
     },
     Flush {
         ranges: Ranges,
@@ -115,6 +110,11 @@ pub fn is_paged(command: &RedisCommand) -> bool {
     Route::of(command.spec) == Route::Paged
 }
 
+/// Whether a program answers such a command without reading all keys, so that it needs no [`Task`].
+pub(super) fn is_quick_in_program(command: &RedisCommand) -> bool {
+    matches!(command.spec.name, "dbsize" | "randomkey")
+}
+
 /// Calls `judge` for the right that such a command needs.
 pub fn judge<E>(command: &RedisCommand, db: u8, mut judge: impl FnMut(Right<'_>) -> Result<(), E>) -> Result<(), E> {
     let pattern = match (command.spec.name, &command.words[1..]) {
@@ -144,10 +144,10 @@ impl Task {
             "keys" => {
                 Kind::Keys { pages: Pages::new(db, &args[0]), pattern: args[0].clone(), keys: Vec::new(), bytes: 0 }
             }
-            "randomkey" => {
-                Kind::Random { pages: Pages::new(db, b""), rng: Rng::with_seed(seed), seen: 0, chosen: None }
+            name @ ("dbsize" | "randomkey") => {
+                let (pages, is_count) = (Pages::new(db, b""), name == "dbsize");
+                Kind::Walk { pages, is_count, rng: Rng::with_seed(seed), seen: 0, chosen: None }
             }
-            "dbsize" => Kind::Count { ranges, current: None, keys: 0 },
             _ => check_flush(args).map(|()| Kind::Flush { ranges, current: None, must_announce: has_types })?,
         });
         task.begin_next_range();
@@ -159,12 +159,11 @@ impl Task {
         match &self.0 {
             Kind::Scan(scan) => scan.next_op(),
             Kind::Keys { bytes, .. } if *bytes > KEYS_BYTES_MAX => None,
-            Kind::Keys { pages, .. } | Kind::Random { pages, .. } => pages.next_op(0),
-            Kind::Count { ranges: Ranges::Unknown, .. } | Kind::Flush { ranges: Ranges::Unknown, .. } => {
+            Kind::Keys { pages, .. } | Kind::Walk { pages, .. } => pages.next_op(0),
+            Kind::Flush { ranges: Ranges::Unknown, .. } => {
                 let content = RangeContent::Count;
                 Some(RequestOp::Query(Query::Range(Range { content, limit: 1, ..other_databases() })))
             }
-            Kind::Count { current, .. } => current.as_ref()?.next_op(),
             Kind::Flush { .. } if self.is_announcing() => {
                 let body = Body::Transaction { watched: Vec::new(), commands: vec![vec![FLUSHED.name.into()]] };
                 let program = Program { units: vec![RedisUnit { db: 0, body }], ..Program::default() };
@@ -185,18 +184,17 @@ impl Task {
                 }
             }
             // Each key replaces the chosen one with a probability that makes all equally likely.
-            Kind::Random { pages, rng, seen, chosen } => {
+            Kind::Walk { pages, rng, seen, chosen, .. } => {
                 for key in pages.receive(page_of(done)?, 0) {
                     *seen += 1;
                     *chosen = if rng.u64(0..*seen) == 0 { Some(key) } else { chosen.take() };
                 }
             }
-            Kind::Count { current: Some(count), .. } => count.receive(Served::Done(done)).map_err(|_| Unexpected)?,
             Kind::Flush { current: Some(removal), .. } => {
                 removal.receive(Served::Done(done)).map_err(|_| Unexpected)?
             }
             Kind::Flush { ranges: Ranges::Known(_), must_announce, .. } => *must_announce = false,
-            Kind::Count { ranges, .. } | Kind::Flush { ranges, .. } => {
+            Kind::Flush { ranges, .. } => {
                 *ranges =
                     Ranges::Known(if page_of(done)?.count == 0 { vec![Range::default()] } else { first_database() });
             }
@@ -206,16 +204,10 @@ impl Task {
     }
 
     fn begin_next_range(&mut self) {
-        if self.next_op().is_some() {
-            return;
-        }
-        match &mut self.0 {
-            Kind::Count { ranges: Ranges::Known(ranges), current, keys } => {
-                *keys += current.take().and_then(|count| count.into_count()).map_or(0, |(keys, _)| keys);
-                *current = ranges.pop().map(|range| Box::new(Count::new(range)));
-            }
-            Kind::Flush { ranges: Ranges::Known(ranges), current, .. } => *current = ranges.pop().map(Removal::new),
-            _ => {}
+        if self.next_op().is_none()
+            && let Kind::Flush { ranges: Ranges::Known(ranges), current, .. } = &mut self.0
+        {
+            *current = ranges.pop().map(Removal::new);
         }
     }
 
@@ -248,8 +240,8 @@ impl Task {
                 Error::new("ERR the keys exceed 64 MiB: use SCAN").into()
             }
             Kind::Keys { keys, .. } => bulks(keys),
-            Kind::Random { chosen, .. } => Reply::optional(chosen),
-            Kind::Count { keys, .. } => Reply::count(keys as usize),
+            Kind::Walk { is_count: true, seen, .. } => Reply::count(seen as usize),
+            Kind::Walk { chosen, .. } => Reply::optional(chosen),
             Kind::Flush { .. } => OK,
         }
     }

@@ -1,6 +1,6 @@
 //! Commands on all keys of a database, as transactions and scripts run them: at once, and within the budget.
 //!
-//! Not here: the same commands on their own, which the gateway runs page by page without a limit.
+//! Not here: KEYS, SCAN and the flushes on their own, which the gateway runs page by page without a limit.
 
 use crate::context::CommandContext;
 use crate::error::{self, Error};
@@ -75,29 +75,11 @@ pub fn check_flush(args: &[Bytes]) -> Result<(), Error> {
 }
 
 fn dbsize(cx: &mut CommandContext<'_>, _: &[Bytes]) -> Result<Reply, Error> {
-    count(cx).map(Reply::count)
-}
-
-fn count(cx: &mut CommandContext<'_>) -> Result<usize, Error> {
-    let mut count = 0;
-    cx.scan(cx.db, b"", b"", &mut |_, _| {
-        count += 1;
-        ControlFlow::Continue(())
-    })?;
-    Ok(count)
+    cx.count_keys().map(|count| Reply::count(count as usize))
 }
 
 fn randomkey(cx: &mut CommandContext<'_>, _: &[Bytes]) -> Result<Reply, Error> {
-    let (mut skipped, mut chosen) = (cx.random() % count(cx)?.max(1) as u64, Reply::Null);
-    cx.scan(cx.db, b"", b"", &mut |name, _| {
-        if skipped == 0 {
-            chosen = Reply::copy(name);
-            return ControlFlow::Break(());
-        }
-        skipped -= 1;
-        ControlFlow::Continue(())
-    })?;
-    Ok(chosen)
+    cx.random_key().map(Reply::optional)
 }
 
 /// The next keys with a prefix, with their types: at most `count` of them. `from` moves past them.

@@ -9,6 +9,7 @@ use super::unit_keys::{Relief, UnitKeys};
 use crate::kv::cost::footprint::Footprint;
 use crate::kv::data::found::{Found, Value};
 use crate::kv::state::State;
+use crate::kv::store::databases;
 use crate::kv::store::draft::{self, Draft, Drafts, Located};
 use crate::kv::tables::key::Key;
 use crate::program::{Allowance, BYTES_PER_STEP, Stop, UNIT_STEPS, View, Visitor};
@@ -459,6 +460,41 @@ impl View for Run<'_> {
             }
         }
         mark.map_or(Ok(()), |(_, slot)| Err(meter.wait_for(slot)))
+    }
+
+    fn count_keys(&mut self, db: u8) -> Result<Option<u64>, Stop> {
+        let (keys, meter) = (&self.keys, &mut self.meter);
+        meter.spend(LOOKUP_COST)?;
+        let mark = keys.overlay.first_mark((Bound::Unbounded, Bound::Unbounded));
+        if let Some(slot) = mark.map(|(_, slot)| slot).max(keys.overlay.lease_mark()) {
+            return Err(meter.wait_for(slot));
+        }
+        let store = keys.state.store();
+        let is_in_db = |key: &[u8]| databases::split(key).0 == db;
+        let is_present = |found: Option<Found<'_>>| found.is_some_and(|found| !found.is_due(keys.absent_by));
+        let mut count = store.key_counts()[usize::from(db)].keys;
+        let latest = meter.waits_by.map_or(keys.absent_by, |(clock, _)| clock.max(keys.absent_by));
+        for (key, stored) in store.due_keys(latest) {
+            meter.spend(SCANNED_KEY_COST)?;
+            match is_in_db(key).then(|| store.found(stored)) {
+                Some(found) if found.is_due(keys.absent_by) => count -= 1,
+                Some(found) => meter.check_deadline(found)?,
+                None => {}
+            }
+        }
+        for (key, pending) in keys.overlay.keys.iter() {
+            meter.spend(LOOKUP_COST)?;
+            if is_in_db(key) {
+                count += u64::from(is_present(pending.draft.as_ref().map(|draft| draft.found(store.leases()))));
+                count -= u64::from(is_present(store.get(key).map(|stored| store.found(stored))));
+            }
+        }
+        Ok(Some(count))
+    }
+
+    fn draw_key(&mut self) -> Result<Option<&[u8]>, Stop> {
+        self.meter.spend(LOOKUP_COST)?;
+        Ok(self.keys.state.store().draw_key(self.random.u64(..)))
     }
 
     fn any_changed(&mut self, keys: &[(Bytes, u64)]) -> Result<bool, Stop> {

@@ -1,6 +1,6 @@
 //! The key prefixes that Redis clients see as databases: database n > 0 holds the keys that begin with `__dbN__:`.
 //!
-//! The store counts the keys of each, so that INFO need not walk them. No command or digest depends on the counts.
+//! The store counts the keys of each, so that INFO and DBSIZE need not walk them. No digest depends on the counts.
 
 /// The number of databases.
 pub const COUNT: u8 = 16;

@@ -2,6 +2,7 @@
 
 use super::Store;
 use crate::kv::data::expiry::LeaseNumber;
+use crate::kv::data::stored::Stored;
 use crate::kv::digest::Digest;
 use crate::kv::tables::key::Key;
 use synod_paxos::ids::LogTime;
@@ -37,6 +38,12 @@ impl Store {
     /// The number of keys that are due at `now`, or `limit` if there are more.
     pub(in crate::kv) fn count_due(&self, now: LogTime, limit: usize) -> usize {
         (self.expiries.count_due(now, limit) + self.leases.count_due(now, limit)).min(limit)
+    }
+
+    /// The keys that are due at `now`, by themselves or with a lease.
+    pub(in crate::kv) fn due_keys(&self, now: LogTime) -> impl Iterator<Item = (&Key, &Stored)> {
+        let leased = self.leases.due_keys(now).filter_map(|key| Some((key, self.get(key)?)));
+        self.expiries.all_due(now).map(|place| self.map.at(place)).chain(leased)
     }
 
     /// Removes the first key or lease that is due at `now`, and adds that to `digest`. A key goes before a lease with the

@@ -135,6 +135,11 @@ impl Expiries {
         count.min(limit)
     }
 
+    /// The places of all keys that have expired at `now`.
+    pub(super) fn all_due(&self, now: LogTime) -> impl Iterator<Item = Place> {
+        self.chunks.values().flatten().take_while(move |due| due.order().0.time() <= now).map(|due| due.place)
+    }
+
     /// The place of the first key that has expired at `now`.
     pub(in crate::kv) fn due(&self, now: LogTime) -> Option<Place> {
         let due = self.first()?;

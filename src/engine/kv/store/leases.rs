@@ -127,6 +127,12 @@ impl Leases {
         self.deadlines.first().copied()
     }
 
+    /// The keys of the leases that are due at `now`.
+    pub(super) fn due_keys(&self, now: LogTime) -> impl Iterator<Item = &Key> {
+        let due = self.deadlines.iter().take_while(move |(deadline, _)| *deadline <= now);
+        due.flat_map(|(_, number)| self.keys(*number, b""))
+    }
+
     /// The number of keys of the leases that are due at `now`, or at least `limit`. A lease without keys counts as one.
     pub(in crate::kv) fn count_due(&self, now: LogTime, limit: usize) -> usize {
         let mut count = 0;

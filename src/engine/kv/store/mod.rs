@@ -43,7 +43,7 @@ use crate::kv::history::changes::Changes as RecentChanges;
 use crate::kv::history::old_values::{History, Version};
 use crate::kv::tables::key::Key;
 use crate::kv::tables::key_table::KeyTable;
-use crate::kv::tables::ordered_map::OrderedMap;
+use crate::kv::tables::ordered_map::{OrderedMap, Place};
 use calendar::Calendar;
 use cut::MapCut;
 use databases::KeyCounts;
@@ -103,6 +103,12 @@ impl Store {
         bounds: (Bound<&[u8]>, Bound<&[u8]>),
     ) -> impl DoubleEndedIterator<Item = (&[u8], &Stored)> {
         self.map.range(bounds).map(|(key, stored)| (&**key, stored))
+    }
+
+    /// The key that a random number selects; `None`: the store is empty. Nodes with the same keys may select different ones.
+    pub(super) fn draw_key(&self, random: u64) -> Option<&[u8]> {
+        let place = random.checked_rem(self.map.len() as u64)?;
+        Some(self.map.at(place as Place).0)
     }
 
     pub(super) fn leases(&self) -> &Leases {

@@ -52,6 +52,11 @@ impl<V> KeyTable<V> {
         &mut self.entries[place as usize].1
     }
 
+    /// All keys, by their places.
+    pub(in crate::kv) fn iter(&self) -> impl Iterator<Item = &(Key, V)> {
+        self.entries.iter()
+    }
+
     /// The place of `key`.
     #[inline]
     pub(in crate::kv) fn find(&mut self, key: &[u8]) -> Option<Place> {

@@ -6,8 +6,8 @@
 //! ([`OrderedMap::prefetch`]). Invariants:
 //! * `map-indexes-agree`: The tree, the table and the entries hold the same keys, and the tree and the table agree on
 //!   the place of each entry.
-//! * `hash-order-is-invisible`: No result depends on how keys are hashed or where entries are stored. The table is
-//!   searched, and never iterated.
+//! * `hash-order-is-invisible`: No result depends on how keys are hashed, and only a random draw on where entries are
+//!   stored. The table is searched, and never iterated.
 //! * `map-cost-is-tree-walk`: The cost of a call depends on the number of keys only by the depth of the tree, except
 //!   when a shard of the table grows.
 //!

@@ -57,6 +57,7 @@ fn run_unit(words: &[&str], view: &mut dyn View) -> Result<String, Stop> {
     let number = || words[2].parse::<u64>().unwrap();
     match words[0] {
         "get" => {}
+        "count" => return Ok(view.count_keys(number() as u8)?.unwrap().to_string()),
         "append" => {
             let (offset, part) = (text.len() as u32, words[2].as_bytes());
             view.emit(Effect::Write { key, offset, part })?;
@@ -363,6 +364,34 @@ fn a_read_only_program_runs_at_a_follower_and_sees_no_key_that_is_due() {
     assert_eq!(cluster.machine(leader).state().applied(), applied);
     cluster.run(Duration::from_millis(120));
     assert_eq!(read(&mut cluster, "get k"), ";");
+}
+
+#[test]
+fn a_count_of_keys_includes_open_writes_and_no_key_that_is_due() {
+    let (mut cluster, leader) = started();
+    write(&mut cluster, leader, "append a 1; append b 1; append __db1__:a 1");
+    hold_votes(&mut cluster);
+    cluster.write(leader, program("append c 1; append a 2; take b 0; append __db1__:b 1"));
+    let after_program = cluster.write(leader, program("count k 0; count k 1; count k 2"));
+    cluster.write(leader, put("native", "1"));
+    let after_put = cluster.write(leader, program("count k 0"));
+    cluster.deliver();
+    cluster.release();
+    cluster.run(SOON);
+    assert_eq!([reply(&cluster, after_program), reply(&cluster, after_put)], ["2;2;0;", "3;"]);
+
+    // Whatever the moment, a count agrees with a read of the key.
+    cluster.write(leader, program("expire c 20"));
+    let mut replies = Vec::new();
+    for _ in 0..30 {
+        let read = cluster.request(others(leader)[0], RequestOp::ReadProgram("count k 0; get c".into()));
+        let write = cluster.write(leader, program("count k 0; get c"));
+        cluster.run(Duration::from_millis(1));
+        replies.extend([read, write]);
+    }
+    cluster.run(SOON);
+    let replies = std::collections::BTreeSet::from_iter(replies.into_iter().map(|request| reply(&cluster, request)));
+    assert!(replies.iter().eq(["2;;", "3;1;"]), "{replies:?}");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use super::{blocking, scripts};
 use crate::redis::channels::Topic;
 use crate::redis::command::ConnectionCommand;
 use crate::redis::error::{self, Error};
-use crate::redis::keyspace::Task;
+use crate::redis::keyspace::{self, Task};
 use crate::redis::resp::Reply;
 use crate::redis::run::{BatchStep, CommandRef, Ended, EndedRef, Failure, Route, Split};
 use bytes::Bytes;
@@ -91,7 +91,7 @@ impl CommandProcessor {
         let (kept, has_programs) = (command.keep(), context.node.has_programs());
         if command.route == Route::Blocking {
             return self.block(kept, context);
-        } else if command.route == Route::Paged {
+        } else if command.route == Route::Paged && !(has_programs && keyspace::is_quick_in_program(&kept)) {
             match Task::new(&kept, self.db, has_programs, &context.shared.cursors, context.node.unix_us()) {
                 Ok(task) => return self.go_on_keyspace(Box::new(task), context),
                 Err(error) => self.reply(&error.into(), context),

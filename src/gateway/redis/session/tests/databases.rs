@@ -79,3 +79,20 @@ fn select_in_a_transaction_lasts_only_if_it_runs() {
     client.talk(&mut store, "MULTI | SELECT 2 | SET k 2 | EXEC");
     assert_eq!(client.talk(&mut store, "GET k"), "$1 2");
 }
+
+#[test]
+fn dbsize_and_randomkey_read_no_pages_and_draw_every_key_of_their_database() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    let many: String = (0..500).map(|number| format!(" k{number} v")).collect();
+    client.talk(&mut store, &format!("MSET{many} | SELECT 1 | MSET a 1 b 2 c 3 | SELECT 0"));
+    assert_eq!(client.talk(&mut store, "DBSIZE"), ":500");
+    let mut draw = |db: u8| {
+        let draws =
+            (0..60).map(|_| client.talk(&mut store, &format!("SET __db9__:k v | SELECT {db} | RANDOMKEY | SELECT 0")));
+        std::collections::BTreeSet::from_iter(draws.map(|reply| reply.split(' ').nth(3).unwrap().to_string()))
+    };
+    assert!(draw(1).iter().eq(["a", "b", "c"]));
+    let drawn = draw(0);
+    assert!(drawn.len() > 40 && drawn.iter().all(|key| key.starts_with('k')), "{drawn:?}");
+    assert_eq!(store.paged_keys, 0);
+}
