@@ -3,8 +3,9 @@
 //! A watch is a position in the recent changes of the map and not a queue. A turn goes through its changes once and looks
 //! each key up among the ranges of the watches that know everything before ([`ranges`]). So a watch of a quiet key costs
 //! a write nothing. A watch that cannot take its changes at once, because its client reads slowly or begins in the past,
-//! falls *behind*: it keeps its position, and reads on from there when there is space. If its client knows later
-//! changes than this node, the watch is *ahead* until the node has caught up. Invariants:
+//! falls *behind*: it keeps its position, and reads on from there when there is space. Such watches share one pass over
+//! the changes ([`window`]). If its client knows later changes than this node, a watch is *ahead* until the node has caught
+//! up. Invariants:
 //! * `watch-without-gaps`: A watch reports each change of its range after its first revision once, in the order of the
 //!   revisions, and all changes of one revision together. If the node has forgotten one of them, the watch ends.
 //! * `watches-are-bounded`: Watches take at most their [`Share`]. A turn reports at most about [`TURN_BYTES_MAX`]
@@ -20,6 +21,7 @@ mod progress;
 mod ranges;
 #[cfg(test)]
 mod tests;
+mod window;
 
 use super::admission::places::check_watches;
 use super::io::{Directive, RequestId};
@@ -31,11 +33,12 @@ use listing::{Listed, Source, known_after};
 use progress::Progress;
 use ranges::Ranges;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+use std::ops::{Bound, RangeInclusive};
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Outcome, Reply, Served};
+use window::Window;
 
 pub use progress::PROGRESS_EVERY;
 
@@ -47,9 +50,13 @@ const REVISION_BYTES_MAX: usize = 5 << 19;
 const LARGE_REVISION_BYTES_MAX: usize = crate::kv::txn::TXN_BYTES_MAX + (1 << 19);
 /// A turn reports no further changes after this many bytes.
 const TURN_BYTES_MAX: usize = 8 << 20;
-/// The maximum number of changes that one turn examines for watches that are behind. If a turn has more new changes
-/// than this for watches, they fall behind.
+/// The maximum number of changes that one turn examines for watches that are behind, and the same again in their shared
+/// pass. If a turn has more new changes than this for watches, they fall behind.
 const TURN_CHANGES_MAX: usize = 30_000;
+/// The maximum number of watches that are behind and go on in one turn.
+const TURN_WATCHES_MAX: usize = 10_000;
+/// Fewer watches than this do not share a pass. Each then stops reading as soon as it has a page.
+const SHARING_WATCHES_MIN: usize = 4;
 /// Records of the history that one turn links for watches with previous values.
 const TURN_LINKS_MAX: usize = 10_000;
 /// Limit for the progress reports in one turn.
@@ -77,6 +84,8 @@ pub(super) struct Watches {
     has_more: bool,
     /// The next turn begins with this watch, if it is behind.
     next_behind: RequestId,
+    /// Where the last shared pass has ended, in the recent changes and in the history; 0: at the newest change.
+    passed: [u64; 2],
     /// A watch waits for a part of the history to be linked.
     needs_links: bool,
 }
@@ -136,6 +145,7 @@ impl Watches {
             page_bytes,
             has_more: false,
             next_behind: FIRST,
+            passed: [0; 2],
             needs_links: false,
         }
     }
@@ -384,40 +394,78 @@ impl Watches {
 
     /// Lets the watches that are behind go on, as far as their connections and this turn have space.
     fn catch_up(&mut self, reports: &mut Reports<'_>) {
-        let first = self.next_behind;
-        if self.catch_up_from(first, None, reports) {
-            self.catch_up_from(FIRST, Some(first), reports);
+        let ready = self.with_room(reports);
+        let windows = [false, true].map(|has_previous| self.share_pass(&ready, has_previous, reports.state));
+        for id in ready {
+            if reports.is_over() {
+                (self.has_more, self.next_behind) = (true, id);
+                return;
+            }
+            if reports.has_room(id.connection) {
+                self.advance(id, &windows, reports);
+            } else {
+                self.has_more |= reports.is_open;
+            }
         }
     }
 
-    /// The same for the watches from `first` up to `end`. Returns false if the turn is over before the last one.
-    fn catch_up_from(&mut self, first: RequestId, end: Option<RequestId>, reports: &mut Reports<'_>) -> bool {
-        let mut next = Bound::Included(first);
-        while let Some(id) = self.behind.range((next, Bound::Unbounded)).next().copied()
-            && end.is_none_or(|end| id < end)
-        {
-            if reports.is_over() {
-                (self.has_more, self.next_behind) = (true, id);
-                return false;
-            }
-            if reports.has_room(id.connection) {
-                self.advance(id, reports);
-                next = Bound::Excluded(id);
-            } else {
-                self.has_more |= reports.is_open;
-                next = Bound::Excluded(last_of(id.connection));
+    /// The watches that are behind and whose connections have space, from `next_behind` on.
+    fn with_room(&mut self, reports: &mut Reports<'_>) -> Vec<RequestId> {
+        let mut ready = Vec::new();
+        for (first, end) in [(self.next_behind, None), (FIRST, Some(self.next_behind))] {
+            let mut next = Bound::Included(first);
+            while let Some(id) = self.behind.range((next, Bound::Unbounded)).next().copied()
+                && end.is_none_or(|end| id < end)
+            {
+                if ready.len() == TURN_WATCHES_MAX {
+                    self.has_more = true;
+                    return ready;
+                } else if reports.has_room(id.connection) {
+                    ready.push(id);
+                    next = Bound::Excluded(id);
+                } else {
+                    self.has_more |= reports.is_open;
+                    next = Bound::Excluded(last_of(id.connection));
+                }
             }
         }
-        true
+        ready
+    }
+
+    /// Reads the next changes for the `ready` watches with or without previous values. `None`: each reads its own.
+    ///
+    /// A pass goes on to the newest change before the next one begins at the oldest position. Otherwise new or slow
+    /// watches would keep the others waiting.
+    fn share_pass<'a>(&mut self, ready: &[RequestId], has_previous: bool, state: &'a State) -> Option<Window<'a>> {
+        let watches = ready.iter().map(|id| &self.watches[id]);
+        let (positions, ranges): (Vec<u64>, Vec<&Range>) = watches
+            .filter(|watch| watch.range.content.has_previous() == has_previous && watch.lacks_changes(state))
+            .filter_map(|watch| Some((watch.position?, &watch.range)))
+            .unzip();
+        let passed = &mut self.passed[usize::from(has_previous)];
+        let after = positions.iter().min_by_key(|position| (**position < *passed, **position));
+        let after = *after.filter(|_| ranges.len() >= SHARING_WATCHES_MIN)?;
+        let window = Window::read(after, &ranges, TURN_CHANGES_MAX, state)?;
+        *passed = if window.until < state.revision() { window.until } else { 0 };
+        Some(window)
     }
 
     /// Reports the next changes to a watch that is behind.
-    fn advance(&mut self, id: RequestId, reports: &mut Reports<'_>) {
+    fn advance<'a>(&mut self, id: RequestId, windows: &[Option<Window<'a>>; 2], reports: &mut Reports<'a>) {
         let (watch, now_at) = (self.watches.get_mut(&id).expect("it is behind"), reports.state.revision());
+        let position = watch.position.expect("it is behind");
+        let window = windows[usize::from(watch.range.content.has_previous())].as_ref();
+        let mut shared = None;
+        if let Some(window) = window.filter(|_| watch.lacks_changes(reports.state)) {
+            let Some(changes) = window.changes_after(position, &watch.range) else {
+                self.has_more = true;
+                return;
+            };
+            shared = Some((changes, window.until));
+        }
         // A node that is about to send the watch away does not confirm it, because that would reset the client's
         // backoff.
         let is_new = std::mem::take(&mut watch.is_new) && !self.contact.is_lost();
-        let position = watch.position.expect("it is behind");
         if position > now_at {
             self.behind.remove(&id);
             self.ahead.insert((position, id));
@@ -426,7 +474,14 @@ impl Watches {
             }
             return;
         }
-        match watch.next(position, reports) {
+        let next = match shared {
+            Some((changes, until)) => watch.next(position..=until, changes.iter().copied(), reports),
+            None => match listing::changes_after(position, &watch.range, reports.state) {
+                Some(changes) => watch.next(position..=now_at, changes, reports),
+                None => Next::Compacted { after: known_after(&watch.range, reports.state) },
+            },
+        };
+        match next {
             Next::Compacted { after } => {
                 self.end(id);
                 reports.directives.push(answer(id, Outcome::Done(Served::Compacted { after })));
@@ -471,13 +526,21 @@ impl Watches {
 }
 
 impl Watch {
-    /// The next changes after its position: whole revisions, up to about the size of a page.
-    fn next(&self, position: u64, reports: &mut Reports<'_>) -> Next {
-        let state = reports.state;
+    /// Whether it is behind, and the node still has the changes after its position.
+    fn lacks_changes(&self, state: &State) -> bool {
+        self.position.is_some_and(|position| (known_after(&self.range, state)..state.revision()).contains(&position))
+    }
+
+    /// Its next changes: whole revisions, up to about the size of a page. `changes` must include all of its range after
+    /// the first of the `revisions`, which is its position, and up to the last.
+    fn next<'a>(
+        &self,
+        revisions: RangeInclusive<u64>,
+        changes: impl Iterator<Item = Source<'a>>,
+        reports: &mut Reports<'a>,
+    ) -> Next {
+        let (state, (position, until)) = (reports.state, revisions.into_inner());
         reports.changes_left = reports.changes_left.saturating_sub(1);
-        let Some(changes) = listing::changes_after(position, &self.range, state) else {
-            return Next::Compacted { after: known_after(&self.range, state) };
-        };
         let (mut found, mut bytes) = (Vec::new(), 0);
         let revision_bytes_max =
             if state.has(Capability::LargeValues) { LARGE_REVISION_BYTES_MAX } else { REVISION_BYTES_MAX };
@@ -511,7 +574,7 @@ impl Watch {
             }
             found.push(change.into_change(state));
         }
-        Next::Report(found, state.revision())
+        Next::Report(found, until)
     }
 }
 

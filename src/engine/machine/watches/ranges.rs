@@ -60,7 +60,7 @@ impl Ranges {
 }
 
 /// The longest prefix that all keys of a range have.
-fn common_prefix(range: &Range) -> Bytes {
+pub(super) fn common_prefix(range: &Range) -> Bytes {
     let Range { start, end, .. } = range;
     if *end == end_of_prefix(start) || *end == next_key(start) {
         return start.clone();

@@ -395,3 +395,54 @@ fn a_watch_with_previous_values_reaches_as_far_back_as_an_old_read() {
     }
     assert_eq!(values, [Some("\0one".into()), Some("\0two".into()), None]);
 }
+
+/// Writes `count` changes of keys that no watch has.
+fn write_others(log: &mut ClientLog, count: usize) {
+    for _ in 0..count / 1_000 {
+        transact(log, (0..1_000).map(|key| Action::put(format!("busy/{key}"), "v")).collect());
+    }
+}
+
+#[test]
+fn watches_that_resume_share_one_pass_over_the_changes() {
+    for has_previous in [false, true] {
+        let (mut log, mut watches) = (ClientLog::new(), new_watches());
+        log.state.set_history_budget(crate::kv::HISTORY_BYTES);
+        for _ in 0..2 {
+            transact(&mut log, (0..200).map(|key| Action::put(format!("quiet/{key}"), "v")).collect());
+            write_others(&mut log, 20_000);
+        }
+        for number in 0..200 {
+            let range = Range::of_key(format!("quiet/{number}"));
+            let range = if has_previous { range.with_previous() } else { range };
+            begin(&mut watches, id(number, number), range, number % 2, &log.state);
+        }
+        let (mut revisions, mut turns) = (BTreeMap::<u64, Vec<u64>>::new(), 0);
+        while turns == 0 || watches.has_more() {
+            watches.prepare(&mut log.state);
+            for (request, served) in report(&mut watches, Time::ZERO, &log.state, None) {
+                let Served::Changes(list) = served else { panic!("{served:?}") };
+                revisions.entry(request).or_default().extend(list.changes.iter().map(|change| change.revision));
+            }
+            turns += 1;
+            // The history is linked in parts, which takes turns of its own.
+            assert!(turns <= if has_previous { 12 } else { 2 }, "each turn examines {TURN_CHANGES_MAX} changes");
+        }
+        assert!(revisions.into_iter().eq((0..200).map(|number| (number, [1, 22][number as usize % 2..].to_vec()))));
+    }
+}
+
+#[test]
+fn watches_that_keep_arriving_at_old_revisions_do_not_hold_back_earlier_ones() {
+    let (mut log, mut watches) = (ClientLog::new(), new_watches());
+    write_others(&mut log, 70_000);
+    log.write(put_of("k", "v"));
+    let mut served = Vec::new();
+    for turn in 0..3 {
+        (5 * turn..5 * turn + 5)
+            .for_each(|number| begin(&mut watches, id(1, number), Range::of_key("k"), 0, &log.state));
+        let told = report(&mut watches, Time::ZERO, &log.state, None).into_iter();
+        served.extend(told.filter(|(_, told)| matches!(told, Served::Changes(list) if !list.changes.is_empty())));
+    }
+    assert!(served.into_iter().map(|(request, _)| request).eq(0..5));
+}
