@@ -27,6 +27,8 @@ pub(super) struct Command {
     pub(super) keys: Vec<Bytes>,
     /// Only a key of this kind can end its wait. `None`: any change can, as deleting a stream ends XREADGROUP.
     pub(super) kind: Option<Kind>,
+    /// The consumer group, if it is XREADGROUP.
+    pub(super) group: Option<Bytes>,
     /// The queues of the first keys: those from which it takes something away from other waiters.
     pub(super) queues: Vec<Queue>,
     /// When it arrived.
@@ -71,8 +73,8 @@ struct Attempt {
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
     waiting: BTreeMap<u64, Waiter>,
-    /// The tickets in `waiting`, by their keys.
-    by_key: BTreeMap<Bytes, BTreeSet<u64>>,
+    /// The tickets in `waiting`, by their keys and consumer groups.
+    by_key: BTreeMap<Bytes, BTreeMap<Option<Bytes>, BTreeSet<u64>>>,
     trials: BTreeMap<u64, Trial>,
     attempts: BTreeMap<u64, Attempt>,
     /// By connection, until it takes its verdict.
@@ -120,7 +122,7 @@ impl Waiters {
     pub(super) fn wait(&mut self, ticket: u64, connection: u64, command: Command, trial: Trial) {
         self.end_attempt(ticket, 0);
         for key in &command.keys {
-            self.by_key.entry(key.clone()).or_default().insert(ticket);
+            self.by_key.entry(key.clone()).or_default().entry(command.group.clone()).or_default().insert(ticket);
         }
         self.waiting.insert(ticket, Waiter { connection, command });
         self.trials.insert(ticket, trial);
@@ -132,7 +134,11 @@ impl Waiters {
         self.trials.remove(&ticket);
         self.verdicts.remove(&connection);
         for key in &command.keys {
-            if self.by_key.get_mut(key).is_some_and(|tickets| tickets.remove(&ticket) && tickets.is_empty()) {
+            let Some(groups) = self.by_key.get_mut(key) else { continue };
+            if groups.get_mut(&command.group).is_some_and(|tickets| tickets.remove(&ticket) && tickets.is_empty()) {
+                groups.remove(&command.group);
+            }
+            if groups.is_empty() {
                 self.by_key.remove(key);
             }
         }
@@ -207,31 +213,41 @@ impl Waiters {
 
     /// The key has changed, and its remaining waiters have got nothing. The oldest claims the next element.
     fn claim(&mut self, key: &Bytes) {
-        let oldest = self.by_key.get(key).into_iter().flatten().find_map(|ticket| {
+        let claim_of = |ticket: &u64| {
             let command = &self.waiting.get(ticket)?.command;
             let (queue, _) = command.queues.iter().zip(&command.keys).find(|(_, named)| *named == key)?;
-            Some((*queue, *ticket, command.since))
-        });
-        if let Some((queue, ticket, since)) = oldest {
+            Some((*ticket, *queue, command.since))
+        };
+        let groups = self.by_key.get(key).into_iter().flat_map(BTreeMap::values);
+        if let Some((ticket, queue, since)) = groups.filter_map(|tickets| tickets.iter().find_map(claim_of)).min() {
             self.claims.add(queue, ticket, since);
         }
     }
 
     /// Returns `false` if the turn has no time left.
     fn try_key(&mut self, key: &Bytes, scratch: &mut Scratch<'_>) -> bool {
+        let groups = Vec::from_iter(self.by_key.get(key).into_iter().flat_map(BTreeMap::keys).cloned());
+        groups.iter().all(|group| self.try_group(key, group, scratch))
+    }
+
+    /// The same for the waiters of one consumer group, or for those without one.
+    fn try_group(&mut self, key: &Bytes, group: &Option<Bytes>, scratch: &mut Scratch<'_>) -> bool {
         let mut after = 0;
-        while let Some(ticket) = self.by_key.get(key).and_then(|tickets| tickets.range(after..).next().copied()) {
+        while let Some(tickets) = self.by_key.get(key).and_then(|groups| groups.get(group))
+            && let Some(&ticket) = tickets.range(after..).next()
+        {
             after = ticket + 1;
             let is_due = !self.trials.contains_key(&ticket) && scratch.tried.insert(ticket);
             if is_due && !self.try_waiter(ticket, None, scratch) {
                 return false;
             }
-            // An empty queue has nothing for the others.
-            let waits_for_kind = self
-                .waiting
-                .get(&ticket)
-                .is_some_and(|waiter| waiter.command.kind.is_some_and(|kind| kind != Kind::Stream));
-            if waits_for_kind && scratch.kind_of(key) == Some(None) {
+            // What has left one waiter empty-handed has nothing for the others: a group, or an absent key.
+            let is_exhausted = self.waiting.get(&ticket).is_some_and(|waiter| match waiter.command.kind {
+                None => is_due,
+                Some(Kind::Stream) => false,
+                Some(_) => scratch.kind_of(key) == Some(None),
+            });
+            if is_exhausted {
                 break;
             }
         }

@@ -35,6 +35,18 @@ pub(super) fn may_block(command: &CommandRef<'_>) -> bool {
     command.route == Route::Blocking && (!command.spec.name.starts_with("xread") || has_option())
 }
 
+/// The group from which XREADGROUP reads. If it names several, the last one counts.
+fn group_of(mut words: &[Bytes]) -> Option<&Bytes> {
+    let mut group = None;
+    loop {
+        match words {
+            [option, name, _consumer, rest @ ..] if is(option, "GROUP") => (group, words) = (Some(name), rest),
+            [word, rest @ ..] if !is(word, "STREAMS") => words = rest,
+            _ => return group,
+        }
+    }
+}
+
 impl CommandProcessor {
     /// Whether the connection has a blocked command.
     pub fn is_blocked(&self) -> bool {
@@ -107,9 +119,10 @@ impl CommandProcessor {
         let units = vec![RedisUnit { db: self.db, body: Body::Command(words.clone()) }];
         let keys: Vec<Bytes> = spec.keys(words).iter().map(|named| database::stored_key(self.db, named.key)).collect();
         // Each group of a stream is a queue of its own.
+        let group = if spec.name == "xreadgroup" { group_of(words) } else { None };
         let taken: Option<&[u8]> = match spec.name {
             "xread" => None,
-            "xreadgroup" => words.iter().skip_while(|word| !is(word, "GROUP")).nth(1).map(|group| &group[..]),
+            "xreadgroup" => group.map(|group| &group[..]),
             name if name.starts_with("bz") => Some(b"z"),
             _ => Some(b""),
         };
@@ -117,6 +130,7 @@ impl CommandProcessor {
         let sources = if matches!(spec.name, "blmove" | "brpoplpush") { 1 } else { keys.len() };
         let command = waiters::Command {
             queues: keys.iter().take(sources).filter_map(queue).collect(),
+            group: group.cloned(),
             since: *since,
             program: Program { units, ..Program::default() },
             keys,

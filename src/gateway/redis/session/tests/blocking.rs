@@ -193,3 +193,24 @@ fn no_element_is_held_for_a_claimant_that_cannot_take_it() {
         assert_eq!(client.talk(&mut store, "BLPOP other jobs 0"), "*2 $4 jobs $1 a", "{claimant}");
     }
 }
+
+#[test]
+fn an_entry_wakes_the_oldest_reader_of_each_group_and_tries_only_one_more() {
+    let (mut store, mut producer) = (Store::new(), Client::new());
+    producer.talk(&mut store, "XGROUP CREATE s a $ MKSTREAM | XGROUP CREATE s b $");
+    // The last group that a command names is the one that counts.
+    let groups =
+        ["GROUP a c GROUP b", "GROUP a c GROUP b", "GROUP a"].into_iter().chain(["GROUP a", "GROUP b"].repeat(50));
+    let read = |(group, id)| worker(&mut store, id, &format!("XREADGROUP {group} c{id} BLOCK 0 STREAMS s >"));
+    let mut workers = Vec::from_iter(groups.zip(2..).map(read));
+    producer.talk(&mut store, "XADD s 1-1 f v");
+    let mut view = store.log.view();
+    let mut woken = store.shared.waiters.advance(&store.log.state, &mut view, &mut store.executor);
+    woken.sort_unstable();
+    assert_eq!(woken, [2, 4]);
+    let steps = view.finish().steps;
+    assert!(steps < 10_000, "{steps} steps");
+    assert!(workers[0].listen(&mut store).contains("1-1") && workers[2].listen(&mut store).contains("1-1"));
+    producer.talk(&mut store, "XADD s 2-1 f v");
+    assert!(workers[1].listen(&mut store).contains("2-1") && workers[3].listen(&mut store).contains("2-1"));
+}
