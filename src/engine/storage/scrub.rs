@@ -51,7 +51,7 @@ pub struct Pace {
 
 impl Default for Pace {
     fn default() -> Pace {
-        Pace { bytes_per_second: 1 << 20, rest: Duration::from_secs(10) }
+        Pace { bytes_per_second: 1 << 20, rest: Duration::from_secs(3_600) }
     }
 }
 

@@ -44,7 +44,7 @@ fn lead(disk: &SimDisk) -> (Turn<SimDisk>, RecordingEnvironment) {
 fn open_again(disk: &SimDisk) -> Turn<SimDisk> {
     let options = Options {
         segment_bytes: SEGMENT_BYTES,
-        scrub: Pace { bytes_per_second: 64 << 20, ..Pace::default() },
+        scrub: Pace { bytes_per_second: 64 << 20, rest: Duration::from_secs(10) },
         ..Options::new(NodeId(1), "test", 7)
     };
     let settings = Settings { cluster_name: "test".into(), ..Settings::new(NodeId(1), vec![NodeId(1)]) };
