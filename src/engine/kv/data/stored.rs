@@ -55,11 +55,17 @@ struct Large {
     version: u64,
     /// 0 if the key does not expire.
     expiry: u64,
-    /// Empty in a collection.
-    value: Bytes,
-    collection: Option<Collection>,
-    /// The kind of the collection. It stays set while the collection is taken out.
-    kind: Option<u8>,
+    content: Content,
+}
+
+const _: () = assert!(size_of::<Large>() <= 72, "the allocator's next size takes 16 bytes more for each collection");
+
+#[derive(Clone)]
+enum Content {
+    String(Bytes),
+    Collection(Collection),
+    /// A collection of this kind that is taken out.
+    Taken(u8),
 }
 
 impl Stored {
@@ -106,7 +112,10 @@ impl Stored {
     pub fn collection(&self) -> Option<&Collection> {
         match &self.block {
             Block::Small(_) => None,
-            Block::Large(large) => large.collection.as_ref(),
+            Block::Large(large) => match &large.content {
+                Content::Collection(collection) => Some(collection),
+                Content::String(_) | Content::Taken(_) => None,
+            },
         }
     }
 
@@ -114,15 +123,19 @@ impl Stored {
     pub(in crate::kv) fn kind(&self) -> Option<u8> {
         match &self.block {
             Block::Small(_) => None,
-            Block::Large(large) => large.kind,
+            Block::Large(large) => match &large.content {
+                Content::String(_) => None,
+                Content::Collection(collection) => Some(collection.kind()),
+                Content::Taken(kind) => Some(*kind),
+            },
         }
     }
 
-    /// The bytes of the value, unless copying them is cheaper than sharing.
+    /// The bytes of a string, unless copying them is cheaper than sharing.
     pub(in crate::kv) fn shared_value(&self) -> Option<&Bytes> {
         match &self.block {
             Block::Small(_) => None,
-            Block::Large(large) => Some(&large.value),
+            Block::Large(large) => large.string(),
         }
     }
 
@@ -132,10 +145,11 @@ impl Stored {
 
     /// Takes the collection out, and leaves an empty string.
     pub(in crate::kv) fn take_collection(&mut self) -> Option<Collection> {
-        match &mut self.block {
-            Block::Small(_) => None,
-            Block::Large(large) => large.collection.take(),
-        }
+        let Block::Large(large) = &mut self.block else { return None };
+        let Content::Collection(collection) = &mut large.content else { return None };
+        let collection = std::mem::take(collection);
+        large.content = Content::Taken(collection.kind());
+        Some(collection)
     }
 
     pub(in crate::kv) fn into_collection(mut self) -> Option<Collection> {
@@ -193,7 +207,7 @@ impl Stored {
         match &self.block {
             Block::Small(block) if self.created & EXPIRES == 0 => &block[WORD_BYTES..],
             Block::Small(block) => &block[2 * WORD_BYTES..],
-            Block::Large(large) => &large.value,
+            Block::Large(large) => large.string().map_or(&[], |value| value),
         }
     }
 
@@ -262,9 +276,11 @@ impl Stored {
     pub fn to_versioned(&self) -> Versioned {
         match &self.block {
             Block::Small(_) => self.view().to_versioned(),
-            Block::Large(large) => {
-                Versioned { value: large.value.clone(), created: self.created(), version: large.version }
-            }
+            Block::Large(large) => Versioned {
+                value: large.string().cloned().unwrap_or_default(),
+                created: self.created(),
+                version: large.version,
+            },
         }
     }
 
@@ -289,9 +305,14 @@ impl Large {
         Large {
             version: head.version,
             expiry: head.expiry.map_or(0, Expiry::word),
-            value: Bytes::new(),
-            kind: Some(collection.kind()),
-            collection: Some(collection),
+            content: Content::Collection(collection),
+        }
+    }
+
+    fn string(&self) -> Option<&Bytes> {
+        match &self.content {
+            Content::String(value) => Some(value),
+            Content::Collection(_) | Content::Taken(_) => None,
         }
     }
 }
@@ -303,9 +324,7 @@ impl Block {
             _ if of.value.len() > SMALL_BYTES_MAX => Block::Large(Box::new(Large {
                 version: of.version,
                 expiry: expiry.map_or(0, Expiry::word),
-                value: Bytes::copy_from_slice(of.value),
-                collection: None,
-                kind: None,
+                content: Content::String(Bytes::copy_from_slice(of.value)),
             })),
             None => Block::Small([&version, of.value].concat().into()),
             Some(expiry) => Block::Small([&version, &expiry.word().to_be_bytes(), of.value].concat().into()),

@@ -246,8 +246,12 @@ impl Leaf {
 }
 
 /// Makes space for one more item. The increments are such that a half-full leaf reallocates twice before it is split.
+/// Slots grow to 3, 5, 9 and 17, which fill the allocator's blocks exactly. A list of larger items begins with one.
 fn reserve_one<T>(list: &mut Vec<T>) {
     if list.len() == list.capacity() {
-        list.reserve_exact(list.len().clamp(2, ELEMENTS_MAX / 4 + 1));
+        let smallest_block = 24 / size_of::<T>();
+        list.reserve_exact(
+            list.len().checked_sub(1).map_or(smallest_block, |more| more.clamp(2, ELEMENTS_MAX / 4 + 1)),
+        );
     }
 }
