@@ -4,6 +4,7 @@ use crate::generator::{Clients, KEYS, Operation, SynodClients, key};
 use crate::lockstep::{Batch, Lockstep};
 use crate::redis::ask;
 use crate::redis_server::connect;
+use crate::scaled_loads::Scaled;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -50,19 +51,21 @@ pub(crate) enum Load {
     Native(Operation, usize),
     /// At a single node: a request, and how many each client has in flight.
     Redis(Request, usize),
+    Scaled(Scaled),
 }
 
 impl Load {
     pub(crate) fn all() -> impl Iterator<Item = Load> {
         let native = [Operation::Put, Operation::Get].map(|op| [NATIVE_CLIENTS, 1].map(|size| Load::Native(op, size)));
         let redis = REQUESTS.map(|request| [1, 16].map(|depth| Load::Redis(request, depth)));
-        native.into_iter().chain(redis).flatten()
+        native.into_iter().chain(redis).flatten().chain(Scaled::ALL.map(Load::Scaled))
     }
 
     pub(crate) fn name(self) -> String {
         match self {
             Load::Native(operation, clients) => format!("{operation:?}-{clients}").to_lowercase(),
             Load::Redis(request, depth) => format!("{}-{depth}", request.name),
+            Load::Scaled(load) => load.name(),
         }
     }
 
@@ -75,6 +78,7 @@ impl Load {
         match self {
             Load::Native(_, clients) => (if clients == 1 { 128 } else { 32 }, clients),
             Load::Redis(_, depth) => (if depth == 1 { 20 } else { 3 }, REDIS_CLIENTS * depth),
+            Load::Scaled(load) => load.size(),
         }
     }
 }
@@ -82,6 +86,7 @@ impl Load {
 /// Connects the clients of `load`, and writes its data.
 pub(crate) fn prepare(cluster: &mut Lockstep, load: Load) -> Box<dyn Batch> {
     match load {
+        Load::Scaled(load) => load.prepare(cluster),
         Load::Native(operation, batch) => {
             let pool = SynodClients::new(&[cluster.address().to_string()], NATIVE_CLIENTS);
             let mut clients = NativeBatch { pool, operation: Operation::Put, size: NATIVE_CLIENTS, sent: 0, open: 0 };

@@ -11,6 +11,7 @@ use crate::settings::{Settings, Tool};
 use crate::support;
 use std::collections::BTreeMap;
 use std::fs;
+use std::mem::discriminant;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -123,7 +124,8 @@ fn count(settings: &Settings, tool: Tool, build: (&str, &Path), loads: &[Load]) 
         let counts = (0..TRIES).find_map(|_| count_once(settings, tool, build, loads));
         counts.expect("the leader changed in every run: the machine is too busy")
     };
-    loads.chunk_by(|a, b| a.nodes() == b.nodes()).flat_map(count_cluster).collect()
+    // Each kind of load has a cluster of its own.
+    loads.chunk_by(|a, b| discriminant(a) == discriminant(b)).flat_map(count_cluster).collect()
 }
 
 /// Runs loads on one cluster. `None`: the leader has changed, so that requests were forwarded.
@@ -196,7 +198,7 @@ pub(crate) fn cost(settings: &Settings, driver: &mut Driver) {
     }
     let mut record = format!("{HEADING}toolchain  {}\n", toolchain());
     for (name, count) in loads.iter().map(|load| load.name()).zip(least) {
-        record += &format!("{name:10} {count:6}\n");
+        record += &format!("{name:15} {count:6}\n");
         driver.note(name, count);
     }
     if settings.record {

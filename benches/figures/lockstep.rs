@@ -97,6 +97,17 @@ impl Lockstep {
         self.nodes.redis_address(self.leader)
     }
 
+    /// Where a single node serves native clients.
+    pub(crate) fn native_address(&self) -> SocketAddr {
+        self.nodes.address(self.leader)
+    }
+
+    /// The revision that the leader has applied.
+    pub(crate) fn revision(&self) -> u64 {
+        let revision = self.nodes.status(self.leader).and_then(|status| status["revision"].as_u64());
+        revision.expect("the node shows its status")
+    }
+
     /// Runs a batch `rounds` times. The messages between the nodes are held back for `delay` in each.
     pub(crate) fn repeat(&mut self, batch: &mut dyn Batch, rounds: usize, delay: Duration) {
         for _ in 0..rounds {

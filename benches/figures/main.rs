@@ -28,6 +28,7 @@ mod redis;
 mod redis_server;
 mod reference;
 mod scale;
+mod scaled_loads;
 mod scan;
 mod servers;
 mod settings;
