@@ -46,7 +46,7 @@ const EVENTS: &[&str] = &[
     "is short of memory",
     "has enough memory again",
     "refused for kept replies",
-    "a user holds half the replies",
+    "a user holds many replies",
     "keys expired while idle",
     "keys expired after a lull",
     "Redis rounds checked",

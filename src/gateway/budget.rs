@@ -1,6 +1,6 @@
 //! The memory limit of all connections together (`--buffer-bytes`), and which clients are read near it.
 //!
-//! The sum has four parts: unfinished requests, unsent output, the largest possible reply to each request in flight,
+//! The sum has four parts: unfinished requests, unsent output, the expected reply to each request in flight,
 //! and the memory of TLS, which may take at most three quarters of the limit.
 //!
 //! Replies. Above half of the limit, a client's next request is taken only while little output waits for that client, so
@@ -29,7 +29,7 @@ pub struct Held {
     pub input: usize,
     /// Encoded bytes that were not written yet.
     pub output: usize,
-    /// Upper bound on the bytes of replies that are not encoded yet.
+    /// Bytes of the replies that are expected, or not encoded yet.
     pub answers: usize,
     /// Memory of TLS, bytes.
     pub tls: usize,

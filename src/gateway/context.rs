@@ -53,7 +53,7 @@ pub(crate) struct LocalAnswer {
 /// What a request costs the node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cost {
-    /// Upper bound on its reply. The request reserves this memory until the reply comes, or is refused as `busy`.
+    /// The expected size of its reply. The request reserves this memory until the reply comes, or is refused as `busy`.
     pub(crate) reply_bytes: usize,
     /// How much of the request's deadline has already passed in the socket.
     pub(crate) waited: Duration,

@@ -3,8 +3,8 @@
 use crate::monitor::metrics::Arrival;
 use std::collections::VecDeque;
 
-/// The requests of a client that wait for a reply. Each has an upper bound on the
-/// bytes of its reply. They are sorted by id: clients count ids up and get their replies in about that order, so most
+/// The requests of a client that wait for a reply. Each has reserved
+/// memory for it. They are sorted by id: clients count ids up and get their replies in about that order, so most
 /// changes are at the two ends.
 #[derive(Debug, Default)]
 pub(crate) struct InFlight {
@@ -15,7 +15,7 @@ pub(crate) struct InFlight {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OpenRequest {
     id: u64,
-    /// Upper bound on the bytes of its reply.
+    /// The bytes that it has reserved for its reply.
     pub(crate) answer_bytes: usize,
     /// It changes nothing, so it can still be refused when its reply arrives.
     pub(crate) is_read: bool,
@@ -31,7 +31,7 @@ impl InFlight {
         self.requests.is_empty()
     }
 
-    /// Upper bound on the bytes of all their replies.
+    /// The bytes that all of them have reserved.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }

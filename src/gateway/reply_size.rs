@@ -1,24 +1,33 @@
-//! How much memory the reply to a request can take, and how much it does take.
+//! How much memory a request reserves for its reply, and how much the reply takes.
+//!
+//! A request reserves what its reply would take now. The reply counts with its real size when it arrives, and a read can
+//! still be refused then (`driver`).
 
-use crate::limits::{ANSWER_BYTES_MAX, ANSWER_HEAD_BYTES};
-use synod_proto::kv::query::PAGE_BYTES_MAX;
-use synod_proto::kv::{Action, ActionAnswer, KeyChange, Op, txn};
+use crate::limits::ANSWER_HEAD_BYTES;
+use synod_engine::kv::State;
+use synod_proto::kv::{Action, ActionAnswer, KeyChange, Op};
 use synod_proto::wire::{Outcome, Reply, RequestOp, Served, nodes};
 
-/// What bounds the size of a reply.
+/// What tells the size of a reply.
 pub(crate) enum AnswerSize<'a> {
     /// The value of this key, which the reply may contain.
     Value(&'a [u8]),
+    /// The values that this transaction reads.
+    Values(&'a Op),
+    /// Nothing: it is a page, or an earlier reply. A turn of the machine makes only a few pages.
+    Unknown,
     /// This number of bytes.
     Bytes(usize),
 }
 
 impl AnswerSize<'_> {
-    /// The bound for any value of the key.
-    pub(crate) fn bytes_max(&self) -> usize {
-        match self {
-            AnswerSize::Value(_) => ANSWER_BYTES_MAX,
-            AnswerSize::Bytes(bytes) => *bytes,
+    /// The memory to reserve. Without a `state`, the values count only when they arrive.
+    pub(crate) fn bytes(&self, state: Option<&State>) -> usize {
+        match (self, state) {
+            (AnswerSize::Bytes(bytes), _) => *bytes,
+            (AnswerSize::Value(key), Some(state)) => ANSWER_HEAD_BYTES + state.value_bytes(key),
+            (AnswerSize::Values(txn), Some(state)) => ANSWER_HEAD_BYTES + state.present_reply_bytes(txn),
+            (AnswerSize::Unknown, _) | (_, None) => ANSWER_HEAD_BYTES,
         }
     }
 }
@@ -27,23 +36,19 @@ pub(crate) fn answer_size(op: &RequestOp) -> AnswerSize<'_> {
     const SMALL: AnswerSize<'_> = AnswerSize::Bytes(ANSWER_HEAD_BYTES);
     match op {
         RequestOp::Get { key } | RequestOp::GetStale { key, .. } => AnswerSize::Value(key),
-        RequestOp::Query(_) | RequestOp::QueryStale { .. } => AnswerSize::Bytes(PAGE_BYTES_MAX),
-        RequestOp::Elements { .. } => AnswerSize::Bytes(txn::ANSWER_BYTES_MAX),
+        RequestOp::Query(_) | RequestOp::QueryStale { .. } | RequestOp::Elements { .. } => AnswerSize::Unknown,
         // Most replies are small, and nothing tells the others apart before the program runs.
         RequestOp::ReadProgram(_) | RequestOp::ReplyPart { .. } | RequestOp::WritePart(_) => SMALL,
         RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => match op {
             Op::Put { key, if_absent, want_previous, .. } if *if_absent || *want_previous => AnswerSize::Value(key),
             Op::Del { key, want_previous: true } => AnswerSize::Value(key),
             Op::Cas { key, .. } => AnswerSize::Value(key), // if it does not match
-            Op::Txn(txn) if txn.actions().any(|action| matches!(action, Action::Get { .. })) => {
-                AnswerSize::Bytes(txn::ANSWER_BYTES_MAX)
-            }
+            Op::Txn(txn) if txn.actions().any(|action| matches!(action, Action::Get { .. })) => AnswerSize::Values(op),
             Op::Txn(txn) => AnswerSize::Bytes(ANSWER_HEAD_BYTES + txn.actions().count() * size_of::<ActionAnswer>()),
             Op::Put { .. } | Op::Del { .. } | Op::Open | Op::Close | Op::Load(_) | Op::Program(_) | Op::Effects(_) => {
                 SMALL
             }
-            // It may return any earlier answer of the client.
-            Op::Settle => AnswerSize::Bytes(txn::ANSWER_BYTES_MAX),
+            Op::Settle => AnswerSize::Unknown,
         },
         RequestOp::Status | RequestOp::FinishUpgrade | RequestOp::Watch { .. } | RequestOp::Unwatch { .. } => SMALL,
         RequestOp::Nodes | RequestOp::Init(_) => AnswerSize::Bytes(ANSWER_HEAD_BYTES + nodes::LIST_BYTES_MAX),

@@ -8,8 +8,8 @@ use crate::testing::{Bench, PROTOCOLS, found, frames, request};
 use crate::{Action, Held, Port};
 use std::time::Duration;
 use synod_engine::machine::{Input, QUEUE_WAIT_MAX};
-use synod_proto::kv::Range;
-use synod_proto::wire::{Code, Frame, Outcome, Reply, RequestOp};
+use synod_proto::kv::{self, Op, Range, SessionRef, Txn};
+use synod_proto::wire::{Code, Frame, Outcome, Reply, Request, RequestOp};
 
 const USERS: &str = "alice no-secret read\nbob no-secret\nroot no-secret admin\n";
 
@@ -84,24 +84,48 @@ fn near_the_memory_limit_the_next_client_completes_its_request_when_the_first_on
     assert!(bench.gateway.read_allowance(second).is_some());
 }
 
+/// A transaction that reads the value that it has written.
+fn echo(value: &str) -> RequestOp {
+    let txn = Txn::default().then([kv::Action::put("k", value.to_string()), kv::Action::get("k")]);
+    RequestOp::WriteOnce { valid_until: synod_paxos::LogTime(90_000), op: Op::Txn(Box::new(txn)) }
+}
+
 #[test]
-fn without_memory_for_its_reply_a_request_waits_or_is_refused() {
-    for port in [Port::Binary, Port::Debug] {
-        let mut bench = Bench::new(None);
+fn a_write_waits_or_is_refused_only_if_its_real_reply_does_not_fit() {
+    for (port, bytes) in [Port::Binary, Port::Debug].into_iter().flat_map(|port| [(port, 100), (port, 5_000)]) {
+        let (mut bench, value, fits) = (Bench::new(None), "v".repeat(bytes), bytes == 100);
         let id = bench.connect(port, "alice");
         bench.hold(6 << 20);
-        let page = RequestOp::Query(synod_proto::kv::Query::Range(Range::of_prefix("")));
         match port {
-            Port::Binary => bench.send(id, &request(1, page)),
-            _ => bench.get(id, port),
+            Port::Binary => {
+                let session = SessionRef { id: 7, ..SessionRef::default() };
+                let write = Request { session, number: 1, low: 1, ..Request::without_session(echo(&value)) };
+                bench.send(id, &synod_proto::wire::frame::encode_to_bytes(&Frame::Request(write), 1));
+            }
+            _ => bench.send(id, format!("txn put k {value}; get k\n").as_bytes()),
         }
-        assert_eq!(bench.requests().len(), 0, "{port}");
+        assert_eq!(bench.requests().len(), usize::from(fits), "{port}, {bytes} bytes");
         bench.hold(0);
         bench.pass(Duration::from_millis(500));
         // The node retries for clients that would not.
-        assert_eq!(bench.requests().len(), usize::from(port != Port::Binary), "{port}");
-        assert_eq!(port == Port::Binary, is_busy(&frames(bench.output(id))), "{port}");
+        assert_eq!(bench.requests().len(), usize::from(!fits && port != Port::Binary), "{port}, {bytes} bytes");
+        assert_eq!(!fits && port == Port::Binary, is_busy(&frames(bench.output(id))), "{port}, {bytes} bytes");
     }
+}
+
+#[test]
+fn a_list_is_judged_by_its_real_reply_and_one_client_has_only_a_few_in_flight() {
+    let mut bench = Bench::new(None);
+    let id = bench.connect(Port::Binary, "alice");
+    let list = |number| request(number, RequestOp::Query(kv::Query::Range(Range::of_prefix(""))));
+    bench.send(id, &(1..=9).flat_map(list).collect::<Vec<u8>>());
+    let asked = bench.requests();
+    assert!((2..=4).contains(&asked.len()) && bench.held().answers < 4_096, "{:?}", bench.held());
+    bench.hold(6 << 20);
+    bench.reply(asked[0].0, found("short"));
+    bench.reply(asked[1].0, found(&"long".repeat(2_000)));
+    let replies = frames(bench.output(id));
+    assert!(!is_busy(&replies[..1]) && is_busy(&replies[1..]));
 }
 
 #[test]
@@ -325,15 +349,14 @@ fn commands_of_other_nodes_run_in_sessions_of_their_own_within_a_limit() {
     }
     let [(_, refusal)] = answers(&mut bench).try_into().expect("the last one is refused");
     assert!(refusal.starts_with("ERR busy"), "{refusal}");
-    // Each reserves memory for the largest value as text, so they take turns.
-    for _ in 0..2 {
-        let [(asked, _)] = bench.requests().try_into().expect("one request");
+    let requests = bench.requests();
+    assert_eq!(requests.len(), NODE_COMMANDS_PER_TURN - 1);
+    for (asked, _) in requests {
         bench.gateway.reply(asked, found("blue"), bench.now);
         let [(answered, text)] = answers(&mut bench).try_into().expect("one answer");
         assert!((2..=8).contains(&answered) && text.contains("blue") && text.ends_with("OK\n"), "{text}");
-        assert_eq!(bench.held(), Held::default());
-        bench.pass(Duration::from_millis(500));
     }
+    assert_eq!(bench.held(), Held::default());
 }
 
 #[test]

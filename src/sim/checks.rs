@@ -382,7 +382,7 @@ impl Checks {
         counts.marks("chains discarded", self.chains.begun - self.chains.whole);
         counts.marks("chains before a switch", self.chains.before_switch);
         counts.marks("chains cut by a switch", self.chains.cut_by_switch);
-        counts.marks("a user holds half the replies", self.reply_room.large_shares);
+        counts.marks("a user holds many replies", self.reply_room.large_shares);
         counts.marks("void entries", self.void_entries);
         counts.marks("clusters of version 2", u64::from(self.version() == 2));
         counts.marks("clusters of version 3", u64::from(self.version() >= 3));

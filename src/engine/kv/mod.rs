@@ -40,7 +40,6 @@ pub mod testing;
 mod tests;
 
 pub(crate) use clients::holdings::Held;
-pub(crate) use clients::replies::CLIENT_REPLY_BYTES_MAX;
 pub use clients::session;
 pub use collection::tree::{Garbage, Range as TreeRange, Tree};
 pub use collection::{Collection, HoldsCollection};

@@ -114,7 +114,8 @@ impl Batcher {
             quota: QuotaCheck { state, limit: quota },
             reply_room,
             spare_memory: clients.spare_memory,
-            holder: Default::default(),
+            held: None,
+            free_large_reply_bytes: 0, // both are set while the batch is formed
         };
         let slot = consensus.replica.first_open();
         let next = NextEntry { slot, stamps, times: &times, state, admission, rebuilt_bytes_max };
@@ -157,7 +158,7 @@ mod tests {
         let terms = BatchTerms {
             stamps: stamps(&batcher, &parts, &leadership).unwrap(),
             quota: (quota, OWN),
-            reply_room: ReplyRoom::new(quota),
+            reply_room: ReplyRoom::new(quota, quota.bytes(), u64::MAX),
             rebuilt_bytes_max: usize::MAX,
             entry_bytes: 1 << 20,
         };

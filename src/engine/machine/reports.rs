@@ -89,11 +89,11 @@ impl Reports {
         }
     }
 
-    /// Takes the report of a peer, and passes on what concerns the replica. Returns `false` if the peer is no member.
-    pub(super) fn on_progress(&mut self, now: Time, from: NodeId, progress: Progress, replica: &mut Replica) -> bool {
+    /// Takes the report of a peer, and passes on what concerns the replica. A report of a non-member is ignored.
+    pub(super) fn on_progress(&mut self, now: Time, from: NodeId, progress: Progress, replica: &mut Replica) {
         let members = replica.membership();
         if !members.is_member(from) {
-            return false;
+            return;
         }
         if !members.contains(from) {
             replica.note_clock_of(from, progress.clock_ms);
@@ -101,7 +101,6 @@ impl Reports {
         replica.note_stalled(from, progress.is_stalled);
         self.note_chosen(now, replica.learner().chosen_upto());
         self.insert(now, from, progress);
-        true
     }
 
     /// Whether a quorum has `bytes` free on disk, by the last reports. A peer that has not reported is no reason to
@@ -253,7 +252,8 @@ mod tests {
         let (mut reports, now) = (Reports::new(&parts.settings), parts.now);
         let progress = own_progress(now, &parts.consensus, Slot(7), u64::MAX, Duration::ZERO, false);
         for (node, is_member) in [(NodeId(2), true), (NodeId(9), false)] {
-            assert_eq!(reports.on_progress(now, node, progress.clone(), &mut parts.consensus.replica), is_member);
+            reports.on_progress(now, node, progress.clone(), &mut parts.consensus.replica);
+            assert_eq!(reports.of(node).is_some(), is_member);
             assert_eq!(reports.of(node).map(|report| report.applied), is_member.then_some(Slot(7)));
         }
         assert!(reports.recent(NodeId(2), now + reports.age_max, reports.age_max).is_none());

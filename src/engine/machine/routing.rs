@@ -139,9 +139,7 @@ impl Machine {
                 if let Some(config) = &progress.config {
                     consensus.on_announcement(now, from, config);
                 }
-                if reports.on_progress(now, from, progress, &mut consensus.replica) {
-                    self.capacity.note_reply_room(state, consensus, reports);
-                }
+                reports.on_progress(now, from, progress, &mut consensus.replica);
             }
             Input::Reached { peer, address } => consensus.identity.members.on_reached(peer, &address),
             Input::LinkUp { peer } => {
@@ -333,7 +331,6 @@ impl Machine {
         self.reports.note_free_memory(self.settings.node, memory.free_bytes(), self.state.usage());
         self.fit_memory();
         self.clients.limit_units(self.limits().unit_memories(), self.state.has(Capability::Chains));
-        self.capacity.note_reply_room(&self.state, &self.consensus, &self.reports);
     }
 
     /// Gives each component its share of the memory.

@@ -23,6 +23,7 @@ use std::collections::VecDeque;
 use synod_engine::connections::{Refusal, Role};
 use synod_engine::input::TurnInput;
 use synod_engine::snapshots::transfer::Remote;
+use synod_proto::kv::query::PAGE_BYTES_MAX;
 use synod_proto::versions::Capability;
 use synod_proto::wire::frame::{FRAME_BYTES_MAX, FrameType, Header, LONG_FRAME_BYTES_MAX, REQUEST_FRAME_BYTES_MAX};
 use synod_proto::wire::message::ErrorCode;
@@ -41,6 +42,9 @@ struct BinarySession {
     /// values with the store.
     backlog: VecDeque<(u64, Reply)>,
     backlog_bytes: usize,
+    /// The requests in flight whose replies have an unknown size. Each counts as a full page towards this client's own
+    /// limit, which only delays its next requests.
+    pages: Vec<u64>,
     /// The client has asked for a snapshot, whose frames may come at any time.
     has_transfer: bool,
     version_zero: VersionZero,
@@ -64,6 +68,7 @@ pub(crate) fn open(client: &mut Client, hello: &Hello) -> Box<dyn ProtocolSessio
         },
         backlog: VecDeque::new(),
         backlog_bytes: 0,
+        pages: Vec::new(),
         has_transfer: false,
         version_zero: VersionZero::default(),
         unwanted_bytes: 0,
@@ -144,7 +149,8 @@ impl ProtocolSession for BinarySession {
         };
         client.in_flight.len() + self.backlog.len() >= CLIENT_IN_FLIGHT_MAX
             || client.is_output_high()
-            || client.unsent_bytes() + client.in_flight.bytes() + self.backlog_bytes > answers_max
+            || client.unsent_bytes() + client.in_flight.bytes() + self.backlog_bytes + self.pages.len() * PAGE_BYTES_MAX
+                > answers_max
     }
 
     fn is_waiting(&self, client: &Client) -> bool {
@@ -157,8 +163,10 @@ impl ProtocolSession for BinarySession {
 
     fn on_reply(&mut self, context: &mut Context<'_>, request: u64, mut reply: Reply) {
         if let Some(settle) = self.version_zero.on_reply(request, &mut reply.outcome) {
-            let cost = Cost::reserving(answer_size(&settle.op).bytes_max());
-            return context.admit(request, settle, cost);
+            return context.admit(request, settle, Cost::SMALL);
+        }
+        if let Some(place) = self.pages.iter().position(|page| *page == request) {
+            self.pages.swap_remove(place);
         }
         self.version_3.iter_mut().for_each(|client| client.on_reply(request, &mut reply.outcome));
         if self.is_version_1
@@ -297,7 +305,11 @@ impl BinarySession {
             {
                 ANSWER_BYTES_MAX
             }
-            AnswerSize::Value(key) => ANSWER_HEAD_BYTES + node.machine.state().value_bytes(key),
+            AnswerSize::Unknown => {
+                self.pages.push(id);
+                ANSWER_HEAD_BYTES
+            }
+            size => size.bytes(Some(node.machine.state())),
         };
         let cost = Cost { waited: context.client.waited(context.service_time()), ..Cost::reserving(bytes) };
         audit::deletion(context, &request.op);

@@ -1,5 +1,5 @@
 //! `replies-fit-their-room`, `one-user-leaves-room`: no chosen entry makes the cached replies grow beyond the size of
-//! the cache, or those of one user beyond eleven sixteenths of it.
+//! the cache, or those of one user beyond two thirds of it.
 
 use super::verdict::{CheckResult, fail};
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ pub(crate) struct ReplyRoomCheck {
     /// The most bytes of replies that each client has had cached. Its write with the lowest number is always allowed
     /// that much beyond the limits.
     most_of_client: BTreeMap<u128, u64>,
-    /// The number of entries after which one user held more than half of the cache.
+    /// The number of entries after which one user held more than two fifths of the cache. Large replies end at half of it.
     pub(super) large_shares: u64,
 }
 
@@ -53,11 +53,11 @@ impl ReplyRoomCheck {
             *most = state.kept_bytes_of(id, u64::MAX).max(*most);
         }
         let earlier = std::mem::replace(&mut self.kept, kept_in(state));
-        self.large_shares += u64::from(self.kept[1..].iter().any(|bytes| *bytes > self.bytes / 2));
+        self.large_shares += u64::from(self.kept[1..].iter().any(|bytes| *bytes > self.bytes / 5 * 2));
         for (user, after) in self.kept.iter().enumerate() {
             let (rule, limit) = match user {
                 0 => ("replies-fit-their-room", self.bytes),
-                _ => ("one-user-leaves-room", self.bytes / 16 * 11),
+                _ => ("one-user-leaves-room", self.bytes / 3 * 2),
             };
             let before = earlier.get(user).copied().unwrap_or(0);
             if *after > before.max(limit) + excess {

@@ -4,6 +4,7 @@ use super::limits::FREE_BYTES;
 use super::refusals::{Cause, Refusal};
 use crate::operations::KEY_PREFIX;
 use synod_gateway::Port;
+use synod_gateway::limits::SMALL_ANSWER_BYTES;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 
 /// The protocol of a port.
@@ -66,6 +67,7 @@ impl Dialect {
             _ if word.contains("KEYS") => word.into(),
             _ => (word.replace("KEY", &key))
                 .replace("LIST", &format!("{KEY_PREFIX}-service/list"))
+                .replace("WIDE", &format!("{serial}-of-{name}-{}", "w".repeat(SMALL_ANSWER_BYTES)))
                 .replace("LONG", &"k".repeat(KEY_BYTES_MAX + 1)),
         };
         let words: Vec<String> = form.split(' ').map(word).collect();
@@ -74,12 +76,13 @@ impl Dialect {
             Dialect::Debug => words.join(" ") + "\n",
             Dialect::Http => {
                 let body = words.get(2).map_or("", String::as_str);
-                let idempotency = match request {
+                let header = match request {
                     Request::Put(number) if number % 3 == 0 => format!("Idempotency-Key: {name}/{number}\r\n"),
+                    _ if body.starts_with('{') => "Content-Type: application/json\r\n".into(),
                     _ => String::new(),
                 };
                 let (line, length) = (words[..2].join(" "), body.len());
-                format!("{line} HTTP/1.1\r\nHost: localhost\r\n{idempotency}Content-Length: {length}\r\n\r\n{body}")
+                format!("{line} HTTP/1.1\r\nHost: localhost\r\n{header}Content-Length: {length}\r\n\r\n{body}")
             }
         }
     }

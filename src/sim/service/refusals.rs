@@ -8,7 +8,8 @@ use std::time::Duration;
 pub(super) struct Refusal {
     pub(super) cause: Cause,
     /// For each [`Dialect`]: a request, and a text that its error contains. `KEY` stands for a key that holds no number, `LIST`
-    /// for a list, `LONG` for a key above the limit, and `LARGE` for a value above the quota.
+    /// for a list, `LONG` for a key above the limit, `WIDE` for a value above the size of a small reply, and `LARGE` for one
+    /// above the quota.
     requests: [(&'static str, &'static str); 3],
     /// For each [`Dialect`]: the event that is counted if a write is carried out after this refusal.
     pub(super) events: [&'static str; 3],
@@ -102,8 +103,8 @@ pub(super) static REFUSALS: [Refusal; 11] = [
         "after busy",
         Cause::FullBuffers,
         ("EVAL_RO return(('x'):rep(9999)) 0", "-TRYAGAIN"),
-        ("GET /v1/keys?prefix=KEY", "busy"),
-        ("get KEY", "ERR busy")
+        (r#"POST /v1/txn {"then":[{"op":"put","key":"KEY","value":"WIDE"},{"op":"get","key":"KEY"}]}"#, "busy"),
+        ("txn put KEY WIDE; get KEY", "ERR busy")
     ),
     refusal!(
         "after no leader",

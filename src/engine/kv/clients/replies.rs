@@ -37,8 +37,7 @@ struct Limits {
 const SESSION_LIMITS: Limits =
     Limits { kept_bytes: KEPT_BYTES_MAX, lowest_reserve: SMALL_VALUE_BYTES_MAX + REPLY_OVERHEAD_BYTES };
 /// The size of the largest reply to a client, which is that of a transaction.
-pub(crate) const CLIENT_REPLY_BYTES_MAX: usize =
-    REPLY_OVERHEAD_BYTES + ACTIONS_MAX * ACTION_OVERHEAD_BYTES + ANSWER_BYTES_MAX;
+const CLIENT_REPLY_BYTES_MAX: usize = REPLY_OVERHEAD_BYTES + ACTIONS_MAX * ACTION_OVERHEAD_BYTES + ANSWER_BYTES_MAX;
 const CLIENT_LIMITS: Limits = Limits { kept_bytes: 2 * CLIENT_REPLY_BYTES_MAX, lowest_reserve: CLIENT_REPLY_BYTES_MAX };
 
 const _: () = assert!(SESSION_LIMITS.kept_bytes >= 2 * SESSION_LIMITS.lowest_reserve + KEY_BYTES_MAX);

@@ -46,6 +46,11 @@ impl State {
         leases.id_bytes() + LEASE_OVERHEAD_BYTES * leases.len() as u64 + attachments
     }
 
+    /// An upper bound for the reply to `op` in bytes, if no other write runs before it.
+    pub fn present_reply_bytes(&self, op: &Op) -> usize {
+        self.reply_bytes_max(op, |_| OpenLength::default()) as usize
+    }
+
     /// An upper bound for the cached reply of `op`, in bytes. If the reply contains a value, that counts with the
     /// greatest length that the unapplied writes of its key (`open`) and `op` itself can give it.
     pub(crate) fn reply_bytes_max(&self, op: &Op, open: impl Fn(&[u8]) -> OpenLength) -> u64 {

@@ -108,6 +108,8 @@ impl UnitMemory {
 pub(crate) struct EntryRoom<'a> {
     /// Decides whether the program may have this cost.
     pub(crate) admit: &'a dyn Fn(WriteCost, Allowance) -> Result<(), Stop>,
+    /// Decides whether it may have a reply that is held outside the replicated state.
+    pub(crate) admit_large_reply: &'a dyn Fn() -> Result<(), Stop>,
     /// Bytes that the entry has left for effects and reply, at most [`UNIT_BYTES_MAX`].
     pub(crate) entry_bytes: usize,
     /// Whether the program has its turn in the slow queue, which a chain needs.
@@ -142,6 +144,9 @@ impl EntryRoom<'_> {
         let logged_bytes = if is_logged { reply_bytes } else { 0 };
         let needs_own_entry = progress.has_earlier_units && !fits(effect_bytes, reply_bytes, self.entry_bytes);
         let needs_chain = effect_bytes + logged_bytes > self.entry_bytes && limits.has_chains;
+        if !needs_own_entry && (!is_logged || reply_bytes > ANSWER_BYTES_MAX) {
+            (self.admit_large_reply)()?;
+        }
         if needs_own_entry || needs_chain && !(self.may_chain)() {
             Err(Stop::Later)
         } else if is_logged || !progress.removes_data || effect_bytes == 0 {

@@ -36,9 +36,6 @@ pub(in crate::machine) struct Capacity {
     node: NodeId,
     quota: Quota,
     memory: RealMemory,
-    /// The space for cached replies when a quota was last reported or measured, including the bytes carried over from
-    /// an earlier, higher limit.
-    reply_bytes_max: u64,
     /// See [`Capacity::limit_reply_room`].
     reply_room_limit: u64,
     /// `--history-bytes`.
@@ -74,7 +71,6 @@ impl Capacity {
             node: settings.node,
             quota: settings.quota,
             memory: RealMemory::default(),
-            reply_bytes_max: 0,
             reply_room_limit: u64::MAX,
             history_limit: HISTORY_BYTES,
             entry_bytes: BODY_BYTES_MAX,
@@ -138,15 +134,9 @@ impl Capacity {
         limit
     }
 
-    /// Caps the space for cached replies, below what any quota would allow. No bytes are carried over. For tests.
+    /// Caps the space for cached replies, below what any quota would allow. For tests.
     pub(in crate::machine) fn limit_reply_room(&mut self, bytes: u64) {
-        (self.reply_room_limit, self.reply_bytes_max) = (bytes, 0);
-    }
-
-    /// Records the current space for cached replies, after the quota may have changed. The bytes carried over grow only
-    /// when that space shrinks, so new replies cannot raise their own limit.
-    pub(in crate::machine) fn note_reply_room(&mut self, state: &State, consensus: &Consensus, reports: &Reports) {
-        self.reply_bytes_max = self.limits(state, consensus, reports).reply_room().total_bytes();
+        self.reply_room_limit = bytes;
     }
 }
 
@@ -219,8 +209,7 @@ impl Limits<'_> {
     }
 
     pub(in crate::machine) fn reply_room(&self) -> ReplyRoom {
-        let room = ReplyRoom::new(self.quota_limit().0).at_most(self.capacity.reply_room_limit);
-        room.shrunk_from(self.capacity.reply_bytes_max, self.state.kept_reply_bytes())
+        ReplyRoom::new(self.quota_limit().0, self.capacity.quota.bytes, self.capacity.reply_room_limit)
     }
 
     /// Whether cached replies take so much of their space that clients should release even medium-sized ones at once.

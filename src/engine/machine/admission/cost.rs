@@ -6,8 +6,7 @@
 
 use super::quota::QuotaCheck;
 use super::reply_room::ReplyRoom;
-use super::reply_shares::Holder;
-use crate::kv::{Command, UnitMemory, WriteCost};
+use crate::kv::{Command, Held, UnitMemory, WriteCost};
 use crate::machine::io::RESERVE_FOR_VOTES;
 use crate::machine::refusals::{not_done, refuse};
 use crate::program::{Allowance, Stop};
@@ -23,8 +22,10 @@ pub(in crate::machine) struct Admission<'a> {
     pub(in crate::machine) reply_room: ReplyRoom,
     /// The memory that a native write may use. A program is not checked against it, but is stopped while it runs.
     pub(in crate::machine) spare_memory: UnitMemory,
-    /// The sender of the next write.
-    pub(in crate::machine) holder: Holder,
+    /// What the user of the next write holds of the cached replies; `None`: it names no user.
+    pub(in crate::machine) held: Option<Held>,
+    /// The memory that is left for replies that are too large to be cached, bytes.
+    pub(in crate::machine) free_large_reply_bytes: usize,
 }
 
 /// The free space of a quorum, after the open entries.
@@ -66,7 +67,16 @@ impl Admission<'_> {
             self.quota.admit(&command.op, (cost.data_bytes, allowance), before.data_bytes).map_err(Shortage::Quota)?;
         }
         let kept_bytes = state.kept_reply_bytes() + before.reply_bytes;
-        self.reply_room.check(state, (command, cost.reply_bytes), (kept_bytes, self.holder)).map_err(Shortage::Replies)
+        self.reply_room.check(state, (command, cost.reply_bytes), (kept_bytes, self.held)).map_err(Shortage::Replies)
+    }
+
+    /// Decides whether a program may end with a reply that is too large to be cached. One reply may exceed the whole
+    /// memory for them, so any size is taken while some of it is left.
+    pub(in crate::machine) fn check_large_reply(&self) -> Result<(), Shortage> {
+        match self.free_large_reply_bytes {
+            0 => Err(Shortage::Replies(refuse(Code::Busy, "large replies fill their memory".into()))),
+            _ => Ok(()),
+        }
     }
 }
 

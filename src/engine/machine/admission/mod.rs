@@ -36,13 +36,13 @@
 //!
 //! 14. Its deadline has passed, or it was queued for so long that its client may have given up (`delays`).
 //! 15. Its client's reading of log time is wrong: `too_early` (`validity`).
-//! 16. For a program, large replies fill their memory, or there are too many client records: `busy` (`places`).
+//! 16. For a program, there are too many client records: `busy` (`places`).
 //! 17. It needs the slow queue, which has no place (`queues`) or no time (`delays`) for it: `busy`.
 //! 18. A unit exceeds its time, `--redis-bytes` or the memory that `capacity` gives it, and is stopped where it runs (`kv::programs::run`).
 //!     Or its reply is longer than its node has reserved; it then begins again at 4, with the real size. Any other write needs
 //!     more memory than a member can spare: `no_space` (`memory`).
 //! 19. Its whole cost does not fit (`cost`). The disks of a quorum come first, then the quota (`quota`): both `no_space`. Last is
-//!     the space for cached replies, and its user's share of that (`reply_room`, `reply_shares`): `busy`.
+//!     the space for its reply (`reply_room`): `busy`.
 //! 20. Other nodes could not decode it (`entries-decode`).
 //!
 //! The state machine can still refuse a chosen write, such as one with a reused number; `chosen` has the messages for

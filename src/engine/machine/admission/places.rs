@@ -1,5 +1,5 @@
-//! Limits on what a node holds outside its queues: sessions, client records, large replies, watches, reads at old
-//! revisions, and requesters that wait for a change.
+//! Limits on what a node holds outside its queues: sessions, client records, watches, reads at old revisions, and
+//! requesters that wait for a change.
 //!
 //! Not here: the tables themselves (`kv::session`, `kv::clients`, `clients`, `watches`).
 
@@ -32,16 +32,6 @@ pub(in crate::machine) fn check_client_record(state: &State, id: u128) -> Result
 
 pub(super) fn no_place_for_client() -> Outcome {
     refuse_for(RefusalCause::OtherReplies, "their table is full until some expire".into())
-}
-
-/// Refuses a program while the memory for large replies is full, unless this is its first attempt. A first attempt then
-/// gets too few steps to build a large reply, so ordinary commands keep working.
-#[inline]
-pub(in crate::machine) fn check_large_replies(are_full: bool, is_first_attempt: bool) -> Result<(), Outcome> {
-    match are_full && !is_first_attempt {
-        true => Err(refuse(Code::Busy, "large replies fill their memory".into())),
-        false => Ok(()),
-    }
 }
 
 /// Whether all watches may take `bytes`, at a node with this much memory.

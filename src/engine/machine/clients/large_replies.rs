@@ -60,7 +60,7 @@ impl LargeReplies {
         self.logged_bytes().max(fetched)
     }
 
-    /// This node builds no further large reply while those in memory take this many bytes. That is half of the memory
+    /// This node admits no further large reply while those in memory take this many bytes. That is half of the memory
     /// for large replies. The other half is for replies that other leaders have put into the log.
     pub(super) fn held_bytes_max(&self) -> usize {
         Share::LargeReplies.bytes(self.memory_bytes) / 2
@@ -83,7 +83,7 @@ impl LargeReplies {
     }
 
     /// Stores a reply, and first evicts the oldest ones if they exceed their memory, not counting the new one. A leader
-    /// builds a reply only below [`LargeReplies::held_bytes_max`], so its own replies never cause an eviction.
+    /// admits a reply only below [`LargeReplies::held_bytes_max`], so its own replies never cause an eviction.
     fn keep(&mut self, logged: Logged) {
         while self.logged_bytes() > 2 * self.held_bytes_max() {
             self.logged.pop_front();

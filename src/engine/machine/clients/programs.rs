@@ -209,13 +209,16 @@ impl Programs {
             admitted.set(admitted.get().max(cost));
             Ok(())
         };
+        let admit_large_reply =
+            || Ok(next.admission.check_large_reply().inspect_err(|refused| shortage.set(Some(refused.clone())))?);
         let entry_bytes = UNIT_BYTES_MAX.min(BODY_BYTES_MAX - COMMAND_HEAD_BYTES - batch.bytes());
         let needs_chain = Cell::new(false);
         let may_chain = || {
             needs_chain.set(true);
             call.attempt.is_full()
         };
-        let room = EntryRoom { admit: &admit, entry_bytes, may_chain: &may_chain };
+        let room =
+            EntryRoom { admit: &admit, admit_large_reply: &admit_large_reply, entry_bytes, may_chain: &may_chain };
         let terms = Terms {
             slot: next.slot,
             unix_ms: unix_ms.unwrap_or(0),

@@ -117,9 +117,10 @@ impl Node {
             admission: Admission {
                 disks: Disks::of(&replica, 0),
                 quota: QuotaCheck { state, limit },
-                reply_room: ReplyRoom::new(limit.0),
+                reply_room: ReplyRoom::new(limit.0, limit.0.bytes(), u64::MAX),
                 spare_memory: UnitMemory::UNLIMITED,
-                holder: Default::default(),
+                held: None,
+                free_large_reply_bytes: 0,
             },
             rebuilt_bytes_max: usize::MAX,
         };

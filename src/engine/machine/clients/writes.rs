@@ -11,9 +11,9 @@ use super::reply::{Requester, reply};
 use super::runner::{Call, Runner};
 use super::slow_queue::{Job, Kind};
 use super::write_queue::{QueuedWrite, WriteQueue};
-use crate::kv::{Answer, Applied, Author, Command, Done, Op, OpenLength, OpenValues, State, WriteCost};
+use crate::kv::{Answer, Applied, Author, Command, Done, Held, Op, OpenLength, OpenValues, State, WriteCost};
 use crate::machine::admission::availability::not_yet;
-use crate::machine::admission::reply_shares::{Holder, OpenShares};
+use crate::machine::admission::reply_shares::{OpenShares, held_by};
 use crate::machine::admission::{check_valid_until, delays, memory, places, refused};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Directive, Settings};
@@ -81,12 +81,10 @@ struct Forming<'a> {
     /// The cost of the open entries without their log bytes, which the replica counts, and that of this one.
     open_cost: WriteCost,
     cost: WriteCost,
-    /// The same for the cached replies of each user and client.
+    /// The same for the cached replies of each user.
     open_shares: OpenShares,
     shares: OpenShares,
     values: OpenValues,
-    /// Bytes that large replies may still take.
-    free_reply_bytes: usize,
     large_replies: BTreeMap<usize, Bytes>,
 }
 
@@ -212,9 +210,9 @@ impl Writes {
             open_shares: OpenShares::sum(self.proposed.values().map(|open| &open.shares), next.state),
             shares: OpenShares::default(),
             values: OpenValues::default(),
-            free_reply_bytes: self.large_replies.held_bytes_max().saturating_sub(held_bytes),
             large_replies: BTreeMap::new(),
         };
+        forming.next.admission.free_large_reply_bytes = self.large_replies.held_bytes_max().saturating_sub(held_bytes);
         self.programs.begin_batch(stamp.ballot);
         self.fill(now, &mut forming, runner, agreement, directives);
         if forming.waiters.is_empty() {
@@ -426,8 +424,8 @@ impl Forming<'_> {
         let command = &write.command;
         check_valid_until(command, self.next.stamps.0.time)?;
         let (author, replies_before) = (self.named_author(&write.author), self.cost.reply_bytes);
-        self.next.admission.holder =
-            Holder::of(command, author.as_ref(), self.next.state, [&self.open_shares, &self.shares]);
+        self.next.admission.held =
+            author.as_ref().map(|author| held_by(author, self.next.state, [&self.open_shares, &self.shares]));
         // If one write of a batch names its user, every write has an author in the log.
         let author_bytes = author.as_ref().unwrap_or(&Author::NOBODY).encoded_bytes() as u64;
         let before = self.open_cost + self.cost + WriteCost { log_bytes: author_bytes, ..WriteCost::default() };
@@ -443,14 +441,10 @@ impl Forming<'_> {
             return Ok(Offered::Later);
         }
         if let Op::Program(program) = &command.op {
-            let is_full = self.free_reply_bytes == 0;
-            places::check_large_replies(is_full, write.attempt == Attempt::First)?;
             let call = Call {
                 program,
                 attempt: write.attempt,
-                // If the memory for large replies is full, the program gets the minimum of steps, which is too few to
-                // build one.
-                share: runner.slow.share(if is_full { usize::MAX } else { behind }),
+                share: runner.slow.share(behind),
                 times: Some(self.next.times),
                 room: None, // set when it runs
             };
@@ -471,7 +465,8 @@ impl Forming<'_> {
             self.batch.try_push(&command).expect("entries-decode: the request and its effects were checked");
             self.bytes += command_bytes(&command);
             if let Some(reply) = large_reply {
-                self.free_reply_bytes = self.free_reply_bytes.saturating_sub(reply.len());
+                let free_bytes = &mut self.next.admission.free_large_reply_bytes;
+                *free_bytes = free_bytes.saturating_sub(reply.len());
                 self.large_replies.insert(self.waiters.len(), reply);
             }
         } else {
@@ -493,11 +488,11 @@ impl Forming<'_> {
             self.bytes += write.bytes;
             self.rebuilt_bytes += rebuilt_bytes;
         }
-        if let Some(author) = &author {
-            self.batch.set_author(author);
+        if let Some(author) = author {
+            self.batch.set_author(&author);
+            self.shares.add(author, Held { bytes: self.cost.reply_bytes - replies_before, records: 1 });
         }
         self.cost.log_bytes += author_bytes;
-        self.shares.add_write(command, author, self.cost.reply_bytes - replies_before);
         self.waiters.push(Waiter { requester: Some(write.requester), deadline: write.deadline });
         Ok(Offered::Added)
     }

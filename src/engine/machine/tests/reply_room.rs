@@ -4,7 +4,6 @@ use super::cluster::{Cluster, others};
 use crate::kv::clients::KEYED_CLIENTS_MAX;
 use crate::kv::{Action, Author, Command, Expect, Held, Op, SessionRef, Txn, UserNumber};
 use crate::machine::admission::reply_room::ReplyRoom;
-use crate::machine::admission::reply_shares::Holder;
 use crate::machine::{Memory, Quota};
 use std::time::Duration;
 use synod_paxos::{Ballot, LogTime, NodeId};
@@ -15,7 +14,7 @@ use synod_proto::wire::{Code, Outcome, QuotaLimit, RefusalCause, Request, Reques
 
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const SOON: Duration = Duration::from_millis(200);
-/// This quota gives cached replies 12 MiB. Large ones may take 9 MiB, and those of one user 6.75 MiB.
+/// This quota gives cached replies 12 MiB. Large ones may take 9 MiB, and those of one user 6 MiB.
 const QUOTA_BYTES: u64 = 2 << 20;
 const VALUE_BYTES: usize = 1_000_000;
 /// Numbers and low marks.
@@ -121,17 +120,17 @@ fn a_user_has_one_share_at_all_nodes_and_under_every_leader_and_gets_it_back() {
         let (mut cluster, leader) = started();
         let [near, far] = others(leader)[..] else { panic!("there are three nodes") };
         assert_eq!(burst(&mut cluster, (near, Some(1)), 0..4, KEYED, op.clone()), 4);
-        assert_eq!(burst(&mut cluster, (leader, Some(1)), 4..20, KEYED, op.clone()), 3);
+        assert_eq!(burst(&mut cluster, (leader, Some(1)), 4..20, KEYED, op.clone()), 2);
         assert_eq!(burst(&mut cluster, (far, Some(1)), 20..21, KEYED, op.clone()), 0);
         assert_eq!(burst(&mut cluster, (far, Some(1)), 21..22, FIRST, small()), 1);
         cluster.stop_node(leader);
         cluster.run(Duration::from_secs(5));
         cluster.start_node(leader, PROTOCOL_VERSION_MAX);
         cluster.run(Duration::from_secs(5));
-        assert_eq!(burst(&mut cluster, (far, Some(1)), 0..20, KEYED, op.clone()), 7, "only the repeats");
-        assert_eq!(burst(&mut cluster, (near, Some(2)), 300..310, KEYED, op.clone()), 2);
+        assert_eq!(burst(&mut cluster, (far, Some(1)), 0..20, KEYED, op.clone()), 6, "only the repeats");
+        assert_eq!(burst(&mut cluster, (near, Some(2)), 300..310, KEYED, op.clone()), 3);
         cluster.run(Duration::from_secs(90));
-        assert_eq!(burst(&mut cluster, (near, Some(1)), 400..420, KEYED, op), 7);
+        assert_eq!(burst(&mut cluster, (near, Some(1)), 400..420, KEYED, op), 6);
     }
 }
 
@@ -160,13 +159,13 @@ fn a_write_that_is_forwarded_in_parts_names_its_user() {
 #[test]
 fn every_share_is_below_the_lowest_common_limit() {
     let (cluster, leader) = started();
-    let (state, room) = (cluster.machine(leader).state(), ReplyRoom::new(QuotaLimit::configured(QUOTA_BYTES)));
-    for ((number, low), sixteenths, eighths) in [(FIRST, 11, 7), (KEYED, 10, 6)] {
+    let state = cluster.machine(leader).state();
+    let room = ReplyRoom::new(QuotaLimit::configured(QUOTA_BYTES), QUOTA_BYTES, u64::MAX);
+    for ((number, low), mebibytes, eighths) in [(FIRST, 8, 7), (KEYED, 7, 6)] {
         let writer = write(&cluster, 1_000, (number, low), small()).writer().unwrap();
         let command = Command { writer, number, low, op: small() };
-        let holder = |bytes, records| Holder { user: Some(Held { bytes, records }), unapplied_bytes: 0 };
-        let fits = |bytes, records| room.check(state, (&command, 100), (0, holder(bytes, records))).is_ok();
-        let (bytes, records) = ((12 << 20) / 16 * sixteenths - 100, KEYED_CLIENTS_MAX as u64 / 8 * eighths - 1);
+        let fits = |bytes, records| room.check(state, (&command, 100), (0, Some(Held { bytes, records }))).is_ok();
+        let (bytes, records) = ((mebibytes << 20) - 100, KEYED_CLIENTS_MAX as u64 / 8 * eighths - 1);
         assert_eq!([fits(bytes, records), fits(bytes + 1, records), fits(bytes, records + 1)], [true, false, false]);
     }
 }
@@ -177,7 +176,7 @@ fn a_user_with_replies_of_mixed_sizes_leaves_room_for_the_large_ones_of_others()
     let (ann, bob) = ((leader, Some(1)), (leader, Some(2)));
     let values = txn([Action::put("short", vec![0; 850]), Action::put("long", vec![0; 700_000])]);
     assert_eq!(burst(&mut cluster, bob, 0..1, FIRST, values), 1);
-    assert_eq!(burst(&mut cluster, ann, 10..20, FIRST, fetch()), 7);
+    assert_eq!(burst(&mut cluster, ann, 10..20, FIRST, fetch()), 6);
     assert!((1_000..3_000).contains(&burst(&mut cluster, ann, 100..3_100, FIRST, failing_cas("short"))));
     assert_eq!(burst(&mut cluster, bob, 1..2, FIRST, failing_cas("long")), 1);
 }
@@ -201,7 +200,7 @@ fn the_cost_of_a_batch_includes_its_authors() {
 }
 
 #[test]
-fn the_lowest_quota_refuses_no_delete_or_pop_and_admits_only_the_least_room_of_further_replies() {
+fn the_lowest_quota_refuses_no_delete_or_pop_and_admits_only_the_least_room_of_large_replies() {
     let (mut cluster, leader) = started_with(80 << 20);
     let (short, at) = (others(leader)[0], (leader, None));
     let user = (leader, Some(1));
@@ -210,23 +209,17 @@ fn the_lowest_quota_refuses_no_delete_or_pop_and_admits_only_the_least_room_of_f
     }
     assert_eq!(burst(&mut cluster, user, 1..4, FIRST, fetch()), 3);
     assert_eq!(burst(&mut cluster, at, 10..30, FIRST, fetch()), 12);
-    let exhaust = |cluster: &mut Cluster| {
-        let (limit, used) = (1 << 30, 1 << 30);
-        cluster.measure_memory(short, Memory { limit, used });
-        cluster.run(SOON);
-        assert_eq!(cluster.machine(leader).limits().quota().lowest, (77, short));
-    };
-    exhaust(&mut cluster);
+    cluster.measure_memory(short, Memory { limit: 1 << 30, used: 1 << 30 });
+    cluster.run(SOON);
+    assert_eq!(cluster.machine(leader).limits().quota().lowest, (77, short));
     for (at, id) in [(at, 30), (user, 40)] {
         assert_eq!(burst(&mut cluster, at, id..id + 1, FIRST, txn([Action::del("a")])), 1);
         assert_eq!(burst(&mut cluster, at, id + 1..id + 2, KEYED, txn([Action::del("b")])), 1);
         assert_eq!(burst(&mut cluster, at, id + 2..id + 3, FIRST, program("pop list")), 1);
     }
-    assert_eq!(burst(&mut cluster, at, 50..70, FIRST, fetch()), 2);
-    exhaust(&mut cluster);
-    assert_eq!(burst(&mut cluster, at, 70..90, FIRST, fetch()), 0, "the room is granted once");
+    assert_eq!(burst(&mut cluster, at, 50..70, FIRST, fetch()), 0);
     cluster.run(Duration::from_secs(50));
-    assert_eq!(burst(&mut cluster, at, 200..220, FIRST, fetch()), 9, "nothing is carried");
+    assert_eq!(burst(&mut cluster, at, 200..220, FIRST, fetch()), 9);
 }
 
 #[test]
@@ -249,7 +242,7 @@ fn a_reply_counts_with_the_value_that_an_unapplied_write_stores() {
     let half = || Action::Append { key: "k".into(), suffix: vec![0; VALUE_BYTES / 2].into() };
     let put = || txn([Action::put("k", vec![0; VALUE_BYTES])]);
     for (user, store, fitting) in
-        [(None, put(), 9), (None, txn([half(), half()]), 9), (None, program("fill k 1000000"), 9), (Some(1), put(), 7)]
+        [(None, put(), 9), (None, txn([half(), half()]), 9), (None, program("fill k 1000000"), 9), (Some(1), put(), 6)]
     {
         let (mut cluster, leader) = started();
         let ops = [store].into_iter().chain(vec![failing_cas("k"); 20]).chain(vec![failing_cas("small"); 200]);
@@ -259,32 +252,35 @@ fn a_reply_counts_with_the_value_that_an_unapplied_write_stores() {
 }
 
 #[test]
-fn large_replies_of_later_numbers_leave_the_share_to_the_lowest() {
-    let (mut cluster, leader) = started();
-    let at = (leader, Some(1));
-    assert_eq!(burst(&mut cluster, at, 1..5, FIRST, fetch()), 4);
-    let twice = txn([Action::get("big"), Action::get("big"), Action::del("absent")]);
-    let mut done = |name, op: &Op| burst(&mut cluster, at, 0..1, name, op.clone());
-    assert_eq!([done((2, 1), &twice), done((3, 1), &small())], [0, 1]);
-    assert_eq!([done((1, 1), &twice), done((2, 2), &twice)], [1, 1]);
+fn the_replies_of_later_numbers_do_not_block_the_lowest() {
+    for (user, others) in [(None, 7), (Some(1), 4)] {
+        let (mut cluster, leader) = started();
+        let at = (leader, user);
+        assert_eq!(burst(&mut cluster, at, 1..1 + others, FIRST, fetch()) as u128, others);
+        let twice = txn([Action::get("big"), Action::get("big"), Action::del("absent")]);
+        let mut done = |name, op: &Op| burst(&mut cluster, at, 0..1, name, op.clone());
+        assert_eq!([done((2, 1), &twice), done((3, 1), &fetch()), done((1, 1), &twice)], [1, 0, 1], "{user:?}");
+        assert_eq!(done((3, 3), &fetch()), 1, "{user:?}");
+    }
 }
 
 #[test]
-fn a_burst_of_later_numbers_leaves_the_share_to_the_lowest() {
-    for user in [None, Some(1)] {
-        let (mut cluster, leader) = started();
-        let at = (leader, user);
-        assert_eq!(burst(&mut cluster, at, 1..2, FIRST, txn([Action::put("k", vec![0; 100_000])])), 1);
-        let later = (2..=101).map(|number| write(&cluster, 1_000, (number, 1), failing_cas("k")));
-        // Alone, a client meets its own limit first.
-        let others = (2_000..2_005).map(|id| write(&cluster, id, FIRST, fetch()));
-        let writes = others.chain(later).chain([write(&cluster, 1_000, FIRST, fetch())]);
-        let requests =
-            Vec::from_iter(Vec::from_iter(writes).into_iter().map(|write| cluster.submit(leader, user, write)));
-        cluster.run(SOON);
-        let is_done = |index: usize| matches!(cluster.reply(requests[index]).unwrap().outcome, Outcome::Done(_));
-        assert_eq!([5, 104, 105].map(is_done), [true, false, true], "{user:?}");
-    }
+fn while_replies_too_large_to_cache_fill_their_memory_only_further_ones_are_refused() {
+    let (mut cluster, leader) = started_with(1 << 30);
+    let at = (leader, None);
+    cluster.measure_memory(leader, Memory { limit: 128 << 20, used: 0 });
+    let attempt = |cluster: &mut Cluster, id, name, text| {
+        let request = cluster.submit(leader, None, write(cluster, id, name, program(text)));
+        cluster.run(Duration::from_secs(2));
+        cluster.reply(request).expect("it is answered").outcome.clone()
+    };
+    assert!(matches!(attempt(&mut cluster, 1_000, FIRST, "mark a 450000"), Outcome::Done(_)));
+    let refusal = attempt(&mut cluster, 1_001, FIRST, "mark b 450000");
+    assert!(matches!(&refusal, Outcome::NotDone { code: Code::Busy, .. }), "{refusal:?}");
+    assert!(cluster.machine(leader).state().get(b"b").is_none());
+    assert!(matches!(attempt(&mut cluster, 1_002, FIRST, "fill c 1000000"), Outcome::Done(_)), "a short reply");
+    assert_eq!(burst(&mut cluster, at, 0..1, (2, 2), small()), 1, "this releases the first reply");
+    assert!(matches!(attempt(&mut cluster, 1_001, (2, 2), "mark b 450000"), Outcome::Done(_)));
 }
 
 #[test]
@@ -299,7 +295,7 @@ fn a_user_who_holds_some_replies_can_still_pipeline_moderate_ones() {
 
 #[test]
 fn a_client_is_blamed_only_if_its_own_replies_are_in_the_way() {
-    for (user, fitting) in [(None, 9), (Some(1), 7)] {
+    for (user, fitting) in [(None, 9), (Some(1), 6)] {
         let (mut cluster, leader) = started();
         assert_eq!(burst(&mut cluster, (leader, user), 0..20, FIRST, fetch()), fitting);
         for (id, expected) in [(1_000, RefusalCause::OwnReplies), (2_000, RefusalCause::OtherReplies)] {

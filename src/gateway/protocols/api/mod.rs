@@ -49,8 +49,7 @@ use crate::context::{Context, Cost};
 use crate::host::Node;
 use crate::kept_replies::Occasion;
 use crate::limits::{
-    ANSWER_BYTES_MAX, ANSWER_HEAD_BYTES, API_IDLE_TIMEOUT, CLIENT_ANSWERS_CROWDED_BYTES, CLIENT_OUTPUT_LOW_BYTES,
-    HTTP_TIMEOUT, SMALL_ANSWER_BYTES,
+    API_IDLE_TIMEOUT, CLIENT_ANSWERS_CROWDED_BYTES, CLIENT_OUTPUT_LOW_BYTES, HTTP_TIMEOUT, SMALL_ANSWER_BYTES,
 };
 use crate::local_client::{ClusterView, LocalClient, LocalStep, Task};
 use crate::port::Port;
@@ -65,9 +64,7 @@ use request::Head;
 use response::{ApiError, Delivery, Response};
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_proto::kv::details::DETAILS_BYTES_MAX;
-use synod_proto::kv::query::PAGE_BYTES_MAX;
-use synod_proto::kv::{KeyChange, Query, Range, RangeContent};
+use synod_proto::kv::{KeyChange, Range, RangeContent};
 use synod_proto::versions::Capability;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
@@ -413,7 +410,7 @@ impl ApiSession {
         let (progress, name) = (call.begin(body, facts), facts.name);
         self.cluster.set_cluster(cluster_view(context, node, name));
         let reply_bytes = match &progress {
-            Ok(Progress::Ask(op)) => reply_bytes(context, Some(node), op),
+            Ok(Progress::Ask(op)) => answer_size(op).bytes(Some(node.machine.state())),
             _ => 0,
         };
         let running = Running { call, name, is_write: false, reply_bytes };
@@ -480,9 +477,7 @@ impl ApiSession {
                 context.release(self.cluster.release(Occasion::Answered));
                 self.on_outcome(context, outcome);
             }
-            (LocalStep::Ask(id, request), Phase::Watching(_)) => {
-                context.admit(id, request, Cost::reserving(PAGE_BYTES_MAX))
-            }
+            (LocalStep::Ask(id, request), Phase::Watching(_)) => context.admit(id, request, Cost::SMALL),
             (LocalStep::End(outcome), Phase::Watching(stream)) => {
                 stream.on_reply(context, outcome);
                 self.continue_stream(context);
@@ -516,7 +511,7 @@ impl ApiSession {
 
     fn resume(&mut self, context: &mut Context<'_>, mut running: Running, progress: Result<Progress, ApiError>) {
         if let Ok(Progress::Ask(op)) = &progress {
-            running.reply_bytes = reply_bytes(context, None, op);
+            running.reply_bytes = answer_size(op).bytes(None);
         }
         self.advance(context, running, progress);
     }
@@ -557,26 +552,5 @@ fn cluster_view(context: &Context<'_>, node: &Node<'_>, name: Option<WriteName>)
     ClusterView {
         version: name.map_or(view.version, |_| view.version.max(Capability::WritesWithoutSession.version())),
         ..view
-    }
-}
-
-/// The memory to reserve for the reply to an operation. Most reads are far smaller than the largest page.
-fn reply_bytes(context: &Context<'_>, node: Option<&Node<'_>>, op: &RequestOp) -> usize {
-    let query = match op {
-        RequestOp::Query(query) | RequestOp::QueryStale { query, .. } => Some(query),
-        _ => None,
-    };
-    match (query, node) {
-        // Reserving the largest value saves a lookup.
-        (Some(Query::Keys(_)), _) if context.shared.budget.has_plenty_for(ANSWER_BYTES_MAX) => ANSWER_BYTES_MAX,
-        (Some(Query::Keys(keys)), Some(node)) => {
-            let entry_bytes = |key: &Bytes| ANSWER_HEAD_BYTES + key.len() + node.machine.state().value_bytes(key);
-            keys.iter().map(entry_bytes).sum()
-        }
-        (Some(Query::Range(range)), _) if range.content == RangeContent::Count => SMALL_ANSWER_BYTES,
-        (Some(Query::Range(range)), Some(node)) if range.is_one_key() => {
-            ANSWER_HEAD_BYTES + DETAILS_BYTES_MAX + range.start.len() + node.machine.state().value_bytes(&range.start)
-        }
-        _ => answer_size(op).bytes_max(),
     }
 }

@@ -322,14 +322,17 @@ fn an_event_source_gets_a_status_only_for_errors_that_last() {
 }
 
 #[test]
-fn a_read_waits_for_the_memory_of_its_reply() {
+fn a_read_waits_for_memory_only_if_its_real_reply_does_not_fit() {
     let (mut bench, id) = connected(None);
     bench.hold(6 << 20);
     bench.send(id, request("GET /v1/keys", "", "").as_bytes());
-    assert_eq!(bench.requests().len(), 0);
-    bench.hold(0);
+    let [(read, _)] = bench.requests().try_into().unwrap();
+    bench.reply(read, crate::testing::found(&"v".repeat(5_000)));
+    assert_eq!(bench.text(id), "");
     bench.pass(Duration::from_millis(500));
-    assert!(bench.requests().len() == 1 && bench.held().answers > 2 << 20);
+    let [(again, _)] = bench.requests().try_into().unwrap();
+    bench.reply(again, done(Answer::Page(Box::default())));
+    assert!(bench.text(id).starts_with("HTTP/1.1 200 "));
 }
 
 #[test]

@@ -49,6 +49,8 @@ pub(crate) struct Interpreter {
     data: LocalClient,
     /// How the answer of the running data command is read.
     form: Form,
+    /// The memory that each attempt of that command reserves for its reply.
+    reply_bytes: usize,
     follower: Option<Follower>,
     /// The request id of the running `watch`.
     watch: Option<u64>,
@@ -259,6 +261,10 @@ impl Interpreter {
             Err(error) => return self.refuse(&error),
         };
         self.form = form;
+        self.reply_bytes = match &task {
+            Task::Request(op) => TEXT_FACTOR * answer_size(op).bytes(Some(node.machine.state())),
+            Task::Settle(_) => ANSWER_HEAD_BYTES,
+        };
         self.data.set_cluster(ClusterView::of(node.machine, context.now));
         self.data.keep_unknown_writes();
         let timeout = context.shared.config.request_timeout;
@@ -279,11 +285,7 @@ impl Interpreter {
 
     fn go_on(&mut self, context: &mut Context<'_>, next: LocalStep) {
         match next {
-            LocalStep::Ask(id, request) => {
-                let bytes = answer_size(&request.op).bytes_max();
-                let factor = if bytes > ANSWER_HEAD_BYTES { TEXT_FACTOR } else { 1 };
-                context.admit(id, request, Cost::reserving(factor * bytes));
-            }
+            LocalStep::Ask(id, request) => context.admit(id, request, Cost::reserving(self.reply_bytes)),
             LocalStep::Wait => {}
             LocalStep::End(outcome) => {
                 context.release(self.data.release(Occasion::Answered));
