@@ -13,6 +13,9 @@ use std::time::Duration;
 use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 
 const WRITERS: usize = 4;
+/// A line of HAProxy's configuration for a node whose name is gone. It is too long to be sent to a name server.
+pub(super) const UNKNOWN_SERVER: &str =
+    "  server gone a-name-whose-first-label-has-more-than-the-63-letters-that-dns-allows.invalid:7201 check\n";
 
 struct Proxies {
     address: SocketAddr,
@@ -38,6 +41,7 @@ impl Proxies {
         ] {
             let text = addresses.iter().fold(text.to_owned(), |text, (shipped, real)| text.replace(shipped, real));
             assert!(!text.contains(".example") && !text.contains(":638"), "{text}");
+            let text = if file == "haproxy.cfg" { text + UNKNOWN_SERVER } else { text };
             std::fs::write(directory.path().join(file), text).unwrap();
         }
         let start = |program: &str, flags: &str, port: u16| {
@@ -126,9 +130,9 @@ fn no_acknowledged_write_is_lost_or_repeated_behind_the_proxies_while_nodes_are_
     let keys = Vec::from_iter(replies.iter().take(100).map(|(key, _)| key.as_str()));
     let existing: usize = client.call(&[&["EXISTS"], &keys[..]].concat())[1..].parse().unwrap();
     assert!(existing < keys.len(), "only the cluster of the first key is asked");
-    for line in
-        ["MULTI", "BLPOP l 1", "XADD x * f v", "PUBLISH c m", "SCAN 0", "HELLO 3", "CLIENT SETNAME n", "DELIFEQ k v"]
-    {
+    let lacking = "MULTI, BLPOP l 1, XADD x * f v, PUBLISH c m, SCAN 0, HELLO 3, CLIENT SETNAME n, DELIFEQ k v, ECHO a, \
+                   OBJECT ENCODING k, MOVE k 1, WAIT 1 0, MEMORY USAGE k, ROLE";
+    for line in lacking.split(", ") {
         let mut stream = connect(proxies.address);
         stream.write_all(resp(&Vec::from_iter(line.split(' '))).as_bytes()).unwrap();
         assert_eq!(read_some(&mut stream, &mut [0]).unwrap_or(0), 0, "{line} closes the connection");
