@@ -5,6 +5,7 @@
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
 mod applications;
+mod failover;
 mod programs;
 mod recorded;
 mod sharding;

@@ -191,8 +191,8 @@ pub(crate) fn bullmq(settings: &Settings, driver: &mut Driver) {
     driver.row(settings.rounds_or(10), &mut servers.subjects, ("jobs", NOT_SLOWER), |address| {
         let mut node = Command::new(std::env::var_os("NODE").unwrap_or_else(|| "node".into()));
         node.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/apps/bullmq_load.mjs"));
-        let line = last_line(node.args([&settings.jobs.to_string(), "0"]).env("NODES", format!("{address},{address}")));
-        Figures::of(RATE, line.rsplit(' ').next().and_then(|rate| rate.parse().ok()).expect("BullMQ reports a rate"))
+        let line = last_line(node.arg(settings.jobs.to_string()).env("NODES", format!("{address},{address}")));
+        Figures::of(RATE, line.parse().expect("BullMQ reports a rate"))
     });
 }
 

@@ -8,7 +8,10 @@
 
 pub(crate) mod background;
 pub(crate) mod examples;
+pub(crate) mod failover;
+pub(crate) mod group;
 pub(crate) mod hosts;
+pub(crate) mod jobs;
 pub(crate) mod load;
 pub(crate) mod pages;
 pub(crate) mod ports;

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict'
 import { createRequire } from 'node:module'
 import { setTimeout as sleep } from 'node:timers/promises'
 
-// BullMQ needs up to 90 s to notice a job whose worker lost its connection.
 const PATIENCE_MS = 240000
 
 /** A package from the folder in `NODE_PACKAGES`. */

@@ -1,4 +1,4 @@
-// go-redis with the failover settings of docs/redis-failover.md. tests/redis/programs.rs runs it, and describes what it
+// go-redis with the settings of docs/reference/redis-libraries.md. tests/redis/programs.rs runs it, and describes what it
 // prints and reads.
 package main
 

@@ -23,7 +23,7 @@ import redis.clients.jedis.RedisSentinelClient;
 import redis.clients.jedis.params.SetParams;
 
 /**
- * A Java client with the failover settings of docs/redis-failover.md. tests/redis/programs.rs runs it, and describes
+ * A Java client with the settings of docs/reference/redis-libraries.md. tests/redis/programs.rs runs it, and describes
  * what it prints and reads.
  */
 public final class Failover {

@@ -1,0 +1,30 @@
+# frozen_string_literal: true
+
+# A Sidekiq job, and its producer. tests/support/jobs.rs describes what they read and print.
+
+require 'sidekiq'
+require ENV.fetch('SETTINGS') if ENV.key?('SETTINGS')
+
+$stdout.sync = true
+Redis.silence_deprecations = true
+Sidekiq.logger.level = Logger::WARN
+
+# Reports that it ran.
+class Job
+  include Sidekiq::Job
+
+  def perform(number)
+    sleep 0.02
+    $stdout.write("ran #{number}\n")
+  end
+end
+
+unless Sidekiq.server?
+  $stdin.each_line do |line|
+    number = Integer(line)
+    Job.perform_async(number)
+    puts "sent #{number}"
+  rescue StandardError => e
+    puts "failed #{number} #{e.inspect}"
+  end
+end

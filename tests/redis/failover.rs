@@ -1,0 +1,146 @@
+//! The three ways of docs/redis-failover.md, with the page's own commands and settings: `make test-clients`.
+
+use super::sharding::UNKNOWN_SERVER;
+use crate::support::failover::{Fault, Replica, VOTERS, ask, ask_on, documented, start_voters, wait_until_whole};
+use crate::support::jobs::{Access, Application, Library, PROGRESS_MAX};
+use crate::support::ports::Ports;
+use crate::support::process::Process;
+use crate::support::run::Run;
+use crate::support::{PATIENCE, SYNODD, TestCluster, directory, read_some};
+use std::io::ErrorKind;
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+use synod_lab::cluster::local::API_ADDRESS;
+
+const LIBRARIES: [Library; 5] = [Library::Celery, Library::Sidekiq, Library::BullMq, Library::Rq, Library::Writes];
+/// How long all applications work before a fault hits them.
+const RUN_UP: Duration = Duration::from_millis(400);
+
+/// Waits until every application has sent and run new jobs. Each then pauses, so as not to starve the slower ones.
+fn wait_for_progress(cluster: &mut TestCluster, applications: &mut [Application], when: &str) {
+    let mut waiting =
+        Vec::from_iter(applications.iter_mut().map(|application| (application.future_job(), application)));
+    cluster.wait_until(PROGRESS_MAX, |_| {
+        waiting.retain_mut(|(goal, application)| {
+            application.supervise();
+            let has_moved_on = application.has_reached(*goal);
+            application.set_paused(has_moved_on);
+            !has_moved_on
+        });
+        waiting.is_empty()
+    });
+    let stuck = Vec::from_iter(waiting.iter().map(|(_, application)| application.library));
+    assert!(stuck.is_empty(), "{stuck:?} stand still {when}");
+}
+
+/// Hits the leader with each fault in turn. The applications must go on while the fault lasts.
+fn fail_leaders(cluster: &mut TestCluster, applications: &mut [Application], faults: &[Fault]) {
+    assert!(cluster.wait_until(PROGRESS_MAX, |_| applications.iter().all(Application::has_started)));
+    for fault in faults {
+        let leader = wait_until_whole(cluster);
+        applications.iter().for_each(|application| application.set_paused(false));
+        cluster.rest(RUN_UP);
+        fault.begin(cluster, leader);
+        wait_for_progress(cluster, applications, &format!("during {fault:?} of node {leader}"));
+        fault.end(cluster, leader);
+    }
+    wait_until_whole(cluster);
+    wait_for_progress(cluster, applications, "at the end");
+}
+
+#[test]
+#[ignore = "needs Celery, Sidekiq, BullMQ and RQ: make test-clients"]
+fn through_a_replica_every_job_runs_once_while_leaders_are_killed_stopped_paused_and_cut_off() {
+    let mut cluster = start_voters(Path::new(SYNODD), &[]);
+    let replica = Replica::add(&mut cluster, Path::new(SYNODD));
+    let mut applications = LIBRARIES.map(|library| Application::start(library, Access::Address(replica.address)));
+    fail_leaders(&mut cluster, &mut applications, &Fault::ALL.repeat(5));
+
+    // If a job is missing, the outcome below names it.
+    cluster.wait_until(PATIENCE, |_| applications.iter().all(Application::is_drained));
+    for application in &mut applications {
+        let (library, outcome) = (application.library, application.finish());
+        println!("{library:?} through a replica: {outcome:?}");
+        let is_once = outcome.lost.is_empty() && outcome.delayed.is_empty() && outcome.repeated.is_empty();
+        assert!(is_once && outcome.producer_errors.is_empty() && outcome.worker_exits == 0, "{library:?}: {outcome:?}");
+    }
+
+    drop(applications);
+    let members = |cluster: &TestCluster| cluster.synod(["members"]).run().ok().stdout;
+    assert!(members(&cluster).contains("read replica"));
+    replica.retire(&mut cluster);
+    assert!(!members(&cluster).contains("read replica"));
+}
+
+#[test]
+#[ignore = "needs Celery, Sidekiq, BullMQ and RQ: make test-clients"]
+fn through_sentinel_jobs_keep_running_and_only_those_that_are_being_fetched_get_lost() {
+    const KILLS: usize = 3;
+    let mut cluster = start_voters(Path::new(SYNODD), &[]);
+    let access = Access::Sentinels(VOTERS.map(|id| cluster.sentinel_address(id)));
+    let mut applications = LIBRARIES.map(|library| Application::start(library, access));
+    fail_leaders(&mut cluster, &mut applications, &[Fault::Kill; KILLS]);
+
+    cluster.wait_for("the workers are done", |_| applications.iter().all(Application::is_done));
+    for application in &mut applications {
+        let (library, outcome) = (application.library, application.finish());
+        println!("{library:?} through Sentinel: {outcome:?}");
+        // These two fetch with BRPOP. Celery pops one job while it records another, and Sidekiq pops one in each thread.
+        let fetching = match library {
+            Library::Celery => 2,
+            Library::Sidekiq => 5,
+            _ => 0,
+        };
+        assert!(outcome.lost.len() <= KILLS * fetching, "{library:?}: {outcome:?}");
+        let may_exit = matches!(library, Library::Celery | Library::Rq); // also with Redis, and the manual says so
+        assert!(outcome.worker_exits == 0 || may_exit, "{library:?}: {outcome:?}");
+    }
+}
+
+/// Connects through the proxy until a node serves a write. Returns the connection, and that node.
+fn connect_and_write(cluster: &mut TestCluster, proxy: SocketAddr) -> (TcpStream, u16) {
+    let mut served = None;
+    cluster.wait_for("a node serves through the proxy", |_| {
+        served = TcpStream::connect(proxy).ok().and_then(|stream| {
+            ask_on(&stream, "SET key value").filter(|reply| reply == "+OK")?;
+            let client: u64 = ask_on(&stream, "CLIENT ID")?.strip_prefix(':')?.parse().ok()?;
+            Some((stream, u16::try_from(client / 100_000_000_000).ok()?))
+        });
+        served.is_some()
+    });
+    served.unwrap()
+}
+
+#[test]
+#[ignore = "needs HAProxy: make test-clients"]
+fn haproxy_moves_a_client_whose_node_is_killed_stopped_paused_or_cut_off() {
+    // The tests reserve no port for health checks, so these use that of the API.
+    let mut cluster = start_voters(Path::new(SYNODD), &["--http-listen", API_ADDRESS]);
+    let (directory, ports) = (directory(), Ports::reserve());
+    let mut text = documented("/etc/haproxy/haproxy.cfg").replace("127.0.0.1:7201", &ports.address(1));
+    for id in VOTERS {
+        let real = format!("{} port {}", cluster.redis_address(id), cluster.api_address(id).port());
+        text = text.replace(&format!("db{id}:7201"), &real);
+    }
+    assert!(!text.contains(":7201\n"), "{text}");
+    std::fs::write(directory.path().join("haproxy.cfg"), text + UNKNOWN_SERVER).unwrap();
+    let mut haproxy = Command::new("haproxy");
+    let mut haproxy = Process::spawn(haproxy.args(["-f", "haproxy.cfg", "-db", "-n", "100"]).current_dir(&directory));
+    let proxy = ports.address(1).parse().unwrap();
+    cluster.wait_for("the proxy listens", |_| {
+        assert_eq!(haproxy.0.try_wait().unwrap(), None, "HAProxy refuses the configuration");
+        ask(proxy, "PING").is_some()
+    });
+
+    for fault in Fault::ALL {
+        let (mut stream, node) = connect_and_write(&mut cluster, proxy);
+        fault.begin(&mut cluster, node);
+        let end = read_some(&mut stream, &mut [0]).map_err(|error| error.kind());
+        assert!(matches!(end, Ok(0) | Err(ErrorKind::ConnectionReset)), "{fault:?} leaves the client with {end:?}");
+        assert_ne!(connect_and_write(&mut cluster, proxy).1, node);
+        fault.end(&mut cluster, node);
+        wait_until_whole(&mut cluster);
+    }
+}
