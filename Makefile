@@ -43,6 +43,7 @@
 ##
 ## Other checks
 ##   make test-unit PACKAGES="gateway node" [FILTER=word]   the unit tests of these packages of src/
+##   make lint-apps                                     Ruff, ESLint and RuboCop on the job applications of test-clients; needs Debian 12
 ##   make scripts                                       record the golden scripts again; review the diff
 ##   make learn-paxos                                   record the story and the lessons in docs/learn-paxos.html again
 ##   make redis-recordings [REDIS_SERVER=...]           record the answers of redis-server 7.2 again; review the diff
@@ -86,6 +87,7 @@ REDIS_BENCHMARK ?= redis-benchmark
 # Redis clients for Python, Node.js, Java and Go.
 REDIS_CLIENTS = $(CURDIR)/target/clients
 JAVA_CLIENTS = $(REDIS_CLIENTS)/java:$(REDIS_CLIENTS)/java/jars/*
+APP_LINTERS = $(CURDIR)/target/app-linters
 # Generators of clients for the HTTP API.
 GENERATORS = $(CURDIR)/target/generators
 # What checks and packages the libraries in clients/.
@@ -161,8 +163,8 @@ run-workload: build
 	$(SYNOD) run $(WORKLOAD)
 
 # TABLES and the other settings reach it as environment: `make bench TABLES=tls SECS=5`.
-bench: $(if $(filter bullmq,$(TABLES)),$(REDIS_CLIENTS)/installed)
-	NODE_PACKAGES=$(REDIS_CLIENTS) $(CARGO) bench --locked --bench figures
+bench: $(if $(filter bullmq queues,$(TABLES)),$(REDIS_CLIENTS)/installed)
+	PYTHON=$(REDIS_CLIENTS)/python/bin/python NODE_PACKAGES=$(REDIS_CLIENTS) $(CARGO) bench --locked --bench figures
 
 bench-compare:
 	@$(MAKE) --no-print-directory bench TABLES="$(or $(TABLES),disks links slow-leader failover)"
@@ -297,6 +299,19 @@ $(REDIS_CLIENTS)/java/Failover.class: tests/clients/java/pom.xml tests/clients/j
 
 $(REDIS_CLIENTS)/go-redis: $(wildcard tests/clients/go/*)
 	go build -C tests/clients/go -buildvcs=false -o $@
+
+# The applications that `make test-clients` runs during failovers.
+.PHONY: lint-apps
+lint-apps: $(APP_LINTERS)/installed
+	$(APP_LINTERS)/python/bin/ruff check --no-cache tests/clients/jobs
+	$(APP_LINTERS)/python/bin/ruff format --no-cache --check tests/clients/jobs
+	$(APP_LINTERS)/node_modules/.bin/eslint --config $(APP_LINTERS)/eslint.config.mjs tests/clients/jobs tests/clients/apps
+	GEM_PATH=$(APP_LINTERS)/debian/usr/share/rubygems-integration/all: RUBYLIB=$(APP_LINTERS)/debian/usr/lib/ruby/vendor_ruby \
+		$(APP_LINTERS)/debian/usr/bin/rubocop --cache false --enable-pending-cops tests/clients/jobs
+
+$(APP_LINTERS)/installed: $(wildcard tests/clients/lint/*)
+	tests/clients/lint/install $(APP_LINTERS)
+	touch $@
 
 sim: build-lab
 	@$(LAB) sim $(if $(SEED),--seed $(SEED),--duration $(or $(DURATION),60s)) $(FLAGS)

@@ -24,12 +24,14 @@ mod matrix;
 mod net;
 mod overhead;
 mod overload;
+mod queues;
 mod redis;
 mod redis_server;
 mod reference;
 mod scale;
 mod scaled_loads;
 mod scan;
+mod sentinel;
 mod servers;
 mod settings;
 #[path = "../../tests/support/mod.rs"]
@@ -51,6 +53,7 @@ const TABLES: &[Table] = &[
     ("links", "Synod and etcd with long links between their nodes", compare::links),
     ("slow-leader", "the put rate after the leader's disk has become slow", compare::slow_leader),
     ("failover", "time without writes when a node is killed or stopped", failover::failover),
+    ("queues", "writes and jobs that a failover loses, beside Redis with Sentinel; needs Sidekiq", queues::queues),
     ("members", "time without writes in a change of members or a leader transfer", failover::members),
     ("leases", "leases that are lost while leaders are killed", leases::leases),
     ("tls", "the cost of TLS", overhead::tls),

@@ -75,7 +75,7 @@ pub(crate) struct Settings {
     /// links: round trips between nodes, milliseconds
     #[arg(long, env = "LINKS", value_delimiter = ' ', default_value = "1 25 75")]
     pub(crate) links: Vec<u64>,
-    /// failover, tls, leases: how often the leader is killed
+    /// failover, queues, tls, leases: how often the leader is killed. queues also cuts it off a quarter as often
     #[arg(long, env = "KILLS")]
     pub(crate) kills: Option<usize>,
     /// members: changes of each kind. watch: changes of the watched prefix
