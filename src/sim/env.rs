@@ -217,9 +217,9 @@ impl SimEnvironment {
                 Some(Input::Client { id, request }) => {
                     self.unadmitted.remove(id);
                     self.check_verdict(id.connection, &request.op, true);
-                    if let Some(client) = self.clients.get(&id.connection).filter(|_| self.users.is_some()) {
-                        self.shared.checks.borrow_mut().on_sender(request, users::name_of(*client));
-                    }
+                    let client = self.clients.get(&id.connection).copied();
+                    let user = self.users.is_some().then(|| client.map_or(users::OPERATOR.into(), users::name_of));
+                    self.shared.checks.borrow_mut().on_sender(request, user);
                     let expected = self.shared.checks.borrow_mut().on_request(request, at, self.now);
                     self.asked.extend(expected.map(|expected| (*id, expected)));
                 }

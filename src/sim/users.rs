@@ -28,7 +28,7 @@ const CHANGE_US: u64 = 4_000_000;
 const TAKE_US: u64 = 2_000_000;
 
 /// The one user who never changes.
-const OPERATOR: &str = "operator";
+pub(super) const OPERATOR: &str = "operator";
 
 /// What a client may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -160,7 +160,7 @@ impl Checks {
                     return Ok(());
                 }
                 self.programs.check(slot, command, &self.expected)?;
-                if let Some(mistake) = self.expected.provenances.begin_write(index, command.writer.id()) {
+                if let Some(mistake) = self.expected.provenances.begin_write(index, command) {
                     return fail("changes-name-their-author", format!("command {index} of slot {slot}: {mistake}"));
                 }
                 let expected = self.expected.run(&command.op);

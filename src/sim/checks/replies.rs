@@ -112,11 +112,9 @@ impl Checks {
         }
     }
 
-    /// A node has admitted a request of this user.
-    pub(crate) fn on_sender(&mut self, request: &Request, user: String) {
-        if let Some(writer) = request.writer() {
-            self.expected.provenances.on_sent(writer.id(), user);
-        }
+    /// A node has admitted a request of this user. `None`: the node has no users.
+    pub(crate) fn on_sender(&mut self, request: &Request, user: Option<String>) {
+        self.expected.provenances.on_sent(request, user);
     }
 
     /// A node replies to a client.

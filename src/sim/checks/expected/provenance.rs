@@ -2,9 +2,12 @@
 
 use super::{Expected, Item};
 use bytes::Bytes;
-use std::collections::BTreeMap;
-use synod_proto::kv::{Author, ChangeCause, Details, EntryContent, Expires, KeyChange, Page, Provenance, RangeContent};
+use std::collections::{BTreeMap, BTreeSet};
+use synod_proto::kv::{
+    Author, ChangeCause, Command, Details, EntryContent, Expires, KeyChange, Op, Page, Provenance, RangeContent,
+};
 use synod_proto::versions::Capability;
+use synod_proto::wire::Request;
 
 #[derive(Debug, Default)]
 pub(in crate::checks) struct Provenances {
@@ -21,10 +24,18 @@ pub(in crate::checks) struct Provenances {
     pub(super) timeout: Option<ChangeCause>,
     last_ms: u64,
     changes: BTreeMap<(u64, Bytes), Details>,
-    /// The user who has sent the writes of each client id, as far as the simulator knows it.
-    senders: BTreeMap<u128, String>,
-    /// Writes whose author was compared with their sender.
+    /// By client id and number. A write can have several senders: anyone may repeat or settle it.
+    senders: BTreeMap<(u128, u64), BTreeSet<Sender>>,
+    /// Writes whose author was a user, and was compared with their senders.
     pub(in crate::checks) authors_checked: u64,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Sender {
+    /// `None`: the node had no users.
+    user: Option<String>,
+    /// It has not sent the write itself, but asked to settle it.
+    only_settles: bool,
 }
 
 impl Provenances {
@@ -44,17 +55,25 @@ impl Provenances {
         }
     }
 
-    /// A node has admitted a write of this client id from this user.
-    pub(in crate::checks) fn on_sent(&mut self, id: u128, user: String) {
-        self.senders.insert(id, user);
+    /// A node has admitted a request from this user.
+    pub(in crate::checks) fn on_sent(&mut self, request: &Request, user: Option<String>) {
+        if let Some(writer) = request.writer() {
+            let sender = Sender { user, only_settles: request.op.write() == Some(&Op::Settle) };
+            self.senders.entry((writer.id(), request.number)).or_default().insert(sender);
+        }
     }
 
     /// The command at `index` runs. Returns why its author is wrong, if it is.
-    pub(in crate::checks) fn begin_write(&mut self, index: usize, id: u128) -> Option<String> {
+    pub(in crate::checks) fn begin_write(&mut self, index: usize, command: &Command) -> Option<String> {
         self.author = self.authors.get(index).cloned().flatten();
-        let sender = self.senders.get(&id).filter(|_| Capability::Details.is_in(self.entry_version))?;
-        self.authors_checked += 1;
-        (self.author.as_ref() != Some(sender)).then(|| format!("{sender} has sent it, its author is {:?}", self.author))
+        if !Capability::Details.is_in(self.entry_version) {
+            return None;
+        }
+        self.authors_checked += u64::from(self.author.is_some());
+        let senders = self.senders.get(&(command.writer.id(), command.number));
+        let fits = |sender: &Sender| sender.user == self.author && (!sender.only_settles || command.op == Op::Settle);
+        let is_right = senders.into_iter().flatten().any(fits);
+        (!is_right).then(|| format!("its author is {:?}, its senders are {senders:?}", self.author))
     }
 }
 
@@ -131,5 +150,42 @@ impl Expected {
         let is_later = |details: &Details| details.provenance.as_ref().is_some_and(|it| it.unix_ms > unix_ms);
         let later = self.provenances.changes.iter().find(|(_, details)| is_later(details));
         later.map_or(revision, |((at, _), _)| revision.min(at - 1))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use synod_paxos::LogTime;
+    use synod_proto::kv::SessionRef;
+    use synod_proto::wire::RequestOp;
+
+    fn request(number: u64, op: &Op) -> Request {
+        let op = RequestOp::WriteOnce { valid_until: LogTime(1), op: op.clone() };
+        Request { deadline_ms: 0, session: SessionRef { id: 7, ..SessionRef::default() }, number, low: 1, op }
+    }
+
+    #[test]
+    fn the_author_of_a_write_is_a_user_who_has_sent_this_very_write() {
+        let (del, settle) = (Op::Del { key: "k".into(), want_previous: false }, Op::Settle);
+        let mut provenances = Provenances { entry_version: Capability::Details.version(), ..Provenances::default() };
+        for (user, number, op) in [("ann", 1, &del), ("operator", 1, &del), ("bob", 1, &settle), ("ann", 2, &del)] {
+            provenances.on_sent(&request(number, op), Some(user.into()));
+        }
+        for (author, number, op, is_right) in [
+            (Some("ann"), 1, &del, true),
+            (Some("operator"), 1, &del, true),
+            (Some("bob"), 1, &settle, true),
+            (Some("bob"), 1, &del, false),
+            (None, 1, &del, false),
+            (Some("ann"), 2, &del, true),
+            (Some("operator"), 2, &del, false),
+            (Some("ann"), 3, &del, false),
+        ] {
+            provenances.authors = vec![author.map(String::from)];
+            let writer = request(number, op).writer().expect("it is a write");
+            let mistake = provenances.begin_write(0, &Command { writer, number, low: 1, op: op.clone() });
+            assert_eq!(mistake.is_none(), is_right, "{author:?}, {number}, {op:?}: {mistake:?}");
+        }
     }
 }
