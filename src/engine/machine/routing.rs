@@ -121,7 +121,13 @@ impl Machine {
             }
             Input::Paxos { from, message } => self.on_message(now, from, true, message, directives),
             Input::Answer { from, message } => self.on_message(now, from, false, message, directives),
-            Input::Hello { from, hello, dialled } => consensus.on_hello(from, &hello, dialled, state, directives),
+            Input::Hello { from, hello, dialled } => {
+                consensus.on_hello(from, &hello, dialled, state, directives);
+                // A peer answers on the connection that it has dialled, so answers on its last one may be lost.
+                if dialled {
+                    clients.on_link_down(from, &consensus.agreement(), directives);
+                }
+            }
             Input::Excluded { hello } => {
                 consensus.identity.on_excluded(&hello);
                 if let Some((peer, weakness)) = consensus.identity.weakness_of(&hello) {

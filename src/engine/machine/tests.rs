@@ -225,6 +225,23 @@ fn a_newer_start_is_remembered_by_what_comes_behind_its_hello_and_not_by_what_th
 }
 
 /// The code and detail of the last reply, which must be a refusal.
+#[test]
+fn a_forwarded_write_does_not_wait_for_its_deadline_once_the_leader_has_dialled_again() {
+    let mut cluster = cluster::Cluster::start(&[5; 3]);
+    let leader = cluster.leader();
+    let [follower, other] = cluster::others(leader);
+    cluster.run(Duration::from_millis(200));
+    cluster.holds = Some(Box::new(|_, input| matches!(input, Input::ForwardReply { .. })));
+    let write = cluster.write(follower, crate::kv::testing::put("k", "v"));
+    for (from, dialled, is_lost) in [(other, true, false), (leader, false, false), (leader, true, true)] {
+        let hello = cluster.machine(from).identity().hello_to(Some(follower));
+        cluster.send(from, follower, Input::Hello { from, hello, dialled });
+        cluster.deliver();
+        let expected = is_lost.then_some(Outcome::Unknown { code: Code::LeaderLost });
+        assert_eq!(cluster.reply(write).map(|reply| reply.outcome.clone()), expected, "{from}, {dialled}");
+    }
+}
+
 fn refusal(alone: &Alone) -> (Code, &str) {
     match &alone.replies.last().expect("a reply").1.outcome {
         Outcome::NotDone { code, detail, .. } => (*code, detail),

@@ -146,7 +146,7 @@ impl Clients {
         }
     }
 
-    /// The connection to `peer` is closed: it will not answer what was forwarded to it.
+    /// A connection to or from `peer` is closed: it will not answer what was forwarded to it.
     pub(in crate::machine) fn on_link_down(
         &mut self,
         peer: NodeId,
