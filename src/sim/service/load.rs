@@ -5,19 +5,24 @@
 //! * `quick-work-goes-first`: They wait for at most one large write, however many there are, except at the read replicas of
 //!   a single voter.
 //! * `copying-counts-as-work`: After many renewals of a large value's TTL, a start replays less than a second of copying.
+//!
+//! A single voter does not wait for its read replicas, so it can send them a backlog that outlasts [`PING_TIMEOUT`]. If it then
+//! replaces its connection to one, that replica is *behind*: it gets entries more often, its writes wait for them, and it may
+//! close its Redis connections. Every write that it has taken must still succeed before its timeout, and it must catch up.
 
 use super::connections::{MOMENT, connect, disconnect};
 use super::dialect::{Dialect, resp};
 use super::limits::LARGE_BYTES;
-use super::phase::{ORDINARY, Service, key, require};
+use super::phase::{ORDINARY, PATIENCE, Service, await_health, key, require};
 use crate::network::Host;
 use crate::node::SimNode;
 use crate::report::Violation;
 use crate::syncs::DiskSpeed;
 use crate::world::World;
 use fastrand::Rng;
+use std::collections::BTreeSet;
 use std::time::Duration;
-use synod_engine::limits::SEND_TIMEOUT;
+use synod_engine::limits::{PING_TIMEOUT, SEND_TIMEOUT};
 use synod_paxos::MemberRole;
 use synod_paxos::time::Time;
 
@@ -28,6 +33,8 @@ pub(super) const EVENTS: [&str; 4] =
 const BYTES_PER_SECOND_MIN: usize = 6_000_000;
 /// The nodes' `--redis-timeout`. It outlasts all large writes that wait together.
 const TIMEOUT: Duration = Duration::from_secs(40);
+/// The longest wait of a small write at a replica that is behind. One whose answer is lost would wait until its timeout.
+const BEHIND_WAIT_MAX: Duration = Duration::from_secs(39);
 /// Pause between two small writes of one connection.
 const SMALL_WRITE_EVERY: Duration = Duration::from_millis(300);
 /// A run draws one of these numbers of large writes at once.
@@ -53,6 +60,10 @@ struct Load<'a> {
     wait_max: Duration,
     /// How much longer than `wait_max` a small write may wait at a node other than the leader.
     replica_lag: Duration,
+    /// While the leader may replace its connections: the number of the last connection before the large writes.
+    replaces_after: Option<u64>,
+    /// The read replicas that are behind.
+    behind: BTreeSet<usize>,
     rng: &'a mut Rng,
 }
 
@@ -86,6 +97,8 @@ impl Service<'_> {
             values: 0,
             wait_max: TIMEOUT,
             replica_lag: Duration::ZERO,
+            replaces_after: None,
+            behind: BTreeSet::new(),
             rng,
         };
         load.run(&nodes, bytes_per_second as u64, has_slow_disks)
@@ -115,13 +128,12 @@ impl Load<'_> {
         let members = self.world.cluster.shared.checks.borrow().newest_configuration();
         if members.ids(MemberRole::Voter).len() == 1 {
             self.replica_lag = chain * (nodes.len() as u32 - 1);
+            let is_long = self.replica_lag + chain > PING_TIMEOUT;
+            self.replaces_after = is_long.then(|| self.world.cluster.shared.numbers.get());
         }
         self.upload(nodes)?;
-        let bytes = self.world.cluster.network.bulk_bytes.values().max().copied().unwrap_or(0);
-        require(bytes <= 2 * nodes.len() * large_bytes, "resend-after-arrival", || {
-            format!("a link has carried {bytes} B for {} values of {large_bytes} B", nodes.len())
-        })?;
-        self.world.cluster.shared.counts.borrow_mut().marks(EVENTS[0], u64::from(bytes >= large_bytes / 2));
+        self.check_copies(nodes.len())?;
+        self.await_catch_up()?;
         (self.wait_max, self.replica_lag) = (TIMEOUT, Duration::ZERO);
         if has_slow_disks {
             self.slow_down_followers();
@@ -130,6 +142,47 @@ impl Load<'_> {
         }
         self.renew(nodes[nodes.len() - 1])?;
         self.world.cluster.network.bytes_per_second = None;
+        Ok(())
+    }
+
+    /// Checks how often each link has carried this number of large values.
+    fn check_copies(&self, values: usize) -> Result<(), Violation> {
+        let (cluster, large_bytes) = (&self.world.cluster, self.large_bytes);
+        let is_slow = cluster.network.bulk_bytes.values().any(|bytes| *bytes >= large_bytes / 2);
+        cluster.shared.counts.borrow_mut().marks(EVENTS[0], u64::from(is_slow));
+        cluster.network.bulk_bytes.iter().try_for_each(|((from, to), bytes)| {
+            let is_behind = self.behind.iter().any(|node| [*from, *to].contains(&Host::Node(*node)));
+            require(is_behind || *bytes <= 2 * values * large_bytes, "resend-after-arrival", || {
+                format!("{from} has sent {to} {bytes} B for {values} values of {large_bytes} B")
+            })
+        })
+    }
+
+    /// Notes the members to which the leader has a new connection.
+    fn note_replaced_connections(&mut self) {
+        let Some(last) = self.replaces_after else { return };
+        let (cluster, leader) = (&self.world.cluster, Host::Node(self.leader));
+        let new = cluster.connections.range(last + 1..).filter(|(_, link)| link.dialler == leader);
+        let members = cluster.majority();
+        self.behind.extend(new.map(|(_, link)| link.acceptor).filter(|node| members.contains(node)));
+    }
+
+    /// Lets time pass until no replica is behind.
+    fn await_catch_up(&mut self) -> Result<(), Violation> {
+        self.replaces_after = None;
+        let begun = self.world.cluster.now;
+        for node in std::mem::take(&mut self.behind) {
+            self.world.cluster.shared.counts.borrow_mut().mark("a replica falls behind");
+            let applied =
+                |world: &World, node: usize| world.cluster.nodes[node].machine().map(|it| it.state().applied());
+            while applied(self.world, node) < applied(self.world, self.leader) {
+                require(self.world.cluster.now.since(begun) < PATIENCE, "liveness", || {
+                    format!("{} is still behind {PATIENCE:?} after the large writes", Host::Node(node))
+                })?;
+                self.world.run_for(MOMENT)?;
+            }
+            await_health(self.world, 1)?;
+        }
         Ok(())
     }
 
@@ -190,14 +243,23 @@ impl Load<'_> {
             require(self.elections() == elections, "progress-is-no-timeout", || {
                 format!("large writes have cost {} its leadership", Host::Node(self.leader))
             })?;
+            self.note_replaced_connections();
             large.iter_mut().try_for_each(|writer| self.receive(writer, "progress-is-no-timeout"))?;
             for writer in &mut small {
                 self.receive(writer, ORDINARY)?;
+                let is_behind = self.behind.contains(&writer.node);
+                // A stalled node sends its clients away. A command that crosses the close has not been taken.
+                if is_behind && self.world.cluster.clients[self.host].endpoint_of(writer.connection).is_none() {
+                    writer.sent_at = None;
+                    continue;
+                }
                 let waited = writer.sent_at.map_or(Duration::ZERO, |sent_at| self.world.cluster.now.since(sent_at));
                 let lag = if writer.node == self.leader { Duration::ZERO } else { self.replica_lag };
-                require(waited <= self.wait_max + lag, "quick-work-goes-first", || {
-                    format!("a small write at {} has waited for {waited:?}", Host::Node(writer.node))
-                })?;
+                require(
+                    waited <= if is_behind { BEHIND_WAIT_MAX } else { self.wait_max + lag },
+                    "quick-work-goes-first",
+                    || format!("a small write at {} has waited for {waited:?}", Host::Node(writer.node)),
+                )?;
                 let is_due = !writer.is_waiting() && self.world.cluster.now >= writer.answered_at + SMALL_WRITE_EVERY;
                 if is_due && large.iter().any(Writer::is_waiting) {
                     let command = match self.rng.bool() {
