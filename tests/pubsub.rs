@@ -90,6 +90,23 @@ fn the_subscribers_of_a_paused_node_count_until_it_must_close_them() {
     assert!(!cluster.is_open(subscriber));
 }
 
+/// Only reports without changes keep the other nodes' copies alive. A copy that has lapsed is back after the next report,
+/// so the test looks often, and for longer than a lease.
+#[test]
+fn subscribers_that_are_idle_for_minutes_stay_counted_and_get_every_message() {
+    let (mut cluster, [leader, one, other]) = healthy(3, 8);
+    let subscribers = [leader, one].map(|node| subscribe(&mut cluster, node, "SUBSCRIBE a").unwrap());
+    cluster.run_for(180 * SECOND);
+    let (publisher, messages) = (cluster.connect(other, Port::Redis), 20 * AFTER_LEASE.as_secs() as usize);
+    for message in 0..messages {
+        assert_eq!(talk(&mut cluster, publisher, "PUBLISH a news").unwrap(), ":2", "message {message}");
+        cluster.run_for(SECOND / 20);
+    }
+    for subscriber in subscribers {
+        assert_eq!(talk(&mut cluster, subscriber, "").unwrap().matches("news").count(), messages);
+    }
+}
+
 #[test]
 fn a_node_that_cannot_know_all_subscribers_says_so() {
     let (mut cluster, [_, one, other]) = healthy(3, 3);
