@@ -264,6 +264,17 @@ fn cluster_at(version: u16) -> TestCluster {
     cluster
 }
 
+/// Whether a request of this size, which `needs` a version, can show anything at `version` that other versions do not.
+/// Megabytes cost time, so they go to the newest version, and to those at which the result changes.
+fn is_sent_at(version: u16, kind_needs: u16, size: usize, needs: u16) -> bool {
+    // Versions 1 to 3 each run a write by code of their own, and 4 and 5 by the same.
+    let has_own_code = (kind_needs..=3).contains(&version);
+    size < MIB
+        || version == PROTOCOL_VERSION_MAX
+        || version + 1 == needs
+        || size <= 5 * MIB && (version == needs || has_own_code)
+}
+
 fn check_version(version: u16) -> Vec<String> {
     let (mut cluster, mut wrong) = (cluster_at(version), Vec::new());
     let leader = cluster.wait_for_leader();
@@ -272,7 +283,11 @@ fn check_version(version: u16) -> Vec<String> {
         for (name, kind_needs, sizes, send) in KINDS {
             // The follower has passed the longest requests on to the leader.
             for (size, size_needs) in sizes.iter().filter(|(size, _)| id != leader || *size <= 5 * MIB) {
-                let (needs, result) = (*kind_needs.max(size_needs), send(&mut node, *size));
+                let needs = *kind_needs.max(size_needs);
+                if !is_sent_at(version, *kind_needs, *size, needs) {
+                    continue;
+                }
+                let result = send(&mut node, *size);
                 let is_right = match &result {
                     Ok(()) => needs <= version,
                     Err(refusal) => needs == NEVER || needs > version && refusal.contains("finish-upgrade"),
