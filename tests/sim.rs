@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod::rules::Rules;
+use synod_gateway::Port;
 use synod_sim::lessons::{LESSONS, Lesson, page};
 use synod_sim::report::Counts;
+use synod_sim::scenario::Served;
 use synod_sim::shrink::{Budget, shrink};
-use synod_sim::{self as sim, Fault, FaultSet, Options, Report, Transcript};
+use synod_sim::{self as sim, Fault, FaultSet, Options, Report, Scenario, Transcript};
 
 fn run(options: &Options) -> Report {
     let seed = options.seed;
@@ -168,23 +170,31 @@ fn no_store_is_founded_without_an_init_of_its_own() {
     }
 }
 
-/// An entry is void if it is chosen after the barrier of a newer leader. About one such run in 200 gets there, so the search
-/// begins at a seed that does.
+/// An entry is void if it is chosen after the barrier of a newer leader. Only about one random run in 200 gets there.
 #[test]
-fn under_all_faults_of_leadership_a_void_entry_breaks_no_rule() {
-    let faults = [Fault::Partition, Fault::CutBothWays, Fault::Kill, Fault::Duel, Fault::Loss];
-    let options = |seed| Options {
-        faults: faults.into_iter().fold(FaultSet::NONE, FaultSet::with),
-        fault_duration: Duration::from_secs(8),
-        nodes: Some(5),
-        watchers: Some(0),
-        lockers: Some(0),
-        redis_clients: Some(0),
-        http_clients: Some(0),
-        ..Options::new(seed)
-    };
-    let seed = (308..1500).find(|seed| run(&options(*seed)).counts.marked("void entries") > 0);
-    eprintln!("the search for a void entry should begin at seed {}", seed.expect("no entry was void"));
+fn the_writes_of_a_replaced_leader_that_a_third_one_recovers_are_void_and_break_no_rule() {
+    const PATIENCE: Duration = Duration::from_secs(10);
+    for seed in 0..3 {
+        let mut cluster = Scenario::new(3, seed);
+        cluster.use_real_limits();
+        assert!(cluster.served(Served::ByAll, PATIENCE).is_some(), "seed {seed}");
+        cluster.run_for(Duration::from_secs(1));
+        let first = cluster.leader().expect("there is no fault");
+        cluster.isolate(first);
+        for key in 0..8 {
+            let socket = cluster.connect(first, Port::Redis);
+            cluster.send(socket, format!("SET void{key} value{key}\r\n").as_bytes());
+            cluster.run_for(Duration::from_millis(20));
+        }
+        cluster.run_for(Duration::from_secs(2));
+        let second = cluster.leader().filter(|leader| *leader != first).expect("a majority is connected");
+        cluster.kill(second);
+        cluster.heal();
+        assert!(cluster.served(Served::ByAll, PATIENCE).is_some(), "seed {seed}");
+        cluster.start(second);
+        assert!(cluster.served(Served::ByAll, PATIENCE).is_some(), "seed {seed}");
+        assert!(cluster.void_entries() > 0, "seed {seed}");
+    }
 }
 
 /// The search begins at a seed that shows it.
@@ -216,12 +226,12 @@ fn missing(total: &Counts) -> Vec<&'static str> {
 }
 
 /// Few seeds begin with an old protocol version or have a node that must wait for an outcome, so the search goes on until all
-/// pairs have occurred.
+/// pairs have occurred. It begins at seeds that have them all.
 #[test]
 fn after_every_refusal_on_every_port_a_connection_is_as_good_as_new() {
     let mut total = Counts::default();
     let missing = |total: &Counts| Vec::from_iter(sim::service_events().filter(|event| total.marked(event) == 0));
-    let is_covered = (1..=24).any(|seed| {
+    let is_covered = [1, 3, 9].into_iter().chain(10..=30).any(|seed| {
         let options = Options {
             service: Some(true),
             faults: FaultSet::NONE.with(Fault::OtherBuild),
@@ -239,7 +249,7 @@ fn after_every_refusal_on_every_port_a_connection_is_as_good_as_new() {
 fn leases_end_whole_and_never_early_beside_programs_and_watches() {
     let events = EVENTS.iter().filter(|event| event.contains("lease"));
     let mut total = Counts::default();
-    let is_reached = (1..=12).any(|seed| {
+    let is_reached = (2..=13).any(|seed| {
         let options = Options {
             leases: Some(true),
             service: Some(false),

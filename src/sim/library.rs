@@ -27,8 +27,9 @@ use synod_workload::record::{RecordError, Recorder};
 
 /// Number of sent writes that are kept for late copies.
 const SENT_WRITES_MAX: usize = 64;
-/// Time limit of the linearizability check. It only decides whether the result is "undecided".
-const SEARCH_TIME: Duration = Duration::from_secs(10);
+/// Time limit of the linearizability check. It only decides whether the result is "undecided". This is real time, so it
+/// leaves room for an unoptimized build on a loaded machine.
+const SEARCH_TIME: Duration = Duration::from_secs(120);
 
 /// What a kind of client does with the library.
 pub(super) trait Program {

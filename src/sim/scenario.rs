@@ -15,7 +15,7 @@ use super::node::StopCause;
 use super::options::Options;
 use super::prng::Prng;
 use super::queue::Queue;
-use super::report::Violation;
+use super::report::{Counts, Violation};
 use super::syncs::DiskSpeed;
 use super::transcript::{Line, LineKind, Transcript};
 use super::world::World;
@@ -382,6 +382,13 @@ impl Scenario {
         let leads = |machine: &Machine| machine.replica().role() == Role::Leader(ballot);
         let is_up = self.world.cluster.nodes[place(ballot.node)].machine().is_some_and(leads);
         (is_up && 2 * count > self.world.cluster.nodes.len()).then_some(ballot.node)
+    }
+
+    /// Number of entries with writes that were chosen and had no effect, because a newer leader's barrier came first.
+    pub fn void_entries(&self) -> u64 {
+        let mut counts = Counts::default();
+        self.world.cluster.shared.checks.borrow().count(&mut counts);
+        counts.marked("void entries")
     }
 
     /// Number of campaigns so far.
