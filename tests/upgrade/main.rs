@@ -55,6 +55,12 @@ fn a_cluster_of_7ee8605_is_upgraded_under_load() {
 }
 
 #[test]
+fn a_cluster_of_0ac11f7f_is_upgraded_under_load() {
+    let (commit, protocol) = ("0ac11f7f", 5);
+    upgrade(Release { commit, protocol });
+}
+
+#[test]
 fn a_client_of_0aa015b_gets_an_error_for_a_large_value() {
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let release = Build::release(Release { commit: "0aa015b", protocol: 3 });
@@ -126,7 +132,10 @@ fn upgrade(from: Release) {
     check();
     restart(&mut cluster, 2, &present);
     assert_trace_of_mixed_builds(&cluster, from);
-    assert_no_change_with_release(&cluster, from, &present);
+    let is_older = from.protocol < NEWEST;
+    if is_older {
+        assert_no_change_with_release(&cluster, from, &present);
+    }
     restart(&mut cluster, 1, &release);
     check();
     restart(&mut cluster, 1, &present);
@@ -134,9 +143,11 @@ fn upgrade(from: Release) {
     assert_eq!(versions(&cluster), [from.protocol; 3]);
     check();
 
-    stop(&mut cluster, 2);
-    assert_refused(&finish_upgrade(&mut cluster, &present), "not connected: n2");
-    start(&mut cluster, 2, &present);
+    if is_older {
+        stop(&mut cluster, 2);
+        assert_refused(&finish_upgrade(&mut cluster, &present), "not connected: n2");
+        start(&mut cluster, 2, &present);
+    }
     succeed(&finish_upgrade(&mut cluster, &present));
     check();
     use_version_2(&present, &endpoints, directory.path());
@@ -147,7 +158,12 @@ fn upgrade(from: Release) {
 
     assert_no_unknown_bytes(&cluster);
 
-    refuse_release(&mut cluster, &release, &present);
+    if is_older {
+        refuse_release(&mut cluster, &release, &present);
+    } else {
+        // With the same protocol and formats, a rollback works even now.
+        (1..=3).for_each(|id| restart(&mut cluster, id, &release));
+    }
     assert_eq!(versions(&cluster), [NEWEST; 3]);
     loads.into_iter().for_each(Load::finish_in_time);
     check();
