@@ -8,6 +8,7 @@ use crate::number;
 use crate::reply::Reply;
 use bytes::Bytes;
 use std::time::Duration;
+use synod_proto::versions::Capability;
 
 /// The implementation of a command. It gets the words after the name and subcommand, whose number fits the arity.
 pub type Run = fn(&mut CommandContext<'_>, &[Bytes]) -> Result<Reply, Error>;
@@ -26,6 +27,9 @@ pub struct Spec {
     /// What the command does, for COMMAND DOCS.
     pub summary: &'static str,
     pub(crate) run: Run,
+    /// What a request of at least [`Spec::gated_words`] words needs of the cluster.
+    pub(crate) gate: Capability,
+    gated_words: u8,
 }
 
 /// No flag: the command only reads.
@@ -79,7 +83,7 @@ pub struct NamedKey<'a, W = Bytes> {
 
 /// Shorthand for a row in a family's list of commands.
 pub const fn spec(name: &'static str, arity: i8, flags: u8, keys: Keys, run: Run, summary: &'static str) -> Spec {
-    Spec { name, arity, flags, keys, summary, run }
+    Spec { name, arity, flags, keys, summary, run, gate: Capability::Basics, gated_words: 0 }
 }
 
 /// Whether a word is this option, in any case.
@@ -89,6 +93,22 @@ pub fn is(word: &[u8], option: &str) -> bool {
 }
 
 impl Spec {
+    /// Marks a command that older releases lack. It is refused until the cluster has `gate`, because an old leader would run
+    /// the rest of a transaction without it.
+    pub(crate) const fn since(self, gate: Capability) -> Spec {
+        self.option_since(gate, 0)
+    }
+
+    /// Like [`Spec::since`], for a new option of an old command: only requests of at least `words` words are refused.
+    pub(crate) const fn option_since(self, gate: Capability, words: u8) -> Spec {
+        Spec { gate, gated_words: words, ..self }
+    }
+
+    /// What the cluster must have to run a request of this many words.
+    pub fn needs(&self, words: usize) -> Capability {
+        if words >= self.gated_words.into() { self.gate } else { Capability::Basics }
+    }
+
     /// Whether the command may have effects.
     pub fn is_write(&self) -> bool {
         self.flags & WRITE != 0

@@ -9,6 +9,7 @@ use crate::error::Error;
 use crate::spec::{Spec, is};
 use bytes::Bytes;
 use std::sync::LazyLock;
+use synod_proto::versions::Capability;
 
 const PREFIX_BYTES: usize = 16;
 
@@ -60,6 +61,14 @@ fn row(name: &[u8]) -> Option<&'static Indexed> {
 /// All rows, sorted by name.
 pub fn all() -> impl Iterator<Item = &'static Spec> {
     SORTED.iter().map(|row| row.spec)
+}
+
+/// What a cluster must have to run every command.
+#[inline]
+pub fn needs_of_all() -> Capability {
+    static NEWEST: LazyLock<Capability> =
+        LazyLock::new(|| all().map(|spec| spec.gate).fold(Capability::Basics, Ord::max));
+    *NEWEST
 }
 
 /// The row with this name, in any case.

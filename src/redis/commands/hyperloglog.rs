@@ -9,6 +9,7 @@ use crate::reply::{OK, Reply};
 use crate::spec::{ALL_KEYS, DENY_OOM, Keys, ONE_KEY, READ, Spec, WRITE, spec};
 use bytes::Bytes;
 use synod_proto::kv::Deadline;
+use synod_proto::versions::Capability::Redis72;
 
 /// Steps for a pass over all registers.
 const PASS_STEPS: u64 = REGISTERS as u64 / 5;
@@ -18,9 +19,9 @@ const BLOCKS_MAX: usize = 8;
 
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[
-    spec("pfadd", -2, WRITE | DENY_OOM, ONE_KEY, pfadd, "Adds elements to a HyperLogLog"),
-    spec("pfcount", -2, READ, ALL_KEYS, pfcount, "Estimates the number of distinct elements"),
-    spec("pfmerge", -2, WRITE | DENY_OOM, Keys::Into { target: 1, first: 2, last: -1 }, pfmerge, "Adds HyperLogLogs to another"),
+    spec("pfadd", -2, WRITE | DENY_OOM, ONE_KEY, pfadd, "Adds elements to a HyperLogLog").since(Redis72),
+    spec("pfcount", -2, READ, ALL_KEYS, pfcount, "Estimates the number of distinct elements").since(Redis72),
+    spec("pfmerge", -2, WRITE | DENY_OOM, Keys::Into { target: 1, first: 2, last: -1 }, pfmerge, "Adds HyperLogLogs to another").since(Redis72),
 ];
 
 fn load(cx: &mut CommandContext<'_>, key: &Key) -> Result<Option<Sketch>, Error> {

@@ -9,6 +9,7 @@ use crate::spec::{NO_KEY, NO_SCRIPT, READ, Spec, WRITE, spec};
 use crate::subscribers::Kind::{self, Channel, Shard};
 use bytes::Bytes;
 use synod_proto::kv::Effect;
+use synod_proto::versions::Capability::Redis72;
 
 /// The longest name of a channel, bytes. Every node matches it against the patterns of its subscribers.
 const CHANNEL_BYTES_MAX: usize = 4096;
@@ -24,7 +25,7 @@ pub(crate) static PUBSUB: &[Spec] = &[
     spec("pubsub|numsub", -2, READ, NO_KEY, |cx, args| numsub(cx, args, Channel), "Counts the subscribers of channels"),
     spec("pubsub|shardchannels", -2, READ, NO_KEY, |cx, args| channels(cx, args, Shard), "Lists the shard channels that have subscribers"),
     spec("pubsub|shardnumsub", -2, READ, NO_KEY, |cx, args| numsub(cx, args, Shard), "Counts the subscribers of shard channels"),
-    spec("spublish", 3, WRITE, NO_KEY, |cx, args| publish(cx, args, Shard), "Sends a message to the subscribers of a shard channel"),
+    spec("spublish", 3, WRITE, NO_KEY, |cx, args| publish(cx, args, Shard), "Sends a message to the subscribers of a shard channel").since(Redis72),
 ];
 
 pub(crate) static SERVER: &[Spec] = &[spec("info", -1, READ, NO_KEY, describe, "Describes the server")];

@@ -1,7 +1,8 @@
 //! What a connection does differently until `synod finish-upgrade` has run.
 //!
-//! The leader may lack the commands of [`GATES`]. Below version 3, the cluster runs no programs. The port decides once
-//! per turn which kind of cluster it serves ([`Node::version`](super::Node::version)).
+//! The leader may lack newer commands, whose rows name the version that they need.
+//! Below version 3, the cluster runs no programs. The port decides once per turn which kind of cluster it serves
+//! ([`Node::version`](super::Node::version)).
 //!
 //! Not here: how commands run without programs (`run::version2`).
 
@@ -11,34 +12,19 @@ use super::processor::CommandProcessor;
 use crate::redis::command::{Command, ConnectionCommand, TransactionCommand};
 use crate::redis::error::Error;
 use crate::redis::run::{self, CommandRef, Route};
-use synod_proto::versions::Capability;
-
-/// Whether a command, with its arguments, belongs to a capability.
-type Belongs = fn(&CommandRef<'_>) -> bool;
-
-/// The commands that an older leader lacks, by the capability that added them. They are refused until the cluster has it,
-/// because that leader would run the rest of a transaction without them.
-const GATES: &[(Capability, Belongs)] = &[(Capability::Redis72, is_of_redis_7_2)];
 
 /// Whether a cluster of this version runs every command.
 pub(super) fn has_all_commands(version: u16) -> bool {
-    GATES.iter().all(|(capability, _)| capability.is_in(version))
+    synod_redis::table::needs_of_all().is_in(version)
 }
 
 fn gate_refusal(command: &CommandRef<'_>, version: u16) -> Option<Error> {
-    let (lacking, _) = GATES.iter().rfind(|(capability, belongs)| !capability.is_in(version) && belongs(command))?;
-    Some(Error::new(format!(
-        "ERR this command needs protocol version {}: upgrade all nodes, then run synod finish-upgrade",
-        lacking.version()
-    )))
-}
-
-fn is_of_redis_7_2(command: &CommandRef<'_>) -> bool {
-    match command.spec.name {
-        "pfadd" | "pfcount" | "pfmerge" | "spublish" => true,
-        "zrank" | "zrevrank" => command.words.len() > 3,
-        _ => false,
-    }
+    let needed = command.spec.needs(command.words.len()).version();
+    (version < needed).then(|| {
+        Error::new(format!(
+            "ERR this command needs protocol version {needed}: upgrade all nodes, then run synod finish-upgrade"
+        ))
+    })
 }
 
 impl CommandProcessor {

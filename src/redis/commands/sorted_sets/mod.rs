@@ -20,6 +20,7 @@ use bytes::Bytes;
 use ranges::By::{Lex, Rank, Score};
 use std::ops::Range;
 use synod_engine::kv::Tree;
+use synod_proto::versions::Capability::Redis72;
 
 const ENDS: [&str; 2] = ["min", "max"];
 
@@ -47,7 +48,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     spec("zrangebylex", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Lex, First))), "Returns a lexicographic range"),
     spec("zrangebyscore", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Score, First))), "Returns a range of scores"),
     spec("zrangestore", -5, WRITE | DENY_OOM, Keys::Into { target: 1, first: 2, last: 2 }, ranges::zrangestore, "Stores a range of members"),
-    spec("zrank", -3, READ, ONE_KEY, |cx, args| rank(cx, args, First), "Returns the rank of a member"),
+    spec("zrank", -3, READ, ONE_KEY, |cx, args| rank(cx, args, First), "Returns the rank of a member").option_since(Redis72, 4),
     spec("zrem", -3, WRITE, ONE_KEY, zrem, "Removes members"),
     spec("zremrangebylex", 4, WRITE, ONE_KEY, |cx, args| ranges::remove(cx, args, Lex, Event::Zremrangebylex), "Removes a lexicographic range"),
     spec("zremrangebyrank", 4, WRITE, ONE_KEY, |cx, args| ranges::remove(cx, args, Rank, Event::Zremrangebyrank), "Removes a range of ranks"),
@@ -55,7 +56,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     spec("zrevrange", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Rank, Last))), "Returns a range of ranks in descending order"),
     spec("zrevrangebylex", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Lex, Last))), "Returns a lexicographic range in descending order"),
     spec("zrevrangebyscore", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Score, Last))), "Returns a range of scores in descending order"),
-    spec("zrevrank", -3, READ, ONE_KEY, |cx, args| rank(cx, args, Last), "Returns the rank of a member in descending order"),
+    spec("zrevrank", -3, READ, ONE_KEY, |cx, args| rank(cx, args, Last), "Returns the rank of a member in descending order").option_since(Redis72, 4),
     spec("zscan", -3, READ, ONE_KEY, |cx, args| scan::collection(cx, args, SortedSet), "Returns the members page by page"),
     spec("zscore", 3, READ, ONE_KEY, zscore, "Returns the score of a member"),
     spec("zunion", -3, READ, Keys::Counted(1), |cx, args| algebra::combine(cx, args, Union), "Returns the union of sorted sets"),
