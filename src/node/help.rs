@@ -13,7 +13,8 @@ Example, a cluster of one node (`synod help init` explains how to initialize a l
 
 {all-args}{after-help}";
 
-/// Each heading with its flags. The first group that names a flag has it; `*` stands for the rest of a name.
+/// Each heading with its flags, in order. The first group that names a flag has it; `*` stands for the rest of a name. A flag
+/// that no group names is shown under clap's own heading, "Options".
 const GROUPS: [(&str, &str); 8] = [
     ("Node and cluster", "id data-dir join cluster cluster-name listen advertise started-file"),
     ("Redis", "redis-listen redis-* sentinel-*"),

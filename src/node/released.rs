@@ -7,8 +7,7 @@ use crate::memory;
 use crate::run::{Node, StartError};
 use crate::server::{Server, ServerError};
 use std::time::Duration;
-use synod_engine::program::UNIT_BYTES;
-use synod_gateway::config::{Config, REDIS_TIMEOUT};
+use synod_gateway::config::Config;
 use synod_gateway::released::ReleasedConfig;
 
 /// `history_bytes`: `--history-bytes`, whose default depends on the machine's memory.
@@ -26,15 +25,7 @@ impl Arguments {
 impl Flags {
     /// See [`Arguments::into_config`].
     pub fn check(self) -> Result<ReleasedConfig, UsageError> {
-        Arguments {
-            join: None,
-            redis_timeout: REDIS_TIMEOUT,
-            redis_bytes: UNIT_BYTES,
-            history_bytes: None,
-            started_file: None,
-            flags: self,
-        }
-        .check()
+        Arguments::with_defaults(self).check()
     }
 }
 

@@ -26,8 +26,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 use synod_command::AcceptorFailures;
 use synod_engine::machine::io::CLOCK_RATE_BOUND_PPM;
-use synod_engine::program::UNIT_STEPS;
+use synod_engine::program::{UNIT_BYTES, UNIT_STEPS};
 use synod_engine::version::VERSION;
+use synod_gateway::config::REDIS_TIMEOUT;
 use synod_gateway::redis::session::TIMEOUT_MAX;
 use synod_proto::units;
 
@@ -82,6 +83,20 @@ pub struct Arguments {
     /// All other flags. They come last, because their `mut_args` reaches only the flags before it.
     #[command(flatten)]
     pub flags: Flags,
+}
+
+impl Arguments {
+    /// `flags`, and the default of every other flag.
+    pub(crate) fn with_defaults(flags: Flags) -> Arguments {
+        Arguments {
+            join: None,
+            redis_timeout: REDIS_TIMEOUT,
+            redis_bytes: UNIT_BYTES,
+            history_bytes: None,
+            started_file: None,
+            flags,
+        }
+    }
 }
 
 fn redis_bytes(text: &str) -> Result<usize, String> {
