@@ -75,6 +75,19 @@ pub struct Metrics {
     pub backup_unix_s: u64,
 }
 
+/// A counter's name at the debug port, its name in `/metrics`, its value, and its help in `/metrics`.
+type Counter = (&'static str, &'static str, fn(&Metrics) -> u64, &'static str);
+
+/// The plain counters that both outputs show.
+#[rustfmt::skip]
+const COUNTERS: &[Counter] = &[
+    ("bytes_in", "synod_received_bytes_total", |all| all.bytes_in, "Bytes read from all connections."),
+    ("bytes_out", "synod_sent_bytes_total", |all| all.bytes_out, "Bytes written to all connections."),
+    ("connections_accepted", "synod_connections_accepted_total", |all| all.accepted, "Accepted connections."),
+    ("sync_records", "synod_log_records_total", |all| all.records, "Records appended to the log."),
+    ("tls_failures", "synod_tls_failures_total", |all| all.tls_failures, "TLS handshakes that failed, on accepted and dialled connections."),
+];
+
 /// The arrival of a request, for the measurement of its latency.
 #[derive(Clone, Copy, Debug)]
 pub struct Arrival {
@@ -284,10 +297,7 @@ impl Metrics {
         let mut list: Vec<(String, u64)> = [
             ("turns", self.turns),
             ("inputs", self.inputs),
-            ("bytes_in", self.bytes_in),
-            ("bytes_out", self.bytes_out),
             ("syncs", self.syncs.count()),
-            ("sync_records", self.records),
             ("sync_us", micros(self.syncs.sum())),
             ("sync_us_longest", micros(self.sync_longest)),
             ("reads", self.reads.count()),
@@ -297,11 +307,9 @@ impl Metrics {
             ("snapshot_slices", self.slices),
             ("snapshot_us", micros(self.slice_time)),
             ("snapshot_us_longest", micros(self.slice_longest)),
-            ("connections_accepted", self.accepted),
             ("connections_refused", self.refused),
             ("connections_text", self.text),
             ("http_responses", self.http),
-            ("tls_failures", self.tls_failures),
             ("accept_pauses", self.accept_pauses),
             ("dials", self.dials),
             ("replies_dropped", self.replies_dropped),
@@ -343,6 +351,7 @@ impl Metrics {
         ]
         .map(|(name, value)| (name.to_string(), value))
         .into();
+        list.extend(COUNTERS.iter().map(|(name, _, value, _)| (name.to_string(), value(self))));
         let errors = COUNTED_ERRORS.iter().zip(now.redis_counts.errors);
         let errors = errors.filter(|(_, count)| *count > 0);
         list.extend(errors.map(|(code, count)| (format!("redis_errors_{}", code.to_ascii_lowercase()), count)));

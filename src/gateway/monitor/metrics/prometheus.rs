@@ -40,6 +40,9 @@ pub fn render(now: &Observation<'_>) -> String {
     connections(&mut page, now);
     security(&mut page, now);
     disk(&mut page, now);
+    for (_, name, value, help) in super::COUNTERS {
+        page.counter(name, help, value(now.metrics));
+    }
     page.0
 }
 
@@ -200,7 +203,6 @@ fn connections(page: &mut Page, now: &Observation<'_>) {
         ("new", gauges.fresh),
     ];
     page.labelled("synod_connections", Kind::Gauge, "Open connections, by kind.", "kind", open);
-    page.counter("synod_connections_accepted_total", "Accepted connections.", metrics.accepted);
     page.counter("synod_redis_commands_total", "Commands of clients of Redis.", gauges.redis_counts.commands);
     page.labelled(
         "synod_redis_errors_total",
@@ -226,8 +228,6 @@ fn connections(page: &mut Page, now: &Observation<'_>) {
     page.gauge("synod_clients_stalled", "Clients that are not read because of --buffer-bytes.", gauges.stalled);
     let buffered = gauges.input_bytes + gauges.output_bytes;
     page.gauge("synod_buffered_bytes", "Unfinished input and unsent output of all connections.", buffered);
-    page.counter("synod_received_bytes_total", "Bytes read from all connections.", metrics.bytes_in);
-    page.counter("synod_sent_bytes_total", "Bytes written to all connections.", metrics.bytes_out);
     page.counter("synod_peer_frames_dropped_total", "Frames to peers that were dropped.", metrics.frames_dropped.sum());
 }
 
@@ -258,11 +258,6 @@ fn security(page: &mut Page, now: &Observation<'_>) {
         "kind",
         plain,
     );
-    page.counter(
-        "synod_tls_failures_total",
-        "TLS handshakes that failed, on accepted and dialled connections.",
-        now.metrics.tls_failures,
-    );
 }
 
 fn disk(page: &mut Page, now: &Observation<'_>) {
@@ -270,7 +265,6 @@ fn disk(page: &mut Page, now: &Observation<'_>) {
     let name = "synod_log_sync_duration_seconds";
     page.family(name, Kind::Histogram, "Time to append records to the log and to sync it.");
     page.histogram(name, None, &metrics.syncs);
-    page.counter("synod_log_records_total", "Records appended to the log.", metrics.records);
     page.gauge("synod_disk_free_bytes", "Free space on the disk of the data directory.", now.status.free_bytes);
     let snapshots = &storage.snapshots;
     let newest = snapshots.kept.first();
