@@ -109,22 +109,8 @@ fn start_all(cluster: &mut Scenario) {
     cluster.run_for(SETTLES);
 }
 
-/// Sends bytes on a new connection. Returns what arrives until `is_whole`, for at most half a second.
-fn ask(cluster: &mut Scenario, id: NodeId, port: Port, bytes: &[u8], is_whole: fn(&[u8]) -> bool) -> Vec<u8> {
-    let (socket, mut reply) = (cluster.connect(id, port), Vec::new());
-    cluster.send(socket, bytes);
-    for _ in 0..50 {
-        if !is_whole(&reply) {
-            cluster.run_for(Duration::from_millis(10));
-            reply.extend(cluster.receive(socket));
-        }
-    }
-    reply
-}
-
 fn debug(cluster: &mut Scenario, id: NodeId, line: &str) -> String {
-    let reply = ask(cluster, id, Port::Debug, format!("{line}\n").as_bytes(), |reply| !reply.is_empty());
-    String::from_utf8(reply).expect("the debug port speaks text")
+    cluster.command(id, line, Duration::from_millis(500))
 }
 
 fn put(cluster: &mut Scenario, value: &str) {
@@ -144,8 +130,10 @@ fn offers_backup(cluster: &mut Scenario, id: NodeId) -> bool {
     let request = Transfer::Ask { slot: Slot(1), offset: OFFSET_OF_NO_BYTE, length: 1 };
     let frames = [Frame::Hello(Hello::of_client(String::new(), 0)), Frame::Transfer(request)];
     let bytes = frames.map(|frame| frame::encode_to_bytes(&frame, 0)).concat();
-    let reply = ask(cluster, id, Port::Binary, &bytes, |_| false);
-    crate::support::frames_in(&reply).iter().any(|frame| matches!(frame, Frame::Transfer(_)))
+    let socket = cluster.connect(id, Port::Binary);
+    cluster.send(socket, &bytes);
+    cluster.run_for(Duration::from_millis(500));
+    crate::support::frames_in(&cluster.receive(socket)).iter().any(|frame| matches!(frame, Frame::Transfer(_)))
 }
 
 /// Takes a backup, and restores it into a new directory.

@@ -216,3 +216,19 @@ fn if_all_syncs_take_longer_than_an_election_timeout_a_leader_stays_and_another_
         assert!(applies_writes(&mut cluster, next), "seed {seed}: after the kill");
     }
 }
+
+/// CONTRIBUTING.md shows this test as the example of a scenario.
+#[test]
+fn a_lease_outlives_its_leader_and_then_expires() {
+    let (seed, second) = (1, Duration::from_secs(1));
+    let (mut cluster, leader) = settled(3, seed);
+    let survivor = NodeId(leader.0 % 3 + 1);
+    cluster.command(leader, "lease grant 5s --id web", second);
+    cluster.command(leader, "put owner me --lease web", second);
+
+    cluster.kill(leader);
+    cluster.run_for(4 * second);
+    assert!(cluster.command(survivor, "get owner", second).contains("value \"me\""), "seed {seed}");
+    cluster.run_for(3 * second);
+    assert!(cluster.command(survivor, "get owner", second).contains("ERR not_found"), "seed {seed}");
+}

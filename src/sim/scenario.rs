@@ -280,6 +280,15 @@ impl Scenario {
         super::clock::true_unix_ms(self.world.cluster.now)
     }
 
+    /// Runs one line at the debug port of a node, such as `lease grant 5s`, and returns the reply. It is empty if the node has
+    /// not answered within `limit`.
+    pub fn command(&mut self, node: NodeId, line: &str, limit: Duration) -> String {
+        let socket = self.connect(node, Port::Debug);
+        self.send(socket, format!("{line}\n").as_bytes());
+        self.run_until(limit, |scenario| !scenario.world.cluster.taps[&socket.id].is_empty());
+        String::from_utf8_lossy(&self.receive(socket)).into_owned()
+    }
+
     /// Connects to a port of a node. If the port is closed, so is the connection.
     pub fn connect(&mut self, node: NodeId, port: Port) -> Socket {
         let id = self.world.cluster.shared.next_connection();
