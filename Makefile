@@ -5,9 +5,10 @@
 #   make build                                         a quick build: target/release/synod and target/release/synodd
 #   make install [PREFIX=/usr/local] [DESTDIR=dir]     optimized programs, man pages, completions, systemd units
 #   make deb                                           the same as a Debian package in target/deb
+#   make release [RELEASE_DIR=target/dist]             an archive, the Debian package, the chart, the client libraries and checksums
 #   make test                                          unit tests, the simulator, fuzzers and real clusters; needs only the compilers
 #   make test-all                                      also the long runs, and the tests that need other programs
-#   make lint                                          rustfmt, clippy and rustdoc, with warnings as errors
+#   make lint                                          the linters of every language; `make lint-rust` needs only Rust
 #   make sim [DURATION=60s] [SEED=n]                   simulated clusters under faults
 #   make torture [DURATION=60s] [SEED=n]               five real nodes under load and faults, checked for lost writes
 #   make bench [TABLES=...]                            throughput and latency of a new cluster; TABLES=help lists the others
@@ -17,6 +18,7 @@
 ##
 ## Clusters and lessons
 ##   make run-workload [WORKLOAD=file]                  run a workload script against the cluster of run-cluster
+##   make image [ENGINE=docker]                         the container image, also as a file in RELEASE_DIR
 ##   make clean-data                                    remove the data of run-cluster
 ##   make lesson LESSON=name                            break one rule and show the damage (see `synod lesson`)
 ##   make lessons-page                                  all lessons as one page with diagrams: target/lessons.md
@@ -38,6 +40,7 @@
 ##   make test-hosts                                    nodes and tools on separate hosts, in network namespaces (root)
 ##   make test-page [CHROMIUM=chromium]                 the web UI in a real browser
 ##   make test-dist [BUILT=dir] [FILTER=word]           the package, image, Compose file and Helm chart; needs root
+##   make test-release                                  make a release, and run its archive in a bare system; needs root
 ##   make test-promtool [PROMTOOL=promtool]             check /metrics, and when the documented alerts fire
 ##   make test-prometheus [PROMETHEUS=prometheus]       evaluate the dashboard and alert queries
 ##
@@ -66,6 +69,11 @@ TO = $(DESTDIR)$(PREFIX)
 # Empty: install no settings, which would need root.
 SYSCONFDIR ?= $(if $(filter /usr /usr/local,$(PREFIX:/=)),/etc)
 DEB_DIR ?= target/deb
+RELEASE_DIR ?= target/dist
+ENGINE ?= docker
+VERSION = $(shell sed -n 's/^version = "\(.*\)"$$/\1/p' Cargo.toml)
+# Linters of shell scripts and workflows.
+LINTERS = $(CURDIR)/target/linters
 DURATION ?=
 SEEDS ?= 2000
 WORKLOAD ?= workloads/smoke.workload
@@ -97,13 +105,14 @@ CLIENT_TOOLS = $(CURDIR)/target/client-tools
 .PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster playground run-workload bench bench-compare bench-instructions bench-micro test-cost \
 	torture test test-all test-unit test-slow test-upgrade test-members test-recipes test-generated test-hosts test-reconnect test-promtool test-prometheus test-page test-async test-clients \
 	soak sim lesson lessons lessons-page model fuzz lint check-package check-macos scripts learn-paxos redis-recordings clean-data clean deb deb-file test-dist
+.PHONY: release image check-tag test-release lint-rust lint-scripts
 
 # The Lua interpreter is written in C++. Without this check, Cargo would fail much later, in a long message.
 c++-compiler:
 	@command -v $(if $(filter default,$(origin CXX)),c++,$(firstword $(CXX))) >/dev/null || { \
 		echo "Synod needs a C++ compiler: install g++ (Debian, Ubuntu), gcc-c++ (Fedora) or Xcode's tools" >&2; exit 1; }
 
-build build-lab build-external install deb test lint bench bench-micro test-unit test-cost: c++-compiler
+build build-lab build-external install deb release test lint-rust bench bench-micro test-unit test-cost: c++-compiler
 
 help:
 	@sed -n 's/^#   //p; s/^#$$//p' Makefile | tail -n +2
@@ -153,6 +162,20 @@ deb:
 deb-file:
 	dist/deb/build $(BUILT) $(DEB_DIR)
 
+release: check-tag
+	CARGO="$(CARGO)" dist/release/compile
+	dist/release/pack target/portable/bin $(RELEASE_DIR)
+
+image: check-tag
+	$(ENGINE) build -f dist/Dockerfile -t synod:$(VERSION) .
+	mkdir -p $(RELEASE_DIR)
+	$(ENGINE) save -o $(RELEASE_DIR)/synod-$(VERSION)-image-$$(uname -m).tar synod:$(VERSION)
+
+# The release workflow sets RELEASE_TAG.
+check-tag:
+	@[ "$${RELEASE_TAG:-v$(VERSION)}" = v$(VERSION) ] || { \
+		echo "the tag is $$RELEASE_TAG, but Cargo.toml has version $(VERSION)" >&2; exit 1; }
+
 run-cluster: build
 	@$(SYNOD) cluster --nodes $(NODES) --base-port $(PORT) $(if $(TLS),--tls) $(if $(SENTINEL),-- --sentinel-listen '{sentinel}')
 
@@ -172,10 +195,10 @@ bench-compare:
 bench-instructions:
 	@$(MAKE) --no-print-directory bench TABLES=instructions
 
-# Only the node is optimized. The benchmark around it is built like a test.
+# Only the node is optimized. The benchmark around it is built like a test. BUILT names a directory that has such a node.
 test-cost:
-	$(CARGO) build --release --locked --bin synodd
-	BUILT=$(or $(CARGO_TARGET_DIR),target)/release TABLES=cost $(TEST) --bench figures
+	$(if $(BUILT),,$(CARGO) build --release --locked --bin synodd)
+	BUILT=$(or $(BUILT),$(or $(CARGO_TARGET_DIR),target)/release) TABLES=cost $(TEST) --bench figures
 
 bench-micro:
 	$(CARGO) bench --locked --bench micro -- $(WORDS)
@@ -189,7 +212,8 @@ test:
 test-all: test
 	$(MAKE) -j1 test-unit PACKAGES="workload sim lab" test-members test-recipes test-libraries test-generated test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
 	$(MAKE) -j2 soak SEEDS=100 model test-slow lessons fuzz
-	$(MAKE) test-cost
+	$(MAKE) test-release
+	$(MAKE) test-cost BUILT=target/portable/bin
 	@if [ "$$(git rev-parse --is-shallow-repository)" = false ]; then $(MAKE) test-upgrade; \
 	else echo "skipped: make test-upgrade, which needs the history of the repository" >&2; fi
 
@@ -254,6 +278,9 @@ test-hosts:
 # debootstrap and systemd-nspawn.
 test-dist:
 	BUILT=$(BUILT) $(TEST) --test dist -- $(FILTER)
+
+test-release: release
+	RELEASE_DIR=$(RELEASE_DIR) $(TEST) --test dist release:: -- --ignored
 
 test-reconnect:
 	CONNECTIONS=$(CONNECTIONS) $(CARGO) test --locked --release --test all tls::reconnect -- --ignored --nocapture --test-threads=1
@@ -335,12 +362,24 @@ fuzz:
 soak:
 	SEEDS=$(SEEDS) $(TEST) --test all -- sim::under_all_faults sim::no_store
 
-lint:
+lint: lint-rust lint-scripts
+
+lint-rust:
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	$(CARGO) clippy --locked --workspace --test dist --test upgrade -- -D warnings
 	$(CARGO) clippy --locked -p synod --no-default-features --lib --examples -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --document-private-items
+
+lint-scripts: $(LINTERS)/installed
+	$(LINTERS)/bin/shellcheck .ci/run dist/release/* tests/upgrade/build-releases
+	$(LINTERS)/bin/actionlint -shellcheck $(LINTERS)/bin/shellcheck .github/workflows/*.yml
+
+$(LINTERS)/installed:
+	@command -v micromamba >/dev/null || { echo "shellcheck and actionlint are installed with micromamba; \`make lint-rust\` needs only Rust" >&2; exit 1; }
+	rm -rf $(LINTERS)
+	micromamba create -qy -p $(LINTERS) --override-channels -c conda-forge actionlint=1.7 shellcheck
+	touch $@
 
 # Needs Rust 1.90.
 check-package:

@@ -51,7 +51,7 @@ fn the_package_installs_runs_upgrades_and_leaves_the_data() {
     machine.ok(&format!("ls /var/lib/private/synod/1/data/IDENTITY {BACKUPS}/*.snap /etc/synod/tls/tls.key"));
 }
 
-fn lintian_finds_nothing(package: &Path) {
+pub(crate) fn lintian_finds_nothing(package: &Path) {
     let mut lintian = Command::new("lintian");
     lintian.args(["--allow-root", "--no-cfg", "--fail-on=error,warning"]);
     // Only `make deb` has the stripped programs of a release.

@@ -23,5 +23,6 @@ mod notices;
 mod procedure;
 #[path = "../support/process.rs"]
 mod process;
+mod release;
 mod systemd;
 mod tools;

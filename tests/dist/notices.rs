@@ -13,7 +13,8 @@ Synod's programs contain code of the projects below. Where a project offers the 
 under that one.
 
 They also contain the Rust standard library, Copyright (c) The Rust Project Developers, under the MIT licence, whose
-terms are the same as below.
+terms are the same as below. The programs of `make release` contain GCC's runtime libraries too, under the GCC Runtime
+Library Exception, which places no condition on them.
 ";
 
 fn cargo(arguments: &str) -> String {
