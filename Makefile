@@ -52,7 +52,7 @@
 ##   make redis-recordings [REDIS_SERVER=...]           record the answers of redis-server 7.2 again; review the diff
 ##   make test-reconnect [CONNECTIONS=10000]            TLS clients connect at once while a follower restarts (optimized)
 ##   make check-package                                 package every crate, and type-check the packages
-##   make lint-clients                                  ruff, mypy, gofmt, go vet, staticcheck, eslint and tsc on clients/ and the recipes
+##   make lint-clients                                  ruff, mypy, gofmt, go vet, staticcheck, eslint and tsc on clients/ and examples/
 ##   make client-packages [OUT=target/client-packages]  the packages of the libraries for Python, Go and JavaScript
 ##   make check-macos                                   type-check for macOS; needs the target aarch64-apple-darwin
 ##
@@ -362,7 +362,7 @@ fuzz:
 soak:
 	SEEDS=$(SEEDS) $(TEST) --test all -- sim::under_all_faults sim::no_store
 
-lint: lint-rust lint-scripts
+lint: lint-rust lint-scripts lint-clients
 
 lint-rust:
 	$(CARGO) fmt --all --check
@@ -372,7 +372,7 @@ lint-rust:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --document-private-items
 
 lint-scripts: $(LINTERS)/installed
-	$(LINTERS)/bin/shellcheck .ci/run dist/release/* tests/upgrade/build-releases
+	$(LINTERS)/bin/shellcheck .ci/run clients/tools/lint clients/tools/package dist/deb/build dist/release/* tests/upgrade/build-releases
 	$(LINTERS)/bin/actionlint -shellcheck $(LINTERS)/bin/shellcheck .github/workflows/*.yml
 
 $(LINTERS)/installed:

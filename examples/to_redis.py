@@ -104,9 +104,7 @@ def copy_database(source: Redis, target: Redis, database: int) -> int:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("synod", help="the URL of a node's Redis port")
     parser.add_argument("redis", help="the URL of the Redis server")
     args = parser.parse_args()
@@ -114,9 +112,7 @@ def main() -> int:
         connect(args.synod, 0).ping()
         # Old keys would bring back what was deleted in Synod.
         if connect(args.redis, 0).info("keyspace"):
-            parser.error(
-                "the Redis server has keys; empty it with FLUSHALL, or use another"
-            )
+            parser.error("the Redis server has keys; empty it with FLUSHALL, or use another")
     except (RedisError, ValueError) as error:
         parser.error(str(error))
     missing = 0

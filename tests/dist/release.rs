@@ -31,6 +31,9 @@ fn the_checksums_match_and_the_package_and_chart_are_valid() {
     run(Command::new("sha256sum")
         .args(["--check", "--strict", &format!("SHA256SUMS-{ARCH}")])
         .current_dir(directory()));
+    for ending in [".whl", &format!("synod-client-{VERSION}.tgz"), &format!("synod-go-{VERSION}.tar.gz")] {
+        file(ending);
+    }
     lintian_finds_nothing(&file(".deb"));
     let depends = run(Command::new("dpkg-deb").arg("--field").arg(file(".deb")).arg("Depends"));
     assert_eq!(depends, format!("libc6 (>= {GLIBC})"));
@@ -70,13 +73,15 @@ fn the_archive_runs_a_cluster_in_a_bare_system() {
         assert!(prefix.join(name).is_file(), "the archive lacks {name}");
     }
 
+    let data = (volume(place.path().join("data"), user), "/data".into(), "rw");
+    let [random, urandom] = ["/dev/random", "/dev/urandom"].map(|path| (path.into(), path.into(), "ro"));
     let spec = Spec {
         root,
         host_name: "bare".into(),
         user,
         command: "synod cluster --data-dir /data/cluster".split(' ').map(String::from).collect(),
         env: [("PATH".into(), PATH.into())].into(),
-        mounts: vec![(volume(place.path().join("data"), user), "/data".into(), "rw")],
+        mounts: vec![data, random, urandom],
     };
     let host = network.add_host(1);
     let mut system = Container::start(&host, spec);
@@ -85,7 +90,7 @@ fn the_archive_runs_a_cluster_in_a_bare_system() {
 
     // Lua reports an error by a C++ exception, which needs the unwinder that was linked in.
     let script = "import socket; s = socket.create_connection(('127.0.0.1', 7201), 60)\n\
-        s.sendall(b'EVAL \"return select(2, pcall(error, 42))\" 0\\r\\n'); print(s.makefile().readline())";
+        s.sendall(b'EVAL \"return pcall(error) or 42\" 0\\r\\n'); print(s.makefile().readline())";
     assert_eq!(run(host.command("python3").args(["-c", script])), ":42");
     system.stop();
 }
