@@ -46,7 +46,7 @@
 ##
 ## Other checks
 ##   make test-unit PACKAGES="gateway node" [FILTER=word]   the unit tests of these packages of src/
-##   make lint-apps                                     Ruff, ESLint and RuboCop on the job applications of test-clients; needs Debian 12
+##   make lint-apps                                     Ruff, ESLint and RuboCop on the job applications of test-clients
 ##   make scripts                                       record the golden scripts again; review the diff
 ##   make learn-paxos                                   record the story and the lessons in docs/learn-paxos.html again
 ##   make redis-recordings [REDIS_SERVER=...]           record the answers of redis-server 7.2 again; review the diff
@@ -362,7 +362,7 @@ fuzz:
 soak:
 	SEEDS=$(SEEDS) $(TEST) --test all -- sim::under_all_faults sim::no_store
 
-lint: lint-rust lint-scripts lint-clients
+lint: lint-rust lint-scripts lint-clients lint-apps
 
 lint-rust:
 	$(CARGO) fmt --all --check
@@ -372,7 +372,7 @@ lint-rust:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --document-private-items
 
 lint-scripts: $(LINTERS)/installed
-	$(LINTERS)/bin/shellcheck .ci/run clients/tools/lint clients/tools/package dist/deb/build dist/release/* tests/upgrade/build-releases
+	$(LINTERS)/bin/shellcheck .ci/run clients/tools/lint clients/tools/package dist/deb/build dist/release/* tests/clients/lint/install tests/upgrade/build-releases
 	$(LINTERS)/bin/actionlint -shellcheck $(LINTERS)/bin/shellcheck .github/workflows/*.yml
 
 $(LINTERS)/installed:

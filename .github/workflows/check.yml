@@ -19,7 +19,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      # The runner has Rust, a C++ compiler, Python and Node.js. The linters also need these two.
+      # The runner has Rust, a C++ compiler, Python, Ruby and Node.js. The linters also need these two.
       - uses: actions/setup-go@v5
         with:
           go-version: "1.26"

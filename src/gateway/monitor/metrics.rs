@@ -84,6 +84,7 @@ const COUNTERS: &[Counter] = &[
     ("bytes_in", "synod_received_bytes_total", |all| all.bytes_in, "Bytes read from all connections."),
     ("bytes_out", "synod_sent_bytes_total", |all| all.bytes_out, "Bytes written to all connections."),
     ("connections_accepted", "synod_connections_accepted_total", |all| all.accepted, "Accepted connections."),
+    ("reads_writes_busy", "synod_reads_writes_busy_total", |all| all.reads_writes_busy, "Attempts of reads and writes that were refused because of overload."),
     ("sync_records", "synod_log_records_total", |all| all.records, "Records appended to the log."),
     ("tls_failures", "synod_tls_failures_total", |all| all.tls_failures, "TLS handshakes that failed, on accepted and dialled connections."),
 ];
@@ -313,7 +314,6 @@ impl Metrics {
             ("accept_pauses", self.accept_pauses),
             ("dials", self.dials),
             ("replies_dropped", self.replies_dropped),
-            ("reads_writes_busy", self.reads_writes_busy),
             ("log_lines_held", self.log_lines_held),
             ("clients", now.clients as u64),
             ("connections_fresh", now.fresh as u64),

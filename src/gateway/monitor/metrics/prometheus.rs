@@ -180,11 +180,6 @@ fn requests(page: &mut Page, now: &Observation<'_>) {
         "outcome",
         outcomes.map(|name| (name, metrics.outcomes.get(name))),
     );
-    page.counter(
-        "synod_reads_writes_busy_total",
-        "Attempts of reads and writes that were refused because of overload.",
-        metrics.reads_writes_busy,
-    );
     page.gauge("synod_requests_in_flight", "Requests of clients without a reply yet.", now.gauges.in_flight);
     page.gauge("synod_queued_writes", "Writes that wait to be proposed.", now.status.queued_writes);
     page.gauge("synod_queued_write_bytes", "Bytes of these writes.", now.status.queued_bytes);
