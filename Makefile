@@ -80,7 +80,7 @@ WORKLOAD ?= workloads/smoke.workload
 CARGO ?= cargo
 SYNOD = target/release/synod
 # The build of the tests. PROFILE=dev shares the incremental build of plain Cargo instead.
-PROFILE ?= suite
+PROFILE = suite
 COLD = --config .cargo/cold.toml
 SUITE = --locked --profile $(PROFILE) $(if $(filter suite,$(PROFILE)),$(COLD))
 TEST = $(CARGO) test $(SUITE)
@@ -100,6 +100,8 @@ APP_LINTERS = $(CURDIR)/target/app-linters
 GENERATORS = $(CURDIR)/target/generators
 # What checks and packages the libraries in clients/.
 CLIENT_TOOLS = $(CURDIR)/target/client-tools
+# Make splits paths at spaces, so a rule that installs into one of these folders could delete another one.
+PLAIN_PATH = $(if $(word 2,$(CURDIR)),$(error this target needs a clone at a path without spaces))
 
 .DEFAULT_GOAL := help
 .PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster playground run-workload bench bench-compare bench-instructions bench-micro test-cost \
@@ -163,6 +165,7 @@ deb-file:
 	dist/deb/build $(BUILT) $(DEB_DIR)
 
 release: check-tag
+	$(PLAIN_PATH)
 	CARGO="$(CARGO)" dist/release/compile
 	dist/release/pack target/portable/bin $(RELEASE_DIR)
 
@@ -252,6 +255,7 @@ client-packages: $(CLIENT_TOOLS)/installed
 	clients/tools/package $(CLIENT_TOOLS) '$(or $(OUT),target/client-packages)'
 
 $(CLIENT_TOOLS)/installed: clients/tools/requirements.txt clients/tools/package.json
+	$(PLAIN_PATH)
 	python3 -m venv $(CLIENT_TOOLS)/python
 	$(CLIENT_TOOLS)/python/bin/pip install --quiet --no-cache-dir --disable-pip-version-check -r clients/tools/requirements.txt
 	cp clients/tools/package.json $(CLIENT_TOOLS)
@@ -259,12 +263,14 @@ $(CLIENT_TOOLS)/installed: clients/tools/requirements.txt clients/tools/package.
 	touch $@
 
 $(CLIENT_TOOLS)/staticcheck:
+	$(PLAIN_PATH)
 	GOBIN=$(CLIENT_TOOLS) go install honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 test-generated: $(GENERATORS)/installed
 	GENERATORS=$(GENERATORS) $(TEST) --test all api::generated:: -- --ignored
 
 $(GENERATORS)/installed: tests/api/generated/requirements.txt tests/api/generated/package.json
+	$(PLAIN_PATH)
 	python3 -m venv $(GENERATORS)/python
 	$(GENERATORS)/python/bin/pip install --quiet --no-cache-dir --disable-pip-version-check -r tests/api/generated/requirements.txt
 	cp tests/api/generated/package.json $(GENERATORS)
@@ -313,6 +319,7 @@ redis-recordings:
 	git --no-pager diff --stat -- '*/against_redis/*.txt'
 
 $(REDIS_CLIENTS)/installed: tests/clients/requirements.txt tests/clients/package.json
+	$(PLAIN_PATH)
 	python3 -m venv $(REDIS_CLIENTS)/python
 	$(REDIS_CLIENTS)/python/bin/pip install --quiet --no-cache-dir --disable-pip-version-check -r tests/clients/requirements.txt
 	cp tests/clients/package.json $(REDIS_CLIENTS)
@@ -320,6 +327,7 @@ $(REDIS_CLIENTS)/installed: tests/clients/requirements.txt tests/clients/package
 	touch $@
 
 $(REDIS_CLIENTS)/java/Failover.class: tests/clients/java/pom.xml tests/clients/java/Failover.java
+	$(PLAIN_PATH)
 	rm -rf $(@D)
 	mvn -B -q -f $< org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies -DoutputDirectory=$(@D)/jars
 	javac -proc:none -cp '$(JAVA_CLIENTS)' -d $(@D) tests/clients/java/Failover.java
@@ -337,6 +345,7 @@ lint-apps: $(APP_LINTERS)/installed
 		$(APP_LINTERS)/debian/usr/bin/rubocop --cache false --enable-pending-cops tests/clients/jobs
 
 $(APP_LINTERS)/installed: $(wildcard tests/clients/lint/*)
+	$(PLAIN_PATH)
 	tests/clients/lint/install $(APP_LINTERS)
 	touch $@
 
@@ -376,6 +385,7 @@ lint-scripts: $(LINTERS)/installed
 	$(LINTERS)/bin/actionlint -shellcheck $(LINTERS)/bin/shellcheck .github/workflows/*.yml
 
 $(LINTERS)/installed:
+	$(PLAIN_PATH)
 	@command -v micromamba >/dev/null || { echo "shellcheck and actionlint are installed with micromamba; \`make lint-rust\` needs only Rust" >&2; exit 1; }
 	rm -rf $(LINTERS)
 	micromamba create -qy -p $(LINTERS) --override-channels -c conda-forge actionlint=1.7 shellcheck

@@ -25,10 +25,6 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - uses: actions/setup-go@v5
-        with:
-          go-version: "1.26"
-          cache: false
       - uses: mamba-org/setup-micromamba@v2
       - run: make release
       - run: make image

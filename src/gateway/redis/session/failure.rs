@@ -4,7 +4,7 @@
 //! which it stood. Invariants:
 //! * `no-blind-repeat`: Such a code is only used if repeating everything that the client has sent since it could last read
 //!   a reply is harmless.
-//! * `hiccup-ends-no-worker`: TRYAGAIN means overload alone. After a stall or without a leader the code is LOADING, which
+//! * `hiccup-ends-no-worker`: After a stall or without a leader the code is LOADING and not TRYAGAIN, because it
 //!   is the only one that Celery's workers survive.
 //! * `pipeline-stops-at-refusal`: No command runs after a failed one of its pipeline. If the node cannot tell where that
 //!   pipeline ends, it closes the connection.
