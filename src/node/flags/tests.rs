@@ -153,7 +153,7 @@ fn the_size_limit_of_a_redis_unit_has_a_default_and_bounds() {
             .map(|parsed| parsed.into_config().unwrap().redis_bytes)
             .ok()
     };
-    assert_eq!(parse(&[]), Some(synod_engine::program::UNIT_BYTES));
+    assert_eq!(parse(&[]), Some(UNIT_BYTES));
     for (given, bytes) in [("4095KiB", None), ("4MiB", Some(4 << 20)), ("1GiB", Some(1 << 30)), ("1025MiB", None)] {
         assert_eq!(parse(&["--redis-bytes", given]), bytes, "{given}");
     }
