@@ -121,7 +121,7 @@ fn a_restore_founds_nothing_on_nodes_that_were_started_without_the_backup() {
 
 #[test]
 fn deleted_keys_come_back_from_a_backup_and_the_log_says_who_deleted_them() {
-    let [prefix, single] = blocks("A mistaken delete");
+    let [_from_history, prefix, single] = blocks("A mistaken delete");
     let (mut cluster, place) = (start_cluster(1, &[TLS]), directory());
     let before = "for key in app/a app/b app/c config/port config/url other; do synod put $key old; done
         synod backup /backup/monday.snap

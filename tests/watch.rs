@@ -206,9 +206,10 @@ fn watches_leave_a_node_that_is_paused_or_cut_off() {
     cluster.wait_for_status(isolated, |status| status["watches"] == 2);
     cluster.ask(isolated, "fault isolate 60s").expect("it answers");
     assert!(is_shown("isolated"));
-    let error = std::iter::repeat_with(|| next(&messages)).find(|line| line.starts_with('-'));
-    assert!(error.is_some_and(|error| error.contains("cut off")));
-    assert_eq!(messages.recv_timeout(PATIENCE), Err(RecvTimeoutError::Disconnected));
+    // The subscriber is disconnected without an error, on which Celery's workers would exit.
+    let end = std::iter::repeat_with(|| messages.recv_timeout(PATIENCE))
+        .find(|line| !line.as_ref().is_ok_and(|line| !line.starts_with('-')));
+    assert_eq!(end, Some(Err(RecvTimeoutError::Disconnected)));
     cluster.wait_for("one watch is left", |nodes| nodes.status(isolated).is_some_and(|status| status["watches"] == 1));
     assert!(local.try_iter().all(|line| !line.starts_with("ERR")), "the debug port keeps its watch");
 }
