@@ -37,7 +37,9 @@ fn the_checksums_match_and_the_package_and_chart_are_valid() {
     lintian_finds_nothing(&file(".deb"));
     let depends = run(Command::new("dpkg-deb").arg("--field").arg(file(".deb")).arg("Depends"));
     assert_eq!(depends, format!("libc6 (>= {GLIBC})"));
-    let rendered = run(Command::new("helm").arg("template").arg(file(&format!("synod-{VERSION}.tgz"))));
+    let rendered = run(Command::new("helm")
+        .args(["template", "--set", "image=synod:test"])
+        .arg(file(&format!("synod-{VERSION}.tgz"))));
     assert!(rendered.contains("kind: StatefulSet"), "{rendered}");
 }
 
