@@ -1,6 +1,7 @@
 //! Large writes on slow links, at the leader and at followers.
 //! * `progress-is-no-timeout`: Every large write succeeds, and the leader stays.
-//! * `resend-after-arrival`: No link carries the large values more than twice.
+//! * `resend-after-arrival`: No link carries the large values more than twice, except that a follower may upload a
+//!   write again after each one before it.
 //! * `ordinary-requests-succeed`: Small writes at every member succeed meanwhile.
 //! * `quick-work-goes-first`: They wait for at most one large write, however many there are, except at the read replicas of
 //!   a single voter.
@@ -152,7 +153,9 @@ impl Load<'_> {
         cluster.shared.counts.borrow_mut().marks(EVENTS[0], u64::from(is_slow));
         cluster.network.bulk_bytes.iter().try_for_each(|((from, to), bytes)| {
             let is_behind = self.behind.iter().any(|node| [*from, *to].contains(&Host::Node(*node)));
-            require(is_behind || *bytes <= 2 * values * large_bytes, "resend-after-arrival", || {
+            // A write that a long chain has held up gets a new number, under which its follower uploads it again.
+            let uploads = if *to == Host::Node(self.leader) { values * (values + 1) / 2 } else { 0 };
+            require(is_behind || *bytes <= uploads.max(2 * values) * large_bytes, "resend-after-arrival", || {
                 format!("{from} has sent {to} {bytes} B for {values} values of {large_bytes} B")
             })
         })
