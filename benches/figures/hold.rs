@@ -1,5 +1,5 @@
 //! Measures the peak memory of a node while all bounded resources are exhausted together, and compares it with the sum
-//! of the bounds (docs/reference/bounds.md).
+//! of the bounds (docs/internals/bounds.md).
 //!
 //! The load on the leader: thousands of idle connections; clients that never complete a large frame; clients that
 //! request large values and never read them; a client that sends a million requests without reading; and writes of 1
