@@ -10,9 +10,7 @@ use tempfile::TempDir;
 const DOCUMENT: &str = concat!(
     include_str!("../../docs/deployment.md"),
     include_str!("../../docs/systemd.md"),
-    include_str!("../../docs/members.md"),
-    include_str!("../../docs/upgrading.md"),
-    include_str!("../../docs/restore.md"),
+    include_str!("../../docs/kubernetes.md"),
 );
 
 /// Passes its command line to the test, and runs the shell code that the test replies.

@@ -5,7 +5,6 @@ pub const PAGE: &str = concat!(
     include_str!("../../docs/setup.md"),
     include_str!("../../docs/members.md"),
     include_str!("../../docs/backup.md"),
-    include_str!("../../docs/restore.md"),
     include_str!("../../docs/history.md"),
     include_str!("../../docs/troubleshooting.md"),
 );

@@ -4,7 +4,7 @@ imagePullPolicy: IfNotPresent
 imagePullSecrets: []
 
 # The number of nodes. Pod N is node N + 1. After the first start, change it only together with `synod members`: see
-# "Growing and shrinking on Kubernetes" in docs/members.md.
+# "Growing and shrinking on Kubernetes" in docs/kubernetes.md.
 replicas: 3
 
 # The --cluster-name of the nodes. It is part of every certificate, and cannot change.

@@ -316,7 +316,7 @@ impl Diagnosis {
             Diagnosis::NodeDown { nodes } => format!(
                 "start {}, or repair the network. If a directory is lost or unusable, move it aside and start with an empty \
                  one. If a machine is gone for good, start the node empty under the same id and address on another; on \
-                 Kubernetes, that is a new pod with a new volume (docs/deployment.md). Only a node with a new id needs \
+                 Kubernetes, that is a new pod with a new volume (docs/kubernetes.md). Only a node with a new id needs \
                  `synod members replace`",
                 and(nodes)
             ),
@@ -382,7 +382,7 @@ impl Copies {
 fn see(section: &str) -> String {
     let page = match section {
         "Changing members" => "members",
-        "Restoring" => "restore",
+        "Restoring" => "backup",
         _ => "troubleshooting",
     };
     format!("(docs/{page}.md, \"{section}\")")

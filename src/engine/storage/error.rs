@@ -378,12 +378,12 @@ impl fmt::Display for Finding<'_> {
             OpenError::UnfinishedRestore { directory } => write!(
                 f,
                 "the restore into {directory} did not finish: repeat `synod restore` with the same --data-dir, or delete \
-                 the directory if this node is to start without the backup (docs/restore.md)"
+                 the directory if this node is to start without the backup (docs/backup.md)"
             ),
             OpenError::DamagedRestore(damage) => write!(
                 f,
                 "{damage}; this node would start without the restored data: move its directory away, and repeat `synod \
-                 restore` (docs/restore.md)"
+                 restore` (docs/backup.md)"
             ),
             OpenError::Damage(damage) => damage.fmt(f),
             OpenError::Missing { file, reason } => write!(f, "{file} is missing: {reason}"),
