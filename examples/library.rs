@@ -1,4 +1,4 @@
-//! Short examples of the client library, one per topic. `docs/rust.md` shows them.
+//! Short examples of the client library, one per topic. `docs/rust.md` shows most of them.
 //!
 //!     cargo run --example library -- [ENDPOINTS]
 //!
@@ -187,8 +187,8 @@ fn lock(client: &mut Client) -> Result<(), Box<dyn Error>> {
 
 fn settle(client: &mut Client) -> Result<(), Box<dyn Error>> {
     if let Err(error) = client.put("greeting", "hello") {
-        // Without a token, the write was not done. With one, no majority answered in time. Any client can settle the
-        // write, until about 15 seconds after its deadline.
+        // Without a `WriteId`, the write was not done. With one, no majority answered in time. Any client can settle
+        // the write, until about 15 seconds after its deadline.
         let write = client.unknown_write().ok_or(error)?;
         match client.settle(write)? {
             Settled::Done(done) => println!("it was done at revision {}", done.revision),

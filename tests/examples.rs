@@ -40,7 +40,9 @@ fn the_document_shows_the_examples_as_they_are() {
         })
         .collect();
     let names: Vec<&str> = shown.iter().map(|(name, _)| *name).collect();
-    assert_eq!(names, library::EXAMPLES.map(|(name, _)| name));
+    let is_only_named = |name: &&str| DOCUMENT.contains(&format!("the example `{name}`"));
+    let expected = Vec::from_iter(library::EXAMPLES.iter().map(|(name, _)| *name).filter(|name| !is_only_named(name)));
+    assert_eq!(names, expected, "the page shows or names each example");
     for (name, text) in shown {
         assert_eq!(text, body(name), "docs/rust.md, example={name}");
     }

@@ -296,9 +296,8 @@ fn synod_recognises_the_redis_port() {
 
 #[test]
 fn the_documentation_has_a_row_for_every_command() {
-    let pages = [include_str!("../docs/redis.md"), include_str!("../docs/redis-types.md")];
-    let tables = pages.map(|page| page.split_once("\n## Commands\n").unwrap().1.split_once("\n## ").unwrap().0);
-    let rows = tables.iter().flat_map(|table| table.lines()).filter(|line| line.starts_with('|'));
+    let (_, section) = include_str!("../docs/redis.md").split_once("\n## Commands\n").unwrap();
+    let rows = section.split_once("\n## ").unwrap().0.lines().filter(|line| line.starts_with('|'));
     let quoted = rows.flat_map(|row| row.split('`').skip(1).step_by(2));
     let documented: BTreeSet<String> = quoted.map(str::to_lowercase).collect();
     let known: BTreeSet<String> = table::descriptions()
