@@ -56,7 +56,7 @@ spec:
           : >>/record/done
           sync /record/done /record
           echo 'From now on, this release initializes no cluster. Nodes that have lost all data wait for a restore.'
-          echo 'To start with an empty store instead, see "How the cluster is initialized" in docs/kubernetes.md.'
+          echo 'To start with an empty store instead, see "Starting over" in docs/reference/kubernetes.md.'
       env:
         {{- include "synod.clientEnv" . | nindent 8 }}
       volumeMounts:
