@@ -96,6 +96,9 @@ pub(super) struct Checks {
     chosen_upto: Slot,
     configurations: Configurations,
     used: BTreeSet<Ballot>,
+    /// Ballots that a node with lost state has written as used a second time. It cannot know better until it meets a
+    /// peer, so only a proposal at one of them breaks `use-ballots-once`.
+    reused: BTreeSet<Ballot>,
     /// Checksum of the entry in each proposal that was sent.
     proposed: BTreeMap<(Slot, Ballot), u32>,
     /// The state after the chosen prefix, as far as any node has applied it, with the digests of the log and of the
@@ -260,6 +263,7 @@ impl Checks {
             chosen_upto: Slot::ZERO,
             configurations: Configurations::new(nodes),
             used: BTreeSet::new(),
+            reused: BTreeSet::new(),
             proposed: BTreeMap::new(),
             reference: State::new(),
             digests: Vec::new(),
@@ -462,7 +466,11 @@ impl Checks {
             if let Record::Used(ballot) = &record
                 && !self.used.insert(*ballot)
             {
-                self.report("use-ballots-once", format!("{node} uses ballot {ballot} a second time"))?;
+                if self.has_lost_state(node) {
+                    self.reused.insert(*ballot);
+                } else {
+                    self.report("use-ballots-once", format!("{node} uses ballot {ballot} a second time"))?;
+                }
             }
             if let Record::Recovered { .. } = record {
                 self.recovered(node);

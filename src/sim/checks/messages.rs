@@ -159,7 +159,10 @@ impl Checks {
     }
 
     /// Checks an ACCEPT: one entry for a slot and a ballot, and no other entry for a chosen slot.
-    fn check_proposal(&mut self, node: NodeId, slot: Slot, ballot: Ballot, entry: &Entry) -> CheckResult {
+    pub(super) fn check_proposal(&mut self, node: NodeId, slot: Slot, ballot: Ballot, entry: &Entry) -> CheckResult {
+        if self.reused.contains(&ballot) {
+            self.report("use-ballots-once", format!("{node} leads at ballot {ballot} a second time"))?;
+        }
         self.check_voter(node, ballot.config(), || format!("proposes slot {slot}"))?;
         self.check_slot(node, slot, ballot)?;
         let first = *self.proposed.entry((slot, ballot)).or_insert(entry.crc);

@@ -1,4 +1,4 @@
-//! Tests of two records of the checker: which nodes have lost their durable state, and how large a directory may be.
+//! Tests of the checker's records: what a node that has lost its durable state may do, and how large a directory may be.
 
 use super::*;
 use synod_engine::snapshots::SnapshotInfo;
@@ -52,6 +52,21 @@ fn the_recovery_of_an_earlier_incarnation_in_an_old_copy_does_not_count() {
     assert!(checks.has_lost_state(NODE));
     syncs(&mut checks, &[Record::Recovered { config: 1 }]);
     assert!(!checks.has_lost_state(NODE));
+}
+
+#[test]
+fn a_node_with_an_old_copy_may_campaign_at_a_used_ballot_but_not_lead_at_it() {
+    let (mut checks, ballot) = (Checks::new(3), Ballot { round: 7, node: NODE });
+    syncs(&mut checks, &[Record::Used(ballot)]);
+    checks.proposed.insert((Slot(1), ballot), 0);
+    checks.on_append(NODE, &[Record::Used(ballot)]);
+    assert_eq!(checks.on_sync(NODE).expect_err("its disk is intact").rule, "use-ballots-once");
+
+    checks.on_disk_loss(NODE);
+    syncs(&mut checks, &[Record::Used(ballot)]);
+    let entry = body::noop(LogTime(0));
+    let proposal = checks.check_proposal(NODE, Slot(2), ballot, &entry);
+    assert_eq!(proposal.expect_err("it has led at this ballot").rule, "use-ballots-once");
 }
 
 /// Segment size and log growth between two snapshots, both small.

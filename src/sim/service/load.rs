@@ -143,7 +143,8 @@ impl Load<'_> {
         }
         self.renew(nodes[nodes.len() - 1])?;
         self.world.cluster.network.bytes_per_second = None;
-        Ok(())
+        // What a node fetches after the coming restart would count as its replay.
+        self.world.cluster.majority().into_iter().try_for_each(|node| self.await_applied(node))
     }
 
     /// Checks how often each link has carried this number of large values.
@@ -173,18 +174,23 @@ impl Load<'_> {
     /// Lets time pass until no replica is behind.
     fn await_catch_up(&mut self) -> Result<(), Violation> {
         self.replaces_after = None;
-        let begun = self.world.cluster.now;
         for node in std::mem::take(&mut self.behind) {
             self.world.cluster.shared.counts.borrow_mut().mark("a replica falls behind");
-            let applied =
-                |world: &World, node: usize| world.cluster.nodes[node].machine().map(|it| it.state().applied());
-            while applied(self.world, node) < applied(self.world, self.leader) {
-                require(self.world.cluster.now.since(begun) < PATIENCE, "liveness", || {
-                    format!("{} is still behind {PATIENCE:?} after the large writes", Host::Node(node))
-                })?;
-                self.world.run_for(MOMENT)?;
-            }
+            self.await_applied(node)?;
             await_health(self.world, 1)?;
+        }
+        Ok(())
+    }
+
+    /// Waits until a node has applied all that the leader has.
+    fn await_applied(&mut self, node: usize) -> Result<(), Violation> {
+        let begun = self.world.cluster.now;
+        let applied = |world: &World, node: usize| world.cluster.nodes[node].machine().map(|it| it.state().applied());
+        while applied(self.world, node) < applied(self.world, self.leader) {
+            require(self.world.cluster.now.since(begun) < PATIENCE, "liveness", || {
+                format!("{} is still behind {PATIENCE:?} after the large writes", Host::Node(node))
+            })?;
+            self.world.run_for(MOMENT)?;
         }
         Ok(())
     }
