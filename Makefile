@@ -188,7 +188,7 @@ playground: build
 run-workload: build
 	$(SYNOD) run $(WORKLOAD)
 
-# TABLES and the other settings reach it as environment: `make bench TABLES=tls SECS=5`.
+# TABLES and the other settings reach it as environment: `make bench TABLES=disks SECS=5`.
 bench: $(if $(filter bullmq queues,$(TABLES)),$(REDIS_CLIENTS)/installed)
 	PYTHON=$(REDIS_CLIENTS)/python/bin/python NODE_PACKAGES=$(REDIS_CLIENTS) $(CARGO) bench --locked --bench figures
 

@@ -20,21 +20,6 @@ impl Work {
     pub(crate) fn lasts(&self) -> bool {
         !self.0.load(Ordering::Relaxed)
     }
-
-    /// Times one request after the other, with a pause between them.
-    pub(crate) fn probe(&self, pause: Duration, mut request: impl FnMut()) -> Latencies {
-        let mut latencies = Latencies::new();
-        while self.lasts() {
-            let begun = now();
-            request();
-            latencies.add(begun.elapsed());
-            let until = now() + pause;
-            while self.lasts() && now() < until {
-                std::thread::sleep(pause.min(Duration::from_millis(20)));
-            }
-        }
-        latencies
-    }
 }
 
 /// Runs `background` in a thread of its own during `work`, and returns both results.

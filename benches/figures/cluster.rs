@@ -2,7 +2,7 @@
 
 use crate::conditions::{Delays, Link, Wrapper};
 use crate::driver::INTERRUPT;
-use crate::figure::{Figures, MIB, RATE};
+use crate::figure::Figures;
 use crate::reference::Shape;
 use crate::settings::Settings;
 use crate::support::{self, TestCluster, now};
@@ -35,9 +35,8 @@ pub(crate) struct Cluster {
     nodes: TestCluster,
     /// The proxies between the nodes, if they are distant.
     pub(crate) links: Vec<Link>,
-    /// The nodes from which workloads read, and the deadline of their operations if it is not the client's default.
+    /// The nodes from which workloads read.
     pub(crate) reads_from: ReadsFrom,
-    pub(crate) deadline: Option<Duration>,
     _wrapper: Wrapper,
 }
 
@@ -76,7 +75,7 @@ impl Cluster {
     /// Starts the founders, and reserves ports for all nodes. Does not wait for a leader.
     pub(crate) fn launch(wrapper: Wrapper, (founders, all): (u16, u16), flags: &[&str]) -> Cluster {
         let nodes = support::launch_build(&wrapper.path, support::directory(), (founders, all), flags);
-        Cluster { nodes, links: Vec::new(), reads_from: ReadsFrom::Leader, deadline: None, _wrapper: wrapper }
+        Cluster { nodes, links: Vec::new(), reads_from: ReadsFrom::Leader, _wrapper: wrapper }
     }
 
     pub(crate) fn follower(&mut self) -> u16 {
@@ -105,8 +104,7 @@ impl Cluster {
         let times = span.into_iter().flat_map(|span| [("warmup", WARMUP), ("duration", WARMUP + span)]);
         values.extend(times.map(|(name, time)| (name.into(), format!("{}ms", time.as_millis()))));
         let program = script::parse(text.as_bytes(), &values).unwrap_or_else(|error| panic!("{error} in\n{text}"));
-        let mut options = Options { reads_from: self.reads_from, ..random_options() };
-        options.timeout = self.deadline.unwrap_or(options.timeout);
+        let options = Options { reads_from: self.reads_from, ..random_options() };
         let settings = runner::Settings {
             endpoints: self.addresses(),
             seed: options.seed,
@@ -141,37 +139,9 @@ impl Cluster {
         figures(&self.offer(preset, shape, 0, span))
     }
 
-    /// The most puts per second that any of several closed loads reaches.
-    pub(crate) fn best_rate(&self, span: Duration) -> f64 {
-        let shapes = [Shape::of(64, 1), Shape::of(256, 1), Shape::of(64, 16), Shape::of(256, 16)];
-        shapes.into_iter().map(|shape| self.measure("put", shape, span).get(RATE)).fold(0.0, f64::max)
-    }
-
-    /// Writes `keys` keys of 16 bytes, which are `prefix` and a number. `flags` are those of `put`.
-    pub(crate) fn fill(&self, prefix: &str, keys: usize, value_bytes: usize, flags: &str) {
-        let each = keys.div_ceil(16 * 32);
-        let script = format!(
-            "keys k in-order {keys} prefix {prefix}\nvalues v unique {value_bytes}\n\
-             clients 16 c pipeline 32\nrepeat {each}\nput $k $v {flags}\nend\nend\n"
-        );
-        self.run(&script, &[], None);
-    }
-
     /// The highest value of a number in the status of the running nodes.
     pub(crate) fn highest(&self, name: &str) -> f64 {
         self.ids().into_iter().filter_map(|id| self.status(id)?[name].as_f64()).fold(f64::NAN, f64::max)
-    }
-
-    /// Resident memory of the largest node in MiB, after a pause in which the nodes finish their background work.
-    pub(crate) fn resident_mib(&mut self) -> f64 {
-        self.rest(Duration::from_secs(5));
-        self.highest("resident_bytes") / MIB
-    }
-
-    /// The leader's ballot, which stays the same unless there is an election.
-    pub(crate) fn ballot(&mut self) -> String {
-        let leader = self.wait_for_leader();
-        self.status(leader).expect("the leader answers")["ballot"].to_string()
     }
 
     pub(crate) fn kill(&mut self, node: u16) {

@@ -1,4 +1,4 @@
-//! Three nodes of etcd, and a client for them that can put and read ranges: the reference of `scan` and `compare`.
+//! Three nodes of etcd, and a client for them that can put and get: the reference of `compare`.
 //!
 //! The client speaks gRPC over HTTP/2 with one call at a time, as far as etcd needs it. It costs less CPU than a
 //! complete one, which favours etcd.
@@ -90,12 +90,6 @@ impl Etcd {
         panic!("{} is missing, or elects no leader", program.display());
     }
 
-    /// Where the leader serves clients, with gRPC and with JSON.
-    pub(crate) fn leader_address(&self) -> SocketAddr {
-        let leads = |address: &SocketAddr| Client::connect(*address).is_some_and(|mut client| client.leads());
-        self.addresses.into_iter().find(leads).expect("etcd has a leader")
-    }
-
     /// A client of a node that has this role.
     pub(crate) fn client(&self, role: Role) -> Option<Client> {
         let mut clients = self.addresses.into_iter().filter_map(Client::connect);
@@ -111,14 +105,6 @@ impl Drop for Etcd {
             let _ = node.wait();
         }
     }
-}
-
-/// A page of a range.
-#[derive(Debug, Default)]
-pub(crate) struct Page {
-    pub(crate) keys: u64,
-    pub(crate) last: Vec<u8>,
-    pub(crate) has_more: bool,
 }
 
 /// One connection. `None` as an answer: the call failed.
@@ -157,23 +143,6 @@ impl Client {
     /// Sets a key.
     pub(crate) fn put(&mut self, key: &[u8], value: &[u8]) -> Option<()> {
         self.call(PUT, &put_request(key, value)).map(drop)
-    }
-
-    /// Reads up to `limit` keys from `start` until before `end`, linearizably. If `end` is empty, reads only `start`.
-    pub(crate) fn range(&mut self, start: &[u8], end: &[u8], limit: u64) -> Option<Page> {
-        let answer = self.call(RANGE, &range_request(start, end, limit))?;
-        let mut page = Page::default();
-        for (field, content) in Fields(&answer) {
-            match (field, content) {
-                (2, Content::Bytes(entry)) => {
-                    page.keys += 1;
-                    page.last = Fields(entry).bytes(1)?.to_vec();
-                }
-                (3, Content::Number(more)) => page.has_more = more == 1,
-                _ => {}
-            }
-        }
-        Some(page)
     }
 
     fn leads(&mut self) -> bool {
@@ -244,7 +213,7 @@ impl Connection for Client {
     fn begin(&mut self, operation: Operation, key: &[u8]) -> Option<()> {
         match operation {
             Operation::Put => self.send_call(PUT, &put_request(key, VALUE)),
-            Operation::Get => self.send_call(RANGE, &range_request(key, b"", 0)),
+            Operation::Get => self.send_call(RANGE, &get_request(key)),
         }
     }
 
@@ -260,14 +229,9 @@ fn put_request(key: &[u8], value: &[u8]) -> Vec<u8> {
     request
 }
 
-fn range_request(start: &[u8], end: &[u8], limit: u64) -> Vec<u8> {
+fn get_request(key: &[u8]) -> Vec<u8> {
     let mut request = Vec::new();
-    push_bytes(1, start, &mut request);
-    if !end.is_empty() {
-        push_bytes(2, end, &mut request);
-    }
-    request.push(3 << 3);
-    push_number(limit, &mut request);
+    push_bytes(1, key, &mut request);
     request
 }
 

@@ -4,7 +4,6 @@ use hdrhistogram::Histogram;
 use std::time::Duration;
 
 pub(crate) const RATE: &str = "per second";
-pub(crate) const MIB: f64 = (1 << 20) as f64;
 
 /// Named numbers. The first is the main figure, by which subjects are compared.
 pub(crate) struct Figures(Vec<(&'static str, f64)>);

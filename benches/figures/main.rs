@@ -14,26 +14,19 @@ mod etcd;
 mod failover;
 mod figure;
 mod generator;
-mod hold;
-mod http;
 mod instructions;
-mod large_units;
-mod leases;
 mod lockstep;
 mod matrix;
 mod net;
-mod overhead;
-mod overload;
 mod queues;
 mod redis;
 mod redis_server;
 mod reference;
-mod scale;
 mod scaled_loads;
-mod scan;
 mod sentinel;
 mod servers;
 mod settings;
+mod size;
 #[path = "../../tests/support/mod.rs"]
 mod support;
 
@@ -55,27 +48,12 @@ const TABLES: &[Table] = &[
     ("failover", "time without writes when a node is killed or stopped", failover::failover),
     ("queues", "writes and jobs that a failover loses, beside Redis with Sentinel; needs Sidekiq", queues::queues),
     ("members", "time without writes in a change of members or a leader transfer", failover::members),
-    ("leases", "leases that are lost while leaders are killed", leases::leases),
-    ("tls", "the cost of TLS", overhead::tls),
-    ("history", "the cost of keeping old values", overhead::history),
-    ("page", "the cost of an open web UI", overhead::page),
-    ("watch", "the cost of idle watches, and the delay of a change at many watches", overhead::watch),
-    ("scan", "a scan during writes, beside etcd", scan::scan),
-    ("http", "the HTTP API beside etcd's JSON gateway; needs wrk", http::http),
     ("redis", "seven commands on one and three nodes, beside Redis; needs redis-benchmark", redis::commands),
-    ("growth", "writes to a collection of ten million elements, beside one of a million", redis::growth),
-    ("redis-types", "commands of collections, and a script, beside Redis", redis::types),
+    ("three-copies", "writes beside a Redis primary with two replicas; needs redis-benchmark", redis::three_copies),
     ("hot-key", "a Redis transaction and INCR on one key", redis::hot_key),
     ("bullmq", "BullMQ jobs beside Redis; needs Node.js", redis::bullmq),
-    ("redis-memory", "memory of collections beside Redis", redis::memory),
-    ("stalls", "the longest PING beside a very large sorted set", redis::stalls),
-    ("large-units", "a bystander's longest wait beside a large Redis script or transaction", large_units::large_units),
-    ("keys", "speed, memory and restart time by the number of keys", scale::keys),
-    ("memory", "memory per key and per TTL", scale::memory),
-    ("snapshots", "snapshots, a restart and a disk replacement with large data", scale::snapshots),
-    ("expiry", "keys that all expire within one second", scale::expiry),
-    ("overload", "twice the load that a cluster can take", overload::overload),
-    ("hold", "peak memory with all queues full, against the sum of their bounds", hold::hold),
+    ("memory", "memory of keys and elements, beside Redis", size::memory),
+    ("growth", "CPU time of commands on ten times the data; needs redis-benchmark", size::growth),
     ("instructions", "instructions and system calls per operation; needs valgrind, strace", instructions::instructions),
     ("cost", "instructions per operation, against benches/instructions.txt; needs valgrind", instructions::cost),
 ];

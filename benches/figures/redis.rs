@@ -1,14 +1,15 @@
 //! Redis clients at the leader of a cluster, and at one `redis-server` that syncs every write.
 
-use crate::background::beside;
 use crate::cluster::Cluster;
 use crate::conditions::Delays;
-use crate::driver::Bound::{AtLeast, AtMost};
+use crate::driver::Bound::AtLeast;
 use crate::driver::{Driver, Row, Target};
-use crate::figure::{Figures, MIB, RATE};
+use crate::figure::{Figures, RATE};
 use crate::generator::{self, Clients, Connection, Connections, Operation};
 use crate::redis_server::{RedisServer, connect};
 use crate::settings::Settings;
+use crate::support::wait_for;
+use std::fs::DirEntry;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
@@ -16,34 +17,11 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use synod_lab::cluster::local::REDIS_ADDRESS;
 
-const SCRIPT: &str = "redis.call('hset', KEYS[1], 'data', ARGV[1]) redis.call('pexpire', KEYS[1], 60000) \
-    return redis.call('incr', 'jobs')";
+pub(crate) const CPU: &str = "CPU time of a command, µs";
 /// Tests of `redis-benchmark`. The last four each add to one collection.
 const TESTS: [&str; 7] = ["SET", "GET", "INCR", "LPUSH", "SADD", "HSET", "ZADD"];
 /// No build may be slower than an older one, beyond the noise.
 const NOT_SLOWER: &[Target] = &[("older", AtLeast(0.85))];
-/// Random numbers from this range hardly repeat. Adding a member again is no write for Redis, which then does not sync.
-const DISTINCT: usize = 1_000_000_000;
-/// Each command with its target. Its throughput relative to Redis must be at least this multiple of the same ratio for
-/// SET. `VALUE` stands for a value, and LPOP empties the list that LPUSH has filled.
-const COMMANDS: [(&[&str], f64); 8] = [
-    (&["SET", "key:__rand_int__", "VALUE"], 1.0),
-    (&["LPUSH", "list", "VALUE"], 0.85),
-    (&["LPOP", "list"], 0.85),
-    (&["SADD", "set", "member:__rand_int__"], 0.85),
-    (&["HSET", "hash", "field:__rand_int__", "VALUE"], 0.85),
-    (&["ZADD", "zset", "__rand_int__", "member:__rand_int__"], 0.85),
-    (&["XADD", "stream", "*", "field", "VALUE"], 0.85),
-    (&["EVAL", SCRIPT, "1", "job:__rand_int__", "VALUE"], 0.6),
-];
-/// A type, the command that adds to it, the arguments for one element, and the elements of one command.
-const TYPES: [(&str, &str, &str, usize); 5] = [
-    ("list", "RPUSH", "ELEMENT", 100),
-    ("set", "SADD", "ELEMENT", 100),
-    ("hash", "HSET", "NUMBER ELEMENT", 100),
-    ("sorted set", "ZADD", "NUMBER ELEMENT", 100),
-    ("stream", "XADD", "* f ELEMENT", 1),
-];
 
 /// A cluster and a `redis-server`.
 pub(crate) struct Servers {
@@ -54,12 +32,17 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    pub(crate) fn start(settings: &Settings) -> Servers {
-        Servers::of_nodes(settings, 3, None)
+    pub(crate) fn of_nodes(settings: &Settings, nodes: u16, older_synodd: Option<PathBuf>) -> Servers {
+        Servers::with_flags(settings, nodes, older_synodd, &[])
     }
 
-    fn of_nodes(settings: &Settings, nodes: u16, older_synodd: Option<PathBuf>) -> Servers {
-        let flags = settings.flags(&["--redis-listen", REDIS_ADDRESS]);
+    pub(crate) fn with_flags(
+        settings: &Settings,
+        nodes: u16,
+        older_synodd: Option<PathBuf>,
+        flags: &[&str],
+    ) -> Servers {
+        let flags = settings.flags(&[&["--redis-listen", REDIS_ADDRESS], flags].concat());
         let start = |synodd: PathBuf| {
             let mut cluster = Cluster::start_build(&synodd, nodes, Delays::default(), &flags);
             let leader = cluster.wait_for_leader();
@@ -73,9 +56,9 @@ impl Servers {
     }
 }
 
-/// Commands per second, as `redis-benchmark` reports them. `words` select a test or are a command, whose random numbers
-/// are below `keys`.
-fn redis_benchmark(
+/// The rate that `redis-benchmark` reports, and the server's CPU time. `words` select a test or are a command, whose
+/// random numbers are below `keys`.
+pub(crate) fn redis_benchmark(
     settings: &Settings,
     address: SocketAddr,
     (requests, pipeline, keys): (usize, usize, usize),
@@ -83,18 +66,22 @@ fn redis_benchmark(
 ) -> Figures {
     let (ip, port, clients, size) = (address.ip(), address.port(), settings.clients_or(50), settings.size_or(256));
     let options = format!("-h {ip} -p {port} -c {clients} -d {size} -n {requests} -P {pipeline} -r {keys} --csv");
-    let value = "x".repeat(size);
-    let words = words.iter().map(|word| if *word == "VALUE" { &value[..] } else { word });
+    let cpu_before = cpu_us(address);
     let line = last_line(Command::new(&settings.redis_benchmark).args(options.split(' ')).args(words));
     let rate = line.split("\",\"").nth(1).and_then(|rate| rate.parse().ok());
     Figures::of(RATE, rate.unwrap_or_else(|| panic!("redis-benchmark reports no rate: {line}")))
+        .and(CPU, (cpu_us(address) - cpu_before) / requests as f64)
 }
 
 /// Runs a load generator, and returns the last line of its output.
-pub(crate) fn last_line(command: &mut Command) -> String {
+fn last_line(command: &mut Command) -> String {
     let output = command.stderr(Stdio::inherit()).output();
     let output = output.unwrap_or_else(|error| panic!("{}: {error}", command.get_program().display()));
     String::from_utf8_lossy(&output.stdout).lines().last().unwrap_or_default().into()
+}
+
+fn shape(settings: &Settings, pipeline: usize) -> (usize, usize, usize) {
+    (settings.requests * if pipeline > 1 { 4 } else { 1 }, pipeline, settings.keys_or(1_000_000))
 }
 
 /// As in a plain run of `redis-benchmark -r`, GET finds only the keys that SET has happened to write.
@@ -103,45 +90,33 @@ pub(crate) fn commands(settings: &Settings, driver: &mut Driver) {
         let mut servers = Servers::of_nodes(settings, nodes, settings.older_synodd());
         let name = |test| format!("{test}, nodes: {nodes}, in flight: {pipeline}");
         let rows = TESTS.map(|load| Row { name: name(load), load, targets: NOT_SLOWER });
-        let shape = (settings.requests * if pipeline > 1 { 4 } else { 1 }, pipeline, settings.keys_or(1_000_000));
         driver.rows(settings.rounds_or(5), &mut servers.subjects, &rows, |address, test| {
-            redis_benchmark(settings, *address, shape, &["-t", test])
+            redis_benchmark(settings, *address, shape(settings, pipeline), &["-t", test])
         });
     }
 }
 
-/// Two single nodes, whose collections have ten million elements and one million.
-pub(crate) fn growth(settings: &Settings, driver: &mut Driver) {
-    for test in &TESTS[3..] {
-        let add = |address, count, pipeline| {
-            redis_benchmark(settings, address, (count, pipeline, DISTINCT), &["-t", test, "-d", "16"])
-        };
-        let mut nodes = [("large", 10), ("small", 1)].map(|(name, factor)| {
-            let servers = Servers::of_nodes(settings, 1, None);
-            add(servers.subjects[0].1, factor * settings.keys_or(1_000_000), 200);
-            (name, servers)
-        });
-        let large = nodes[0].1.subjects[0].1;
-        driver.row(settings.rounds_or(3), &mut nodes, (test, &[("small", AtLeast(0.7))]), |servers| {
-            add(servers.subjects[0].1, 2 * settings.requests, 16)
-        });
-        let pinger = connect(large);
-        let ping = || drop(ask(&pinger, "PING"));
-        let (pings, _) = beside(|work| work.probe(Duration::from_millis(1), ping), || add(large, 1_000_000, 16));
-        driver.check(format!("{test}, large: longest PING, ms"), pings.at(1.0), AtMost(20.0));
-    }
-}
-
-pub(crate) fn types(settings: &Settings, driver: &mut Driver) {
-    let mut servers = Servers::start(settings);
-    let rows = COMMANDS.map(|(load, _)| Row { name: load[0].into(), load, targets: &[] });
-    let measured = driver.rows(settings.rounds_or(10), &mut servers.subjects, &rows, |address, words| {
-        let keys = if words[0] == "SADD" { DISTINCT } else { 10_000 };
-        redis_benchmark(settings, *address, (settings.requests, 1, keys), words)
+/// Every server syncs every write. Unlike Synod's leader, the primary does not wait for the other copies.
+pub(crate) fn three_copies(settings: &Settings, driver: &mut Driver) {
+    let mut servers = Servers::of_nodes(settings, 3, None);
+    let primary = servers.subjects[1].1;
+    let _replicas = [(); 2].map(|()| {
+        let replica = RedisServer::start(&settings.redis_server, Duration::ZERO);
+        ask(&connect(replica.address), &format!("REPLICAOF {} {}", primary.ip(), primary.port()));
+        replica
     });
-    let share = |row: usize| measured[row].ratio("Redis", RATE).median();
-    for (row, (words, least)) in COMMANDS.into_iter().enumerate().skip(1) {
-        driver.check(format!("{}: share of Redis, relative to SET's", words[0]), share(row) / share(0), AtLeast(least));
+    wait_for("both replicas follow", || ask(&connect(primary), "INFO").matches("state=online").count() == 2);
+    let writes = TESTS.into_iter().filter(|test| *test != "GET");
+    let loads = writes.flat_map(|test| [(test, 1), (test, 16)]);
+    let rows = loads.map(|load| Row { name: format!("{}, in flight: {}", load.0, load.1), load, targets: &[] });
+    let rows = Vec::from_iter(rows);
+    let measured = driver.rows(settings.rounds_or(5), &mut servers.subjects, &rows, |address, &(test, pipeline)| {
+        redis_benchmark(settings, *address, shape(settings, pipeline), &["-t", test])
+    });
+    for figure in [RATE, CPU] {
+        let logarithms = measured.iter().map(|row| row.ratio("Redis", figure).median().ln());
+        let mean = (logarithms.sum::<f64>() / measured.len() as f64).exp();
+        driver.note(format!("{figure}: geometric mean of Synod / Redis"), mean);
     }
 }
 
@@ -196,95 +171,30 @@ pub(crate) fn bullmq(settings: &Settings, driver: &mut Driver) {
     });
 }
 
-/// Sends commands, one on each line, and returns their replies, or the first error among them.
-pub(crate) fn try_ask(socket: &TcpStream, commands: &str) -> Result<String, String> {
+/// Sends commands, one on each line, and returns their replies, none of which may be an error.
+pub(crate) fn ask(socket: &TcpStream, commands: &str) -> String {
     (&*socket).write_all(format!("{commands}\nECHO end\n").as_bytes()).expect("the server reads");
-    read_replies(socket)
-}
-
-/// Reads up to the reply to `ECHO end`.
-pub(crate) fn read_replies(socket: &TcpStream) -> Result<String, String> {
     let (mut reader, mut replies) = (BufReader::new(socket), String::new());
     while !replies.ends_with("$3\r\nend\r\n") {
         let count = reader.read_line(&mut replies).expect("the server answers");
         assert!(count > 0, "the server has closed the connection after: {:?}", replies.lines().last());
     }
-    replies.lines().find(|line| line.starts_with('-')).map(String::from).map_or(Ok(replies), Err)
+    assert_eq!(replies.lines().find(|line| line.starts_with('-')), None, "a command has failed");
+    replies
 }
 
-pub(crate) fn ask(socket: &TcpStream, commands: &str) -> String {
-    try_ask(socket, commands).unwrap_or_else(|error| panic!("a command has failed: {error}"))
+/// A number that a server reports in `INFO`.
+pub(crate) fn info(address: SocketAddr, name: &str) -> f64 {
+    let info = ask(&connect(address), "INFO");
+    let number = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok());
+    number.unwrap_or_else(|| panic!("the server reports no {name}"))
 }
 
-/// Adds elements of `bytes` bytes, in random order. In `pattern`, `ELEMENT` stands for one, and `NUMBER` for its number.
-pub(crate) fn fill(
-    address: SocketAddr,
-    (command, pattern, per_command): (&str, &str, usize),
-    count: usize,
-    bytes: usize,
-) {
-    let socket = connect(address);
-    let element = |number: usize| {
-        let mixed = (number as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        pattern.replace("NUMBER", &number.to_string()).replace("ELEMENT", &format!("{mixed:0bytes$x}"))
+/// The CPU time of all threads of the server's process, in microseconds. `INFO cpu` may count only whole clock ticks.
+fn cpu_us(address: SocketAddr) -> f64 {
+    let threads = std::fs::read_dir(format!("/proc/{}/task", info(address, "process_id"))).expect("the server runs");
+    let nanos = |thread: DirEntry| -> Option<f64> {
+        std::fs::read_to_string(thread.path().join("schedstat")).ok()?.split(' ').next()?.parse().ok()
     };
-    for start in (0..count).step_by(2000) {
-        let elements: Vec<String> = (start..count.min(start + 2000)).map(element).collect();
-        let commands = elements.chunks(per_command).map(|some| format!("{command} {}", some.join(" ")));
-        ask(&socket, &commands.collect::<Vec<_>>().join("\n"));
-    }
-}
-
-/// Measures how much memory a second collection adds. The first one fills the buffers and caches, whose size is fixed.
-pub(crate) fn memory(settings: &Settings, driver: &mut Driver) {
-    let elements = settings.keys_or(1_000_000);
-    for (name, command, pattern, per_command) in TYPES {
-        let mut servers = Servers::start(settings);
-        let (synod, name) = (servers.subjects[0].1, format!("{name}, {elements} elements of 100 bytes"));
-        driver.row(1, &mut servers.subjects, (&name, &[("Redis", AtMost(2.0))]), |&mut address| {
-            let [before, after] = ["a", "b"].map(|key| {
-                fill(address, (&format!("{command} {key}"), pattern, per_command), elements, 100);
-                if address == synod {
-                    return servers.cluster.resident_mib() * MIB;
-                }
-                let info = ask(&connect(address), "INFO memory");
-                let resident = info.lines().find_map(|line| line.strip_prefix("used_memory_rss:")?.parse().ok());
-                resident.expect("Redis reports its memory")
-            });
-            Figures::of("resident bytes per element", (after - before) / elements as f64)
-        });
-    }
-}
-
-/// A sorted set, because it has two stored elements for each member.
-pub(crate) fn stalls(settings: &Settings, driver: &mut Driver) {
-    let (mut servers, members) = (Servers::start(settings), settings.keys_or(10_000_000));
-    let (address, cluster) = (servers.subjects[0].1, &mut servers.cluster);
-    fill(address, ("ZADD large", "NUMBER ELEMENT", 100), members, 16);
-    cluster.rest(Duration::from_secs(10));
-    let (socket, pinger) = (connect(address), connect(address));
-    let commands = |count: usize| {
-        for n in (0..count).map(|_| fastrand::usize(..members)) {
-            ask(&socket, &format!("ZADD large {n} m{n}\nZRANK large m{n}\nZRANGE large {n} {n}\nZREM large m{n}"));
-        }
-    };
-    let mut phase = |name: &str, phase: &mut dyn FnMut()| {
-        let (pings, ()) = beside(|work| work.probe(Duration::from_micros(500), || drop(ask(&pinger, "PING"))), phase);
-        driver.check(format!("{members} members, {name}: longest PING, ms"), pings.at(1.0), AtMost(20.0));
-    };
-    phase("idle", &mut || cluster.rest(Duration::from_secs(3)));
-    phase("single-element commands", &mut || commands(2000));
-    phase("snapshot", &mut || {
-        let leader = cluster.wait_for_leader();
-        let applied = cluster.status(leader).expect("the node answers")["applied"].as_u64();
-        cluster.ask(leader, "snapshot").expect("the node answers");
-        while cluster.status(leader).expect("the node answers")["snapshot_slot"].as_u64() < applied {
-            commands(50);
-        }
-    });
-    phase("DEL", &mut || {
-        ask(&socket, "DEL large");
-        // Long enough for an idle node to free it all.
-        cluster.rest(Duration::from_micros(3 * members as u64));
-    });
+    threads.flatten().filter_map(nanos).sum::<f64>() / 1e3
 }

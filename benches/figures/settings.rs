@@ -1,9 +1,8 @@
-//! The settings of all tables. `make` passes its variables as environment: `make bench TABLES=tls PAIRS=3`.
+//! The settings of all tables. `make` passes its variables as environment: `make bench TABLES=redis PAIRS=3`.
 
 use crate::support;
 use std::path::PathBuf;
 use std::time::Duration;
-use synod_proto::units::parse_positive_duration;
 
 /// Benchmarks clusters of real processes. Lists are separated by spaces. Without a default here, each table has its own
 #[derive(clap::Parser)]
@@ -36,8 +35,6 @@ pub(crate) struct Settings {
     pub(crate) redis_server: PathBuf,
     #[arg(long, env = "REDIS_BENCHMARK", default_value = "redis-benchmark", value_name = "PROGRAM")]
     pub(crate) redis_benchmark: PathBuf,
-    #[arg(long, env = "WRK", default_value = "wrk", value_name = "PROGRAM")]
-    pub(crate) wrk: PathBuf,
 
     /// Numbers of clients. Tables other than matrix take the first
     #[arg(long, env = "CLIENTS", value_delimiter = ' ')]
@@ -45,12 +42,9 @@ pub(crate) struct Settings {
     /// Bytes of a value. Tables other than matrix take the first
     #[arg(long, env = "SIZES", value_delimiter = ' ')]
     pub(crate) sizes: Vec<usize>,
-    /// Numbers of keys or elements, ascending. Tables other than keys take the first
-    #[arg(long, env = "KEYS", value_delimiter = ' ')]
-    pub(crate) keys: Vec<usize>,
-    /// tls, watch, leases, overload, hold: connections
-    #[arg(long, env = "CONNECTIONS", value_parser = positive())]
-    pub(crate) connections: Option<usize>,
+    /// redis, three-copies, memory, growth: number of keys or elements
+    #[arg(long, env = "KEYS")]
+    keys: Option<usize>,
     /// matrix: presets of `synod bench`
     #[arg(long, env = "MIXES", value_delimiter = ' ', default_value = "put get mixed")]
     pub(crate) mixes: Vec<String>,
@@ -63,7 +57,7 @@ pub(crate) struct Settings {
     /// matrix: clients read from any node, and not only from the leader
     #[arg(long, env = "READ_ANYWHERE", value_parser = clap::builder::BoolishValueParser::new())]
     pub(crate) read_anywhere: bool,
-    /// disks, links, scan: the stores beside Synod. `synod` alone: none
+    /// disks, links: the stores beside Synod. `synod` alone: none
     #[arg(long, env = "STORES", value_delimiter = ' ', default_value = "etcd redis")]
     pub(crate) stores: Vec<Store>,
     /// disks, links, instructions: only these loads, such as `w64`, `HSET-16`, or `r1+w8` for a reader beside eight writers
@@ -75,39 +69,18 @@ pub(crate) struct Settings {
     /// links: round trips between nodes, milliseconds
     #[arg(long, env = "LINKS", value_delimiter = ' ', default_value = "1 25 75")]
     pub(crate) links: Vec<u64>,
-    /// failover, queues, tls, leases: how often the leader is killed. queues also cuts it off a quarter as often
+    /// failover, queues: how often the leader is killed. queues also cuts it off a quarter as often
     #[arg(long, env = "KILLS")]
     pub(crate) kills: Option<usize>,
-    /// members: changes of each kind. watch: changes of the watched prefix
+    /// members: changes of each kind
     #[arg(long, env = "CHANGES")]
     pub(crate) changes: Option<usize>,
-    /// watch: idle watches. A tenth as many watch the prefix that changes
-    #[arg(long, env = "WATCHES", default_value_t = 10_000)]
-    pub(crate) watches: usize,
-    /// leases: their number
-    #[arg(long, env = "LEASES", default_value_t = 10_000, value_parser = positive())]
-    pub(crate) leases: usize,
-    /// leases: time between two keep-alives of a lease
-    #[arg(long, env = "EVERY", default_value = "3s", value_parser = parse_positive_duration)]
-    pub(crate) every: Duration,
-    /// leases: their TTL. expiry: time from the first key until all expire, in which they must be written
-    #[arg(long, env = "TTL", value_parser = parse_positive_duration)]
-    pub(crate) ttl: Option<Duration>,
-    /// redis, redis-types: commands of one measurement; four times as many in pipelines, and twice as many in growth
+    /// redis, three-copies, growth: commands of one measurement; four times as many in pipelines
     #[arg(long, env = "REQUESTS", default_value_t = 50_000)]
     pub(crate) requests: usize,
     /// bullmq: jobs of one measurement
     #[arg(long, env = "JOBS", default_value_t = 10_000)]
     pub(crate) jobs: usize,
-    /// large-units: their size as a share of the full one
-    #[arg(long, env = "SCALE", default_value_t = 1.0)]
-    pub(crate) scale: f64,
-    /// overload: offered load as a multiple of the highest throughput
-    #[arg(long, env = "TIMES", default_value_t = 2.0)]
-    pub(crate) times: f64,
-    /// overload: deadline of an operation
-    #[arg(long, env = "DEADLINE", default_value = "500ms", value_parser = parse_positive_duration)]
-    pub(crate) deadline: Duration,
     /// instructions: the counters
     #[arg(long, env = "TOOLS", value_delimiter = ' ', default_value = "callgrind strace")]
     pub(crate) tools: Vec<Tool>,
@@ -138,10 +111,6 @@ pub(crate) enum Tool {
     Strace,
 }
 
-fn positive() -> clap::builder::RangedU64ValueParser<usize> {
-    clap::builder::RangedU64ValueParser::new().range(1..)
-}
-
 /// A list of the settings, or `default` if it is not set.
 pub(crate) fn list_or<'a>(list: &'a [usize], default: &'a [usize]) -> &'a [usize] {
     if list.is_empty() { default } else { list }
@@ -165,7 +134,7 @@ impl Settings {
     }
 
     pub(crate) fn keys_or(&self, default: usize) -> usize {
-        list_or(&self.keys, &[default])[0]
+        self.keys.unwrap_or(default)
     }
 
     /// The flags of every node, with those that a table needs. The segment size is the default, which tests reduce.
