@@ -4,6 +4,7 @@
 mod alerts;
 mod api;
 mod bad_input;
+mod bounds;
 mod certs;
 mod cli;
 mod client;
