@@ -7,10 +7,28 @@ use synod::rules::Rules;
 use synod_sim::lessons::LESSONS;
 use synod_sim::narrate;
 
+/// Words in the code that are written like the names of invariants.
+const OTHER_NAMES: [&str; 12] = [
+    "buffer-redux",
+    "cas-register",
+    "finish-upgrade",
+    "hll-sparse-max-bytes",
+    "in-order",
+    "keep-alive",
+    "lease-run",
+    "ms-sequence",
+    "no-op",
+    "notify-keyspace-events",
+    "redis-server",
+    "scheduled-backup",
+];
+
 /// One row of the register.
 struct Row {
     name: String,
-    /// Modules below `src`.
+    /// Whether the row says what holds. Otherwise its first module does.
+    has_statement: bool,
+    /// The files that the row links to.
     kept_in: Vec<String>,
     noticed_by: String,
 }
@@ -51,11 +69,15 @@ fn register() -> Vec<Row> {
     let rows = tables.lines().filter(|line| line.starts_with("| `"));
     rows.map(|line| {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
-        assert_eq!(cells.len(), 6, "four columns: {line}");
+        let (["", name, kept_in, noticed_by, ""] | ["", name, _, kept_in, noticed_by, ""]) = cells[..] else {
+            panic!("three or four columns: {line}");
+        };
+        let links = kept_in.split("](../../").skip(1).filter_map(|rest| rest.split_once(')'));
         Row {
-            name: cells[1].trim_matches('`').into(),
-            kept_in: quoted(cells[3]).map(String::from).collect(),
-            noticed_by: cells[4].into(),
+            name: name.trim_matches('`').into(),
+            has_statement: cells.len() == 6,
+            kept_in: links.map(|(file, _)| file.into()).collect(),
+            noticed_by: noticed_by.into(),
         }
     })
     .collect()
@@ -75,21 +97,19 @@ fn names_in(line: &str) -> Vec<&str> {
     quoted(comment).chain(in_messages).filter(|text| is_name(text)).collect()
 }
 
-/// The names in the store and in the simulator, each with a file that has it.
+/// Whether a line of code states an invariant: a module's header names it, or a comment has it before a colon.
+fn states(line: &str, name: &str) -> bool {
+    let in_header = line.starts_with("//!") && line.contains(&format!("`{name}`"));
+    in_header || line.contains(&format!("`{name}`:"))
+}
+
+/// The names in all packages, each with a file that has it.
 fn names_in_code() -> BTreeMap<String, PathBuf> {
     let mut names = BTreeMap::new();
-    for path in sources(&[
-        "src/paxos",
-        "src/proto",
-        "src/client",
-        "src/command",
-        "src/engine",
-        "src/gateway",
-        "src/node",
-        "src/sim",
-    ]) {
+    for path in sources(&["src"]) {
         for line in read(&path).lines() {
-            names.extend(names_in(line).into_iter().map(|name| (name.to_string(), path.clone())));
+            let found = names_in(line).into_iter().filter(|name| !OTHER_NAMES.contains(name));
+            names.extend(found.map(|name| (name.to_string(), path.clone())));
         }
     }
     names
@@ -134,6 +154,9 @@ fn every_invariant_that_the_code_names_is_in_the_register() {
     let in_code = names_in_code().into_iter();
     let elsewhere = checks().into_iter().chain(Rules::names());
     let named = in_code.chain(elsewhere.map(|name| (name.to_string(), "synod sim".into())));
+    let safety = read("docs/internals/safety.md");
+    let in_arguments = quoted(&safety).filter(|text| is_name(text));
+    let named = named.chain(in_arguments.map(|name| (name.to_string(), "safety.md".into())));
     let unknown: Vec<_> = named.filter(|(name, _)| !known.contains(name.as_str())).collect();
     assert!(unknown.is_empty(), "docs/internals/invariants.md lacks {unknown:#?}");
 }
@@ -142,15 +165,13 @@ fn every_invariant_that_the_code_names_is_in_the_register() {
 fn every_invariant_of_the_register_is_named_where_it_is_kept() {
     let in_code = names_in_code();
     let mut wrong = Vec::new();
-    for Row { name, kept_in, .. } in register() {
+    for Row { name, has_statement, kept_in, .. } in register() {
         assert!(!kept_in.is_empty(), "{name}: which module keeps it?");
-        let is_named = |module: &String| {
-            let files = [".rs", "/mod.rs", "/lib.rs"].map(|end| format!("src/{module}{end}"));
-            let mut files = files.iter().filter(|file| exists(file));
-            files.any(|file| read(file).contains(&format!("`{name}`")))
-        };
-        let elsewhere = kept_in.iter().filter(|module| !is_named(module));
-        wrong.extend(elsewhere.map(|module| format!("{name}: not in {module}, but in {:?}", in_code.get(&name))));
+        let elsewhere = kept_in.iter().filter(|file| !exists(file) || !read(file).contains(&format!("`{name}`")));
+        wrong.extend(elsewhere.map(|file| format!("{name}: not in {file}, but in {:?}", in_code.get(&name))));
+        if !has_statement && exists(&kept_in[0]) && !read(&kept_in[0]).lines().any(|line| states(line, &name)) {
+            wrong.push(format!("{name}: neither the page nor {} says what holds", kept_in[0]));
+        }
     }
     assert!(wrong.is_empty(), "docs/internals/invariants.md is wrong: {wrong:#?}");
 }
@@ -158,9 +179,9 @@ fn every_invariant_of_the_register_is_named_where_it_is_kept() {
 #[test]
 fn every_test_script_check_and_lesson_of_the_register_exists() {
     let code: String = sources(&["src", "tests"]).iter().map(read).collect();
-    let after_fn = code.split("fn ").skip(1);
-    let functions: BTreeSet<&str> = after_fn.filter_map(|rest| Some(rest.split_once('(')?.0)).collect();
-    let is_test = |name: &str| functions.contains(name);
+    let after_fn = code.split("#[test]").skip(1).filter_map(|rest| Some(rest.split_once("fn ")?.1));
+    let tests: BTreeSet<&str> = after_fn.filter_map(|rest| Some(rest.split_once('(')?.0)).collect();
+    let is_test = |name: &str| tests.contains(name);
     let is_script = |name: &str| exists(&format!("tests/scripts/{name}.script"));
     let rows = register();
     for Row { name, noticed_by, .. } in &rows {
