@@ -17,6 +17,7 @@ mod documents;
 mod environment;
 mod examples;
 mod export;
+mod flag_table;
 mod founding;
 mod fuzz;
 mod help;
