@@ -13,7 +13,7 @@ use synod_proto::wire::RequestOp;
 const KEY_BYTES_SHOWN: usize = 100;
 
 /// Logs a request if it deletes a range of keys and the client may do that.
-pub(crate) fn deletion(context: &mut Context<'_>, op: &RequestOp) {
+pub fn deletion(context: &mut Context<'_>, op: &RequestOp) {
     if let Some(keys) = deleted_range(op)
         && context.authorize_request(op).is_ok()
     {

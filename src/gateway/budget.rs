@@ -39,7 +39,8 @@ pub struct Held {
 
 /// How close output and replies are to the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pressure {
+pub enum Pressure {
+    /// They hold less than half of it.
     Low,
     /// They hold half of it.
     High,
@@ -110,7 +111,9 @@ impl Budget {
         self.outgoing() + self.held.input + self.held.tls
     }
 
-    pub(crate) fn is_full(&self) -> bool {
+    /// Whether all connections together are at the limit.
+    #[inline]
+    pub fn is_full(&self) -> bool {
         self.total() >= self.bytes_max
     }
 
@@ -128,23 +131,28 @@ impl Budget {
     }
 
     /// The maximum number of bytes that a single reply counts towards the limit.
-    pub(crate) fn counted_bytes_max(&self) -> usize {
+    #[inline]
+    pub fn counted_bytes_max(&self) -> usize {
         self.bytes_max / 2
     }
 
-    pub(crate) fn has_room_for_answer(&self, bytes: usize) -> bool {
+    /// Whether a reply of this size may be reserved or queued now.
+    #[inline]
+    pub fn has_room_for_answer(&self, bytes: usize) -> bool {
         bytes <= SMALL_ANSWER_BYTES || self.outgoing() + bytes.min(self.counted_bytes_max()) <= self.bytes_max / 4 * 3
     }
 
     /// The maximum that a write may reserve for a reply of unknown size. Such reservations use only the first quarter
     /// of the limit.
-    pub(crate) fn spare_reply_bytes(&self) -> usize {
+    #[inline]
+    pub fn spare_reply_bytes(&self) -> usize {
         let spare = (self.bytes_max / 4).saturating_sub(self.outgoing()).max(SMALL_ANSWER_BYTES);
         self.spare_bytes_max.map_or(spare, |most| most.min(spare))
     }
 
     /// What is left of the three quarters that large replies and many subscriptions may fill.
-    pub(crate) fn free_large_bytes(&self) -> usize {
+    #[inline]
+    pub fn free_large_bytes(&self) -> usize {
         (self.bytes_max / 4 * 3).saturating_sub(self.outgoing())
     }
 

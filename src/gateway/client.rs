@@ -16,21 +16,23 @@ use synod_proto::name::Who;
 
 /// One client connection.
 #[derive(Debug)]
-pub(crate) struct Client {
+pub struct Client {
     /// Names the connection in requests to the machine. Never used again, so a late reply cannot reach another client.
-    pub(crate) id: u64,
+    pub id: u64,
     /// `None`: there is no socket. Another node has sent this command, and has authorized it.
     pub(crate) remote: Option<SocketAddr>,
     /// The node's end of the socket, if it is known.
-    pub(crate) local: Option<SocketAddr>,
+    pub local: Option<SocketAddr>,
     /// The port whose connection limit it counts towards.
     pub(crate) port: Option<Port>,
     pub(crate) channel: Channel,
-    pub(crate) identity: Identity,
+    /// Who the client has shown to be.
+    pub identity: Identity,
     /// The time at which the connection is closed unless the client has authenticated. `None`: it need not
     /// authenticate.
     pub(crate) authenticate_by: Option<Time>,
-    pub(crate) buffers: Buffers,
+    /// Its input and output.
+    pub buffers: Buffers,
     pub(crate) in_flight: InFlight,
     pub(crate) limits: Limits,
     /// Since when the socket may have had unread input, by the service clock. An overloaded node leaves clients unread for several turns.
@@ -38,16 +40,16 @@ pub(crate) struct Client {
     /// The stalls of the node through which an unfinished request of this client may have waited.
     pub(crate) stalled: StalledInput,
     /// No input is processed for now.
-    pub(crate) is_paused: bool,
+    pub is_paused: bool,
     /// The client has closed its direction. Its requests still get their replies.
-    pub(crate) has_input_ended: bool,
+    pub has_input_ended: bool,
     /// The poll has reported that, and input before the end may still be unread.
-    pub(crate) has_hung_up: bool,
+    pub has_hung_up: bool,
     /// It has begun a watch, so the machine must learn when it closes.
     pub(crate) has_watched: bool,
     pub(crate) state: State,
     /// Its part of the budget's sums.
-    pub(crate) counted: Held,
+    pub counted: Held,
     /// The bytes by which its longest expected or unsent reply exceeds [`Budget::counted_bytes_max`]. They do not count
     /// towards the limit.
     pub(crate) uncounted_bytes: usize,
@@ -68,7 +70,7 @@ pub(crate) enum State {
 
 /// The limits in which protocols differ.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Limits {
+pub struct Limits {
     /// An incomplete request up to this size may come from a person at a keyboard, so it has no deadline.
     pub(crate) typed_bytes: usize,
     /// Maximum number of requests that are taken in one turn.
@@ -119,12 +121,13 @@ impl Client {
     }
 
     /// The address for logs and CLIENT LIST.
-    pub(crate) fn address(&self) -> String {
+    pub fn address(&self) -> String {
         self.remote.map_or("another node".into(), |remote| remote.to_string())
     }
 
     /// Unless the client has given a secret, it is the user that its certificate names.
-    pub(crate) fn identify_by_certificate(&mut self) {
+    #[inline]
+    pub fn identify_by_certificate(&mut self) {
         if self.identity == Identity::Nobody
             && let Some(Who::User(user)) = self.channel.name().map(|name| &name.who)
         {
@@ -133,7 +136,8 @@ impl Client {
     }
 
     /// Upper bound on how long the input that is now being read has waited in the socket, without announced pauses.
-    pub(crate) fn waited(&self, service_time: Time) -> Duration {
+    #[inline]
+    pub fn waited(&self, service_time: Time) -> Duration {
         self.unread_since.map_or(Duration::ZERO, |since| service_time.since(since))
     }
 
@@ -153,7 +157,9 @@ impl Client {
         }
     }
 
-    pub(crate) fn unsent_bytes(&self) -> usize {
+    /// Bytes of output that the socket has not accepted yet.
+    #[inline]
+    pub fn unsent_bytes(&self) -> usize {
         self.buffers.output.len()
     }
 

@@ -7,15 +7,17 @@ use crate::access::right::shown;
 use crate::access::{Denied, Right, User};
 use crate::client::{Client, State};
 use crate::cluster::collector::Purpose;
+use crate::front::Front;
 use crate::host::{Action, Node};
 use crate::kept_replies::RELEASE_ID;
 use crate::limits::ANSWER_HEAD_BYTES;
 use crate::local_client::Now;
 use crate::monitor::metrics::{Arrival, RequestKind};
 use crate::monitor::status;
-use crate::redis::session::ClientInfo;
+use crate::monitor::unit_limits::Refusal;
 use crate::rights;
 use crate::shared::Shared;
+use crate::table::Table;
 use bytes::Bytes;
 use std::time::Duration;
 use synod_engine::machine::{Input, QUEUE_WAIT_MAX, RequestId, busy_for};
@@ -28,19 +30,19 @@ use synod_proto::wire::{Code, Outcome, Request, RequestOp};
 const COPIED_BYTES_MAX: usize = 16 * 1024;
 
 /// One client and the shared state, for the duration of one step of its session.
-pub(crate) struct Context<'a> {
-    pub(crate) now: Time,
-    pub(crate) client: &'a mut Client,
-    pub(crate) shared: &'a mut Shared,
-    pub(crate) others: &'a dyn OtherClients,
+pub struct Context<'a> {
+    /// The time of the step.
+    pub now: Time,
+    /// The client that is served.
+    pub client: &'a mut Client,
+    /// What all sessions share.
+    pub shared: &'a mut Shared,
+    /// What the sessions of the front share.
+    pub front: &'a mut dyn Front,
+    /// All other connections.
+    pub others: &'a Table,
     /// Requests that were answered without the machine. The session gets these replies after its step, like any others.
     pub(crate) answered: Vec<LocalAnswer>,
-}
-
-/// The clients other than the one that is being served.
-pub(crate) trait OtherClients {
-    /// Those that CLIENT LIST shows. `user` names the user of a client.
-    fn describe(&self, now: Time, user: &dyn Fn(&Client) -> String) -> Vec<ClientInfo>;
 }
 
 /// The outcome of a request that did not reach the machine.
@@ -52,34 +54,36 @@ pub(crate) struct LocalAnswer {
 
 /// What a request costs the node.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Cost {
+pub struct Cost {
     /// The expected size of its reply. The request reserves this memory until the reply comes, or is refused as `busy`.
-    pub(crate) reply_bytes: usize,
+    pub reply_bytes: usize,
     /// How much of the request's deadline has already passed in the socket.
-    pub(crate) waited: Duration,
+    pub waited: Duration,
     /// Whether the session has already reserved memory for this operation. If so, the request is not refused for lack
     /// of memory.
-    pub(crate) has_memory: bool,
+    pub has_memory: bool,
 }
 
 impl Cost {
     /// A request with a short reply, whose deadline begins now.
-    pub(crate) const SMALL: Cost = Cost::reserving(ANSWER_HEAD_BYTES);
+    pub const SMALL: Cost = Cost::reserving(ANSWER_HEAD_BYTES);
 
-    pub(crate) const fn reserving(bytes: usize) -> Cost {
+    /// A request whose reply may have this size.
+    pub const fn reserving(bytes: usize) -> Cost {
         Cost { reply_bytes: bytes, waited: Duration::ZERO, has_memory: false }
     }
 
     /// The memory to reserve for a request itself, in addition to its reply. Only a large one needs any, because the
     /// machine's queues count only its beginning.
-    pub(crate) fn request_bytes(op: &RequestOp) -> usize {
+    #[inline]
+    pub fn request_bytes(op: &RequestOp) -> usize {
         if op.is_large() { op.payload_bytes() } else { 0 }
     }
 }
 
 impl Context<'_> {
     /// Passes a request to the machine, or refuses it. Either way the session gets a reply under this id.
-    pub(crate) fn admit(&mut self, request_id: u64, request: Request, mut cost: Cost) {
+    pub fn admit(&mut self, request_id: u64, request: Request, mut cost: Cost) {
         cost.reply_bytes += Cost::request_bytes(&request.op);
         if self.accept(request_id, &request.op, cost) {
             self.pass_on(request_id, request);
@@ -88,7 +92,8 @@ impl Context<'_> {
 
     /// Passes on a local client's request to free its cached replies. It needs no memory and has no reply, so only
     /// missing rights can stop it.
-    pub(crate) fn release(&mut self, release: Option<Request>) {
+    #[inline]
+    pub fn release(&mut self, release: Option<Request>) {
         if let Some(request) = release.filter(|request| self.authorize_request(&request.op).is_ok()) {
             self.pass_on(RELEASE_ID, request);
         }
@@ -114,18 +119,20 @@ impl Context<'_> {
     }
 
     /// The reading of the clock by which requests time out (`pause-is-no-overload`).
-    pub(crate) fn service_time(&self) -> Time {
+    #[inline]
+    pub fn service_time(&self) -> Time {
         self.shared.service_clock.read(self.now)
     }
 
     /// The time for a local client.
-    pub(crate) fn clocks(&self) -> Now {
+    #[inline]
+    pub fn clocks(&self) -> Now {
         Now { real: self.now, clock: self.shared.service_clock }
     }
 
     /// The longest stall of this node through which the client's current request may have waited.
     #[inline]
-    pub(crate) fn stall(&self) -> Duration {
+    pub fn stall(&self) -> Duration {
         // The second term covers a stall within the current turn, which no poll has noticed yet.
         self.client.stalled.longest().max(self.shared.stalls.of_input(self.service_time()))
     }
@@ -136,12 +143,7 @@ impl Context<'_> {
     /// # Errors
     /// The refusal of a write that its client may have given up (`given-up-write-runs-soon-or-never`).
     #[inline]
-    pub(crate) fn time_left(
-        &self,
-        op: &RequestOp,
-        timeout: Duration,
-        waited: &mut Duration,
-    ) -> Result<Duration, Outcome> {
+    pub fn time_left(&self, op: &RequestOp, timeout: Duration, waited: &mut Duration) -> Result<Duration, Outcome> {
         if !op.has_effect() || op.read_only_txn().is_some() {
             return Ok(timeout);
         }
@@ -225,17 +227,27 @@ impl Context<'_> {
     }
 
     /// Checks that the client's connection is secured as `--tls-mode` demands.
-    pub(crate) fn check_channel(&self) -> Result<(), String> {
+    #[inline]
+    pub fn check_channel(&self) -> Result<(), String> {
         self.shared.config.security().check_client(&self.client.channel)
     }
 
-    pub(crate) fn log_denial(&mut self, denial: &str) {
+    /// Logs that the client lacks a right.
+    pub fn log_denial(&mut self, denial: &str) {
         let line = format!("{}: {denial}", self.client.address());
         self.shared.monitor.warn("forbidden", self.now, &line);
     }
 
+    /// Counts and logs a Redis command, transaction or script that was refused at a limit.
+    pub fn log_refusal(&mut self, refusal: Refusal) {
+        let monitor = &mut self.shared.monitor;
+        monitor.warn("redis_limit", self.now, &format!("{}: {}", self.client.address(), refusal.line()));
+        monitor.metrics.limit_refusals.add(refusal, self.now);
+    }
+
     /// Queues output, and leaves `bytes` empty.
-    pub(crate) fn write(&mut self, bytes: &mut Vec<u8>) {
+    #[inline]
+    pub fn write(&mut self, bytes: &mut Vec<u8>) {
         let output = &mut self.client.buffers.output;
         if bytes.len() > COPIED_BYTES_MAX {
             output.push(std::mem::take(bytes).into());
@@ -256,17 +268,19 @@ impl Context<'_> {
     }
 
     /// Queues the last bytes, and ends the session. The client gets a moment to read them.
-    pub(crate) fn finish(&mut self, bytes: impl Into<Bytes>) {
+    pub fn finish(&mut self, bytes: impl Into<Bytes>) {
         self.client.buffers.output.push(bytes.into());
         self.client.state = State::Ending;
     }
 
     /// Closes the connection, and drops its unsent output.
-    pub(crate) fn close(&mut self) {
+    pub fn close(&mut self) {
         self.client.state = State::Closed;
     }
 
-    pub(crate) fn unix_us(&self) -> u64 {
+    /// The Unix time in microseconds.
+    #[inline]
+    pub fn unix_us(&self) -> u64 {
         let (at, unix_us) = self.shared.clock;
         unix_us.saturating_add(self.now.since(at).as_micros() as u64)
     }
@@ -283,7 +297,7 @@ impl Context<'_> {
 
     /// Has these nodes run a command of the debug port. The session gets all answers at once, within `timeout`. Returns
     /// `false` if too many questions are open.
-    pub(crate) fn ask_nodes(
+    pub fn ask_nodes(
         &mut self,
         node: &Node<'_>,
         nodes: &[NodeId],

@@ -8,6 +8,7 @@ use crate::config::Config;
 use crate::driver::{Driver, Lingering};
 use crate::faults::Faults;
 use crate::first_line::Foreign;
+use crate::front::{Event, Front};
 use crate::host::{Action, Node};
 use crate::kept_replies::RELEASE_ID;
 use crate::limits::{CLIENT_OUTPUT_LOW_BYTES, NO_DESCRIPTORS, USER_TIMEOUT};
@@ -15,24 +16,20 @@ use crate::monitor::Monitor;
 use crate::monitor::metrics::Gauges;
 use crate::port::Port;
 use crate::protocols::{self, Requester, Room, binary};
-use crate::redis::connection::describe_clients;
-use crate::redis::questions::Question;
 use crate::session::ProtocolSession;
 use crate::shared::Shared;
 use crate::stalls::forget_stalls;
 use crate::table::{Connection, Table};
 use bytes::Bytes;
 use std::net::SocketAddr;
-use std::time::Duration;
 use synod_engine::connections::Channel;
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{Input, Machine, RequestId};
-use synod_engine::program::Executor;
 use synod_paxos::NodeId;
 use synod_paxos::time::{Time, earliest};
 use synod_proto::name::Name;
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Frame, Hello, Reply, SubscriberReport, Transfer};
+use synod_proto::wire::{Frame, Hello, Reply, Transfer};
 
 /// The first id for the sessions that run commands of other nodes. The ids of connections never get this high, and
 /// JavaScript numbers still hold it exactly.
@@ -45,7 +42,8 @@ const FIRST_COMMAND: u64 = 1 << 40;
 #[derive(Debug)]
 pub struct Gateway {
     table: Table,
-    pub(crate) shared: Shared,
+    shared: Shared,
+    front: Box<dyn Front>,
     /// The unsent bytes of all connections at the last moment in this turn at which a watch had to wait for space.
     watch_waits_at: Option<usize>,
 }
@@ -65,29 +63,32 @@ pub struct Handover {
 impl Gateway {
     /// A gateway without connections. Time begins at [`Time::ZERO`], which is the Unix time `unix_us`. Without `users`,
     /// authorization is off. `seed` is secret, and differs for every start: the ids of local clients come from it.
-    pub fn new(config: Config, users: Option<Users>, seed: [u8; 32], unix_us: u64) -> Gateway {
-        Gateway { table: Table::default(), shared: Shared::new(config, users, seed, unix_us), watch_waits_at: None }
+    pub fn new<F: Front>(
+        config: Config,
+        users: Option<Users>,
+        (seed, unix_us): ([u8; 32], u64),
+        new_front: impl FnOnce(&mut Shared) -> F,
+    ) -> Gateway {
+        let mut shared = Shared::new(config, users, seed, unix_us);
+        Gateway { table: Table::default(), front: Box::new(new_front(&mut shared)), shared, watch_waits_at: None }
     }
 
-    /// The executor for this node's machine. With `clocks`, scripts are also charged for the time that they take.
-    pub fn executor(&mut self, clocks: Option<crate::redis::Clocks>) -> Box<dyn Executor> {
-        Box::new(self.shared.redis.shared.executor(clocks))
+    /// The front that the gateway was made with.
+    pub fn front<F: Front>(&mut self) -> &mut F {
+        self.front.downcast()
     }
 
-    /// Changes `--redis-timeout` in a running gateway, as simulated scenarios do.
-    pub fn set_redis_timeout(&mut self, timeout: Duration) {
-        self.shared.config.redis_timeout = timeout;
-        self.shared.redis.shared.timeout = Some(timeout);
-    }
-
-    /// Sets how INFO reads the figures of the process.
-    pub fn set_process(&mut self, read: fn() -> crate::redis::shared::Process) {
-        self.shared.redis.shared.process = Some(read);
+    /// Changes settings after the start, as simulated scenarios and the released setters of a node do. That has no effect
+    /// on those which are read only once, such as `--buffer-bytes`.
+    pub fn configure(&mut self, change: impl FnOnce(&mut Config)) {
+        change(&mut self.shared.config);
+        self.front.on_event(Event::Configured(&self.shared.config));
     }
 
     /// Reports the address that a port listens on.
     pub fn listening(&mut self, port: Port, address: SocketAddr) {
-        protocols::listening(&mut self.shared, port, address);
+        self.shared.is_debug_remote |= port == Port::Debug && !address.ip().is_loopback();
+        self.front.on_event(Event::Listening(port, address));
     }
 
     /// Puts a users file in force, and ends what it no longer permits (`permit-by-present-file`): the connections of users
@@ -110,7 +111,7 @@ impl Gateway {
             self.shared.inputs.push(Input::ForbidWatches { watches }.into());
         }
         self.shared.users = Some(users);
-        self.shared.redis.shared.check_rights();
+        self.front.on_event(Event::UsersChanged);
     }
 
     /// The node begins to shut down.
@@ -142,12 +143,12 @@ impl Gateway {
     /// The number of Redis commands that were read so far.
     #[inline]
     pub fn redis_commands(&self) -> u64 {
-        self.shared.redis.shared.counts.commands
+        self.front.counts().commands
     }
 
     /// The metrics that are not counters.
     pub fn gauges(&self, node: &Node<'_>) -> Gauges {
-        self.shared.gauges(node)
+        self.shared.gauges(node, &*self.front)
     }
 }
 
@@ -168,11 +169,11 @@ impl Gateway {
         if let Room::Full(refusal) = protocols::room(&self.shared, port, has_descriptors) {
             let why = if has_descriptors { &format!("the {port} port is at its limit") } else { NO_DESCRIPTORS };
             self.shared.monitor.refuse_connection(&remote.to_string(), why, now);
-            self.shared.redis.shared.counts.rejected_connections += u64::from(port == Port::Redis);
+            self.front.on_event(Event::Refused(port));
             return Err(refusal);
         }
         let mut client = Client { local, ..Client::new(id, Some(remote), Buffers::default()) };
-        let (port, session) = protocols::open(&mut self.shared, port, &mut client, now);
+        let (port, session) = protocols::open(&mut self.shared, &mut *self.front, port, &mut client, now);
         self.add(client, Some(port), session, now);
         self.evict(id, now);
         Ok(())
@@ -215,9 +216,9 @@ impl Gateway {
         }
     }
 
-    /// Closes the connections that CLIENT KILL has named, and subscribers that do not read.
+    /// Closes the connections that the front has named, such as subscribers that do not read.
     fn close_killed(&mut self, now: Time) {
-        while let Some(id) = self.shared.redis.shared.killed.pop() {
+        while let Some(id) = self.front.take_killed() {
             self.close(id, now);
         }
     }
@@ -341,7 +342,7 @@ impl Gateway {
     }
 
     fn step<T>(&mut self, id: u64, now: Time, step: impl FnOnce(&mut Driver<'_>) -> T) -> Option<T> {
-        self.table.step(&mut self.shared, id, now, step)
+        self.table.step((&mut self.shared, &mut *self.front), id, now, step)
     }
 }
 
@@ -350,7 +351,7 @@ impl Gateway {
     /// Called after each poll, before connections are read. `unix_us` is the Unix time of `now`.
     pub fn after_poll(&mut self, now: Time, unix_us: u64) {
         self.shared.clock = (now, unix_us);
-        self.shared.redis.observed_at = None;
+        self.front.on_event(Event::Polled);
         if self.shared.budget.can_resume() {
             let resumed = self.shared.budget.resume();
             self.shared.actions.extend(resumed.into_iter().map(Action::Read));
@@ -373,16 +374,15 @@ impl Gateway {
         self.watch_waits_at = None;
         self.shared.service_clock = node.machine.clients().service_clock();
         self.shared.queries.commands_in_turn = 0;
-        self.shared.redis.shared.scripts.memory_bytes = node.machine.limits().memory().map(|memory| memory.limit);
-        for (port, is_open) in protocols::open_ports(&mut self.shared, node.machine, now) {
+        for (port, is_open) in self.front.open_ports(&self.shared, node.machine, now) {
             self.keep_port(port, is_open, now);
         }
-        for id in protocols::notified(&mut self.shared, node, now) {
+        for id in self.front.on_turn(&mut self.shared, node, now) {
             self.step(id, now, |driver| {
                 driver.session.on_notice(&mut driver.context);
                 driver.resume();
             });
-            self.shared.redis.shared.after_notice(id);
+            self.front.on_event(Event::Noticed(id));
         }
         for id in self.shared.timers.due(now) {
             self.step(id, now, |driver| driver.on_timer(node));
@@ -453,14 +453,14 @@ impl Gateway {
 
     /// Whether what the machine has applied concerns subscribers or blocked clients, so that the next turn must not wait.
     pub fn has_news(&self, machine: &Machine) -> bool {
-        self.shared.redis.shared.is_due(machine.state())
+        self.front.has_news(machine)
     }
 
     /// When [`Gateway::on_turn`] is due.
     pub fn deadline(&self) -> Option<Time> {
-        let Shared { timers, faults, queries, redis, stalls, .. } = &self.shared;
+        let Shared { timers, faults, queries, stalls, .. } = &self.shared;
         let questions = queries.collector.deadline();
-        earliest([timers.next(), faults.deadline(), questions, redis.shared.deadline(), stalls.deadline()])
+        earliest([timers.next(), faults.deadline(), questions, self.front.deadline(), stalls.deadline()])
     }
 }
 
@@ -521,10 +521,8 @@ impl Gateway {
 impl Gateway {
     /// A peer asks this node to run a command, in a DEBUG frame with this request id.
     pub fn on_peer_command(&mut self, (connection, request): (u64, u64), line: &[u8], node: &Node<'_>, now: Time) {
-        if let Some(question) = Question::parse(line) {
-            self.shared.redis.shared.on_time(now);
-            let clients = || describe_clients(&self.table, self.shared.users.as_ref(), now);
-            let frame = Frame::DebugReply { text: self.shared.redis.shared.answer_with(&question, clients) };
+        if let Some(text) = self.front.answer_peer(&self.shared, &self.table, line, now) {
+            let frame = Frame::DebugReply { text };
             return self.shared.actions.push(Action::Send(connection, request, Box::new(frame)));
         }
         self.run_command(Requester::Peer { connection, request }, line, node, now);
@@ -534,11 +532,6 @@ impl Gateway {
     /// A peer has answered a question of this node.
     pub fn on_peer_answer(&mut self, peer: NodeId, question: u64, text: Bytes) {
         self.shared.queries.collector.answer(question, peer, Ok(text));
-    }
-
-    /// A peer reports the numbers of its Redis subscribers.
-    pub fn on_peer_subscribers(&mut self, peer: NodeId, report: SubscriberReport, now: Time) {
-        self.shared.redis.shared.subscribers.exchange.on_report(peer, report, now);
     }
 
     /// The connection to a peer has closed, so its answers will not come.

@@ -18,11 +18,12 @@ const RELEASED_BYTES_MIN: usize = 64 << 10;
 
 /// When a release is worth its place in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Occasion {
+pub enum Occasion {
     /// An operation has ended, and the connection may now be idle.
     Answered,
     /// A connection closes, and it is of a kind that often carries only a single request.
     ShortConnectionCloses,
+    /// Any other connection closes.
     ConnectionCloses,
 }
 

@@ -21,12 +21,6 @@ pub const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const FRAME_PROGRESS_BYTES: usize = 1 << 20;
 /// A client with unsent replies is closed if it has read nothing for this time.
 pub const SLOW_READER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Additional time for a Redis client, which may write for long before it reads.
-pub const REDIS_READER_PATIENCE: Duration = Duration::from_secs(50);
-/// A node that has no leader for this time, or for `--redis-timeout` if that is longer, refuses Redis clients.
-pub const REDIS_LEADERLESS_MAX: Duration = Duration::from_secs(5);
-/// The same for disconnecting its Redis subscribers, which would miss messages.
-pub const SUBSCRIBER_LEADERLESS_MAX: Duration = Duration::from_secs(3);
 /// Time for a refused connection to read its error message before it is closed.
 pub const LINGER: Duration = Duration::from_secs(1);
 /// Above this many bytes of encoded replies, a client is not read. Further replies wait unencoded, and share their
@@ -71,9 +65,6 @@ pub const PAGE_COMMAND_TIMEOUT: Duration = Duration::from_secs(8);
 pub const QUESTIONS_MAX: usize = 8;
 /// The same for the questions of Redis clients, whose replies are usually short.
 pub const REDIS_QUESTIONS_MAX: usize = 256;
-/// If the reply to a Redis client is correct even without a peer's answer, the peer gets only `--redis-timeout` divided
-/// by this.
-pub const REDIS_QUESTION_TIMEOUT_DIVISOR: u32 = 3;
 /// Maximum number of commands that a node carries out for others in one turn.
 pub const NODE_COMMANDS_PER_TURN: usize = 8;
 /// Maximum number of data commands that a node carries out for others at the same time.

@@ -29,7 +29,7 @@ const PAUSED_WRITE_MAX: Duration = Duration::from_secs(5);
 
 /// The current real time, and the service clock with which to convert it.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Now {
+pub struct Now {
     pub(crate) real: Time,
     pub(crate) clock: ServiceClock,
 }
@@ -42,7 +42,7 @@ impl Now {
 
 /// What this node knows of the cluster.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct ClusterView {
+pub struct ClusterView {
     pub(crate) id: u64,
     /// The version of the protocol in force.
     pub(crate) version: u16,
@@ -55,7 +55,7 @@ pub(crate) struct ClusterView {
 
 impl ClusterView {
     /// What `machine` knows at `now`.
-    pub(crate) fn of(machine: &Machine, now: Time) -> ClusterView {
+    pub fn of(machine: &Machine, now: Time) -> ClusterView {
         ClusterView {
             id: machine.identity().cluster_id(),
             version: machine.state().version(),
@@ -68,7 +68,8 @@ impl ClusterView {
 
 /// An operation to run.
 #[derive(Debug)]
-pub(crate) enum Task {
+pub enum Task {
+    /// A read or a write.
     Request(RequestOp),
     /// Decides a write whose outcome is unknown.
     Settle(WriteId),
@@ -76,7 +77,7 @@ pub(crate) enum Task {
 
 /// The client of one connection, and the operation that is under way.
 #[derive(Debug, Default)]
-pub(crate) struct LocalClient {
+pub struct LocalClient {
     /// The last view of the cluster.
     cluster: ClusterView,
     /// Made for the first operation.
@@ -115,7 +116,7 @@ pub(crate) struct LocalClient {
 
 /// What an input leads to.
 #[derive(Debug)]
-pub(crate) enum LocalStep {
+pub enum LocalStep {
     /// A request to this node, under its id.
     Ask(u64, Request),
     /// Nothing yet.
@@ -131,13 +132,15 @@ impl LocalClient {
     }
 
     /// Whether an operation is under way.
-    pub(crate) fn is_busy(&self) -> bool {
+    #[inline]
+    pub fn is_busy(&self) -> bool {
         self.first.is_some() || self.client.as_ref().is_some_and(|client| client.open_operations() > 0)
     }
 
     /// Sets the current view of the cluster. Call it before [`LocalClient::begin`] and [`LocalClient::on_deadline`],
     /// because both may put the log time into a write. Without a view, writes use version 1 of the protocol.
-    pub(crate) fn set_cluster(&mut self, cluster: ClusterView) {
+    #[inline]
+    pub fn set_cluster(&mut self, cluster: ClusterView) {
         self.cluster = cluster;
     }
 
@@ -150,13 +153,7 @@ impl LocalClient {
 
     /// Begins an operation that ends within `timeout`. `new_id` gives an id that has never been used. No other operation
     /// may be under way.
-    pub(crate) fn begin(
-        &mut self,
-        now: Now,
-        task: Task,
-        timeout: Duration,
-        new_id: impl FnOnce() -> u128,
-    ) -> LocalStep {
+    pub fn begin(&mut self, now: Now, task: Task, timeout: Duration, new_id: impl FnOnce() -> u128) -> LocalStep {
         let client = self.client.get_or_insert_with(|| {
             let client_id = new_id();
             ClientMachine::within_node(Options {
@@ -196,13 +193,13 @@ impl LocalClient {
     }
 
     /// Whether an attempt of the last operation has lost its leader, or found none.
-    pub(crate) fn has_lost_leader(&self) -> bool {
+    pub fn has_lost_leader(&self) -> bool {
         self.has_lost_leader
     }
 
     /// Gives a write that is in doubt at its deadline the time that a `stall` of this node took from it, once. The write
     /// is only settled then, because its client may have given up (`given-up-write-runs-soon-or-never`).
-    pub(crate) fn settle_late(&mut self, now: Now, stall: Duration) {
+    pub fn settle_late(&mut self, now: Now, stall: Duration) {
         let now = now.service_time();
         if now >= self.ends_at
             && !(stall.is_zero() || self.is_extended)
@@ -213,13 +210,14 @@ impl LocalClient {
     }
 
     /// When [`LocalClient::on_deadline`] is due, in real time.
-    pub(crate) fn deadline(&self) -> Option<Time> {
+    #[inline]
+    pub fn deadline(&self) -> Option<Time> {
         let client = self.client.as_ref().filter(|_| self.is_busy() && !self.is_asking)?;
         Some(client.deadline()? + self.paused)
     }
 
     /// A backoff is over, or the operation's time is up.
-    pub(crate) fn on_deadline(&mut self, now: Now) -> LocalStep {
+    pub fn on_deadline(&mut self, now: Now) -> LocalStep {
         if self.deadline().is_none() {
             return LocalStep::Wait;
         }
@@ -230,7 +228,7 @@ impl LocalClient {
     }
 
     /// The answer to one request.
-    pub(crate) fn on_reply(&mut self, now: Now, request_id: u64, reply: Reply) -> LocalStep {
+    pub fn on_reply(&mut self, now: Now, request_id: u64, reply: Reply) -> LocalStep {
         if request_id != self.request_id || !self.is_busy() {
             return LocalStep::Wait; // the operation that it belongs to has ended
         }
@@ -284,12 +282,12 @@ impl LocalClient {
     }
 
     /// The request that frees the replies which the cluster keeps for this client, if that is worth it now.
-    pub(crate) fn release(&mut self, occasion: Occasion) -> Option<Request> {
+    pub fn release(&mut self, occasion: Occasion) -> Option<Request> {
         self.kept.release(occasion, self.cluster.are_replies_crowded)
     }
 
     /// The request that closes the session when the connection ends. Its answer is ignored.
-    pub(crate) fn close(&mut self, timeout: Duration) -> Option<(u64, Request)> {
+    pub fn close(&mut self, timeout: Duration) -> Option<(u64, Request)> {
         self.first = None;
         let session = self.client.take()?.session()?;
         let request = Request {
@@ -330,7 +328,7 @@ impl LocalClient {
     }
 
     /// Ends the operation without another attempt.
-    pub(crate) fn give_up(&mut self) -> Option<LocalStep> {
+    pub fn give_up(&mut self) -> Option<LocalStep> {
         let mut effects = Vec::new();
         self.client.as_mut()?.give_up_all(&mut effects);
         self.next(effects)

@@ -6,7 +6,6 @@
 #![expect(missing_docs, reason = "the fields are those of `Config` and `Observation`")]
 
 use crate::config::{Config, DebugListen, Member, TlsConfig};
-use crate::gateway::Gateway;
 use crate::monitor::metrics::prometheus::{self, Observation};
 use crate::monitor::metrics::{Gauges, Metrics};
 use crate::monitor::status::SecurityStatus;
@@ -127,20 +126,6 @@ impl Port {
     /// See [`Port::check_exposure`].
     pub fn check_address(self, given: &str, address: SocketAddr, config: &ReleasedConfig) -> Result<(), NotLoopback> {
         self.check_exposure(given, address, &config.clone().into())
-    }
-}
-
-/// For the released setters of a node, which are called after its start.
-impl Gateway {
-    /// Changes `--redis-bytes`.
-    pub fn set_redis_bytes(&mut self, bytes: usize) {
-        self.shared.config.redis_bytes = bytes;
-        self.shared.redis.shared.unit_bytes = Some(bytes);
-    }
-
-    /// Changes the addresses of `--join`.
-    pub fn set_join(&mut self, addresses: Vec<String>) {
-        self.shared.config.join = addresses;
     }
 }
 

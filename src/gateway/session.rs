@@ -7,8 +7,8 @@ use crate::cluster::collector::Answer;
 use crate::context::Context;
 use crate::host::Node;
 use crate::port::Port;
-use crate::redis::session::ClientInfo;
 use bytes::Bytes;
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use synod_proto::wire::message::ErrorCode;
 
 /// The protocol state of one connection. It turns input into requests, and replies into output. The gateway does the
 /// rest: pauses, deadlines, memory accounting and closing.
-pub(crate) trait ProtocolSession: Debug + Send {
+pub trait ProtocolSession: Any + Debug + Send {
     /// Takes the next request from the input.
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step;
 
@@ -77,6 +77,7 @@ pub(crate) trait ProtocolSession: Debug + Send {
         None
     }
 
+    /// The time of [`ProtocolSession::deadline`] has come.
     fn on_deadline(&mut self, _: &mut Context<'_>, _: &Node<'_>) {}
 
     /// The session ends. It may admit requests that clean up, but gets no replies.
@@ -90,6 +91,7 @@ pub(crate) trait ProtocolSession: Debug + Send {
         false
     }
 
+    /// The limits that the gateway applies to this connection.
     fn limits(&self) -> Limits {
         Limits::TEXT
     }
@@ -108,15 +110,10 @@ pub(crate) trait ProtocolSession: Debug + Send {
     fn standing_right(&self) -> Right<'static> {
         Right::Nothing
     }
-
-    /// `None`: CLIENT LIST does not show this kind of session.
-    fn describe(&self, _now: Time, _user: &str) -> Option<ClientInfo> {
-        None
-    }
 }
 
 /// The result of [`ProtocolSession::on_input`].
-pub(crate) enum Step {
+pub enum Step {
     /// A request was taken. There may be more.
     Taken,
     /// The input holds no complete request.

@@ -6,12 +6,12 @@ use crate::budget::Budget;
 use crate::cluster::Queries;
 use crate::config::Config;
 use crate::faults::Faults;
+use crate::front::Front;
 use crate::host::{Action, Node};
 use crate::monitor::Monitor;
 use crate::monitor::event_log::Position;
 use crate::monitor::metrics::Gauges;
 use crate::port::Port;
-use crate::redis::port::RedisPort;
 use crate::stalls::Stalls;
 use crate::timers::Timers;
 use bytes::Bytes;
@@ -23,21 +23,23 @@ use synod_paxos::time::Time;
 
 /// Everything in the gateway that belongs to no single connection.
 #[derive(Debug)]
-pub(crate) struct Shared {
-    pub(crate) config: Config,
+pub struct Shared {
+    /// The node's settings.
+    pub config: Config,
     /// `None`: authorization is off.
-    pub(crate) users: Option<Users>,
-    pub(crate) budget: Budget,
+    pub users: Option<Users>,
+    /// The memory of all connections.
+    pub budget: Budget,
     pub(crate) timers: Timers,
     pub(crate) stalls: Stalls,
-    pub(crate) monitor: Monitor,
+    /// Metrics and logs.
+    pub monitor: Monitor,
     pub(crate) faults: Faults,
     pub(crate) queries: Queries,
-    pub(crate) redis: RedisPort,
     /// For the next turn of the machine.
     pub(crate) inputs: Vec<TurnInput>,
     /// For the owner of the sockets.
-    pub(crate) actions: Vec<Action>,
+    pub actions: Vec<Action>,
     /// Sessions that follow the event log.
     pub(crate) followers: BTreeSet<u64>,
     /// The new events as text or JSON, by the position that they follow. Followers share these bytes within one flush.
@@ -45,14 +47,13 @@ pub(crate) struct Shared {
     /// Whether other machines can reach the debug port.
     pub(crate) is_debug_remote: bool,
     /// The node is shutting down.
-    pub(crate) is_ending: bool,
+    pub is_ending: bool,
     /// Unix time of the start, milliseconds.
     pub(crate) started_unix_ms: u64,
     /// A reading of the monotonic clock, and the Unix time of that moment in microseconds.
     pub(crate) clock: (Time, u64),
     /// The machine's clock for timeouts, as of the last turn.
-    pub(crate) service_clock: ServiceClock,
-    /// The connections of each port. The lowest id is the oldest.
+    pub service_clock: ServiceClock,
     by_port: [BTreeSet<u64>; Port::ALL.len()],
     seed: [u8; 32],
     /// Number of ids derived from the seed.
@@ -61,7 +62,7 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub(crate) fn new(config: Config, users: Option<Users>, seed: [u8; 32], unix_us: u64) -> Shared {
-        let mut shared = Shared {
+        Shared {
             users,
             budget: Budget::new(config.buffer_bytes),
             timers: Timers::default(),
@@ -69,7 +70,6 @@ impl Shared {
             monitor: Monitor::default(),
             faults: Faults::new(config.node, config.acceptor_failures),
             queries: Queries::default(),
-            redis: RedisPort::default(),
             inputs: Vec::new(),
             actions: Vec::new(),
             followers: BTreeSet::new(),
@@ -83,26 +83,19 @@ impl Shared {
             seed,
             ids: 0,
             config,
-        };
-        shared.redis.shared.timeout = Some(shared.config.redis_timeout);
-        shared.redis.shared.unit_bytes = Some(shared.config.redis_bytes);
-        shared.redis.shared.refuses_scripts = !shared.config.redis_scripts;
-        shared.redis.shared.runner.unit_steps = shared.config.redis_steps;
-        shared.redis.shared.burst_bytes_max = shared.config.buffer_bytes / 2;
-        shared.redis.shared.requests.buffer_bytes = Some(shared.config.buffer_bytes);
-        shared.redis.facts.run_id = shared.random_id();
-        shared.redis.shared.subscribers.exchange.start(shared.redis.facts.run_id as u64 | 1);
-        shared
+        }
     }
 
     /// A new id, which cannot be guessed from earlier ones. Never 0.
-    pub(crate) fn random_id(&mut self) -> u128 {
+    pub fn random_id(&mut self) -> u128 {
         self.ids += 1;
         let hash = sha256(&[&self.seed[..], &self.ids.to_be_bytes()].concat());
         hash[..16].iter().fold(0, |id, byte| id << 8 | u128::from(*byte)).max(1)
     }
 
-    pub(crate) fn connections(&self, port: Port) -> &BTreeSet<u64> {
+    /// The connections of a port. The lowest id is the oldest.
+    #[inline]
+    pub fn connections(&self, port: Port) -> &BTreeSet<u64> {
         &self.by_port[port as usize]
     }
 
@@ -111,11 +104,12 @@ impl Shared {
     }
 
     /// Connections of the Redis and Sentinel ports, which share one limit.
-    pub(crate) fn redis_connections(&self) -> usize {
+    #[inline]
+    pub fn redis_connections(&self) -> usize {
         self.connections(Port::Redis).len() + self.connections(Port::Sentinel).len()
     }
 
-    pub(crate) fn gauges(&self, node: &Node<'_>) -> Gauges {
+    pub(crate) fn gauges(&self, node: &Node<'_>, front: &dyn Front) -> Gauges {
         let (machine, storage) = (node.machine, &self.monitor.storage);
         let (digests, sockets, held) = (machine.replica().digests(), node.host.sockets(), self.budget.held());
         Gauges {
@@ -126,7 +120,7 @@ impl Shared {
             http: self.connections(Port::Http).len(),
             api: self.connections(Port::Api).len(),
             redis: self.redis_connections(),
-            redis_counts: self.redis.shared.counts,
+            redis_counts: *front.counts(),
             tls: sockets.tls,
             input_bytes: held.input,
             output_bytes: held.output,

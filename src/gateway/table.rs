@@ -1,9 +1,9 @@
 //! The gateway's connections by id.
 
 use crate::client::Client;
-use crate::context::{Context, OtherClients};
+use crate::context::Context;
 use crate::driver::Driver;
-use crate::redis::session::ClientInfo;
+use crate::front::Front;
 use crate::session::ProtocolSession;
 use crate::shared::Shared;
 use crate::stalls::forget_stalls;
@@ -14,14 +14,16 @@ use synod_paxos::time::Time;
 
 /// A client with the session of its protocol.
 #[derive(Debug)]
-pub(crate) struct Connection {
-    pub(crate) client: Client,
-    pub(crate) session: Box<dyn ProtocolSession>,
+pub struct Connection {
+    /// What the gateway keeps for it.
+    pub client: Client,
+    /// What its protocol keeps.
+    pub session: Box<dyn ProtocolSession>,
 }
 
 /// All connections.
 #[derive(Debug, Default)]
-pub(crate) struct Table {
+pub struct Table {
     /// `None`: the place is unused, or its session takes a step, in which it may look at the others.
     connections: Vec<Option<Box<Connection>>>,
     #[expect(clippy::disallowed_types, reason = "it is never iterated")]
@@ -70,7 +72,7 @@ impl Table {
     }
 
     /// All connections, oldest first.
-    pub(crate) fn sorted(&self) -> Vec<&Connection> {
+    pub fn sorted(&self) -> Vec<&Connection> {
         let mut all: Vec<&Connection> = self.connections.iter().filter_map(Option::as_deref).collect();
         all.sort_unstable_by_key(|connection| connection.client.id);
         all
@@ -88,7 +90,7 @@ impl Table {
     /// Runs one step of a session, and removes the connection if it closes. `None`: there is no such connection.
     pub(crate) fn step<T>(
         &mut self,
-        shared: &mut Shared,
+        (shared, front): (&mut Shared, &mut dyn Front),
         id: u64,
         now: Time,
         step: impl FnOnce(&mut Driver<'_>) -> T,
@@ -97,7 +99,7 @@ impl Table {
         let mut connection = self.connections[place].take()?;
         let Connection { client, session } = &mut *connection;
         let had_output = client.unsent_bytes() > 0;
-        let context = Context { now, client, shared, others: self, answered: Vec::new() };
+        let context = Context { now, client, shared, front, others: self, answered: Vec::new() };
         let mut driver = Driver { session, context };
         let result = step(&mut driver);
         if driver.finish_step(had_output) {
@@ -108,12 +110,5 @@ impl Table {
             self.unused.push(place);
         }
         Some(result)
-    }
-}
-
-impl OtherClients for Table {
-    fn describe(&self, now: Time, user: &dyn Fn(&Client) -> String) -> Vec<ClientInfo> {
-        let line = |other: &Connection| other.session.describe(now, &user(&other.client));
-        self.sorted().into_iter().filter_map(line).collect()
     }
 }

@@ -46,7 +46,9 @@ impl Bench {
         change(&mut config);
         Bench {
             machine: Machine::new(config.settings()),
-            gateway: Gateway::new(config, users.map(|text| text.parse().unwrap()), [7; 32], 0),
+            gateway: Gateway::new(config, users.map(|text| text.parse().unwrap()), ([7; 32], 0), |shared| {
+                crate::redis::RedisFront::new(shared, None)
+            }),
             now: Time::from_millis(1000),
             host: NoSockets::default(),
             last_id: 10,

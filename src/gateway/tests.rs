@@ -1,9 +1,9 @@
 //! The rules that hold for every protocol. Each test plays the sockets and the machine.
 
 use crate::limits::{
-    CLIENT_IN_FLIGHT_MAX, FRAME_TIMEOUT, HTTP_CONNECTIONS_MAX, LINGER, NODE_COMMANDS_PER_TURN, REDIS_READER_PATIENCE,
-    SLOW_READER_TIMEOUT,
+    CLIENT_IN_FLIGHT_MAX, FRAME_TIMEOUT, HTTP_CONNECTIONS_MAX, LINGER, NODE_COMMANDS_PER_TURN, SLOW_READER_TIMEOUT,
 };
+use crate::redis::limits::REDIS_READER_PATIENCE;
 use crate::testing::{Bench, PROTOCOLS, found, frames, request};
 use crate::{Action, Held, Port};
 use std::time::Duration;

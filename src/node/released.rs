@@ -52,18 +52,18 @@ impl Node {
 
     /// Sets `--redis-timeout`.
     pub fn set_redis_timeout(&mut self, timeout: Duration) {
-        self.server.gateway.set_redis_timeout(timeout);
+        self.server.gateway.configure(|config| config.redis_timeout = timeout);
     }
 
     /// Sets `--redis-bytes`.
     pub fn set_redis_bytes(&mut self, bytes: usize) {
         self.turn.set_unit_bytes(bytes);
-        self.server.gateway.set_redis_bytes(bytes);
+        self.server.gateway.configure(|config| config.redis_bytes = bytes);
     }
 
     /// Sets the addresses of `--join`, before the first turn. The configuration has no members then.
     pub fn set_join(&mut self, addresses: Vec<String>) {
         self.server.join = addresses.iter().map(|text| Address::new(text)).collect();
-        self.server.gateway.set_join(addresses);
+        self.server.gateway.configure(|config| config.join = addresses);
     }
 }

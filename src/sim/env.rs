@@ -30,6 +30,7 @@ use synod_engine::event::Event;
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{DamageFinding, Input, Machine, Memory, Note, Quota, RequestId};
 use synod_engine::storage::sim::{SimDisk, SimFile};
+use synod_gateway::redis::RedisFront;
 use synod_gateway::{Node, Port};
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{Message, NodeId};
@@ -164,7 +165,7 @@ impl SimEnvironment {
     }
 
     pub(super) fn set_redis_timeout(&mut self, timeout: Duration) {
-        self.gateway.gateway.set_redis_timeout(timeout);
+        self.gateway.gateway.configure(|config| config.redis_timeout = timeout);
         self.gateway.late_writes.redis_timeout = timeout;
     }
 
@@ -325,7 +326,7 @@ impl SimEnvironment {
 
     /// The executor for the machine.
     pub(super) fn executor(&mut self) -> Box<dyn synod_engine::program::Executor> {
-        self.gateway.gateway.executor(Some(SCRIPT_CLOCKS))
+        self.gateway.gateway.front::<RedisFront>().executor(Some(SCRIPT_CLOCKS))
     }
 
     /// Whether the connection is open at this end.
@@ -433,7 +434,9 @@ impl SimEnvironment {
                     }
                     let (gateway, node) = (&mut self.gateway.gateway, Node { machine, host: &self.sockets });
                     match frame {
-                        Frame::Subscribers(report) => gateway.on_peer_subscribers(from, *report, local),
+                        Frame::Subscribers(report) => {
+                            gateway.front::<RedisFront>().on_peer_subscribers(from, *report, local)
+                        }
                         Frame::Debug { line } => {
                             self.shared.counts.borrow_mut().mark("questions of peers");
                             gateway.on_peer_command((connection, request_id), &line, &node, local);

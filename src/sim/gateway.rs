@@ -13,6 +13,7 @@ use synod_client::tls::Files;
 use synod_engine::connections::Channel;
 use synod_gateway::buffers::{Buffers, Flush};
 use synod_gateway::config::{Config, Member, TlsConfig, TlsMode};
+use synod_gateway::redis::RedisFront;
 use synod_gateway::{Action, Gateway, Handover, Held, Node, Port};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
@@ -72,7 +73,7 @@ impl SimGateway {
         let (buffer_bytes, first_reply_bytes) =
             (config.buffer_bytes, FIRST_REPLY_BYTES[seed as usize % FIRST_REPLY_BYTES.len()]);
         let late_writes = LateWrites::new(config.request_timeout);
-        let mut gateway = Gateway::new(config, None, secret, 0);
+        let mut gateway = Gateway::new(config, None, (secret, 0), |shared| RedisFront::new(shared, None));
         gateway.budget().scale_down(buffer_bytes, first_reply_bytes);
         SimGateway {
             late_writes,

@@ -39,7 +39,7 @@ pub struct Buffers {
 
 impl Buffers {
     /// Keeps memory for the next request.
-    pub(crate) fn keep_input(&mut self) {
+    pub fn keep_input(&mut self) {
         self.kept_bytes = KEPT_BYTES;
     }
 

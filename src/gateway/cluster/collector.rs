@@ -17,18 +17,20 @@ use synod_paxos::time::Time;
 use synod_proto::units::format_duration;
 
 /// The reply of a node's debug port to the command of a question, or the reason why there is none.
-pub(crate) type Answer = Result<Bytes, String>;
+pub type Answer = Result<Bytes, String>;
 
 /// The reason if the link with a node closed while a question was open.
-pub(crate) const CONNECTION_LOST: &str = "the connection closed before it answered";
+pub const CONNECTION_LOST: &str = "the connection closed before it answered";
 
 /// The beginning of the reason if a connected node has not answered in time.
-pub(crate) const NO_ANSWER: &str = "no answer within";
+pub const NO_ANSWER: &str = "no answer within";
 
 /// What a question is for. Each purpose has its own limit, so that Redis clients cannot crowd out an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub enum Purpose {
+    /// A trace, or a command of an operator.
     Debug,
+    /// A command of a Redis client.
     Redis,
 }
 

@@ -8,7 +8,7 @@ pub mod prometheus;
 
 pub use histogram::Histogram;
 
-use crate::redis::session::{COUNTED_ERRORS, Counts};
+use crate::monitor::redis_counts::{COUNTED_ERRORS, Counts};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_engine::machine::ReadIndexCounts;

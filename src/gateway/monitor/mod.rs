@@ -1,13 +1,14 @@
 //! What a node records about itself, and the forms in which it shows that.
 //!
 //! * [`metrics`]: counters and histograms. [`event_log`]: the latest protocol events. `log_limiter`: rate limits for the
-//!   log. `unit_limits`: Redis units that were refused at a limit.
+//!   log. `unit_limits`: Redis units that were refused at a limit. `redis_counts`: the totals of the Redis front.
 //! * [`status`], [`readiness`]: the current state, for people and for probes.
 
 pub mod event_log;
 mod log_limiter;
 pub mod metrics;
 pub mod readiness;
+pub(crate) mod redis_counts;
 pub mod status;
 pub(crate) mod unit_limits;
 

@@ -15,7 +15,7 @@ const ERROR_BYTES_MAX: usize = 512;
 
 /// One unit that was refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Refusal {
+pub struct Refusal {
     /// An index into [`FLAGS`].
     flag: usize,
     /// The command, or the script with its hash.
@@ -33,7 +33,7 @@ pub(crate) struct Refusals {
 
 impl Refusal {
     /// The flag that an error reply names as that of its limit.
-    pub(crate) fn flag_of(error: &[u8]) -> Option<usize> {
+    pub fn flag_of(error: &[u8]) -> Option<usize> {
         let text = str::from_utf8(error).ok().filter(|_| error.len() <= ERROR_BYTES_MAX)?;
         text.strip_prefix(ERROR_PREFIX)?
             .split("--")
@@ -42,7 +42,7 @@ impl Refusal {
     }
 
     /// `None`: the error is not that of a limit.
-    pub(crate) fn of(error: &[u8], unit: impl FnOnce() -> String, user: &str) -> Option<Refusal> {
+    pub fn of(error: &[u8], unit: impl FnOnce() -> String, user: &str) -> Option<Refusal> {
         let flag = Refusal::flag_of(error)?;
         let error = String::from_utf8_lossy(error).trim_end().replace(char::is_control, " ");
         Some(Refusal { flag, unit: unit(), user: user.into(), error })

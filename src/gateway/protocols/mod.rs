@@ -20,14 +20,11 @@ pub(crate) use remote::{Requester, open_command};
 pub(crate) use wrong_port::wrong_port;
 
 use crate::client::Client;
-use crate::host::Node;
+use crate::front::Front;
 use crate::limits::{DEBUG_CONNECTIONS_MAX, HTTP_CONNECTIONS_MAX};
 use crate::port::Port;
-use crate::redis::connection::{self, RedisSession, SentinelSession};
 use crate::session::ProtocolSession;
 use crate::shared::Shared;
-use std::net::SocketAddr;
-use synod_engine::machine::Machine;
 use synod_paxos::time::Time;
 
 /// Whether a port takes another connection.
@@ -56,6 +53,7 @@ pub(crate) fn room(shared: &Shared, port: Port, has_descriptors: bool) -> Room {
 /// The session for a new connection, for which there is [`room`], and the port whose limit it counts towards.
 pub(crate) fn open(
     shared: &mut Shared,
+    front: &mut dyn Front,
     port: Port,
     client: &mut Client,
     now: Time,
@@ -65,8 +63,7 @@ pub(crate) fn open(
         Port::Debug => Box::<debug_port::FirstLine>::default(),
         Port::Http => Box::new(http::HttpSession::new(true, now)),
         Port::Api => return api::open(shared, client, false, now),
-        Port::Redis => Box::new(RedisSession::new(shared, client, now)),
-        Port::Sentinel => Box::new(SentinelSession::new(shared.config.node, client, now)),
+        Port::Redis | Port::Sentinel => front.open(shared, port, client, now),
     };
     (port, session)
 }
@@ -76,37 +73,4 @@ pub(crate) fn open(
 pub(crate) fn evicted(shared: &Shared, newcomer: u64) -> Option<u64> {
     let http = shared.connections(Port::Http);
     (http.len() > HTTP_CONNECTIONS_MAX).then(|| http.iter().copied().find(|id| *id != newcomer))?
-}
-
-/// Records the address of a port, for the protocols that depend on it.
-pub(crate) fn listening(shared: &mut Shared, port: Port, address: SocketAddr) {
-    match port {
-        Port::Debug => shared.is_debug_remote |= !address.ip().is_loopback(),
-        Port::Redis => shared.redis.facts.port = address.port(),
-        Port::Binary | Port::Http | Port::Api | Port::Sentinel => {}
-    }
-}
-
-/// The ports that open and close with the state of the cluster, and whether each should be open. Called in each turn.
-pub(crate) fn open_ports(shared: &mut Shared, machine: &Machine, now: Time) -> Vec<(Port, bool)> {
-    match shared.redis.look(&shared.config, machine, shared.is_ending, now) {
-        Some(open) => vec![(Port::Redis, open.redis), (Port::Sentinel, open.sentinel)],
-        None => Vec::new(),
-    }
-}
-
-/// The sessions that have news: from [`open_ports`], or from what the machine has applied.
-pub(crate) fn notified(shared: &mut Shared, node: &Node<'_>, now: Time) -> Vec<u64> {
-    shared.redis.shared.on_time(now);
-    connection::observe_peers(shared, node, now);
-    let mut sessions = shared.redis.shared.advance(node.machine.state(), || node.machine.scratch(now));
-    connection::send_counts(shared);
-    connection::send_claims(shared, node);
-    if !sessions.is_empty() {
-        connection::observe(shared, node, now);
-    }
-    if shared.redis.switch.is_some() {
-        sessions.extend(shared.connections(Port::Sentinel));
-    }
-    sessions
 }

@@ -1,33 +1,28 @@
 //! Connections of the Redis and Sentinel ports. [`crate::redis`] understands the commands, and a [`LocalClient`] runs
 //! the requests that they lead to, one at a time.
 
+use crate::Node;
 use crate::access::Users;
-use crate::budget::Pressure;
-use crate::client::Client;
-use crate::cluster::collector::{Answer, CONNECTION_LOST, NO_ANSWER, Purpose};
-use crate::context::{Context, Cost, OtherClients};
-use crate::host::{Action, Node};
-use crate::kept_replies::Occasion;
-use crate::limits::{
-    FRAME_TIMEOUT, REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE, SMALL_ANSWER_BYTES, TYPED_BYTES_MAX,
+use crate::front::{
+    Answer, CONNECTION_LOST, Client, Connection, Context, Cost, LocalClient, LocalStep, NO_ANSWER, Occasion, Pressure,
+    ProtocolSession, Purpose, Step, Table, Task, audit_deletion,
 };
-use crate::local_client::{LocalClient, LocalStep, Task};
-use crate::redis::count_exchange::{Exchange, Link, Peers};
+use crate::limits::{FRAME_TIMEOUT, SMALL_ANSWER_BYTES, TYPED_BYTES_MAX};
+use crate::redis::count_exchange::Exchange;
+use crate::redis::limits::{REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE};
+use crate::redis::port::RedisFront;
 use crate::redis::questions::{self, Question};
 use crate::redis::sentinel::{Sentinel, Switch, View};
 use crate::redis::session::{self, Ask, ClientInfo, CommandProcessor, Facts, ProcessorContext};
 use crate::redis::subscribers::Position;
-use crate::session::{ProtocolSession, Step};
-use crate::shared::Shared;
 use bytes::{Bytes, BytesMut};
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use synod_engine::connections::Peer;
 use synod_paxos::NodeId;
 use synod_paxos::time::{Time, earliest};
-use synod_proto::wire::hello::FEATURE_SUBSCRIBERS;
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Frame, Reply, Request};
+use synod_proto::wire::{Reply, Request};
 
 /// A connection of the Redis port.
 #[derive(Debug)]
@@ -48,11 +43,10 @@ pub(crate) struct RedisSession {
 pub(crate) struct SentinelSession(Sentinel);
 
 impl RedisSession {
-    pub(crate) fn new(shared: &mut Shared, client: &mut Client, now: Time) -> RedisSession {
+    pub(crate) fn new(node: NodeId, client: &mut Client, now: Time) -> RedisSession {
         client.buffers.keep_input();
-        shared.redis.shared.counts.connections += 1;
         let mut commands = CommandProcessor::new(client.id, client.address(), now);
-        (commands.local_address, commands.node) = (client.local, shared.config.node.0);
+        (commands.local_address, commands.node) = (client.local, node.0);
         let (cluster, waited) = (LocalClient::default(), Duration::ZERO);
         RedisSession { commands, cluster, active_at: now, waited, reserved_bytes: None }
     }
@@ -76,9 +70,9 @@ impl RedisSession {
                 }
             };
             if self.commands.is_flushing() {
-                crate::audit::deletion(context, &op);
+                audit_deletion(context, &op);
             }
-            self.cluster.set_cluster(context.shared.redis.cluster);
+            self.cluster.set_cluster(front(context).cluster);
             let next = self.cluster.begin(context.clocks(), Task::Request(op), timeout, || context.shared.random_id());
             ask = self.follow(context, next);
         }
@@ -93,7 +87,7 @@ impl RedisSession {
                 self.reserved_bytes = None;
                 context.release(self.cluster.release(Occasion::Answered));
                 // A shorter stall has left the request most of its time, so it does not explain a refusal.
-                let has_stalled = context.stall() >= context.shared.redis.shared.timeout() / 2;
+                let has_stalled = context.stall() >= front(context).shared.timeout() / 2;
                 self.commands.set_outage(has_stalled || self.cluster.has_lost_leader());
                 return run(context, |_, _, inner| self.commands.on_outcome(outcome, inner));
             }
@@ -152,12 +146,12 @@ impl RedisSession {
 
     fn ask_peers(&mut self, context: &mut Context<'_>, node: &Node<'_>, question: &Question) {
         let members = node.machine.node_list(context.now).nodes.into_iter().map(|member| member.node);
-        let exchange = &context.shared.redis.shared.subscribers.exchange;
-        let is_asked = |id: &NodeId| !question.counts_subscribers() || exchange.must_ask(*id);
-        let peers: Vec<NodeId> = members.filter(|id| *id != context.shared.config.node).filter(is_asked).collect();
+        let (own, shared) = (context.shared.config.node, &front(context).shared);
+        let is_asked = |id: &NodeId| !question.counts_subscribers() || shared.subscribers.exchange.must_ask(*id);
+        let peers: Vec<NodeId> = members.filter(|id| *id != own).filter(is_asked).collect();
         let line = question.line();
         let divisor = if question.needs_all_answers() { 1 } else { REDIS_QUESTION_TIMEOUT_DIVISOR };
-        let timeout = context.shared.redis.shared.timeout() / divisor;
+        let timeout = shared.timeout() / divisor;
         if !context.ask_nodes(node, &peers, line.as_bytes(), (Purpose::Redis, timeout)) {
             run(context, |_, _, inner| self.commands.on_answers(None, inner));
         }
@@ -217,7 +211,7 @@ impl ProtocolSession for RedisSession {
 
     fn on_answers(&mut self, context: &mut Context<'_>, node: &Node<'_>, answers: BTreeMap<NodeId, Answer>) {
         let Some(question) = self.commands.open_question() else { return };
-        let answers = complete(question, answers, &context.shared.redis.shared.subscribers.exchange, node);
+        let answers = complete(question, answers, &front(context).shared.subscribers.exchange, node);
         self.wake(context, |session, context| {
             run(context, |_, _, inner| session.commands.on_answers(Some(&answers), inner));
             None
@@ -250,13 +244,13 @@ impl ProtocolSession for RedisSession {
         if self.commands.dismissal_deadline().is_some_and(|deadline| deadline <= context.now) {
             return self.commands.dismiss();
         }
-        observe(context.shared, node, context.now);
+        context.front.downcast::<RedisFront>().observe(context.shared, node.machine, context.now);
         self.wake(context, |session, context| {
             if !session.cluster.is_busy() {
                 return run(context, |_, _, inner| session.commands.on_timeout(inner));
             }
-            session.cluster.set_cluster(context.shared.redis.cluster);
-            session.cluster.settle_late(context.clocks(), context.stall().min(context.shared.redis.shared.timeout()));
+            session.cluster.set_cluster(front(context).cluster);
+            session.cluster.settle_late(context.clocks(), context.stall().min(front(context).shared.timeout()));
             let next = match session.space_deadline().is_some_and(|deadline| deadline <= context.now) {
                 true => session.cluster.give_up()?,
                 false => session.cluster.on_deadline(context.clocks()),
@@ -266,7 +260,7 @@ impl ProtocolSession for RedisSession {
     }
 
     fn on_close(&mut self, context: &mut Context<'_>) {
-        self.commands.close(&mut context.shared.redis.shared);
+        self.commands.close(&mut front(context).shared);
         context.release(self.cluster.release(Occasion::ConnectionCloses));
         if let Some((id, request)) = self.cluster.close(context.shared.config.request_timeout) {
             context.admit(id, request, Cost::SMALL);
@@ -287,10 +281,6 @@ impl ProtocolSession for RedisSession {
 
     fn held_bytes(&self) -> usize {
         self.commands.held_bytes() + self.reserved_bytes.unwrap_or(0)
-    }
-
-    fn describe(&self, now: Time, user: &str) -> Option<ClientInfo> {
-        Some(self.commands.client_info(now, user))
     }
 }
 
@@ -321,7 +311,7 @@ impl ProtocolSession for SentinelSession {
     }
 
     fn on_notice(&mut self, context: &mut Context<'_>) {
-        let port = &context.shared.redis;
+        let port = front(context);
         if let Some(Switch { from, to }) = &port.switch {
             let mut message = self.0.announce(&port.view.service, from, to);
             context.write(&mut message);
@@ -338,10 +328,6 @@ impl ProtocolSession for SentinelSession {
 
     fn reader_patience(&self) -> Option<Duration> {
         Some(REDIS_READER_PATIENCE)
-    }
-
-    fn describe(&self, now: Time, user: &str) -> Option<ClientInfo> {
-        Some(self.0.session().client_info(now, user))
     }
 }
 
@@ -388,55 +374,18 @@ fn prepare(commands: &CommandProcessor, context: &mut Context<'_>, node: &Node<'
         return false;
     }
     let has_commands = !commands.needs_input() || !context.client.buffers.input.is_empty();
+    let front: &mut RedisFront = context.front.downcast();
     // One look at the machine per poll is enough, because it takes no step while the connections of that poll are read.
-    if has_commands && context.shared.redis.observed_at.replace(context.now) != Some(context.now) {
-        observe(context.shared, node, context.now);
+    if has_commands && front.observed_at.replace(context.now) != Some(context.now) {
+        front.observe(context.shared, node.machine, context.now);
     }
-    context.shared.redis.facts.clients.0 = context.shared.redis_connections();
+    front.facts.clients.0 = context.shared.redis_connections();
     has_commands
 }
 
-pub(crate) fn observe(shared: &mut Shared, node: &Node<'_>, now: Time) {
-    shared.service_clock = node.machine.clients().service_clock();
-    let clients = shared.redis_connections();
-    shared.redis.observe(&shared.config, node.machine, clients, now);
-}
-
-/// Sends this node's claims to its peers. They go out as question number 0, which no open question has, so the answers
-/// are dropped.
-pub(crate) fn send_claims(shared: &mut Shared, node: &Node<'_>) {
-    let Some(question) = shared.redis.shared.take_claims(shared.config.node) else { return };
-    let line = Bytes::from(question.line());
-    for link in node.host.peers().values().filter_map(|peer| peer.debug_link().ok()) {
-        shared.actions.push(Action::Send(link, 0, Box::new(Frame::Debug { line: line.clone() })));
-    }
-}
-
-/// Gives the exchange of subscriber counts the current state of the peers, if its next step is due.
-pub(crate) fn observe_peers(shared: &mut Shared, node: &Node<'_>, now: Time) {
-    let exchange = &mut shared.redis.shared.subscribers.exchange;
-    if !exchange.is_due(now) {
-        return;
-    }
-    let link = |peer: &Peer| match peer.outgoing.filter(|_| peer.is_up()) {
-        Some(connection) if peer.knows(FEATURE_SUBSCRIBERS) => Link::Open(connection),
-        Some(_) => Link::Older,
-        None if peer.is_absent() => Link::Absent,
-        None => Link::Down,
-    };
-    let replica = node.machine.replica();
-    exchange.peers = Peers {
-        own: shared.config.node,
-        leader: replica.leader().map(|ballot| ballot.node),
-        voters: replica.membership().voters().to_vec(),
-        links: node.host.peers().values().map(|peer| (peer.node, link(peer))).collect(),
-    };
-}
-
-pub(crate) fn send_counts(shared: &mut Shared) {
-    while let Some((link, report)) = shared.redis.shared.subscribers.exchange.outbox.pop() {
-        shared.actions.push(Action::Send(link, 0, Box::new(Frame::Subscribers(Box::new(report)))));
-    }
+#[inline]
+fn front<'a>(context: &'a mut Context<'_>) -> &'a mut RedisFront {
+    context.front.downcast()
 }
 
 fn await_input(commands: &CommandProcessor, context: &mut Context<'_>) -> Step {
@@ -449,8 +398,8 @@ fn await_input(commands: &CommandProcessor, context: &mut Context<'_>) -> Step {
 /// Runs one step of the Redis protocol, and passes on its replies and denials.
 fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mut ProcessorContext<'_>) -> T) -> T {
     let unix_us = context.unix_us();
-    let Context { now, client, shared, others, .. } = context;
-    let port = &mut shared.redis;
+    let Context { now, client, shared, front: port, others, .. } = context;
+    let port: &mut RedisFront = port.downcast();
     let mut out = std::mem::take(&mut port.out);
     let mut inner = ProcessorContext {
         now: *now,
@@ -465,7 +414,7 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
             // The memory that this client's own answers hold is available to it, too.
             free_large_bytes: shared.budget.free_large_bytes() + client.counted.answers,
             users: shared.users.as_ref(),
-            others: *others,
+            others,
         },
         identity: &mut client.identity,
         shared: &mut port.shared,
@@ -475,18 +424,17 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
     };
     let result = step(&mut client.buffers.input, &port.view, &mut inner);
     client.identify_by_certificate(); // after RESET
-    if let Some(denial) = port.shared.denial.take() {
+    let (denial, refusals) = (port.shared.denial.take(), std::mem::take(&mut port.shared.refusals));
+    if let Some(denial) = denial {
         context.log_denial(&denial);
     }
-    while let Some(refusal) = context.shared.redis.shared.refusals.pop() {
-        let monitor = &mut context.shared.monitor;
-        monitor.warn("redis_limit", context.now, &format!("{}: {}", context.client.address(), refusal.line()));
-        monitor.metrics.limit_refusals.add(refusal, context.now);
+    for refusal in refusals.into_iter().rev() {
+        context.log_refusal(refusal);
     }
     if !out.is_empty() {
         context.write(&mut out);
     }
-    context.shared.redis.out = out;
+    front(context).out = out;
     result
 }
 
@@ -501,7 +449,7 @@ struct NodeView<'a> {
     spare_reply_bytes: usize,
     free_large_bytes: usize,
     users: Option<&'a Users>,
-    others: &'a dyn OtherClients,
+    others: &'a Table,
 }
 
 impl session::Node for NodeView<'_> {
@@ -546,9 +494,14 @@ impl session::Node for NodeView<'_> {
     }
 }
 
-pub(crate) fn describe_clients(clients: &dyn OtherClients, users: Option<&Users>, now: Time) -> Vec<ClientInfo> {
-    clients.describe(now, &|client| {
+/// The connections of the Redis and Sentinel ports, oldest first.
+pub(crate) fn describe_clients(clients: &Table, users: Option<&Users>, now: Time) -> Vec<ClientInfo> {
+    let describe = |Connection { client, session }: &Connection| {
+        let session: &dyn Any = &**session;
+        let of_redis = session.downcast_ref::<RedisSession>().map(|session| &session.commands);
+        let commands = of_redis.or_else(|| Some(session.downcast_ref::<SentinelSession>()?.0.session()))?;
         let user = users.and_then(|users| users.user(&client.identity));
-        user.map_or("default", |user| &user.name).into()
-    })
+        Some(commands.client_info(now, user.map_or("default", |user| &user.name)))
+    };
+    clients.sorted().into_iter().filter_map(describe).collect()
 }

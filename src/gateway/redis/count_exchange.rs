@@ -16,7 +16,7 @@
 
 use super::channels::Topic;
 use super::count_table::{CopiedTable, OwnTable};
-use crate::limits::SUBSCRIBER_LEADERLESS_MAX;
+use super::limits::SUBSCRIBER_LEADERLESS_MAX;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_paxos::NodeId;

@@ -17,12 +17,14 @@ pub mod channels;
 mod claims;
 mod clients;
 pub mod command;
-pub(crate) mod connection;
+mod connection;
 mod count_exchange;
 mod count_table;
+mod front;
 pub mod keyspace;
+pub(crate) mod limits;
 pub mod notifications;
-pub(crate) mod port;
+mod port;
 pub mod questions;
 mod request_memory;
 pub mod resp;
@@ -38,6 +40,7 @@ mod waiters;
 
 use synod_proto::versions::Capability;
 
+pub use port::RedisFront;
 pub use synod_redis::lua::Clocks;
 pub use synod_redis::{error, glob, number};
 

@@ -5,12 +5,13 @@
 //! that shuts down or was removed does so at once. One that has stopped applying entries closes only the Redis port
 //! (`lagging-node-sheds-clients`), because it still knows where clients should go.
 
+use super::limits::{REDIS_LEADERLESS_MAX, SUBSCRIBER_LEADERLESS_MAX};
 use super::sentinel::{Place, Switch, Switches, View};
 use super::session::{Facts, Shared};
 use super::subscribers::Position;
+use crate::Port;
 use crate::config::Config;
-use crate::limits::{REDIS_LEADERLESS_MAX, SUBSCRIBER_LEADERLESS_MAX};
-use crate::local_client::ClusterView;
+use crate::front::{self, ClusterView};
 use std::time::Duration;
 use synod_engine::machine::{Machine, Quota};
 use synod_paxos::NodeId;
@@ -19,11 +20,11 @@ use synod_paxos::time::Time;
 /// Time between two checks of the cluster.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// The state of both ports.
+/// The gateway's [front](front::Front) for the Redis port and the Sentinel port.
 #[derive(Debug, Default)]
-pub(crate) struct RedisPort {
+pub struct RedisFront {
     pub(crate) shared: Shared,
-    /// These four are as of the last [`RedisPort::observe`], because replies arrive without access to the machine.
+    /// These four are as of the last [`RedisFront::observe`], because replies arrive without access to the machine.
     pub(crate) facts: Facts,
     pub(crate) cluster: ClusterView,
     pub(crate) position: Position,
@@ -45,22 +46,17 @@ pub(crate) struct RedisPort {
     sample: (Time, u64),
 }
 
-/// Which ports should be open.
-pub(crate) struct OpenPorts {
-    pub(crate) redis: bool,
-    pub(crate) sentinel: bool,
-}
-
-impl RedisPort {
-    /// Notes the state of the machine. `clients`: the number of connections.
-    pub(crate) fn observe(&mut self, config: &Config, machine: &Machine, clients: usize, now: Time) {
-        let (state, facts) = (machine.state(), &mut self.facts);
+impl RedisFront {
+    /// Notes the state of the machine.
+    pub(crate) fn observe(&mut self, gateway: &mut front::Shared, machine: &Machine, now: Time) {
+        gateway.service_clock = machine.clients().service_clock();
+        let (config, state, facts) = (&gateway.config, machine.state(), &mut self.facts);
         self.cluster = ClusterView::of(machine, now);
         self.position = Position::of(state);
         self.version = machine.upgrade_view().cluster_version();
         (facts.node, facts.nodes) = (config.node.0, machine.replica().membership().voters().len());
         facts.uptime = now.since(Time::ZERO);
-        facts.clients = (clients, config.max_connections);
+        facts.clients = (gateway.redis_connections(), config.max_connections);
         facts.memory_bytes = (state.usage(), state.usage().max(facts.memory_bytes.1));
         self.shared.key_counts = *state.key_counts();
         facts.expired_keys = machine.applier().expired_keys(machine.state());
@@ -70,13 +66,13 @@ impl RedisPort {
 
     /// Updates the Sentinel view if that is due, and then returns which ports should be open. It needs no timer,
     /// because a node without a leader holds elections, and so takes turns often enough.
-    pub(crate) fn look(&mut self, config: &Config, machine: &Machine, is_ending: bool, now: Time) -> Option<OpenPorts> {
+    pub(crate) fn look(&mut self, config: &Config, machine: &Machine, is_ending: bool, now: Time) -> Vec<(Port, bool)> {
         self.switch = None;
         let is_on = config.redis_listen.is_some() || config.sentinel_listen.is_some();
         // After a signal to end, this may be the last turn.
         let is_due = now >= self.next_look || (is_ending && self.view.is_serving);
         if !is_on || !is_due {
-            return None;
+            return Vec::new();
         }
         let has_leader = machine.consensus().has_quorum(now);
         self.facts.has_had_leader |= has_leader;
@@ -121,7 +117,7 @@ impl RedisPort {
         } else if (was_lost || was_lagging) && self.view.is_serving {
             log::info!("accepting Redis clients again");
         }
-        Some(OpenPorts { redis: self.view.is_serving, sentinel: !is_lost })
+        vec![(Port::Redis, self.view.is_serving), (Port::Sentinel, !is_lost)]
     }
 
     /// The figures of INFO that cost too much for every command.

@@ -13,7 +13,8 @@ use super::subscribers::{Gap, Subscribers};
 use super::trackers::Trackers;
 use super::waiters::Waiters;
 pub use crate::config::REDIS_TIMEOUT as TIMEOUT;
-use crate::monitor::unit_limits::Refusal;
+use crate::front::Refusal;
+pub use crate::front::{COUNTED_ERRORS, Counts};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,10 +27,6 @@ use synod_redis::Executor;
 use synod_redis::lua::Clocks;
 use synod_redis::options::Options;
 use synod_redis::slow_log::SlowLog;
-
-/// The error codes that are counted. The others count as `ERR`.
-pub const COUNTED_ERRORS: [&str; 10] =
-    ["ERR", "LOADING", "TRYAGAIN", "NOTDONE", "UNCERTAIN", "MISCONF", "NOAUTH", "WRONGPASS", "NOPERM", "EXECABORT"];
 
 /// The state that belongs to no single connection.
 #[derive(Debug, Default)]
@@ -98,27 +95,6 @@ pub(super) enum Signal {
     CheckRights,
     /// Another connection has redirected an invalidation of these keys here.
     Invalidate(Reply),
-}
-
-/// Totals since the start.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Counts {
-    /// Accepted connections.
-    pub connections: u64,
-    /// Connections that were refused at the limit.
-    pub rejected_connections: u64,
-    /// All commands.
-    pub commands: u64,
-    /// Replies that were errors, by their codes as in [`COUNTED_ERRORS`]. Those within the reply to EXEC are not counted.
-    pub errors: [u64; COUNTED_ERRORS.len()],
-}
-
-impl Counts {
-    pub(super) fn note_error(&mut self, text: &[u8]) {
-        let code = text.split(|byte| *byte == b' ').next().unwrap_or_default();
-        let place = COUNTED_ERRORS.iter().position(|counted| counted.as_bytes() == code);
-        self.errors[place.unwrap_or(0)] += 1;
-    }
 }
 
 impl Shared {

@@ -54,6 +54,7 @@ use synod_engine::connections::{ANYONE, Connections};
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{Input, Machine};
 use synod_gateway::config::Config;
+use synod_gateway::redis::{Clocks, RedisFront};
 use synod_gateway::timers::Timers;
 use synod_gateway::{Action, Gateway, NotLoopback, Port};
 use synod_paxos::NodeId;
@@ -170,8 +171,8 @@ impl Server {
         let waker = Arc::new(Waker::new(poll.registry(), HELPERS).map_err(ServerError::System)?);
         let syncer = Syncer::start(waker.clone()).map_err(ServerError::System)?;
         let listeners = Listeners::open(config, poll.registry())?;
-        let mut gateway = Gateway::new(config.clone(), users, seed, unix_us());
-        gateway.set_process(host::process_figures);
+        let new_front = |shared: &mut _| RedisFront::new(shared, Some(host::process_figures));
+        let mut gateway = Gateway::new(config.clone(), users, (seed, unix_us()), new_front);
         listeners.addresses().for_each(|(port, address)| gateway.listening(port, address));
         // Clients can connect from now on. So the time in which the node reads its data counts as a stall.
         gateway.on_polled(Time::ZERO, Time::ZERO, |_| false);
@@ -256,7 +257,7 @@ impl Server {
 
     /// The executor for the machine, with this computer's clocks.
     pub(crate) fn executor(&mut self) -> Box<dyn synod_engine::program::Executor> {
-        self.gateway.executor(Some(synod_gateway::redis::Clocks {
+        self.gateway.front::<RedisFront>().executor(Some(Clocks {
             wall: synod_platform::boottime,
             coarse: synod_platform::coarse_time,
             cpu: synod_platform::process::cpu_time,

@@ -10,6 +10,7 @@ use synod_engine::machine::Machine;
 use synod_gateway::faults::Delivery;
 use synod_gateway::first_line::{self, Foreign};
 use synod_gateway::limits::SMALL_READ_BYTES;
+use synod_gateway::redis::RedisFront;
 use synod_paxos::time::Time;
 use synod_proto::wire::Frame;
 use synod_proto::wire::frame::{self, Header, bytes_missing};
@@ -163,7 +164,7 @@ impl Server {
             }
             Frame::Subscribers(report) => {
                 if let Some(peer) = role.peer() {
-                    self.gateway.on_peer_subscribers(peer, *report, now);
+                    self.gateway.front::<RedisFront>().on_peer_subscribers(peer, *report, now);
                 }
             }
             Frame::DebugReply { text } => {

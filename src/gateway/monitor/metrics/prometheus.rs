@@ -5,8 +5,8 @@
 
 use super::{Gauges, Histogram, Metrics};
 use crate::config::Config;
+use crate::monitor::redis_counts::COUNTED_ERRORS;
 use crate::monitor::status::{SecurityStatus, Usage};
-use crate::redis::session::COUNTED_ERRORS;
 use std::fmt::{self, Display, Write};
 use std::time::UNIX_EPOCH;
 use synod_engine::env::StorageStatus;

@@ -276,7 +276,7 @@ pub(super) fn scrub(context: &Context<'_>) -> Value {
 }
 
 pub(super) fn metrics(context: &Context<'_>, node: &Node<'_>) -> Value {
-    let counters = context.shared.monitor.metrics.list(&context.shared.gauges(node));
+    let counters = context.shared.monitor.metrics.list(&context.shared.gauges(node, context.front));
     let fields = counters.into_iter().map(|(name, value)| (name, value.into()));
     Value::Object(fields.collect::<Map<String, Value>>())
 }

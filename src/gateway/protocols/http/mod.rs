@@ -241,7 +241,7 @@ fn observe(context: &Context<'_>, node: &Node<'_>, page: Page) -> Response {
             status: &status,
             storage: &shared.monitor.storage,
             metrics: &shared.monitor.metrics,
-            gauges: &shared.gauges(node),
+            gauges: &shared.gauges(node, context.front),
             security: &node.host.security(),
             is_ready: readiness.is_ready(),
             started_unix_ms: shared.started_unix_ms,

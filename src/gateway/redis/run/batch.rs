@@ -16,7 +16,7 @@ use super::native::Native;
 use super::runner::Runner;
 use super::units::{Queued, Units, Watched};
 use super::version2;
-use crate::monitor::unit_limits::Refusal;
+use crate::front::Refusal;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use synod_proto::kv::{Answer, Done, Op};

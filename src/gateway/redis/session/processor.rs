@@ -11,7 +11,7 @@ use super::queue::Transaction;
 use super::subscriptions::Subscriptions;
 use super::tracking::Tracking;
 use super::work::{Ask, Prepared, Work};
-use crate::monitor::unit_limits::Refusal;
+use crate::front::Refusal;
 use crate::redis::command::ReplyMode;
 use crate::redis::command::table::LastRow;
 use crate::redis::error::Error;

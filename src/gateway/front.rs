@@ -1,0 +1,87 @@
+//! The interface for a protocol that another package implements. That is Redis, in `synod-redis-front`.
+//!
+//! A *front* serves [`Port::Redis`] and [`Port::Sentinel`]. It opens a [`ProtocolSession`] for each of their connections,
+//! and keeps the state that those sessions share. Its sessions obey the same rules as the gateway's own, because they too
+//! reach the machine only through [`Context::admit`]. This module exports all that they may use.
+
+pub use crate::audit::deletion as audit_deletion;
+pub use crate::budget::Pressure;
+pub use crate::client::{Client, Limits};
+pub use crate::cluster::collector::{Answer, CONNECTION_LOST, NO_ANSWER, Purpose};
+pub use crate::context::{Context, Cost};
+pub use crate::kept_replies::Occasion;
+pub use crate::local_client::{ClusterView, LocalClient, LocalStep, Now, Task};
+pub use crate::monitor::redis_counts::{COUNTED_ERRORS, Counts};
+pub use crate::monitor::unit_limits::Refusal;
+pub use crate::session::{ProtocolSession, Step};
+pub use crate::shared::Shared;
+pub use crate::table::{Connection, Table};
+
+use crate::config::Config;
+use crate::host::Node;
+use crate::port::Port;
+use bytes::Bytes;
+use std::any::Any;
+use std::fmt::Debug;
+use std::net::SocketAddr;
+use synod_engine::machine::Machine;
+use synod_paxos::time::Time;
+
+/// The state that the sessions of a front share, and its work in each turn.
+pub trait Front: Any + Debug {
+    /// The session for a new connection.
+    fn open(&mut self, shared: &Shared, port: Port, client: &mut Client, now: Time) -> Box<dyn ProtocolSession>;
+
+    /// Something has happened in the gateway.
+    fn on_event(&mut self, event: Event<'_>);
+
+    /// The ports that open and close with the state of the cluster, and whether each should be open. Called in each turn.
+    fn open_ports(&mut self, shared: &Shared, machine: &Machine, now: Time) -> Vec<(Port, bool)>;
+
+    /// Does the work of a turn, after [`Front::open_ports`]. Each session in the result gets
+    /// [`ProtocolSession::on_notice`].
+    fn on_turn(&mut self, shared: &mut Shared, node: &Node<'_>, now: Time) -> Vec<u64>;
+
+    /// Whether [`Front::on_turn`] has work, so that the next turn must not wait.
+    fn has_news(&self, machine: &Machine) -> bool;
+
+    /// When [`Front::on_turn`] is due, even if nothing changes.
+    fn deadline(&self) -> Option<Time>;
+
+    /// The next connection that must be closed now.
+    fn take_killed(&mut self) -> Option<u64>;
+
+    /// The answer to a line that a peer has sent. `None`: it is a command of the debug port.
+    fn answer_peer(&mut self, shared: &Shared, clients: &Table, line: &[u8], now: Time) -> Option<Bytes>;
+
+    /// Its totals for the metrics.
+    fn counts(&self) -> &Counts;
+}
+
+/// What the gateway reports to its front.
+#[derive(Debug)]
+pub enum Event<'a> {
+    /// The settings have changed.
+    Configured(&'a Config),
+    /// A port listens on this address.
+    Listening(Port, SocketAddr),
+    /// Another users file is in force.
+    UsersChanged,
+    /// A connection to this port was refused at the limit.
+    Refused(Port),
+    /// A poll has ended, so the machine may have taken a turn since the sessions last looked at it.
+    Polled,
+    /// This connection has had its notice, unless it had closed.
+    Noticed(u64),
+}
+
+impl dyn Front {
+    /// The front as its own type.
+    ///
+    /// # Panics
+    /// If the gateway was made with another one.
+    #[inline]
+    pub fn downcast<F: Front>(&mut self) -> &mut F {
+        (self as &mut dyn Any).downcast_mut().expect("the gateway was made with this front")
+    }
+}
