@@ -110,3 +110,5 @@ pub use host::{Action, Host, Node, SocketCounts};
 pub use port::{NotLoopback, Port};
 pub use protocols::api::check_request as check_api_request;
 pub use protocols::http::request as http;
+#[cfg(test)]
+use tests::new_front;

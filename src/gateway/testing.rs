@@ -1,9 +1,13 @@
 //! A gateway whose sockets, clock and machine a test plays.
+//!
+//! The tests of `synod-redis-front` include this file, too. So it takes the gateway's items and the front from its parent.
 
-use crate::buffers::{Buffers, Flush};
-use crate::config::{Config, Member};
-use crate::monitor::status::SecurityStatus;
-use crate::{Action, Gateway, Handover, Held, Host, Node, Port, SocketCounts};
+#![allow(dead_code, reason = "each package uses a part")]
+
+use super::buffers::{Buffers, Flush};
+use super::config::{Config, Member};
+use super::monitor::status::SecurityStatus;
+use super::{Action, Gateway, Handover, Held, Host, Node, Port, SocketCounts};
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,9 +20,6 @@ use synod_proto::kv::{Answer, Done, Range, Versioned};
 use synod_proto::name::{Name, Who};
 use synod_proto::wire::frame::{self, FRAME_BYTES_MAX};
 use synod_proto::wire::{Frame, Hello, Outcome, Reply, Request, RequestOp, Served};
-
-/// The ports whose clients can read keys.
-pub(crate) const PROTOCOLS: [Port; 3] = [Port::Binary, Port::Redis, Port::Debug];
 
 pub(crate) struct Bench {
     pub(crate) gateway: Gateway,
@@ -46,14 +47,31 @@ impl Bench {
         change(&mut config);
         Bench {
             machine: Machine::new(config.settings()),
-            gateway: Gateway::new(config, users.map(|text| text.parse().unwrap()), ([7; 32], 0), |shared| {
-                crate::redis::RedisFront::new(shared, None)
-            }),
+            gateway: Gateway::new(config, users.map(|text| text.parse().unwrap()), ([7; 32], 0), super::new_front),
             now: Time::from_millis(1000),
             host: NoSockets::default(),
             last_id: 10,
             held_by_others: Held::default(),
         }
+    }
+
+    /// A node that has just polled, and a client of one of its ports.
+    pub(crate) fn polled(port: Port) -> (Bench, u64) {
+        let mut bench = Bench::with(None, |config| config.api_listen = Some(String::new()));
+        let id = bench.connect(port, "alice");
+        bench.poll();
+        (bench, id)
+    }
+
+    pub(crate) fn poll(&mut self) {
+        self.gateway.on_polled(self.now, self.now, |_| false);
+    }
+
+    /// The node stands still for 9 s, and then finds input at the connection.
+    pub(crate) fn stall(&mut self, id: u64) {
+        self.now = self.now + Duration::from_secs(9);
+        self.gateway.on_readable(id, self.now);
+        self.poll();
     }
 
     /// Connects a client with the certificate of `user`.

@@ -1,45 +1,62 @@
 //! The rules that hold for every protocol. Each test plays the sockets and the machine.
+//!
+//! Not here: the tests in which Redis clients take part (`synod-redis-front`).
 
-use crate::limits::{
-    CLIENT_IN_FLIGHT_MAX, FRAME_TIMEOUT, HTTP_CONNECTIONS_MAX, LINGER, NODE_COMMANDS_PER_TURN, SLOW_READER_TIMEOUT,
-};
-use crate::redis::limits::REDIS_READER_PATIENCE;
-use crate::testing::{Bench, PROTOCOLS, found, frames, request};
-use crate::{Action, Held, Port};
+use crate::front::{Client, Counts, Event, Front, ProtocolSession, Shared, Table};
+use crate::limits::{CLIENT_IN_FLIGHT_MAX, HTTP_CONNECTIONS_MAX, NODE_COMMANDS_PER_TURN};
+use crate::testing::{Bench, found, frames, request};
+use crate::{Action, Held, Node, Port};
+use bytes::Bytes;
 use std::time::Duration;
-use synod_engine::machine::{Input, QUEUE_WAIT_MAX};
+use synod_engine::machine::{Input, Machine, QUEUE_WAIT_MAX};
+use synod_paxos::time::Time;
 use synod_proto::kv::{self, Op, Range, SessionRef, Txn};
 use synod_proto::wire::{Code, Frame, Outcome, Reply, Request, RequestOp};
 
 const USERS: &str = "alice no-secret read\nbob no-secret\nroot no-secret admin\n";
 
-#[test]
-fn a_request_reaches_the_machine_once_and_its_latency_is_measured() {
-    for port in PROTOCOLS {
-        let mut bench = Bench::new(Some(USERS));
-        let id = bench.connect(port, "alice");
-        bench.get(id, port);
-        let [(asked, _)] = bench.requests().try_into().expect("one request");
-        assert_eq!(bench.held().requests, 1, "{port}");
-        bench.pass(Duration::from_millis(7));
-        bench.reply(asked, found("blue"));
-        assert!(bench.text(id).contains("blue"), "{port}");
-        let reads = &bench.gateway.monitor().metrics.reads;
-        assert_eq!((reads.count(), reads.sum()), (1, Duration::from_millis(7)), "{port}");
-        assert_eq!((bench.held(), bench.requests().len()), (Held::default(), 0), "{port}");
-    }
+/// A front that has no connections and no work.
+#[derive(Debug)]
+struct Idle(Counts);
+
+/// The front of a [`Bench`].
+pub(crate) fn new_front(_: &mut Shared) -> impl Front + use<> {
+    Idle(Counts::default())
 }
 
-#[test]
-fn a_request_without_the_right_never_reaches_the_machine() {
-    for port in PROTOCOLS {
-        let mut bench = Bench::new(Some(USERS));
-        let id = bench.connect(port, "bob");
-        bench.get(id, port);
-        assert_eq!(bench.requests().len(), 0, "{port}");
-        let text = bench.text(id);
-        assert!(text.contains("bob may not") || text.contains("NOPERM"), "{port}: {text}");
-        assert!(bench.is_open(id), "{port}");
+impl Front for Idle {
+    fn open(&mut self, _: &Shared, port: Port, _: &mut Client, _: Time) -> Box<dyn ProtocolSession> {
+        panic!("tests of the {port} port belong to synod-redis-front")
+    }
+
+    fn on_event(&mut self, _: Event<'_>) {}
+
+    fn open_ports(&mut self, _: &Shared, _: &Machine, _: Time) -> Vec<(Port, bool)> {
+        Vec::new()
+    }
+
+    fn on_turn(&mut self, _: &mut Shared, _: &Node<'_>, _: Time) -> Vec<u64> {
+        Vec::new()
+    }
+
+    fn has_news(&self, _: &Machine) -> bool {
+        false
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        None
+    }
+
+    fn take_killed(&mut self) -> Option<u64> {
+        None
+    }
+
+    fn answer_peer(&mut self, _: &Shared, _: &Table, _: &[u8], _: Time) -> Option<Bytes> {
+        None
+    }
+
+    fn counts(&self) -> &Counts {
+        &self.0
     }
 }
 
@@ -129,45 +146,6 @@ fn a_list_is_judged_by_its_real_reply_and_one_client_has_only_a_few_in_flight() 
 }
 
 #[test]
-fn a_reply_above_the_memory_limit_is_delivered_and_leaves_space_for_small_ones() {
-    let (mut bench, large) = (Bench::new(None), "x".repeat(9 << 20));
-    let [slow, second, small] = [(); 3].map(|()| bench.connect(Port::Redis, "alice"));
-    let get = |bench: &mut Bench, id, value: &str| {
-        bench.get(id, Port::Redis);
-        let [(asked, _)] = bench.requests().try_into().expect("one request");
-        bench.reply(asked, found(value));
-    };
-    get(&mut bench, slow, &large);
-    get(&mut bench, second, &large);
-    assert_eq!(bench.text(second), "");
-    bench.hold(2 << 20);
-    get(&mut bench, small, "blue");
-    assert_eq!(bench.text(small), "$4\r\nblue\r\n");
-
-    bench.hold(0);
-    assert!(bench.output(slow).len() > large.len());
-    bench.pass(Duration::from_millis(500));
-    let [(asked, _)] = bench.requests().try_into().expect("the node repeats the read");
-    bench.reply(asked, found(&large));
-    assert!(bench.output(second).len() > large.len());
-    assert_eq!(bench.held(), Held::default());
-}
-
-#[test]
-fn the_repeat_of_a_large_command_does_not_compete_for_memory_again() {
-    let (mut bench, value) = (Bench::new(None), "x".repeat(2 << 20));
-    let id = bench.connect(Port::Redis, "alice");
-    bench.send(id, format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n{value}\r\n", value.len()).as_bytes());
-    let [(asked, first)] = bench.requests().try_into().expect("the first attempt");
-    assert!(first.is_large());
-
-    bench.hold(3 << 20);
-    bench.reply(asked, Reply { outcome: Outcome::Unknown { code: Code::LeaderLost }, leader: None });
-    bench.pass(Duration::from_millis(500));
-    assert!(matches!(&bench.requests()[..], [(_, repeat)] if *repeat == first));
-}
-
-#[test]
 fn a_request_that_has_waited_too_long_in_its_socket_is_shed() {
     for (waited, is_shed) in [(QUEUE_WAIT_MAX, false), (QUEUE_WAIT_MAX + Duration::from_millis(1), true)] {
         let mut bench = Bench::new(None);
@@ -240,22 +218,6 @@ fn a_value_that_has_grown_beyond_the_memory_is_refused_and_replies_keep_their_or
 }
 
 #[test]
-fn a_client_that_has_closed_its_side_still_gets_its_reply() {
-    for port in PROTOCOLS {
-        let mut bench = Bench::new(None);
-        let id = bench.connect(port, "alice");
-        bench.get(id, port);
-        bench.gateway.on_input_ended(id);
-        bench.serve(id);
-        let [(asked, _)] = bench.requests().try_into().expect("one request");
-        bench.reply(asked, found("blue"));
-        assert!(bench.is_open(id) && bench.text(id).contains("blue"), "{port}");
-        assert!(!bench.is_open(id), "{port}");
-        assert_eq!((bench.held(), bench.gateway.clients(port)), (Held::default(), 0), "{port}");
-    }
-}
-
-#[test]
 fn the_machine_learns_when_a_watching_client_closes() {
     for port in [Port::Binary, Port::Debug] {
         let mut bench = Bench::new(None);
@@ -265,67 +227,6 @@ fn the_machine_learns_when_a_watching_client_closes() {
         bench.gateway.close(id, bench.now);
         let gone = Input::ClientGone { connection: id }.into();
         assert_eq!(bench.gateway.inputs()[..], [gone], "{port}");
-    }
-}
-
-#[test]
-fn a_killed_subscriber_leaves_no_subscription_behind() {
-    let mut bench = Bench::new(None);
-    let [subscriber, admin] = ["alice", "bob"].map(|user| bench.connect(Port::Redis, user));
-    bench.watch(subscriber, Port::Redis);
-    bench.send(admin, b"CLIENT KILL TYPE pubsub\r\nINFO stats\r\n");
-    assert!(bench.text(admin).contains("pubsub_channels:1\r\n") && !bench.is_open(subscriber));
-    bench.send(admin, b"INFO stats\r\n");
-    assert!(bench.text(admin).contains("pubsub_channels:0\r\n"));
-}
-
-#[test]
-fn a_new_users_file_closes_the_connections_of_removed_users_and_of_followers_that_are_no_admins() {
-    let mut bench = Bench::new(Some(USERS));
-    let removed = PROTOCOLS.map(|port| bench.connect(port, "alice"));
-    let kept = PROTOCOLS.map(|port| bench.connect(port, "root"));
-    let follower = bench.connect(Port::Debug, "root");
-    bench.send(follower, b"tail -f\n");
-    bench.set_users("root no-secret read\n");
-    assert!(!removed.iter().chain([&follower]).any(|id| bench.is_open(*id)));
-    assert!(kept.iter().all(|id| bench.is_open(*id)));
-}
-
-#[test]
-fn a_client_that_reads_nothing_is_closed_and_a_redis_client_later() {
-    for port in PROTOCOLS {
-        let mut bench = Bench::new(None);
-        let id = bench.connect(port, "alice");
-        bench.get(id, port);
-        let [(asked, _)] = bench.requests().try_into().expect("one request");
-        bench.reply(asked, found("blue"));
-        bench.block(id);
-        let patience = REDIS_READER_PATIENCE * u32::from(port == Port::Redis);
-        bench.pass(SLOW_READER_TIMEOUT + patience - Duration::from_millis(1));
-        assert!(!bench.gateway.is_lingering(id), "{port}");
-        bench.pass(Duration::from_millis(1));
-        assert!(bench.gateway.is_lingering(id), "{port}");
-        bench.pass(LINGER);
-        assert_eq!((bench.is_open(id), bench.held()), (false, Held::default()), "{port}");
-    }
-}
-
-#[test]
-fn an_unfinished_request_has_a_deadline_unless_a_person_could_be_typing_it() {
-    let long = [&b"*2\r\n$3\r\nGET\r\n$100000\r\n"[..], &[b'k'; 70_000]].concat();
-    let cases: [(Port, &[u8], bool); 5] = [
-        (Port::Binary, &[0, 0, 0, 90, 1], true),
-        (Port::Debug, b"get k", false),
-        (Port::Debug, &[b'k'; 70_000], true),
-        (Port::Redis, b"GET k", false),
-        (Port::Redis, &long, true),
-    ];
-    for (port, bytes, is_refused) in cases {
-        let mut bench = Bench::new(None);
-        let id = bench.connect(port, "alice");
-        bench.send(id, bytes);
-        bench.pass(FRAME_TIMEOUT);
-        assert_eq!(bench.text(id).contains("not finished in time"), is_refused, "{port}");
     }
 }
 
@@ -393,36 +294,6 @@ fn is_busy(frames: &[(u64, Frame)]) -> bool {
         _ => return false,
     };
     matches!(outcome, Outcome::NotDone { code: Code::Busy, .. })
-}
-
-#[test]
-fn the_time_that_a_redis_command_waits_does_not_count_against_the_next_request() {
-    let mut bench = Bench::with(None, |config| config.redis_timeout = 2 * FRAME_TIMEOUT);
-    let id = bench.connect(Port::Redis, "alice");
-    bench.get(id, Port::Redis);
-    let [(asked, _)] = bench.requests().try_into().expect("one request");
-    bench.send(id, b"*2\r\n$4\r\nECHO\r\n$200000\r\n");
-    bench.send(id, &vec![b'x'; 100_000]);
-    bench.pass(FRAME_TIMEOUT);
-    bench.reply(asked, found("blue"));
-    bench.pass(Duration::from_millis(1));
-    assert_eq!(bench.text(id), "$4\r\nblue\r\n");
-    bench.pass(FRAME_TIMEOUT);
-    assert!(bench.text(id).contains("not finished in time"));
-}
-
-#[test]
-fn a_redis_client_that_falls_silent_in_a_large_request_is_closed() {
-    let mut bench = Bench::with(None, |config| config.buffer_bytes = 256 << 20);
-    let id = bench.connect(Port::Redis, "alice");
-    bench.send(id, b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5000000\r\n");
-    bench.pass(FRAME_TIMEOUT / 2);
-    bench.send(id, b"x");
-    bench.pass(FRAME_TIMEOUT / 2);
-    assert_eq!(bench.text(id), "");
-    bench.pass(FRAME_TIMEOUT / 2);
-    assert!(bench.text(id).contains("not continued in time"));
-    assert_eq!(bench.held(), Held::default());
 }
 
 #[test]

@@ -22,7 +22,7 @@ mod count_exchange;
 mod count_table;
 mod front;
 pub mod keyspace;
-pub(crate) mod limits;
+mod limits;
 pub mod notifications;
 mod port;
 pub mod questions;
@@ -35,6 +35,8 @@ pub mod session;
 pub mod shared;
 mod slow_log;
 pub mod subscribers;
+#[cfg(test)]
+mod tests;
 mod trackers;
 mod waiters;
 
