@@ -315,7 +315,7 @@ test-clients: $(REDIS_CLIENTS)/installed $(REDIS_CLIENTS)/java/Failover.class $(
 		CLASSPATH='$(JAVA_CLIENTS)' GO_REDIS=$(REDIS_CLIENTS)/go-redis REDIS_SERVER=$(REDIS_SERVER) $(TEST) --test all -- --ignored --nocapture redis:: tls::refusals
 
 redis-recordings:
-	RECORD=1 REDIS_SERVER=$(REDIS_SERVER) $(TEST) -p synod-redis -p synod-gateway -p synod-external-tests --lib a_real_server_gives -- --ignored
+	RECORD=1 REDIS_SERVER=$(REDIS_SERVER) $(TEST) -p synod-redis -p synod-redis-front -p synod-external-tests --lib a_real_server_gives -- --ignored
 	git --no-pager diff --stat -- '*/against_redis/*.txt'
 
 $(REDIS_CLIENTS)/installed: tests/clients/requirements.txt tests/clients/package.json

@@ -49,6 +49,7 @@
 //! | `synod-engine` | one node without sockets: state machine, log and snapshots |
 //! | `synod-redis` | what Redis commands and scripts do |
 //! | `synod-gateway` | client connections and authorization |
+//! | `synod-redis-front` | the Redis and Sentinel ports, which plug into the gateway |
 //! | `synod-node` | the event loop, with sockets and signals |
 //! | `synod-workload` | scripts, load, histories and their checker |
 //! | `synod-sim` | the simulator |

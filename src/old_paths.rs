@@ -173,51 +173,51 @@ pub(crate) mod modules {
         pub mod server { pub use synod_lab::playground::server::Server; }
     }
     pub mod redis {
-        pub use synod_gateway::redis::{Clocks, has_programs};
-        pub mod channels { pub use synod_gateway::redis::channels::Channel; }
+        pub use synod_redis_front::{Clocks, has_programs};
+        pub mod channels { pub use synod_redis_front::channels::Channel; }
         pub mod command {
-            pub use synod_gateway::redis::command::{Command, ConnectionCommand, KillFilter, Login, ReplyMode,
+            pub use synod_redis_front::command::{Command, ConnectionCommand, KillFilter, Login, ReplyMode,
                 TrackingCommand, TrackingOptions, TransactionCommand};
             pub mod table {
-                pub use synod_gateway::redis::command::table::{Description, ENCODING_SETTINGS, Needs, Request, Spec,
+                pub use synod_redis_front::command::table::{Description, ENCODING_SETTINGS, Needs, Request, Spec,
                     TABLE, description, descriptions, parse};
             }
         }
         pub mod error {
-            pub use synod_gateway::redis::error::{DATABASE, Error, FLOAT_OVERFLOW, KEY_LENGTH, NOT_AN_INTEGER,
+            pub use synod_redis_front::error::{DATABASE, Error, FLOAT_OVERFLOW, KEY_LENGTH, NOT_AN_INTEGER,
                 NOT_A_FLOAT, NO_SCRIPT, NO_SUCH_KEY, OFFSET_RANGE, REPLY_TOO_LONG, SYNTAX, TOO_LONG, UNREAD,
                 WOULD_OVERFLOW, WRONG_TYPE, fixed};
         }
-        pub mod glob { pub use synod_gateway::redis::glob::{matches, matches_within, prefix}; }
-        pub mod keyspace { pub use synod_gateway::redis::keyspace::{Cursors, Task, Unexpected, is_paged, judge}; }
-        pub mod notifications { pub use synod_gateway::redis::notifications::Flags; }
+        pub mod glob { pub use synod_redis_front::glob::{matches, matches_within, prefix}; }
+        pub mod keyspace { pub use synod_redis_front::keyspace::{Cursors, Task, Unexpected, is_paged, judge}; }
+        pub mod notifications { pub use synod_redis_front::notifications::Flags; }
         pub mod number {
-            pub use synod_gateway::redis::number::{add_floats, double, format_double, format_general, integer,
+            pub use synod_redis_front::number::{add_floats, double, format_double, format_general, integer,
                 lenient_double, parse, unsigned};
         }
-        pub mod questions { pub use synod_gateway::redis::questions::Question; }
+        pub mod questions { pub use synod_redis_front::questions::Question; }
         pub mod resp {
-            pub use synod_gateway::redis::resp::{Protocol, ProtocolError, Reader, Reply, Request};
-            pub mod inline { pub use synod_gateway::redis::resp::inline::{Unbalanced, is_http, split}; }
+            pub use synod_redis_front::resp::{Protocol, ProtocolError, Reader, Reply, Request};
+            pub mod inline { pub use synod_redis_front::resp::inline::{Unbalanced, is_http, split}; }
             pub mod reader {
-                pub use synod_gateway::redis::resp::reader::{LINE_BYTES_MAX, ProtocolError, REQUEST_BYTES_MAX, Reader,
+                pub use synod_redis_front::resp::reader::{LINE_BYTES_MAX, ProtocolError, REQUEST_BYTES_MAX, Reader,
                     Request};
-                pub use synod_gateway::redis::run::SpareLists;
+                pub use synod_redis_front::run::SpareLists;
             }
-            pub mod reply { pub use synod_gateway::redis::resp::reply::{OK, Protocol, Reply}; }
+            pub mod reply { pub use synod_redis_front::resp::reply::{OK, Protocol, Reply}; }
         }
         pub mod run {
-            pub use synod_gateway::redis::run::{Batch, Ended, Failure, Next, RedisCommand, RedisCommand as DataCommand,
+            pub use synod_redis_front::run::{Batch, Ended, Failure, Next, RedisCommand, RedisCommand as DataCommand,
                 Runner, Split, UPGRADE_NEEDED, Watched, is_supported};
         }
-        pub mod scripts { pub use synod_gateway::redis::scripts::Scripts; }
-        pub mod sentinel { pub use synod_gateway::redis::sentinel::{Place, Sentinel, Switch, Switches, View}; }
+        pub mod scripts { pub use synod_redis_front::scripts::Scripts; }
+        pub mod sentinel { pub use synod_redis_front::sentinel::{Place, Sentinel, Switch, Switches, View}; }
         pub mod session {
-            pub use synod_gateway::redis::session::{Ask, COUNTED_ERRORS, ClientInfo, CommandProcessor as Session, Counts,
+            pub use synod_redis_front::session::{Ask, COUNTED_ERRORS, ClientInfo, CommandProcessor as Session, Counts,
                 Facts, Node, OUTPUT_BYTES_MAX, ProcessorContext as Context, Shared, TIMEOUT, TIMEOUT_MAX};
         }
-        pub mod shared { pub use synod_gateway::redis::shared::{COUNTED_ERRORS, Counts, Shared, TIMEOUT}; }
-        pub mod subscribers { pub use synod_gateway::redis::subscribers::{Position, Subscribers}; }
+        pub mod shared { pub use synod_redis_front::shared::{COUNTED_ERRORS, Counts, Shared, TIMEOUT}; }
+        pub mod subscribers { pub use synod_redis_front::subscribers::{Position, Subscribers}; }
     }
     pub mod salvage {
         pub use synod_engine::salvage::{AfterGap, Coverage, Options, SalvageError, Salvaged, Source, describe_gaps,

@@ -124,7 +124,7 @@ fn checks() -> BTreeSet<&'static str> {
 /// The names with which the messages of the server's assertions begin, without those in tests.
 fn asserted() -> BTreeSet<String> {
     let mut names = BTreeSet::new();
-    for path in sources(&["src/paxos", "src/engine", "src/redis", "src/gateway", "src/node"]) {
+    for path in sources(&["src/paxos", "src/engine", "src/redis", "src/gateway", "src/redis-front", "src/node"]) {
         let own_path = path.strip_prefix(env!("CARGO_MANIFEST_DIR")).expect("it is in the repository");
         if own_path.to_string_lossy().contains("test") {
             continue;

@@ -59,7 +59,7 @@
 //! 5. [`connections`]: handshakes and the dialling of peers, also without sockets.
 //! 6. [`salvage`]: a backup from the directories that are left of a cluster.
 //!
-//! Not here: consensus (`synod-paxos`), frames (`synod-proto`), Redis and authorization (`synod-gateway`), sockets,
+//! Not here: consensus (`synod-paxos`), frames (`synod-proto`), client sessions (`synod-gateway`), sockets,
 //! signals and flags (`synod-node`).
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone

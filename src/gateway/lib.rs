@@ -55,13 +55,13 @@
 //! | `client`, `in_flight`, `shared`, `host`, `port` | the state of one client and of all; what the host provides |
 //! | `budget`, `reply_size`, [`buffers`], [`timers`], `stalls`, [`limits`] | memory and deadlines |
 //! | [`access`], `rights` | users, and the rights that each request needs |
-//! | [`redis`], `local_client` | Redis connections; retries |
+//! | [`front`], `local_client` | how `synod-redis-front` adds the Redis ports; retries |
 //! | [`monitor`], `cluster`, [`trace`], [`faults`] | metrics and status; questions to other nodes, and their joined answers; injected faults |
 //! | [`page`] | the web UI |
 //! | [`config`], [`released`], [`first_line`] | the node's settings, and their form in earlier releases; clients on the wrong port |
 //!
-//! Not here: sockets, TLS and files (`synod-node`), the handshake of the binary port and everything about peers
-//! ([`synod_engine::connections`]), and what requests do ([`synod_engine::machine`]).
+//! Not here: Redis sessions (`synod-redis-front`), sockets, TLS and files (`synod-node`), the handshake of the binary port
+//! and everything about peers ([`synod_engine::connections`]), and what requests do ([`synod_engine::machine`]).
 
 #![recursion_limit = "256"] // `json!` with all the flags of a node
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone
@@ -75,7 +75,6 @@ pub mod front;
 pub mod limits;
 pub mod monitor;
 pub mod page;
-pub mod redis;
 pub mod released;
 pub mod timers;
 pub mod trace;

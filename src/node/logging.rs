@@ -152,6 +152,7 @@ fn public_target(target: &str) -> Cow<'_, str> {
             true => format!("synod::{module}"),
             false => format!("synod::node::{module}"),
         },
+        Some(("redis_front", module)) => format!("synod::redis::{module}"),
         _ => format!("synod::{path}"),
     })
 }
@@ -263,6 +264,7 @@ mod tests {
             ("synod=debug", "synod_gateway::text", "synod_command::text"),
             ("synod=debug", "synod_lab::workload::runner", "synod_workload::runner"),
             ("synod::redis=debug", "synod_gateway::redis::session", "synod_redis::lua::host"),
+            ("synod::redis::port=debug", "synod_gateway::redis::port", "synod_redis_front::port"),
         ] {
             let logger = Builder::new().parse_filters(filter).build();
             for target in [released, today].map(public_target) {

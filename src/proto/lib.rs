@@ -55,7 +55,7 @@
 //!    parses and prints sizes and durations, such as `8MiB` and `50ms`.
 //!
 //! Not here: what a command does to the store, and the layout of files (`synod-engine`); retries (`synod-client`); the
-//! Redis protocol (`synod-gateway`).
+//! Redis protocol (`synod-redis-front`).
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone
 

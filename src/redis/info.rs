@@ -1,6 +1,6 @@
 //! The version of Redis that Synod reports, and the parts of INFO that are the same at every node.
 //!
-//! Not here: the figures of a node (`synod-gateway`).
+//! Not here: the figures of a node (`synod-redis-front`).
 
 use bytes::Bytes;
 

@@ -17,7 +17,7 @@
 //! 5. [`reply`], [`error`], [`event`], [`number`] and [`glob`]: replies, error texts, keyspace notifications, numbers and
 //!    patterns, all as in the version of Redis that [`info`] names.
 //!
-//! Not here: connections, MULTI queues, waiting and subscriptions (`synod-gateway`); the overlay and the log
+//! Not here: connections, MULTI queues, waiting and subscriptions (`synod-redis-front`); the overlay and the log
 //! (`synod-engine`).
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone

@@ -5,8 +5,8 @@ use fastrand::Rng;
 use std::cell::Cell;
 use std::time::Duration;
 use synod_engine::machine::io::CLOCK_RATE_BOUND_PPM;
-use synod_gateway::redis::Clocks;
 use synod_paxos::time::Time;
+use synod_redis_front::Clocks;
 
 const MILLION: u64 = 1_000_000;
 

@@ -30,7 +30,6 @@ use synod_engine::event::Event;
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{DamageFinding, Input, Machine, Memory, Note, Quota, RequestId};
 use synod_engine::storage::sim::{SimDisk, SimFile};
-use synod_gateway::redis::RedisFront;
 use synod_gateway::{Node, Port};
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{Message, NodeId};
@@ -38,6 +37,7 @@ use synod_proto::wire::frame::{self, FrameType};
 use synod_proto::wire::hello::{FEATURE_ANSWERS, FEATURE_READ_LEASES, FEATURES, PROTOCOL_VERSION_MAX};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Frame, Outcome, Record, RefusalCause, Reply, Request, RequestOp, Served, Transfer};
+use synod_redis_front::RedisFront;
 
 /// What arrives at a node.
 #[derive(Clone, Debug)]

@@ -13,12 +13,12 @@ use synod_client::tls::Files;
 use synod_engine::connections::Channel;
 use synod_gateway::buffers::{Buffers, Flush};
 use synod_gateway::config::{Config, Member, TlsConfig, TlsMode};
-use synod_gateway::redis::RedisFront;
 use synod_gateway::{Action, Gateway, Handover, Held, Node, Port};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::Hello;
 use synod_proto::wire::frame::{bytes_missing, encode_to_bytes};
+use synod_redis_front::RedisFront;
 
 /// The address of every client.
 const REMOTE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);

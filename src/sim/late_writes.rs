@@ -7,10 +7,10 @@ use super::report::Violation;
 use std::time::Duration;
 use synod_engine::machine::Machine;
 use synod_gateway::Port;
-use synod_gateway::redis::session::TIMEOUT;
 use synod_paxos::time::Time;
 use synod_proto::kv::Op;
 use synod_proto::wire::{Request, RequestOp};
+use synod_redis_front::session::TIMEOUT;
 
 const ALLOWANCE: Duration = Duration::from_millis(1_500);
 

@@ -147,7 +147,7 @@ impl SimNode {
             memory_bytes: None,
             byte_scale: 1,
             may_pause: false,
-            redis_timeout: synod_gateway::redis::session::TIMEOUT,
+            redis_timeout: synod_redis_front::session::TIMEOUT,
             process: None,
             has_power: true,
             is_full: false,

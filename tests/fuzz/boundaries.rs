@@ -17,9 +17,9 @@ use synod::paxos::Slot;
 use synod::wire::frame::{self, FRAME_BYTES_MAX};
 use synod::wire::{Frame, FrameType, Outcome, Request, RequestOp};
 use synod_engine::kv::testing::UNIX_MS;
-use synod_gateway::redis::command::table;
-use synod_gateway::redis::run;
 use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_redis_front::command::table;
+use synod_redis_front::run;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 

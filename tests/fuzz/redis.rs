@@ -6,8 +6,8 @@ use bytes::BytesMut;
 use synod::time::Time;
 use synod_engine::kv::testing::UNIX_MS;
 use synod_gateway::access::{Identity, Users};
-use synod_gateway::redis::session::{Ask, CommandProcessor, Facts, Node, ProcessorContext, Shared};
-use synod_gateway::redis::subscribers::Position;
+use synod_redis_front::session::{Ask, CommandProcessor, Facts, Node, ProcessorContext, Shared};
+use synod_redis_front::subscribers::Position;
 
 impl Node for Store {
     fn unix_us(&self) -> u64 {
@@ -23,7 +23,7 @@ impl Node for Store {
     }
 
     fn has_programs(&self) -> bool {
-        synod_gateway::redis::has_programs(self.log.state.version())
+        synod_redis_front::has_programs(self.log.state.version())
     }
 
     fn facts(&self) -> Facts {

@@ -2,9 +2,9 @@
 
 use super::driver::{Target, fuzz};
 use bytes::{Bytes, BytesMut};
-use synod_gateway::redis::command::table;
-use synod_gateway::redis::resp::reader::REQUEST_BYTES_MAX;
-use synod_gateway::redis::resp::{Reader, Request, inline};
+use synod_redis_front::command::table;
+use synod_redis_front::resp::reader::REQUEST_BYTES_MAX;
+use synod_redis_front::resp::{Reader, Request, inline};
 
 /// All requests in the input, which arrives in pieces of this length, and the error that ends them.
 fn requests(input: &[u8], piece: usize, is_stranger: bool) -> String {

@@ -10,7 +10,7 @@ use synod_engine::kv::clients::VALID_MS_REFUSED;
 use synod_engine::kv::snapshot::Loader;
 use synod_engine::kv::testing::{ClientLog, not_done};
 use synod_engine::storage::state_codec::{put_item, take_item};
-use synod_gateway::redis::session::Shared;
+use synod_redis_front::session::Shared;
 
 pub(super) struct Store {
     pub(super) log: ClientLog,

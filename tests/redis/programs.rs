@@ -22,8 +22,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
-use synod_gateway::redis::command::table;
 use synod_node::certs::Holder;
+use synod_redis_front::command::table;
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients");
 

@@ -6,14 +6,14 @@ use std::path::Path;
 use std::time::Duration;
 use synod::paxos::NodeId;
 use synod_gateway::Port;
-use synod_gateway::redis::command::table::{self, POINTER, Request};
 use synod_redis::spec::Spec;
 use synod_redis::testing::{Side, Value, check_replies, pipeline, words};
+use synod_redis_front::command::table::{self, POINTER, Request};
 use synod_sim::Scenario;
 use synod_sim::scenario::{Served, Socket};
 
 const COLLECTIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/redis/tests/against_redis/random.txt");
-const SESSIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/gateway/redis/session/tests/against_redis/random.txt");
+const SESSIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/redis-front/session/tests/against_redis/random.txt");
 const PATIENCE: Duration = Duration::from_secs(20);
 const SCRIPT: &str = "EVAL 'return redis.pcall(unpack(ARGV))' 0";
 

@@ -49,7 +49,7 @@ impl Refusal {
     }
 
     /// The line for the log.
-    pub(crate) fn line(&self) -> String {
+    pub fn line(&self) -> String {
         format!("{} of user {} was refused: {}", self.unit, self.user, self.error)
     }
 }

@@ -29,8 +29,8 @@ use synod_engine::machine::io::CLOCK_RATE_BOUND_PPM;
 use synod_engine::program::{UNIT_BYTES, UNIT_STEPS};
 use synod_engine::version::VERSION;
 use synod_gateway::config::REDIS_TIMEOUT;
-use synod_gateway::redis::session::TIMEOUT_MAX;
 use synod_proto::units;
+use synod_redis_front::session::TIMEOUT_MAX;
 
 /// The lowest `--redis-timeout`. With less, a write could time out during an ordinary sync, with an unknown outcome.
 const REDIS_TIMEOUT_MIN: Duration = Duration::from_millis(100);

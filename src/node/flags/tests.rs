@@ -137,7 +137,7 @@ fn the_redis_timeout_has_a_default_and_bounds() {
         let parsed = Arguments::try_parse_from(words.iter().chain(extra));
         parsed.map(|parsed| parsed.into_config().unwrap().redis_timeout).map_err(|error| one_line(&error))
     };
-    assert_eq!(timeout(&[]), Ok(synod_gateway::redis::session::TIMEOUT));
+    assert_eq!(timeout(&[]), Ok(synod_redis_front::session::TIMEOUT));
     assert_eq!(timeout(&["--redis-timeout", "59s"]), Ok(Duration::from_secs(59)));
     for (given, words) in [("60s", "at most 59s"), ("99ms", "at least 100ms"), ("10", "unit")] {
         let error = timeout(&["--redis-timeout", given]).unwrap_err();

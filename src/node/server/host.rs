@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 use synod_engine::connections::{Connections, Peer, Role, Security};
 use synod_engine::machine::Machine;
 use synod_gateway::monitor::status::{SecurityStatus, Usage};
-use synod_gateway::redis::shared::Process;
 use synod_gateway::timers::Timers;
 use synod_gateway::{Action, Gateway, Host, Node, SocketCounts};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_platform::process;
 use synod_proto::wire::Frame;
+use synod_redis_front::shared::Process;
 
 /// The parts of the server that the gateway may look at.
 struct Sockets<'a> {

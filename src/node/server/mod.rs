@@ -54,13 +54,13 @@ use synod_engine::connections::{ANYONE, Connections};
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{Input, Machine};
 use synod_gateway::config::Config;
-use synod_gateway::redis::{Clocks, RedisFront};
 use synod_gateway::timers::Timers;
 use synod_gateway::{Action, Gateway, NotLoopback, Port};
 use synod_paxos::NodeId;
 use synod_paxos::time::{Time, earliest};
 use synod_proto::wire::Frame;
 use synod_proto::wire::message::ErrorCode;
+use synod_redis_front::{Clocks, RedisFront};
 use tls::Tls;
 
 const SIGNALS: Token = Token(0);

@@ -10,11 +10,11 @@ use synod_engine::machine::Machine;
 use synod_gateway::faults::Delivery;
 use synod_gateway::first_line::{self, Foreign};
 use synod_gateway::limits::SMALL_READ_BYTES;
-use synod_gateway::redis::RedisFront;
 use synod_paxos::time::Time;
 use synod_proto::wire::Frame;
 use synod_proto::wire::frame::{self, Header, bytes_missing};
 use synod_proto::wire::message::ErrorCode;
+use synod_redis_front::RedisFront;
 
 impl Server {
     /// Reads a connection until it would block or its allowance for the turn is used up, and processes its input.

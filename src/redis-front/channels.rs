@@ -1,0 +1,159 @@
+//! Channels and patterns, and the rights that a subscription needs.
+//!
+//! Rights treat a channel as a key. There are two exceptions. Keyspace channels need the right to read the keys that they
+//! report. `NAME-channel:KEY`, on which the locks of Spring Integration wait, needs the right to read the keys below `NAME:`.
+//!
+//! Not here: the messages of keyspace channels (`notifications`), and their delivery (`subscribers`).
+
+use bytes::Bytes;
+use synod_gateway::access::Right;
+use synod_proto::kv::Range;
+use synod_redis::subscribers::Kind;
+use synod_redis::{database, glob};
+
+const KEYSPACE: &[u8] = b"__keyspace@";
+const KEYEVENT: &[u8] = b"__keyevent@";
+const RELEASES: &[u8] = b"-channel:";
+
+/// A channel, or a pattern of channels.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Channel {
+    /// Whether it is a pattern.
+    pub is_pattern: bool,
+    /// The name or the pattern.
+    pub name: Bytes,
+}
+
+/// What a subscription is for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Topic {
+    pub(super) kind: Kind,
+    pub(super) name: Bytes,
+}
+
+impl Topic {
+    /// The channel or pattern of the same name, which needs the same rights.
+    pub(super) fn channel(&self) -> Channel {
+        Channel { is_pattern: self.kind == Kind::Pattern, name: self.name.clone() }
+    }
+}
+
+impl From<Channel> for Topic {
+    fn from(Channel { is_pattern, name }: Channel) -> Topic {
+        Topic { kind: if is_pattern { Kind::Pattern } else { Kind::Channel }, name }
+    }
+}
+
+impl Channel {
+    /// Calls `judge` for the right to subscribe. `has_publish`: the cluster supports PUBLISH. Without it, an ordinary
+    /// channel has no messages and needs no right.
+    pub fn judge<E>(&self, has_publish: bool, mut judge: impl FnMut(Right<'_>) -> Result<(), E>) -> Result<(), E> {
+        let beginning = self.beginning();
+        let mut judge_keys = |keys: &[u8], is_prefix: bool| match is_prefix {
+            true => judge(Right::ReadRange(&Range::of_prefix(keys.to_vec()))),
+            false => judge(Right::Read(keys)),
+        };
+        if let Some(key) = stored_key(&beginning) {
+            return judge_keys(&key, self.is_pattern);
+        }
+        if self.is_keyspace() {
+            return judge_keys(b"", true);
+        }
+        let of_locks = lock_prefix(&beginning).map(|prefix| judge_keys(&prefix, true));
+        match of_locks {
+            Some(Ok(())) => Ok(()),
+            _ if has_publish => judge_keys(&beginning, self.is_pattern),
+            denied => denied.unwrap_or(Ok(())),
+        }
+    }
+
+    /// Whether Spring's locks may wait here.
+    pub(super) fn is_of_locks(&self) -> bool {
+        lock_prefix(&self.beginning()).is_some()
+    }
+
+    /// Whether keyspace notifications may arrive here.
+    pub(super) fn is_keyspace(&self) -> bool {
+        let beginning = self.beginning();
+        let may_begin = |with: &[u8]| beginning.starts_with(with) || self.is_pattern && with.starts_with(&beginning);
+        may_begin(KEYSPACE) || may_begin(KEYEVENT)
+    }
+
+    /// Whether a message on `channel` belongs to this subscription.
+    pub(super) fn matches(&self, channel: &[u8]) -> bool {
+        match self.is_pattern {
+            true => glob::matches(&self.name, channel),
+            false => self.name == channel,
+        }
+    }
+
+    /// The bytes with which all channels of the pattern begin.
+    fn beginning(&self) -> Vec<u8> {
+        match self.is_pattern {
+            true => glob::prefix(&self.name),
+            false => self.name.to_vec(),
+        }
+    }
+
+    /// The channel `NAME-channel:KEY` for a removed key below `NAME:`, if this subscription is for such channels. Before
+    /// `synod finish-upgrade`, this replaces the PUBLISH in Spring's script.
+    pub(super) fn release_channel(&self, key: &[u8]) -> Option<Bytes> {
+        let prefix = lock_prefix(&self.beginning()).filter(|prefix| key.starts_with(prefix))?;
+        Some([&prefix[..prefix.len() - 1], RELEASES, key].concat().into()).filter(|name: &Bytes| self.matches(name))
+    }
+}
+
+/// The channel that reports the events of a key.
+pub(super) fn keyspace_channel(db: u8, key: &[u8]) -> Bytes {
+    [KEYSPACE, format!("{db}__:").as_bytes(), key].concat().into()
+}
+
+/// The channel that reports the keys of an event.
+pub(super) fn keyevent_channel(db: u8, event: &str) -> Bytes {
+    [KEYEVENT, format!("{db}__:{event}").as_bytes()].concat().into()
+}
+
+/// The stored form of KEY in `__keyspace@N__:KEY`.
+fn stored_key(channel: &[u8]) -> Option<Vec<u8>> {
+    (0..database::COUNT).find_map(|db| {
+        let key = channel.strip_prefix(&keyspace_channel(db, b"")[..])?;
+        Some([database::prefix(db), key].concat())
+    })
+}
+
+/// `NAME:` for `NAME-channel:`.
+fn lock_prefix(channel: &[u8]) -> Option<Vec<u8>> {
+    let end = channel.windows(RELEASES.len()).position(|part| part == RELEASES)?;
+    Some([&channel[..end], b":"].concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use synod_gateway::access::Grant;
+
+    #[test]
+    fn a_subscription_needs_the_right_to_read_what_it_shows() {
+        for (name, grant, before_upgrade, after_upgrade) in [
+            ("__keyspace@0__:a", "read=a", true, true),
+            ("__keyspace@0__:a*", "read=a", true, true),
+            ("__keyspace@0__:*", "read=a", false, false),
+            ("__keyspace@1__:a", "read=a", false, false),
+            ("__keyspace@1__:a", "read=__db1__:", true, true),
+            ("__keyevent@0__:del", "read=__key", false, false),
+            ("__key*__:a", "read=__key", false, false),
+            ("*", "read", true, true),
+            ("locks-channel:*", "read=locks:", true, true),
+            ("locks-channel:*", "read=locks-", false, true),
+            ("locks-channel:*", "read=a", false, false),
+            ("news", "read=a", true, false),
+            ("news.*", "read=news", true, true),
+        ] {
+            let channel = Channel { name: name.into(), is_pattern: name.contains('*') };
+            let grant: Grant = grant.parse().unwrap();
+            let judge = |needed: Right<'_>| grant.permits(needed).then_some(()).ok_or(());
+            let found = [false, true].map(|has_publish| channel.judge(has_publish, judge).is_ok());
+            assert_eq!(found, [before_upgrade, after_upgrade], "{name} with {grant}");
+        }
+    }
+}

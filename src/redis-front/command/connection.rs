@@ -1,0 +1,129 @@
+//! Commands on the connection itself: its settings, subscriptions and transactions.
+
+use super::clients::client_name;
+use super::{Command, ConnectionCommand, Login, Parsed, TransactionCommand, Words, is};
+use crate::channels::Channel;
+use crate::error::{self, Error};
+use crate::number;
+use crate::resp::Protocol;
+use bytes::Bytes;
+use synod_redis::database;
+
+pub(super) fn hello(words: Words<'_>) -> Parsed {
+    let (mut protocol, mut login, mut name) = (None, None, None);
+    let mut options = words.iter();
+    if let Some(version) = options.next() {
+        protocol = match number::parse(version) {
+            Some(2) => Some(Protocol::Resp2),
+            Some(3) => Some(Protocol::Resp3),
+            Some(_) => return Err(Error::new("NOPROTO unsupported protocol version")),
+            None => {
+                let text = "ERR Protocol version is not an integer or out of range";
+                return Err(Error::new(text));
+            }
+        };
+    }
+    while let Some(option) = options.next() {
+        let value = options.next();
+        if let (true, Some(user), Some(password)) = (is(option, "AUTH"), value, options.as_slice().first()) {
+            login = Some(Login { user: Some(user.clone()), password: password.clone() });
+            options.next();
+        } else if let (true, Some(value)) = (is(option, "SETNAME"), value) {
+            name = Some(client_name(value)?);
+        } else {
+            let option = String::from_utf8_lossy(option);
+            return Err(Error::new(format!("ERR Syntax error in HELLO option '{option}'")));
+        }
+    }
+    Ok(ConnectionCommand::Hello { protocol, login, name }.into())
+}
+
+pub(super) fn auth(words: Words<'_>) -> Parsed {
+    let (user, password) = match words {
+        [password] => (None, password),
+        [user, password] => (Some(user.clone()), password),
+        _ => return Err(error::SYNTAX),
+    };
+    let password = password.clone();
+    Ok(ConnectionCommand::Auth(Login { user, password }).into())
+}
+
+pub(super) fn ping(words: Words<'_>) -> Parsed {
+    match words {
+        [] | [_] => {
+            let message = words.first().cloned();
+            Ok(ConnectionCommand::Ping { message }.into())
+        }
+        _ => Err(Error::arity("ping")),
+    }
+}
+
+pub(super) fn echo(words: Words<'_>) -> Parsed {
+    let message = words[0].clone();
+    Ok(ConnectionCommand::Echo { message }.into())
+}
+
+pub(super) fn select(words: Words<'_>) -> Parsed {
+    Ok(ConnectionCommand::Select(database::parse(&words[0])?).into())
+}
+
+pub(super) fn quit(_: Words<'_>) -> Parsed {
+    Ok(ConnectionCommand::Quit.into())
+}
+
+pub(super) fn reset(_: Words<'_>) -> Parsed {
+    Ok(ConnectionCommand::Reset.into())
+}
+
+pub(super) fn subscribe(words: Words<'_>) -> Parsed {
+    Ok(channels(words, false))
+}
+
+pub(super) fn psubscribe(words: Words<'_>) -> Parsed {
+    Ok(channels(words, true))
+}
+
+fn channels(names: Words<'_>, is_pattern: bool) -> Command {
+    let channel = |name: &Bytes| Channel { name: name.clone(), is_pattern };
+    let channels = names.iter().map(channel).collect();
+    ConnectionCommand::Subscribe { channels }.into()
+}
+
+pub(super) fn unsubscribe(words: Words<'_>) -> Parsed {
+    let (names, is_pattern) = (words.to_vec(), false);
+    Ok(ConnectionCommand::Unsubscribe { names, is_pattern }.into())
+}
+
+pub(super) fn punsubscribe(words: Words<'_>) -> Parsed {
+    let (names, is_pattern) = (words.to_vec(), true);
+    Ok(ConnectionCommand::Unsubscribe { names, is_pattern }.into())
+}
+
+pub(super) fn ssubscribe(words: Words<'_>) -> Parsed {
+    Ok(ConnectionCommand::ShardSubscribe { names: words.to_vec() }.into())
+}
+
+pub(super) fn sunsubscribe(words: Words<'_>) -> Parsed {
+    Ok(ConnectionCommand::ShardUnsubscribe { names: words.to_vec() }.into())
+}
+
+pub(super) fn multi(_: Words<'_>) -> Parsed {
+    Ok(TransactionCommand::Multi.into())
+}
+
+pub(super) fn exec(_: Words<'_>) -> Parsed {
+    Ok(TransactionCommand::Exec.into())
+}
+
+pub(super) fn discard(_: Words<'_>) -> Parsed {
+    Ok(TransactionCommand::Discard.into())
+}
+
+pub(super) fn watch(words: Words<'_>) -> Parsed {
+    let keys = words.to_vec();
+    Ok(TransactionCommand::Watch { keys }.into())
+}
+
+pub(super) fn unwatch(_: Words<'_>) -> Parsed {
+    Ok(TransactionCommand::Unwatch.into())
+}

@@ -1,0 +1,507 @@
+//! Connections of the Redis and Sentinel ports. [`crate::session`] understands the commands, and a [`LocalClient`] runs
+//! the requests that they lead to, one at a time.
+
+use crate::count_exchange::Exchange;
+use crate::limits::{REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE};
+use crate::port::RedisFront;
+use crate::questions::{self, Question};
+use crate::sentinel::{Sentinel, Switch, View};
+use crate::session::{self, Ask, ClientInfo, CommandProcessor, Facts, ProcessorContext};
+use crate::subscribers::Position;
+use bytes::{Bytes, BytesMut};
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use synod_gateway::Node;
+use synod_gateway::access::Users;
+use synod_gateway::front::{
+    Answer, CONNECTION_LOST, Client, Connection, Context, Cost, LocalClient, LocalStep, NO_ANSWER, Occasion, Pressure,
+    ProtocolSession, Purpose, Step, Table, Task, audit_deletion,
+};
+use synod_gateway::limits::{FRAME_TIMEOUT, SMALL_ANSWER_BYTES, TYPED_BYTES_MAX};
+use synod_paxos::NodeId;
+use synod_paxos::time::{Time, earliest};
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Reply, Request};
+
+/// A connection of the Redis port.
+#[derive(Debug)]
+pub(crate) struct RedisSession {
+    commands: CommandProcessor,
+    cluster: LocalClient,
+    /// When input last arrived, or a wait ended.
+    active_at: Time,
+    /// How long the commands in progress have waited to be read.
+    waited: Duration,
+    /// The bytes that the current operation has reserved for its reply. It is `None` until a reservation succeeds, and
+    /// until then no attempt has reached the machine.
+    reserved_bytes: Option<usize>,
+}
+
+/// A connection of the Sentinel port, which the node answers without the cluster.
+#[derive(Debug)]
+pub(crate) struct SentinelSession(Sentinel);
+
+impl RedisSession {
+    pub(crate) fn new(node: NodeId, client: &mut Client, now: Time) -> RedisSession {
+        client.buffers.keep_input();
+        let mut commands = CommandProcessor::new(client.id, client.address(), now);
+        (commands.local_address, commands.node) = (client.local, node.0);
+        let (cluster, waited) = (LocalClient::default(), Duration::ZERO);
+        RedisSession { commands, cluster, active_at: now, waited, reserved_bytes: None }
+    }
+
+    /// When a client that holds memory for a large request must have sent more of it.
+    fn silence_deadline(&self) -> Option<Time> {
+        self.commands.awaits_large_request().then(|| self.active_at + FRAME_TIMEOUT)
+    }
+
+    /// Continues until a request is in flight, or the commands that were begun have their replies or are blocked.
+    fn go_on(&mut self, context: &mut Context<'_>, mut ask: Option<Ask>) {
+        while let Some(Ask::Cluster { op, timeout }) = ask {
+            // A blocked command waits for as long as its connection is open.
+            let timeout = match context.time_left(&op, timeout, &mut self.waited) {
+                _ if self.commands.has_waited() => timeout,
+                Ok(left) => left,
+                Err(refusal) => {
+                    self.commands.set_outage(true);
+                    ask = run(context, |_, _, inner| self.commands.on_outcome(refusal, inner));
+                    continue;
+                }
+            };
+            if self.commands.is_flushing() {
+                audit_deletion(context, &op);
+            }
+            self.cluster.set_cluster(front(context).cluster);
+            let next = self.cluster.begin(context.clocks(), Task::Request(op), timeout, || context.shared.random_id());
+            ask = self.follow(context, next);
+        }
+    }
+
+    /// Carries out what the local client wants. Returns the session's next request if the last one has ended.
+    fn follow(&mut self, context: &mut Context<'_>, next: LocalStep) -> Option<Ask> {
+        match next {
+            LocalStep::Ask(id, request) => self.admit(context, id, request),
+            LocalStep::Wait => {}
+            LocalStep::End(outcome) => {
+                self.reserved_bytes = None;
+                context.release(self.cluster.release(Occasion::Answered));
+                // A shorter stall has left the request most of its time, so it does not explain a refusal.
+                let has_stalled = context.stall() >= front(context).shared.timeout() / 2;
+                self.commands.set_outage(has_stalled || self.cluster.has_lost_leader());
+                return run(context, |_, _, inner| self.commands.on_outcome(outcome, inner));
+            }
+        }
+        None
+    }
+
+    /// Reserves memory for the reply, and admits the request. A read reserves none: it is checked against the size of
+    /// its real reply.
+    ///
+    /// `write-that-ran-is-answered`: a reservation lasts until the operation ends. An earlier attempt may have run, so
+    /// a retry must not have to compete for the memory again.
+    fn admit(&mut self, context: &mut Context<'_>, id: u64, request: Request) {
+        if self.is_abandoned(context.client) {
+            return context.close();
+        }
+        if self.reserved_bytes.is_none() {
+            let budget = &context.shared.budget;
+            // The commands and their reply share one limit, so that a large command never uses up the memory for its
+            // own reply.
+            let counted_max = budget.counted_bytes_max().saturating_sub(self.commands.held_bytes());
+            let bytes = self.commands.reply_bytes_max().min(counted_max);
+            if !budget.has_room_for_answer(bytes.max(Cost::request_bytes(&request.op))) {
+                self.commands.note_lack_of_space();
+                return context.admit(id, request, Cost::reserving(bytes)); // it gets `busy`, and the local client tries again
+            }
+            self.reserved_bytes = Some(if bytes > SMALL_ANSWER_BYTES { bytes } else { 0 });
+        }
+        context.admit(id, request, Cost { has_memory: true, ..Cost::SMALL });
+    }
+
+    /// Whether the client of a blocked command is gone. No further attempt may take an element for it.
+    fn is_abandoned(&self, client: &Client) -> bool {
+        (client.has_hung_up || client.has_input_ended) && self.commands.has_waited()
+    }
+
+    /// When a blocked command stops waiting for memory. None of its attempts is in doubt, so it can end at any time.
+    fn space_deadline(&self) -> Option<Time> {
+        self.commands.end_of_wait().filter(|_| self.reserved_bytes.is_none() && self.cluster.is_busy())
+    }
+
+    /// Runs a step that was caused by something other than input. If it ends a wait, the input that was read meanwhile
+    /// is processed next.
+    fn wake(&mut self, context: &mut Context<'_>, step: impl FnOnce(&mut Self, &mut Context<'_>) -> Option<Ask>) {
+        let was_waiting = self.commands.is_waiting();
+        let ask = step(self, context);
+        self.go_on(context, ask);
+        if was_waiting && !self.commands.is_waiting() {
+            context.client.is_paused = true;
+            // Restart the time limit for the next request. The client could not finish sending it while the node was
+            // not reading.
+            context.client.buffers.frame_taken();
+            self.active_at = context.now;
+        }
+    }
+
+    fn ask_peers(&mut self, context: &mut Context<'_>, node: &Node<'_>, question: &Question) {
+        let members = node.machine.node_list(context.now).nodes.into_iter().map(|member| member.node);
+        let (own, shared) = (context.shared.config.node, &front(context).shared);
+        let is_asked = |id: &NodeId| !question.counts_subscribers() || shared.subscribers.exchange.must_ask(*id);
+        let peers: Vec<NodeId> = members.filter(|id| *id != own).filter(is_asked).collect();
+        let line = question.line();
+        let divisor = if question.needs_all_answers() { 1 } else { REDIS_QUESTION_TIMEOUT_DIVISOR };
+        let timeout = shared.timeout() / divisor;
+        if !context.ask_nodes(node, &peers, line.as_bytes(), (Purpose::Redis, timeout)) {
+            run(context, |_, _, inner| self.commands.on_answers(None, inner));
+        }
+    }
+}
+
+impl ProtocolSession for RedisSession {
+    fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
+        self.active_at = context.now;
+        if self.commands.is_waiting() {
+            if self.is_abandoned(context.client) {
+                context.close();
+            }
+        } else if prepare(&self.commands, context, node) {
+            self.waited = context.client.waited(context.service_time());
+            let ask = run(context, |input, _, inner| self.commands.receive(input, inner));
+            let is_taken = ask.is_some() || self.commands.is_waiting();
+            match ask {
+                Some(Ask::Peers(question)) => self.ask_peers(context, node, &question),
+                ask => self.go_on(context, ask),
+            }
+            if is_taken {
+                return Step::Taken;
+            }
+        }
+        await_input(&self.commands, context)
+    }
+
+    fn needs_input(&self) -> bool {
+        self.commands.needs_input() && !self.commands.awaits_large_request()
+    }
+
+    /// While a command waits, the rest of a pipeline is read ahead, so that the next batch is full. A blocked client is
+    /// read so that the node notices when it closes.
+    fn must_pause(&self, client: &Client, pressure: Pressure) -> bool {
+        let held = client.buffers.input.len();
+        let reads_ahead = held < TYPED_BYTES_MAX && (held > 0 || self.commands.is_blocked());
+        (self.commands.is_waiting() && !reads_ahead) || is_hoarding(client, pressure)
+    }
+
+    fn is_waiting(&self, _: &Client) -> bool {
+        self.commands.is_waiting() && !self.commands.is_parked()
+    }
+
+    fn holds_request(&self) -> bool {
+        !self.commands.needs_input()
+    }
+
+    fn refusal(&self, _: ErrorCode, detail: &str) -> Bytes {
+        refusal(detail)
+    }
+
+    fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
+        let next = self.cluster.on_reply(context.clocks(), request, reply);
+        self.wake(context, |session, context| session.follow(context, next));
+    }
+
+    fn on_answers(&mut self, context: &mut Context<'_>, node: &Node<'_>, answers: BTreeMap<NodeId, Answer>) {
+        let Some(question) = self.commands.open_question() else { return };
+        let answers = complete(question, answers, &front(context).shared.subscribers.exchange, node);
+        self.wake(context, |session, context| {
+            run(context, |_, _, inner| session.commands.on_answers(Some(&answers), inner));
+            None
+        });
+    }
+
+    fn on_notice(&mut self, context: &mut Context<'_>) {
+        self.wake(context, |session, context| run(context, |_, _, inner| session.commands.on_notice(inner)));
+    }
+
+    fn follows_output(&self) -> bool {
+        self.commands.has_ended()
+    }
+
+    fn on_idle(&mut self) -> bool {
+        self.commands.on_pause()
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        let of_command = self.cluster.deadline().or(self.commands.timeout());
+        earliest([of_command, self.space_deadline(), self.silence_deadline(), self.commands.dismissal_deadline()])
+    }
+
+    fn on_deadline(&mut self, context: &mut Context<'_>, node: &Node<'_>) {
+        if self.silence_deadline().is_some_and(|deadline| deadline <= context.now) {
+            let detail = "a large request or transaction was not continued in time, and others need its memory";
+            context.shared.monitor.connection_error(&context.client.address(), ErrorCode::TooSlow, detail, context.now);
+            return context.finish(refusal(detail));
+        }
+        if self.commands.dismissal_deadline().is_some_and(|deadline| deadline <= context.now) {
+            return self.commands.dismiss();
+        }
+        context.front.downcast::<RedisFront>().observe(context.shared, node.machine, context.now);
+        self.wake(context, |session, context| {
+            if !session.cluster.is_busy() {
+                return run(context, |_, _, inner| session.commands.on_timeout(inner));
+            }
+            session.cluster.set_cluster(front(context).cluster);
+            session.cluster.settle_late(context.clocks(), context.stall().min(front(context).shared.timeout()));
+            let next = match session.space_deadline().is_some_and(|deadline| deadline <= context.now) {
+                true => session.cluster.give_up()?,
+                false => session.cluster.on_deadline(context.clocks()),
+            };
+            session.follow(context, next)
+        });
+    }
+
+    fn on_close(&mut self, context: &mut Context<'_>) {
+        self.commands.close(&mut front(context).shared);
+        context.release(self.cluster.release(Occasion::ConnectionCloses));
+        if let Some((id, request)) = self.cluster.close(context.shared.config.request_timeout) {
+            context.admit(id, request, Cost::SMALL);
+        }
+    }
+
+    fn dismiss(&mut self) {
+        self.commands.dismiss();
+    }
+
+    fn has_quit(&self) -> bool {
+        self.commands.has_ended() && (!self.commands.is_waiting() || self.commands.is_parked())
+    }
+
+    fn reader_patience(&self) -> Option<Duration> {
+        Some(REDIS_READER_PATIENCE)
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.commands.held_bytes() + self.reserved_bytes.unwrap_or(0)
+    }
+}
+
+impl SentinelSession {
+    pub(crate) fn new(node: NodeId, client: &Client, now: Time) -> SentinelSession {
+        SentinelSession(Sentinel::new(client.id, client.address(), now).at_node(node.0))
+    }
+}
+
+impl ProtocolSession for SentinelSession {
+    fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
+        if prepare(self.0.session(), context, node) {
+            run(context, |input, view, inner| self.0.receive(input, view, inner));
+        }
+        await_input(self.0.session(), context)
+    }
+
+    fn must_pause(&self, client: &Client, pressure: Pressure) -> bool {
+        is_hoarding(client, pressure)
+    }
+
+    fn is_waiting(&self, _: &Client) -> bool {
+        false
+    }
+
+    fn refusal(&self, _: ErrorCode, detail: &str) -> Bytes {
+        refusal(detail)
+    }
+
+    fn on_notice(&mut self, context: &mut Context<'_>) {
+        let port = front(context);
+        if let Some(Switch { from, to }) = &port.switch {
+            let mut message = self.0.announce(&port.view.service, from, to);
+            context.write(&mut message);
+        }
+    }
+
+    fn dismiss(&mut self) {
+        self.0.dismiss();
+    }
+
+    fn has_quit(&self) -> bool {
+        self.0.session().has_ended()
+    }
+
+    fn reader_patience(&self) -> Option<Duration> {
+        Some(REDIS_READER_PATIENCE)
+    }
+}
+
+/// The answers of the peers, with a copy of subscriber counts or a [`questions::silence`] in place of those that are missing.
+fn complete(
+    question: &Question,
+    answers: BTreeMap<NodeId, Answer>,
+    exchange: &Exchange,
+    node: &Node<'_>,
+) -> Vec<Bytes> {
+    let copies =
+        exchange.copies().filter(|(id, _)| question.counts_subscribers() && !matches!(answers.get(id), Some(Ok(_))));
+    let mut all: Vec<Bytes> = copies.map(|(_, copy)| question.answer_from(copy)).collect();
+    let is_cut_off = |id: NodeId| node.host.peers().get(&id).is_some_and(|peer| !peer.is_up() && !peer.is_absent());
+    let is_voter = |id: NodeId| node.machine.replica().membership().contains(id);
+    let is_missed = |id: NodeId, reason: &str| match question {
+        // A silent read replica is left out like one without a connection, so that it cannot fail everybody's commands.
+        Question::SlowLog(_) if !is_voter(id) => false,
+        Question::Clients(question) if !is_voter(id) && !question.names(id.0) => false,
+        _ if reason.starts_with(NO_ANSWER) => true,
+        Question::Clients(question) => reason == CONNECTION_LOST || question.names(id.0) && is_cut_off(id),
+        _ => question.counts_subscribers() && exchange.is_partial(id),
+    };
+    all.extend(answers.into_iter().filter_map(|(id, answer)| match answer {
+        Ok(answer) => Some(answer),
+        Err(reason) => is_missed(id, &reason).then(|| questions::silence(id)),
+    }));
+    all
+}
+
+/// Redis clients write a whole pipeline before they read a reply, so unsent output pauses them only at the memory limit.
+fn is_hoarding(client: &Client, pressure: Pressure) -> bool {
+    pressure == Pressure::Full && client.unsent_bytes() > 0
+}
+
+fn refusal(detail: &str) -> Bytes {
+    format!("-ERR {detail}\r\n").into()
+}
+
+/// Returns whether there are commands to run, and the client may run any.
+fn prepare(commands: &CommandProcessor, context: &mut Context<'_>, node: &Node<'_>) -> bool {
+    if let Err(why) = context.check_channel() {
+        context.finish(format!("-NOAUTH {why}; for redis-cli: --tls, --cacert, --cert and --key\r\n"));
+        return false;
+    }
+    let has_commands = !commands.needs_input() || !context.client.buffers.input.is_empty();
+    let front: &mut RedisFront = context.front.downcast();
+    // One look at the machine per poll is enough, because it takes no step while the connections of that poll are read.
+    if has_commands && front.observed_at.replace(context.now) != Some(context.now) {
+        front.observe(context.shared, node.machine, context.now);
+    }
+    front.facts.clients.0 = context.shared.redis_connections();
+    has_commands
+}
+
+#[inline]
+fn front<'a>(context: &'a mut Context<'_>) -> &'a mut RedisFront {
+    context.front.downcast()
+}
+
+fn await_input(commands: &CommandProcessor, context: &mut Context<'_>) -> Step {
+    let buffers = &mut context.client.buffers;
+    let missing = commands.missing(buffers.input.len());
+    buffers.settle(context.now, missing);
+    Step::NeedsInput
+}
+
+/// Runs one step of the Redis protocol, and passes on its replies and denials.
+fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mut ProcessorContext<'_>) -> T) -> T {
+    let unix_us = context.unix_us();
+    let Context { now, client, shared, front: port, others, .. } = context;
+    let port: &mut RedisFront = port.downcast();
+    let mut out = std::mem::take(&mut port.out);
+    let mut inner = ProcessorContext {
+        now: *now,
+        node: &NodeView {
+            now: *now,
+            unix_us,
+            paused: shared.service_clock.paused(*now),
+            facts: &port.facts,
+            position: port.position,
+            version: port.version,
+            spare_reply_bytes: shared.budget.spare_reply_bytes(),
+            // The memory that this client's own answers hold is available to it, too.
+            free_large_bytes: shared.budget.free_large_bytes() + client.counted.answers,
+            users: shared.users.as_ref(),
+            others,
+        },
+        identity: &mut client.identity,
+        shared: &mut port.shared,
+        unsent_bytes: client.buffers.output.len(),
+        out: &mut out,
+        is_memory_full: shared.budget.is_full(),
+    };
+    let result = step(&mut client.buffers.input, &port.view, &mut inner);
+    client.identify_by_certificate(); // after RESET
+    let (denial, refusals) = (port.shared.denial.take(), std::mem::take(&mut port.shared.refusals));
+    if let Some(denial) = denial {
+        context.log_denial(&denial);
+    }
+    for refusal in refusals.into_iter().rev() {
+        context.log_refusal(refusal);
+    }
+    if !out.is_empty() {
+        context.write(&mut out);
+    }
+    front(context).out = out;
+    result
+}
+
+/// The node as a Redis connection sees it.
+struct NodeView<'a> {
+    now: Time,
+    unix_us: u64,
+    paused: Duration,
+    facts: &'a Facts,
+    position: Position,
+    version: u16,
+    spare_reply_bytes: usize,
+    free_large_bytes: usize,
+    users: Option<&'a Users>,
+    others: &'a Table,
+}
+
+impl session::Node for NodeView<'_> {
+    fn unix_us(&self) -> u64 {
+        self.unix_us
+    }
+
+    fn paused(&self) -> Duration {
+        self.paused
+    }
+
+    fn users(&self) -> Option<&Users> {
+        self.users
+    }
+
+    fn position(&self) -> Position {
+        self.position
+    }
+
+    fn has_programs(&self) -> bool {
+        super::has_programs(self.version)
+    }
+
+    fn version(&self) -> u16 {
+        self.version
+    }
+
+    fn spare_reply_bytes(&self) -> usize {
+        self.spare_reply_bytes
+    }
+
+    fn free_large_bytes(&self) -> usize {
+        self.free_large_bytes
+    }
+
+    fn facts(&self) -> Facts {
+        self.facts.clone()
+    }
+
+    fn other_connections(&self) -> Vec<ClientInfo> {
+        describe_clients(self.others, self.users, self.now)
+    }
+}
+
+/// The connections of the Redis and Sentinel ports, oldest first.
+pub(crate) fn describe_clients(clients: &Table, users: Option<&Users>, now: Time) -> Vec<ClientInfo> {
+    let describe = |Connection { client, session }: &Connection| {
+        let session: &dyn Any = &**session;
+        let of_redis = session.downcast_ref::<RedisSession>().map(|session| &session.commands);
+        let commands = of_redis.or_else(|| Some(session.downcast_ref::<SentinelSession>()?.0.session()))?;
+        let user = users.and_then(|users| users.user(&client.identity));
+        Some(commands.client_info(now, user.map_or("default", |user| &user.name)))
+    };
+    clients.sorted().into_iter().filter_map(describe).collect()
+}

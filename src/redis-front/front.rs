@@ -1,0 +1,144 @@
+//! What the gateway and the event loop call: new connections, the work of each turn, and messages of peers.
+
+use super::connection::{RedisSession, SentinelSession, describe_clients};
+use super::count_exchange::{Link, Peers};
+use super::port::RedisFront;
+use super::questions::Question;
+use super::shared::Process;
+use bytes::Bytes;
+use synod_engine::connections::Peer;
+use synod_engine::machine::Machine;
+use synod_engine::program::{Clocks, Executor};
+use synod_gateway::config::Config;
+use synod_gateway::front::{Client, Counts, Event, Front, ProtocolSession, Shared, Table};
+use synod_gateway::{Action, Node, Port};
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::wire::hello::FEATURE_SUBSCRIBERS;
+use synod_proto::wire::{Frame, SubscriberReport};
+
+impl RedisFront {
+    /// The front of a new gateway. INFO reads the figures of the process with `process`; a simulated node has none.
+    pub fn new(gateway: &mut Shared, process: Option<fn() -> Process>) -> RedisFront {
+        let mut front = RedisFront::default();
+        front.configure(&gateway.config);
+        front.facts.run_id = gateway.random_id();
+        front.shared.process = process;
+        front.shared.subscribers.exchange.start(front.facts.run_id as u64 | 1);
+        front
+    }
+
+    /// The executor for this node's machine. With `clocks`, scripts are also charged for the time that they take.
+    pub fn executor(&mut self, clocks: Option<Clocks>) -> Box<dyn Executor> {
+        Box::new(self.shared.executor(clocks))
+    }
+
+    /// A peer reports the numbers of its subscribers.
+    pub fn on_peer_subscribers(&mut self, peer: NodeId, report: SubscriberReport, now: Time) {
+        self.shared.subscribers.exchange.on_report(peer, report, now);
+    }
+
+    fn configure(&mut self, config: &Config) {
+        self.shared.timeout = Some(config.redis_timeout);
+        self.shared.unit_bytes = Some(config.redis_bytes);
+        self.shared.refuses_scripts = !config.redis_scripts;
+        self.shared.runner.unit_steps = config.redis_steps;
+        self.shared.burst_bytes_max = config.buffer_bytes / 2;
+        self.shared.requests.buffer_bytes = Some(config.buffer_bytes);
+    }
+
+    /// Sends this node's claims to its peers. They go out as question number 0, which no open question has, so the
+    /// answers are dropped.
+    fn send_claims(&mut self, gateway: &mut Shared, node: &Node<'_>) {
+        let Some(question) = self.shared.take_claims(gateway.config.node) else { return };
+        let line = Bytes::from(question.line());
+        for link in node.host.peers().values().filter_map(|peer| peer.debug_link().ok()) {
+            gateway.actions.push(Action::Send(link, 0, Box::new(Frame::Debug { line: line.clone() })));
+        }
+    }
+}
+
+impl Front for RedisFront {
+    fn open(&mut self, gateway: &Shared, port: Port, client: &mut Client, now: Time) -> Box<dyn ProtocolSession> {
+        if port == Port::Sentinel {
+            return Box::new(SentinelSession::new(gateway.config.node, client, now));
+        }
+        self.shared.counts.connections += 1;
+        Box::new(RedisSession::new(gateway.config.node, client, now))
+    }
+
+    fn on_event(&mut self, event: Event<'_>) {
+        match event {
+            Event::Configured(config) => self.configure(config),
+            Event::Listening(Port::Redis, address) => self.facts.port = address.port(),
+            Event::UsersChanged => self.shared.check_rights(),
+            Event::Refused(Port::Redis) => self.shared.counts.rejected_connections += 1,
+            Event::Polled => self.observed_at = None,
+            Event::Noticed(connection) => self.shared.after_notice(connection),
+            Event::Listening(..) | Event::Refused(_) => {}
+        }
+    }
+
+    fn open_ports(&mut self, gateway: &Shared, machine: &Machine, now: Time) -> Vec<(Port, bool)> {
+        self.look(&gateway.config, machine, gateway.is_ending, now)
+    }
+
+    fn on_turn(&mut self, gateway: &mut Shared, node: &Node<'_>, now: Time) -> Vec<u64> {
+        self.shared.scripts.memory_bytes = node.machine.limits().memory().map(|memory| memory.limit);
+        self.shared.on_time(now);
+        if self.shared.subscribers.exchange.is_due(now) {
+            self.shared.subscribers.exchange.peers = peers(gateway.config.node, node);
+        }
+        let mut sessions = self.shared.advance(node.machine.state(), || node.machine.scratch(now));
+        while let Some((link, report)) = self.shared.subscribers.exchange.outbox.pop() {
+            gateway.actions.push(Action::Send(link, 0, Box::new(Frame::Subscribers(Box::new(report)))));
+        }
+        self.send_claims(gateway, node);
+        if !sessions.is_empty() {
+            self.observe(gateway, node.machine, now);
+        }
+        if self.switch.is_some() {
+            sessions.extend(gateway.connections(Port::Sentinel));
+        }
+        sessions
+    }
+
+    fn has_news(&self, machine: &Machine) -> bool {
+        self.shared.is_due(machine.state())
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        self.shared.deadline()
+    }
+
+    fn take_killed(&mut self) -> Option<u64> {
+        self.shared.killed.pop()
+    }
+
+    fn answer_peer(&mut self, gateway: &Shared, clients: &Table, line: &[u8], now: Time) -> Option<Bytes> {
+        let question = Question::parse(line)?;
+        self.shared.on_time(now);
+        Some(self.shared.answer_with(&question, || describe_clients(clients, gateway.users.as_ref(), now)))
+    }
+
+    fn counts(&self) -> &Counts {
+        &self.shared.counts
+    }
+}
+
+/// The current state of the peers, for the exchange of subscriber counts.
+fn peers(own: NodeId, node: &Node<'_>) -> Peers {
+    let link = |peer: &Peer| match peer.outgoing.filter(|_| peer.is_up()) {
+        Some(connection) if peer.knows(FEATURE_SUBSCRIBERS) => Link::Open(connection),
+        Some(_) => Link::Older,
+        None if peer.is_absent() => Link::Absent,
+        None => Link::Down,
+    };
+    let replica = node.machine.replica();
+    Peers {
+        own,
+        leader: replica.leader().map(|ballot| ballot.node),
+        voters: replica.membership().voters().to_vec(),
+        links: node.host.peers().values().map(|peer| (peer.node, link(peer))).collect(),
+    }
+}

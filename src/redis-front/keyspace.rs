@@ -1,0 +1,415 @@
+//! Commands on all keys of a database, which read them page by page. They are not atomic, but have no limit.
+//!
+//! Not here: the same commands in transactions and scripts (`synod_redis`), and what a cursor of SCAN is
+//! ([`synod_redis::key_cursors`]).
+
+use super::error::Error;
+use super::glob;
+use super::resp::reply::{OK, Reply};
+use super::run::{RedisCommand, Route};
+use bytes::Bytes;
+use fastrand::Rng;
+use synod_client::tasks::Task as _;
+use synod_client::tasks::removal::Removal;
+use synod_gateway::access::Right;
+use synod_proto::kv::command::KEY_BYTES_MAX;
+use synod_proto::kv::query::{PAGE_KEYS_MAX, end_of_prefix, next_key};
+use synod_proto::kv::{Answer, Done, Op, Page, Query, Range, RangeContent};
+use synod_proto::wire::{RequestOp, Served};
+use synod_redis::key_cursors::{Cursor, KeyCursors, Resume};
+use synod_redis::program::{Body, Outcome, Program, RedisUnit};
+use synod_redis::spec::is;
+use synod_redis::tracking::FLUSHED;
+use synod_redis::{ScanOptions, check_flush, database};
+
+/// Maximum bytes of keys in the reply to KEYS.
+const KEYS_BYTES_MAX: usize = 64 << 20;
+/// The first read of a search for a cursor's key covers this many pages of the scan, because other nodes may have
+/// served a few pages meanwhile.
+const SEARCHED_PAGES: u32 = 4;
+
+/// A command in progress.
+#[derive(Debug)]
+pub struct Task(Kind);
+
+#[derive(Debug)]
+enum Kind {
+    Scan(Scan),
+    Keys {
+        pages: Pages,
+        pattern: Bytes,
+        keys: Vec<Bytes>,
+        bytes: usize,
+    },
+    /// DBSIZE or RANDOMKEY in a cluster without programs. `seen`: the number of keys so far.
+    Walk {
+        pages: Pages,
+        is_count: bool,
+        rng: Rng,
+        seen: u64,
+        chosen: Option<Bytes>,
+    },
+    Flush {
+        ranges: Ranges,
+        current: Option<Removal>,
+        /// Whether the flush must still be announced to tracking clients. That is done by the command's last request.
+        must_announce: bool,
+    },
+}
+
+/// The keys of a database that may match a pattern, and have not been read yet.
+#[derive(Debug)]
+struct Pages {
+    db: u8,
+    /// `None`: all were read.
+    range: Option<Range>,
+}
+
+/// The key ranges of a database on which work has not begun yet.
+#[derive(Debug)]
+enum Ranges {
+    /// Database 0 is one range if the others are empty, which the next request finds out.
+    Unknown,
+    Known(Vec<Range>),
+}
+
+#[derive(Debug)]
+struct Scan {
+    pages: Pages,
+    options: ScanOptions,
+    /// Tells this scan from others.
+    seed: u64,
+    /// `None`: the start of the page is known.
+    search: Option<Search>,
+    /// The keys that have been read so far. Once the page `is_read`, only those that match remain.
+    keys: Vec<Bytes>,
+    is_read: bool,
+    /// The key at which the next page begins; `None`: there is no other.
+    next: Option<Bytes>,
+}
+
+/// The search for the key of a cursor that another node gave.
+#[derive(Debug)]
+struct Search {
+    /// The number of keys to read next. It doubles, so the search costs about as much as the distance.
+    limit: u32,
+    /// Whether it began at the first key.
+    is_complete: bool,
+}
+
+/// Where the latest scans continue.
+#[derive(Debug, Default)]
+pub struct Cursors(KeyCursors);
+
+/// An answer that belongs to another request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Unexpected;
+
+/// Whether a command concerns all keys.
+pub fn is_paged(command: &RedisCommand) -> bool {
+    Route::of(command.spec) == Route::Paged
+}
+
+/// Whether a program answers such a command without reading all keys, so that it needs no [`Task`].
+pub(super) fn is_quick_in_program(command: &RedisCommand) -> bool {
+    matches!(command.spec.name, "dbsize" | "randomkey")
+}
+
+/// Calls `judge` for the right that such a command needs.
+pub fn judge<E>(command: &RedisCommand, db: u8, mut judge: impl FnMut(Right<'_>) -> Result<(), E>) -> Result<(), E> {
+    let pattern = match (command.spec.name, &command.words[1..]) {
+        // FLUSHALL needs the right to write all keys. Only that right covers the empty key, so ask for that key.
+        ("flushall", _) => return judge(Right::Write(b"")),
+        ("flushdb", _) => return judge(Right::Write(database::prefix(db))),
+        ("scan", args) => match ScanOptions::parse(args) {
+            Ok(options) => options.pattern,
+            Err(_) => return Ok(()), // it does not run
+        },
+        (_, args) => args.first().cloned(),
+    };
+    judge(Right::ReadRange(&keys_like(db, &pattern.unwrap_or_default())))
+}
+
+impl Task {
+    /// Begins a command for which [`is_paged`] holds. `seed`: for RANDOMKEY and SCAN.
+    pub fn new(command: &RedisCommand, db: u8, has_types: bool, cursors: &Cursors, seed: u64) -> Result<Task, Error> {
+        let args = &command.words[1..];
+        let ranges = match db {
+            _ if command.spec.name == "flushall" => Ranges::Known(vec![Range::default()]),
+            0 => Ranges::Unknown,
+            _ => Ranges::Known(vec![Range::of_prefix(database::prefix(db))]),
+        };
+        let mut task = Task(match command.spec.name {
+            "scan" => Kind::Scan(Scan::new(ScanOptions::parse(args)?, db, has_types, cursors, seed)),
+            "keys" => {
+                Kind::Keys { pages: Pages::new(db, &args[0]), pattern: args[0].clone(), keys: Vec::new(), bytes: 0 }
+            }
+            name @ ("dbsize" | "randomkey") => {
+                let (pages, is_count) = (Pages::new(db, b""), name == "dbsize");
+                Kind::Walk { pages, is_count, rng: Rng::with_seed(seed), seen: 0, chosen: None }
+            }
+            _ => check_flush(args).map(|()| Kind::Flush { ranges, current: None, must_announce: has_types })?,
+        });
+        task.begin_next_range();
+        Ok(task)
+    }
+
+    /// The next request; `None`: the command has its reply.
+    pub fn next_op(&self) -> Option<RequestOp> {
+        match &self.0 {
+            Kind::Scan(scan) => scan.next_op(),
+            Kind::Keys { bytes, .. } if *bytes > KEYS_BYTES_MAX => None,
+            Kind::Keys { pages, .. } | Kind::Walk { pages, .. } => pages.next_op(0),
+            Kind::Flush { ranges: Ranges::Unknown, .. } => {
+                let content = RangeContent::Count;
+                Some(RequestOp::Query(Query::Range(Range { content, limit: 1, ..other_databases() })))
+            }
+            Kind::Flush { .. } if self.is_announcing() => {
+                let body = Body::Transaction { watched: Vec::new(), commands: vec![vec![FLUSHED.name.into()]] };
+                let program = Program { units: vec![RedisUnit { db: 0, body }], ..Program::default() };
+                Some(RequestOp::Write(Op::Program(program.encode())))
+            }
+            Kind::Flush { current, .. } => current.as_ref()?.next_op(),
+        }
+    }
+
+    /// Handles the answer to the last request.
+    pub fn receive(&mut self, done: Done) -> Result<(), Unexpected> {
+        match &mut self.0 {
+            Kind::Scan(scan) => scan.receive(done)?,
+            Kind::Keys { pages, pattern, keys, bytes } => {
+                for key in pages.receive(page_of(done)?, 0).into_iter().filter(|key| glob::matches(pattern, key)) {
+                    *bytes += key.len() + size_of::<Bytes>();
+                    keys.push(key);
+                }
+            }
+            // Each key replaces the chosen one with a probability that makes all equally likely.
+            Kind::Walk { pages, rng, seen, chosen, .. } => {
+                for key in pages.receive(page_of(done)?, 0) {
+                    *seen += 1;
+                    *chosen = if rng.u64(0..*seen) == 0 { Some(key) } else { chosen.take() };
+                }
+            }
+            Kind::Flush { current: Some(removal), .. } => {
+                removal.receive(Served::Done(done)).map_err(|_| Unexpected)?
+            }
+            Kind::Flush { ranges: Ranges::Known(_), must_announce, .. } => *must_announce = false,
+            Kind::Flush { ranges, .. } => {
+                *ranges =
+                    Ranges::Known(if page_of(done)?.count == 0 { vec![Range::default()] } else { first_database() });
+            }
+        }
+        self.begin_next_range();
+        Ok(())
+    }
+
+    fn begin_next_range(&mut self) {
+        if self.next_op().is_none()
+            && let Kind::Flush { ranges: Ranges::Known(ranges), current, .. } = &mut self.0
+        {
+            *current = ranges.pop().map(Removal::new);
+        }
+    }
+
+    /// Whether all keys are deleted, so that the command has succeeded even if its last request fails.
+    pub(crate) fn is_announcing(&self) -> bool {
+        matches!(&self.0, Kind::Flush { ranges: Ranges::Known(left), current: None, must_announce: true } if left.is_empty())
+    }
+
+    /// Bytes of the keys in memory.
+    pub fn held_bytes(&self) -> usize {
+        match &self.0 {
+            Kind::Keys { bytes, .. } => *bytes,
+            _ => 0,
+        }
+    }
+
+    /// Whether keys may have been removed.
+    pub fn has_changed_keys(&self) -> bool {
+        matches!(self.0, Kind::Flush { .. })
+    }
+
+    /// The reply, after the last request.
+    pub fn into_reply(self, cursors: &mut Cursors) -> Reply {
+        match self.0 {
+            Kind::Scan(Scan { options, seed, keys, next, .. }) => {
+                let cursor = next.map_or(0, |next| cursors.0.issue(options.cursor, seed, &prefix_of(&options), &next));
+                Reply::Array(vec![Reply::text(cursor.to_string()), bulks(keys)])
+            }
+            Kind::Keys { bytes, .. } if bytes > KEYS_BYTES_MAX => {
+                Error::new("ERR the keys exceed 64 MiB: use SCAN").into()
+            }
+            Kind::Keys { keys, .. } => bulks(keys),
+            Kind::Walk { is_count: true, seen, .. } => Reply::count(seen as usize),
+            Kind::Walk { chosen, .. } => Reply::optional(chosen),
+            Kind::Flush { .. } => OK,
+        }
+    }
+}
+
+impl Pages {
+    fn new(db: u8, pattern: &[u8]) -> Pages {
+        Pages { db, range: Some(keys_like(db, pattern)) }
+    }
+
+    fn next_op(&self, limit: u32) -> Option<RequestOp> {
+        Some(RequestOp::Query(Query::Range(Range { limit, ..self.range.clone()? })))
+    }
+
+    /// Returns the names in a page that was read with this limit.
+    fn receive(&mut self, page: Page, limit: u32) -> Vec<Bytes> {
+        let has_more = page.next.is_some() || limit > 0 && page.count >= limit.into();
+        match page.entries.last().filter(|_| has_more) {
+            Some(last) => self.go_on_after(&last.key),
+            None => self.range = None,
+        }
+        let name = |stored: Bytes| match database::split(&stored) {
+            (db, name) if db == self.db => Some(stored.slice_ref(name)),
+            _ => None,
+        };
+        page.entries.into_iter().filter_map(|entry| name(entry.key)).collect()
+    }
+
+    /// After a key of another database, skips all of that database.
+    fn go_on_after(&mut self, stored: &[u8]) {
+        let start = match database::split(stored).0 {
+            db if db == self.db || db == 0 => next_key(stored),
+            other => end_of_prefix(database::prefix(other)),
+        };
+        let range = self.range.take().filter(|range| !start.is_empty() && range.contains(&start));
+        self.range = range.map(|range| Range { start, ..range });
+    }
+}
+
+impl Scan {
+    fn new(mut options: ScanOptions, db: u8, has_types: bool, cursors: &Cursors, seed: u64) -> Scan {
+        options.count = options.count.min(PAGE_KEYS_MAX as u32 - 1);
+        let (start, search) = match cursors.0.resume(options.cursor, &prefix_of(&options)) {
+            Resume::At(name) => (name, None),
+            Resume::Search(near) => {
+                let search = Search { limit: SEARCHED_PAGES * options.count, is_complete: near.is_empty() };
+                (near, Some(search))
+            }
+        };
+        let is_read = !has_types && options.kind.take().is_some_and(|kind| !is(&kind, "string"));
+        let pages = Pages { db, range: None };
+        let mut scan = Scan { pages, options, seed, search, keys: Vec::new(), is_read, next: None };
+        scan.go_to(&start);
+        scan
+    }
+
+    /// Reads on from this name, or from the first that may match.
+    fn go_to(&mut self, name: &Bytes) {
+        let all = keys_like(self.pages.db, self.options.pattern.as_deref().unwrap_or_default());
+        let start = all.start.clone().max(database::stored_key(self.pages.db, name));
+        self.pages.range = all.contains(&start).then_some(Range { start, ..all });
+    }
+
+    fn limit(&self) -> u32 {
+        match &self.search {
+            Some(search) => search.limit.min(PAGE_KEYS_MAX as u32),
+            None => self.options.count + 1 - self.keys.len() as u32,
+        }
+    }
+
+    fn next_op(&self) -> Option<RequestOp> {
+        if !self.is_read {
+            return self.pages.next_op(self.limit());
+        }
+        // Pages do not show types, so a program reads them.
+        self.options.kind.as_ref().filter(|_| !self.keys.is_empty())?;
+        let commands = self.keys.iter().map(|key| vec!["type".into(), key.clone()]).collect();
+        let units = vec![RedisUnit { db: self.pages.db, body: Body::Transaction { watched: Vec::new(), commands } }];
+        Some(RequestOp::ReadProgram(Program { units, ..Program::default() }.encode()))
+    }
+
+    fn receive(&mut self, done: Done) -> Result<(), Unexpected> {
+        if let Answer::Program(reply) = &done.answer {
+            return self.filter_types(reply).ok_or(Unexpected);
+        }
+        let limit = self.limit();
+        let keys = self.pages.receive(page_of(done)?, limit);
+        match self.search.take() {
+            Some(search) => self.search_in(&keys, search),
+            None => self.add(keys),
+        }
+        Ok(())
+    }
+
+    fn search_in(&mut self, keys: &[Bytes], search: Search) {
+        if let Some(start) = keys.iter().find_map(|key| Cursor(self.options.cursor).start_at(key)) {
+            self.go_to(&start);
+        } else if self.pages.range.is_some() {
+            self.search = Some(Search { limit: search.limit.saturating_mul(2), ..search });
+        } else {
+            self.go_to(&Bytes::new());
+            self.search = (!search.is_complete).then_some(Search { is_complete: true, ..search });
+        }
+    }
+
+    fn add(&mut self, keys: Vec<Bytes>) {
+        self.keys.extend(keys);
+        let has_more = self.pages.range.is_some();
+        // The last key that was read begins the next page, so the scan needs at least two keys to advance.
+        self.is_read = !has_more || self.keys.len() >= 2;
+        if self.is_read {
+            self.next = self.keys.pop_if(|_| has_more);
+            let pattern = self.options.pattern.as_deref().unwrap_or(b"*");
+            self.keys.retain(|key| glob::matches(pattern, key));
+        }
+    }
+
+    fn filter_types(&mut self, reply: &Bytes) -> Option<()> {
+        let Outcome::Committed(types) = Outcome::decode_all(reply).ok()?.pop()? else {
+            return None;
+        };
+        let wanted = [b"+", &self.options.kind.take()?[..], b"\r\n"].concat();
+        let mut types = types.iter();
+        self.keys.retain(|_| types.next().is_some_and(|kind| kind.eq_ignore_ascii_case(&wanted)));
+        Some(())
+    }
+}
+
+/// What all names in a scan begin with.
+fn prefix_of(options: &ScanOptions) -> Vec<u8> {
+    glob::prefix(options.pattern.as_deref().unwrap_or_default())
+}
+
+/// The range of all keys of a database that may match a pattern.
+fn keys_like(db: u8, pattern: &[u8]) -> Range {
+    let mut prefix = [database::prefix(db), &glob::prefix(pattern)].concat();
+    prefix.truncate(KEY_BYTES_MAX);
+    Range { content: RangeContent::Keys, ..Range::of_prefix(prefix) }
+}
+
+/// The prefixes of databases 1 to 15, in the order of their keys.
+fn other_prefixes() -> Vec<&'static [u8]> {
+    let mut prefixes: Vec<&[u8]> = (1..database::COUNT).map(database::prefix).collect();
+    prefixes.sort_unstable();
+    prefixes
+}
+
+/// A range with all keys of databases 1 to 15, and hardly any of database 0.
+fn other_databases() -> Range {
+    let prefixes = other_prefixes();
+    Range { start: prefixes[0].into(), end: end_of_prefix(prefixes[prefixes.len() - 1]), ..Range::default() }
+}
+
+/// The ranges between the other databases.
+fn first_database() -> Vec<Range> {
+    let prefixes = other_prefixes();
+    let starts = [Bytes::new()].into_iter().chain(prefixes.iter().map(|prefix| end_of_prefix(prefix)));
+    let ends = prefixes.iter().map(|prefix| Bytes::from(*prefix)).chain([Bytes::new()]);
+    starts.zip(ends).map(|(start, end)| Range { start, end, ..Range::default() }).collect()
+}
+
+fn page_of(done: Done) -> Result<Page, Unexpected> {
+    match done.answer {
+        Answer::Page(page) => Ok(*page),
+        _ => Err(Unexpected),
+    }
+}
+
+fn bulks(keys: Vec<Bytes>) -> Reply {
+    Reply::Array(keys.into_iter().map(Reply::Bulk).collect())
+}

@@ -1,0 +1,145 @@
+//! What the connections of the Redis and Sentinel ports share, and when those ports are open.
+//!
+//! Redis clients stay with a node that accepts connections, even if it cannot serve them. So a node without a leader
+//! closes its ports after a moment. The system then refuses clients, and they try the next address that they know. A node
+//! that shuts down or was removed does so at once. One that has stopped applying entries closes only the Redis port
+//! (`lagging-node-sheds-clients`), because it still knows where clients should go.
+
+use super::limits::{REDIS_LEADERLESS_MAX, SUBSCRIBER_LEADERLESS_MAX};
+use super::sentinel::{Place, Switch, Switches, View};
+use super::session::{Facts, Shared};
+use super::subscribers::Position;
+use std::time::Duration;
+use synod_engine::machine::{Machine, Quota};
+use synod_gateway::Port;
+use synod_gateway::config::Config;
+use synod_gateway::front::{self, ClusterView};
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+
+/// Time between two checks of the cluster.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// The gateway's [front](front::Front) for the Redis port and the Sentinel port.
+#[derive(Debug, Default)]
+pub struct RedisFront {
+    pub(crate) shared: Shared,
+    /// These four are as of the last [`RedisFront::observe`], because replies arrive without access to the machine.
+    pub(crate) facts: Facts,
+    pub(crate) cluster: ClusterView,
+    pub(crate) position: Position,
+    pub(crate) version: u16,
+    /// When they were last noted for a command. `None`: not since the last poll.
+    pub(crate) observed_at: Option<Time>,
+    /// Empty between steps. Replies are encoded here first, so that they need no allocation.
+    pub(crate) out: Vec<u8>,
+    /// What Sentinel clients are told.
+    pub(crate) view: View,
+    /// What their subscribers must be told in this turn.
+    pub(crate) switch: Option<Switch>,
+    switches: Switches,
+    next_look: Time,
+    leaderless_since: Option<Time>,
+    was_lost: bool,
+    was_lagging: bool,
+    /// When the commands were last counted for their rate, and that count.
+    sample: (Time, u64),
+}
+
+impl RedisFront {
+    /// Notes the state of the machine.
+    pub(crate) fn observe(&mut self, gateway: &mut front::Shared, machine: &Machine, now: Time) {
+        gateway.service_clock = machine.clients().service_clock();
+        let (config, state, facts) = (&gateway.config, machine.state(), &mut self.facts);
+        self.cluster = ClusterView::of(machine, now);
+        self.position = Position::of(state);
+        self.version = machine.upgrade_view().cluster_version();
+        (facts.node, facts.nodes) = (config.node.0, machine.replica().membership().voters().len());
+        facts.uptime = now.since(Time::ZERO);
+        facts.clients = (gateway.redis_connections(), config.max_connections);
+        facts.memory_bytes = (state.usage(), state.usage().max(facts.memory_bytes.1));
+        self.shared.key_counts = *state.key_counts();
+        facts.expired_keys = machine.applier().expired_keys(machine.state());
+        facts.has_leader = machine.consensus().leader_hint().is_some();
+        facts.has_had_leader |= facts.has_leader;
+    }
+
+    /// Updates the Sentinel view if that is due, and then returns which ports should be open. It needs no timer,
+    /// because a node without a leader holds elections, and so takes turns often enough.
+    pub(crate) fn look(&mut self, config: &Config, machine: &Machine, is_ending: bool, now: Time) -> Vec<(Port, bool)> {
+        self.switch = None;
+        let is_on = config.redis_listen.is_some() || config.sentinel_listen.is_some();
+        // After a signal to end, this may be the last turn.
+        let is_due = now >= self.next_look || (is_ending && self.view.is_serving);
+        if !is_on || !is_due {
+            return Vec::new();
+        }
+        let has_leader = machine.consensus().has_quorum(now);
+        self.facts.has_had_leader |= has_leader;
+        self.next_look = now + LOOK_EVERY;
+        self.leaderless_since = self.leaderless_since.or(Some(now)).filter(|_| !has_leader);
+        // Connections stay open for at least as long as commands wait for a majority.
+        let leaderless = self.leaderless_since.map_or(Duration::ZERO, |since| now.since(since));
+        let is_past = |limit: Duration| leaderless >= limit.max(self.shared.timeout());
+        let (is_lost, is_cut_off) = (is_past(REDIS_LEADERLESS_MAX), is_past(SUBSCRIBER_LEADERLESS_MAX));
+        let is_lagging = machine.standing().is_lagging();
+        if is_ending {
+            self.shared.end_subscriptions("this node is shutting down");
+        } else if is_cut_off {
+            self.shared.end_subscriptions("this node is cut off from the majority");
+        } else if is_lagging {
+            self.shared.end_subscriptions("this node is far behind the others");
+        }
+        self.update_figures(machine, now);
+        let places = places(machine, config.node);
+        // A leader that was killed still counts as heard for a moment, but its connection is gone.
+        let leader = machine.consensus().leader_hint().map(|(leader, _)| leader.0);
+        let is_connected = |leader: &u16| places.iter().any(|place| place.node == *leader && place.is_connected);
+        let leader = leader.filter(|_| has_leader).filter(is_connected);
+        self.view = View {
+            service: config.cluster_name.clone(),
+            is_voter: machine.replica().membership().contains(config.node),
+            is_serving: !is_lost && !is_lagging && !is_ending && machine.identity().is_member(),
+            // A node that shuts down reports a leader, because the others will still have one afterwards.
+            has_leader: leader.is_some() || is_ending,
+            leader: leader.or(self.view.leader),
+            places,
+        };
+        self.switch = self.switches.next(&self.view);
+        let was_lost = std::mem::replace(&mut self.was_lost, is_lost);
+        let was_lagging = std::mem::replace(&mut self.was_lagging, is_lagging);
+        if is_lost && !was_lost {
+            log::warn!(
+                "no leader for {leaderless:.0?}: refusing Redis clients until there is one, so that they try other nodes"
+            );
+        } else if is_lagging && !was_lagging {
+            log::warn!("this node is seconds behind the log: refusing Redis clients until it has caught up");
+        } else if (was_lost || was_lagging) && self.view.is_serving {
+            log::info!("accepting Redis clients again");
+        }
+        vec![(Port::Redis, self.view.is_serving), (Port::Sentinel, !is_lost)]
+    }
+
+    /// The figures of INFO that cost too much for every command.
+    fn update_figures(&mut self, machine: &Machine, now: Time) {
+        let (quota, _) = machine.limits().quota().lowest;
+        self.facts.quota_bytes = if quota == Quota::NONE.bytes { 0 } else { quota };
+        let ((since, before), commands) = (self.sample, self.shared.counts.commands);
+        if now.since(since) >= Duration::from_secs(1) {
+            self.facts.commands_per_second = (commands - before) * 1000 / now.since(since).as_millis() as u64;
+            self.sample = (now, commands);
+        }
+    }
+}
+
+/// The voters, beginning with this node if it is one.
+fn places(machine: &Machine, own: NodeId) -> Vec<Place> {
+    let members = machine.consensus().redis_addresses().map(|(node, addresses, is_connected)| Place {
+        node: node.0,
+        is_connected,
+        addresses: addresses.clone(),
+    });
+    let mut places: Vec<Place> = members.collect();
+    places.sort_by_key(|place| (place.node != own.0, place.node));
+    places
+}

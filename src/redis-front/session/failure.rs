@@ -1,0 +1,93 @@
+//! Failed requests in the words of Redis.
+//!
+//! Many clients repeat a command whose error has a certain code, such as LOADING, and some repeat the whole pipeline in
+//! which it stood. Invariants:
+//! * `no-blind-repeat`: Such a code is only used if repeating everything that the client has sent since it could last read
+//!   a reply is harmless.
+//! * `hiccup-ends-no-worker`: After a stall or without a leader the code is LOADING and not TRYAGAIN, because it
+//!   is the only one that Celery's workers survive.
+//! * `pipeline-stops-at-refusal`: No command runs after a failed one of its pipeline. If the node cannot tell where that
+//!   pipeline ends, it closes the connection.
+
+use crate::error::Error;
+use crate::run::Failure;
+use std::time::Duration;
+use synod_client::Cause;
+use synod_paxos::time::Time;
+use synod_proto::wire::Code;
+
+/// For how long the commands behind a failed one are refused before the connection is closed.
+const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// What has become of the commands that a client has sent without waiting for replies.
+#[derive(Debug, Default)]
+pub(super) struct Pipeline {
+    /// One of them may have changed keys.
+    pub(super) has_changed_keys: bool,
+    /// The last request has met a stall of this node, or the loss of a leader.
+    pub(super) has_met_outage: bool,
+    /// The error for those behind a failed one, and when the connection is closed unless the pipeline has ended.
+    refusal: Option<(Error, Time)>,
+    /// The refused commands arrive in pieces, so a gap between two of them is no sign of the pipeline's end.
+    is_split: bool,
+}
+
+impl Pipeline {
+    /// Why the next command is not run. A client that repeats a pipeline expects that it stopped at the first error.
+    pub(super) fn refusal(&self) -> Option<Error> {
+        self.refusal.as_ref().map(|(error, _)| error.clone())
+    }
+
+    pub(super) fn closes_at(&self) -> Option<Time> {
+        self.refusal.as_ref().map(|(_, at)| *at)
+    }
+
+    /// The input has ended within a command.
+    pub(super) fn on_split(&mut self) {
+        self.is_split = self.refusal.is_some();
+    }
+
+    /// The input has ended between two commands, so the client may be reading its replies.
+    pub(super) fn on_gap(&mut self) {
+        if !self.is_split {
+            *self = Pipeline::default();
+        }
+    }
+
+    /// The errors for the commands of a failed request, and for those behind them.
+    pub(super) fn fail(&mut self, failure: &Failure, now: Time) -> (Error, Error) {
+        if let Some(error) = failure.final_error() {
+            return (error.clone(), error);
+        }
+        let error = self.error_of(failure);
+        let rest = match failure.is_unknown {
+            true => Error::new("NOTDONE a command before this one is uncertain, nothing was done"),
+            false => error.clone(),
+        };
+        self.has_changed_keys |= failure.is_unknown;
+        self.refusal = Some((rest.clone(), now + REFUSAL_TIME_MAX));
+        (error, rest)
+    }
+
+    fn error_of(&self, failure: &Failure) -> Error {
+        if failure.is_unknown {
+            return Error::new(
+                "UNCERTAIN the write may have been done or not: wait 3 seconds, then read before you try again",
+            );
+        }
+        let words = match failure.code {
+            Code::Busy | Code::ShuttingDown if !failure.detail.is_empty() => &failure.detail,
+            Code::Busy => "too much to do",
+            Code::ShuttingDown => "this node is shutting down",
+            Code::Diverged => "this node has damaged data",
+            Code::NoLeader | Code::NotLeader => "no leader at present",
+            code => Cause::Code(code).words(),
+        };
+        let code = match failure.code {
+            _ if self.has_changed_keys => "NOTDONE", // the commands before this one would run again
+            Code::Busy if !self.has_met_outage => "TRYAGAIN",
+            _ => "LOADING",
+        };
+        Error::new(format!("{code} {words}, nothing was done"))
+    }
+}

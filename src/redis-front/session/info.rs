@@ -1,0 +1,147 @@
+//! INFO. It has only the figures that a node really has: there are no keyspace hits, for instance.
+//!
+//! As in the status, only admins see how much data there is.
+
+use super::context::ProcessorContext;
+use super::{COUNTED_ERRORS, Facts};
+use crate::resp::Reply;
+use crate::shared::Process;
+use bytes::Bytes;
+use std::fmt::Write as _;
+use synod_redis::info::{self, chosen_sections};
+use synod_redis::subscribers::Kind;
+
+/// All sections, or those with these names.
+pub(super) fn reply(wanted: &[Bytes], context: &ProcessorContext<'_>) -> Reply {
+    let facts = &context.node.facts();
+    let process = context.shared.process.map(|read| read());
+    let sections = [
+        ("Server", server(facts, process, context)),
+        ("Clients", clients(facts, context)),
+        ("Memory", memory(facts, process, context)),
+        ("Persistence", persistence(facts)),
+        ("Stats", stats(facts, context)),
+        ("Replication", info::REPLICATION.into()),
+        ("CPU", cpu(process)),
+        ("Modules", String::new()),
+        ("Errorstats", errors(context)),
+        ("Cluster", info::CLUSTER.into()),
+        ("Keyspace", keyspace(context)),
+    ];
+    Reply::Text(chosen_sections(&sections, wanted))
+}
+
+fn server(facts: &Facts, process: Option<Process>, context: &ProcessorContext<'_>) -> String {
+    let (seconds, unix_us) = (facts.uptime.as_secs(), context.node.unix_us());
+    let process = process.map_or(String::new(), |process| format!("process_id:{}\n", process.id));
+    format!(
+        "{}{process}run_id:{:040x}\ntcp_port:{}\nserver_time_usec:{unix_us}\nuptime_in_seconds:{seconds}\nuptime_in_days:{}\n\
+         config_file:\nio_threads_active:0\nsynod_node:{}\n",
+        info::server(),
+        facts.run_id,
+        facts.port,
+        seconds / 86_400,
+        facts.node,
+    )
+}
+
+fn clients(facts: &Facts, context: &ProcessorContext<'_>) -> String {
+    let ((connected, limit), blocked) = (facts.clients, context.shared.blocked.len());
+    let tracking = context.shared.tracking.len();
+    format!(
+        "connected_clients:{connected}\ncluster_connections:0\nmaxclients:{limit}\nblocked_clients:{blocked}\n\
+         tracking_clients:{tracking}\n"
+    )
+}
+
+fn memory(facts: &Facts, process: Option<Process>, context: &ProcessorContext<'_>) -> String {
+    let ((used, peak), (scripts, script_bytes)) = (facts.memory_bytes, context.shared.scripts.usage());
+    let private = [("used_memory", used), ("used_memory_peak", peak), ("used_memory_scripts", script_bytes as u64)];
+    let resident = process.and_then(|process| Some(("used_memory_rss", process.resident_bytes?)));
+    let private = private.into_iter().chain(resident);
+    let mut lines = String::new();
+    for (name, bytes) in private.filter(|_| context.is_admin()).chain([("maxmemory", facts.quota_bytes)]) {
+        let _ = writeln!(lines, "{name}:{bytes}\n{name}_human:{}", human(bytes));
+    }
+    if context.is_admin() {
+        let percent = if peak == 0 { 100.0 } else { 100.0 * used as f64 / peak as f64 };
+        let _ = writeln!(lines, "used_memory_peak_perc:{percent:.2}%");
+    }
+    let _ = writeln!(lines, "maxmemory_policy:noeviction\nnumber_of_cached_scripts:{scripts}");
+    lines + &zeros(&["number_of_functions", "number_of_libraries", "mem_replication_backlog", "active_defrag_running"])
+}
+
+/// The figures of what Synod never has or does.
+fn zeros(names: &[&str]) -> String {
+    names.iter().map(|name| format!("{name}:0\n")).collect()
+}
+
+/// The CPU section. The times of child processes are 0, because a node starts none.
+fn cpu(process: Option<Process>) -> String {
+    let Some([user, system]) = process.and_then(|process| process.cpu_times) else {
+        return String::new();
+    };
+    let [user, system] = [user, system].map(|time| time.as_secs_f64());
+    format!(
+        "used_cpu_sys:{system:.6}\nused_cpu_user:{user:.6}\nused_cpu_sys_children:0.000000\nused_cpu_user_children:0.000000\n"
+    )
+}
+
+/// A size as Redis shows it, such as `1.50M`.
+fn human(bytes: u64) -> String {
+    match (bytes.max(1).ilog2() / 10).min(5) {
+        0 => format!("{bytes}B"),
+        power => {
+            format!("{:.2}{}", bytes as f64 / (1_u64 << (10 * power)) as f64, char::from(b"BKMGTP"[power as usize]))
+        }
+    }
+}
+
+/// Clients that see `loading` wait, and ask again after `loading_eta_seconds`.
+fn persistence(facts: &Facts) -> String {
+    let loading = if facts.has_leader { "loading:0" } else { "loading:1\nloading_eta_seconds:1" };
+    // Every acknowledged change is on disk.
+    let idle = ["async_loading", "rdb_changes_since_last_save", "rdb_bgsave_in_progress", "rdb_saves"];
+    let rewrites = ["aof_rewrite_in_progress", "aof_rewrite_scheduled", "aof_rewrites"];
+    format!("{loading}\n{}aof_enabled:1\n{}", zeros(&idle), zeros(&rewrites))
+}
+
+fn stats(facts: &Facts, context: &ProcessorContext<'_>) -> String {
+    let (counts, subscribers) = (&context.shared.counts, &context.shared.subscribers);
+    let [keys, items, prefixes] = context.shared.trackers.sizes().map(|size| size as u64);
+    let figures = [
+        ("total_connections_received", counts.connections),
+        ("total_commands_processed", counts.commands),
+        ("instantaneous_ops_per_sec", facts.commands_per_second),
+        ("rejected_connections", counts.rejected_connections),
+        ("expired_keys", facts.expired_keys),
+        ("evicted_keys", 0),
+        ("pubsub_channels", subscribers.counts(Kind::Channel).len() as u64),
+        ("pubsub_patterns", subscribers.counts(Kind::Pattern).len() as u64),
+        ("pubsubshard_channels", subscribers.counts(Kind::Shard).len() as u64),
+        ("tracking_total_keys", keys),
+        ("tracking_total_items", items),
+        ("tracking_total_prefixes", prefixes),
+        ("total_error_replies", counts.errors.iter().sum()),
+    ];
+    figures.map(|(name, value)| format!("{name}:{value}\n")).concat()
+        + &zeros(&[
+            "sync_full",
+            "sync_partial_ok",
+            "sync_partial_err",
+            "latest_fork_usec",
+            "total_forks",
+            "migrate_cached_sockets",
+        ])
+}
+
+fn errors(context: &ProcessorContext<'_>) -> String {
+    let counts = COUNTED_ERRORS.iter().zip(context.shared.counts.errors).filter(|(_, count)| *count > 0);
+    counts.map(|(code, count)| format!("errorstat_{code}:count={count}\n")).collect()
+}
+
+fn keyspace(context: &ProcessorContext<'_>) -> String {
+    let counts = context.shared.key_counts.iter().enumerate();
+    let shown = counts.filter(|(_, count)| count.keys > 0 && context.is_admin());
+    shown.map(|(db, count)| format!("db{db}:keys={},expires={},avg_ttl=0\n", count.keys, count.expiring)).collect()
+}

@@ -1,0 +1,115 @@
+//! From the bytes of a connection to its requests.
+//!
+//! A data command that has arrived whole is lent from the input, so that its words are copied only into the batch. A request
+//! owns its words only if it arrives in pieces, concerns the connection, or must wait.
+
+use super::context::ProcessorContext;
+use super::item::{Item, OwnedItem};
+use super::processor::CommandProcessor;
+use super::queue::Transaction;
+use super::work::{Ask, Prepared};
+use crate::error;
+use crate::resp::Request;
+use crate::resp::reader::WHOLE_WORDS_MAX;
+use crate::run::request_bytes;
+use bytes::{Buf, Bytes, BytesMut};
+
+impl CommandProcessor {
+    /// Runs commands from the input until one must wait, or the input has no whole one.
+    pub fn receive(&mut self, input: &mut BytesMut, context: &mut ProcessorContext<'_>) -> Option<Ask> {
+        self.reader.is_stranger = context.needs_login();
+        self.is_upgraded = super::upgrade::has_all_commands(context.node.version());
+        let mut ask = None;
+        while ask.is_none() && !self.has_ended && !self.is_waiting() {
+            // A full batch runs first, so that a connection holds only one large request.
+            ask = if let Some(item) = self.ahead.take() {
+                item.lend(|item| self.take(item, context))
+            } else if !self.batch.has_room(0) {
+                self.begin_batch(context)
+            } else if let Some(ask) = self.take_whole(input, context) {
+                ask
+            } else if let Some(item) = self.collect(input, context) {
+                item.lend(|item| self.take(item, context))
+            } else if !self.batch.is_empty() {
+                self.begin_batch(context)
+            } else {
+                if !input.is_empty() || self.reader.is_within_request() {
+                    self.pipeline.on_split();
+                }
+                break;
+            };
+        }
+        self.count_commands(context.shared);
+        ask
+    }
+
+    /// Takes the requests that have arrived whole, until one must wait. `None`: there is no such request.
+    fn take_whole(&mut self, input: &mut BytesMut, context: &mut ProcessorContext<'_>) -> Option<Option<Ask>> {
+        if input.is_empty() {
+            return None;
+        }
+        let (mut rest, mut words, mut ask) = (&input[..], [&[][..]; WHOLE_WORDS_MAX], None);
+        while let Some(words) = self.reader.whole(&mut rest, &mut words) {
+            let asked = match self.last_row.find(words) {
+                Some(command) => {
+                    self.on_request(command.spec.name, command.bytes, context);
+                    self.take(Item::Data(&command), context)
+                }
+                None => {
+                    let item = self.parse(words.iter().copied().map(Bytes::copy_from_slice).collect(), context);
+                    item.lend(|item| self.take(item, context))
+                }
+            };
+            if asked.is_some() {
+                ask = asked;
+                break;
+            } else if !self.needs_input() || !self.batch.has_room(0) {
+                break;
+            }
+        }
+        let taken = input.len() - rest.len();
+        input.advance(taken);
+        (taken > 0).then_some(ask)
+    }
+
+    /// Reads any request, as far as it has arrived.
+    fn collect(&mut self, input: &mut BytesMut, context: &mut ProcessorContext<'_>) -> Option<OwnedItem> {
+        if input.is_empty() {
+            return None;
+        }
+        let queued_bytes = self.transaction.as_ref().map_or(0, Transaction::bytes);
+        self.reader.set_limit(self.available_bytes(context.shared).saturating_sub(queued_bytes));
+        Some(match self.reader.next(input).transpose()? {
+            Ok(Request::Words(words)) => self.parse(words, context),
+            Ok(Request::TooLarge) => {
+                // It uses up CLIENT CACHING like any other command.
+                if let Some(tracking) = &mut self.tracking {
+                    tracking.is_exception &= self.transaction.is_some();
+                }
+                let refusal =
+                    |bytes| context.shared.requests.refusal(queued_bytes + bytes, context.shared.unit_bytes());
+                OwnedItem::Other(Item::Refused(self.reader.dropped_bytes().map_or(error::TOO_LONG, refusal)))
+            }
+            Err(error) => OwnedItem::Other(Item::Broken(error)),
+        })
+    }
+
+    fn parse(&mut self, words: Vec<Bytes>, context: &mut ProcessorContext<'_>) -> OwnedItem {
+        let bytes = request_bytes(&words);
+        let item = OwnedItem::of(words);
+        self.on_request(item.name(), bytes, context);
+        item
+    }
+
+    /// A request has been read.
+    #[inline]
+    fn on_request(&mut self, name: &'static str, bytes: usize, context: &mut ProcessorContext<'_>) {
+        context.shared.counts.commands += 1;
+        (self.prepared, self.request_bytes) = (Prepared::default(), bytes);
+        // CLIENT CACHING holds for one command or transaction.
+        if let Some(tracking) = &mut self.tracking {
+            tracking.is_exception &= self.transaction.is_some() || self.last.0.starts_with("client|");
+        }
+        self.last = (name, context.now);
+    }
+}

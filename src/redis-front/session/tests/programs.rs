@@ -1,0 +1,326 @@
+//! What programs change for a session, and what it refuses without them.
+
+use super::*;
+use crate::error;
+use synod_redis::lua::sha1_hex;
+
+#[test]
+fn a_pipeline_of_commands_and_transactions_is_one_request() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    let pipeline = ["MULTI | INCR n | EXPIRE n 10 NX | EXEC | GET n"; 20].join(" | ");
+    let replies = client.talk(&mut store, &pipeline);
+    assert!(replies.starts_with("+OK +QUEUED +QUEUED *2 :1 :1 $1 1 +OK") && replies.ends_with("*2 :20 :0 $2 20"));
+    assert_eq!(store.requests, 1);
+}
+
+#[test]
+fn a_transaction_behind_a_failed_command_does_not_run() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    let loading = "-LOADING no leader at present, nothing was done";
+    store.plan = [Some(not_done(Code::NoLeader, ""))].into();
+    let replies = client.talk(&mut store, "INCR n | MULTI | INCR n | EXEC | MULTI | INCR n");
+    assert_eq!(replies, format!("{loading} +OK +QUEUED {loading} +OK +QUEUED"));
+    assert!(client.talk(&mut store, "EXEC").starts_with("-EXECABORT "));
+    assert_eq!(store.writes, 0);
+}
+
+#[test]
+fn no_command_of_a_program_whose_reply_was_lost_is_sent_again() {
+    for (lines, error, count) in [("LPOP l", "-ERR the command ran", 1), ("LPOP l | LPOP l", "-UNCERTAIN", 2)] {
+        let mut store = Store::new();
+        let (slot, revision, answer) = (store.log.state.applied(), 0, synod_proto::kv::Answer::ReplyLost);
+        store.plan = [Some(Outcome::Done(synod_proto::wire::Served::Done(Done { slot, revision, answer })))].into();
+        assert_eq!(Client::new().talk(&mut store, lines).matches(error).count(), count);
+        assert_eq!(store.requests, 1);
+    }
+}
+
+#[test]
+fn a_pop_takes_effect_only_with_memory_for_its_reply() {
+    let (mut store, mut client, job) = (Store::new(), Client::new(), "j".repeat(5_000));
+    let busy = || Some(synod_engine::machine::busy_for(Duration::ZERO));
+    client.talk(&mut store, &format!("RPUSH l {job} {job} {job}"));
+    client.node.spare_reply_bytes = Some(4_096);
+    store.plan = [None, busy()].into();
+    assert!(client.talk(&mut store, "LPOP l").starts_with("-TRYAGAIN"));
+    assert_eq!(client.talk(&mut store, "LLEN l"), ":3");
+    assert_eq!(client.talk(&mut store, "INCR n | LPOP l | INCR n | LLEN l"), format!(":1 $5000 {job} :2 :2"));
+
+    store.plan = [None, busy(), None, busy()].into();
+    assert_eq!(client.talk(&mut store, "BLPOP l 0"), format!("*2 $1 l $5000 {job}"), "it keeps waiting");
+    assert!(store.plan.is_empty());
+    assert_eq!(client.talk(&mut store, "LLEN l"), ":1");
+}
+
+#[test]
+fn a_long_pipeline_of_pops_reserves_more_and_more() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    (0..100).for_each(|_| drop(client.talk(&mut store, &format!("RPUSH l {}", "j".repeat(10_000)))));
+    store.requests = 0;
+    assert_eq!(client.talk(&mut store, &["LPOP l"; 100].join(" | ")).matches("$10000").count(), 100);
+    assert!(store.requests <= 6, "{} requests", store.requests);
+}
+
+#[test]
+fn before_the_upgrade_a_large_reply_is_delivered_even_at_the_memory_limit() {
+    let (mut store, mut client) = (Store::version2(), Client::new());
+    store.log.upgrade(synod_proto::versions::Capability::LargeValues.version());
+    client.talk(&mut store, "SETRANGE k 2999999 x");
+    (client.is_memory_full, client.node.spare_reply_bytes, store.requests) = (true, Some(4_096), 0);
+    assert!(client.talk(&mut store, "GETDEL k").starts_with("$3000000 "));
+    assert_eq!(store.requests, 1, "an older leader could not read a limit");
+}
+
+#[test]
+fn watch_notices_a_key_that_came_and_went() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    client.talk(&mut store, "WATCH k");
+    Client::numbered(2).talk(&mut store, "SET k 1 | DEL k");
+    assert_eq!(client.talk(&mut store, "MULTI | SET k 2 | EXEC"), "+OK +QUEUED *-1");
+}
+
+#[test]
+fn a_command_may_name_thousands_of_keys() {
+    let words = |count: usize, value: &str| (0..count).map(|number| format!(" k{number}{value}")).collect::<String>();
+    let (mut store, mut client) = (Store::new(), Client::new());
+    let resp = |line: String| {
+        let words: Vec<&str> = line.split(' ').collect();
+        let encoded: String = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+        format!("*{}\r\n{encoded}", words.len()).into_bytes()
+    };
+    assert_eq!(client.send(&mut store, &resp(format!("MSET{}", words(10_000, " v")))), b"+OK\r\n");
+    assert_eq!(store.requests, 1);
+    assert_eq!(client.send(&mut store, &resp(format!("DEL{}", words(20_000, "")))), b":10000\r\n");
+    for mut store in [Store::new(), Store::version2()] {
+        let replies = client.talk(&mut store, &format!("WATCH{0} | MGET{0} | UNWATCH", words(600, "")));
+        assert!(replies.starts_with("+OK *600 "), "{replies}");
+    }
+}
+
+#[test]
+fn get_of_a_collection_is_an_error_also_in_a_pipeline() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    client.talk(&mut store, "SET a 1 | SADD s x");
+    let wrong = format!("-{}", error::WRONG_TYPE.0);
+    assert_eq!(client.talk(&mut store, "GET s"), wrong);
+    assert_eq!(client.talk(&mut store, "GET a | GET s"), format!("$1 1 {wrong}"));
+}
+
+#[test]
+fn a_script_travels_only_to_a_node_that_lacks_it() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    let (text, hash) = (b"return redis.call('incr', 'n')", sha1_hex(b"return redis.call('incr', 'n')"));
+    store.peer.scripts.insert(hash.as_bytes(), text);
+    let call = format!("EVALSHA {} 0", hash.to_uppercase());
+    assert_eq!(client.talk(&mut store, &format!("INCR n | {call} | INCR n")), ":1 :2 :3");
+    let before = store.requests;
+    assert_eq!((client.talk(&mut store, &call), store.requests), (":4".into(), before + 1));
+    store.executor = store.shared.executor(None); // another leader
+    assert_eq!(client.talk(&mut store, &format!("INCR n | MULTI | {call} | EXEC")), ":5 +OK +QUEUED *1 :6");
+    assert!(client.talk(&mut store, &format!("SCRIPT FLUSH | {call}")).starts_with("+OK -NOSCRIPT "));
+}
+
+#[test]
+fn scripts_can_be_turned_off_at_the_client_and_at_the_leader() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    store.peer.refuses_scripts = true;
+    store.executor = store.peer.executor(None);
+    assert!(client.talk(&mut store, "EVAL 'return 1' 0").contains("--redis-scripts"));
+    store.shared.refuses_scripts = true;
+    let before = store.requests;
+    assert_eq!(
+        client.talk(&mut store, "EVAL 'return 1' 0 | SCRIPT LOAD 'return 2'").matches("--redis-scripts").count(),
+        2
+    );
+    assert_eq!(store.requests, before);
+}
+
+#[test]
+fn before_the_upgrade_what_needs_programs_says_so_and_locks_outlast_it() {
+    let (mut store, mut client) = (Store::version2(), Client::new());
+    for line in [
+        "LPUSH l x",
+        "BLPOP l 0",
+        "SELECT 1",
+        "PUBLISH news x",
+        "MULTI | KEYS * | DISCARD",
+        "COPY a b DB 1 | SET a 1 | COPY a b DB 1",
+        "EVAL \"return redis.call('get', 'undeclared')\" 0",
+        "EVAL \"return redis.call('sadd', KEYS[1], 1)\" 1 s",
+    ] {
+        assert!(client.talk(&mut store, line).contains("finish-upgrade"), "{line}");
+    }
+    let take = "EVAL \"redis.call('publish', 'c', 1) return redis.call('set', KEYS[1], 'me', 'NX', 'PX', 900)\" 1 lock";
+    assert_eq!(client.talk(&mut store, &format!("{take} | {take} | WATCH lock")), "+OK $-1 +OK");
+    store.upgrade();
+    let replies = client.talk(&mut store, "PTTL lock | MULTI | DELIFEQ lock me | EXEC | DELIFEQ lock me");
+    assert_eq!(replies, ":900 +OK +QUEUED *1 :1 :0");
+}
+
+#[test]
+fn a_command_that_an_older_leader_lacks_is_refused_with_its_transaction() {
+    let (mut store, mut client) = (Store::version2(), Client::new());
+    store.log.upgrade(3);
+    for line in ["PFADD h a", "PFCOUNT h", "PFMERGE h", "ZRANK z a WITHSCORE"] {
+        assert!(client.talk(&mut store, line).contains("version 4: upgrade all nodes, then run synod finish-upgrade"));
+        assert!(client.talk(&mut store, &format!("MULTI | SET k v | {line} | EXEC")).contains("-EXECABORT"), "{line}");
+    }
+    assert_eq!(client.talk(&mut store, "EXISTS k h | ZRANK z a"), ":0 $-1");
+    store.upgrade();
+    assert_eq!(client.talk(&mut store, "PFADD h a | PFCOUNT h"), ":1 :1");
+}
+
+#[test]
+fn wrong_arguments_have_the_errors_of_redis() {
+    check(&[
+        ("SET a b NX XX", "-ERR syntax error"),
+        ("SET a b EX", "-ERR syntax error"),
+        ("SET a b EX 1 PX 1", "-ERR syntax error"),
+        ("SET a b KEEPTTL EX 1", "-ERR syntax error"),
+        ("SET a b EX 0", "-ERR invalid expire time in 'set' command"),
+        ("SET a b EX 9223372036854775807", "-ERR invalid expire time in 'set' command"),
+        ("SETEX a -1 b", "-ERR invalid expire time in 'setex' command"),
+        ("MSET a b c", "-ERR wrong number of arguments for 'mset' command"),
+        ("GETEX a PERSIST EX 1", "-ERR syntax error"),
+        ("EXPIRE a 1 NX GT", "-ERR NX and XX, GT or LT options at the same time are not compatible"),
+        ("EXPIRE a 1 YY", "-ERR Unsupported option YY"),
+        ("DECRBY a -9223372036854775808", "-ERR decrement would overflow"),
+        ("INCRBYFLOAT a nan", "-ERR value is not a valid float"),
+        ("INCRBYFLOAT a inf", "-ERR increment would produce NaN or Infinity"),
+        ("SETRANGE a -1 b", "-ERR offset is out of range"),
+        ("COPY a a", "-ERR source and destination objects are the same"),
+        ("SET '' v", "-ERR a key must have 1 to 1024 bytes"),
+        ("HELLO 4", "-NOPROTO unsupported protocol version"),
+        ("CONFIG SET hash-max-listpack-entries 1 list-max-ziplist-size -2", "+OK"),
+    ]);
+    for (line, error) in [
+        ("get a b", "-ERR wrong number of arguments for 'get' command"),
+        ("CLIENT", "-ERR wrong number of arguments for 'client' command"),
+        ("CLIENT FOO", "-ERR unknown subcommand 'FOO'. Try CLIENT HELP."),
+        ("CLIENT SETNAME", "-ERR wrong number of arguments for 'client|setname' command"),
+        ("client|id x", "-ERR unknown command 'client|id', with args beginning with: 'x' (COMMAND LIST"),
+        ("SCAN x", "-ERR invalid cursor"),
+        ("SCAN 0 COUNT 0", "-ERR syntax error"),
+    ] {
+        let reply = Client::new().talk(&mut Store::new(), line);
+        assert!(reply.starts_with(error), "{line}: {reply}");
+    }
+}
+
+#[test]
+fn hello_in_a_transaction_changes_the_encoding_of_the_replies_after_it() {
+    for mut store in [Store::new(), Store::version2()] {
+        let lines =
+            "MULTI | GET k | HELLO 3 AUTH nobody x | GET k | HELLO 3 | GET k | SET l 1 | HELLO 2 | GET k | EXEC";
+        let replies = Client::new().talk(&mut store, lines);
+        let words = replies.split(' ').filter(|word| ["$-1", "_", "%7", "*14", "-WRONGPASS"].contains(word));
+        assert_eq!(words.collect::<Vec<_>>(), ["$-1", "-WRONGPASS", "$-1", "%7", "_", "*14", "$-1"]);
+
+        let requests = store.requests;
+        assert!(Client::new().talk(&mut store, "MULTI | HELLO 3 | EXEC").contains("*1 %7"));
+        assert_eq!(store.requests, requests, "it needs no leader");
+    }
+}
+
+#[test]
+fn a_node_that_has_not_applied_the_upgrade_watches_a_collection() {
+    let cases = [("LLEN l", "*1 :1"), ("RPUSH l b", "*-1"), ("DEL l", "*-1"), ("DEL s", "*-1")];
+    for (between, expected) in cases {
+        let (mut store, mut client, mut other) = (Store::new(), Client::new(), Client::numbered(2));
+        client.is_behind = true;
+        other.talk(&mut store, "RPUSH l a | SET s 1");
+        assert_eq!(client.talk(&mut store, "WATCH l s | GET s"), "+OK $1 1");
+        other.talk(&mut store, between);
+        let replies = client.talk(&mut store, "MULTI | INCR n | EXEC");
+        assert_eq!(replies, format!("+OK +QUEUED {expected}"), "{between}");
+    }
+}
+
+#[test]
+fn such_a_node_gives_the_same_replies_for_a_collection_as_any_other() {
+    let commands = "GET l|MGET l s|GET s | GET l|EXISTS l|TYPE l|STRLEN l|INCR l|APPEND l x|GETSET l x|GETDEL l|SETNX l x|\
+        SET l x XX|SET l x GET|DELIFEQ l x|DELIFEQ l \"\"|DEL l s|PEXPIRE l 5000|PERSIST l|RENAME l s|COPY l m|KEYS *|DBSIZE|\
+        SCAN 0|SETRANGE l 0 \"\"|GETEX l PX 5000|MSETNX l x m y|FLUSHDB";
+    for command in commands.replace(" | ", "\n").split('|') {
+        let [behind, current] = [true, false].map(|is_behind| {
+            let (mut store, mut client, mut other) = (Store::new(), Client::new(), Client::numbered(2));
+            client.is_behind = is_behind;
+            other.talk(&mut store, "RPUSH l a | SET s 1");
+            let reply = client.talk(&mut store, command);
+            (reply, other.talk(&mut store, "TYPE l | TYPE s | TYPE m | PTTL l"))
+        });
+        assert_eq!(behind, current, "{command}");
+    }
+}
+
+#[test]
+fn a_node_that_has_just_started_finds_out_whether_the_cluster_has_programs() {
+    let cases = [
+        ("SCAN 0 TYPE list", "*2 $1 0 *1 $1 l"),
+        ("COPY s t DB 1", ":1"),
+        ("MULTI | COPY s t DB 1 | EXEC", "+OK +QUEUED *1 :1"),
+        ("SUBSCRIBE c", "*3 $9 subscribe $1 c :1"),
+        ("WATCH k", "+OK"),
+    ];
+    for (command, expected) in cases {
+        let (mut store, mut client, mut other) = (Store::new(), Client::new(), Client::numbered(2));
+        client.node.is_starting = true;
+        other.talk(&mut store, "RPUSH l a | SET s 1 | PUBLISH c early");
+        assert_eq!(client.talk(&mut store, command), expected);
+        assert!(!client.node.is_starting, "{command} has asked the cluster");
+    }
+}
+
+#[test]
+fn a_watch_that_finds_no_leader_at_such_a_node_prevents_its_transaction() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    client.node.is_starting = true;
+    store.plan.push_back(Some(not_done(Code::NoLeader, "")));
+    assert!(client.talk(&mut store, "WATCH k").starts_with("-LOADING "));
+    let replies = client.talk(&mut store, "MULTI | INCR k | EXEC");
+    assert!(replies.starts_with("+OK +QUEUED -EXECABORT "), "{replies}");
+}
+
+#[test]
+fn a_node_without_data_asks_for_the_version_because_its_cluster_may_be_new() {
+    let (mut store, mut client) = (Store::version2(), Client::new());
+    let requests = ["EXISTS k", "SET k v", "EXISTS k"].map(|command| {
+        let before = store.requests;
+        client.talk(&mut store, command);
+        store.requests - before
+    });
+    assert_eq!(requests, [2, 1, 1]);
+}
+
+#[test]
+fn a_key_that_cannot_exist_is_absent() {
+    for (mut store, name) in [(Store::new(), "''".into()), (Store::version2(), "k".repeat(2_000))] {
+        let lines =
+            format!("SET a 1 | GET {name} | EXISTS {name} a | MGET a {name} | TTL {name} | DEL {name} | WATCH {name}");
+        assert_eq!(Client::new().talk(&mut store, &lines), "+OK $-1 :1 *2 $1 1 $-1 :-2 :0 +OK");
+    }
+}
+
+#[test]
+fn a_refusal_at_a_limit_names_its_own_unit_of_a_pipeline() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    let script = "return(('a'):rep(2^20):find('['..('b'):rep(2^20)..'a]*c'))";
+    client.talk(&mut store, &format!("FOO --redis-steps | INCR | EVAL \"{script}\" 0 | INCR n"));
+    let lines: Vec<String> = store.shared.refusals.iter().map(|refusal| refusal.line()).collect();
+    let hash = sha1_hex(script.as_bytes());
+    let error = "ERR nothing was done: it exceeds the limit of 10000000 steps (--redis-steps)";
+    assert_eq!(lines, [format!("script {hash} of user default was refused: {error}")]);
+}
+
+#[test]
+fn slowlog_merges_and_resets_the_logs_of_all_nodes() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    for (shared, unix_ms, user) in [(&store.shared, 1_000, ""), (&store.peer, 2_000, "jobs")] {
+        let (user, words) = (user.into(), vec!["SORT".into(), "k".into()]);
+        shared.slow_log.push(synod_redis::slow_log::SlowEntry { unix_ms, took_us: 70, user, words });
+    }
+    let newest = "*1 *6 :2000 :2 :70 *2 $4 SORT $1 k $9 0.0.0.0:0 $4 jobs";
+    assert_eq!(client.talk(&mut store, "CONFIG GET slowlog-max-len"), "*2 $15 slowlog-max-len $3 128");
+    assert_eq!(client.talk(&mut store, "SLOWLOG LEN | SLOWLOG GET 1"), format!(":2 {newest}"));
+    assert_eq!(client.talk(&mut store, "SLOWLOG RESET | SLOWLOG GET -1"), "+OK *0");
+}

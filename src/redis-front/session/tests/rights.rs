@@ -1,0 +1,131 @@
+//! What users without all rights may do and see.
+
+use super::*;
+use crate::command::table;
+use crate::command::table::Needs;
+
+const USERS: &str = "shop no-secret write=cart/ read=catalog/\nops no-secret admin";
+
+fn client_of(identity: Identity) -> Client {
+    let mut client = Client::new();
+    client.node.users = Some(USERS.parse().unwrap());
+    client.identity = identity;
+    client
+}
+
+fn user(name: &str) -> Client {
+    client_of(Identity::Certificate(name.into()))
+}
+
+#[test]
+fn a_user_may_scan_within_a_prefix_that_it_may_read() {
+    let (mut store, mut shop) = (Store::new(), user("shop"));
+    user("ops").talk(&mut store, "MSET cart/a 1 cart/b 2 carts 3 x 4 y 5");
+    assert_eq!(shop.talk(&mut store, "KEYS cart/*"), "*2 $6 cart/a $6 cart/b");
+    assert_eq!(shop.talk(&mut store, "SCAN 0 MATCH cart/*b"), "*2 $1 0 *1 $6 cart/b");
+    assert_eq!(shop.talk(&mut store, "SCAN x"), "-ERR invalid cursor");
+    for line in ["KEYS *", "KEYS cart*", "KEYS cart?a", "KEYS cart[/]a", "SCAN 0", "RANDOMKEY"] {
+        assert!(shop.talk(&mut store, line).starts_with("-NOPERM "), "{line}");
+    }
+    // The cursor of another user's scan is as good as an unknown one.
+    let page = user("ops").talk(&mut store, "SCAN 0 COUNT 4");
+    let cursor = page.split(' ').nth(2).unwrap();
+    let reply = shop.talk(&mut store, &format!("SCAN {cursor} MATCH cart/*"));
+    assert_eq!(reply, "*2 $1 0 *2 $6 cart/a $6 cart/b");
+}
+
+#[test]
+fn only_the_script_flush_of_an_admin_removes_scripts() {
+    let (mut store, mut shop, mut ops) = (Store::new(), user("shop"), user("ops"));
+    ops.talk(&mut store, "SCRIPT LOAD return(1)");
+    assert_eq!(shop.talk(&mut store, "SCRIPT FLUSH"), "+OK");
+    assert_eq!(store.shared.scripts.usage().0, 1);
+    assert_eq!(ops.talk(&mut store, "SCRIPT FLUSH"), "+OK");
+    assert_eq!(store.shared.scripts.usage().0, 0);
+}
+
+#[test]
+fn the_source_of_a_copy_needs_only_to_be_readable() {
+    let (mut store, mut shop) = (Store::new(), user("shop"));
+    user("ops").talk(&mut store, "SET catalog/a 1");
+    for (line, reply) in [
+        ("COPY catalog/a cart/a", ":1"),
+        ("BITOP OR cart/b catalog/a cart/a", ":1"),
+        ("COPY cart/a catalog/b", "-NOPERM shop may not write \"catalog/b\""),
+        ("COPY other cart/c", "-NOPERM shop may not read \"other\""),
+        ("BITOP OR catalog/a cart/a", "-NOPERM shop may not write \"catalog/a\""),
+        ("BITOP OR cart/b cart/a other", "-NOPERM shop may not read \"other\""),
+        ("RENAME catalog/a cart/c", "-NOPERM shop may not write \"catalog/a\""),
+    ] {
+        assert_eq!(shop.talk(&mut store, line), reply, "{line}");
+    }
+}
+
+#[test]
+fn only_admins_see_the_number_of_keys_and_the_connections_of_other_users() {
+    for (name, is_admin) in [("shop", false), ("ops", true)] {
+        let (mut store, mut client) = (Store::new(), user(name));
+        let other =
+            |id, user| CommandProcessor::new(id, "127.0.0.1:9".into(), Time::ZERO).client_info(Time::ZERO, user);
+        client.node.other_clients = vec![other(1002, "shop"), other(1003, "shop2")];
+        client.talk(&mut store, "SET cart/a 1");
+        let info = client.talk(&mut store, "INFO");
+        assert_eq!([info.contains("keys=1"), info.contains("used_memory:")], [is_admin; 2]);
+        assert_eq!(client.talk(&mut store, "CLIENT KILL ID 1003"), if is_admin { ":1" } else { ":0" });
+        let list = client.talk(&mut store, "CLIENT LIST");
+        assert!(list.contains("id=1 ") && list.contains("id=1002 "), "{list}");
+        assert_eq!(list.contains("id=1003 "), is_admin, "{list}");
+        // A peer is asked for the same connections.
+        let ask = client.step(&mut store, |session, _, context| session.receive(&mut "CLIENT LIST\n".into(), context));
+        let Some(Ask::Peers(question)) = ask else { panic!("{ask:?}") };
+        let question = Question::parse(question.line().as_bytes()).unwrap();
+        let answer = store.peer.answer_with(&question, || client.node.other_clients.clone());
+        assert_eq!(String::from_utf8_lossy(&answer).lines().count(), 1 + usize::from(is_admin));
+    }
+}
+
+#[test]
+fn without_a_user_only_commands_on_the_connection_run() {
+    let open = table::TABLE.iter().filter(|spec| spec.needs == Needs::Nothing);
+    let open: Vec<&str> = open.map(|spec| spec.name).filter(|name| !name.starts_with("client|")).collect();
+    assert_eq!(
+        open.join(" "),
+        "auth discard echo exec hello multi ping punsubscribe quit reset select sunsubscribe unsubscribe unwatch"
+    );
+    for line in ["CONFIG GET *", "ROLE", "TIME", "WAIT 1 0", "COMMAND", "SCRIPT LOAD x", "EVAL x 0"] {
+        let reply = client_of(Identity::Nobody).talk(&mut Store::new(), line);
+        assert_eq!(reply, "-NOAUTH Authentication required.", "{line}");
+    }
+}
+
+#[test]
+fn a_script_has_the_rights_of_its_user_for_keys_that_it_does_not_declare() {
+    let (mut store, mut shop) = (Store::new(), user("shop"));
+    for (call, reply) in [
+        ("'set', 'cart/a', 1", "+OK"),
+        ("'get', 'other'", "-NOPERM shop may not read"),
+        ("'set', 'catalog/a', 1", "-NOPERM shop may not write"),
+        ("'keys', '*'", "-NOPERM shop may not read all keys"),
+        ("'flushall'", "-NOPERM shop may not write"),
+        ("'publish', 'cart/news', 1", ":0"),
+        ("'publish', 'news', 1", "-NOPERM shop may not write"),
+    ] {
+        let found = shop.talk(&mut store, &format!("EVAL \"return redis.call({call})\" 0"));
+        assert!(found.starts_with(reply), "{call}: {found}");
+    }
+    assert!(shop.talk(&mut store, "SELECT 1 | GET cart/a").starts_with("+OK -NOPERM "));
+}
+
+#[test]
+fn only_an_admin_changes_the_notifications_of_all_users() {
+    let (mut store, mut shop) = (Store::new(), user("shop"));
+    for (flags, reply) in [("KEA", "+OK"), ("Egx", "+OK"), ("KEAm", "+OK"), ("KEAn", "-NOPERM ")] {
+        let line = format!("CONFIG SET notify-keyspace-events {flags}");
+        assert!(shop.talk(&mut store, &line).starts_with(reply), "{flags}");
+        shop.talk(&mut store, &format!("MULTI | {line} | EXEC"));
+        assert_eq!([store.shared.subscribers.flags, store.peer.subscribers.flags], [None; 2]);
+    }
+    assert_eq!(user("ops").talk(&mut store, "CONFIG SET notify-keyspace-events Kl"), "+OK");
+    assert!(shop.talk(&mut store, "CONFIG SET notify-keyspace-events Egx").starts_with("-NOPERM "));
+    assert_eq!(store.shared.subscribers.flags.unwrap().to_string(), "lK");
+}

@@ -1,0 +1,188 @@
+//! The gateway's rules for every protocol, and what they mean for Redis clients.
+
+use super::bench::{Bench, found};
+use crate::limits::REDIS_READER_PATIENCE;
+use std::time::Duration;
+use synod_gateway::limits::{FRAME_TIMEOUT, LINGER, SLOW_READER_TIMEOUT};
+use synod_gateway::{Held, Port};
+use synod_proto::wire::{Code, Outcome, Reply};
+
+/// The ports whose clients can read keys.
+const PROTOCOLS: [Port; 3] = [Port::Binary, Port::Redis, Port::Debug];
+const USERS: &str = "alice no-secret read\nbob no-secret\nroot no-secret admin\n";
+
+#[test]
+fn a_request_reaches_the_machine_once_and_its_latency_is_measured() {
+    for port in PROTOCOLS {
+        let mut bench = Bench::new(Some(USERS));
+        let id = bench.connect(port, "alice");
+        bench.get(id, port);
+        let [(asked, _)] = bench.requests().try_into().expect("one request");
+        assert_eq!(bench.held().requests, 1, "{port}");
+        bench.pass(Duration::from_millis(7));
+        bench.reply(asked, found("blue"));
+        assert!(bench.text(id).contains("blue"), "{port}");
+        let reads = &bench.gateway.monitor().metrics.reads;
+        assert_eq!((reads.count(), reads.sum()), (1, Duration::from_millis(7)), "{port}");
+        assert_eq!((bench.held(), bench.requests().len()), (Held::default(), 0), "{port}");
+    }
+}
+
+#[test]
+fn a_request_without_the_right_never_reaches_the_machine() {
+    for port in PROTOCOLS {
+        let mut bench = Bench::new(Some(USERS));
+        let id = bench.connect(port, "bob");
+        bench.get(id, port);
+        assert_eq!(bench.requests().len(), 0, "{port}");
+        let text = bench.text(id);
+        assert!(text.contains("bob may not") || text.contains("NOPERM"), "{port}: {text}");
+        assert!(bench.is_open(id), "{port}");
+    }
+}
+
+#[test]
+fn a_reply_above_the_memory_limit_is_delivered_and_leaves_space_for_small_ones() {
+    let (mut bench, large) = (Bench::new(None), "x".repeat(9 << 20));
+    let [slow, second, small] = [(); 3].map(|()| bench.connect(Port::Redis, "alice"));
+    let get = |bench: &mut Bench, id, value: &str| {
+        bench.get(id, Port::Redis);
+        let [(asked, _)] = bench.requests().try_into().expect("one request");
+        bench.reply(asked, found(value));
+    };
+    get(&mut bench, slow, &large);
+    get(&mut bench, second, &large);
+    assert_eq!(bench.text(second), "");
+    bench.hold(2 << 20);
+    get(&mut bench, small, "blue");
+    assert_eq!(bench.text(small), "$4\r\nblue\r\n");
+
+    bench.hold(0);
+    assert!(bench.output(slow).len() > large.len());
+    bench.pass(Duration::from_millis(500));
+    let [(asked, _)] = bench.requests().try_into().expect("the node repeats the read");
+    bench.reply(asked, found(&large));
+    assert!(bench.output(second).len() > large.len());
+    assert_eq!(bench.held(), Held::default());
+}
+
+#[test]
+fn the_repeat_of_a_large_command_does_not_compete_for_memory_again() {
+    let (mut bench, value) = (Bench::new(None), "x".repeat(2 << 20));
+    let id = bench.connect(Port::Redis, "alice");
+    bench.send(id, format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n{value}\r\n", value.len()).as_bytes());
+    let [(asked, first)] = bench.requests().try_into().expect("the first attempt");
+    assert!(first.is_large());
+
+    bench.hold(3 << 20);
+    bench.reply(asked, Reply { outcome: Outcome::Unknown { code: Code::LeaderLost }, leader: None });
+    bench.pass(Duration::from_millis(500));
+    assert!(matches!(&bench.requests()[..], [(_, repeat)] if *repeat == first));
+}
+
+#[test]
+fn a_client_that_has_closed_its_side_still_gets_its_reply() {
+    for port in PROTOCOLS {
+        let mut bench = Bench::new(None);
+        let id = bench.connect(port, "alice");
+        bench.get(id, port);
+        bench.gateway.on_input_ended(id);
+        bench.serve(id);
+        let [(asked, _)] = bench.requests().try_into().expect("one request");
+        bench.reply(asked, found("blue"));
+        assert!(bench.is_open(id) && bench.text(id).contains("blue"), "{port}");
+        assert!(!bench.is_open(id), "{port}");
+        assert_eq!((bench.held(), bench.gateway.clients(port)), (Held::default(), 0), "{port}");
+    }
+}
+
+#[test]
+fn a_killed_subscriber_leaves_no_subscription_behind() {
+    let mut bench = Bench::new(None);
+    let [subscriber, admin] = ["alice", "bob"].map(|user| bench.connect(Port::Redis, user));
+    bench.watch(subscriber, Port::Redis);
+    bench.send(admin, b"CLIENT KILL TYPE pubsub\r\nINFO stats\r\n");
+    assert!(bench.text(admin).contains("pubsub_channels:1\r\n") && !bench.is_open(subscriber));
+    bench.send(admin, b"INFO stats\r\n");
+    assert!(bench.text(admin).contains("pubsub_channels:0\r\n"));
+}
+
+#[test]
+fn a_new_users_file_closes_the_connections_of_removed_users_and_of_followers_that_are_no_admins() {
+    let mut bench = Bench::new(Some(USERS));
+    let removed = PROTOCOLS.map(|port| bench.connect(port, "alice"));
+    let kept = PROTOCOLS.map(|port| bench.connect(port, "root"));
+    let follower = bench.connect(Port::Debug, "root");
+    bench.send(follower, b"tail -f\n");
+    bench.set_users("root no-secret read\n");
+    assert!(!removed.iter().chain([&follower]).any(|id| bench.is_open(*id)));
+    assert!(kept.iter().all(|id| bench.is_open(*id)));
+}
+
+#[test]
+fn a_client_that_reads_nothing_is_closed_and_a_redis_client_later() {
+    for port in PROTOCOLS {
+        let mut bench = Bench::new(None);
+        let id = bench.connect(port, "alice");
+        bench.get(id, port);
+        let [(asked, _)] = bench.requests().try_into().expect("one request");
+        bench.reply(asked, found("blue"));
+        bench.block(id);
+        let patience = REDIS_READER_PATIENCE * u32::from(port == Port::Redis);
+        bench.pass(SLOW_READER_TIMEOUT + patience - Duration::from_millis(1));
+        assert!(!bench.gateway.is_lingering(id), "{port}");
+        bench.pass(Duration::from_millis(1));
+        assert!(bench.gateway.is_lingering(id), "{port}");
+        bench.pass(LINGER);
+        assert_eq!((bench.is_open(id), bench.held()), (false, Held::default()), "{port}");
+    }
+}
+
+#[test]
+fn an_unfinished_request_has_a_deadline_unless_a_person_could_be_typing_it() {
+    let long = [&b"*2\r\n$3\r\nGET\r\n$100000\r\n"[..], &[b'k'; 70_000]].concat();
+    let cases: [(Port, &[u8], bool); 5] = [
+        (Port::Binary, &[0, 0, 0, 90, 1], true),
+        (Port::Debug, b"get k", false),
+        (Port::Debug, &[b'k'; 70_000], true),
+        (Port::Redis, b"GET k", false),
+        (Port::Redis, &long, true),
+    ];
+    for (port, bytes, is_refused) in cases {
+        let mut bench = Bench::new(None);
+        let id = bench.connect(port, "alice");
+        bench.send(id, bytes);
+        bench.pass(FRAME_TIMEOUT);
+        assert_eq!(bench.text(id).contains("not finished in time"), is_refused, "{port}");
+    }
+}
+
+#[test]
+fn the_time_that_a_redis_command_waits_does_not_count_against_the_next_request() {
+    let mut bench = Bench::with(None, |config| config.redis_timeout = 2 * FRAME_TIMEOUT);
+    let id = bench.connect(Port::Redis, "alice");
+    bench.get(id, Port::Redis);
+    let [(asked, _)] = bench.requests().try_into().expect("one request");
+    bench.send(id, b"*2\r\n$4\r\nECHO\r\n$200000\r\n");
+    bench.send(id, &vec![b'x'; 100_000]);
+    bench.pass(FRAME_TIMEOUT);
+    bench.reply(asked, found("blue"));
+    bench.pass(Duration::from_millis(1));
+    assert_eq!(bench.text(id), "$4\r\nblue\r\n");
+    bench.pass(FRAME_TIMEOUT);
+    assert!(bench.text(id).contains("not finished in time"));
+}
+
+#[test]
+fn a_redis_client_that_falls_silent_in_a_large_request_is_closed() {
+    let mut bench = Bench::with(None, |config| config.buffer_bytes = 256 << 20);
+    let id = bench.connect(Port::Redis, "alice");
+    bench.send(id, b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5000000\r\n");
+    bench.pass(FRAME_TIMEOUT / 2);
+    bench.send(id, b"x");
+    bench.pass(FRAME_TIMEOUT / 2);
+    assert_eq!(bench.text(id), "");
+    bench.pass(FRAME_TIMEOUT / 2);
+    assert!(bench.text(id).contains("not continued in time"));
+    assert_eq!(bench.held(), Held::default());
+}
