@@ -1,4 +1,5 @@
-//! Every relative link in the documents leads to a file that exists, and to a heading in it.
+//! Every relative link in the documents leads to a file that exists, and to a heading in it. The code that `docs/put.md`
+//! shows is the real code.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -27,6 +28,44 @@ fn every_relative_link_leads_to_a_file_and_a_heading() {
         }
     }
     assert!(broken.is_empty(), "broken links:\n{}", broken.join("\n"));
+}
+
+/// An excerpt begins with a comment that names its file. A line `// …` stands for omitted lines.
+#[test]
+fn every_excerpt_of_the_put_stands_in_the_file_that_it_names() {
+    let page = read("docs/put.md");
+    let excerpts = Vec::from_iter(page.split("```rust\n").skip(1));
+    assert!(excerpts.len() > 5, "the excerpts are found");
+    for excerpt in excerpts {
+        let mut lines = excerpt.lines().map(str::trim).take_while(|line| *line != "```");
+        let file = lines.next().and_then(|line| line.strip_prefix("// ")).expect("an excerpt names its file");
+        let source = read(file);
+        let source = Vec::from_iter(source.lines().map(str::trim));
+        let mut rest = &source[..];
+        for part in Vec::from_iter(lines).split(|line| *line == "// …") {
+            let at = rest.windows(part.len()).position(|lines| lines == part);
+            let at = at.unwrap_or_else(|| panic!("docs/put.md is out of date: {file} has no\n{}", part.join("\n")));
+            rest = &rest[at + part.len()..];
+        }
+    }
+}
+
+/// A link of the form ``[`name`](file.rs)`` names a function.
+#[test]
+fn every_function_of_the_put_is_in_the_file_that_it_links_to() {
+    let page = read("docs/put.md");
+    let links = page.split("[`").skip(1).filter_map(|rest| rest.split_once(')')?.0.split_once("`](../"));
+    assert!(links.clone().count() > 5, "the links are found");
+    for (name, file) in links {
+        let source = read(file);
+        let is_defined = ["(", "<"].iter().any(|next| source.contains(&format!("fn {name}{next}")));
+        assert!(is_defined, "docs/put.md is out of date: {file} has no `{name}`");
+    }
+}
+
+fn read(file: &str) -> String {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
+    fs::read_to_string(path).unwrap_or_else(|error| panic!("{file}: {error}"))
 }
 
 /// Every Markdown file below `folder`, with its text.
