@@ -173,7 +173,7 @@ fn each_rule_of_the_story_mends_the_run_before_it() {
         Vec::from_iter(booked.filter_map(|customer| customer["name"].as_str())).join(" ")
     });
     let both = "Ann Bob";
-    assert_eq!(Vec::from_iter(tickets), [both, "Bob", "", "Bob", both, "Bob", both, "Ann", both, "Bob", "Ann"]);
+    assert_eq!(Vec::from_iter(tickets), [both, "Bob", "", "Bob", both, "Bob", both, "Ann", both, "Bob", "Ann", "Ann"]);
 
     // Bob's server proposes Ann, because the server that both majorities share has reported her.
     let adoption = &chapters[7];
@@ -196,6 +196,20 @@ fn each_rule_of_the_story_mends_the_run_before_it() {
     let rivals = "This majority promised 2.3. Server 2 reported Ann at 2.1. Server 3 reported Bob at 1.3";
     assert_eq!(why[1]["majorities"][1]["text"], rivals);
     assert!(why.iter().all(|picture| picture["majorities"][0]["text"] == "This majority chose Ann at 2.1"));
+
+    // Its table shows the induction: after the choice, each ballot takes Ann from a row above it.
+    let ballots = json!([
+        { "ballot": "1.3", "reports": [], "name": "Bob", "result": "1 vote" },
+        { "ballot": "2.1", "reports": [], "name": "Ann", "result": "chosen" },
+        { "ballot": "2.3", "reports": ["Ann at 2.1", "Bob at 1.3"], "name": "Ann", "result": "1 vote" },
+        { "ballot": "3.3", "reports": ["Ann at 2.3", "Ann at 2.1"], "name": "Ann", "result": "1 vote" },
+    ]);
+    assert_eq!((&why[3]["ballots"], &why[3]["messages"]), (&ballots, &json!([])));
+
+    // The names of the messages first appear in the picture that the reader knows.
+    let texts = list(&chapters[11][1]["messages"]).iter().map(|message| &message["text"]);
+    let of_node_2 = ["PREPARE 1.1", "PROMISE 1.1", "ACCEPT Ann at 1.1", "ACCEPTED 1.1"];
+    assert!(of_node_2.iter().all(|name| texts.clone().any(|text| text == name)), "{}", chapters[11][1]);
 }
 
 #[test]

@@ -5,8 +5,9 @@
 //! instruction for it, and the last comment is the conclusion. The commands of a challenge are its solution, and a line of
 //! its introduction that begins with `Hint:` is shown on request.
 
+use super::recording;
 use super::script::Script;
-use super::{recording, story};
+use super::story::{self, View};
 use serde_json::{Value, json};
 use synod_gateway::trace::words;
 use synod_sim::lessons::{LESSONS, Lesson};
@@ -30,6 +31,7 @@ pub const STORY: &[(&str, &str)] = scripts![
     "story/reports",
     "story/highest",
     "story/why",
+    "story/words",
     "story/log"
 ];
 
@@ -89,7 +91,12 @@ fn parsed(text: &str) -> Script {
 /// The chapters of the story, with their runs. The last one leads to the exercises, and is drawn like them.
 pub(super) fn story() -> Vec<Value> {
     let ((_, log), seat) = STORY.split_last().expect("the story has chapters");
-    let chapters = seat.iter().map(|(_, text)| story::chapter(&parsed(text)));
+    let view = |name: &str| match name {
+        "story/why" => View::Ballots,
+        "story/words" => View::NamedMessages,
+        _ => View::Messages,
+    };
+    let chapters = seat.iter().map(|(name, text)| story::chapter(&parsed(text), view(name)));
     chapters.chain([recording::of(&parsed(log))]).collect()
 }
 

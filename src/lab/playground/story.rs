@@ -21,32 +21,45 @@ use synod_paxos::rules::Basics;
 /// The customers, and the servers that they ask.
 const CUSTOMERS: [(&str, u16); 2] = [("Ann", 1), ("Bob", 3)];
 
-/// The rules that a chapter has.
+/// What a chapter's pictures show under the servers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum View {
+    /// The messages, in everyday words.
+    Messages,
+    /// A row for each ballot. An argument about many ballots would get lost among their messages.
+    Ballots,
+    /// The messages, by the names that they have in Synod.
+    NamedMessages,
+}
+
+/// The rules that a chapter has, and how it is shown.
 struct Terms {
     majority: bool,
     basics: Basics,
+    view: View,
 }
 
 /// Plays a chapter. Returns its outline with a picture after each command, so that the page can show a step in motion.
 /// `ends` has the number of each step's last picture.
-pub(super) fn chapter(script: &Script) -> Value {
+pub(super) fn chapter(script: &Script, view: View) -> Value {
     let (mut stage, mut pictures, mut ends) = (Stage::with_journal(), Vec::new(), Vec::new());
     for line in script.commands() {
         for command in line.split(';') {
             stage.play(command).expect("a test plays it");
-            pictures.push(picture(&stage));
+            pictures.push(picture(&stage, view));
         }
         pictures.dedup();
         ends.push(pictures.len() - 1);
     }
     let mut chapter = script.outline();
     (chapter["pictures"], chapter["ends"]) = (recording::as_changes(&pictures), ends.into());
-    chapter["has_votes"] = Terms::of(&stage).majority.into();
+    chapter["has_votes"] = Terms::of(&stage, view).majority.into();
+    chapter["noun"] = if view == View::NamedMessages { "Node" } else { "Server" }.into();
     chapter
 }
 
-fn picture(stage: &Stage) -> Value {
-    let (servers, terms) = (stage.roles(), Terms::of(stage));
+fn picture(stage: &Stage, view: View) -> Value {
+    let (servers, terms) = (stage.roles(), Terms::of(stage, view));
     let customers = CUSTOMERS.map(|(name, id)| {
         let mut answers = stage.journal().messages.iter().filter(|answer| answer.from == id && answer.kind == "done");
         // A customer without an answer is waiting if their server has campaigned, which it does only for them. A
@@ -59,11 +72,16 @@ fn picture(stage: &Stage) -> Value {
         };
         json!({ "name": name, "server": id, "state": state })
     });
+    let (messages, ballots) = match view {
+        View::Ballots => (Vec::new(), terms.ballots(stage.journal(), &servers)),
+        View::Messages | View::NamedMessages => (terms.messages(stage.journal()), Vec::new()),
+    };
     json!({
         "customers": customers,
         "servers": Vec::from_iter(servers.iter().map(|server| terms.server(server))),
         "majorities": terms.majorities(stage.journal(), &servers),
-        "messages": terms.messages(stage.journal()),
+        "messages": messages,
+        "ballots": ballots,
     })
 }
 
@@ -73,15 +91,20 @@ fn proposed(journal: &Journal, ballot: Ballot) -> Option<&str> {
     accepts.find(|accept| accept.ballot == Some(ballot))?.value.as_deref()
 }
 
+/// The vote that a server reports when it promises `ballot`: its last one below that ballot.
+fn reported(server: &Roles, ballot: Ballot) -> Option<&(Ballot, String)> {
+    server.votes.iter().rfind(|(voted_at, _)| *voted_at < ballot)
+}
+
 /// The name in a text such as `seat=Ann --if-absent`.
 fn name(value: &str) -> Option<&str> {
     value.split(['=', ' ']).nth(1)
 }
 
 impl Terms {
-    fn of(stage: &Stage) -> Terms {
+    fn of(stage: &Stage, view: View) -> Terms {
         let (majority, basics) = stage.basics();
-        Terms { majority, basics }
+        Terms { majority, basics, view }
     }
 
     /// Such as `Ann at 1.1`.
@@ -145,10 +168,31 @@ impl Terms {
     /// What these servers have reported with their promises of `ballot`, as further sentences.
     fn reports<'a>(&self, servers: impl Iterator<Item = &'a Roles>, ballot: Ballot) -> String {
         let report = |server: &Roles| {
-            let (voted_at, value) = server.votes.iter().rfind(|(voted_at, _)| *voted_at < ballot)?;
+            let (voted_at, value) = reported(server, ballot)?;
             Some(format!(". Server {} reported {}", server.id.0, self.proposal(value, voted_at)))
         };
         servers.filter(|_| self.basics.adoption).filter_map(report).collect()
+    }
+
+    /// A row for each ballot that a majority has promised, from the lowest. The highest report comes first.
+    fn ballots(&self, journal: &Journal, servers: &[Roles]) -> Vec<Value> {
+        let mut promisers = BTreeMap::<Ballot, BTreeSet<u16>>::new();
+        for promise in journal.messages.iter().filter(|message| message.kind == "PROMISE") {
+            let Some(ballot) = promise.ballot else { continue };
+            promisers.entry(ballot).or_default().extend([promise.from, promise.to]);
+        }
+        let row = |(ballot, ids): (Ballot, BTreeSet<u16>)| {
+            let asked = servers.iter().filter(|server| ids.contains(&server.id.0));
+            let reports = BTreeSet::from_iter(asked.filter_map(|server| reported(server, ballot)));
+            let reports = reports.into_iter().rev().map(|(voted_at, value)| self.proposal(value, voted_at));
+            let votes = servers.iter().filter(|server| server.votes.iter().any(|(at, _)| *at == ballot)).count();
+            json!({
+                "ballot": ballot.to_string(), "reports": Vec::from_iter(reports),
+                "name": proposed(journal, ballot).and_then(name),
+                "result": if 2 * votes > servers.len() { "chosen".into() } else { counted(votes, "vote") },
+            })
+        };
+        promisers.into_iter().map(row).collect()
     }
 
     /// The messages about the seat in the order of sending, without repetitions.
@@ -173,7 +217,11 @@ impl Terms {
         let (ballot, is_first) = (message.ballot?, message.slot == Some(FIRST_SLOT));
         let value = proposed(journal, ballot);
         let has_watermark = message.fields.iter().any(|(field, slot)| field == "chosen_upto" && slot != "0");
+        let is_named = self.view == View::NamedMessages;
         Some(match message.kind.as_str() {
+            "PREPARE" | "PROMISE" if is_named => ("election", format!("{} {ballot}", message.kind)),
+            "ACCEPT" if is_named => ("accept", format!("ACCEPT {}", self.proposal(value?, ballot))),
+            "ACCEPTED" if is_named => ("vote", format!("ACCEPTED {ballot}")),
             "PREPARE" => ("election", format!("promise {ballot}?")),
             "PROMISE" if !self.basics.adoption => ("election", "promised".into()),
             "PROMISE" => match message.value.as_deref()?.split_once(" @") {

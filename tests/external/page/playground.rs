@@ -159,7 +159,7 @@ fn the_file_in_docs_tells_the_story_and_all_lessons_on_a_phone_without_a_network
         }
         assert_ne!(playground.text("#story-place"), place);
     }
-    assert_eq!(outcomes.join(" "), "twice once sold once twice once twice once twice once once once");
+    assert_eq!(outcomes.join(" "), "twice once sold once twice once twice once twice once once once once");
     assert_eq!(verdicts[..2], ["Right:", "Not quite. The answer:"]);
     playground.assert_shows("#story-more", "make playground");
 
@@ -179,6 +179,22 @@ fn the_file_in_docs_tells_the_story_and_all_lessons_on_a_phone_without_a_network
     }
     playground.assert_shows("#lessons", "Less than a majority");
     assert_eq!(playground.browser.complaints(), [""; 0]);
+}
+
+#[test]
+fn the_first_lesson_says_how_to_begin_and_clips_no_timer() {
+    let mut playground = Playground::from_file();
+    playground.select("scenario", "lesson/majority");
+    let clipped =
+        "[...document.querySelectorAll('#nodes .facts dd')].filter((it) => it.scrollWidth > it.clientWidth).length";
+    for width in [1280, 1100] {
+        playground.browser.resize(width, 768);
+        assert_eq!(playground.browser.eval(clipped), 0, "at {width} pixels");
+    }
+    let has_hint = "getComputedStyle(document.getElementById('paper'), '::after').content.includes('Press Step')";
+    assert_eq!(playground.browser.eval(has_hint), true);
+    playground.key("ArrowRight");
+    assert_eq!(playground.browser.eval(has_hint), false);
 }
 
 #[test]
@@ -205,6 +221,12 @@ fn chapters_are_links_messages_move_and_the_story_leads_to_the_first_exercise() 
     playground.browser.eval("delete document.body.dataset.kind; location.reload()");
     playground.browser.wait_for("document.body.dataset.kind");
     playground.assert_shows("#story-text", "So it proposes Ann");
+    open_chapter(&mut playground, "Why it works");
+    playground.assert_shows("#ballots tr:has(.chosen)", "2.1no voteAnnchosen");
+    open_chapter(&mut playground, "Words");
+    playground.assert_shows(".server h3", "Node 1");
+    playground.assert_shows("#exchange", "PREPARE 1.1");
+    assert_eq!(playground.text("#ballots"), "");
     open_chapter(&mut playground, "A log");
     playground.key("ArrowRight");
     playground.assert_shows("#story #nodes .leader", "slot 1");

@@ -1,4 +1,4 @@
-// The story's picture: the customers, the servers inside their majorities, and the messages between them.
+// The story's picture: the customers, the servers inside their majorities, and their messages or a table of their ballots.
 
 const CUSTOMER_STATES = { absent: "wants the seat", waiting: "is waiting", booked: "has a ticket", refused: "is too late" };
 /** How a chapter ends, by the number of tickets. */
@@ -22,8 +22,9 @@ async function showPicture(chapter, step, { hasLearner, isMoving }) {
   const [first, last] = [ends[step - 1] ?? ends[step], ends[step]];
   const show = (picture, moved) => {
     showCustomers(picture.customers);
-    showServers(picture, pictures[first], { hasVotes: chapter.has_votes, hasLearner });
-    showExchange(picture.messages, moved.messages, pictures[first].messages, pictures);
+    showServers(picture, pictures[first], { hasVotes: chapter.has_votes, hasLearner, noun: chapter.noun });
+    showExchange(picture.messages, moved.messages, pictures[first].messages, chapter);
+    showBallots(picture.ballots, pictures[first].ballots);
   };
   // The servers get the space that the chapter's messages leave.
   byId("picture").style.setProperty("--messages", pictures.at(-1).messages.length);
@@ -82,7 +83,7 @@ function majorityFrames({ proposer, members: [first, last], tone, text }) {
 }
 
 /** A card names a role only after the text has introduced it. A crash leaves only the disk. */
-function serverCard(server, before, isShared, { hasVotes, hasLearner }) {
+function serverCard(server, before, isShared, { hasVotes, hasLearner, noun }) {
   const part = (field, role, lines) => {
     const isChanged = server.is_up && String(before[field]) !== String(server[field]);
     return make("div", { class: `${field}${isChanged ? " changed" : ""}` }, make("dt", {}, role),
@@ -91,15 +92,15 @@ function serverCard(server, before, isShared, { hasVotes, hasLearner }) {
   const votes = [part("proposer", "Proposer", server.proposer), part("acceptor", "Acceptor, on disk", server.acceptor)];
   const state = isShared ? make("span", { class: "shared" }, "in both") : server.is_up ? null : make("span", { class: "failed" }, "crashed");
   return make("section", { class: server.is_up ? "server" : "server down" },
-    make("h3", {}, `Server ${server.id} `, state),
+    make("h3", {}, `${noun} ${server.id} `, state),
     make("dl", {}, ...(hasVotes ? votes : []), part("seat", hasLearner ? "Learner" : "Data", [`seat: ${server.seat ?? "free"}`])));
 }
 
 /** A row for each message, in the order in which they arrive or are lost. Arrows move on from where `shown` has them. */
-function showExchange(messages, shown, ofStepBefore, pictures) {
+function showExchange(messages, shown, ofStepBefore, { pictures, noun }) {
   const end = (at) => (messages[at].state === "flying" ? pictures.length : pictures.findIndex((it) => (it.messages[at]?.state ?? "flying") !== "flying"));
   const order = [...messages.keys()].sort((a, b) => end(a) - end(b));
-  const rows = order.map((at) => messageRow(messages[at], messages[at].state === "flying" || messages[at].state !== ofStepBefore[at]?.state));
+  const rows = order.map((at) => messageRow(messages[at], noun, messages[at].state === "flying" || messages[at].state !== ofStepBefore[at]?.state));
   byId("exchange").replaceChildren(...rows);
   showLastRows();
   order.forEach((at, place) => {
@@ -109,6 +110,25 @@ function showExchange(messages, shown, ofStepBefore, pictures) {
     rows[place].classList.add("moving");
     arrow.animate({ width: [from, to] }, { duration: MOVE_MS, easing: "ease-in-out" });
   });
+}
+
+/**
+ * The table takes the place of the messages. Rows that differ from the step before are marked.
+ * @typedef {{ ballot: string, reports: string[], name: ?string, result: string }} BallotRow
+ * @param {BallotRow[]} ballots
+ * @param {BallotRow[]} ofStepBefore
+ */
+function showBallots(ballots, ofStepBefore) {
+  byId("ballots").hidden = ballots.length === 0;
+  byId("exchange").hidden = ballots.length > 0;
+  byId("ballot-rows").replaceChildren(...ballots.map((row, at) => {
+    const [highest, ...lower] = row.reports;
+    const reports = highest ? [...withName(highest), ...lower.map((text) => make("span", { class: "lower" }, `, ${unbroken(text)}`))] : ["no vote"];
+    const isChanged = JSON.stringify(row) !== JSON.stringify(ofStepBefore[at]);
+    return make("tr", { class: isChanged && "changed" },
+      make("th", {}, row.ballot), make("td", {}, ...reports), make("td", {}, ...withName(row.name ?? "?")),
+      make("td", { class: row.result === "chosen" && "chosen" }, row.name ? row.result : ""));
+  }));
 }
 
 function showLastRows() {
@@ -125,10 +145,10 @@ function hideCutRows() {
 byId("exchange").addEventListener("scroll", hideCutRows);
 new ResizeObserver(showLastRows).observe(byId("exchange"));
 
-function messageRow({ from, to, tone, text, state }, isNew) {
+function messageRow({ from, to, tone, text, state }, noun, isNew) {
   const classes = [tone, state, `between-${Math.min(from, to)}-${Math.max(from, to)}`, to < from && "leftwards", isNew && "new"];
   const fate = { flying: "on the way", lost: "lost" }[state];
   return make("li", { class: classes.filter(Boolean).join(" ") },
-    make("div", {}, make("span", { class: "unseen" }, `Server ${from} to server ${to}: `),
+    make("div", {}, make("span", { class: "unseen" }, `${noun} ${from} to ${noun.toLowerCase()} ${to}: `),
       make("span", { class: "says" }, ...(tone === "report" ? withName(text) : [unbroken(text)]), fate && make("span", { class: "fate" }, ` ${fate}`)), make("i", {})));
 }
