@@ -92,11 +92,11 @@
 //! # Interface
 //!
 //! A [`Replica`] is one node's part in all of this. Its methods append [`Output`]s to an [`Outbox`], which the caller
-//! drains and carries out in order.
+//! drains and carries out in order. `examples/replicated_map.rs` is a complete caller.
 //!
 //! | when | call |
 //! |---|---|
-//! | at startup | [`Replica::new`], [`Replica::recover`] for each stored record, [`Replica::set_may_vote`], [`Replica::start`] |
+//! | at startup | [`Replica::new`], [`Replica::recover`] for each stored record, [`Replica::know`] for each voter, [`Replica::set_may_vote`], [`Replica::start`] |
 //! | a [`Message`] arrives | [`Replica::on_message`] |
 //! | [`Replica::deadline`] has passed | [`Replica::on_deadline`] |
 //! | the leader has an entry to append | [`Replica::propose`] |
@@ -124,8 +124,8 @@
 //! 5. `identity`, `recovery`, `digests`: nodes that lose their disk, and nodes whose state has diverged.
 //! 6. `configuration`, `replica::reconfiguration`: changing the members.
 //!
-//! `docs/paxos.md` is a longer introduction with traces of a real cluster, and `docs/internals/safety.md` has the
-//! proofs. The algorithm is from Lamport, "Paxos Made Simple" (2001).
+//! `docs/paxos.md` is a longer introduction, `docs/put.md` follows one write through the server, and
+//! `docs/internals/safety.md` has the proofs. The algorithm is from Lamport, "Paxos Made Simple" (2001).
 //!
 //! Not here: the bytes of messages and records (`synod-proto`). The meaning of entries, batching, deduplication of
 //! retried writes, the barrier that a new leader applies before it serves, snapshots and the disk (`synod-engine`).
