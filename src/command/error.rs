@@ -3,38 +3,35 @@
 use super::lexer::{WordError, WordFault};
 use super::quote::quote;
 use clap::error::ErrorKind;
-use std::fmt;
 use synod_proto::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 
 /// Why a line is not a valid command. Each message is a single line.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum ParseError {
     /// The line has no words.
+    #[error("no command")]
     Empty,
     /// A quote is not closed, or the line ends in a backslash.
+    #[error("{}", WordFault::Quotes)]
     Quotes,
     /// The first word is not a command.
-    UnknownCommand {
-        verb: String,
-    },
+    #[error("unknown command {}", quote(verb.as_bytes()))]
+    UnknownCommand { verb: String },
     /// An argument is missing, unexpected or invalid.
-    Usage {
-        message: String,
-    },
+    #[error("{message}")]
+    Usage { message: String },
+    #[error("the key is empty: a key has 1 to {KEY_BYTES_MAX} bytes")]
     EmptyKey,
     /// The key has this many bytes, which is above the limit.
-    KeyTooLong {
-        bytes: usize,
-    },
+    #[error("the key has {bytes} bytes: a key has 1 to {KEY_BYTES_MAX}")]
+    KeyTooLong { bytes: usize },
     /// The value has this many bytes, which is above the limit.
-    ValueTooLong {
-        bytes: usize,
-    },
+    #[error("the value has {bytes} bytes: a value has at most {VALUE_BYTES_MAX}")]
+    ValueTooLong { bytes: usize },
     /// The command as a whole is above a limit.
-    TooLarge {
-        message: String,
-    },
+    #[error("{message}")]
+    TooLarge { message: String },
 }
 
 impl ParseError {
@@ -57,28 +54,6 @@ impl ParseError {
         }
     }
 }
-
-impl fmt::Display for ParseError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ParseError::Empty => write!(f, "no command"),
-            ParseError::Quotes => WordFault::Quotes.fmt(f),
-            ParseError::UnknownCommand { verb } => {
-                write!(f, "unknown command {}", quote(verb.as_bytes()))
-            }
-            ParseError::Usage { message } | ParseError::TooLarge { message } => f.write_str(message),
-            ParseError::EmptyKey => write!(f, "the key is empty: a key has 1 to {KEY_BYTES_MAX} bytes"),
-            ParseError::KeyTooLong { bytes } => {
-                write!(f, "the key has {bytes} bytes: a key has 1 to {KEY_BYTES_MAX}")
-            }
-            ParseError::ValueTooLong { bytes } => {
-                write!(f, "the value has {bytes} bytes: a value has at most {VALUE_BYTES_MAX}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for ParseError {}
 
 impl From<WordError> for ParseError {
     fn from(error: WordError) -> ParseError {

@@ -7,7 +7,6 @@
 //! Not here: what the words of a command mean (`data`, `txn`).
 
 use std::ffi::OsString;
-use std::fmt;
 use std::os::unix::ffi::OsStringExt;
 
 /// Limit for the words in a statement, several times what the largest transaction needs. It is checked before parsing,
@@ -93,18 +92,23 @@ pub struct WordError {
 }
 
 /// What is wrong with a character.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum WordFault {
     /// A quote is not closed, or the line ends in a backslash.
+    #[error("a quote is not closed, or the line ends in a backslash")]
     Quotes,
     /// A word begins with a typographic quote.
+    #[error("{character} is a typographic quote: type ' or \", or \\{character} if it belongs to the word")]
     TypographicQuote { character: char },
     /// An invisible character outside of quotes.
+    #[error("an invisible character, U+{:04X}: delete it, or put it in quotes", u32::from(*character))]
     Invisible { character: char },
     /// The statement has more than [`WORDS_MAX`] words.
+    #[error("more than {WORDS_MAX} words, which no command accepts")]
     TooManyWords,
     /// A word that must be text has other bytes.
+    #[error("this word must be text, and its bytes are not UTF-8")]
     NotText,
 }
 
@@ -397,23 +401,6 @@ pub fn words(line: &str) -> Result<Vec<Word>, WordError> {
     };
     let tokens = Lexer::new(Origin::Person).split(line.as_bytes())?;
     tokens.into_iter().map(as_text).collect()
-}
-
-impl fmt::Display for WordFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            WordFault::Quotes => write!(f, "a quote is not closed, or the line ends in a backslash"),
-            WordFault::TypographicQuote { character } => write!(
-                f,
-                "{character} is a typographic quote: type ' or \", or \\{character} if it belongs to the word"
-            ),
-            WordFault::Invisible { character } => {
-                write!(f, "an invisible character, U+{:04X}: delete it, or put it in quotes", u32::from(*character))
-            }
-            WordFault::TooManyWords => write!(f, "more than {WORDS_MAX} words, which no command accepts"),
-            WordFault::NotText => write!(f, "this word must be text, and its bytes are not UTF-8"),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -194,63 +194,48 @@ pub(crate) const REMOVING_UNREAD: &str =
     "LTRIM, HDEL, ZREMRANGEBYRANK, XDEL and DEL remove a large element without reading it";
 
 /// Why a unit cannot go on.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stop {
     /// It must run in a later entry, turn or attempt. This is no error: the client does not see it.
+    #[error("it must wait for other writes")]
     Later,
     /// It has spent its budget of this many steps.
+    #[error("it exceeds the limit of {0} steps (--redis-steps)")]
     Steps(u64),
     /// It has used up its time.
+    #[error("it exceeds {0}")]
     Time(TimeLimit),
     /// Before version 4 of the protocol: its effects exceed [`EFFECTS_BYTES_MAX`].
+    #[error("its changes exceed the limit of {EFFECTS_BYTES_MAX} bytes; {AFTER_UPGRADE}")]
     EffectBytes,
     /// Before version 4: it removes or replaces data, and the log cannot keep its reply, which a failover would then lose.
+    #[error(
+        "it removes or replaces data, so its reply must survive a failover in the log, and exceeds the limit of \
+         {ANSWER_BYTES_MAX} bytes, or {UNIT_BYTES_MAX} with its changes: take fewer elements at once; {AFTER_UPGRADE}"
+    )]
     ReplyBytes,
     /// An effect exceeds a limit, and was not applied.
+    #[error("{0}")]
     Invalid(EffectError),
     /// A read-only program has emitted an effect.
+    #[error("a read-only program cannot write")]
     ReadOnly,
     /// It adds data, and the memory quota is used up. The text says whose, and what to do.
+    #[error("{0}")]
     OverQuota(String),
     /// It adds data, and the disks of a quorum are full.
+    #[error("the disks of a quorum are full")]
     DiskFull,
     /// This view cannot do that. The text says why.
+    #[error("{0}")]
     Unsupported(&'static str),
     /// Its effects, with a reply that must not be lost, exceed this many bytes.
+    #[error(
+        "its changes and its reply exceed the limit of {0} bytes (--redis-bytes); work in smaller steps, or raise that \
+         limit at every node. {REMOVING_UNREAD}"
+    )]
     UnitBytes(usize),
     /// A script's heap exceeds this many bytes.
+    #[error("the script exceeds the memory limit of {} MiB (four times --redis-bytes)", .0 >> 20)]
     HeapBytes(usize),
 }
-
-impl fmt::Display for Stop {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Stop::Later => write!(f, "it must wait for other writes"),
-            Stop::Steps(budget) => write!(f, "it exceeds the limit of {budget} steps (--redis-steps)"),
-            Stop::Time(limit) => write!(f, "it exceeds {limit}"),
-            Stop::EffectBytes => {
-                write!(f, "its changes exceed the limit of {EFFECTS_BYTES_MAX} bytes; {AFTER_UPGRADE}")
-            }
-            Stop::UnitBytes(bytes) => write!(
-                f,
-                "its changes and its reply exceed the limit of {bytes} bytes (--redis-bytes); work in smaller steps, or raise \
-                 that limit at every node. {REMOVING_UNREAD}"
-            ),
-            Stop::HeapBytes(bytes) => {
-                write!(f, "the script exceeds the memory limit of {} MiB (four times --redis-bytes)", bytes >> 20)
-            }
-            Stop::ReplyBytes => write!(
-                f,
-                "it removes or replaces data, so its reply must survive a failover in the log, and exceeds the limit of \
-                 {ANSWER_BYTES_MAX} bytes, or {UNIT_BYTES_MAX} with its changes: take fewer elements at once; {AFTER_UPGRADE}"
-            ),
-            Stop::Invalid(error) => error.fmt(f),
-            Stop::ReadOnly => write!(f, "a read-only program cannot write"),
-            Stop::OverQuota(detail) => f.write_str(detail),
-            Stop::DiskFull => write!(f, "the disks of a quorum are full"),
-            Stop::Unsupported(why) => f.write_str(why),
-        }
-    }
-}
-
-impl std::error::Error for Stop {}

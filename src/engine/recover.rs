@@ -10,18 +10,20 @@ use crate::storage::snapshot::{Header, SnapshotReader, snapshot_name};
 use crate::storage::unreadable;
 use crate::storage::{self, DAMAGED_SUFFIX, Damage, Files, Identity, OpenError, Options, Storage};
 use crate::voters_on_disk::is_only_voter;
-use std::fmt;
 use synod_proto::wire::Record;
 use synod_proto::wire::hello::Base;
 
 /// Why a node cannot start from a directory.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
     /// It cannot be used.
-    Directory(OpenError),
+    #[error("{0}")]
+    Directory(#[source] OpenError),
     /// Its log is complete, but contains a chosen entry that this build cannot apply.
+    #[error("the log cannot be applied: {0}")]
     CannotApply(String),
     /// It belongs to a node with other options.
+    #[error("{0}")]
     OptionsMismatch(String),
 }
 
@@ -191,23 +193,4 @@ fn note_origin<F: Files>(
     }
     let begun = machine.begin_from(origin);
     begun.map_err(|words| RecoverError::OptionsMismatch(format!("{file}: {words}")))
-}
-
-impl fmt::Display for RecoverError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            RecoverError::Directory(error) => error.fmt(f),
-            RecoverError::CannotApply(reason) => write!(f, "the log cannot be applied: {reason}"),
-            RecoverError::OptionsMismatch(reason) => f.write_str(reason),
-        }
-    }
-}
-
-impl std::error::Error for RecoverError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            RecoverError::Directory(error) => Some(error),
-            RecoverError::CannotApply(_) | RecoverError::OptionsMismatch(_) => None,
-        }
-    }
 }

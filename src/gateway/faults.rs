@@ -13,7 +13,6 @@
 //!
 //! Not here: parsing of the commands (`command::fault`), and the effects of a failed acceptor (`paxos::replica`).
 
-use std::fmt;
 use std::time::Duration;
 use synod_command::fault::Direction;
 use synod_command::{AcceptorFailures, FaultCommand};
@@ -78,7 +77,8 @@ struct Failures {
 }
 
 /// There are already [`FAULTS_MAX`] faults.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("there are already {FAULTS_MAX} faults; wait for one to end, or clear them")]
 pub struct TooManyFaults;
 
 impl Faults {
@@ -278,14 +278,6 @@ fn crash() -> ! {
     log::logger().flush();
     std::process::abort()
 }
-
-impl fmt::Display for TooManyFaults {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "there are already {FAULTS_MAX} faults; wait for one to end, or clear them")
-    }
-}
-
-impl std::error::Error for TooManyFaults {}
 
 #[cfg(test)]
 mod tests {

@@ -22,7 +22,11 @@ pub enum Port {
 }
 
 /// A listen address that would expose the debug port to other machines.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "--debug-listen {0} is not loopback: anyone who reaches it can read and write all keys; add --debug-allow-remote \
+     if that is intended"
+)]
 pub struct NotLoopback(String);
 
 impl Port {
@@ -100,19 +104,6 @@ impl fmt::Display for Port {
         })
     }
 }
-
-impl fmt::Display for NotLoopback {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "--debug-listen {} is not loopback: anyone who reaches it can read and write all keys; add \
-             --debug-allow-remote if that is intended",
-            self.0
-        )
-    }
-}
-
-impl std::error::Error for NotLoopback {}
 
 #[cfg(test)]
 mod tests {

@@ -5,7 +5,6 @@ use super::ownership;
 use super::rlimit;
 use super::server::{Server, ServerError};
 use super::signals::Signals;
-use std::fmt;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use synod_engine::env::Environment;
@@ -33,22 +32,29 @@ pub struct Node {
 }
 
 /// Why a node could not start.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The data directory cannot be used.
-    Directory(OpenError),
+    #[error("{0}")]
+    Directory(#[source] OpenError),
     /// The data directory belongs to another user. The text names the owner and the next step.
-    OtherOwner(OpenError, String),
+    #[error("{0}; {1}")]
+    OtherOwner(#[source] OpenError, String),
     /// The sockets cannot be used.
-    Server(ServerError),
+    #[error("{0}")]
+    Server(#[source] ServerError),
     /// The system provides no random numbers, which identities need.
+    #[error("the system gives no random numbers: {0}")]
     Randomness(getrandom::Error),
     /// The log is complete, but contains a chosen entry that this build cannot apply.
+    #[error("the log cannot be applied: {0}")]
     CannotApply(String),
     /// The directory belongs to a node with other options.
+    #[error("{0}")]
     OptionsMismatch(String),
     /// The machine stopped at its start.
-    Fatal(Fatal),
+    #[error("{0}")]
+    Fatal(#[source] Fatal),
 }
 
 /// A node above its quota starts all the same, so that keys can be deleted.
@@ -254,31 +260,6 @@ impl StartError {
             | StartError::OptionsMismatch(_) => 3,
             StartError::Server(_) | StartError::Randomness(_) => 4,
             StartError::Fatal(_) => 1,
-        }
-    }
-}
-
-impl fmt::Display for StartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            StartError::Directory(error) => error.fmt(f),
-            StartError::OtherOwner(error, advice) => write!(f, "{error}; {advice}"),
-            StartError::Server(error) => error.fmt(f),
-            StartError::Randomness(error) => write!(f, "the system gives no random numbers: {error}"),
-            StartError::CannotApply(reason) => write!(f, "the log cannot be applied: {reason}"),
-            StartError::OptionsMismatch(reason) => f.write_str(reason),
-            StartError::Fatal(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for StartError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            StartError::Directory(error) | StartError::OtherOwner(error, _) => Some(error),
-            StartError::Server(error) => Some(error),
-            StartError::Fatal(error) => Some(error),
-            StartError::Randomness(_) | StartError::CannotApply(_) | StartError::OptionsMismatch(_) => None,
         }
     }
 }

@@ -7,7 +7,8 @@ use std::ops::AddAssign;
 use std::time::Duration;
 
 /// A broken rule.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{rule}: {text}")]
 pub struct Violation {
     /// Name of the rule.
     pub rule: &'static str,
@@ -125,14 +126,6 @@ impl fmt::Display for Counts {
         writeln!(f, "  {:<24}{:>12}", "keys undecided", self.undecided)
     }
 }
-
-impl fmt::Display for Violation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.rule, self.text)
-    }
-}
-
-impl std::error::Error for Violation {}
 
 /// An order-dependent digest over numbers.
 #[derive(Clone, Copy, Debug, Default)]

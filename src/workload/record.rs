@@ -40,36 +40,14 @@ struct Open {
 }
 
 /// Why a history could not be recorded.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum RecordError {
     /// The file could not be written.
-    Io(io::Error),
+    #[error("the history cannot be written: {0}")]
+    Io(#[from] io::Error),
     /// The recorded lines do not form a valid history, which is a bug in this program.
+    #[error("the history is not well-formed: {0}")]
     Line(LineError),
-}
-
-impl From<io::Error> for RecordError {
-    fn from(error: io::Error) -> RecordError {
-        RecordError::Io(error)
-    }
-}
-
-impl std::fmt::Display for RecordError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            RecordError::Io(error) => write!(f, "the history cannot be written: {error}"),
-            RecordError::Line(error) => write!(f, "the history is not well-formed: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for RecordError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            RecordError::Io(error) => Some(error),
-            RecordError::Line(_) => None,
-        }
-    }
 }
 
 impl Recorder {

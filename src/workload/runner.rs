@@ -13,10 +13,10 @@ use super::progress::Progress;
 use super::record::{RecordError, Recorder};
 use super::script::Program;
 use super::summary::Summary;
+use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use std::{fmt, io};
 use synod_client::pool::{Completion, Pool};
 use synod_client::{ClientMachine, End, Options, Security};
 use synod_paxos::NodeId;
@@ -82,15 +82,19 @@ pub struct Report {
 }
 
 /// Why a run could not start or continue. Errors from the cluster are not among them; they are in the [`Report`].
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// An I/O error before any operation was sent.
+    #[error("{0}")]
     Io(io::Error),
     /// An I/O error during the run. Some operations may have taken effect.
+    #[error("the run was aborted, and some operations may have taken effect: {0}")]
     Broken(io::Error),
     /// The history could not be recorded.
+    #[error("{0}")]
     Record(RecordError),
     /// The nodes' processes failed.
+    #[error("{0}")]
     Nodes(String),
 }
 
@@ -105,21 +109,6 @@ impl From<RecordError> for RunError {
         RunError::Record(error)
     }
 }
-
-impl fmt::Display for RunError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            RunError::Io(error) => error.fmt(f),
-            RunError::Broken(error) => {
-                write!(f, "the run was aborted, and some operations may have taken effect: {error}")
-            }
-            RunError::Record(error) => error.fmt(f),
-            RunError::Nodes(why) => f.write_str(why),
-        }
-    }
-}
-
-impl std::error::Error for RunError {}
 
 /// A run in progress.
 struct Runner<'s, 'n> {

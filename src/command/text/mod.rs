@@ -11,13 +11,13 @@
 pub mod escape;
 pub mod stream;
 
-use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
 /// Why a text file cannot be read.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{name}: {cause}")]
 pub struct TextError {
     /// Name of the file, or "standard input".
     pub name: String,
@@ -26,14 +26,20 @@ pub struct TextError {
 }
 
 /// What is wrong with a text.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum TextFault {
+    #[error("{0}")]
     Io(io::Error),
+    #[error("longer than {bytes_max} bytes")]
     TooLong { bytes_max: u64 },
+    #[error("line {line}: the byte 0x{byte:02X} is not UTF-8 (an older code page?); save the file as UTF-8")]
     NotUtf8 { line: usize, byte: u8 },
+    #[error("line {line}: broken UTF-16; save the file as UTF-8")]
     NotUtf16 { line: usize },
+    #[error("the file is UTF-32; save it as UTF-8")]
     Utf32,
+    #[error("line {line}: a NUL byte, which no text has: the file is damaged or is not a text file")]
     Nul { line: usize },
 }
 
@@ -119,32 +125,6 @@ fn line_of(before: &[u8]) -> usize {
     });
     1 + ends.count()
 }
-
-impl fmt::Display for TextError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.name, self.cause)
-    }
-}
-
-impl fmt::Display for TextFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            TextFault::Io(error) => error.fmt(f),
-            TextFault::TooLong { bytes_max } => write!(f, "longer than {bytes_max} bytes"),
-            TextFault::NotUtf8 { line, byte } => write!(
-                f,
-                "line {line}: the byte 0x{byte:02X} is not UTF-8 (an older code page?); save the file as UTF-8"
-            ),
-            TextFault::NotUtf16 { line } => write!(f, "line {line}: broken UTF-16; save the file as UTF-8"),
-            TextFault::Utf32 => write!(f, "the file is UTF-32; save it as UTF-8"),
-            TextFault::Nul { line } => {
-                write!(f, "line {line}: a NUL byte, which no text has: the file is damaged or is not a text file")
-            }
-        }
-    }
-}
-
-impl std::error::Error for TextError {}
 
 #[cfg(test)]
 mod tests {

@@ -11,7 +11,8 @@ const NEXT_STEP: &str = "this directory may have held a vote, or the only copy o
 
 /// A file operation that failed. After a failed write or sync, the content of the disk is unknown for good. A second
 /// sync that succeeds would prove nothing, because the kernel has marked the pages clean.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("cannot {op} {file}: {source}")]
 pub struct Failure {
     /// The operation, as a verb.
     pub op: &'static str,
@@ -152,15 +153,19 @@ pub enum OpenError {
 }
 
 /// Why the log cannot continue.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum StorageError {
     /// A file operation failed. Final: the log refuses everything from now on.
-    Failed(Failure),
+    #[error(transparent)]
+    Failed(#[from] Failure),
     /// The log was used after a failure.
+    #[error("the log failed before and takes nothing more")]
     Broken,
     /// The disk returned other bytes than those that were synced.
+    #[error("{0}; stop this node; then {NEXT_STEP}")]
     Damage(Damage),
     /// A record is larger than a segment.
+    #[error("a record of {bytes} bytes is over the log's {bytes_max}")]
     TooLarge {
         /// Bytes of the record with its header.
         bytes: usize,
@@ -168,6 +173,7 @@ pub enum StorageError {
         bytes_max: usize,
     },
     /// Neither the log nor the disk has space for the append. Nothing of it was written.
+    #[error("the disk is full: {bytes} bytes are to be logged, {room} are left")]
     Full {
         /// Bytes that the append needs.
         bytes: usize,
@@ -231,12 +237,6 @@ impl Failure {
     pub fn new(op: &'static str, file: impl Into<String>, source: io::Error) -> Failure {
         let file = file.into();
         Failure { op, file, source }
-    }
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "cannot {} {}: {}", self.op, self.file, self.source)
     }
 }
 
@@ -391,36 +391,11 @@ impl fmt::Display for Finding<'_> {
     }
 }
 
-impl fmt::Display for StorageError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            StorageError::Failed(failure) => failure.fmt(f),
-            StorageError::Broken => write!(f, "the log failed before and takes nothing more"),
-            StorageError::Damage(damage) => write!(f, "{damage}; stop this node; then {NEXT_STEP}"),
-            StorageError::TooLarge { bytes, bytes_max } => {
-                write!(f, "a record of {bytes} bytes is over the log's {bytes_max}")
-            }
-            StorageError::Full { bytes, room } => {
-                write!(f, "the disk is full: {bytes} bytes are to be logged, {room} are left")
-            }
-        }
-    }
-}
-
 impl std::error::Error for OpenError {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match self {
             OpenError::Failed(failure) => Some(&failure.source),
             OpenError::CannotWrite { source, .. } => Some(source),
-            _ => None,
-        }
-    }
-}
-
-impl std::error::Error for StorageError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            StorageError::Failed(failure) => Some(&failure.source),
             _ => None,
         }
     }
@@ -435,12 +410,6 @@ impl From<Failure> for OpenError {
 impl From<Damage> for OpenError {
     fn from(damage: Damage) -> OpenError {
         OpenError::Damage(damage)
-    }
-}
-
-impl From<Failure> for StorageError {
-    fn from(failure: Failure) -> StorageError {
-        StorageError::Failed(failure)
     }
 }
 

@@ -181,16 +181,21 @@ pub(super) fn head_bytes(prefix: &[u8]) -> Result<usize, String> {
 }
 
 /// Why bytes are not the unit header or the record that should be there.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(super) enum Fault {
     /// The bytes end before a whole unit header.
+    #[error("the segment ends here")]
     NoHeader,
     /// The bytes end within the record.
+    #[error("the file ends within a record")]
     Cut,
     /// The unit, with records of this many bytes, ends after its segment.
+    #[error("unit of {0} bytes, longer than its segment")]
     TooLong(u32),
     /// The record is whole, but of a kind that this build does not know: a newer build wrote it, not a faulty disk.
+    #[error("record of kind {0:02x}, which a newer build wrote: this one does not know it")]
     Newer(u8),
+    #[error("{0}")]
     Bad(String),
 }
 
@@ -201,20 +206,6 @@ pub(super) fn check_head(bytes: &[u8], at: Position) -> Result<RecordHead, Fault
     let body = body_of_head(kind, &bytes[RECORD_PREFIX_BYTES..]);
     let body = body.map_err(|error| Fault::Bad(format!("record head: {error}")))?;
     Ok(RecordHead { kind, body })
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Fault::NoHeader => f.write_str("the segment ends here"),
-            Fault::Cut => f.write_str("the file ends within a record"),
-            Fault::TooLong(bytes) => write!(f, "unit of {bytes} bytes, longer than its segment"),
-            Fault::Newer(kind) => {
-                write!(f, "record of kind {kind:02x}, which a newer build wrote: this one does not know it")
-            }
-            Fault::Bad(what) => f.write_str(what),
-        }
-    }
 }
 
 /// Checks prefix and head, and returns the byte of the kind.

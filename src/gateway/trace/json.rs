@@ -13,7 +13,6 @@ use serde::de::{self, DeserializeOwned, DeserializeSeed, IntoDeserializer, MapAc
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 use std::borrow::Cow;
-use std::error::Error;
 use std::fmt;
 use synod_paxos::ballot::CONFIG_MAX;
 use synod_paxos::{Ballot, NodeId, Slot};
@@ -25,7 +24,8 @@ const TIME_MAX_US: u64 = 1 << 58;
 pub type Name = Cow<'static, str>;
 
 /// Why a JSON value is not a report.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("not a report of a node: {field} is not {expected}")]
 pub struct ReportError {
     /// Name of the field, or of the whole.
     pub field: String,
@@ -46,14 +46,6 @@ impl ReportError {
         self
     }
 }
-
-impl fmt::Display for ReportError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "not a report of a node: {} is not {}", self.field, self.expected)
-    }
-}
-
-impl Error for ReportError {}
 
 impl de::Error for ReportError {
     fn custom<T: fmt::Display>(expected: T) -> ReportError {

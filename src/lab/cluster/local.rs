@@ -5,12 +5,12 @@ use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
 use std::io::{self, Read};
+use std::iter;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant, SystemTime};
-use std::{fmt, iter};
 use synod_client::Security;
 use synod_client::probe::DEBUG_PORT_OFFSET;
 use synod_client::tls::Files;
@@ -75,30 +75,31 @@ impl Options {
 }
 
 /// Why a local cluster does not start or has ended.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum ClusterError {
     /// A port that a node needs is in use.
-    PortTaken {
-        port: u16,
-        purpose: &'static str,
-    },
+    #[error("port {port} ({purpose}) is taken on 127.0.0.1: stop what uses it, or choose another --base-port")]
+    PortTaken { port: u16, purpose: &'static str },
     /// The node binary cannot be executed.
+    #[error("cannot run {}: {source}", program.display())]
     CannotRun {
         program: PathBuf,
-        source: io::Error,
+        r#source: io::Error, // `r#` keeps it out of `Error::source`: the message has it
     },
     /// A node ended unexpectedly.
-    Ended {
-        id: u16,
-        status: ExitStatus,
-    },
+    #[error("node {id} ended during the start: {status}")]
+    Ended { id: u16, status: ExitStatus },
     /// The certificates cannot be made or read.
+    #[error("{0}")]
     Certificates(CertsError),
     /// No leader was elected in time.
+    #[error("no leader was elected in time")]
     NoLeader,
     /// The caller interrupted the wait.
+    #[error("interrupted")]
     Interrupted,
+    #[error("{0}")]
     Io(io::Error),
 }
 
@@ -554,24 +555,3 @@ impl NodeProcess {
         }
     }
 }
-
-impl fmt::Display for ClusterError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ClusterError::PortTaken { port, purpose } => {
-                write!(
-                    f,
-                    "port {port} ({purpose}) is taken on 127.0.0.1: stop what uses it, or choose another --base-port"
-                )
-            }
-            ClusterError::CannotRun { program, source } => write!(f, "cannot run {}: {source}", program.display()),
-            ClusterError::Ended { id, status } => write!(f, "node {id} ended during the start: {status}"),
-            ClusterError::Certificates(error) => error.fmt(f),
-            ClusterError::NoLeader => write!(f, "no leader was elected in time"),
-            ClusterError::Interrupted => write!(f, "interrupted"),
-            ClusterError::Io(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for ClusterError {}

@@ -17,7 +17,6 @@ use crate::file_replace::Replacement;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::{Value, json};
-use std::fmt;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
 use std::net::IpAddr;
@@ -47,16 +46,18 @@ const SECRET: u32 = 0o600;
 const USER_BYTES_MAX: usize = 64;
 
 /// Why certificates were not made.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum CertsError {
     /// The files do not allow it. The text says what to do.
+    #[error("{0}")]
     Refused(String),
     /// A file or directory could not be read or written.
+    #[error("{}: {source}", path.display())]
     File {
         /// The file or directory.
         path: PathBuf,
         /// The error of the system.
-        source: io::Error,
+        r#source: io::Error, // `r#` keeps it out of `Error::source`: the message has it
     },
 }
 
@@ -77,17 +78,6 @@ pub struct Folder {
     /// Names and addresses that every node's certificate has besides its own.
     hosts: Vec<String>,
 }
-
-impl fmt::Display for CertsError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            CertsError::Refused(why) => f.write_str(why),
-            CertsError::File { path, source } => write!(f, "{}: {source}", path.display()),
-        }
-    }
-}
-
-impl std::error::Error for CertsError {}
 
 impl From<rcgen::Error> for CertsError {
     fn from(error: rcgen::Error) -> CertsError {

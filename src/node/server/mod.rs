@@ -138,9 +138,10 @@ pub struct Server {
 }
 
 /// Why the sockets could not be set up.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum ServerError {
     /// An address cannot be listened on.
+    #[error("cannot listen on {address}: {source}")]
     Listen {
         /// The address.
         address: String,
@@ -148,15 +149,20 @@ pub enum ServerError {
         source: io::Error,
     },
     /// A port would be open to other machines, and must not be.
+    #[error("{0}")]
     NotLoopback(NotLoopback),
     /// The users file cannot be used, with the reason.
+    #[error("{0}")]
     Users(String),
     /// Standard input, whose end would show that the launcher has exited, cannot be polled.
-    Parent(io::Error),
+    #[error("--exit-with-parent needs a pipe as standard input: {0}")]
+    Parent(#[source] io::Error),
     /// The TLS files cannot be used.
+    #[error("{0}")]
     Certificates(String),
     /// Any other system call failed.
-    System(io::Error),
+    #[error("cannot set up the event loop: {0}")]
+    System(#[source] io::Error),
 }
 
 impl Server {
@@ -537,32 +543,6 @@ impl Ready {
             readable: event.is_readable() || event.is_read_closed() || event.is_error(),
             writable: event.is_writable() || event.is_write_closed() || event.is_error(),
             closed: event.is_read_closed() || event.is_error(),
-        }
-    }
-}
-
-impl std::fmt::Display for ServerError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            ServerError::Listen { address, source } => write!(f, "cannot listen on {address}: {source}"),
-            ServerError::NotLoopback(error) => error.fmt(f),
-            ServerError::Certificates(why) => f.write_str(why),
-            ServerError::Users(reason) => f.write_str(reason),
-            ServerError::Parent(source) => {
-                write!(f, "--exit-with-parent needs a pipe as standard input: {source}")
-            }
-            ServerError::System(source) => write!(f, "cannot set up the event loop: {source}"),
-        }
-    }
-}
-
-impl std::error::Error for ServerError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            ServerError::Listen { source, .. } | ServerError::Parent(source) | ServerError::System(source) => {
-                Some(source)
-            }
-            ServerError::NotLoopback(_) | ServerError::Certificates(_) | ServerError::Users(_) => None,
         }
     }
 }

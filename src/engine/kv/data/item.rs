@@ -7,7 +7,6 @@ use super::expiry::{Expiry, LeaseNumber};
 use super::mark::Mark;
 use super::timeline::Timeline;
 use crate::kv::collection::Collection;
-use std::fmt;
 use std::sync::Arc;
 use synod_paxos::Configuration;
 use synod_paxos::ids::{LogTime, Slot};
@@ -274,7 +273,8 @@ pub enum Item {
 }
 
 /// The digest of the content differs from the stated one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the content has digest {found:016x}, stated is {stated:016x}")]
 pub struct Mismatch {
     /// The digest that the state or the snapshot states.
     pub stated: u64,
@@ -331,12 +331,3 @@ impl ItemRef<'_> {
         }
     }
 }
-
-impl fmt::Display for Mismatch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Mismatch { stated, found } = self;
-        write!(f, "the content has digest {found:016x}, stated is {stated:016x}")
-    }
-}
-
-impl std::error::Error for Mismatch {}

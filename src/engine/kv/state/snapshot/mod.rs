@@ -31,7 +31,6 @@ use crate::kv::store::Store;
 use crate::kv::store::calendar::Calendar;
 use crate::kv::tables::key::Key;
 use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::Arc;
 use synod_paxos::ids::LogTime;
 use synod_paxos::rules::Rules;
@@ -43,11 +42,13 @@ use synod_proto::kv::command::{Done, ValueRef};
 const KEYS_TOGETHER: usize = 256;
 
 /// Why items are not a valid state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoadError {
     /// An item that cannot follow the previous one.
+    #[error("an item that cannot stand behind the one before it")]
     Order,
     /// More or fewer items than the summary states.
+    #[error("{found} {what}, stated are {stated}")]
     Count {
         /// Such as `keys`, `sessions` or `replies`.
         what: &'static str,
@@ -57,6 +58,7 @@ pub enum LoadError {
         found: u64,
     },
     /// Another digest than the stated one.
+    #[error("{0}")]
     Content(Mismatch),
 }
 
@@ -506,15 +508,3 @@ impl Checker {
         if stated == found { Ok(()) } else { Err(LoadError::Content(Mismatch { stated, found })) }
     }
 }
-
-impl fmt::Display for LoadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            LoadError::Order => f.write_str("an item that cannot stand behind the one before it"),
-            LoadError::Count { what, stated, found } => write!(f, "{found} {what}, stated are {stated}"),
-            LoadError::Content(mismatch) => mismatch.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for LoadError {}
