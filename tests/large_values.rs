@@ -2,12 +2,13 @@
 
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
-use crate::support::redis::resp;
+use crate::support::http;
+use crate::support::redis::{bulk, resp};
 use crate::support::run::Run;
-use crate::support::{PATIENCE, RawClient, TestCluster, client, connect, hello, read_some, start_cluster};
+use crate::support::{PATIENCE, RawClient, TestCluster, client, connect, exchange, hello, read_some, start_cluster};
 use bytes::Bytes;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io::Write;
+use std::net::TcpStream;
 use synod::kv::command::VALUE_BYTES_MAX;
 use synod::kv::{Expect, Query, Range, SessionRef};
 use synod::wire::{Code, Frame, Hello, Outcome, Request, RequestOp, Served};
@@ -43,10 +44,6 @@ fn text(bytes: usize) -> String {
     text
 }
 
-fn bulk(word: &str) -> String {
-    format!("${}\r\n{word}\r\n", word.len())
-}
-
 /// Sends `request`, and compares what arrives with `expected`.
 #[track_caller]
 fn expect(stream: &mut TcpStream, request: &str, expected: &str) {
@@ -57,14 +54,6 @@ fn expect(stream: &mut TcpStream, request: &str, expected: &str) {
         assert!(count > 0 && rest.starts_with(&buffer[..count]), "{}", buffer[..count.min(300)].escape_ascii());
         rest = &rest[count..];
     }
-}
-
-/// Sends `request`, and returns everything until the node closes the connection.
-fn exchange(address: SocketAddr, request: &str) -> String {
-    let (mut stream, mut response) = (connect(address), String::new());
-    stream.write_all(request.as_bytes()).unwrap();
-    stream.read_to_string(&mut response).unwrap();
-    response
 }
 
 fn synod(cluster: &TestCluster, words: &[&str]) -> String {
@@ -111,14 +100,13 @@ fn every_port_of_a_follower_takes_a_large_value_and_an_export_has_it() {
     expect(&mut redis, &resp(&["RPUSH", "list", &value, &value]), ":2\r\n");
     expect(&mut redis, "LPOP list\r\n", &bulk(&value));
 
-    let http = |line: &str, more: &str, body: &str| {
-        let head =
-            format!("{line} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{more}Content-Length: {}", body.len());
-        exchange(cluster.nodes.api_address(follower), &format!("{head}\r\n\r\n{body}"))
+    let http = |line: &str, headers: &[&str], body: &str| {
+        let request = http::Request::new(line).headers(["Connection: close"]).headers(headers).body(body);
+        request.send(connect(cluster.nodes.api_address(follower))).unwrap()
     };
-    assert!(http("PUT /v1/keys/http", "", &value).starts_with("HTTP/1.1 20"));
-    assert!(http("GET /v1/keys/http", "", "").contains(&value));
-    assert!(http("PUT /v1/keys/http", "If-None-Match: *\r\n", "other").starts_with("HTTP/1.1 412"));
+    assert!(http("PUT /v1/keys/http", &[], &value).head.starts_with("HTTP/1.1 20"));
+    assert!(http("GET /v1/keys/http", &[], "").text().contains(&value));
+    assert!(http("PUT /v1/keys/http", &["If-None-Match: *"], "other").head.starts_with("HTTP/1.1 412"));
     // The reply to the second command has the value, and comes from the leader.
     let lines = format!("put debug {value}\ncas debug --old old new\nquit\n");
     assert!(exchange(cluster.nodes.debug_address(follower), &lines).contains(&value));

@@ -1,10 +1,11 @@
 //! The playground without a browser: its exercises, challenges, saved scripts and HTTP server. `make test-page` plays the
 //! same in Chromium.
 
+use crate::support::connect;
+use crate::support::http::Request;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use synod_lab::playground::catalog::{CHALLENGES, EXERCISES, STORY};
 use synod_lab::playground::lesson::Played;
 use synod_lab::playground::script::{BYTES_MAX, COMMANDS_MAX, Run, Script};
@@ -366,15 +367,6 @@ fn a_damaged_script_is_refused_with_its_line_and_the_cause() {
     }
 }
 
-fn request(address: SocketAddr, head: &str, body: &str) -> String {
-    let mut stream = TcpStream::connect(address).expect("the playground listens");
-    let request = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-    stream.write_all(request.as_bytes()).expect("the playground reads");
-    let mut response = String::new();
-    stream.read_to_string(&mut response).expect("the playground answers");
-    response
-}
-
 fn serve() -> SocketAddr {
     let server = Server::bind(0).expect("a free port");
     let address = server.address().expect("an address");
@@ -383,30 +375,30 @@ fn serve() -> SocketAddr {
 }
 
 fn get_catalog() -> Value {
-    let response = request(serve(), "GET /catalog.json HTTP/1.1\r\nHost: localhost", "");
-    serde_json::from_str(response.split_once("\r\n\r\n").expect("a body").1).expect("JSON")
+    Request::new("GET /catalog.json").send(connect(serve())).expect("the playground answers").json()
 }
 
 #[test]
 fn the_server_is_on_loopback_and_serves_only_its_own_page() {
     let address = serve();
     assert!(address.ip().is_loopback());
-    let _idle = TcpStream::connect(address).expect("the playground listens");
+    let _idle = connect(address);
     let (script, long) = ("> cluster 3", "#".repeat(BYTES_MAX + 1));
-    let own = "HTTP/1.1\r\nHost: localhost\r\nX-Synod: page";
-    for (head, body, status, text) in [
-        (format!("GET / {own}"), "", 200, "frame-ancestors 'none'"),
-        (format!("GET /catalog.json {own}"), "", 200, "One value is chosen"),
-        (format!("POST /run {own}"), script, 200, "timeout n3"),
-        (format!("POST /load {own}"), "> cluster", 400, "line 1"),
-        (format!("POST /load {own}"), &long, 413, "too long"),
-        (format!("GET /run {own}"), "", 404, "no such page"),
-        (format!("POST /run {own}\r\nOrigin: http://other.test"), script, 403, "other sites"),
-        ("POST /run HTTP/1.1\r\nHost: localhost".into(), script, 403, "X-Synod"),
-        ("GET / HTTP/1.1\r\nHost: other.test".into(), "", 403, "Host is not known"),
+    let own = |line| Request::new(line).headers(["X-Synod: page"]);
+    for (request, body, status, text) in [
+        (own("GET /"), "", 200, "frame-ancestors 'none'"),
+        (own("GET /catalog.json"), "", 200, "One value is chosen"),
+        (own("POST /run"), script, 200, "timeout n3"),
+        (own("POST /load"), "> cluster", 400, "line 1"),
+        (own("POST /load"), &long, 413, "too long"),
+        (own("GET /run"), "", 404, "no such page"),
+        (own("POST /run").headers(["Origin: http://other.test"]), script, 403, "other sites"),
+        (Request::new("POST /run"), script, 403, "X-Synod"),
+        (Request::new("GET /").host("other.test"), "", 403, "Host is not known"),
     ] {
-        let response = request(address, &head, body);
+        let response = request.body(body).send(connect(address)).expect("the playground answers");
+        let response = [&response.head, response.text()].concat();
         let is_expected = response.starts_with(&format!("HTTP/1.1 {status}")) && response.contains(text);
-        assert!(is_expected && !response.contains("Access-Control"), "{head}: {response}");
+        assert!(is_expected && !response.contains("Access-Control"), "{status} {text}: {response}");
     }
 }

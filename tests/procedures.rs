@@ -5,7 +5,7 @@ use crate::support::ports::Ports;
 use crate::support::process::Process;
 use crate::support::redis::REDIS_FLAGS;
 use crate::support::run::{Run, with_path};
-use crate::support::{self, PATIENCE, TLS, TestCluster, start_cluster};
+use crate::support::{self, PATIENCE, TLS, TestCluster, directory, start_cluster};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -63,10 +63,6 @@ impl Machines<'_> {
             self.nodes.push(Process::spawn(self.shell(id, script, file).stdout(Stdio::null()).stderr(Stdio::null())));
         }
     }
-}
-
-fn directory() -> tempfile::TempDir {
-    tempfile::tempdir().expect("a temporary directory can be created")
 }
 
 #[test]

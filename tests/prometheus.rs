@@ -3,10 +3,10 @@
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
 use crate::http::{MONITORING, block};
+use crate::support::http::Request;
 use crate::support::process::Process;
 use crate::support::{TLS, now, start_default_cluster};
 use serde_json::Value;
-use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -54,13 +54,10 @@ impl Prometheus {
 
     /// The data that an address of its API returns. `None`: it does not answer yet.
     fn get(&self, path: &str) -> Option<Value> {
-        let mut stream = TcpStream::connect(self.address).ok()?;
-        write!(stream, "GET /api/v1/{path} HTTP/1.0\r\nHost: {}\r\n\r\n", self.address).ok()?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response).ok()?;
-        let (head, body) = response.split_once("\r\n\r\n")?;
-        let answer: Value = serde_json::from_str(body).ok()?;
-        assert!(answer["status"] == "success" || head.contains(" 503 "), "{path}: {answer}");
+        let request = Request::new(&format!("GET /api/v1/{path}")).version_1_0().host(self.address);
+        let response = request.send(TcpStream::connect(self.address).ok()?).ok()?;
+        let answer: Value = serde_json::from_slice(&response.body).ok()?;
+        assert!(answer["status"] == "success" || response.status == 503, "{path}: {answer}");
         answer.get("data").cloned()
     }
 

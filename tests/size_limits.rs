@@ -6,6 +6,7 @@
 
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
+use crate::support::http::Request;
 use crate::support::redis::Redis;
 use crate::support::run::Run;
 use crate::support::{LONG_ELECTION_TIMEOUT, RawClient, TestCluster, connect, prepare, read_hex};
@@ -225,23 +226,22 @@ impl Node {
     }
 
     fn http(&mut self, line: &str, is_keyed: bool, body: &str) -> Result<(), String> {
-        let key = if is_keyed { format!("Idempotency-Key: {}\r\n", self.new_writer().id) } else { String::new() };
-        let head = format!("Host: localhost\r\nConnection: close\r\nContent-Type: application/json\r\n{key}");
-        let response =
-            exchange(self.api, &format!("{line} HTTP/1.1\r\n{head}Content-Length: {}\r\n\r\n{body}", body.len()));
+        let key = is_keyed.then(|| format!("Idempotency-Key: {}", self.new_writer().id));
+        let request = Request::new(line).headers(["Connection: close", "Content-Type: application/json"]).headers(key);
+        let response = exchange(self.api, request.body(body).encode());
         if response.starts_with("HTTP/1.1 2") { Ok(()) } else { Err(response) }
     }
 
     fn debug(&self, line: &str) -> Result<(), String> {
-        let response = exchange(self.debug, &format!("{line}\nquit\n"));
+        let response = exchange(self.debug, format!("{line}\nquit\n"));
         if response.contains("ERR") || !response.contains("OK") { Err(response) } else { Ok(()) }
     }
 }
 
 /// Returns everything until the node closes the connection. It may do so before it has read a request that is too long.
-fn exchange(address: SocketAddr, request: &str) -> String {
+fn exchange(address: SocketAddr, request: impl AsRef<[u8]>) -> String {
     let (mut stream, mut response) = (connect(address), String::new());
-    let sent = stream.write_all(request.as_bytes());
+    let sent = stream.write_all(request.as_ref());
     let received = stream.read_to_string(&mut response);
     assert!(!response.is_empty(), "no response: {sent:?}, {received:?}");
     response

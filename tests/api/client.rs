@@ -1,8 +1,8 @@
 //! An HTTP client that checks every exchange against the OpenAPI file.
 
 use super::schema::Document;
+use crate::support::http::{Request, Response};
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
@@ -10,32 +10,6 @@ use std::net::{SocketAddr, TcpStream};
 pub(super) struct Api<'a> {
     stream: BufReader<TcpStream>,
     document: &'a Document,
-}
-
-#[derive(Debug, PartialEq)]
-pub(super) struct Response {
-    pub(super) status: u16,
-    /// By their names in lower case.
-    pub(super) headers: BTreeMap<String, String>,
-    pub(super) body: Vec<u8>,
-}
-
-impl Response {
-    pub(super) fn json(&self) -> Value {
-        serde_json::from_slice(&self.body).unwrap()
-    }
-
-    /// The body of a successful response.
-    #[track_caller]
-    pub(super) fn ok(&self) -> Value {
-        assert!(matches!(self.status, 200 | 201), "{}: {}", self.status, self.json());
-        self.json()
-    }
-
-    /// The status and the code of an error.
-    pub(super) fn error(&self) -> String {
-        format!("{} {}", self.status, self.json()["error"].as_str().unwrap_or_default())
-    }
 }
 
 impl<'a> Api<'a> {
@@ -60,22 +34,10 @@ impl<'a> Api<'a> {
 
     /// `line`: the method and the target. Of a watch, it reads only the head.
     pub(super) fn send(&mut self, line: &str, headers: &[&str], body: impl AsRef<[u8]>) -> Response {
-        let (body, lines) = (body.as_ref(), headers.iter().map(|header| format!("{header}\r\n")));
-        let head = format!(
-            "{line} HTTP/1.1\r\nHost: localhost\r\n{}Content-Length: {}\r\n\r\n",
-            lines.collect::<String>(),
-            body.len()
-        );
-        let request = [head.as_bytes(), body].concat();
-        self.stream.get_mut().write_all(&request).unwrap();
-        let status = self.line()[9..12].parse().unwrap();
-        let lines = std::iter::repeat_with(|| self.line()).take_while(|line| !line.is_empty());
-        let field = |line: String| line.split_once(": ").map(|(a, b)| (a.to_lowercase(), b.to_string()));
-        let fields: BTreeMap<String, String> = lines.filter_map(field).collect();
-        let mut received = vec![0; fields.get("content-length").map_or(0, |bytes| bytes.parse().unwrap())];
-        self.stream.read_exact(&mut received).unwrap();
-        let response = Response { status, headers: fields, body: received };
-        self.document.check((line, headers, body), &response);
+        let request = Request::new(line).headers(headers).body(&body);
+        self.stream.get_mut().write_all(&request.encode()).unwrap();
+        let response = Response::read(&mut self.stream).unwrap();
+        self.document.check((line, headers, body.as_ref()), &response);
         response
     }
 

@@ -1,7 +1,7 @@
 //! Validates requests and responses against the OpenAPI file. It supports only the part of OpenAPI that the file uses,
 //! and fails on anything else.
 
-use super::client::Response;
+use crate::support::http::{Request, Response};
 use serde_json::{Value, json};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -201,9 +201,8 @@ fn the_schemas_and_the_server_accept_the_same_combinations_of_fields() {
                 "Condition" => ("txn", json!({ "if": [object] }).to_string()),
                 _ => ("locks/a", object.to_string()),
             };
-            let headers =
-                format!("Host: localhost\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
-            let checked = check_api_request(format!("POST /v1/{path} HTTP/1.1\r\n{headers}\r\n\r\n{body}").as_bytes());
+            let request = Request::new(&format!("POST /v1/{path}")).headers(["Content-Type: application/json"]);
+            let checked = check_api_request(&request.body(body).encode());
             assert_eq!(document.accepts(&schemas[name], &object), checked.is_ok(), "{object}: {checked:?}");
         }
     }

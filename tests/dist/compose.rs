@@ -3,12 +3,13 @@
 use crate::container::Container;
 use crate::engine::Engine;
 use crate::hosts::{Host, Network};
+use crate::http::Request;
 use crate::image::Image;
 use crate::procedure::{documented, fails, succeeds};
+use crate::server::Server;
 use crate::tools::{REPOSITORY, items, released_files, run, wait_until, write};
 use serde_json::Value;
 use std::fs;
-use std::io::{Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
@@ -49,33 +50,32 @@ fn the_published_ports_serve(engine: &Engine<'_>, machine: &Host, image: &Image)
 }
 
 /// Sends a request as Docker forwards it from a published port: to the container's address, with its headers unchanged.
-fn browse(engine: &Engine<'_>, machine: &Host, published: &str, line: &str, headers: &str) -> (u16, String) {
+fn browse(engine: &Engine<'_>, machine: &Host, published: &str, request: &Request) -> (u16, String) {
     let mut mappings =
         engine.running.iter().flat_map(|(name, node)| items(&node.service["ports"]).map(move |port| (name, port)));
     let (name, port) = mappings.find(|(_, port)| port["published"] == published).expect("the port is published");
     let address = format!("{}:{}", engine.hosts[name].ip(), port["target"]).parse().unwrap();
-    let (timeout, mut response) = (Duration::from_secs(60), String::new());
-    let mut stream = machine.connect(address, timeout).unwrap();
-    stream.set_read_timeout(Some(timeout)).unwrap();
-    stream.write_all(format!("{line} HTTP/1.1\r\n{headers}\r\nContent-Length: 0\r\n\r\n").as_bytes()).unwrap();
-    stream.read_to_string(&mut response).unwrap();
-    (response[9..12].parse().unwrap(), response.split_once("\r\n\r\n").unwrap().1.into())
+    Server { from: machine, address, timeout: Duration::from_secs(60) }.send(request).unwrap().parts()
 }
 
 fn the_web_ui_opens_but_not_for_other_sites(engine: &Engine<'_>, machine: &Host) {
     for port in ["7101", "7102", "7103"] {
-        let send = |line, headers: &str| browse(engine, machine, port, line, headers);
-        let own = format!("Host: 127.0.0.1:{port}\r\nOrigin: http://127.0.0.1:{port}");
-        assert!(send("GET /", &own).1.contains("<script"));
-        assert!(send("GET /v1/keys/color", &own).1.contains("blue"));
+        let send = |line, [host, origin]: [&str; 2]| {
+            let origin = format!("Origin: http://{origin}:{port}");
+            let request = Request::new(line).host(format!("{host}:{port}")).headers([origin]).body("");
+            browse(engine, machine, port, &request)
+        };
+        let own = ["127.0.0.1"; 2];
+        assert!(send("GET /", own).1.contains("<script"));
+        assert!(send("GET /v1/keys/color", own).1.contains("blue"));
         wait_until("the web UI shows all nodes", || {
-            let trace: Value = serde_json::from_str(&send("GET /trace.json", &own).1).unwrap();
+            let trace: Value = serde_json::from_str(&send("GET /trace.json", own).1).unwrap();
             let others = Vec::from_iter(items(&trace["nodes"]).filter(|node| node["id"] != trace["viewpoint"]));
             assert!(others.iter().all(|node| node["page"].is_null()), "a browser cannot follow a link to 0.0.0.0");
             others.iter().filter(|node| node["status"].is_object()).count() == 2
         });
-        for foreign in [own.replace("//127.0.0.1", "//site.example"), own.replace("127.0.0.1", "site.example")] {
-            assert_eq!(send("DELETE /v1/keys/color", &foreign).0, 403, "{foreign}");
+        for foreign in [["127.0.0.1", "site.example"], ["site.example"; 2]] {
+            assert_eq!(send("DELETE /v1/keys/color", foreign).0, 403, "{foreign:?}");
         }
     }
 }

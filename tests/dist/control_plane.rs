@@ -1,8 +1,8 @@
 //! A real etcd, `kube-apiserver` and `kube-controller-manager`, on the loopback of one host.
 
 use crate::hosts::Host;
-use crate::http::Server;
 use crate::process::Process;
+use crate::server::Server;
 use crate::tools::{REPOSITORY, programs, run, wait_until, write};
 use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt;

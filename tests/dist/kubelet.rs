@@ -5,8 +5,8 @@
 use crate::container::{Container, Names, Spec, volume};
 use crate::control_plane::{ControlPlane, NAMESPACE};
 use crate::hosts::{Host, Network};
-use crate::http::Server;
 use crate::image::Image;
+use crate::server::Server;
 use crate::tools::{items, strings, text, wait_until, write};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};

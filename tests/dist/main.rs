@@ -15,6 +15,8 @@ mod engine;
 #[allow(dead_code, unreachable_pub, reason = "other tests use the rest")]
 #[path = "../support/hosts.rs"]
 mod hosts;
+#[allow(dead_code, unreachable_pub, reason = "other tests use the rest")]
+#[path = "../support/http.rs"]
 mod http;
 mod image;
 mod kubelet;
@@ -24,5 +26,6 @@ mod procedure;
 #[path = "../support/process.rs"]
 mod process;
 mod release;
+mod server;
 mod systemd;
 mod tools;

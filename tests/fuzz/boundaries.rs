@@ -6,8 +6,7 @@ use super::store::Store;
 use super::wire::frames;
 use crate::support::{TestCluster, client, start_cluster, start_from_fixture};
 use bytes::{Bytes, BytesMut};
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 use synod::kv::command::VALUE_BYTES_MAX;
@@ -197,13 +196,7 @@ fn serve_binary(mut request: Request, original: &Request) -> bool {
 
 /// Sends `lines` and `quit` to a text port, and returns all replies.
 fn exchange(address: SocketAddr, lines: &[String]) -> String {
-    let mut stream = TcpStream::connect(address).expect("the node listens");
-    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
-    let input = format!("{}\nquit\n", lines.join("\n"));
-    stream.write_all(input.as_bytes()).expect("the node reads");
-    let mut replies = String::new();
-    stream.read_to_string(&mut replies).expect("the node replies");
-    replies
+    crate::support::exchange(address, &format!("{}\nquit\n", lines.join("\n")))
 }
 
 fn get(cluster: &TestCluster, key: &'static str) -> Option<Bytes> {

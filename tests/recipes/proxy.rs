@@ -4,13 +4,14 @@
 
 use super::page;
 use crate::support::background::Background;
+use crate::support::http::Request;
 use crate::support::ports::Ports;
 use crate::support::process::Process;
 use crate::support::run::read_to;
 use crate::support::{PATIENCE, TestCluster, client, connect, now, start_cluster, wait_for};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::TcpStream;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
@@ -52,19 +53,14 @@ impl Nginx {
     }
 }
 
-/// Sends a request on a new connection. `line`: the method and the target.
-fn open(address: &str, line: &str, headers: &str, body: &str) -> TcpStream {
-    let mut stream = connect(address);
-    let fixed = format!("Host: {HOST}\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
-    stream.write_all(format!("{line} HTTP/1.0\r\n{fixed}\r\n{headers}\r\n{body}").as_bytes()).unwrap();
-    stream
+/// `line`: the method and the target.
+fn request(line: &str, headers: &[&str], body: &str) -> Request {
+    Request::new(line).version_1_0().host(HOST).headers(["Content-Type: application/json"]).headers(headers).body(body)
 }
 
-/// The status and the body of the response.
-fn send(address: &str, line: &str, headers: &str, body: &str) -> (u16, String) {
-    let mut response = String::new();
-    open(address, line, headers, body).read_to_string(&mut response).unwrap();
-    (response[9..12].parse().unwrap(), response.split_once("\r\n\r\n").unwrap().1.into())
+/// The status and the body of the response, on a new connection.
+fn send(address: &str, line: &str, headers: &[&str], body: &str) -> (u16, String) {
+    request(line, headers, body).send(connect(address)).unwrap().parts()
 }
 
 /// The kinds of writes. Each write has a key of its own, whose final state shows how often it ran.
@@ -98,15 +94,15 @@ fn outcome((status, body): (u16, String)) -> Outcome {
 
 /// Returns the outcome of the first attempt.
 fn write(address: &str, kind: Kind, key: &str) -> Outcome {
-    let put = |headers| outcome(send(address, &format!("PUT /v1/keys/{key}"), headers, "1"));
+    let put = |headers: &[&str]| outcome(send(address, &format!("PUT /v1/keys/{key}"), headers, "1"));
     let increment = json!({"then": [{"op": "incr", "key": key}]}).to_string();
-    let post = |headers: &str| outcome(send(address, "POST /v1/txn", headers, &increment));
+    let post = |headers: &[&str]| outcome(send(address, "POST /v1/txn", headers, &increment));
     match kind {
-        Kind::Put => put(""),
-        Kind::Create => put("If-None-Match: *\r\n"),
-        Kind::Increment => post(""),
+        Kind::Put => put(&[]),
+        Kind::Create => put(&["If-None-Match: *"]),
+        Kind::Increment => post(&[]),
         Kind::Repeated => {
-            let attempt = || post(&format!("Idempotency-Key: {key}\r\n"));
+            let attempt = || post(&[&format!("Idempotency-Key: {key}")]);
             let first = attempt();
             wait_for("a repeat succeeds", || first == Outcome::Done || attempt() == Outcome::Done);
             first
@@ -151,12 +147,13 @@ fn behind_nginx_no_write_runs_twice_or_is_wrongly_reported_as_not_done() {
     let address = &nginx.address;
 
     // Keys, large values and events pass unchanged.
-    let mut watch = open(address, "GET /v1/watch?prefix=http:&keys_only", "", "");
+    let mut watch = connect(address);
+    watch.write_all(&request("GET /v1/watch?prefix=http:&keys_only", &[], "").encode()).unwrap();
     read_to("event: progress", &mut watch);
     let large = "x".repeat(2 << 20);
-    assert_eq!(outcome(send(address, "PUT /v1/keys/http://x%2F..%2Fy", "", &large)), Outcome::Done);
+    assert_eq!(outcome(send(address, "PUT /v1/keys/http://x%2F..%2Fy", &[], &large)), Outcome::Done);
     read_to(r#""key":"http://x/../y""#, &mut watch);
-    assert!(send(address, "GET /v1/keys/http://x%2F..%2Fy?raw", "", "") == (200, large));
+    assert!(send(address, "GET /v1/keys/http://x%2F..%2Fy?raw", &[], "") == (200, large));
 
     let writes = Arc::new(Mutex::new(Vec::new()));
     let start_writer = |(writer, kind): (usize, Kind)| {
@@ -182,7 +179,7 @@ fn behind_nginx_no_write_runs_twice_or_is_wrongly_reported_as_not_done() {
         assert!(now() < until, "no kill has hit a write of each kind");
         assert!(cluster.kill_node(id));
         for _ in 0..3 {
-            assert_eq!(send(address, "GET /v1", "", "").0, 200, "a read goes to the next node");
+            assert_eq!(send(address, "GET /v1", &[], "").0, 200, "a read goes to the next node");
         }
         writers.iter().for_each(|writer| writer.wait_for_more(&mut cluster, 3));
         cluster.start_node(id).unwrap();

@@ -11,6 +11,7 @@ pub(crate) mod examples;
 pub(crate) mod failover;
 pub(crate) mod group;
 pub(crate) mod hosts;
+pub(crate) mod http;
 pub(crate) mod jobs;
 pub(crate) mod load;
 pub(crate) mod pages;
@@ -353,27 +354,24 @@ pub fn connect(address: impl ToSocketAddrs) -> TcpStream {
     stream
 }
 
+/// Sends `request`, and returns everything until the node closes the connection.
+pub fn exchange(address: SocketAddr, request: &str) -> String {
+    let (mut stream, mut response) = (connect(address), String::new());
+    stream.write_all(request.as_bytes()).expect("the node reads");
+    stream.read_to_string(&mut response).expect("the node answers in text");
+    response
+}
+
 /// The status and the body of the response to a GET.
 pub fn http_get(address: SocketAddr, path: &str, host: &str) -> (u16, String) {
-    http(address, &format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: keep-alive\r\n\r\n"))
+    let request = http::Request::new(&format!("GET {path}")).host(host).headers(["Connection: keep-alive"]);
+    request.send(connect(address)).expect("the node answers").parts()
 }
 
 /// The status and the body of the response to a POST of the page.
 pub fn http_post(address: SocketAddr, path: &str, body: &str) -> (u16, String) {
-    let length = body.len();
-    http(
-        address,
-        &format!("POST {path} HTTP/1.1\r\nHost: localhost\r\nX-Synod: page\r\nContent-Length: {length}\r\n\r\n{body}"),
-    )
-}
-
-fn http(address: SocketAddr, request: &str) -> (u16, String) {
-    let mut stream = connect(address);
-    stream.write_all(request.as_bytes()).expect("the node reads");
-    let mut response = String::new();
-    stream.read_to_string(&mut response).expect("the node answers in text");
-    let (head, body) = response.split_once("\r\n\r\n").expect("a head and a body");
-    (head[9..12].parse().expect("a status"), body.to_string())
+    let request = http::Request::new(&format!("POST {path}")).headers(["X-Synod: page"]).body(body);
+    request.send(connect(address)).expect("the node answers").parts()
 }
 
 #[expect(clippy::disallowed_methods, reason = "tests of real processes live in real time")]

@@ -69,6 +69,11 @@ impl Redis {
 
 /// The words as an array of bulk strings, which is how client libraries send a command.
 pub fn resp(words: &[&str]) -> String {
-    let bulks: String = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+    let bulks: String = words.iter().map(|word| bulk(word)).collect();
     format!("*{}\r\n{bulks}", words.len())
+}
+
+/// The word as a bulk string.
+pub fn bulk(word: &str) -> String {
+    format!("${}\r\n{word}\r\n", word.len())
 }

@@ -5,12 +5,21 @@ use super::*;
 use std::collections::BTreeMap;
 use synod_gateway::limits::{HTTP_CONNECTIONS_MAX, HTTP_TIMEOUT};
 
-/// The status and the body of the response to a GET.
-fn get_page(port: SocketAddr, path: &str) -> (u16, String) {
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {port}\r\n\r\n");
-    let response = say(port, &[request.as_bytes()]);
-    let (head, body) = response.split_once("\r\n\r\n").unwrap_or_else(|| panic!("{path}: {response:?}"));
+/// The status and the body of the response. `line`: the method and the target. Each of `headers` ends in CR LF.
+pub(super) fn send(port: SocketAddr, line: &str, headers: &str, body: &str) -> (u16, String) {
+    let head = format!("{line} HTTP/1.1\r\nHost: {port}\r\n{headers}\r\n");
+    let response = say(port, &[head.as_bytes(), body.as_bytes()]);
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or_else(|| panic!("{line}: {response:?}"));
     (head[9..12].parse().unwrap(), body.to_string())
+}
+
+/// The headers with which the page sends `body`.
+pub(super) fn page_headers(body: &str) -> String {
+    format!("X-Synod: page\r\nContent-Length: {}\r\n", body.len())
+}
+
+fn get_page(port: SocketAddr, path: &str) -> (u16, String) {
+    send(port, &format!("GET {path}"), "", "")
 }
 
 #[test]
@@ -62,10 +71,7 @@ fn browsers_get_the_page_at_the_debug_port_and_machines_a_list_at_theirs() {
 
 /// The response to a POST of the page.
 fn command(port: SocketAddr, body: &str) -> (u16, String) {
-    let head = format!("POST /do HTTP/1.1\r\nHost: {port}\r\nX-Synod: page\r\nContent-Length: {}", body.len());
-    let response = say(port, &[format!("{head}\r\n\r\n").as_bytes(), body.as_bytes()]);
-    let (head, body) = response.split_once("\r\n\r\n").unwrap();
-    (head[9..12].parse().unwrap(), body.to_string())
+    send(port, "POST /do", &page_headers(body), body)
 }
 
 #[test]

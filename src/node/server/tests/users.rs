@@ -1,6 +1,7 @@
 //! A node with a users file, over all ports.
 
 use super::clients::say;
+use super::http::{page_headers, send};
 use super::*;
 use crate::limits::{FILES_LOOKED_AT_EVERY, FILES_SETTLE_TIME};
 use std::fs;
@@ -146,17 +147,14 @@ fn the_debug_port_takes_a_secret_and_http_a_bearer_token() {
     );
     assert!(run(None, "tail -f").starts_with("ERR forbidden"));
 
-    let get_as = |port: SocketAddr, path: &str, header: &str| {
-        let request = format!("GET {path} HTTP/1.1\r\nHost: {port}\r\n{header}\r\n");
-        say(port, &[request.as_bytes()])[9..12].to_owned()
-    };
+    let get_as = |port: SocketAddr, path: &str, header: &str| send(port, &format!("GET {path}"), header, "").0;
     let bearer = |byte| format!("Authorization: Bearer {}\r\n", secret(byte).text());
-    assert_eq!(get_as(debug, "/livez", ""), "200");
-    assert_eq!(get_as(debug, "/metrics", ""), "401");
-    assert_eq!(get_as(debug, "/metrics", &bearer(9)), "401");
-    assert_eq!(get_as(debug, "/metrics", &bearer(2)), "403");
-    assert_eq!(get_as(debug, "/metrics", &bearer(3)), "200");
-    assert_eq!(get_as(http, "/metrics", ""), "200", "this port is open to machines");
+    assert_eq!(get_as(debug, "/livez", ""), 200);
+    assert_eq!(get_as(debug, "/metrics", ""), 401);
+    assert_eq!(get_as(debug, "/metrics", &bearer(9)), 401);
+    assert_eq!(get_as(debug, "/metrics", &bearer(2)), 403);
+    assert_eq!(get_as(debug, "/metrics", &bearer(3)), 200);
+    assert_eq!(get_as(http, "/metrics", ""), 200, "this port is open to machines");
 }
 
 #[test]
@@ -165,11 +163,7 @@ fn everybody_gets_the_page_and_only_admins_its_data() {
     let port = guarded.node.debug;
     let ask = |line: &str, byte: Option<u8>, body: &str| {
         let bearer = byte.map(|byte| format!("Authorization: Bearer {}\r\n", secret(byte).text()));
-        let (bearer, length) = (bearer.unwrap_or_default(), body.len());
-        let head =
-            format!("{line} HTTP/1.1\r\nHost: {port}\r\nX-Synod: page\r\nContent-Length: {length}\r\n{bearer}\r\n");
-        let response = say(port, &[format!("{head}{body}").as_bytes()]);
-        response[9..12].parse::<u16>().unwrap()
+        send(port, line, &(page_headers(body) + &bearer.unwrap_or_default()), body).0
     };
     for (line, body, codes) in [
         ("GET /", "", [200; 4]),
