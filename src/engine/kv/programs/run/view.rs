@@ -1,0 +1,449 @@
+//! What each call of a running program does, and how many steps it costs.
+
+use super::{Access, Run};
+use crate::kv::cost::footprint::Footprint;
+use crate::kv::data::found::{Found, Value};
+use crate::kv::programs::room::Progress;
+use crate::kv::programs::unit_keys::Relief;
+use crate::kv::store::databases;
+use crate::kv::store::draft::{self, Draft, Drafts, Located};
+use crate::kv::tables::key::Key;
+use crate::program::{Allowance, BYTES_PER_STEP, Stop, View, Visitor};
+use crate::timer::Timer;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use synod_paxos::{LogTime, Slot};
+use synod_proto::kv::EffectError;
+use synod_proto::kv::effect::{EFFECTS_BYTES_MAX, Effect};
+use synod_proto::versions::Capability;
+
+// Costs in steps. Those of effects include the work of every node that applies them.
+const UNIT_COST: u64 = 50;
+const LOOKUP_COST: u64 = 15;
+const SCANNED_KEY_COST: u64 = 10;
+/// The cost of sorting one key of the overlay before a scan. [`CHANGED_KEY_COST`] has already charged for it, but
+/// perhaps in an earlier turn, so a scan checks that the sorting fits this attempt.
+const SORTED_KEY_COST: u64 = 20;
+const EFFECT_COST: u64 = 50;
+const CHANGED_KEY_COST: u64 = 100;
+const CUT_ELEMENT_COST: u64 = 4;
+const FLATTENED_CHANGE_COST: u64 = 50;
+
+impl Run<'_> {
+    fn effect_bytes(&self) -> usize {
+        self.keys.overlay.effects.as_bytes().len()
+    }
+
+    /// Whether the memory suffices for this unit, if the log holds `reply_bytes` beside its effects.
+    fn check_memory(&self, reply_bytes: usize) -> Result<(), Stop> {
+        let logged_bytes = self.effect_bytes() - self.unit_start + reply_bytes;
+        self.limits.check_memory(self.footprint.total(logged_bytes, self.keys.usage_before()))
+    }
+
+    /// Charges for an access to a key, and checks that no open native write may change it.
+    #[inline]
+    fn touch(&mut self, at: Located<'_>, steps: u64) -> Result<(), Stop> {
+        self.meter.spend(steps + steps_for(at.key.len()))?;
+        let is_leased = |_: &Slot| self.keys.stored(at).is_some_and(|found| found.lease.is_some());
+        let overlay = &self.keys.overlay;
+        if let Some(slot) = overlay.mark_of(at.key).max(overlay.lease_mark().filter(is_leased)) {
+            return Err(self.meter.wait_for(slot));
+        }
+        self.keys.rest(at);
+        Ok(())
+    }
+
+    /// Finds a key in order to read it.
+    #[inline]
+    fn open<'k>(&mut self, key: &'k [u8], steps: u64) -> Result<Located<'k>, Stop> {
+        let at = self.keys.locate(key);
+        self.touch(at, steps).map(|()| at)
+    }
+
+    /// Enforces the limit on a collection's layers, by waiting or by flattening them. Must precede each change of an
+    /// element.
+    fn bound_layers(&mut self, at: Located<'_>) -> Result<(), Stop> {
+        match self.keys.relief(at) {
+            None => Ok(()),
+            Some(Relief::Wait(slot)) => Err(self.meter.wait_for(slot)),
+            Some(Relief::Flatten(changes)) => {
+                self.meter.spend(FLATTENED_CHANGE_COST * changes as u64).map(|()| self.keys.flatten(at))
+            }
+        }
+    }
+
+    /// Adds `effect` to those of the program, within the unit's limits. `work`: see [`Run::cost`].
+    fn log(&mut self, effect: Effect<'_>, work: u64) -> Result<(), Stop> {
+        self.footprint.add(effect, work * BYTES_PER_STEP as u64);
+        let before = self.effect_bytes();
+        self.keys.overlay.effects.push(effect).map_err(Stop::Invalid)?;
+        let after = self.effect_bytes();
+        if after > EFFECTS_BYTES_MAX && self.unit_start > 0 {
+            return Err(self.meter.stop(Stop::Later)); // a large unit must be the first of its program
+        }
+        let checked = self.limits.check_effects(after).and_then(|()| self.check_memory(0));
+        checked.map_err(|stop| self.meter.stop(stop))?;
+        self.meter.spend(4 * steps_for(after - before))
+    }
+
+    /// The steps of `effect` that depend on the current value of `key`, which for a copy is its source.
+    fn cost(&self, effect: Effect<'_>, key: Located<'_>, is_first: bool) -> u64 {
+        let value_of = |key| self.keys.find(key).map(|found| found.value);
+        // The state copies and hashes a whole string, whichever part of it changes.
+        let string_steps = |key| match value_of(key) {
+            Some(Value::String(value)) => 2 * steps_for(value.len()),
+            _ => 0,
+        };
+        match effect {
+            Effect::Copy { .. } => string_steps(key),
+            Effect::Write { offset, .. } if is_first => string_steps(key).max(2 * steps_for(offset as usize)),
+            Effect::Write { offset, .. } => (2 * steps_for(offset as usize)).saturating_sub(string_steps(key)),
+            Effect::SetDeadline { .. } if is_first => string_steps(key),
+            Effect::Cut { rank, count, .. } => match value_of(key) {
+                Some(Value::Collection { elements, .. }) if !elements.is_empty() => {
+                    let length = elements.len() as u64;
+                    let each = CUT_ELEMENT_COST + steps_for((elements.bytes() / length) as usize);
+                    count.min(length.saturating_sub(rank)) * each
+                }
+                _ => 0,
+            },
+            Effect::Put { .. }
+            | Effect::SetDeadline { .. }
+            | Effect::Remove { .. }
+            | Effect::Create { .. }
+            | Effect::Insert { .. }
+            | Effect::Publish { .. }
+            | Effect::ShardPublish { .. }
+            | Effect::Event { .. } => 0,
+        }
+    }
+
+    /// Whether one of the absent keys was removed after its revision. They take one pass over the recent changes.
+    fn any_removed(&mut self, absent: &BTreeMap<&[u8], u64>) -> Result<bool, Stop> {
+        let Some(oldest) = absent.values().min() else {
+            return Ok(false);
+        };
+        let Some(mut changes) = self.keys.state.changes_after(*oldest) else {
+            return Ok(true);
+        };
+        self.meter.spend(2 * changes.len() as u64)?;
+        Ok(changes.any(|change| absent.get(change.key()).is_some_and(|after| change.revision() > *after)))
+    }
+}
+
+impl View for Run<'_> {
+    fn now(&self) -> LogTime {
+        self.terms.now
+    }
+
+    fn unix_ms(&self) -> u64 {
+        self.terms.unix_ms
+    }
+
+    fn unix_us(&mut self) -> Result<u64, Stop> {
+        match (self.unit_us, self.times) {
+            (Some(time), _) => Ok(time),
+            (None, None) => Ok(self.terms.unix_ms.saturating_mul(1_000)),
+            (None, Some(times)) if times.next.get() >= times.end => Err(self.meter.stop(Stop::Later)),
+            (None, Some(times)) => Ok(*self.unit_us.insert(times.next.replace(times.next.get() + 1))),
+        }
+    }
+
+    fn random(&mut self) -> u64 {
+        self.random.u64(..)
+    }
+
+    fn get(&mut self, key: &[u8]) -> Result<Option<Found<'_>>, Stop> {
+        let at = self.open(key, LOOKUP_COST)?;
+        let found = self.keys.find(at);
+        found.map_or(Ok(()), |found| self.meter.check_deadline(found))?;
+        Ok(found)
+    }
+
+    fn prefetch<'e>(&'e self, elements: &mut dyn Iterator<Item = (&'e [u8], &'e [u8])>) {
+        self.keys.state.store().prefetch_elements(elements);
+    }
+
+    fn scan(&mut self, bounds: (Bound<&[u8]>, Bound<&[u8]>), visit: &mut Visitor<'_>) -> Result<(), Stop> {
+        self.meter.spend(LOOKUP_COST)?;
+        if is_empty(bounds) {
+            return Ok(());
+        }
+        self.meter.expect(SORTED_KEY_COST * self.keys.overlay.keys.unsorted() as u64)?;
+        self.keys.overlay.keys.sort();
+        let (keys, meter) = (&self.keys, &mut self.meter);
+        let mark = keys.overlay.first_mark(bounds);
+        let store = keys.state.store();
+        let mut stored = store.range(bounds).peekable();
+        let mut pending = keys.overlay.keys.range(bounds).peekable();
+        loop {
+            let is_first = |(key, _): &(&Key, _)| stored.peek().is_none_or(|(other, _)| ***key <= **other);
+            let (key, found, open) = if let Some((key, pending)) = pending.next_if(is_first) {
+                stored.next_if(|(other, _)| **other == **key);
+                (&**key, pending.draft.as_ref().map(|draft| draft.found(store.leases())), Some(pending))
+            } else if let Some((key, stored)) = stored.next() {
+                (key, Some(store.found(stored)), None)
+            } else {
+                break;
+            };
+            if mark.is_some_and(|(marked, _)| marked <= key) {
+                break;
+            }
+            meter.spend(SCANNED_KEY_COST)?;
+            if let Some(slot) = keys.overlay.lease_mark()
+                && found.is_some_and(|found| found.lease.is_some())
+            {
+                return Err(meter.wait_for(slot));
+            }
+            if let Some(found) = found.filter(|found| !found.is_due(keys.absent_by)) {
+                meter.check_deadline(found)?;
+                let mut resting = open.filter(|_| matches!(found.value, Value::Collection { .. })).cloned();
+                resting.iter_mut().for_each(|pending| pending.rest(key, keys.state));
+                let value =
+                    resting.as_ref().and_then(|pending| pending.draft.as_ref()).map_or(found.value, Draft::value);
+                if visit(key, Found { value, ..found }).is_break() {
+                    return Ok(());
+                }
+            }
+        }
+        mark.map_or(Ok(()), |(_, slot)| Err(meter.wait_for(slot)))
+    }
+
+    fn count_keys(&mut self, db: u8) -> Result<Option<u64>, Stop> {
+        let (keys, meter) = (&self.keys, &mut self.meter);
+        meter.spend(LOOKUP_COST)?;
+        let mark = keys.overlay.first_mark((Bound::Unbounded, Bound::Unbounded));
+        if let Some(slot) = mark.map(|(_, slot)| slot).max(keys.overlay.lease_mark()) {
+            return Err(meter.wait_for(slot));
+        }
+        let store = keys.state.store();
+        let is_in_db = |key: &[u8]| databases::split(key).0 == db;
+        let is_present = |found: Option<Found<'_>>| found.is_some_and(|found| !found.is_due(keys.absent_by));
+        let mut count = store.key_counts()[usize::from(db)].keys;
+        let latest = meter.waits_by.map_or(keys.absent_by, |(clock, _)| clock.max(keys.absent_by));
+        for (key, stored) in store.due_keys(latest) {
+            meter.spend(SCANNED_KEY_COST)?;
+            match is_in_db(key).then(|| store.found(stored)) {
+                Some(found) if found.is_due(keys.absent_by) => count -= 1,
+                Some(found) => meter.check_deadline(found)?,
+                None => {}
+            }
+        }
+        for (key, pending) in keys.overlay.keys.iter() {
+            meter.spend(LOOKUP_COST)?;
+            if is_in_db(key) {
+                count += u64::from(is_present(pending.draft.as_ref().map(|draft| draft.found(store.leases()))));
+                count -= u64::from(is_present(store.get(key).map(|stored| store.found(stored))));
+            }
+        }
+        Ok(Some(count))
+    }
+
+    fn draw_key(&mut self) -> Result<Option<&[u8]>, Stop> {
+        self.meter.spend(LOOKUP_COST)?;
+        Ok(self.keys.state.store().draw_key(self.random.u64(..)))
+    }
+
+    fn any_changed(&mut self, keys: &[(Bytes, u64)]) -> Result<bool, Stop> {
+        let state = self.keys.state;
+        let mut absent = BTreeMap::new();
+        for (key, revision) in keys {
+            let at = self.open(key, LOOKUP_COST)?;
+            // A revision that this node has not reached means that the client's node is ahead. If entries are open,
+            // wait for them. If none are, this node cannot be the leader any more.
+            let is_ahead = *revision > state.revision();
+            if is_ahead && state.applied().next() < self.terms.slot {
+                return Err(self.meter.wait_for(state.applied().next()));
+            }
+            if is_ahead || at.place.is_some() {
+                return Ok(true);
+            }
+            match state.store().get(key) {
+                Some(stored) if stored.version() > *revision || state.store().is_due(stored, self.keys.absent_by) => {
+                    return Ok(true);
+                }
+                Some(stored) => self.meter.check_deadline(state.store().found(stored))?,
+                None => {
+                    let oldest = absent.entry(&**key).or_insert(*revision);
+                    *oldest = *revision.min(oldest);
+                }
+            }
+        }
+        self.any_removed(&absent)
+    }
+
+    fn emit(&mut self, effect: Effect<'_>) -> Result<(), Stop> {
+        self.meter.spend(EFFECT_COST)?;
+        if let Access::Read { .. } = self.terms.access {
+            return Err(Stop::ReadOnly);
+        }
+        effect.check().map_err(Stop::Invalid)?;
+        if effect.is_large() && !self.keys.state.has(Capability::LargeValues) {
+            return Err(Stop::Invalid(EffectError::NeedsUpgrade));
+        }
+        match effect {
+            Effect::ShardPublish { .. } if !self.keys.state.has(Capability::Redis72) => {
+                return Err(Stop::Unsupported("sharded Pub/Sub needs protocol version 4: run synod finish-upgrade"));
+            }
+            Effect::Put { .. }
+            | Effect::Write { .. }
+            | Effect::SetDeadline { .. }
+            | Effect::Remove { .. }
+            | Effect::Copy { .. }
+            | Effect::Create { .. }
+            | Effect::Insert { .. }
+            | Effect::Cut { .. }
+            | Effect::Publish { .. }
+            | Effect::ShardPublish { .. }
+            | Effect::Event { .. } => {}
+        }
+        let Some(key) = effect.changed_key() else { return self.log(effect, 0) };
+        let at = self.keys.locate(key);
+        let (source, changes_elements, removes_data) = match effect {
+            Effect::Copy { from, .. } => (self.open(from, 0)?, false, false),
+            Effect::Insert { .. } => (at, true, false),
+            Effect::Cut { .. } => (at, true, true),
+            Effect::Remove { .. } => (at, false, true),
+            Effect::Put { .. }
+            | Effect::Write { .. }
+            | Effect::SetDeadline { .. }
+            | Effect::Create { .. }
+            | Effect::Publish { .. }
+            | Effect::ShardPublish { .. }
+            | Effect::Event { .. } => (at, false, false),
+        };
+        let is_first = !self.keys.has_changed(at);
+        let work = self.cost(effect, source, is_first);
+        self.touch(at, work + if is_first { CHANGED_KEY_COST } else { 0 })?;
+        if is_first {
+            self.footprint.add_key();
+        }
+        if changes_elements {
+            self.bound_layers(at)?;
+        }
+        self.log(effect, work)?;
+        self.removes_data |= removes_data;
+        draft::apply(effect, at, &mut self.keys);
+        Ok(())
+    }
+
+    fn mark_consuming(&mut self) {
+        self.removes_data = true;
+    }
+
+    fn mark_conditional(&mut self) {
+        self.is_conditional = true;
+    }
+
+    fn spend(&mut self, steps: u64) -> Result<(), Stop> {
+        self.meter.spend(steps)
+    }
+
+    fn charge(&mut self, steps: u64) {
+        self.meter.spent += steps;
+    }
+
+    fn expect(&mut self, steps: u64) -> Result<(), Stop> {
+        self.meter.expect(steps)
+    }
+
+    fn is_short_attempt(&self) -> bool {
+        self.meter.attempt_steps < self.meter.unit_steps
+    }
+
+    fn timer(&self) -> Option<Timer> {
+        self.meter.timer
+    }
+
+    fn steps_left(&self) -> u64 {
+        self.meter.left()
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.limits.heap_bytes()
+    }
+
+    fn heap_limit(&self) -> Stop {
+        self.limits.heap_limit()
+    }
+
+    fn check_reply(&self, bytes: usize) -> Result<(), Stop> {
+        self.limits.check_reply(bytes)
+    }
+
+    fn begin_unit(&mut self) -> Result<(), Stop> {
+        self.undo_unit();
+        self.unit_us = None;
+        let meter = &mut self.meter;
+        if meter.spent >= self.terms.turn_steps || meter.stopped == Some(Stop::Later) {
+            return Err(meter.stop(Stop::Later));
+        }
+        meter.stopped = None;
+        meter.spent += UNIT_COST;
+        meter.spent_before = meter.spent;
+        Ok(())
+    }
+
+    fn allow(&mut self, allowance: Allowance) {
+        self.allowance = allowance;
+    }
+
+    fn reserve_reply(&mut self, bytes: usize) -> Result<(), Stop> {
+        // A unit that was already stopped must fail with that error, not with a quota error, so its growth is ignored.
+        let growth = if self.meter.stopped.is_none() { self.keys.growth() } else { 0 };
+        let progress = Progress {
+            effect_bytes: self.effect_bytes(),
+            reply_bytes: bytes,
+            data_bytes: if growth > 0 { self.growth + growth } else { 0 },
+            allowance: self.allowance,
+            has_earlier_units: self.has_reply,
+            removes_data: self.removes_data,
+        };
+        if let Some(room) = self.room {
+            room.check(progress, &self.limits)?;
+            if room.logs_reply(progress.effect_bytes, bytes, &self.limits) {
+                self.check_memory(bytes)?;
+            }
+        }
+        self.has_reply = true;
+        Ok(())
+    }
+
+    fn end_unit(&mut self) -> Result<(), Stop> {
+        let growth = self.keys.growth();
+        let checked = match (&self.meter.stopped, self.terms.access) {
+            (Some(stop), _) => Err(stop.clone()),
+            (None, Access::Write(has_space)) if growth > 0 => has_space(self.growth + growth),
+            (None, _) => Ok(()),
+        };
+        if checked.is_ok() {
+            self.growth += growth;
+            self.unit_start = self.effect_bytes();
+            self.keys.commit();
+        }
+        self.undo_unit();
+        checked
+    }
+
+    fn undo_unit(&mut self) {
+        if self.effect_bytes() > self.unit_start {
+            self.keys.overlay.effects.truncate(self.unit_start);
+        }
+        self.keys.undo();
+        (self.allowance, self.removes_data, self.footprint) = (Allowance::Quota, false, Footprint::default());
+    }
+}
+
+fn steps_for(bytes: usize) -> u64 {
+    (bytes / BYTES_PER_STEP) as u64
+}
+
+/// Whether no key is within the bounds. A `BTreeMap` panics at such bounds.
+fn is_empty(bounds: (Bound<&[u8]>, Bound<&[u8]>)) -> bool {
+    match bounds {
+        (Bound::Included(start), Bound::Included(end)) => start > end,
+        (Bound::Included(start) | Bound::Excluded(start), Bound::Included(end) | Bound::Excluded(end)) => start >= end,
+        _ => false,
+    }
+}
