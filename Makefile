@@ -24,7 +24,7 @@
 ##   make lessons-page                                  all lessons as one page with diagrams: target/lessons.md
 ##
 ## Parts of test-all
-##   make test-slow                                     the slowest unit and boundary tests, and the examples in rustdoc
+##   make test-slow                                     the slowest tests of units, boundaries and refusals, and the examples in rustdoc
 ##   make lessons                                       test the shrinker, and that the simulator notices the rule of every lesson
 ##   make soak [SEEDS=2000]                             the simulator with seeds 1 to SEEDS
 ##   make model                                         the model checker: over 20 million states
@@ -228,7 +228,7 @@ test-unit:
 
 test-slow:
 	$(TEST) -p synod-engine -p synod-external-tests --lib -- --ignored
-	$(TEST) --test all fuzz::boundaries -- --ignored
+	$(TEST) --test all -- --ignored fuzz::boundaries size_limits:: sim::after_every_refusal
 	$(TEST) --doc
 
 test-upgrade:

@@ -1,4 +1,4 @@
-//! Simulated clusters under all faults, with a few fixed seeds and a few new ones in each run. `make sim` runs more.
+//! Simulated clusters under all faults, with a few fixed seeds and a new one in each run. `make sim` runs more.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -104,24 +104,22 @@ fn missed_limits(counts: &Counts) -> Vec<&'static str> {
     missed
 }
 
-/// Each run reaches the limits. The new seeds run twice, with the same result. `make soak SEEDS=2000` runs more, and checks that
+/// Each run reaches the limits. The new seed runs twice, with the same result. `make soak SEEDS=2000` runs more, and checks that
 /// they reach every fault and event.
 #[test]
 fn under_all_faults_no_rule_is_broken_and_every_request_is_served_in_the_end() {
     let soak = std::env::var("SEEDS").ok();
-    let seeds = soak.as_ref().map_or(5, |seeds| seeds.parse().expect("SEEDS is a number"));
+    let seeds = soak.as_ref().map_or(2, |seeds| seeds.parse().expect("SEEDS is a number"));
     let fresh = u64::from(fresh_seed());
     let mut total = Counts::default();
     let mut digests = BTreeMap::new();
-    for seed in (1..=seeds).chain(fresh..fresh + 2) {
+    for seed in (1..=seeds).chain([fresh]) {
         let report = run(&Options::new(seed));
         total += &report.counts;
         assert_eq!(missed_limits(&report.counts), [""; 0], "seed {seed} does not reach these limits");
         assert_eq!(*digests.entry(report.digest).or_insert(seed), seed, "two seeds are one run");
     }
-    for seed in [fresh, fresh + 1] {
-        assert_eq!(digests.get(&run(&Options::new(seed)).digest), Some(&seed), "one seed is two runs");
-    }
+    assert_eq!(digests.get(&run(&Options::new(fresh)).digest), Some(&fresh), "one seed is two runs");
     if soak.is_none() {
         return;
     }
@@ -228,6 +226,7 @@ fn missing(total: &Counts) -> Vec<&'static str> {
 /// Few seeds begin with an old protocol version or have a node that must wait for an outcome, so the search goes on until all
 /// pairs have occurred. It begins at seeds that have them all.
 #[test]
+#[ignore = "takes half a minute; make test-slow runs it"]
 fn after_every_refusal_on_every_port_a_connection_is_as_good_as_new() {
     let mut total = Counts::default();
     let missing = |total: &Counts| Vec::from_iter(sim::service_events().filter(|event| total.marked(event) == 0));

@@ -305,7 +305,14 @@ fn check_version(version: u16) -> Vec<String> {
 }
 
 #[test]
+fn every_request_gets_its_result_up_to_its_limit_and_a_refusal_beyond() {
+    let wrong = check_version(PROTOCOL_VERSION_MAX);
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+#[ignore = "sends megabytes at four old versions; make test-slow runs it"]
 fn every_request_gets_its_result_or_a_refusal_that_names_the_upgrade() {
-    let wrong: Vec<String> = (1..=PROTOCOL_VERSION_MAX).flat_map(check_version).collect();
+    let wrong: Vec<String> = (1..PROTOCOL_VERSION_MAX).flat_map(check_version).collect();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
