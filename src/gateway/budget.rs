@@ -156,11 +156,6 @@ impl Budget {
         (self.bytes_max / 4 * 3).saturating_sub(self.outgoing())
     }
 
-    /// Whether a reply of this size would leave most of the memory free.
-    pub(crate) fn has_plenty_for(&self, bytes: usize) -> bool {
-        self.outgoing() + bytes <= self.bytes_max / 4
-    }
-
     /// How many bytes may be read from a client now. `missing`: the rest of its unfinished request, if it has one.
     /// `None`: it waits for memory.
     pub(crate) fn read_allowance(&mut self, id: u64, missing: Option<usize>) -> Option<usize> {

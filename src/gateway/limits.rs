@@ -1,7 +1,6 @@
 //! Limits and timers of client connections that have no flag. `protocol.md` also lists the timers.
 
 use std::time::Duration;
-use synod_proto::kv::command::SMALL_VALUE_BYTES_MAX;
 
 /// Maximum bytes read from one client connection at a time. The rest is read later, and the current turn does not wait
 /// for it.
@@ -32,8 +31,6 @@ pub const CLIENT_OUTPUT_LOW_BYTES: usize = 256 * 1024;
 pub const CLIENT_IN_FLIGHT_MAX: usize = 1024;
 /// Maximum bytes of a reply in addition to a value.
 pub const ANSWER_HEAD_BYTES: usize = 256;
-/// Maximum bytes of a reply, unless it has a large value. Memory for that is checked when the reply arrives.
-pub const ANSWER_BYTES_MAX: usize = SMALL_VALUE_BYTES_MAX + ANSWER_HEAD_BYTES;
 /// A reply up to this size is accepted until all connections together hold `--buffer-bytes`. Larger ones are accepted
 /// only up to a part of that.
 pub const SMALL_ANSWER_BYTES: usize = 4 * 1024;

@@ -8,52 +8,36 @@ use synod_engine::kv::State;
 use synod_proto::kv::{Action, ActionAnswer, KeyChange, Op};
 use synod_proto::wire::{Outcome, Reply, RequestOp, Served, nodes};
 
-/// What tells the size of a reply.
-pub(crate) enum AnswerSize<'a> {
-    /// The value of this key, which the reply may contain.
-    Value(&'a [u8]),
-    /// The values that this transaction reads.
-    Values(&'a Op),
-    /// Nothing: it is a page, or an earlier reply. A turn of the machine makes only a few pages.
-    Unknown,
-    /// This number of bytes.
-    Bytes(usize),
-}
-
-impl AnswerSize<'_> {
-    /// The memory to reserve. Without a `state`, the values count only when they arrive.
-    pub(crate) fn bytes(&self, state: Option<&State>) -> usize {
-        match (self, state) {
-            (AnswerSize::Bytes(bytes), _) => *bytes,
-            (AnswerSize::Value(key), Some(state)) => ANSWER_HEAD_BYTES + state.value_bytes(key),
-            (AnswerSize::Values(txn), Some(state)) => ANSWER_HEAD_BYTES + state.present_reply_bytes(txn),
-            (AnswerSize::Unknown, _) | (_, None) => ANSWER_HEAD_BYTES,
-        }
-    }
-}
-
-pub(crate) fn answer_size(op: &RequestOp) -> AnswerSize<'_> {
-    const SMALL: AnswerSize<'_> = AnswerSize::Bytes(ANSWER_HEAD_BYTES);
-    match op {
-        RequestOp::Get { key } | RequestOp::GetStale { key, .. } => AnswerSize::Value(key),
-        RequestOp::Query(_) | RequestOp::QueryStale { .. } | RequestOp::Elements { .. } => AnswerSize::Unknown,
-        // Most replies are small, and nothing tells the others apart before the program runs.
-        RequestOp::ReadProgram(_) | RequestOp::ReplyPart { .. } | RequestOp::WritePart(_) => SMALL,
+/// The memory that `op` reserves for its reply. Without a `state`, values count only when they arrive. So do
+/// [pages](is_page), and the replies of programs.
+pub(crate) fn expected_bytes(op: &RequestOp, state: Option<&State>) -> usize {
+    let value_bytes = |key: &[u8]| state.map_or(0, |state| state.value_bytes(key));
+    let payload_bytes = match op {
+        RequestOp::Get { key } | RequestOp::GetStale { key, .. } => value_bytes(key),
         RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => match op {
-            Op::Put { key, if_absent, want_previous, .. } if *if_absent || *want_previous => AnswerSize::Value(key),
-            Op::Del { key, want_previous: true } => AnswerSize::Value(key),
-            Op::Cas { key, .. } => AnswerSize::Value(key), // if it does not match
-            Op::Txn(txn) if txn.actions().any(|action| matches!(action, Action::Get { .. })) => AnswerSize::Values(op),
-            Op::Txn(txn) => AnswerSize::Bytes(ANSWER_HEAD_BYTES + txn.actions().count() * size_of::<ActionAnswer>()),
-            Op::Put { .. } | Op::Del { .. } | Op::Open | Op::Close | Op::Load(_) | Op::Program(_) | Op::Effects(_) => {
-                SMALL
+            Op::Put { key, if_absent, want_previous, .. } if *if_absent || *want_previous => value_bytes(key),
+            Op::Del { key, want_previous: true } => value_bytes(key),
+            Op::Cas { key, .. } => value_bytes(key), // if it does not match
+            Op::Txn(txn) if txn.actions().any(|action| matches!(action, Action::Get { .. })) => {
+                state.map_or(0, |state| state.present_reply_bytes(op))
             }
-            Op::Settle => AnswerSize::Unknown,
+            Op::Txn(txn) => txn.actions().count() * size_of::<ActionAnswer>(),
+            Op::Put { .. } | Op::Del { .. } | Op::Open | Op::Close | Op::Load(_) => 0,
+            Op::Program(_) | Op::Effects(_) | Op::Settle => 0,
         },
-        RequestOp::Status | RequestOp::FinishUpgrade | RequestOp::Watch { .. } | RequestOp::Unwatch { .. } => SMALL,
-        RequestOp::Nodes | RequestOp::Init(_) => AnswerSize::Bytes(ANSWER_HEAD_BYTES + nodes::LIST_BYTES_MAX),
-        RequestOp::Members(_) => AnswerSize::Bytes(ANSWER_HEAD_BYTES + synod_proto::wire::members::VIEW_BYTES_MAX),
-    }
+        RequestOp::Nodes | RequestOp::Init(_) => nodes::LIST_BYTES_MAX,
+        RequestOp::Members(_) => synod_proto::wire::members::VIEW_BYTES_MAX,
+        RequestOp::Query(_) | RequestOp::QueryStale { .. } | RequestOp::Elements { .. } => 0,
+        RequestOp::ReadProgram(_) | RequestOp::ReplyPart { .. } | RequestOp::WritePart(_) => 0,
+        RequestOp::Status | RequestOp::FinishUpgrade | RequestOp::Watch { .. } | RequestOp::Unwatch { .. } => 0,
+    };
+    ANSWER_HEAD_BYTES + payload_bytes
+}
+
+/// Whether the reply to `op` may be long, and nothing tells its size: it is a page, or an earlier reply.
+pub(crate) fn is_page(op: &RequestOp) -> bool {
+    matches!(op, RequestOp::Query(_) | RequestOp::QueryStale { .. } | RequestOp::Elements { .. })
+        || matches!(op.write(), Some(Op::Settle))
 }
 
 /// Approximate bytes of a reply before it is encoded.

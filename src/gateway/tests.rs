@@ -131,6 +131,16 @@ fn a_write_waits_or_is_refused_only_if_its_real_reply_does_not_fit() {
 }
 
 #[test]
+fn a_get_of_a_short_value_reserves_little_at_every_port() {
+    for port in PROTOCOLS {
+        let mut bench = Bench::new(None);
+        let id = bench.connect(port, "alice");
+        bench.get(id, port);
+        assert!(bench.requests().len() == 1 && bench.held().answers <= 8_192, "{port}: {:?}", bench.held());
+    }
+}
+
+#[test]
 fn a_list_is_judged_by_its_real_reply_and_one_client_has_only_a_few_in_flight() {
     let mut bench = Bench::new(None);
     let id = bench.connect(Port::Binary, "alice");

@@ -12,11 +12,10 @@ use crate::client::{Client, Limits};
 use crate::context::{Context, Cost};
 use crate::host::Node;
 use crate::limits::{
-    ANSWER_BYTES_MAX, ANSWER_HEAD_BYTES, CLIENT_ANSWERS_CROWDED_BYTES, CLIENT_ANSWERS_MAX_BYTES, CLIENT_IN_FLIGHT_MAX,
-    CLIENT_OUTPUT_HIGH_BYTES,
+    CLIENT_ANSWERS_CROWDED_BYTES, CLIENT_ANSWERS_MAX_BYTES, CLIENT_IN_FLIGHT_MAX, CLIENT_OUTPUT_HIGH_BYTES,
 };
 use crate::port::Port;
-use crate::reply_size::{AnswerSize, answer_bytes, answer_size};
+use crate::reply_size::{answer_bytes, expected_bytes, is_page};
 use crate::session::{ProtocolSession, Step};
 use bytes::{Buf, Bytes};
 use std::collections::VecDeque;
@@ -296,21 +295,10 @@ impl BinarySession {
         }
         self.version_zero.on_request(id, &mut request);
         self.version_3.iter_mut().for_each(|client| client.on_request(id, &request.op));
-        let bytes = match answer_size(&request.op) {
-            AnswerSize::Bytes(bytes) => bytes,
-            // A client's only request in flight reserves the largest possible reply, which saves looking up the value's
-            // size.
-            AnswerSize::Value(_)
-                if !self.is_waiting(context.client) && context.shared.budget.has_plenty_for(ANSWER_BYTES_MAX) =>
-            {
-                ANSWER_BYTES_MAX
-            }
-            AnswerSize::Unknown => {
-                self.pages.push(id);
-                ANSWER_HEAD_BYTES
-            }
-            size => size.bytes(Some(node.machine.state())),
-        };
+        if is_page(&request.op) {
+            self.pages.push(id);
+        }
+        let bytes = expected_bytes(&request.op, Some(node.machine.state()));
         let cost = Cost { waited: context.client.waited(context.service_time()), ..Cost::reserving(bytes) };
         audit::deletion(context, &request.op);
         context.admit(id, request, cost);

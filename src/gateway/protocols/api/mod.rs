@@ -53,7 +53,7 @@ use crate::limits::{
 };
 use crate::local_client::{ClusterView, LocalClient, LocalStep, Task};
 use crate::port::Port;
-use crate::reply_size::answer_size;
+use crate::reply_size::expected_bytes;
 use crate::session::{ProtocolSession, Step};
 use crate::shared::Shared;
 use body::Body;
@@ -410,7 +410,7 @@ impl ApiSession {
         let (progress, name) = (call.begin(body, facts), facts.name);
         self.cluster.set_cluster(cluster_view(context, node, name));
         let reply_bytes = match &progress {
-            Ok(Progress::Ask(op)) => answer_size(op).bytes(Some(node.machine.state())),
+            Ok(Progress::Ask(op)) => expected_bytes(op, Some(node.machine.state())),
             _ => 0,
         };
         let running = Running { call, name, is_write: false, reply_bytes };
@@ -511,7 +511,7 @@ impl ApiSession {
 
     fn resume(&mut self, context: &mut Context<'_>, mut running: Running, progress: Result<Progress, ApiError>) {
         if let Ok(Progress::Ask(op)) = &progress {
-            running.reply_bytes = answer_size(op).bytes(None);
+            running.reply_bytes = expected_bytes(op, None);
         }
         self.advance(context, running, progress);
     }

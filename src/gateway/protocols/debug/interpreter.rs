@@ -14,7 +14,7 @@ use crate::kept_replies::Occasion;
 use crate::limits::ANSWER_HEAD_BYTES;
 use crate::local_client::{ClusterView, LocalClient, LocalStep, Task};
 use crate::monitor::event_log::Position;
-use crate::reply_size::answer_size;
+use crate::reply_size::expected_bytes;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use synod_client::WriteId;
@@ -262,7 +262,7 @@ impl Interpreter {
         };
         self.form = form;
         self.reply_bytes = match &task {
-            Task::Request(op) => TEXT_FACTOR * answer_size(op).bytes(Some(node.machine.state())),
+            Task::Request(op) => TEXT_FACTOR * expected_bytes(op, Some(node.machine.state())),
             Task::Settle(_) => ANSWER_HEAD_BYTES,
         };
         self.data.set_cluster(ClusterView::of(node.machine, context.now));
