@@ -22,7 +22,7 @@ pub(in crate::machine) struct Admission<'a> {
     pub(in crate::machine) reply_room: ReplyRoom,
     /// The memory that a native write may use. A program is not checked against it, but is stopped while it runs.
     pub(in crate::machine) spare_memory: UnitMemory,
-    /// What the user of the next write holds of the cached replies; `None`: it names no user.
+    /// An upper bound of what the user of the next write holds of the cached replies; `None`: it names no user.
     pub(in crate::machine) held: Option<Held>,
     /// The memory that is left for replies that are too large to be cached, bytes.
     pub(in crate::machine) free_large_reply_bytes: usize,

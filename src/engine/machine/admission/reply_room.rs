@@ -7,11 +7,12 @@
 //! `replies-fit-their-room`: A leader proposes a write only if its reply fits, together with those that are cached or
 //! proposed. Otherwise the write gets `busy` until clients release their replies, or the replies expire.
 //!
-//! `one-user-leaves-room`: One user's share is below the part that large replies may fill. So no mix of replies lets one
-//! user lock the others out of any kind of reply. The same goes for client records. This needs writes that name their
+//! `one-user-leaves-room`: One user's share is below the part that large replies may fill. So whatever one user holds,
+//! the others have space for any kind of reply. The same goes for client records. This needs writes that name their
 //! user. Without users, or before the upgrade to that version, there are no limits per user.
 //!
-//! Not here: what each user holds (`reply_shares`), and the fixed limits that apply with an entry (`kv::clients`).
+//! Not here: what each user holds (`kv::clients::holdings`), the fixed limits that apply with an entry (`kv::clients`),
+//! and replies that are too large to be cached (`clients::large_replies`).
 
 use super::quota::Quota;
 use crate::kv::clients::{KEYED_CLIENTS_MAX, REPLIES_BYTES_MAX};
@@ -32,9 +33,6 @@ const LOWERED_QUOTA_PER_ROOM: u64 = 16;
 const ROOM_BYTES_MIN: u64 = 12 << 20;
 /// Beyond this, the state machine refuses new idempotency keys.
 const ROOM_BYTES_MAX: u64 = REPLIES_BYTES_MAX / 2;
-
-/// A refusal has its cause, and a message for a person.
-type Checked = Result<(), (RefusalCause, String)>;
 
 /// The limits for the cached replies of all users.
 #[derive(Clone, Copy, Debug)]
@@ -64,7 +62,7 @@ impl ReplyRoom {
     pub(in crate::machine) fn check(
         self,
         state: &State,
-        reply @ (command, bytes): (&Command, u64),
+        (command, bytes): (&Command, u64),
         (used, held): (u64, Option<Held>),
     ) -> Result<(), Outcome> {
         let limit = match bytes > SMALL_REPLY_BYTES {
@@ -73,13 +71,31 @@ impl ReplyRoom {
             false if command.is_keyed() => self.bytes / 8 * 7,
             false => self.bytes,
         };
-        let total = check_limit(state, reply, (used, limit), "in the cluster");
-        let checked = match held.map(|held| check_share(state, reply, (held, limit / 3 * 2))) {
-            // Report the user's limit if only it is exceeded, or if other clients' replies are what fills it.
-            Some(Err(refusal)) if total.is_ok() || refusal.0 == RefusalCause::OtherReplies => Err(refusal),
-            _ => total,
+        held.map_or(Ok(()), |held| check_records(state, command, held.records))?;
+        // The limit that has less space left decides.
+        let (used, limit, whose) = match (held, limit / 3 * 2) {
+            (Some(held), share) if held.bytes + (limit - share) > used => (held.bytes, share, "by this user"),
+            _ => (used, limit, "in the cluster"),
         };
-        checked.map_err(|(cause, words)| refuse_for(cause, words))
+        if bytes == 0 || used + bytes <= limit || state.keeps_no_reply_for(command) {
+            return Ok(());
+        }
+        let fits_without =
+            |end: u64| used.saturating_sub(state.kept_bytes_of(command.writer.id(), end)) + bytes <= limit;
+        // A write frees its client's replies below the low mark. Later ones are freed only after the lowest number has run,
+        // so they must not block that one.
+        if fits_without(if command.number == command.low { u64::MAX } else { command.low }) {
+            return Ok(());
+        }
+        // A client that is blocked by its own replies gives up its writes with unknown outcomes. So report that cause only
+        // if the reply would fit without them.
+        let cause = if fits_without(u64::MAX) { RefusalCause::OwnReplies } else { RefusalCause::OtherReplies };
+        let [used, limit, bytes] = [used, limit, bytes].map(round_size);
+        let words = format!(
+            "{used} of {limit} are in use {whose}, and this write may add {bytes}; they are freed when \
+             their clients move on or expire, and a higher --quota gives them more"
+        );
+        Err(refuse_for(cause, words))
     }
 
     /// Whether `kept_bytes` of cached replies fill more than a third of the space for large ones. Small amounts never
@@ -89,38 +105,17 @@ impl ReplyRoom {
     }
 }
 
-/// `one-user-leaves-room`.
-fn check_share(state: &State, reply @ (command, _): (&Command, u64), (held, share): (Held, u64)) -> Checked {
+/// `one-user-leaves-room`: whether a user with this many client records may send `command`.
+fn check_records(state: &State, command: &Command, records: u64) -> Result<(), Outcome> {
     // Records of any kind count against the limit for idempotency keys.
-    let records = KEYED_CLIENTS_MAX as u64 / 8 * if command.is_keyed() { 6 } else { 7 };
-    if held.records >= records
+    let share = KEYED_CLIENTS_MAX as u64 / 8 * if command.is_keyed() { 6 } else { 7 };
+    if records >= share
         && let Writer::Client { id, .. } = command.writer
         && !state.clients().has_record(id)
         && !state.keeps_no_reply_for(command)
     {
-        let words = "of this user's clients and idempotency keys have written recently";
-        return Err((RefusalCause::OtherReplies, format!("{records} {words}")));
+        let words = format!("{share} of this user's clients and idempotency keys have written recently");
+        return Err(refuse_for(RefusalCause::OtherReplies, words));
     }
-    check_limit(state, reply, (held.bytes, share), "by this user")
-}
-
-fn check_limit(state: &State, (command, bytes): (&Command, u64), (used, limit): (u64, u64), whose: &str) -> Checked {
-    if bytes == 0 || used + bytes <= limit || state.keeps_no_reply_for(command) {
-        return Ok(());
-    }
-    let fits_without = |end: u64| used.saturating_sub(state.kept_bytes_of(command.writer.id(), end)) + bytes <= limit;
-    // A write frees its client's replies below the low mark. Later ones are freed only after the lowest number has run,
-    // so they must not block that one.
-    if fits_without(if command.number == command.low { u64::MAX } else { command.low }) {
-        return Ok(());
-    }
-    // A client that is blocked by its own replies gives up its writes with unknown outcomes. So report that cause only
-    // if the reply would fit without them.
-    let cause = if fits_without(u64::MAX) { RefusalCause::OwnReplies } else { RefusalCause::OtherReplies };
-    let [used, limit, bytes] = [used, limit, bytes].map(round_size);
-    let words = format!(
-        "{used} of {limit} are in use {whose}, and this write may add {bytes}; they are freed when \
-         their clients move on or expire, and a higher --quota gives them more"
-    );
-    Err((cause, words))
+    Ok(())
 }

@@ -13,7 +13,6 @@ use super::slow_queue::{Job, Kind};
 use super::write_queue::{QueuedWrite, WriteQueue};
 use crate::kv::{Answer, Applied, Author, Command, Done, Held, Op, OpenLength, OpenValues, State, WriteCost};
 use crate::machine::admission::availability::not_yet;
-use crate::machine::admission::reply_shares::{OpenShares, held_by};
 use crate::machine::admission::{check_valid_until, delays, memory, places, refused};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Directive, Settings};
@@ -61,7 +60,6 @@ pub(in crate::machine) struct ProposedBatch {
     cost: WriteCost,
     /// The size of the values that its programs have copied.
     copied_bytes: usize,
-    shares: OpenShares,
     values: OpenValues,
     /// The replies that are too large for the entry, by the index of their command.
     pub(super) large_replies: BTreeMap<usize, Bytes>,
@@ -81,9 +79,8 @@ struct Forming<'a> {
     /// The cost of the open entries without their log bytes, which the replica counts, and that of this one.
     open_cost: WriteCost,
     cost: WriteCost,
-    /// The same for the cached replies of each user.
-    open_shares: OpenShares,
-    shares: OpenShares,
+    /// The number of writes in the open entries.
+    open_writes: usize,
     values: OpenValues,
     large_replies: BTreeMap<usize, Bytes>,
 }
@@ -207,8 +204,7 @@ impl Writes {
             copied_bytes: 0,
             open_cost: WriteCost { log_bytes: 0, ..open_cost },
             cost: WriteCost::default(),
-            open_shares: OpenShares::sum(self.proposed.values().map(|open| &open.shares), next.state),
-            shares: OpenShares::default(),
+            open_writes: self.proposed.values().map(ProposedBatch::writes).sum(),
             values: OpenValues::default(),
             large_replies: BTreeMap::new(),
         };
@@ -225,7 +221,6 @@ impl Writes {
             waiters: forming.waiters,
             cost: forming.cost,
             copied_bytes: forming.copied_bytes,
-            shares: forming.shares,
             values: forming.values,
             large_replies: forming.large_replies,
         })
@@ -295,9 +290,8 @@ impl Writes {
     /// A change of version or members was proposed in `slot`.
     pub(in crate::machine) fn on_change_proposed(&mut self, slot: Slot, entry: Entry) {
         let (waiters, cost, large_replies) = (Vec::new(), WriteCost::default(), BTreeMap::new());
-        let (shares, values) = Default::default();
-        self.proposed
-            .insert(slot, ProposedBatch { entry, waiters, cost, copied_bytes: 0, shares, values, large_replies });
+        let values = OpenValues::default();
+        self.proposed.insert(slot, ProposedBatch { entry, waiters, cost, copied_bytes: 0, values, large_replies });
     }
 
     /// Adds a requester that waits for the proposed change of this kind.
@@ -423,12 +417,16 @@ impl Forming<'_> {
     ) -> Result<Offered, Outcome> {
         let command = &write.command;
         check_valid_until(command, self.next.stamps.0.time)?;
-        let (author, replies_before) = (self.named_author(&write.author), self.cost.reply_bytes);
-        self.next.admission.held =
-            author.as_ref().map(|author| held_by(author, self.next.state, [&self.open_shares, &self.shares]));
+        let author = self.named_author(&write.author);
         // If one write of a batch names its user, every write has an author in the log.
         let author_bytes = author.as_ref().unwrap_or(&Author::NOBODY).encoded_bytes() as u64;
         let before = self.open_cost + self.cost + WriteCost { log_bytes: author_bytes, ..WriteCost::default() };
+        // `one-user-leaves-room`: until writes are applied, they count towards the share of every user.
+        let unapplied = Held { bytes: before.reply_bytes, records: (self.open_writes + self.waiters.len()) as u64 };
+        self.next.admission.held = author.as_ref().map(|author| match author {
+            Author::Number(number) => self.next.state.held_by(*number) + unapplied,
+            Author::Name(_) => unapplied,
+        });
         let open = |key: &[u8]| OpenLength::of(key, proposed.values().map(|open| &open.values).chain([&self.values]));
         let admit = |command: &Command| {
             let cost = WriteCost::of(command, self.next.state, open);
@@ -490,7 +488,6 @@ impl Forming<'_> {
         }
         if let Some(author) = author {
             self.batch.set_author(&author);
-            self.shares.add(author, Held { bytes: self.cost.reply_bytes - replies_before, records: 1 });
         }
         self.cost.log_bytes += author_bytes;
         self.waiters.push(Waiter { requester: Some(write.requester), deadline: write.deadline });

@@ -4,13 +4,13 @@ use super::cluster::{Cluster, others};
 use crate::kv::clients::KEYED_CLIENTS_MAX;
 use crate::kv::{Action, Author, Command, Expect, Held, Op, SessionRef, Txn, UserNumber};
 use crate::machine::admission::reply_room::ReplyRoom;
-use crate::machine::{Memory, Quota};
+use crate::machine::{Adjustment, Memory, Quota};
 use std::time::Duration;
 use synod_paxos::{Ballot, LogTime, NodeId};
 use synod_proto::kv::Stamp;
 use synod_proto::wire::body::Batch;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
-use synod_proto::wire::{Code, Outcome, QuotaLimit, RefusalCause, Request, RequestOp};
+use synod_proto::wire::{Code, Outcome, QuotaLimit, RefusalCause, Request, RequestOp, Served};
 
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const SOON: Duration = Duration::from_millis(200);
@@ -132,6 +132,41 @@ fn a_user_has_one_share_at_all_nodes_and_under_every_leader_and_gets_it_back() {
         cluster.run(Duration::from_secs(90));
         assert_eq!(burst(&mut cluster, (near, Some(1)), 400..420, KEYED, op), 6);
     }
+}
+
+#[test]
+fn a_burst_of_one_user_holds_back_only_the_large_replies_of_another_and_only_until_it_is_applied() {
+    let (mut cluster, leader) = started();
+    let (ann, bob) = ((leader, Some(1)), (leader, Some(2)));
+    let first = (0..20).map(|id| write(&cluster, 2_000 + id, KEYED, fetch())).collect::<Vec<_>>();
+    let first = first.into_iter().map(|write| cluster.submit(leader, ann.1, write)).collect::<Vec<_>>();
+    let beside = vec![write(&cluster, 3_000, FIRST, small()), write(&cluster, 3_001, FIRST, fetch())];
+    assert_eq!(count_done(&mut cluster, bob, beside), 1);
+    let is_done = |request: &&u64| matches!(cluster.reply(**request).unwrap().outcome, Outcome::Done(_));
+    assert_eq!(first.iter().filter(is_done).count(), 6);
+    assert_eq!(burst(&mut cluster, bob, 0..10, FIRST, fetch()), 3);
+}
+
+#[test]
+fn small_replies_under_idempotency_keys_cannot_lock_out_other_clients() {
+    let (mut cluster, leader) = started();
+    let at = (leader, None);
+    cluster.machine_mut(leader).adjust(Adjustment::ReplyRoomBytes(16 << 10));
+    assert!((1..100).contains(&burst(&mut cluster, at, 0..100, KEYED, small())));
+    assert_eq!(burst(&mut cluster, at, 100..105, FIRST, small()), 5);
+}
+
+#[test]
+fn a_reply_too_large_to_cache_may_exceed_the_space_for_cached_ones_and_takes_none_of_it() {
+    let (mut cluster, leader) = started();
+    let at = (leader, Some(1));
+    let request = cluster.submit(leader, at.1, write(&cluster, 2_000, FIRST, program("mark a 1000000")));
+    cluster.run(Duration::from_secs(2));
+    let Outcome::Done(Served::Done(done)) = &cluster.reply(request).expect("it is answered").outcome else {
+        panic!("{:?}", cluster.reply(request));
+    };
+    assert_eq!(done.answer.payload_bytes(), 10_000_000);
+    assert_eq!(burst(&mut cluster, at, 0..20, FIRST, fetch()), 6);
 }
 
 #[test]
