@@ -165,7 +165,7 @@ fn a_reply_too_large_to_cache_may_exceed_the_space_for_cached_ones_and_takes_non
     let Outcome::Done(Served::Done(done)) = &cluster.reply(request).expect("it is answered").outcome else {
         panic!("{:?}", cluster.reply(request));
     };
-    assert_eq!(done.answer.payload_bytes(), 10_000_000);
+    assert_eq!(done.answer.payload_bytes(), 10_000_001);
     assert_eq!(burst(&mut cluster, at, 0..20, FIRST, fetch()), 6);
 }
 
@@ -316,6 +316,24 @@ fn while_replies_too_large_to_cache_fill_their_memory_only_further_ones_are_refu
     assert!(matches!(attempt(&mut cluster, 1_002, FIRST, "fill c 1000000"), Outcome::Done(_)), "a short reply");
     assert_eq!(burst(&mut cluster, at, 0..1, (2, 2), small()), 1, "this releases the first reply");
     assert!(matches!(attempt(&mut cluster, 1_001, (2, 2), "mark b 450000"), Outcome::Done(_)));
+}
+
+#[test]
+fn a_burst_of_replies_too_large_to_cache_loses_none_whose_write_has_run() {
+    let (mut cluster, leader) = started_with(1 << 30);
+    cluster.measure_memory(leader, Memory { limit: 128 << 20, used: 0 });
+    let writes = [1_000, 1_001, 1_002].map(|id| write(&cluster, id, FIRST, program("take k 450000")));
+    let mut reply_bytes = |write: Request| {
+        let request = cluster.submit(leader, None, write);
+        cluster.run(Duration::from_secs(1));
+        match &cluster.reply(request).expect("it is answered").outcome {
+            Outcome::Done(Served::Done(done)) => Some(done.answer.payload_bytes()),
+            _ => None,
+        }
+    };
+    let first = writes.clone().map(&mut reply_bytes);
+    assert_eq!(first[0], Some(4_500_001));
+    assert_eq!(writes.map(reply_bytes), first, "the repeats");
 }
 
 #[test]
