@@ -7,7 +7,8 @@
 //!
 //! A replica does no I/O. Its caller tells it what has happened, and carries out what it asks for. [`Node`] is that
 //! caller, and is the part that you would write for a program of your own. [`Cluster`] stands in for the clock, the
-//! network and the disks, and [`run`] plays the client. Left out are reads, snapshots, lost disks and changes of members.
+//! network and the disks, and [`run`] plays the client. Left out are reads, snapshots, lost disks and changes of
+//! members.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -46,6 +47,7 @@ impl Node {
         for node in NODES {
             replica.know(node, INCARNATION);
         }
+        // This is safe only because no disk is ever lost here. A node that has forgotten its promises must not vote.
         replica.set_may_vote(true);
         replica.start(now);
         Node { replica, outbox: Outbox::default(), unsynced: Vec::new(), map: Map::new() }
@@ -85,7 +87,8 @@ impl Node {
         to_send
     }
 
-    /// Makes the written records durable, as `fsync` does, and tells the replica so.
+    /// Makes the written records durable, as `fsync` does, and tells the replica so. Here that is one step, which
+    /// cannot fail. With a real disk, call `note_synced` only after `fsync` has succeeded.
     fn sync(&mut self, disk: &mut Vec<Write>) {
         self.outbox.note_synced(self.outbox.synced() + self.unsynced.len() as u64);
         disk.append(&mut self.unsynced);
@@ -199,10 +202,10 @@ impl Cluster {
         leader
     }
 
-    /// Writes a new key. The write is acknowledged once the leader has applied it, because a majority has synced it then.
+    /// Writes a new key. It is acknowledged once the leader has applied it, because a majority has synced it then.
     ///
-    /// A write that timed out may still be chosen, so a retry can put it into the log twice. That is harmless only because
-    /// each key gets one value. Synod numbers its writes, and skips the duplicates.
+    /// A write that timed out may still be chosen, so a retry can put it into the log twice. That is harmless only
+    /// because each key gets one value. Synod numbers its writes, and skips the duplicates.
     fn put(&mut self, key: &str, value: &str) {
         for _ in 0..100 {
             let leader = self.propose(key, value);
