@@ -87,11 +87,11 @@ impl Node {
         to_send
     }
 
-    /// Makes the written records durable, as `fsync` does, and tells the replica so. Here that is one step, which
-    /// cannot fail. With a real disk, call `note_synced` only after `fsync` has succeeded.
+    /// Makes the written records durable, as `fsync` does, and only then tells the replica so.
     fn sync(&mut self, disk: &mut Vec<Write>) {
-        self.outbox.note_synced(self.outbox.synced() + self.unsynced.len() as u64);
+        let count = self.unsynced.len() as u64;
         disk.append(&mut self.unsynced);
+        self.outbox.note_synced(self.outbox.synced() + count);
     }
 }
 
