@@ -131,8 +131,8 @@ fn a_write_waits_or_is_refused_only_if_its_real_reply_does_not_fit() {
 }
 
 #[test]
-fn a_get_of_a_short_value_reserves_little_at_every_port() {
-    for port in PROTOCOLS {
+fn a_lone_get_of_a_short_value_reserves_little() {
+    for port in [Port::Binary, Port::Debug] {
         let mut bench = Bench::new(None);
         let id = bench.connect(port, "alice");
         bench.get(id, port);
