@@ -1,4 +1,4 @@
-//! Limits and timers of client connections that have no flag. `protocol.md` also lists the timers.
+//! Limits and timers of client connections that have no flag. `protocol.md` also lists the main timers.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Limits and timers of sockets and threads that have no flag. `protocol.md` also lists the timers.
+//! Limits and timers of sockets and threads that have no flag.
 
 use std::time::Duration;
 use synod_proto::wire::frame::FRAME_BYTES_MAX;
