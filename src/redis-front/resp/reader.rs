@@ -8,7 +8,6 @@
 use super::inline;
 use crate::number;
 use bytes::{Buf, Bytes, BytesMut};
-use std::fmt;
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 
 /// Longest line: a request as text, or a length.
@@ -37,20 +36,30 @@ pub enum Request {
     TooLarge,
 }
 
-/// The input is not a valid request. The connection must be closed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The input is not a valid request. The connection must be closed. The texts are those of Redis.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the texts say it")]
 pub enum ProtocolError {
+    #[error("too big inline request")]
     LongLine,
+    #[error("unbalanced quotes in request")]
     UnbalancedQuotes,
+    #[error("too big mbulk count string")]
     LongWordCount,
+    #[error("invalid multibulk length")]
     WordCount,
+    #[error("too big bulk count string")]
     LongWordLength,
+    #[error("invalid bulk length")]
     WordLength,
+    #[error("expected '$', got '{}'", char::from(*.0))]
     NoWord(u8),
+    #[error("unauthenticated multibulk length")]
     StrangersWordCount,
+    #[error("unauthenticated bulk length")]
     StrangersWordLength,
     /// A browser sent this on behalf of a web page. It gets no reply.
+    #[error("this is HTTP")]
     Http,
 }
 
@@ -290,26 +299,6 @@ fn take_inline(input: &mut BytesMut) -> Result<Option<Vec<Bytes>>, ProtocolError
     }
     inline::split(&line).map(Some).map_err(|inline::Unbalanced| ProtocolError::UnbalancedQuotes)
 }
-
-impl fmt::Display for ProtocolError {
-    /// Uses the same wording as Redis.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            ProtocolError::LongLine => "too big inline request",
-            ProtocolError::UnbalancedQuotes => "unbalanced quotes in request",
-            ProtocolError::LongWordCount => "too big mbulk count string",
-            ProtocolError::WordCount => "invalid multibulk length",
-            ProtocolError::LongWordLength => "too big bulk count string",
-            ProtocolError::WordLength => "invalid bulk length",
-            ProtocolError::NoWord(byte) => return write!(f, "expected '$', got '{}'", char::from(*byte)),
-            ProtocolError::StrangersWordCount => "unauthenticated multibulk length",
-            ProtocolError::StrangersWordLength => "unauthenticated bulk length",
-            ProtocolError::Http => "this is HTTP",
-        })
-    }
-}
-
-impl std::error::Error for ProtocolError {}
 
 #[cfg(test)]
 mod tests {

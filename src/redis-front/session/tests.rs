@@ -14,6 +14,7 @@ mod tracking;
 mod tracking_model;
 
 use super::*;
+use crate::tests::resp;
 use harness::{Client, Store};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -269,9 +270,8 @@ fn a_pipeline_of_many_commands_takes_few_requests() {
 fn long_values_fit_into_a_pipeline_but_not_into_one_transaction() {
     let (mut store, mut client) = (Store::version2(), Client::new());
     let value = "v".repeat(1 << 20);
-    let set = |key| format!("*3\r\n$3\r\nSET\r\n$1\r\n{key}\r\n${}\r\n{value}\r\n", value.len());
-    let sets: String = ["a", "b", "c"].map(set).concat();
-    assert_eq!(client.send(&mut store, sets.as_bytes()), b"+OK\r\n".repeat(3));
+    let sets = ["a", "b", "c"].map(|key| resp(&["SET", key, &value])).concat();
+    assert_eq!(client.send(&mut store, &sets), b"+OK\r\n".repeat(3));
     let out = client.send(&mut store, b"MGET a b c\r\nRENAME a d\r\nRENAME b e\r\nRENAME c f\r\n");
     let one = format!("${}\r\n{value}\r\n", value.len());
     assert!(out == format!("*3\r\n{one}{one}{one}+OK\r\n+OK\r\n+OK\r\n").as_bytes());
@@ -284,7 +284,7 @@ fn long_values_fit_into_a_pipeline_but_not_into_one_transaction() {
 fn commands_that_read_much_run_in_small_groups() {
     let (mut store, mut client) = (Store::new(), Client::new());
     let value = "v".repeat(1 << 20);
-    client.send(&mut store, format!("*3\r\n$3\r\nSET\r\n$1\r\na\r\n${}\r\n{value}\r\n", value.len()).as_bytes());
+    client.send(&mut store, &resp(&["SET", "a", &value]));
     client.talk(&mut store, "COPY a b | COPY a c | COPY a d | COPY a e | COPY a f");
     let one = format!("${}\r\n{value}\r\n", value.len());
     let out = client.send(&mut store, b"GET a\nGET b\nGET c\nGET d\nGET e\nGET f\nGET g\n");

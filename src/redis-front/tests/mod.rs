@@ -12,3 +12,9 @@ use synod_gateway::{Action, Gateway, Handover, Held, Host, Node, Port, SocketCou
 fn new_front(shared: &mut front::Shared) -> RedisFront {
     RedisFront::new(shared, None)
 }
+
+/// The words as an array of bulk strings, which is how client libraries send a command.
+pub(crate) fn resp(words: &[&str]) -> Vec<u8> {
+    let bulks: String = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+    format!("*{}\r\n{bulks}", words.len()).into_bytes()
+}

@@ -1,6 +1,7 @@
 //! The gateway's rules for every protocol, and what they mean for Redis clients.
 
 use super::bench::{Bench, found};
+use super::resp;
 use crate::limits::REDIS_READER_PATIENCE;
 use std::time::Duration;
 use synod_gateway::limits::{FRAME_TIMEOUT, LINGER, SLOW_READER_TIMEOUT};
@@ -70,7 +71,7 @@ fn a_reply_above_the_memory_limit_is_delivered_and_leaves_space_for_small_ones()
 fn the_repeat_of_a_large_command_does_not_compete_for_memory_again() {
     let (mut bench, value) = (Bench::new(None), "x".repeat(2 << 20));
     let id = bench.connect(Port::Redis, "alice");
-    bench.send(id, format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n{value}\r\n", value.len()).as_bytes());
+    bench.send(id, &resp(&["SET", "k", &value]));
     let [(asked, first)] = bench.requests().try_into().expect("the first attempt");
     assert!(first.is_large());
 

@@ -6,8 +6,8 @@ const MIB: usize = 1 << 20;
 
 /// A read with this many keys of half a MiB.
 fn request(halves: usize) -> Vec<u8> {
-    let word = format!("${}\r\n{}\r\n", MIB / 2, "k".repeat(MIB / 2));
-    format!("*{}\r\n$6\r\nEXISTS\r\n{}", halves + 1, word.repeat(halves)).into_bytes()
+    let key = "k".repeat(MIB / 2);
+    resp(&[vec!["EXISTS"], vec![&key; halves]].concat())
 }
 
 fn send(client: &mut Client, store: &mut Store, bytes: &[u8]) -> String {

@@ -83,11 +83,7 @@ fn watch_notices_a_key_that_came_and_went() {
 fn a_command_may_name_thousands_of_keys() {
     let words = |count: usize, value: &str| (0..count).map(|number| format!(" k{number}{value}")).collect::<String>();
     let (mut store, mut client) = (Store::new(), Client::new());
-    let resp = |line: String| {
-        let words: Vec<&str> = line.split(' ').collect();
-        let encoded: String = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
-        format!("*{}\r\n{encoded}", words.len()).into_bytes()
-    };
+    let resp = |line: String| resp(&Vec::from_iter(line.split(' ')));
     assert_eq!(client.send(&mut store, &resp(format!("MSET{}", words(10_000, " v")))), b"+OK\r\n");
     assert_eq!(store.requests, 1);
     assert_eq!(client.send(&mut store, &resp(format!("DEL{}", words(20_000, "")))), b":10000\r\n");
