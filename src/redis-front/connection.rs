@@ -6,7 +6,7 @@ use crate::limits::{REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE};
 use crate::port::RedisFront;
 use crate::questions::{self, Question};
 use crate::sentinel::{Sentinel, Switch, View};
-use crate::session::{self, Ask, ClientInfo, CommandProcessor, Facts, ProcessorContext};
+use crate::session::{self, Ask, ClientInfo, CommandProcessor, Facts, ProcessorContext, Profile};
 use crate::subscribers::Position;
 use bytes::{Bytes, BytesMut};
 use std::any::Any;
@@ -45,8 +45,8 @@ pub(crate) struct SentinelSession(Sentinel);
 impl RedisSession {
     pub(crate) fn new(node: NodeId, client: &mut Client, now: Time) -> RedisSession {
         client.buffers.keep_input();
-        let mut commands = CommandProcessor::new(client.id, client.address(), now);
-        (commands.local_address, commands.node) = (client.local, node.0);
+        let commands =
+            CommandProcessor::of(Profile::new(client.id, client.address(), now).at_node(node.0, client.local));
         let (cluster, waited) = (LocalClient::default(), Duration::ZERO);
         RedisSession { commands, cluster, active_at: now, waited, reserved_bytes: None }
     }
@@ -286,7 +286,7 @@ impl ProtocolSession for RedisSession {
 
 impl SentinelSession {
     pub(crate) fn new(node: NodeId, client: &Client, now: Time) -> SentinelSession {
-        SentinelSession(Sentinel::new(client.id, client.address(), now).at_node(node.0))
+        SentinelSession(Sentinel::of(Profile::new(client.id, client.address(), now).at_node(node.0, None)))
     }
 }
 

@@ -17,7 +17,7 @@ pub use view::{Place, View};
 use super::error::Error;
 use super::glob;
 use super::resp::{Protocol, Reply};
-use super::session::{CommandProcessor, ProcessorContext};
+use super::session::{CommandProcessor, ProcessorContext, Profile, pong_message, subscriber_refusal};
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeSet;
 use synod_paxos::time::Time;
@@ -41,15 +41,12 @@ pub struct Sentinel {
 impl Sentinel {
     /// A new connection, with its number and the address of the client.
     pub fn new(id: u64, address: String, now: Time) -> Sentinel {
-        let mut session = CommandProcessor::new(id, address, now);
-        session.is_sentinel = true;
-        Sentinel { session, channels: BTreeSet::new(), patterns: BTreeSet::new() }
+        Sentinel::of(Profile::new(id, address, now))
     }
 
-    /// The same connection with an id that no other node gives.
-    pub(crate) fn at_node(mut self, node: u16) -> Sentinel {
-        self.session.node = node;
-        self
+    pub(crate) fn of(profile: Profile) -> Sentinel {
+        let session = CommandProcessor::of(profile.of_sentinel());
+        Sentinel { session, channels: BTreeSet::new(), patterns: BTreeSet::new() }
     }
 
     /// The settings of the connection.
@@ -91,18 +88,10 @@ impl Sentinel {
         let name = words[0].to_ascii_lowercase();
         let is_limited = self.subscriptions() > 0 && self.session.protocol() == Protocol::Resp2;
         match &name[..] {
-            b"ping" if is_limited => {
-                let message = words.get(1).cloned().unwrap_or_default();
-                let pong = vec![Reply::text("pong"), Reply::Bulk(message)];
-                return self.session.reply(&Reply::Array(pong), context);
-            }
+            b"ping" if is_limited => return self.session.reply(&pong_message(words.get(1).cloned()), context),
             b"subscribe" | b"psubscribe" | b"unsubscribe" | b"punsubscribe" | b"quit" | b"reset" | b"ping" => {}
             _ if is_limited => {
-                let error = Error::new(format!(
-                    "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in \
-                     this context",
-                    String::from_utf8_lossy(&name[..name.len().min(CHANNEL_BYTES_MAX)])
-                ));
+                let error = subscriber_refusal(&String::from_utf8_lossy(&name[..name.len().min(CHANNEL_BYTES_MAX)]));
                 return self.session.reply(&error.into(), context);
             }
             _ => {}
@@ -133,7 +122,10 @@ impl Sentinel {
                 (self.channels, self.patterns) = Default::default();
                 return self.session.run_own(words, context);
             }
-            _ => return self.session.run_own(words, context),
+            b"auth" | b"client" | b"echo" | b"hello" | b"ping" | b"quit" | b"select" | b"time" => {
+                return self.session.run_own(words, context);
+            }
+            _ => Error::unknown_command(words).into(),
         };
         self.session.reply(&reply, context);
     }

@@ -7,11 +7,8 @@
 //!
 //! Not here: when an attempt is worth making (`crate::waiters`).
 
-use super::blocked::{Blocked, Phase};
 use super::context::ProcessorContext;
-use super::pending::Pending;
-use super::processor::CommandProcessor;
-use super::work::{Ask, Work};
+use super::replies::Replies;
 use crate::error::Error;
 use crate::resp::Reply;
 use crate::run::{CommandRef, RedisCommand, Route};
@@ -27,6 +24,231 @@ use synod_redis::spec::is;
 
 /// A longer timeout is as good as none, and might overflow the clock.
 const TIMEOUT_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
+
+/// The blocked command of a connection, if it has one.
+#[derive(Debug, Default)]
+pub(super) struct Blocking(Option<Box<Blocked>>);
+
+#[derive(Debug)]
+struct Blocked {
+    connection: u64,
+    db: u8,
+    command: RedisCommand,
+    ticket: u64,
+    since: Time,
+    /// When it times out; `None`: never.
+    until: Option<Time>,
+    phase: Phase,
+    /// It has found nothing, or no memory for its reply, at least once.
+    has_waited: bool,
+    /// The revision at which its last attempt ended; 0: unknown.
+    revision: u64,
+    /// The reply that CLIENT UNBLOCK has asked for during an attempt.
+    unblocked: Option<Reply>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// The node has yet to check for the first time whether an attempt is worth making.
+    New,
+    Waiting,
+    Attempting,
+    /// Its time is over. The node catches up, and then tries it a last time.
+    Ending,
+}
+
+impl Blocking {
+    pub(super) fn is_blocked(&self) -> bool {
+        self.0.is_some()
+    }
+
+    pub(super) fn has_waited(&self) -> bool {
+        self.0.as_ref().is_some_and(|blocked| blocked.has_waited)
+    }
+
+    pub(super) fn is_write(&self) -> bool {
+        self.0.as_ref().is_some_and(|blocked| blocked.command.spec.is_write())
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        self.0.as_ref().map_or(0, |blocked| 2 * blocked.command.bytes())
+    }
+
+    /// When [`Blocking::on_timeout`] is due.
+    pub(super) fn timeout(&self) -> Option<Time> {
+        self.0.as_ref().filter(|blocked| blocked.phase == Phase::Waiting)?.until
+    }
+
+    /// When the command should stop waiting for memory: at its timeout, or at once if it was unblocked or dismissed.
+    pub(super) fn end_of_wait(&self, is_dismissed: bool) -> Option<Time> {
+        let blocked = self.0.as_ref()?;
+        if blocked.unblocked.is_some() || is_dismissed { Some(Time::ZERO) } else { blocked.until }
+    }
+
+    /// The current request must wait for memory.
+    pub(super) fn note_lack_of_space(&mut self) {
+        self.0.iter_mut().for_each(|blocked| blocked.has_waited = true);
+    }
+
+    /// The cluster has answered a request at this revision.
+    pub(super) fn note_revision(&mut self, revision: u64) {
+        self.0.iter_mut().for_each(|blocked| blocked.revision = revision);
+    }
+
+    /// Blocks a command. Returns whether its first attempt is due now.
+    pub(super) fn begin(
+        &mut self,
+        (connection, db): (u64, u8),
+        command: RedisCommand,
+        context: &mut ProcessorContext<'_>,
+    ) -> bool {
+        let timeout = command.spec.timeout(&command.words).filter(|timeout| *timeout < TIMEOUT_MAX);
+        // The `$` of XREAD means the last entry now, which only a linearizable read knows.
+        let is_read = !command.spec.is_write();
+        let blocked = self.0.insert(Box::new(Blocked {
+            connection,
+            db,
+            command,
+            ticket: context.shared.waiters.next_ticket(),
+            since: context.now,
+            until: timeout.map(|timeout| context.now + timeout),
+            phase: Phase::New,
+            has_waited: false,
+            revision: 0,
+            unblocked: None,
+        }));
+        context.shared.blocked.insert(connection);
+        if !is_read {
+            blocked.request_trial(Trial::First, context.shared);
+        }
+        is_read
+    }
+
+    /// Begins an attempt, and returns the command for it.
+    pub(super) fn attempt(&mut self) -> Option<&RedisCommand> {
+        let blocked = self.0.as_mut()?;
+        (blocked.phase, blocked.revision) = (Phase::Attempting, 0);
+        Some(&blocked.command)
+    }
+
+    /// Handles the result of a trial. Returns whether an attempt is due.
+    pub(super) fn on_verdict(
+        &mut self,
+        verdict: Verdict,
+        replies: &mut Replies,
+        context: &mut ProcessorContext<'_>,
+    ) -> bool {
+        let Some(blocked) = &mut self.0 else { return false };
+        match (verdict, blocked.phase) {
+            (Verdict::Attempt, _) => {}
+            (Verdict::Empty, Phase::Ending) => self.give_up(&Reply::NullArray, replies, context),
+            (Verdict::Empty, _) => (blocked.phase, blocked.has_waited) = (Phase::Waiting, true),
+        }
+        verdict == Verdict::Attempt
+    }
+
+    /// An attempt has found nothing. `words` are those for the next one.
+    pub(super) fn wait_again(&mut self, words: Vec<Bytes>, replies: &mut Replies, context: &mut ProcessorContext<'_>) {
+        let Some(blocked) = &mut self.0 else { return };
+        let is_over = blocked.until.is_some_and(|until| until <= context.now);
+        if let Some(reply) = blocked.unblocked.take().or(is_over.then_some(Reply::NullArray)) {
+            return self.give_up(&reply, replies, context);
+        }
+        (blocked.command.words, blocked.phase, blocked.has_waited) = (words, Phase::Waiting, true);
+        blocked.request_trial(Trial::After(blocked.revision), context.shared);
+    }
+
+    /// Keeps the command waiting after an attempt has found an element, but no memory for its reply. Returns `false` if
+    /// no command is blocked, or if its time is over. It must then fail, because a timeout would claim that there was
+    /// no element.
+    pub(super) fn wait_for_space(&mut self, replies: &mut Replies, context: &mut ProcessorContext<'_>) -> bool {
+        let blocked = self.0.as_ref().filter(|blocked| blocked.until.is_none_or(|until| context.now < until));
+        let Some(words) = blocked.map(|blocked| blocked.command.words.clone()) else { return false };
+        self.wait_again(words, replies, context);
+        true
+    }
+
+    /// The time of the command is over. Returns whether the node must catch up for [`Blocking::try_last_time`].
+    pub(super) fn on_timeout(&mut self, shared: &mut Shared) -> bool {
+        let Some(blocked) = self.0.as_mut().filter(|blocked| blocked.phase == Phase::Waiting) else { return false };
+        blocked.phase = Phase::Ending;
+        shared.waiters.remove(blocked.ticket);
+        true
+    }
+
+    /// Checks for an element one last time. `revision` is the cluster's revision at a moment after the timeout.
+    pub(super) fn try_last_time(&mut self, revision: u64, replies: &mut Replies, context: &mut ProcessorContext<'_>) {
+        let Some(blocked) = &mut self.0 else { return };
+        match blocked.unblocked.take() {
+            Some(reply) => self.give_up(&reply, replies, context),
+            None => blocked.request_trial(Trial::Last(revision), context.shared),
+        }
+    }
+
+    /// CLIENT UNBLOCK. It takes effect once no request is in flight.
+    pub(super) fn unblock(
+        &mut self,
+        error: Option<Error>,
+        is_asking: bool,
+        replies: &mut Replies,
+        context: &mut ProcessorContext<'_>,
+    ) {
+        let reply = error.map_or(Reply::NullArray, Reply::Error);
+        match &mut self.0 {
+            Some(blocked) if is_asking => blocked.unblocked = Some(reply),
+            Some(_) => self.give_up(&reply, replies, context),
+            None => {}
+        }
+    }
+
+    /// Forgets the command. Returns whether there was one.
+    pub(super) fn end(&mut self, shared: &mut Shared) -> bool {
+        let Some(blocked) = self.0.take() else { return false };
+        shared.waiters.remove(blocked.ticket);
+        shared.waiters.end_attempt(blocked.ticket, blocked.revision);
+        shared.waiters.claims.withdraw(blocked.ticket);
+        shared.blocked.remove(&blocked.connection);
+        true
+    }
+
+    fn give_up(&mut self, reply: &Reply, replies: &mut Replies, context: &mut ProcessorContext<'_>) {
+        self.end(context.shared);
+        replies.write(reply, context);
+    }
+}
+
+impl Blocked {
+    /// Has the node find out whether an attempt is worth making.
+    fn request_trial(&self, trial: Trial, shared: &mut Shared) {
+        let RedisCommand { spec, words, .. } = &self.command;
+        let units = vec![RedisUnit { db: self.db, body: Body::Command(words.clone()) }];
+        let keys: Vec<Bytes> = spec.keys(words).iter().map(|named| database::stored_key(self.db, named.key)).collect();
+        // Each group of a stream is a queue of its own.
+        let group = if spec.name == "xreadgroup" { group_of(words) } else { None };
+        let taken: Option<&[u8]> = match spec.name {
+            "xread" => None,
+            "xreadgroup" => group.map(|group| &group[..]),
+            name if name.starts_with("bz") => Some(b"z"),
+            _ => Some(b""),
+        };
+        let queue = |key: &Bytes| Some(crc32fast::hash(key) ^ crc32fast::hash(taken?).rotate_left(1));
+        let sources = if matches!(spec.name, "blmove" | "brpoplpush") { 1 } else { keys.len() };
+        let command = waiters::Command {
+            queues: keys.iter().take(sources).filter_map(queue).collect(),
+            group: group.cloned(),
+            since: self.since,
+            program: Program { units, ..Program::default() },
+            keys,
+            kind: match spec.name {
+                "xreadgroup" => None,
+                "xread" => Some(Kind::Stream),
+                name if name.starts_with("bz") => Some(Kind::SortedSet),
+                _ => Some(Kind::List),
+            },
+        };
+        shared.waiters.wait(self.ticket, self.connection, command, trial);
+    }
+}
 
 /// Whether a command may wait if it runs on its own.
 #[inline]
@@ -44,182 +266,5 @@ fn group_of(mut words: &[Bytes]) -> Option<&Bytes> {
             [word, rest @ ..] if !is(word, "STREAMS") => words = rest,
             _ => return group,
         }
-    }
-}
-
-impl CommandProcessor {
-    /// Whether the connection has a blocked command.
-    pub fn is_blocked(&self) -> bool {
-        self.blocked.is_some()
-    }
-
-    /// Whether a blocked command has had to wait. If the client is gone, the command must not take an element.
-    pub fn has_waited(&self) -> bool {
-        self.blocked.as_ref().is_some_and(|blocked| blocked.has_waited)
-    }
-
-    /// Whether a command only waits for this node to apply something, so that the connection may be closed without losing a reply.
-    pub fn is_parked(&self) -> bool {
-        self.has_waited() && matches!(self.work, Work::Nothing)
-    }
-
-    /// When [`CommandProcessor::on_timeout`] is due.
-    pub fn timeout(&self) -> Option<Time> {
-        self.blocked.as_ref().filter(|blocked| blocked.phase == Phase::Waiting)?.until
-    }
-
-    /// The current request must wait for memory.
-    pub(crate) fn note_lack_of_space(&mut self) {
-        if let Some(blocked) = &mut self.blocked {
-            blocked.has_waited = true;
-        }
-    }
-
-    /// When the blocked command should stop waiting: at its timeout, or at once if it was unblocked or dismissed.
-    pub(crate) fn end_of_wait(&self) -> Option<Time> {
-        let blocked = self.blocked.as_ref()?;
-        if blocked.unblocked.is_some() || self.has_ended { Some(Time::ZERO) } else { blocked.until }
-    }
-
-    /// The time of the blocked command is over.
-    pub fn on_timeout(&mut self, context: &mut ProcessorContext<'_>) -> Option<Ask> {
-        let blocked = self.blocked.as_mut().filter(|blocked| blocked.phase == Phase::Waiting)?;
-        blocked.phase = Phase::Ending;
-        context.shared.waiters.remove(blocked.ticket);
-        Some(self.catch_up(context))
-    }
-
-    pub(super) fn block(&mut self, command: RedisCommand, context: &mut ProcessorContext<'_>) -> Option<Ask> {
-        let timeout = command.spec.timeout(&command.words).filter(|timeout| *timeout < TIMEOUT_MAX);
-        // The `$` of XREAD means the last entry now, which only a linearizable read knows.
-        let is_read = !command.spec.is_write();
-        self.blocked = Some(Box::new(Blocked {
-            command,
-            ticket: context.shared.waiters.next_ticket(),
-            since: context.now,
-            until: timeout.map(|timeout| context.now + timeout),
-            phase: Phase::New,
-            has_waited: false,
-            revision: 0,
-            unblocked: None,
-        }));
-        context.shared.blocked.insert(self.id);
-        if is_read {
-            return self.attempt(context);
-        }
-        self.request_trial(Trial::First, context);
-        None
-    }
-
-    fn request_trial(&self, trial: Trial, context: &mut ProcessorContext<'_>) {
-        let Some(Blocked { command: RedisCommand { spec, words, .. }, ticket, since, .. }) = self.blocked.as_deref()
-        else {
-            return;
-        };
-        let units = vec![RedisUnit { db: self.db, body: Body::Command(words.clone()) }];
-        let keys: Vec<Bytes> = spec.keys(words).iter().map(|named| database::stored_key(self.db, named.key)).collect();
-        // Each group of a stream is a queue of its own.
-        let group = if spec.name == "xreadgroup" { group_of(words) } else { None };
-        let taken: Option<&[u8]> = match spec.name {
-            "xread" => None,
-            "xreadgroup" => group.map(|group| &group[..]),
-            name if name.starts_with("bz") => Some(b"z"),
-            _ => Some(b""),
-        };
-        let queue = |key: &Bytes| Some(crc32fast::hash(key) ^ crc32fast::hash(taken?).rotate_left(1));
-        let sources = if matches!(spec.name, "blmove" | "brpoplpush") { 1 } else { keys.len() };
-        let command = waiters::Command {
-            queues: keys.iter().take(sources).filter_map(queue).collect(),
-            group: group.cloned(),
-            since: *since,
-            program: Program { units, ..Program::default() },
-            keys,
-            kind: match spec.name {
-                "xreadgroup" => None,
-                "xread" => Some(Kind::Stream),
-                name if name.starts_with("bz") => Some(Kind::SortedSet),
-                _ => Some(Kind::List),
-            },
-        };
-        context.shared.waiters.wait(*ticket, self.id, command, trial);
-    }
-
-    fn attempt(&mut self, context: &mut ProcessorContext<'_>) -> Option<Ask> {
-        let blocked = self.blocked.as_mut()?;
-        (blocked.phase, blocked.revision) = (Phase::Attempting, 0);
-        if let Some(tracking) = self.tracking.as_mut().filter(|_| !blocked.command.spec.is_write()) {
-            tracking.on_command(&blocked.command, self.db, context);
-        }
-        blocked.command.lend(|command| self.batch.add(self.db, &command));
-        self.pending.push_back(Pending::Attempt);
-        self.begin_batch(context)
-    }
-
-    pub(super) fn on_verdict(&mut self, context: &mut ProcessorContext<'_>) -> Option<Ask> {
-        let verdict = context.shared.waiters.take_verdict(self.id)?;
-        let blocked = self.blocked.as_mut()?;
-        match (verdict, blocked.phase) {
-            (Verdict::Attempt, _) => return self.attempt(context),
-            (Verdict::Empty, Phase::Ending) => self.give_up(&Reply::NullArray, context),
-            (Verdict::Empty, _) => (blocked.phase, blocked.has_waited) = (Phase::Waiting, true),
-        }
-        None
-    }
-
-    /// An attempt has found nothing. `words` are those for the next one.
-    pub(super) fn wait_again(&mut self, words: Vec<Bytes>, context: &mut ProcessorContext<'_>) {
-        let Some(blocked) = &mut self.blocked else { return };
-        let is_over = blocked.until.is_some_and(|until| until <= context.now);
-        if let Some(reply) = blocked.unblocked.take().or(is_over.then_some(Reply::NullArray)) {
-            return self.give_up(&reply, context);
-        }
-        (blocked.command.words, blocked.phase, blocked.has_waited) = (words, Phase::Waiting, true);
-        let trial = Trial::After(blocked.revision);
-        self.request_trial(trial, context);
-    }
-
-    /// Keeps the command waiting after an attempt has found an element, but no memory for its reply. Returns `false` if
-    /// no command is blocked, or if its time is over. It must then fail, because a timeout would claim that there was
-    /// no element.
-    pub(super) fn wait_for_space(&mut self, context: &mut ProcessorContext<'_>) -> bool {
-        let blocked = self.blocked.as_ref().filter(|blocked| blocked.until.is_none_or(|until| context.now < until));
-        let Some(words) = blocked.map(|blocked| blocked.command.words.clone()) else { return false };
-        self.wait_again(words, context);
-        true
-    }
-
-    /// Checks for an element one last time. `revision` is the cluster's revision at a moment after the timeout.
-    pub(super) fn try_last_time(&mut self, revision: u64, context: &mut ProcessorContext<'_>) {
-        match self.blocked.as_mut().and_then(|blocked| blocked.unblocked.take()) {
-            Some(reply) => self.give_up(&reply, context),
-            None => self.request_trial(Trial::Last(revision), context),
-        }
-    }
-
-    /// CLIENT UNBLOCK.
-    pub(super) fn unblock(&mut self, error: Option<Error>, context: &mut ProcessorContext<'_>) {
-        let reply = error.map_or(Reply::NullArray, Reply::Error);
-        match (&mut self.blocked, &self.work) {
-            (None, _) => {}
-            (Some(_), Work::Nothing) => self.give_up(&reply, context),
-            (Some(blocked), _) => blocked.unblocked = Some(reply),
-        }
-    }
-
-    fn give_up(&mut self, reply: &Reply, context: &mut ProcessorContext<'_>) {
-        self.end_block(context.shared);
-        self.write(reply, context);
-    }
-
-    /// Forgets the blocked command. Returns whether there was one.
-    pub(super) fn end_block(&mut self, shared: &mut Shared) -> bool {
-        let Some(blocked) = self.blocked.take() else {
-            return false;
-        };
-        shared.waiters.remove(blocked.ticket);
-        shared.waiters.end_attempt(blocked.ticket, blocked.revision);
-        shared.waiters.claims.withdraw(blocked.ticket);
-        shared.blocked.remove(&self.id);
-        true
     }
 }

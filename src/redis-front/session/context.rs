@@ -1,6 +1,7 @@
 //! The node as a session sees it during one step.
 
 use crate::clients::ClientInfo;
+use crate::notifications::Flags;
 use crate::shared::Shared;
 use crate::subscribers::Position;
 use std::time::Duration;
@@ -108,6 +109,11 @@ impl ProcessorContext<'_> {
     /// See [`Node::spare_reply_bytes`]. `None`: programs cannot limit their replies yet.
     pub(super) fn spare_reply_bytes(&self) -> Option<usize> {
         Capability::ReplyLimits.is_in(self.node.version()).then(|| self.node.spare_reply_bytes())
+    }
+
+    /// The value of notify-keyspace-events.
+    pub(super) fn notifications(&self) -> Flags {
+        self.shared.subscribers.flags.unwrap_or(Flags::DEFAULT)
     }
 
     pub(super) fn unix_ms(&self) -> u64 {

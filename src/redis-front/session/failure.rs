@@ -13,6 +13,7 @@ use crate::error::Error;
 use crate::run::Failure;
 use std::time::Duration;
 use synod_client::Cause;
+use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::Code;
 
@@ -23,9 +24,9 @@ const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct Pipeline {
     /// One of them may have changed keys.
-    pub(super) has_changed_keys: bool,
+    has_changed_keys: bool,
     /// The last request has met a stall of this node, or the loss of a leader.
-    pub(super) has_met_outage: bool,
+    has_met_outage: bool,
     /// The error for those behind a failed one, and when the connection is closed unless the pipeline has ended.
     refusal: Option<(Error, Time)>,
     /// The refused commands arrive in pieces, so a gap between two of them is no sign of the pipeline's end.
@@ -40,6 +41,14 @@ impl Pipeline {
 
     pub(super) fn closes_at(&self) -> Option<Time> {
         self.refusal.as_ref().map(|(_, at)| *at)
+    }
+
+    pub(super) fn note_changes(&mut self, has_changed_keys: bool) {
+        self.has_changed_keys |= has_changed_keys;
+    }
+
+    pub(super) fn set_outage(&mut self, has_met_outage: bool) {
+        self.has_met_outage = has_met_outage;
     }
 
     /// The input has ended within a command.
@@ -69,6 +78,12 @@ impl Pipeline {
         (error, rest)
     }
 
+    /// The error for a reply that would be incomplete because the peer `node` does not answer.
+    pub(super) fn unreachable(&self, node: NodeId) -> Error {
+        let code = if self.has_changed_keys { "NOTDONE" } else { "TRYAGAIN" };
+        Error::new(format!("{code} node {} does not answer, so the reply would be incomplete", node.0))
+    }
+
     fn error_of(&self, failure: &Failure) -> Error {
         if failure.is_unknown {
             return Error::new(
@@ -90,4 +105,9 @@ impl Pipeline {
         };
         Error::new(format!("{code} {words}, nothing was done"))
     }
+}
+
+/// Nothing was done, and the client should try again.
+pub(super) fn overload(why: &str) -> Failure {
+    Failure { code: Code::Busy, detail: why.into(), is_unknown: false }
 }

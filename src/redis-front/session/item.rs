@@ -1,7 +1,7 @@
 //! A request that was read, either borrowed from the input or owned.
 
 use crate::command::table::{self, Spec};
-use crate::command::{Command, ConnectionCommand};
+use crate::command::{Command, ConnectionCommand, TransactionCommand};
 use crate::error::{self, Error};
 use crate::resp::ProtocolError;
 use crate::run::{CommandRef, RedisCommand, Route};
@@ -41,6 +41,25 @@ impl Item<'_> {
     #[inline]
     pub(super) fn is_plain_data(&self) -> bool {
         matches!(self, Item::Data(command) if command.route != Route::Script)
+    }
+
+    /// Whether it waits for EXEC if a transaction is open.
+    #[inline]
+    pub(super) fn is_queued(&self) -> bool {
+        match self {
+            Item::Data(_) | Item::Command(_, Command::Transaction(TransactionCommand::Unwatch)) => true,
+            Item::Command(_, Command::Connection(command)) => !matches!(
+                command,
+                ConnectionCommand::Quit | ConnectionCommand::Reset | ConnectionCommand::ClientReply(_)
+            ),
+            Item::Command(_, Command::Transaction(_)) | Item::Refused(_) | Item::Broken(_) => false,
+        }
+    }
+
+    /// Whether it is UNSUBSCRIBE or one of its family.
+    pub(super) fn unsubscribes(&self) -> bool {
+        use ConnectionCommand::{ShardUnsubscribe, Unsubscribe};
+        matches!(self, Item::Command(_, Command::Connection(Unsubscribe { .. } | ShardUnsubscribe { .. })))
     }
 
     #[inline]

@@ -1,99 +1,144 @@
-//! What the peers must say or do before a command that concerns all nodes can be answered.
+//! What a connection has found out from the cluster and from its peers for its next request.
 //!
-//! The peers are asked while the command, or the EXEC of its transaction, is prepared. The command then runs without a wait.
+//! The peers are asked while a command, or the EXEC of its transaction, is prepared. The command then runs without a wait.
 //!
 //! `no-partial-answer`: If a connected voter does not answer in time, a command whose reply would lack its part fails.
 //!
 //! Not here: the questions (`crate::questions`), and scripts that a node lacks (`scripts`).
 
 use super::context::ProcessorContext;
+use super::failure::{Pipeline, overload};
 use super::item::Item;
-use super::processor::CommandProcessor;
-use super::work::{Learned, Wait, Work, overload};
-use crate::command::{Command, ConnectionCommand, TransactionCommand};
+use super::scripts;
+use crate::command::ConnectionCommand;
 use crate::count_exchange::Verdict;
 use crate::error::Error;
 use crate::questions::{self, Question};
+use crate::resp::Reply;
+use crate::shared::Shared;
+use crate::subscribers::Position;
 use bytes::Bytes;
-use synod_paxos::NodeId;
+use synod_gateway::access::Right;
 
 /// Maximum number of questions for one command or transaction.
 const QUESTIONS_MAX: usize = 64;
 
-impl CommandProcessor {
-    /// What the next request still needs from the peers.
-    pub(super) fn peer_work(&self, item: &Item, context: &ProcessorContext<'_>) -> Option<Work> {
-        match (item, &self.transaction) {
-            (Item::Command(_, Command::Connection(command)), None) if !self.is_sentinel => {
-                self.work_for(command, context)
-            }
-            (Item::Command(_, Command::Transaction(TransactionCommand::Exec)), Some(transaction)) => {
-                // A transaction with watched keys may be aborted, so it must not change anything at the peers
-                // beforehand. A broken transaction needs no check, because it has dropped its commands.
-                let is_conditional = !self.watched.is_empty() || self.has_failed_watch;
-                let mut works = transaction.local_commands().filter_map(|command| self.work_for(command, context));
-                works.find(|work| !(is_conditional && matches!(work, Work::Peers(question) if question.has_effect())))
-            }
-            _ => None,
+/// What has been done for the next request before it runs.
+#[derive(Debug, Default)]
+pub(super) struct Prepared {
+    /// The end of the log at some moment after the request arrived.
+    cluster_position: Option<Position>,
+    scripts: scripts::Asked,
+    /// Whether the node's totals of subscribers are complete; `None`: it has not found out.
+    totals: Option<Verdict>,
+    /// `None`: the node had too many open questions.
+    answers: Vec<(Question, Option<Vec<Bytes>>)>,
+}
+
+impl Prepared {
+    pub(super) fn cluster_position(&self) -> Option<Position> {
+        self.cluster_position
+    }
+
+    pub(super) fn note_position(&mut self, position: Position) {
+        self.cluster_position = Some(position);
+    }
+
+    pub(super) fn totals(&self) -> Option<Verdict> {
+        self.totals
+    }
+
+    pub(super) fn note_totals(&mut self, verdict: Verdict) {
+        self.totals = Some(verdict);
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        self.answers.iter().flat_map(|(_, answers)| answers.iter().flatten()).map(Bytes::len).sum()
+    }
+
+    /// Frees the answers, after their request has ended.
+    #[inline]
+    pub(super) fn drop_answers(&mut self) {
+        if !self.answers.is_empty() {
+            self.answers = Vec::new();
         }
     }
 
-    fn work_for(&self, command: &ConnectionCommand, context: &ProcessorContext<'_>) -> Option<Work> {
-        let learned = self.prepared.learned.as_deref();
-        let question = match command {
-            ConnectionCommand::Pubsub(question) => match learned.and_then(|learned| learned.totals) {
-                None => return Some(Work::Pubsub(Wait::Totals)),
-                Some(Verdict::AskPeers) => question.clone(),
-                Some(Verdict::Done | Verdict::Unreachable(_)) => return None,
-            },
-            command => question_of(command, context).or_else(|| self.client_question(command, context))?,
-        };
-        let is_new = |learned: &Learned| learned.answers.len() < QUESTIONS_MAX && learned.find(&question).is_none();
-        learned.is_none_or(is_new).then_some(Work::Peers(question))
+    /// The question for the next script that a request needs and this node lacks.
+    pub(super) fn script_question(&self, item: &Item<'_>, shared: &mut Shared) -> Option<Question> {
+        self.scripts.next_missing(item.script_hashes(), shared).map(Question::Script)
     }
 
-    /// The question whose answers the session waits for.
-    pub(crate) fn open_question(&self) -> Option<&Question> {
-        if let Work::Peers(question) = &self.work { Some(question) } else { None }
+    /// Whether a question is new, and within the limit.
+    pub(super) fn must_ask(&self, question: &Question) -> bool {
+        self.answers.len() < QUESTIONS_MAX && self.find(question).is_none()
     }
 
-    pub(super) fn learn(&mut self, question: Question, answers: Option<&[Bytes]>) {
-        self.prepared.learned.get_or_insert_default().answers.push((question, answers.map(<[Bytes]>::to_vec)));
+    /// Keeps the answers of the peers that could be reached. `None`: the node has too many open questions.
+    pub(super) fn on_answers(&mut self, question: Question, answers: Option<&[Bytes]>, shared: &mut Shared) {
+        match question {
+            Question::Script(hash) => self.scripts.on_answers(&hash, answers.unwrap_or_default(), shared),
+            question => self.answers.push((question, answers.map(<[Bytes]>::to_vec))),
+        }
     }
 
     /// The answers to a question so far, whether or not they are complete.
-    pub(super) fn learned_answers(&self, question: &Question) -> &[Bytes] {
-        self.prepared.learned.as_ref().and_then(|learned| learned.find(question)?.as_deref()).unwrap_or_default()
+    pub(super) fn partial_answers(&self, question: &Question) -> &[Bytes] {
+        self.find(question).and_then(Option::as_deref).unwrap_or_default()
     }
 
-    /// The answers that the peers have given while the current request was prepared.
-    pub(super) fn answers_to(
-        &mut self,
+    /// The answers to a question, or the error for the command that needs them.
+    pub(super) fn answers(
+        &self,
         question: &Question,
+        pipeline: &mut Pipeline,
         context: &ProcessorContext<'_>,
-    ) -> Result<Vec<Bytes>, Error> {
-        let learned = self.prepared.learned.as_deref();
-        match learned.and_then(|learned| learned.find(question)).cloned() {
-            Some(Some(answers)) => match questions::silent_node(&answers).filter(|_| question.needs_all_answers()) {
-                Some(node) => Err(self.unreachable(node)),
+    ) -> Result<&[Bytes], Error> {
+        match self.find(question) {
+            Some(Some(answers)) => match questions::silent_node(answers).filter(|_| question.needs_all_answers()) {
+                Some(node) => Err(pipeline.unreachable(node)),
                 None => Ok(answers),
             },
-            Some(None) => Err(self.fail(&overload("too many questions to other nodes"), context.now).0),
-            None if learned.is_some_and(|learned| learned.answers.len() >= QUESTIONS_MAX) => Err(Error::new(format!(
+            Some(None) => Err(pipeline.fail(&overload("too many questions to other nodes"), context.now).0),
+            None if self.answers.len() >= QUESTIONS_MAX => Err(Error::new(format!(
                 "ERR a transaction can ask the other nodes {QUESTIONS_MAX} questions: send this command on its own"
             ))),
-            None if context.node.facts().nodes <= 1 => Ok(Vec::new()),
+            None if context.node.facts().nodes <= 1 => Ok(&[]),
             None => Err(Error::new(
                 "ERR this command changes other nodes, which it cannot do after WATCH: send it on its own",
             )),
         }
     }
 
-    /// The error for a reply that would be incomplete because the peer `node` does not answer.
-    pub(super) fn unreachable(&self, node: NodeId) -> Error {
-        // `no-blind-repeat`
-        let code = if self.pipeline.has_changed_keys { "NOTDONE" } else { "TRYAGAIN" };
-        Error::new(format!("{code} node {} does not answer, so the reply would be incomplete", node.0))
+    /// The reply to PUBSUB.
+    pub(super) fn describe_subscribers(
+        &self,
+        question: &Question,
+        pipeline: &mut Pipeline,
+        context: &ProcessorContext<'_>,
+    ) -> Result<Reply, Error> {
+        let subscribers = &context.shared.subscribers;
+        let counts = match self.totals {
+            Some(Verdict::Unreachable(node)) => return Err(pipeline.unreachable(node)),
+            Some(Verdict::AskPeers) => question.counts(subscribers, self.answers(question, pipeline, context)?)?,
+            Some(Verdict::Done) | None => question.totals(subscribers)?,
+        };
+        Ok(match question {
+            Question::Channels(_) | Question::ShardChannels(_) => {
+                let is_shown = |name: &Bytes| context.judge(Right::Read(name)).is_ok();
+                Reply::Array(counts.into_keys().filter(is_shown).map(Reply::Bulk).collect())
+            }
+            Question::Subscribers(names) | Question::ShardSubscribers(names) => {
+                let pair =
+                    |name: &Bytes| [Reply::Bulk(name.clone()), Reply::count(counts.get(name).copied().unwrap_or(0))];
+                Reply::Array(names.iter().flat_map(pair).collect())
+            }
+            _ => Reply::count(counts.len()),
+        })
+    }
+
+    fn find(&self, question: &Question) -> Option<&Option<Vec<Bytes>>> {
+        self.answers.iter().find(|(asked, _)| asked == question).map(|(_, answers)| answers)
     }
 }
 

@@ -1,85 +1,59 @@
-//! Why a request may not run: its user lacks a right, or the connection is in no state for it.
+//! Who the client is, and which requests its user may run.
 //!
 //! The keys that a command names are checked here, so that a transaction fails before it runs. Programs carry the user's
 //! grants, and check every access again.
 
 use super::context::ProcessorContext;
 use super::item::Item;
-use super::processor::{CommandProcessor, OUTPUT_BYTES_MAX};
 use crate::channels::Channel;
-use crate::command::table::Needs;
-use crate::command::{Command, ConnectionCommand, TransactionCommand};
+use crate::command::{Command, ConnectionCommand, Login, TransactionCommand};
 use crate::error::{self, Error};
 use crate::keyspace;
 use crate::questions::Question;
 use crate::run::{CommandRef, Route};
 use std::borrow::Cow;
-use synod_gateway::access::{Denied, Grant, Right};
+use synod_gateway::access::{Denied, Grant, Identity, Right, SecretHash};
 use synod_redis::database;
 use synod_redis::rights::User;
 
 /// The user that Redis has without any configuration.
-pub(super) const DEFAULT_USER: &str = "default";
+const DEFAULT_USER: &str = "default";
 
-impl CommandProcessor {
-    #[inline]
-    pub(super) fn refusal(&self, item: &Item<'_>, context: &mut ProcessorContext<'_>) -> Option<Error> {
-        let needs = match item {
-            Item::Refused(error) => return Some(error.clone()),
-            Item::Broken(_) => return None,
-            Item::Command(spec, _) => spec.needs,
-            Item::Data(_) => Needs::Read,
-        };
-        if let Some(error) = self.subscriber_refusal(item.name()) {
-            return Some(error);
+const NO_PASSWORD: Error = error::fixed(
+    "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is \
+     correct?",
+);
+
+/// Checks the rights for a request that runs in the database `db`.
+pub(super) fn judge(item: &Item<'_>, db: u8, context: &ProcessorContext<'_>) -> Result<(), String> {
+    let judge = |needed: Right<'_>| context.judge(needed);
+    judge(Right::User)?;
+    match item {
+        Item::Data(command) => judge_data(command, db, context),
+        Item::Command(_, Command::Transaction(TransactionCommand::Watch { keys })) => {
+            keys.iter().try_for_each(|key| judge(Right::Read(&database::stored_key(db, key))))
         }
-        if needs != Needs::Nothing
-            && context.node.users().is_some()
-            && let Err(why) = self.judge(item, context)
+        Item::Command(_, Command::Connection(ConnectionCommand::Subscribe { channels })) => {
+            channels.iter().try_for_each(|channel| channel.judge(context.node.has_programs(), judge))
+        }
+        Item::Command(_, Command::Connection(ConnectionCommand::ShardSubscribe { names })) => {
+            names.iter().try_for_each(|name| Channel { is_pattern: false, name: name.clone() }.judge(true, judge))
+        }
+        Item::Command(
+            _,
+            Command::Connection(ConnectionCommand::Pubsub(
+                Question::Subscribers(channels) | Question::ShardSubscribers(channels),
+            )),
+        ) => channels.iter().try_for_each(|channel| judge(Right::Read(channel))),
+        // It shows the commands of all users.
+        Item::Command(_, Command::Connection(ConnectionCommand::SlowLog(_))) => judge(Right::Admin),
+        // The setting concerns all users. Libraries set it when they start, so asking for what is on already succeeds.
+        Item::Command(_, Command::Connection(ConnectionCommand::SetNotifications(flags)))
+            if !context.notifications().covers(*flags) =>
         {
-            return Some(context.deny(item.name(), &why));
+            judge(Right::Admin)
         }
-        match needs {
-            // These have short replies, or must always run, such as EXEC and QUIT.
-            Needs::Nothing => None,
-            _ if context.unread_bytes() > OUTPUT_BYTES_MAX => Some(error::UNREAD),
-            // These need no cluster, so the failure of an earlier command does not concern them.
-            Needs::User => None,
-            Needs::Read | Needs::Channels => self.pipeline.refusal(),
-        }
-    }
-
-    fn judge(&self, item: &Item<'_>, context: &ProcessorContext<'_>) -> Result<(), String> {
-        let judge = |needed: Right<'_>| context.judge(needed);
-        judge(Right::User)?;
-        let db = self.transaction.as_ref().and_then(|transaction| transaction.db).unwrap_or(self.db);
-        match item {
-            Item::Data(command) => judge_data(command, db, context),
-            Item::Command(_, Command::Transaction(TransactionCommand::Watch { keys })) => {
-                keys.iter().try_for_each(|key| judge(Right::Read(&database::stored_key(db, key))))
-            }
-            Item::Command(_, Command::Connection(ConnectionCommand::Subscribe { channels })) => {
-                channels.iter().try_for_each(|channel| channel.judge(context.node.has_programs(), judge))
-            }
-            Item::Command(_, Command::Connection(ConnectionCommand::ShardSubscribe { names })) => {
-                names.iter().try_for_each(|name| Channel { is_pattern: false, name: name.clone() }.judge(true, judge))
-            }
-            Item::Command(
-                _,
-                Command::Connection(ConnectionCommand::Pubsub(
-                    Question::Subscribers(channels) | Question::ShardSubscribers(channels),
-                )),
-            ) => channels.iter().try_for_each(|channel| judge(Right::Read(channel))),
-            // It shows the commands of all users.
-            Item::Command(_, Command::Connection(ConnectionCommand::SlowLog(_))) => judge(Right::Admin),
-            // The setting concerns all users. Libraries set it when they start, so asking for what is on already succeeds.
-            Item::Command(_, Command::Connection(ConnectionCommand::SetNotifications(flags)))
-                if !super::answers::notifications(context).covers(*flags) =>
-            {
-                judge(Right::Admin)
-            }
-            _ => Ok(()),
-        }
+        _ => Ok(()),
     }
 }
 
@@ -96,6 +70,38 @@ fn judge_data(command: &CommandRef<'_>, db: u8, context: &ProcessorContext<'_>) 
 }
 
 impl ProcessorContext<'_> {
+    /// AUTH. Without users, only the default user exists, and it needs no password.
+    pub(super) fn log_in(&mut self, login: &Login) -> Result<(), Error> {
+        match self.identity_of(login) {
+            Some(identity) => *self.identity = identity,
+            None if self.node.users().is_none() && login.user.is_none() => return Err(NO_PASSWORD),
+            None => {
+                if self.node.users().is_some() {
+                    self.note_denial("auth", "no user of this node has this name and secret");
+                }
+                return Err(Error::new("WRONGPASS invalid username-password pair or user is disabled."));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether HELLO would accept a client that gives this login.
+    pub(super) fn accepts(&self, login: Option<&Login>) -> bool {
+        login.map_or(!self.needs_login(), |login| self.identity_of(login).is_some())
+    }
+
+    /// Who the client is after a login; `None`: the login is refused. The password is a user's secret, and the name must
+    /// be that user's own or the default.
+    fn identity_of(&self, login: &Login) -> Option<Identity> {
+        let Some(users) = self.node.users() else {
+            return login.user.as_ref().filter(|name| *name == DEFAULT_USER).map(|_| self.identity.clone());
+        };
+        let secret = str::from_utf8(&login.password).ok()?.parse().ok()?;
+        let identity = Identity::Secret(SecretHash::of(&secret));
+        let user = users.user(&identity)?;
+        login.user.as_ref().is_none_or(|name| name == DEFAULT_USER || *name == user.name).then_some(identity)
+    }
+
     /// Checks a right. Without users, everybody has all.
     pub(super) fn judge(&self, needed: Right<'_>) -> Result<(), String> {
         let judged = self.node.users().map(|users| users.judge(self.identity, needed));

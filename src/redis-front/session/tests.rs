@@ -21,7 +21,7 @@ use std::time::Duration;
 use synod_engine::kv::testing::not_done;
 use synod_gateway::access::{Identity, SecretHash};
 use synod_paxos::time::Time;
-use synod_proto::wire::{Code, RequestOp};
+use synod_proto::wire::{Code, Outcome, RequestOp};
 
 /// Each line must have this reply, whether the lines come alone, all at once, or in a transaction, and both before
 /// and after `synod finish-upgrade`.

@@ -6,21 +6,29 @@
 //! needless invalidation only costs the client a read. The keys of a script are known only from its reply, so the node
 //! then looks for changes after that reply's revision.
 //!
+//! If the words of a unit do not show which keys it reads or changes, the unit is *observed*: it runs as a transaction that
+//! ends with a [report](synod_redis::tracking) of its keys. This concerns scripts, and writes whose own invalidations NOLOOP
+//! leaves out. It also concerns a write that follows an observed unit, because all units of a request share a revision, and
+//! only the reports show their order.
+//!
 //! Not here: finding the keys that have changed (`crate::trackers`).
 
 use super::context::ProcessorContext;
+use super::replies::Pending;
+use super::transaction::Slot;
 use crate::command::TrackingOptions;
 use crate::error::Error;
 use crate::resp::Reply;
-use crate::run::RedisCommand;
+use crate::run::{CommandRef, Queued, RedisCommand, Route};
 use crate::shared::Shared;
 use crate::trackers::{Interest, Stale};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use synod_gateway::access::Right;
 use synod_proto::kv::command::KEY_BYTES_MAX;
+use synod_proto::versions::Capability;
 use synod_redis::database;
-use synod_redis::tracking::Access;
+use synod_redis::tracking::{Access, OBSERVE, REPORT};
 
 /// Maximum memory of the keys of a connection. Beyond it, the client is told to drop its cache.
 const BYTES_MAX: usize = 16 << 20;
@@ -29,9 +37,10 @@ const INTEREST_BYTES: usize = 320;
 /// Maximum number of prefixes of a connection. They are compared in pairs.
 const PREFIXES_MAX: usize = 256;
 
-/// The state of a connection while its tracking is on.
+/// What a connection tracks. It is empty while tracking is off.
 #[derive(Debug, Default)]
 pub(super) struct Tracking {
+    is_on: bool,
     connection: u64,
     /// The connection that REDIRECT names.
     target: Option<u64>,
@@ -41,24 +50,24 @@ pub(super) struct Tracking {
     interests: BTreeSet<Interest>,
     bytes: usize,
     /// CLIENT CACHING has made the next command or transaction an exception from OPTIN or OPTOUT.
-    pub(super) is_exception: bool,
+    is_exception: bool,
     /// The highest revision that a reply to this connection has shown. Later reads see at least that revision, even if
     /// this node has not applied it yet.
-    pub(super) revision_seen: u64,
-    /// Whether the batch may contain a unit that reports its keys in its reply (see `observed`).
-    pub(super) has_observed: bool,
+    revision_seen: u64,
+    /// Whether the batch may contain an observed unit.
+    has_observed: bool,
 }
 
 impl Tracking {
     /// CLIENT TRACKING ON. `target`: the open connection that its REDIRECT names.
     pub(super) fn turn_on(
-        tracking: &mut Option<Box<Tracking>>,
+        &mut self,
         (connection, target): (u64, Option<u64>),
         mut options: TrackingOptions,
         context: &mut ProcessorContext<'_>,
     ) -> Result<(), Error> {
-        check_modes(&options, tracking.as_ref().map(|tracking| &tracking.options))?;
-        check_prefixes(&options.prefixes, &tracking.as_ref().map_or(Vec::new(), |tracking| tracking.prefixes()))?;
+        check_modes(&options, self.is_on.then_some(&self.options))?;
+        check_prefixes(&options.prefixes, &self.prefixes())?;
         let mut prefixes = std::mem::take(&mut options.prefixes);
         if options.is_broadcast && prefixes.is_empty() {
             prefixes.push(Bytes::new());
@@ -68,17 +77,26 @@ impl Tracking {
             context.shared.trackers.flushes_after = context.node.position().slot;
         }
         context.shared.tracking.insert(connection);
-        let tracking = tracking.get_or_insert_default();
-        (tracking.connection, tracking.target, tracking.options) = (connection, target, options);
-        prefixes.into_iter().for_each(|prefix| tracking.add(Interest::Prefix(prefix), context));
+        (self.is_on, self.connection, self.target, self.options) = (true, connection, target, options);
+        prefixes.into_iter().for_each(|prefix| self.add(Interest::Prefix(prefix), context));
         Ok(())
     }
 
     /// Ends it, and forgets all keys.
-    pub(super) fn turn_off(self, shared: &mut Shared) {
-        self.interests.iter().for_each(|interest| shared.trackers.remove(self.connection, interest));
-        shared.trackers.take(self.connection);
-        shared.tracking.remove(&self.connection);
+    pub(super) fn turn_off(&mut self, shared: &mut Shared) {
+        if let Tracking { is_on: true, connection, interests, .. } = std::mem::take(self) {
+            interests.iter().for_each(|interest| shared.trackers.remove(connection, interest));
+            shared.trackers.take(connection);
+            shared.tracking.remove(&connection);
+        }
+    }
+
+    pub(super) fn is_on(&self) -> bool {
+        self.is_on
+    }
+
+    pub(super) fn is_broadcast(&self) -> bool {
+        self.options.is_broadcast
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -90,39 +108,76 @@ impl Tracking {
         self.target
     }
 
-    /// The id of that connection, or 0.
-    pub(super) fn redirect_id(&self) -> u64 {
-        self.options.redirect.unwrap_or(0)
+    /// The id of that connection, 0 if there is none, or -1 while tracking is off.
+    pub(super) fn redirect_id(&self) -> i64 {
+        if self.is_on { self.options.redirect.unwrap_or(0) as i64 } else { -1 }
     }
 
-    pub(super) fn is_broadcast(&self) -> bool {
-        self.options.is_broadcast
-    }
-
-    pub(super) fn is_no_loop(&self) -> bool {
-        self.options.is_no_loop
+    /// The cluster has answered a request at this revision.
+    pub(super) fn note_revision(&mut self, revision: u64) {
+        if self.is_on {
+            self.revision_seen = self.revision_seen.max(revision);
+        }
     }
 
     /// Whether the client caches what the next command or transaction reads.
-    pub(super) fn caches_next(&self) -> bool {
+    fn caches_next(&self) -> bool {
         let TrackingOptions { is_broadcast, is_opt_in, is_opt_out, .. } = self.options;
         !is_broadcast && if self.is_exception { !is_opt_out } else { !is_opt_in }
     }
 
-    /// Checks CLIENT CACHING.
-    pub(super) fn check_caching(tracking: Option<&Tracking>, is_yes: bool) -> Result<(), Error> {
-        Err(Error::new(match tracking.map(|tracking| &tracking.options) {
-            None => {
-                "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled"
-            }
-            Some(options) if is_yes && !options.is_opt_in => {
-                "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode."
-            }
-            Some(options) if !is_yes && !options.is_opt_out => {
-                "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode."
-            }
-            Some(_) => return Ok(()),
+    /// CLIENT CACHING.
+    pub(super) fn set_caching(&mut self, is_yes: bool) -> Result<(), Error> {
+        Err(Error::new(if !self.is_on {
+            "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled"
+        } else if is_yes && !self.options.is_opt_in {
+            "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode."
+        } else if !is_yes && !self.options.is_opt_out {
+            "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode."
+        } else {
+            self.is_exception = true;
+            return Ok(());
         }))
+    }
+
+    /// The same within a transaction. Tracking too much is safe: YES counts for all of it, and NO for none of it.
+    pub(super) fn queue_caching(&mut self, is_yes: bool) -> Result<(), Error> {
+        let was_exception = self.is_exception;
+        self.set_caching(is_yes)?;
+        self.is_exception = is_yes || was_exception;
+        Ok(())
+    }
+
+    /// A request has been read. CLIENT CACHING holds for one command or transaction, and ends unless it `goes_on`.
+    #[inline]
+    pub(super) fn on_request(&mut self, goes_on: impl FnOnce() -> bool) {
+        self.is_exception = self.is_exception && goes_on();
+    }
+
+    /// Whether a unit must be observed. `is_first`: no other unit precedes it in its batch.
+    pub(super) fn must_observe(
+        &self,
+        commands: &[RedisCommand],
+        is_first: bool,
+        context: &ProcessorContext<'_>,
+    ) -> bool {
+        let must_report_changes = self.options.is_no_loop || self.has_observed && !is_first;
+        let hides_keys = |command: &RedisCommand| match Route::of(command.spec) == Route::Script {
+            true => !self.options.is_broadcast || must_report_changes,
+            false => must_report_changes && command.spec.keys(&command.words).iter().any(|named| named.is_written),
+        };
+        Capability::KeyReports.is_in(context.node.version()) && commands.iter().any(hides_keys)
+    }
+
+    /// The transaction that runs the commands of an observed unit, and its place among the replies.
+    pub(super) fn observe(&mut self, commands: Queued, slots: Option<Vec<Slot>>) -> (Queued, Pending) {
+        self.has_observed = true;
+        let names = [[OBSERVE.name.as_bytes()], [REPORT.name.as_bytes()]];
+        let mut observed = Queued::default();
+        observed.push(&CommandRef::new(&OBSERVE, Route::Plain, &names[0]));
+        observed.append(commands);
+        observed.push(&CommandRef::new(&REPORT, Route::Plain, &names[1]));
+        (observed, Pending::Observed { slots, is_cached: self.caches_next() })
     }
 
     /// Tracks the keys of a read that is about to be sent.
@@ -142,8 +197,8 @@ impl Tracking {
         }
     }
 
-    /// The same for the commands of a transaction.
-    pub(super) fn on_transaction(&mut self, commands: &[RedisCommand], mut db: u8, context: &mut ProcessorContext<'_>) {
+    /// The same for the commands of a unit that is not observed.
+    pub(super) fn on_unit(&mut self, commands: &[RedisCommand], mut db: u8, context: &mut ProcessorContext<'_>) {
         for command in commands {
             match command.spec.name {
                 "select" => db = database::parse(&command.words[1]).unwrap_or(db),
@@ -152,14 +207,12 @@ impl Tracking {
         }
     }
 
-    /// Tracks the keys that a unit has reported in its reply (see `observed`), from that reply's revision on.
-    /// `accesses` is `None` if the unit used too many keys to report them.
-    pub(super) fn on_report(
-        &mut self,
-        accesses: Option<Vec<Access<'_>>>,
-        is_cached: bool,
-        context: &mut ProcessorContext<'_>,
-    ) {
+    /// Tracks the keys that an observed unit has reported, from the revision of its reply on.
+    pub(super) fn on_report(&mut self, report: &[u8], is_cached: bool, context: &mut ProcessorContext<'_>) {
+        if !self.is_on {
+            return;
+        }
+        let accesses = Access::all_of(report); // `None`: the unit used too many keys to report them
         let (connection, revision, is_no_loop) = (self.connection, self.revision_seen, self.options.is_no_loop);
         if accesses.is_none() && is_cached {
             context.shared.trackers.invalidate_all(connection);
@@ -198,6 +251,7 @@ impl Tracking {
     /// Returns the invalidation messages that are due. Each is an array of keys, or null for all keys. These keys are
     /// no longer tracked afterwards, so this must not be called while the reply to a read is outstanding.
     pub(super) fn take_stale(&mut self, context: &mut ProcessorContext<'_>) -> Vec<Reply> {
+        self.has_observed = false;
         let (forgotten, messages): (Vec<Interest>, _) = match context.shared.trackers.take(self.connection) {
             None => return Vec::new(),
             Some(Stale::Everything) if self.options.is_broadcast => (Vec::new(), vec![Reply::Null]),
@@ -221,30 +275,23 @@ impl Tracking {
         messages
     }
 
-    /// The reply to CLIENT GETREDIR.
-    pub(super) fn redirect_number(tracking: Option<&Tracking>) -> Reply {
-        Reply::Number(tracking.map_or(-1, |tracking| tracking.redirect_id() as i64))
-    }
-
     /// The reply to CLIENT TRACKINGINFO.
-    pub(super) fn describe(tracking: Option<&Tracking>, shared: &Shared) -> Reply {
-        let flags = tracking.map_or(vec![("off", true)], |Tracking { options, is_exception, target, .. }| {
-            vec![
-                ("on", true),
-                ("bcast", options.is_broadcast),
-                ("optin", options.is_opt_in),
-                ("caching-yes", options.is_opt_in && *is_exception),
-                ("optout", options.is_opt_out),
-                ("caching-no", options.is_opt_out && *is_exception),
-                ("noloop", options.is_no_loop),
-                ("broken_redirect", target.is_some_and(|id| !shared.trackers.targets.contains(&id))),
-            ]
-        });
+    pub(super) fn describe(&self, shared: &Shared) -> Reply {
+        let flags = [
+            (if self.is_on { "on" } else { "off" }, true),
+            ("bcast", self.options.is_broadcast),
+            ("optin", self.options.is_opt_in),
+            ("caching-yes", self.options.is_opt_in && self.is_exception),
+            ("optout", self.options.is_opt_out),
+            ("caching-no", self.options.is_opt_out && self.is_exception),
+            ("noloop", self.options.is_no_loop),
+            ("broken_redirect", self.target.is_some_and(|id| !shared.trackers.targets.contains(&id))),
+        ];
         let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| Reply::text(flag));
-        let prefixes = tracking.map_or(Vec::new(), Tracking::prefixes).into_iter().map(Reply::Bulk);
+        let prefixes = self.prefixes().into_iter().map(Reply::Bulk);
         Reply::fields(vec![
             ("flags", Reply::Set(flags.collect())),
-            ("redirect", Tracking::redirect_number(tracking)),
+            ("redirect", Reply::Number(self.redirect_id())),
             ("prefixes", Reply::Array(prefixes.collect())),
         ])
     }

@@ -1,6 +1,7 @@
 //! Blocked commands.
 
 use super::*;
+use crate::questions::Question;
 
 fn worker(store: &mut Store, id: u64, line: &str) -> Client {
     let mut client = Client::numbered(id);

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::error;
+use synod_proto::kv::Done;
 use synod_redis::lua::sha1_hex;
 
 #[test]

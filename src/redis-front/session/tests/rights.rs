@@ -3,6 +3,7 @@
 use super::*;
 use crate::command::table;
 use crate::command::table::Needs;
+use crate::questions::Question;
 
 const USERS: &str = "shop no-secret write=cart/ read=catalog/\nops no-secret admin";
 

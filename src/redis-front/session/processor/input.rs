@@ -3,24 +3,24 @@
 //! A data command that has arrived whole is lent from the input, so that its words are copied only into the batch. A request
 //! owns its words only if it arrives in pieces, concerns the connection, or must wait.
 
-use super::context::ProcessorContext;
-use super::item::{Item, OwnedItem};
-use super::processor::CommandProcessor;
-use super::queue::Transaction;
-use super::work::{Ask, Prepared};
+use super::{Ask, CommandProcessor};
 use crate::error;
 use crate::resp::Request;
 use crate::resp::reader::WHOLE_WORDS_MAX;
 use crate::run::request_bytes;
+use crate::session::context::ProcessorContext;
+use crate::session::item::{Item, OwnedItem};
+use crate::session::peers::Prepared;
+use crate::session::upgrade;
 use bytes::{Buf, Bytes, BytesMut};
 
 impl CommandProcessor {
     /// Runs commands from the input until one must wait, or the input has no whole one.
     pub fn receive(&mut self, input: &mut BytesMut, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         self.reader.is_stranger = context.needs_login();
-        self.is_upgraded = super::upgrade::has_all_commands(context.node.version());
+        self.is_upgraded = upgrade::has_all_commands(context.node.version());
         let mut ask = None;
-        while ask.is_none() && !self.has_ended && !self.is_waiting() {
+        while ask.is_none() && !self.has_ended() && !self.is_waiting() {
             // A full batch runs first, so that a connection holds only one large request.
             ask = if let Some(item) = self.ahead.take() {
                 item.lend(|item| self.take(item, context))
@@ -41,6 +41,32 @@ impl CommandProcessor {
         }
         self.count_commands(context.shared);
         ask
+    }
+
+    /// For a port that has commands of its own, such as the Sentinel port: the words of the next request. Input that is no
+    /// request gets its error here.
+    pub(crate) fn next_words(
+        &mut self,
+        input: &mut BytesMut,
+        context: &mut ProcessorContext<'_>,
+    ) -> Option<Vec<Bytes>> {
+        self.reader.is_stranger = context.needs_login();
+        while !self.has_ended() {
+            match self.reader.next(input).transpose()? {
+                Ok(Request::Words(words)) => return Some(words),
+                Ok(Request::TooLarge) => self.take(Item::Refused(error::OWN_WORD_TOO_LONG), context),
+                Err(error) => self.take(Item::Broken(error), context),
+            };
+        }
+        None
+    }
+
+    /// Runs a command of such a port that concerns only the connection.
+    pub(crate) fn run_own(&mut self, words: &[Bytes], context: &mut ProcessorContext<'_>) {
+        // Mark the node as caught up, so that no command asks the cluster. SELECT otherwise would, to find out whether
+        // other databases are supported.
+        self.prepared.note_position(context.node.position());
+        OwnedItem::of(words.to_vec()).lend(|item| self.take(item, context));
     }
 
     /// Takes the requests that have arrived whole, until one must wait. `None`: there is no such request.
@@ -77,15 +103,12 @@ impl CommandProcessor {
         if input.is_empty() {
             return None;
         }
-        let queued_bytes = self.transaction.as_ref().map_or(0, Transaction::bytes);
+        let queued_bytes = self.transaction.bytes();
         self.reader.set_limit(self.available_bytes(context.shared).saturating_sub(queued_bytes));
         Some(match self.reader.next(input).transpose()? {
             Ok(Request::Words(words)) => self.parse(words, context),
             Ok(Request::TooLarge) => {
-                // It uses up CLIENT CACHING like any other command.
-                if let Some(tracking) = &mut self.tracking {
-                    tracking.is_exception &= self.transaction.is_some();
-                }
+                self.tracking.on_request(|| self.transaction.is_open());
                 let refusal =
                     |bytes| context.shared.requests.refusal(queued_bytes + bytes, context.shared.unit_bytes());
                 OwnedItem::Other(Item::Refused(self.reader.dropped_bytes().map_or(error::TOO_LONG, refusal)))
@@ -106,10 +129,8 @@ impl CommandProcessor {
     fn on_request(&mut self, name: &'static str, bytes: usize, context: &mut ProcessorContext<'_>) {
         context.shared.counts.commands += 1;
         (self.prepared, self.request_bytes) = (Prepared::default(), bytes);
-        // CLIENT CACHING holds for one command or transaction.
-        if let Some(tracking) = &mut self.tracking {
-            tracking.is_exception &= self.transaction.is_some() || self.last.0.starts_with("client|");
-        }
-        self.last = (name, context.now);
+        self.tracking.on_request(|| self.transaction.is_open() || self.replies.last_command().starts_with("client|"));
+        self.replies.note_command(name);
+        self.profile.on_command(context.now);
     }
 }

@@ -1,0 +1,351 @@
+//! Data commands and transactions: how they form batches, and what becomes of their outcomes.
+
+use super::{Ask, CommandProcessor, OUTPUT_BYTES_MAX, TIMEOUT_MAX, Work};
+use crate::command::ConnectionCommand;
+use crate::error::{self, Error};
+use crate::keyspace::{self, Task};
+use crate::resp::reply::{OK, Reply};
+use crate::run::{BatchStep, CommandRef, EndedRef, Failure, Queued, Route, Split, Watched};
+use crate::session::context::ProcessorContext;
+use crate::session::failure::overload;
+use crate::session::replies::{Pending, published, receivers};
+use crate::session::transaction::Slot;
+use crate::session::watches::Watching;
+use crate::session::{blocking, scripts};
+use bytes::Bytes;
+use synod_proto::wire::{Code, Outcome, RequestOp, Served};
+use synod_redis::encoded::{OutcomeRef, Strings};
+
+/// Whether a command shares its requests with no other.
+#[inline]
+pub(super) fn runs_alone(command: &CommandRef<'_>) -> bool {
+    command.route == Route::Paged || blocking::may_block(command) || Split::may_concern(command)
+}
+
+/// From commands to units.
+impl CommandProcessor {
+    #[inline]
+    pub(super) fn run_data(&mut self, command: &CommandRef<'_>, context: &mut ProcessorContext<'_>) -> Option<Ask> {
+        if command.route != Route::Script {
+            return self.run_resolved(command, context);
+        }
+        match scripts::resolve(command, context, |command, context| self.run_resolved(command, context)) {
+            Ok(ask) => return ask,
+            Err(error) if self.transaction.is_open() => self.queue(ConnectionCommand::Invalid(error), context),
+            Err(error) => self.reply(&error.into(), context),
+        }
+        None
+    }
+
+    #[inline]
+    fn run_resolved(&mut self, command: &CommandRef<'_>, context: &mut ProcessorContext<'_>) -> Option<Ask> {
+        if self.transaction.is_open() {
+            let reply = self.transaction.queue_data(command, self.request_bytes);
+            self.reply(&reply, context);
+            return None;
+        }
+        if self.tracking.is_on() && self.track_command(command, context) {
+            return None;
+        }
+        if runs_alone(command) {
+            return self.run_alone(command, context);
+        }
+        self.replies.push(published(command).map_or(Pending::Command, Pending::Publish));
+        self.batch.add(self.db, command);
+        None
+    }
+
+    /// Tracks the keys of a command outside a transaction. Returns whether it has added it to the batch as an observed unit.
+    #[cold]
+    fn track_command(&mut self, command: &CommandRef<'_>, context: &mut ProcessorContext<'_>) -> bool {
+        let kept = [command.keep()];
+        let is_observed = !runs_alone(command) && self.tracking.must_observe(&kept, self.batch.is_empty(), context);
+        if is_observed {
+            let mut commands = Queued::default();
+            commands.push(command);
+            let (commands, pending) = self.tracking.observe(commands, None);
+            self.batch.add_transaction(self.db, commands, &[]);
+            self.replies.push(pending);
+        } else if !blocking::may_block(command) {
+            self.tracking.on_unit(&kept, self.db, context);
+        }
+        is_observed
+    }
+
+    #[cold]
+    fn run_alone(&mut self, command: &CommandRef<'_>, context: &mut ProcessorContext<'_>) -> Option<Ask> {
+        let (kept, has_programs) = (command.keep(), context.node.has_programs());
+        if command.route == Route::Blocking {
+            let is_due = self.blocking.begin((self.profile.connection(), self.db), kept, context);
+            return if is_due { self.attempt(context) } else { None };
+        } else if command.route == Route::Paged && !(has_programs && keyspace::is_quick_in_program(&kept)) {
+            match Task::new(&kept, self.db, has_programs, &context.shared.cursors, context.node.unix_us()) {
+                Ok(task) => return self.go_on_keyspace(Box::new(task), context),
+                Err(error) => self.reply(&error.into(), context),
+            }
+            return None;
+        } else if let Some((split, steps)) = Split::of(&kept, has_programs) {
+            self.replies.push(Pending::Split(Box::new(split)));
+            steps.iter().for_each(|step| step.lend(|step| self.batch.add(self.db, &step)));
+            self.batch.run_singly();
+        } else {
+            self.replies.push(Pending::Command);
+            self.batch.add(self.db, command);
+        }
+        self.begin_batch(context)
+    }
+
+    /// Runs the blocked command once. A read is tracked before each of its attempts.
+    pub(super) fn attempt(&mut self, context: &mut ProcessorContext<'_>) -> Option<Ask> {
+        let command = self.blocking.attempt()?;
+        if self.tracking.is_on() && !command.spec.is_write() {
+            self.tracking.on_command(command, self.db, context);
+        }
+        command.lend(|command| self.batch.add(self.db, &command));
+        self.replies.push(Pending::Attempt);
+        self.begin_batch(context)
+    }
+
+    pub(super) fn exec(&mut self, context: &mut ProcessorContext<'_>) -> Option<Ask> {
+        let is_watching = !self.watches.keys().is_empty();
+        let reply = match self.transaction.close() {
+            // A client that watches keys expects a null reply, and retries. Any other client might overlook that, and
+            // so gets an error.
+            Some(_) if is_watching && self.watches.must_abort() => Reply::NullArray,
+            Some((commands, slots)) if !self.watches.must_abort() => {
+                if is_watching || !slots.iter().all(Slot::is_local) {
+                    return self.add_transaction(commands, slots, context);
+                }
+                self.committed(slots, Strings::default(), context)
+            }
+            _ => Error::new("EXECABORT Transaction discarded because of previous errors.").into(),
+        };
+        self.reply(&reply, context);
+        None
+    }
+
+    /// A transaction runs at once if it watches keys or concerns the connection.
+    fn add_transaction(
+        &mut self,
+        commands: Queued,
+        slots: Vec<Slot>,
+        context: &mut ProcessorContext<'_>,
+    ) -> Option<Ask> {
+        let runs_now = !self.watches.keys().is_empty() || slots.iter().any(Slot::is_local);
+        let tracked = if self.tracking.is_on() { commands.to_commands() } else { Vec::new() };
+        let (commands, pending) = if self.tracking.must_observe(&tracked, self.batch.is_empty(), context) {
+            self.tracking.observe(commands, Some(slots))
+        } else {
+            self.tracking.on_unit(&tracked, self.db, context);
+            (commands, Pending::Transaction(slots))
+        };
+        self.batch.add_transaction(self.db, commands, self.watches.keys());
+        self.replies.push(pending);
+        if runs_now { self.begin_batch(context) } else { None }
+    }
+}
+
+/// From units to replies.
+impl CommandProcessor {
+    pub(super) fn begin_batch(&mut self, context: &mut ProcessorContext<'_>) -> Option<Ask> {
+        let watched = self.watches.compared_here(context).map(<[Watched]>::to_vec);
+        self.batch.prepare(self.protocol(), context.grants(), watched);
+        self.batch.set_spare_bytes(context.spare_reply_bytes());
+        self.deadline = context.service_time() + context.shared.timeout();
+        let next = self.batch.ask(context.unix_ms());
+        self.go_on(next, context)
+    }
+
+    pub(super) fn on_batch(&mut self, outcome: Outcome, context: &mut ProcessorContext<'_>) -> Option<Ask> {
+        if let Outcome::Done(Served::Done(done)) = &outcome {
+            self.blocking.note_revision(done.revision);
+            self.tracking.note_revision(done.revision);
+        }
+        self.batch.set_spare_bytes(context.spare_reply_bytes());
+        let unix_ms = context.unix_ms();
+        let next = self.batch.on_outcome(outcome, &mut context.shared.runner, unix_ms);
+        self.go_on(next, context)
+    }
+
+    fn go_on(&mut self, mut next: BatchStep, context: &mut ProcessorContext<'_>) -> Option<Ask> {
+        let failure = loop {
+            let timeout = self.deadline.since(context.service_time());
+            match next {
+                BatchStep::Ask(_) if timeout.is_zero() => break overload("others change the same keys"),
+                BatchStep::Ask(op) => {
+                    let timeout = TIMEOUT_MAX.min(timeout + op.transfer_time());
+                    self.deadline = context.service_time() + timeout;
+                    self.work = Work::Batch;
+                    return Some(Ask::Cluster { op, timeout });
+                }
+                BatchStep::Failed(failure) => break failure,
+                BatchStep::Ended(ends) => {
+                    if self.batch.saw_watched_change() {
+                        self.watches.note_change();
+                    }
+                    while let Some(unit) = self.batch.take_refused() {
+                        self.replies.note_refused(unit);
+                    }
+                    self.pipeline.note_changes(self.batch.has_changed_keys());
+                    ends.for_each(|ended| self.end_unit(ended, context));
+                }
+            }
+            if self.batch.is_empty() {
+                self.batch.clear();
+                return None;
+            }
+            if context.unread_bytes() > OUTPUT_BYTES_MAX && self.replies.split().is_none() {
+                self.abandon_batch(0, (error::UNREAD, error::UNREAD), context);
+                return None;
+            }
+            // The next request of the batch gets a full timeout again.
+            self.deadline = context.service_time() + context.shared.timeout();
+            next = self.batch.ask(context.unix_ms());
+        };
+        let lacks_space = failure.code == Code::Busy && !failure.is_unknown && self.batch.needs_space();
+        if lacks_space && self.blocking.wait_for_space(&mut self.replies, context) {
+            self.replies.pop();
+            self.batch.clear();
+            return None;
+        }
+        // Earlier steps of the same command may have changed keys.
+        let is_half_done = self.replies.split().is_some() && self.batch.has_changed_keys();
+        let errors = self.fail(&Failure { is_unknown: failure.is_unknown || is_half_done, ..failure }, context.now);
+        self.abandon_batch(self.batch.part(), errors, context);
+        None
+    }
+
+    fn abandon_batch(&mut self, failed: usize, errors: (Error, Error), context: &mut ProcessorContext<'_>) {
+        self.replies.fail(failed, errors, context);
+        self.batch.clear();
+        self.blocking.end(context.shared);
+        // An open transaction began after the failed commands, and must not run without them.
+        self.transaction.break_off();
+    }
+
+    /// Writes the reply of the first unit, and those that have waited only for it.
+    #[inline]
+    fn end_unit(&mut self, ended: EndedRef<'_>, context: &mut ProcessorContext<'_>) {
+        match self.replies.pop() {
+            Pending::Command => self.replies.write_ended(ended, context),
+            pending => self.end_other_unit(pending, ended, context),
+        }
+        self.replies.write_ready(context);
+    }
+
+    fn end_other_unit(&mut self, pending: Pending, ended: EndedRef<'_>, context: &mut ProcessorContext<'_>) {
+        match (pending, ended) {
+            (Pending::Split(split), ended) => self.replies.write_step(split, ended, context),
+            (Pending::Attempt, EndedRef::Program(OutcomeRef::Blocked(words))) => {
+                self.blocking.wait_again(words.map(Bytes::copy_from_slice).collect(), &mut self.replies, context)
+            }
+            (Pending::Attempt, ended) => {
+                self.blocking.end(context.shared);
+                self.replies.write_ended(ended, context);
+            }
+            (Pending::Transaction(slots), EndedRef::Program(OutcomeRef::Committed(replies))) => {
+                let reply = self.committed(slots, replies, context);
+                self.replies.write(&reply, context);
+            }
+            (Pending::Observed { slots, is_cached }, EndedRef::Program(OutcomeRef::Committed(replies))) => {
+                let replies = Vec::from_iter(replies);
+                let (replies, report) = match &replies[..] {
+                    [_, replies @ .., report] => (replies, *report),
+                    _ => (&[][..], &[][..]),
+                };
+                self.tracking.on_report(report, is_cached, context);
+                if let (None, [reply]) = (&slots, replies) {
+                    return self.replies.write_encoded(reply, context);
+                }
+                let reply = self.committed(slots.unwrap_or_default(), replies.iter().copied(), context);
+                self.replies.write(&reply, context);
+            }
+            (Pending::Publish(channel), EndedRef::Program(OutcomeRef::Reply(reply))) => {
+                match receivers(&channel, reply, context) {
+                    Some(count) => self.replies.write(&count, context),
+                    None => self.replies.write_encoded(reply, context),
+                }
+            }
+            (_, ended) => self.replies.write_ended(ended, context),
+        }
+    }
+
+    /// The reply to EXEC, from those of the commands that the cluster has run.
+    fn committed<'a>(
+        &mut self,
+        slots: Vec<Slot>,
+        mut replies: impl Iterator<Item = &'a [u8]> + Clone,
+        context: &mut ProcessorContext<'_>,
+    ) -> Reply {
+        let (count, mut items) = (slots.len(), Vec::with_capacity(replies.clone().map(<[u8]>::len).sum()));
+        for slot in slots {
+            let encoded = if let Slot::Local(_) = slot { None } else { replies.next() };
+            let local = match slot {
+                Slot::Data => None,
+                Slot::Publish(channel) => encoded.and_then(|reply| receivers(&channel, reply, context)),
+                Slot::Local(_) if items.len() > OUTPUT_BYTES_MAX => Some(error::REPLY_TOO_LONG.into()),
+                Slot::Both(command) | Slot::Local(command) => Some(self.answer(*command, context)),
+            };
+            match (local, encoded) {
+                (None, Some(encoded)) => items.extend_from_slice(encoded),
+                (local, _) => local.unwrap_or(Reply::Null).write(self.protocol(), &mut items),
+            }
+        }
+        Reply::Written { count, items }
+    }
+}
+
+/// Commands that send requests of their own. Each request gets a full timeout.
+impl CommandProcessor {
+    /// Sends the next read of a WATCH, or writes its reply.
+    pub(super) fn go_on_watching(
+        &mut self,
+        next: Result<Option<Box<Watching>>, Error>,
+        context: &mut ProcessorContext<'_>,
+    ) -> Option<Ask> {
+        match next {
+            Ok(Some(watching)) => {
+                let op = RequestOp::Query(watching.query());
+                self.work = Work::Watch(watching);
+                return Some(Ask::Cluster { op, timeout: context.shared.timeout() });
+            }
+            Ok(None) => self.reply(&OK, context),
+            Err(error) => {
+                self.watches.note_failure();
+                self.reply(&error.into(), context);
+            }
+        }
+        None
+    }
+
+    pub(super) fn on_keyspace(
+        &mut self,
+        mut task: Box<Task>,
+        outcome: Outcome,
+        context: &mut ProcessorContext<'_>,
+    ) -> Option<Ask> {
+        let received =
+            Failure::check(outcome).and_then(|done| task.receive(done).map_err(|_| Failure::unexpected(Code::Other)));
+        self.pipeline.note_changes(task.has_changed_keys());
+        let reply = match received {
+            Ok(()) => return self.go_on_keyspace(task, context),
+            // Only the announcement of the flush has failed. Tracking clients still get an invalidation for each
+            // deleted key.
+            Err(_) if task.is_announcing() => OK,
+            Err(failure) => self.fail(&failure, context.now).0.into(),
+        };
+        self.reply(&reply, context);
+        None
+    }
+
+    /// Sends the next request of a command on all keys, or writes its reply.
+    fn go_on_keyspace(&mut self, task: Box<Task>, context: &mut ProcessorContext<'_>) -> Option<Ask> {
+        let Some(op) = task.next_op() else {
+            let reply = task.into_reply(&mut context.shared.cursors);
+            self.reply(&reply, context);
+            return None;
+        };
+        self.work = Work::Keyspace(task);
+        Some(Ask::Cluster { op, timeout: context.shared.timeout() })
+    }
+}

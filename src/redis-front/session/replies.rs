@@ -1,0 +1,251 @@
+//! The replies of one connection: their order, their encoding, and whether the client wants them.
+
+use super::context::ProcessorContext;
+use super::transaction::Slot;
+use crate::channels::Topic;
+use crate::command::ReplyMode;
+use crate::error::{self, Error};
+use crate::resp::reply::OK;
+use crate::resp::{Protocol, Reply};
+use crate::run::{CommandRef, Ended, EndedRef, Route, Split};
+use bytes::Bytes;
+use std::collections::VecDeque;
+use synod_gateway::front::Refusal;
+use synod_redis::encoded::OutcomeRef;
+use synod_redis::program;
+use synod_redis::subscribers::Kind;
+
+/// Maximum number of replies that wait for one batch, including each QUEUED.
+const PENDING_MAX: usize = 8192;
+
+const WRONG_REPLY: Error = error::fixed("ERR the leader sent the reply to another request");
+
+/// A reply that is not written yet, because its unit or an earlier one has not ended.
+#[derive(Debug)]
+pub(super) enum Pending {
+    Ready(Reply),
+    Command,
+    /// PUBLISH on this channel. See [`receivers`].
+    Publish(Topic),
+    /// EXEC, with the source of each reply.
+    Transaction(Vec<Slot>),
+    /// A unit that reports its keys. It has no slots if the client has sent one command.
+    Observed {
+        slots: Option<Vec<Slot>>,
+        is_cached: bool,
+    },
+    /// A command that runs as several units.
+    Split(Box<Split>),
+    /// An attempt of the blocked command.
+    Attempt,
+}
+
+/// Writes the replies of a connection in the order of its commands.
+#[derive(Debug, Default)]
+pub(super) struct Replies {
+    protocol: Protocol,
+    mode: ReplyMode,
+    /// The replies to the units of the batch, and to the commands between them.
+    pending: VecDeque<Pending>,
+    /// The name of the last command that was read.
+    command: Option<&'static str>,
+    /// The names of the units that have ended at a limit, until their errors are written.
+    refused: VecDeque<String>,
+    has_ended: bool,
+}
+
+impl Replies {
+    /// The version of the protocol that the client has chosen.
+    pub(super) fn protocol(&self) -> Protocol {
+        self.protocol
+    }
+
+    pub(super) fn set_protocol(&mut self, protocol: Protocol) {
+        self.protocol = protocol;
+    }
+
+    /// CLIENT REPLY.
+    pub(super) fn set_mode(&mut self, mode: ReplyMode, context: &mut ProcessorContext<'_>) {
+        if (self.mode, mode) != (ReplyMode::Off, ReplyMode::Skip) {
+            self.mode = mode;
+        }
+        if mode == ReplyMode::On {
+            self.reply(&OK, context);
+        }
+    }
+
+    pub(super) fn reset(&mut self) {
+        (self.protocol, self.mode) = Default::default();
+    }
+
+    /// Closes the connection after the replies that are due. It takes no further command.
+    pub(super) fn end(&mut self) {
+        self.has_ended = true;
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.has_ended
+    }
+
+    pub(super) fn last_command(&self) -> &'static str {
+        self.command.unwrap_or("NULL")
+    }
+
+    pub(super) fn note_command(&mut self, name: &'static str) {
+        self.command = Some(name);
+    }
+
+    /// Notes the name of a unit whose reply will be the error of a limit.
+    pub(super) fn note_refused(&mut self, unit: String) {
+        self.refused.push_back(unit);
+    }
+
+    /// Whether another command may wait for the batch.
+    pub(super) fn has_room(&self) -> bool {
+        self.pending.len() < PENDING_MAX
+    }
+
+    /// The command that runs in steps, if its reply is the next one.
+    pub(super) fn split(&self) -> Option<&Split> {
+        if let Some(Pending::Split(split)) = self.pending.front() { Some(split) } else { None }
+    }
+
+    /// Keeps a place for the reply of a unit that has joined the batch.
+    #[inline]
+    pub(super) fn push(&mut self, pending: Pending) {
+        self.pending.push_back(pending);
+    }
+
+    /// Takes the place of the first unit, which has ended. Its reply must be written next.
+    #[inline]
+    pub(super) fn pop(&mut self) -> Pending {
+        self.pending.pop_front().expect("every unit has a reply that is due")
+    }
+
+    /// Writes a reply after those that are still due.
+    pub(super) fn reply(&mut self, reply: &Reply, context: &mut ProcessorContext<'_>) {
+        match self.pending.is_empty() {
+            true => self.write(reply, context),
+            false => self.push(Pending::Ready(reply.clone())),
+        }
+    }
+
+    /// Writes the replies that have waited only for a unit which has ended.
+    #[inline]
+    pub(super) fn write_ready(&mut self, context: &mut ProcessorContext<'_>) {
+        while let Some(Pending::Ready(_)) = self.pending.front()
+            && let Pending::Ready(reply) = self.pop()
+        {
+            self.write(&reply, context);
+        }
+    }
+
+    /// Ends all units with an error. The first `failed` of them get `error`, and the others get `rest`.
+    pub(super) fn fail(
+        &mut self,
+        mut failed: usize,
+        (error, rest): (Error, Error),
+        context: &mut ProcessorContext<'_>,
+    ) {
+        self.refused.clear();
+        while let Some(pending) = self.pending.pop_front() {
+            let reply = match pending {
+                Pending::Ready(reply) => reply,
+                _ if failed == 0 => rest.clone().into(),
+                _ => {
+                    failed -= 1;
+                    error.clone().into()
+                }
+            };
+            self.write(&reply, context);
+        }
+    }
+
+    /// Adds the reply of one step to a command that runs in steps, and writes the whole reply after the last one.
+    pub(super) fn write_step(
+        &mut self,
+        mut split: Box<Split>,
+        ended: EndedRef<'_>,
+        context: &mut ProcessorContext<'_>,
+    ) {
+        match split.add(ended.keep()) {
+            Some(Ended::Reply(reply)) => self.write(&reply, context),
+            Some(Ended::Program(program::Outcome::Reply(error))) => self.write_encoded(&error, context),
+            Some(Ended::Program(_)) => self.write(&WRONG_REPLY.into(), context),
+            None => return self.pending.push_front(Pending::Split(split)),
+        }
+        self.refused.clear(); // the reply has only the first error of the steps
+    }
+
+    /// Writes the reply of a unit.
+    #[inline]
+    pub(super) fn write_ended(&mut self, ended: EndedRef<'_>, context: &mut ProcessorContext<'_>) {
+        match ended {
+            EndedRef::Reply(reply) => self.write(reply, context),
+            EndedRef::Program(OutcomeRef::Reply(reply)) => self.write_encoded(reply, context),
+            EndedRef::Program(OutcomeRef::Aborted | OutcomeRef::Blocked(_)) => self.write(&Reply::NullArray, context),
+            EndedRef::Program(OutcomeRef::NeedsScript(_)) => self.write(&error::NO_SCRIPT.into(), context),
+            EndedRef::Program(OutcomeRef::Committed(_) | OutcomeRef::NeedsSpace(_)) => {
+                self.write(&WRONG_REPLY.into(), context)
+            }
+        }
+    }
+
+    /// Writes a reply now, ahead of those that are pending.
+    pub(super) fn write(&mut self, reply: &Reply, context: &mut ProcessorContext<'_>) {
+        if let Reply::Error(error) = reply {
+            self.note_error(error.0.as_bytes(), context);
+        }
+        if self.is_wanted() {
+            reply.write(self.protocol, context.out);
+        }
+    }
+
+    /// The same for a reply that a program has encoded.
+    pub(super) fn write_encoded(&mut self, reply: &[u8], context: &mut ProcessorContext<'_>) {
+        if let Some(error) = reply.strip_prefix(b"-") {
+            self.note_error(error, context);
+            if let Some(why) = error.strip_prefix(b"NOPERM ") {
+                let why = String::from_utf8_lossy(&why[..why.len().min(256)]);
+                context.note_denial("command or script", &why.trim_end().replace(char::is_control, " "));
+            }
+        }
+        if self.is_wanted() {
+            context.out.extend_from_slice(reply);
+        }
+    }
+
+    /// Counts an error reply, and reports it if it is that of a limit.
+    fn note_error(&mut self, error: &[u8], context: &mut ProcessorContext<'_>) {
+        context.shared.counts.note_error(error);
+        let unit = || self.refused.pop_front().unwrap_or_else(|| self.last_command().to_uppercase());
+        let refusal = Refusal::of(error, unit, context.user());
+        context.shared.refusals.extend(refusal);
+    }
+
+    /// Whether the client wants the next reply.
+    fn is_wanted(&mut self) -> bool {
+        let mode = self.mode;
+        if mode == ReplyMode::Skip {
+            self.mode = ReplyMode::On;
+        }
+        mode == ReplyMode::On
+    }
+}
+
+/// The channel, if the command is PUBLISH or SPUBLISH.
+#[inline]
+pub(super) fn published(command: &CommandRef<'_>) -> Option<Topic> {
+    (command.route == Route::Publish).then(|| {
+        let kind = if command.spec.name == "publish" { Kind::Channel } else { Kind::Shard };
+        Topic { kind, name: Bytes::copy_from_slice(command.words[1]) }
+    })
+}
+
+/// A corrected reply to PUBLISH, if a peer runs an older build. As the leader, it may have counted only its own
+/// subscribers.
+pub(super) fn receivers(channel: &Topic, reply: &[u8], context: &ProcessorContext<'_>) -> Option<Reply> {
+    let exchange = Some(&context.shared.subscribers.exchange).filter(|exchange| exchange.has_older_peers())?;
+    let at_leader: usize = str::from_utf8(reply.strip_prefix(b":")?).ok()?.trim_end().parse().ok()?;
+    Some(Reply::count(at_leader.max(exchange.totals.receivers(channel.kind, &channel.name))))
+}
