@@ -16,7 +16,7 @@ use synod_gateway::Node;
 use synod_gateway::access::Users;
 use synod_gateway::front::{
     Answer, CONNECTION_LOST, Client, Connection, Context, Cost, LocalClient, LocalStep, NO_ANSWER, Occasion, Pressure,
-    ProtocolSession, Purpose, Step, Table, Task, audit_deletion,
+    ProtocolSession, Purpose, Shared, Step, Table, Task, audit_deletion,
 };
 use synod_gateway::limits::{FRAME_TIMEOUT, SMALL_ANSWER_BYTES, TYPED_BYTES_MAX};
 use synod_paxos::NodeId;
@@ -406,14 +406,11 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
         node: &NodeView {
             now: *now,
             unix_us,
-            paused: shared.service_clock.paused(*now),
+            gateway: shared,
             facts: &port.facts,
             position: port.position,
             version: port.version,
-            spare_reply_bytes: shared.budget.spare_reply_bytes(),
-            // The memory that this client's own answers hold is available to it, too.
-            free_large_bytes: shared.budget.free_large_bytes() + client.counted.answers,
-            users: shared.users.as_ref(),
+            own_answer_bytes: client.counted.answers,
             others,
         },
         identity: &mut client.identity,
@@ -442,13 +439,11 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
 struct NodeView<'a> {
     now: Time,
     unix_us: u64,
-    paused: Duration,
+    gateway: &'a Shared,
     facts: &'a Facts,
     position: Position,
     version: u16,
-    spare_reply_bytes: usize,
-    free_large_bytes: usize,
-    users: Option<&'a Users>,
+    own_answer_bytes: usize,
     others: &'a Table,
 }
 
@@ -458,11 +453,11 @@ impl session::Node for NodeView<'_> {
     }
 
     fn paused(&self) -> Duration {
-        self.paused
+        self.gateway.service_clock.paused(self.now)
     }
 
     fn users(&self) -> Option<&Users> {
-        self.users
+        self.gateway.users.as_ref()
     }
 
     fn position(&self) -> Position {
@@ -478,11 +473,12 @@ impl session::Node for NodeView<'_> {
     }
 
     fn spare_reply_bytes(&self) -> usize {
-        self.spare_reply_bytes
+        self.gateway.budget.spare_reply_bytes()
     }
 
+    /// The memory that this client's own answers hold is available to it, too.
     fn free_large_bytes(&self) -> usize {
-        self.free_large_bytes
+        self.gateway.budget.free_large_bytes() + self.own_answer_bytes
     }
 
     fn facts(&self) -> Facts {
@@ -490,7 +486,7 @@ impl session::Node for NodeView<'_> {
     }
 
     fn other_connections(&self) -> Vec<ClientInfo> {
-        describe_clients(self.others, self.users, self.now)
+        describe_clients(self.others, self.users(), self.now)
     }
 }
 

@@ -5,6 +5,7 @@
 //! Not here: when changes are sent, and how long a copy is valid (`count_exchange`).
 
 use super::channels::Topic;
+use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use synod_proto::wire::SubscriberCount;
 use synod_redis::subscribers::{Kind, SubscriberCounts};
@@ -135,8 +136,12 @@ impl CopiedTable {
         self.rows.counts.is_empty() && !self.is_partial
     }
 
-    pub(super) fn rows(&self) -> impl Iterator<Item = (&Topic, &u32)> {
-        self.rows.counts.iter()
+    pub(super) fn names(&self, kind: Kind) -> impl Iterator<Item = Bytes> {
+        self.rows.counts.keys().filter(move |topic| topic.kind == kind).map(|topic| topic.name.clone())
+    }
+
+    pub(super) fn count(&self, topic: &Topic) -> usize {
+        self.rows.counts.get(topic).map_or(0, |count| *count as usize)
     }
 
     pub(super) fn clear(&mut self, totals: &SubscriberCounts) {

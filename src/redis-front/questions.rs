@@ -4,6 +4,7 @@
 //! A question is the line of a DEBUG frame, and begins with `redis `. An answer begins with `+`. A node of an earlier
 //! build answers with an error, which counts as having nothing. Names are in base64, because they may have any bytes.
 
+use super::channels::Topic;
 use super::claims::ClaimList;
 use super::clients::{Action, ClientQuestion};
 use super::count_table::CopiedTable;
@@ -14,7 +15,7 @@ use super::subscribers::Subscribers;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use synod_paxos::NodeId;
 use synod_proto::wire::frame::{DEBUG_LINE_BYTES_MAX, DEBUG_REPLY_BYTES_MAX};
 use synod_redis::error::Error;
@@ -113,16 +114,8 @@ impl Question {
 
     /// The answer of a peer, from the copy of its table.
     pub(super) fn answer_from(&self, copy: &CopiedTable) -> Bytes {
-        let rows = copy.rows().filter(|(topic, _)| topic.kind == self.kind());
-        let rows = rows.map(|(topic, count)| (topic.name.clone(), *count as usize));
-        let counts = match self {
-            Question::Channels(pattern) | Question::ShardChannels(pattern) => matching(pattern, rows),
-            Question::Subscribers(names) | Question::ShardSubscribers(names) => {
-                let names = BTreeSet::from_iter(names);
-                Some(rows.filter(|(name, _)| names.contains(name)).collect())
-            }
-            _ => Some(rows.collect()),
-        };
+        let count = |name: &Bytes| copy.count(&Topic { kind: self.kind(), name: name.clone() });
+        let counts = self.select(|| copy.names(self.kind()), count);
         counts.map_or(TOO_LONG.into(), |counts| format!("+{}", lines(counts)).into())
     }
 
@@ -177,36 +170,29 @@ impl Question {
         if answer.len() > DEBUG_REPLY_BYTES_MAX { TOO_LONG.into() } else { answer.into() }
     }
 
-    /// `None`: matching takes too long.
+    /// The counts that it asks for, from a table with these `names` of its kind. `None`: matching takes too long.
+    fn select<N: IntoIterator<Item = Bytes>>(
+        &self,
+        names: impl FnOnce() -> N,
+        count: impl Fn(&Bytes) -> usize,
+    ) -> Option<BTreeMap<Bytes, usize>> {
+        let selected = match self {
+            Question::Channels(pattern) | Question::ShardChannels(pattern) => matching(pattern, names())?,
+            Question::Subscribers(names) | Question::ShardSubscribers(names) => names.clone(),
+            _ => Vec::from_iter(names()),
+        };
+        Some(selected.iter().map(|name| (name.clone(), count(name))).collect())
+    }
+
     fn own_counts(&self, subscribers: &Subscribers) -> Option<BTreeMap<Bytes, usize>> {
-        let owned = |(name, count): (&Bytes, usize)| (name.clone(), count);
-        Some(match self {
-            Question::Channels(pattern) | Question::ShardChannels(pattern) => {
-                matching(pattern, subscribers.counts(self.kind()).map(owned))?
-            }
-            Question::Subscribers(names) | Question::ShardSubscribers(names) => {
-                names.iter().map(|name| (name.clone(), subscribers.count(self.kind(), name))).collect()
-            }
-            Question::Patterns => subscribers.counts(self.kind()).map(owned).collect(),
-            _ => BTreeMap::new(),
-        })
+        self.select(|| subscribers.names(self.kind()).cloned(), |name| subscribers.count(self.kind(), name))
     }
 
     /// The numbers of subscribers at all nodes, from this node's totals.
     pub(super) fn totals(&self, subscribers: &Subscribers) -> Result<BTreeMap<Bytes, usize>, Error> {
-        let (totals, kind) = (subscribers.shared_counts(), self.kind());
-        let counted = |name: Bytes| (name.clone(), totals.count(kind, &name));
-        Ok(match self {
-            Question::Channels(pattern) | Question::ShardChannels(pattern) => {
-                matching(pattern, totals.names(kind).into_iter().map(counted)).ok_or(Error::new(
-                    "ERR the channels exceed the limit of 10 million comparisons: use a simpler pattern",
-                ))?
-            }
-            Question::Subscribers(names) | Question::ShardSubscribers(names) => {
-                names.iter().cloned().map(counted).collect()
-            }
-            _ => totals.names(kind).into_iter().map(counted).collect(),
-        })
+        let (totals, kind) = (&subscribers.exchange.totals, self.kind());
+        self.select(|| totals.names(kind), |name| totals.count(kind, name))
+            .ok_or(Error::new("ERR the channels exceed the limit of 10 million comparisons: use a simpler pattern"))
     }
 
     /// The numbers of subscribers at this node and at the peers that have answered. There may be more names than were
@@ -230,13 +216,13 @@ fn lines(counts: BTreeMap<Bytes, usize>) -> String {
     counts.into_iter().map(|(name, count)| BASE64.encode(name) + &format!(" {count}\n")).collect()
 }
 
-/// The rows whose names match. `None`: that takes too long.
-fn matching(pattern: &[u8], rows: impl Iterator<Item = (Bytes, usize)>) -> Option<BTreeMap<Bytes, usize>> {
-    let (mut left, mut matching) = (COMPARISONS_MAX, BTreeMap::new());
+/// The names that match. `None`: that takes too long.
+fn matching(pattern: &[u8], names: impl IntoIterator<Item = Bytes>) -> Option<Vec<Bytes>> {
+    let (mut left, mut matching) = (COMPARISONS_MAX, Vec::new());
     let mut spend = |comparisons| left.checked_sub(comparisons).map(|rest| left = rest).ok_or(());
-    for (name, count) in rows {
+    for name in names {
         if glob::matches_within(pattern, &name, &mut spend).ok()? {
-            matching.insert(name, count);
+            matching.push(name);
         }
     }
     Some(matching)

@@ -109,7 +109,7 @@ impl Shared {
         let options = Options {
             clocks,
             refuses_scripts: self.refuses_scripts,
-            subscribers: self.subscribers.shared_counts(),
+            subscribers: self.subscribers.exchange.totals.clone(),
             slow_log: self.slow_log.clone(),
         };
         self.runner.executor = Executor::new(options.clone());

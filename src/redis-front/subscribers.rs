@@ -15,7 +15,7 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_engine::kv::{Notice, Recorded, State, What};
 use synod_paxos::Slot;
-use synod_redis::subscribers::{Kind, SubscriberCounts};
+use synod_redis::subscribers::Kind;
 
 /// After this many matches and deliveries, the remaining log entries are left for the next turn.
 const TURN_WORK_MAX: usize = 50_000;
@@ -83,19 +83,14 @@ impl Subscribers {
         &self.by_kind[kind as usize]
     }
 
-    /// The names of one kind, with their numbers of subscribers at this node.
-    pub(super) fn counts(&self, kind: Kind) -> impl ExactSizeIterator<Item = (&Bytes, usize)> {
-        self.of_kind(kind).iter().map(|(name, connections)| (name, connections.len()))
+    /// The names of one kind that have subscribers at this node.
+    pub(super) fn names(&self, kind: Kind) -> impl ExactSizeIterator<Item = &Bytes> {
+        self.of_kind(kind).keys()
     }
 
     /// The subscribers of exactly this name at this node.
     pub(super) fn count(&self, kind: Kind, name: &[u8]) -> usize {
         self.of_kind(kind).get(name).map_or(0, Connections::len)
-    }
-
-    /// The numbers of subscribers of all nodes, which stay up to date.
-    pub(super) fn shared_counts(&self) -> SubscriberCounts {
-        self.exchange.totals.clone()
     }
 
     /// Sets notify-keyspace-events.

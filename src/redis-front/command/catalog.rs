@@ -77,8 +77,7 @@ pub(crate) fn keys(words: &[Bytes], with_flags: bool) -> Result<Reply, Error> {
     if command.keys == NO_KEY {
         return Err(Error::new("ERR The command has no key arguments"));
     }
-    let minimum = usize::from(command.arity.unsigned_abs());
-    if words.len() < minimum || command.arity > 0 && words.len() > minimum {
+    if !table::fits_arity(command.arity, words.len()) {
         return Err(Error::new("ERR Invalid number of arguments specified for command"));
     }
     let keys = command.keys.find(words, command.is_write());

@@ -5,14 +5,6 @@ use crate::error::{self, Error};
 use crate::number;
 use bytes::Bytes;
 
-pub(super) fn client_id(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::ClientId.into())
-}
-
-pub(super) fn client_info(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::ClientInfo.into())
-}
-
 /// The types of connections that Redis has, with their flags in CLIENT LIST.
 const CLIENT_TYPES: [(&str, &str); 5] =
     [("normal", "N"), ("pubsub", "P"), ("master", "M"), ("replica", "S"), ("slave", "S")];
@@ -78,10 +70,6 @@ pub(super) fn client_list(words: Words<'_>) -> Parsed {
         _ => return Err(error::SYNTAX),
     }
     Ok(ConnectionCommand::ClientList { ids, flag }.into())
-}
-
-pub(super) fn client_getname(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::ClientGetName.into())
 }
 
 pub(super) fn client_setname(words: Words<'_>) -> Parsed {

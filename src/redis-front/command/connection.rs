@@ -1,12 +1,11 @@
 //! Commands on the connection itself: its settings, subscriptions and transactions.
 
 use super::clients::client_name;
-use super::{Command, ConnectionCommand, Login, Parsed, TransactionCommand, Words, is};
+use super::{ConnectionCommand, Login, Parsed, TransactionCommand, Words, is};
 use crate::channels::Channel;
 use crate::error::{self, Error};
 use crate::number;
 use crate::resp::Protocol;
-use bytes::Bytes;
 use synod_redis::database;
 
 pub(super) fn hello(words: Words<'_>) -> Parsed {
@@ -67,36 +66,13 @@ pub(super) fn select(words: Words<'_>) -> Parsed {
     Ok(ConnectionCommand::Select(database::parse(&words[0])?).into())
 }
 
-pub(super) fn quit(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::Quit.into())
+pub(super) fn subscribe(words: Words<'_>, is_pattern: bool) -> Parsed {
+    let channels = words.iter().map(|name| Channel { name: name.clone(), is_pattern }).collect();
+    Ok(ConnectionCommand::Subscribe { channels }.into())
 }
 
-pub(super) fn reset(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::Reset.into())
-}
-
-pub(super) fn subscribe(words: Words<'_>) -> Parsed {
-    Ok(channels(words, false))
-}
-
-pub(super) fn psubscribe(words: Words<'_>) -> Parsed {
-    Ok(channels(words, true))
-}
-
-fn channels(names: Words<'_>, is_pattern: bool) -> Command {
-    let channel = |name: &Bytes| Channel { name: name.clone(), is_pattern };
-    let channels = names.iter().map(channel).collect();
-    ConnectionCommand::Subscribe { channels }.into()
-}
-
-pub(super) fn unsubscribe(words: Words<'_>) -> Parsed {
-    let (names, is_pattern) = (words.to_vec(), false);
-    Ok(ConnectionCommand::Unsubscribe { names, is_pattern }.into())
-}
-
-pub(super) fn punsubscribe(words: Words<'_>) -> Parsed {
-    let (names, is_pattern) = (words.to_vec(), true);
-    Ok(ConnectionCommand::Unsubscribe { names, is_pattern }.into())
+pub(super) fn unsubscribe(words: Words<'_>, is_pattern: bool) -> Parsed {
+    Ok(ConnectionCommand::Unsubscribe { names: words.to_vec(), is_pattern }.into())
 }
 
 pub(super) fn ssubscribe(words: Words<'_>) -> Parsed {
@@ -107,23 +83,7 @@ pub(super) fn sunsubscribe(words: Words<'_>) -> Parsed {
     Ok(ConnectionCommand::ShardUnsubscribe { names: words.to_vec() }.into())
 }
 
-pub(super) fn multi(_: Words<'_>) -> Parsed {
-    Ok(TransactionCommand::Multi.into())
-}
-
-pub(super) fn exec(_: Words<'_>) -> Parsed {
-    Ok(TransactionCommand::Exec.into())
-}
-
-pub(super) fn discard(_: Words<'_>) -> Parsed {
-    Ok(TransactionCommand::Discard.into())
-}
-
 pub(super) fn watch(words: Words<'_>) -> Parsed {
     let keys = words.to_vec();
     Ok(TransactionCommand::Watch { keys }.into())
-}
-
-pub(super) fn unwatch(_: Words<'_>) -> Parsed {
-    Ok(TransactionCommand::Unwatch.into())
 }

@@ -14,14 +14,6 @@ const COMMAND_NAMES_MAX: usize = 1024;
 const PATTERN_BYTES_MAX: usize = 2048;
 const LONG_PATTERN: Error = error::fixed("ERR the pattern has at most 2048 bytes");
 
-pub(super) fn role(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::Role.into())
-}
-
-pub(super) fn time(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::Time.into())
-}
-
 pub(super) fn wait(words: Words<'_>) -> Parsed {
     number::integer(&words[0])?;
     check_timeout(&words[1]).map(|()| ConnectionCommand::Wait.into())
@@ -48,14 +40,6 @@ fn check_timeout(word: &[u8]) -> Parsed<()> {
 pub(super) fn info(words: Words<'_>) -> Parsed {
     let sections = words.to_vec();
     Ok(ConnectionCommand::Info { sections }.into())
-}
-
-pub(super) fn command(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::CommandInfo { names: vec![] }.into())
-}
-
-pub(super) fn command_count(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::CommandCount.into())
 }
 
 pub(super) fn command_list(words: Words<'_>) -> Parsed {
@@ -147,10 +131,6 @@ pub(super) fn pubsub_shardnumsub(words: Words<'_>) -> Parsed {
     Ok(ConnectionCommand::Pubsub(Question::ShardSubscribers(words.to_vec())).into())
 }
 
-pub(super) fn pubsub_numpat(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::Pubsub(Question::Patterns).into())
-}
-
 pub(super) fn slowlog_get(words: Words<'_>) -> Parsed {
     let count = match words {
         [] => 10,
@@ -158,19 +138,9 @@ pub(super) fn slowlog_get(words: Words<'_>) -> Parsed {
             Some(count @ -1..) => usize::try_from(count).unwrap_or(usize::MAX),
             _ => return Err(Error::new("ERR count should be greater than or equal to -1")),
         },
-        _ => {
-            return Err(Error::new("ERR unknown subcommand or wrong number of arguments for 'get'. Try SLOWLOG HELP."));
-        }
+        _ => return Err(Error::subcommand_syntax("SLOWLOG", "get")),
     };
     Ok(ConnectionCommand::SlowLog(SlowLogCommand::Get(count)).into())
-}
-
-pub(super) fn slowlog_len(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::SlowLog(SlowLogCommand::Len).into())
-}
-
-pub(super) fn slowlog_reset(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::SlowLog(SlowLogCommand::Reset).into())
 }
 
 pub(super) fn script_load(words: Words<'_>) -> Parsed {

@@ -1,8 +1,14 @@
 //! The table of connection commands, from which requests are parsed, and the descriptions of all commands for COMMAND.
 
-use super::{Command, ConnectionCommand, Parsed, Words, clients, connection, is, server, tracking};
+use super::ConnectionCommand::{
+    ClientGetName, ClientId, ClientInfo, CommandCount, Pubsub, Quit, Reset, Role, SlowLog, Time, Tracking,
+};
+use super::TransactionCommand::{Discard, Exec, Multi, Unwatch};
+use super::{Command, ConnectionCommand, Parsed, TrackingCommand, Words, clients, connection, is, server, tracking};
 use crate::error::Error;
+use crate::questions::Question;
 use crate::run::{CommandRef, RedisCommand, Route};
+use crate::slow_log::SlowLogCommand;
 use Needs::{Channels, Nothing, Read, User};
 use bytes::Bytes;
 use std::sync::LazyLock;
@@ -97,10 +103,10 @@ static UNLISTED: Spec = spec("", 1, Nothing, "", connection::ping, "");
 pub static TABLE: &[Spec] = &[
     spec("auth", -2, Nothing, "connection", connection::auth, "Authenticates the connection"),
     spec("client|caching", 3, Nothing, "connection", tracking::caching, "Sets whether the keys of the next command are tracked"),
-    spec("client|getname", 2, Nothing, "connection", clients::client_getname, "Returns the name of the connection"),
-    spec("client|getredir", 2, Nothing, "connection", tracking::getredir, "Returns the connection that gets the invalidations"),
-    spec("client|id", 2, Nothing, "connection", clients::client_id, "Returns the id of the connection"),
-    spec("client|info", 2, User, "connection", clients::client_info, "Describes the connection"),
+    spec("client|getname", 2, Nothing, "connection", |_| Ok(ClientGetName.into()), "Returns the name of the connection"),
+    spec("client|getredir", 2, Nothing, "connection", |_| Ok(Tracking(TrackingCommand::GetRedirect).into()), "Returns the connection that gets the invalidations"),
+    spec("client|id", 2, Nothing, "connection", |_| Ok(ClientId.into()), "Returns the id of the connection"),
+    spec("client|info", 2, User, "connection", |_| Ok(ClientInfo.into()), "Describes the connection"),
     spec("client|kill", -3, User, "connection", clients::client_kill, "Closes connections of this node, or one of any node by its ID or ADDR"),
     spec("client|list", -2, User, "connection", clients::client_list, "Describes the connections of all nodes"),
     spec("client|no-evict", 3, Nothing, "connection", clients::client_switch, "Has no effect: nothing is evicted"),
@@ -109,10 +115,10 @@ pub static TABLE: &[Spec] = &[
     spec("client|setinfo", 4, Nothing, "connection", clients::client_setinfo, "Names the client's library"),
     spec("client|setname", 3, Nothing, "connection", clients::client_setname, "Names the connection"),
     spec("client|tracking", -3, User, "connection", tracking::tracking, "Turns invalidations for client-side caching on or off"),
-    spec("client|trackinginfo", 2, Nothing, "connection", tracking::info, "Describes the tracking of the connection"),
+    spec("client|trackinginfo", 2, Nothing, "connection", |_| Ok(Tracking(TrackingCommand::Info).into()), "Describes the tracking of the connection"),
     spec("client|unblock", -3, User, "connection", clients::client_unblock, "Ends the wait of a blocked connection"),
-    spec("command", -1, User, "server", server::command, "Describes all commands"),
-    spec("command|count", 2, User, "server", server::command_count, "Counts the commands"),
+    spec("command", -1, User, "server", server::command_info, "Describes all commands"),
+    spec("command|count", 2, User, "server", |_| Ok(CommandCount.into()), "Counts the commands"),
     spec("command|docs", -2, User, "server", server::command_docs, "Explains commands"),
     spec("command|getkeys", -3, User, "server", |words| server::command_getkeys(words, false), "Finds the keys in a request"),
     spec("command|getkeysandflags", -3, User, "server", |words| server::command_getkeys(words, true), "Finds the keys in a request, and which of them are written"),
@@ -120,37 +126,37 @@ pub static TABLE: &[Spec] = &[
     spec("command|list", -2, User, "server", server::command_list, "Lists the names of all commands"),
     spec("config|get", -3, User, "server", server::config_get, "Returns the settings that clients ask for"),
     spec("config|set", -4, User, "server", server::config_set, "Sets notify-keyspace-events, and ignores settings that choose an encoding"),
-    spec("discard", 1, Nothing, "transactions", connection::discard, "Drops the transaction"),
+    spec("discard", 1, Nothing, "transactions", |_| Ok(Discard.into()), "Drops the transaction"),
     spec("echo", 2, Nothing, "connection", connection::echo, "Returns its argument"),
-    spec("exec", 1, Nothing, "transactions", connection::exec, "Runs the transaction"),
+    spec("exec", 1, Nothing, "transactions", |_| Ok(Exec.into()), "Runs the transaction"),
     spec("hello", -1, Nothing, "connection", connection::hello, "Chooses the protocol version"),
     spec("info", -1, User, "server", server::info, "Describes the node"),
-    spec("multi", 1, Nothing, "transactions", connection::multi, "Begins a transaction"),
+    spec("multi", 1, Nothing, "transactions", |_| Ok(Multi.into()), "Begins a transaction"),
     spec("ping", -1, Nothing, "connection", connection::ping, "Returns PONG"),
-    spec("psubscribe", -2, Channels, "pubsub", connection::psubscribe, "Subscribes to the channels that match patterns"),
+    spec("psubscribe", -2, Channels, "pubsub", |words| connection::subscribe(words, true), "Subscribes to the channels that match patterns"),
     spec("pubsub|channels", -2, User, "pubsub", server::pubsub_channels, "Lists the channels that have subscribers at any node"),
-    spec("pubsub|numpat", 2, User, "pubsub", server::pubsub_numpat, "Counts the patterns that have subscribers at any node"),
+    spec("pubsub|numpat", 2, User, "pubsub", |_| Ok(Pubsub(Question::Patterns).into()), "Counts the patterns that have subscribers at any node"),
     spec("pubsub|numsub", -2, User, "pubsub", server::pubsub_numsub, "Counts the subscribers of channels at all nodes"),
     spec("pubsub|shardchannels", -2, User, "pubsub", server::pubsub_shardchannels, "Lists the shard channels that have subscribers at any node"),
     spec("pubsub|shardnumsub", -2, User, "pubsub", server::pubsub_shardnumsub, "Counts the subscribers of shard channels at all nodes"),
-    spec("punsubscribe", -1, Nothing, "pubsub", connection::punsubscribe, "Ends subscriptions to patterns"),
-    spec("quit", -1, Nothing, "connection", connection::quit, "Closes the connection"),
-    spec("reset", 1, Nothing, "connection", connection::reset, "Resets the connection"),
-    spec("role", 1, User, "server", server::role, "Reports that the node is a master"),
+    spec("punsubscribe", -1, Nothing, "pubsub", |words| connection::unsubscribe(words, true), "Ends subscriptions to patterns"),
+    spec("quit", -1, Nothing, "connection", |_| Ok(Quit.into()), "Closes the connection"),
+    spec("reset", 1, Nothing, "connection", |_| Ok(Reset.into()), "Resets the connection"),
+    spec("role", 1, User, "server", |_| Ok(Role.into()), "Reports that the node is a master"),
     spec("script|exists", -3, User, "scripting", server::script_exists, "Returns whether scripts are loaded"),
     spec("script|flush", -2, User, "scripting", server::script_flush, "Forgets the loaded scripts"),
     spec("script|kill", 2, User, "scripting", server::script_kill, "Has no effect: a script ends within its budget"),
     spec("script|load", 3, User, "scripting", server::script_load, "Loads a script"),
     spec("select", 2, Nothing, "connection", connection::select, "Selects a database"),
     spec("slowlog|get", -2, User, "server", server::slowlog_get, "Returns the latest slow commands of all nodes"),
-    spec("slowlog|len", 2, User, "server", server::slowlog_len, "Counts the slow commands that the nodes remember"),
-    spec("slowlog|reset", 2, User, "server", server::slowlog_reset, "Forgets the slow commands of all nodes"),
+    spec("slowlog|len", 2, User, "server", |_| Ok(SlowLog(SlowLogCommand::Len).into()), "Counts the slow commands that the nodes remember"),
+    spec("slowlog|reset", 2, User, "server", |_| Ok(SlowLog(SlowLogCommand::Reset).into()), "Forgets the slow commands of all nodes"),
     spec("ssubscribe", -2, Channels, "pubsub", connection::ssubscribe, "Subscribes to shard channels"),
-    spec("subscribe", -2, Channels, "pubsub", connection::subscribe, "Subscribes to channels"),
+    spec("subscribe", -2, Channels, "pubsub", |words| connection::subscribe(words, false), "Subscribes to channels"),
     spec("sunsubscribe", -1, Nothing, "pubsub", connection::sunsubscribe, "Ends subscriptions to shard channels"),
-    spec("time", 1, User, "server", server::time, "Returns the clock of the node"),
-    spec("unsubscribe", -1, Nothing, "pubsub", connection::unsubscribe, "Ends subscriptions to channels"),
-    spec("unwatch", 1, Nothing, "transactions", connection::unwatch, "Forgets the watched keys"),
+    spec("time", 1, User, "server", |_| Ok(Time.into()), "Returns the clock of the node"),
+    spec("unsubscribe", -1, Nothing, "pubsub", |words| connection::unsubscribe(words, false), "Ends subscriptions to channels"),
+    spec("unwatch", 1, Nothing, "transactions", |_| Ok(Unwatch.into()), "Forgets the watched keys"),
     spec("wait", 3, User, "generic", server::wait, "Returns how many other nodes have every write"),
     spec("waitaof", 4, User, "generic", server::waitaof, "Returns how many nodes have every write on disk"),
     spec("watch", -2, Read, "transactions", connection::watch, "Lets the next transaction run only if these keys do not change"),
@@ -192,7 +198,7 @@ pub fn parse(words: Vec<Bytes>) -> Parsed<Request> {
 }
 
 #[inline]
-fn fits_arity(arity: i8, words: usize) -> bool {
+pub(super) fn fits_arity(arity: i8, words: usize) -> bool {
     if arity < 0 { words >= usize::from(arity.unsigned_abs()) } else { words == arity as usize }
 }
 

@@ -40,14 +40,6 @@ pub(super) fn caching(words: Words<'_>) -> Parsed {
     }
 }
 
-pub(super) fn getredir(_: Words<'_>) -> Parsed {
-    command(TrackingCommand::GetRedirect)
-}
-
-pub(super) fn info(_: Words<'_>) -> Parsed {
-    command(TrackingCommand::Info)
-}
-
 fn command(command: TrackingCommand) -> Parsed {
     Ok(ConnectionCommand::Tracking(command).into())
 }

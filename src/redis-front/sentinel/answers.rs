@@ -103,8 +103,7 @@ fn instance(name: String, node: u16, address: &str, flags: &str) -> Vec<(&'stati
 }
 
 fn map(fields: Vec<(&'static str, String)>) -> Reply {
-    let fields = fields.into_iter();
-    Reply::Map(fields.map(|(name, value)| (Reply::text(name), Reply::text(value))).collect())
+    Reply::fields(fields.into_iter().map(|(name, value)| (name, Reply::text(value))).collect())
 }
 
 fn quorum(view: &View) -> Reply {

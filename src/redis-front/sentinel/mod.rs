@@ -14,8 +14,8 @@ mod view;
 pub use switches::{Switch, Switches};
 pub use view::{Place, View};
 
+use super::channels::Channel;
 use super::error::Error;
-use super::glob;
 use super::resp::{Protocol, Reply};
 use super::session::{CommandProcessor, ProcessorContext, Profile, pong_message, subscriber_refusal};
 use bytes::{Bytes, BytesMut};
@@ -34,8 +34,7 @@ const CHANNEL_BYTES_MAX: usize = 256;
 #[derive(Debug)]
 pub struct Sentinel {
     session: CommandProcessor,
-    channels: BTreeSet<Bytes>,
-    patterns: BTreeSet<Bytes>,
+    channels: BTreeSet<Channel>,
 }
 
 impl Sentinel {
@@ -45,8 +44,7 @@ impl Sentinel {
     }
 
     pub(crate) fn of(profile: Profile) -> Sentinel {
-        let session = CommandProcessor::of(profile.of_sentinel());
-        Sentinel { session, channels: BTreeSet::new(), patterns: BTreeSet::new() }
+        Sentinel { session: CommandProcessor::of(profile.of_sentinel()), channels: BTreeSet::new() }
     }
 
     /// The settings of the connection.
@@ -70,23 +68,18 @@ impl Sentinel {
         let ((old_host, old_port), (host, port)) = (host_and_port(from), host_and_port(to));
         let text = format!("{service} {old_host} {old_port} {host} {port}");
         let mut out = Vec::new();
-        let mut push = |words: &[&[u8]]| {
-            let words = words.iter().map(|word| Reply::Bulk(Bytes::copy_from_slice(word)));
-            Reply::Push(words.collect()).write(self.session.protocol(), &mut out);
-        };
-        if self.channels.contains(SWITCH_CHANNEL.as_bytes()) {
-            push(&[b"message", SWITCH_CHANNEL.as_bytes(), text.as_bytes()]);
-        }
-        let matching = self.patterns.iter();
-        for pattern in matching.filter(|pattern| glob::matches(pattern, SWITCH_CHANNEL.as_bytes())) {
-            push(&[b"pmessage", pattern, SWITCH_CHANNEL.as_bytes(), text.as_bytes()]);
+        for channel in self.channels.iter().filter(|channel| channel.matches(SWITCH_CHANNEL.as_bytes())) {
+            let head =
+                if channel.is_pattern { vec!["pmessage".into(), channel.name.clone()] } else { vec!["message".into()] };
+            let words = head.into_iter().chain([SWITCH_CHANNEL.into(), text.clone().into()]);
+            Reply::Push(words.map(Reply::Bulk).collect()).write(self.session.protocol(), &mut out);
         }
         out
     }
 
     fn run(&mut self, words: &[Bytes], view: &View, context: &mut ProcessorContext<'_>) {
         let name = words[0].to_ascii_lowercase();
-        let is_limited = self.subscriptions() > 0 && self.session.protocol() == Protocol::Resp2;
+        let is_limited = !self.channels.is_empty() && self.session.protocol() == Protocol::Resp2;
         match &name[..] {
             b"ping" if is_limited => return self.session.reply(&pong_message(words.get(1).cloned()), context),
             b"subscribe" | b"psubscribe" | b"unsubscribe" | b"punsubscribe" | b"quit" | b"reset" | b"ping" => {}
@@ -119,7 +112,7 @@ impl Sentinel {
                 return self.subscribe(&name, arguments, context);
             }
             b"reset" => {
-                (self.channels, self.patterns) = Default::default();
+                self.channels.clear();
                 return self.session.run_own(words, context);
             }
             b"auth" | b"client" | b"echo" | b"hello" | b"ping" | b"quit" | b"select" | b"time" => {
@@ -130,43 +123,28 @@ impl Sentinel {
         self.session.reply(&reply, context);
     }
 
-    fn subscriptions(&self) -> usize {
-        self.channels.len() + self.patterns.len()
-    }
-
     /// Each channel has a reply of its own, with the number of subscriptions after it.
     fn subscribe(&mut self, command: &[u8], names: &[Bytes], context: &mut ProcessorContext<'_>) {
         let (is_pattern, is_new) = (command.starts_with(b"p"), !command.ends_with(b"unsubscribe"));
-        let all: Vec<Bytes> = match is_pattern {
-            true => self.patterns.iter().cloned().collect(),
-            false => self.channels.iter().cloned().collect(),
-        };
+        let of_kind = self.channels.iter().filter(|channel| channel.is_pattern == is_pattern);
+        let names =
+            if names.is_empty() { of_kind.map(|channel| channel.name.clone()).collect() } else { names.to_vec() };
+        let confirmation =
+            |name, count| Reply::Push(vec![Reply::Bulk(Bytes::copy_from_slice(command)), name, Reply::count(count)]);
         // UNSUBSCRIBE alone ends all subscriptions, and has a reply even if there is none.
-        let names = match names.is_empty() {
-            false => names.iter().cloned().map(Some).collect(),
-            true if all.is_empty() => vec![None],
-            true => all.into_iter().map(Some).collect(),
-        };
+        if names.is_empty() {
+            self.session.reply(&confirmation(Reply::Null, self.channels.len()), context);
+        }
         for name in names {
-            let has_room = self.subscriptions() < SUBSCRIPTIONS_MAX;
-            if is_new && name.as_ref().is_some_and(|name| name.len() > CHANNEL_BYTES_MAX || !has_room) {
+            if is_new && (name.len() > CHANNEL_BYTES_MAX || self.channels.len() >= SUBSCRIPTIONS_MAX) {
                 let error = Error::new("ERR too many channels, or the name of one is too long");
                 self.session.reply(&error.into(), context);
                 continue;
             }
-            let set = if is_pattern { &mut self.patterns } else { &mut self.channels };
-            match &name {
-                // A copy, so that it does not keep the rest of the request.
-                Some(name) if is_new => set.insert(Bytes::copy_from_slice(name)),
-                Some(name) => set.remove(name),
-                None => false,
-            };
-            let reply = Reply::Push(vec![
-                Reply::Bulk(Bytes::copy_from_slice(command)),
-                Reply::optional(name),
-                Reply::count(self.subscriptions()),
-            ]);
-            self.session.reply(&reply, context);
+            // A copy, so that it does not keep the rest of the request.
+            let channel = Channel { is_pattern, name: Bytes::copy_from_slice(&name) };
+            _ = if is_new { self.channels.insert(channel) } else { self.channels.remove(&channel) };
+            self.session.reply(&confirmation(Reply::Bulk(name), self.channels.len()), context);
         }
     }
 }

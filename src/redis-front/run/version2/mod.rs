@@ -154,7 +154,7 @@ impl State {
                     self.request = Some(Request::Read { copy, query, is_first: false });
                     return Step::Ask(part, op);
                 }
-                let program = Program { units: program.units[..part].to_vec(), ..without_units(program) };
+                let program = Program { units: program.units[..part].to_vec(), ..program.clone() };
                 self.run(&mut copy, &program, is_first, runner)
             }
             _ => Step::Unexpected,
@@ -187,16 +187,6 @@ impl State {
         self.read_bytes += outcomes.iter().map(Outcome::encoded_bytes).sum::<usize>();
         self.request = Some(Request::Write(outcomes));
         Step::Ask(part, write(Txn { conditions: copy.conditions(), then, otherwise: vec![] }))
-    }
-}
-
-fn without_units(program: &Program) -> Program {
-    Program {
-        protocol: program.protocol,
-        user: program.user.clone(),
-        scripts: program.scripts.clone(),
-        reply_bytes_max: None,
-        units: Vec::new(),
     }
 }
 
