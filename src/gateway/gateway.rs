@@ -15,7 +15,7 @@ use crate::limits::{CLIENT_OUTPUT_LOW_BYTES, NO_DESCRIPTORS, USER_TIMEOUT};
 use crate::monitor::Monitor;
 use crate::monitor::metrics::Gauges;
 use crate::port::Port;
-use crate::protocols::{self, Requester, Room, binary};
+use crate::protocols::{self, Requester, binary};
 use crate::session::ProtocolSession;
 use crate::shared::Shared;
 use crate::stalls::forget_stalls;
@@ -166,7 +166,7 @@ impl Gateway {
         has_descriptors: bool,
         now: Time,
     ) -> Result<(), &'static [u8]> {
-        if let Room::Full(refusal) = protocols::room(&self.shared, port, has_descriptors) {
+        if let Err(refusal) = protocols::room(&self.shared, port, has_descriptors) {
             let why = if has_descriptors { &format!("the {port} port is at its limit") } else { NO_DESCRIPTORS };
             self.shared.monitor.refuse_connection(&remote.to_string(), why, now);
             self.front.on_event(Event::Refused(port));

@@ -40,14 +40,11 @@ pub(crate) struct RedisSession {
 
 /// A connection of the Sentinel port, which the node answers without the cluster.
 #[derive(Debug)]
-pub(crate) struct SentinelSession(Sentinel);
+pub(crate) struct SentinelSession(pub(crate) Sentinel);
 
 impl RedisSession {
-    pub(crate) fn new(node: NodeId, client: &mut Client, now: Time) -> RedisSession {
-        client.buffers.keep_input();
-        let commands =
-            CommandProcessor::of(Profile::new(client.id, client.address(), now).at_node(node.0, client.local));
-        let (cluster, waited) = (LocalClient::default(), Duration::ZERO);
+    pub(crate) fn new(profile: Profile, now: Time) -> RedisSession {
+        let (commands, cluster, waited) = (CommandProcessor::of(profile), LocalClient::default(), Duration::ZERO);
         RedisSession { commands, cluster, active_at: now, waited, reserved_bytes: None }
     }
 
@@ -281,12 +278,6 @@ impl ProtocolSession for RedisSession {
 
     fn held_bytes(&self) -> usize {
         self.commands.held_bytes() + self.reserved_bytes.unwrap_or(0)
-    }
-}
-
-impl SentinelSession {
-    pub(crate) fn new(node: NodeId, client: &Client, now: Time) -> SentinelSession {
-        SentinelSession(Sentinel::of(Profile::new(client.id, client.address(), now).at_node(node.0, None)))
     }
 }
 

@@ -4,6 +4,8 @@ use super::connection::{RedisSession, SentinelSession, describe_clients};
 use super::count_exchange::{Link, Peers};
 use super::port::RedisFront;
 use super::questions::Question;
+use super::sentinel::Sentinel;
+use super::session::Profile;
 use super::shared::Process;
 use bytes::Bytes;
 use synod_engine::connections::Peer;
@@ -13,7 +15,7 @@ use synod_gateway::config::Config;
 use synod_gateway::front::{Client, Counts, Event, Front, ProtocolSession, Shared, Table};
 use synod_gateway::{Action, Node, Port};
 use synod_paxos::NodeId;
-use synod_paxos::time::Time;
+use synod_paxos::time::{Time, earliest};
 use synod_proto::wire::hello::FEATURE_SUBSCRIBERS;
 use synod_proto::wire::{Frame, SubscriberReport};
 
@@ -50,8 +52,8 @@ impl RedisFront {
     /// Sends this node's claims to its peers. They go out as question number 0, which no open question has, so the
     /// answers are dropped.
     fn send_claims(&mut self, gateway: &mut Shared, node: &Node<'_>) {
-        let Some(question) = self.shared.take_claims(gateway.config.node) else { return };
-        let line = Bytes::from(question.line());
+        let Some(claims) = self.shared.waiters.claims.take_list(gateway.config.node) else { return };
+        let line = Bytes::from(Question::Claims(claims).line());
         for link in node.host.peers().values().filter_map(|peer| peer.debug_link().ok()) {
             gateway.actions.push(Action::Send(link, 0, Box::new(Frame::Debug { line: line.clone() })));
         }
@@ -60,11 +62,13 @@ impl RedisFront {
 
 impl Front for RedisFront {
     fn open(&mut self, gateway: &Shared, port: Port, client: &mut Client, now: Time) -> Box<dyn ProtocolSession> {
+        let (node, profile) = (gateway.config.node.0, Profile::new(client.id, client.address(), now));
         if port == Port::Sentinel {
-            return Box::new(SentinelSession::new(gateway.config.node, client, now));
+            return Box::new(SentinelSession(Sentinel::of(profile.at_node(node, None))));
         }
         self.shared.counts.connections += 1;
-        Box::new(RedisSession::new(gateway.config.node, client, now))
+        client.buffers.keep_input();
+        Box::new(RedisSession::new(profile.at_node(node, client.local), now))
     }
 
     fn on_event(&mut self, event: Event<'_>) {
@@ -108,7 +112,7 @@ impl Front for RedisFront {
     }
 
     fn deadline(&self) -> Option<Time> {
-        self.shared.deadline()
+        earliest([self.shared.waiters.claims.deadline(), self.shared.subscribers.exchange.deadline()])
     }
 
     fn take_killed(&mut self) -> Option<u64> {

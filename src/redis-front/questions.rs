@@ -9,7 +9,6 @@ use super::claims::ClaimList;
 use super::clients::{Action, ClientQuestion};
 use super::count_table::CopiedTable;
 use super::notifications::Flags;
-use super::scripts::Scripts;
 use super::slow_log::SlowLogCommand;
 use super::subscribers::Subscribers;
 use base64::Engine as _;
@@ -20,7 +19,6 @@ use synod_paxos::NodeId;
 use synod_proto::wire::frame::{DEBUG_LINE_BYTES_MAX, DEBUG_REPLY_BYTES_MAX};
 use synod_redis::error::Error;
 use synod_redis::glob;
-use synod_redis::slow_log::SlowLog;
 use synod_redis::subscribers::Kind;
 
 /// The answer in place of one that does not fit its frame, or takes too long.
@@ -151,25 +149,6 @@ impl Question {
         })
     }
 
-    /// Carries the question out at this node, and returns the answer for a peer.
-    pub(super) fn answer(&self, scripts: &mut Scripts, subscribers: &mut Subscribers, slow_log: &SlowLog) -> Bytes {
-        let mut answer = b"+".to_vec();
-        match self {
-            Question::Script(hash) => answer.extend_from_slice(&scripts.get(hash).unwrap_or_default()),
-            Question::FlushScripts => scripts.clear(),
-            Question::Claims(_) | Question::Clients(_) => {} // the caller has the waiters and the clients
-            Question::SlowLog(command) => answer.extend_from_slice(command.answer(slow_log).as_bytes()),
-            Question::Notify(flags) => subscribers.set_flags(*flags),
-            _ => {
-                let Some(counts) = self.own_counts(subscribers) else {
-                    return TOO_LONG.into();
-                };
-                answer.extend_from_slice(lines(counts).as_bytes());
-            }
-        }
-        if answer.len() > DEBUG_REPLY_BYTES_MAX { TOO_LONG.into() } else { answer.into() }
-    }
-
     /// The counts that it asks for, from a table with these `names` of its kind. `None`: matching takes too long.
     fn select<N: IntoIterator<Item = Bytes>>(
         &self,
@@ -184,7 +163,7 @@ impl Question {
         Some(selected.iter().map(|name| (name.clone(), count(name))).collect())
     }
 
-    fn own_counts(&self, subscribers: &Subscribers) -> Option<BTreeMap<Bytes, usize>> {
+    pub(super) fn own_counts(&self, subscribers: &Subscribers) -> Option<BTreeMap<Bytes, usize>> {
         self.select(|| subscribers.names(self.kind()).cloned(), |name| subscribers.count(self.kind(), name))
     }
 
@@ -212,7 +191,7 @@ impl Question {
     }
 }
 
-fn lines(counts: BTreeMap<Bytes, usize>) -> String {
+pub(super) fn lines(counts: BTreeMap<Bytes, usize>) -> String {
     counts.into_iter().map(|(name, count)| BASE64.encode(name) + &format!(" {count}\n")).collect()
 }
 
@@ -226,6 +205,12 @@ fn matching(pattern: &[u8], names: impl IntoIterator<Item = Bytes>) -> Option<Ve
         }
     }
     Some(matching)
+}
+
+/// The answer with this content. `None`: finding it takes too long.
+pub(super) fn answer(content: Option<Bytes>) -> Bytes {
+    let content = content.filter(|content| content.len() < DEBUG_REPLY_BYTES_MAX);
+    content.map_or(TOO_LONG.into(), |content| [b"+", &content[..]].concat().into())
 }
 
 /// The placeholder for the missing answer of a peer, if the reply would be wrong without that answer.

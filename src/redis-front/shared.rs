@@ -1,10 +1,10 @@
 //! What all Redis connections of a node share, and the work that it does for them in each turn.
 
-use super::clients::{self, Action, ClientInfo};
+use super::clients::{self, Action, ClientInfo, ClientQuestion};
 use super::count_exchange::Stepped;
 use super::error::Error;
 use super::keyspace::Cursors;
-use super::questions::Question;
+use super::questions::{self, Question};
 use super::request_memory::RequestMemory;
 use super::resp::Reply;
 use super::run::Runner;
@@ -21,8 +21,7 @@ use synod_engine::program::{UNIT_BYTES, View};
 pub use synod_gateway::config::REDIS_TIMEOUT as TIMEOUT;
 use synod_gateway::front::Refusal;
 pub use synod_gateway::front::{COUNTED_ERRORS, Counts};
-use synod_paxos::NodeId;
-use synod_paxos::time::{Time, earliest};
+use synod_paxos::time::Time;
 use synod_redis::Executor;
 use synod_redis::lua::Clocks;
 use synod_redis::options::Options;
@@ -197,16 +196,6 @@ impl Shared {
         self.waiters.on_time(now);
     }
 
-    /// When [`Shared::advance`] is due, even if nothing changes.
-    pub(crate) fn deadline(&self) -> Option<Time> {
-        earliest([self.waiters.claims.deadline(), self.subscribers.exchange.deadline()])
-    }
-
-    /// What the peers of `node` should be told about its waiters, after [`Shared::advance`].
-    pub(crate) fn take_claims(&mut self, node: NodeId) -> Option<Question> {
-        self.waiters.claims.take_list(node).map(Question::Claims)
-    }
-
     /// Answers the question of a peer.
     pub fn answer(&mut self, question: &Question) -> Bytes {
         self.answer_with(question, Vec::new)
@@ -214,14 +203,22 @@ impl Shared {
 
     /// The same at a node with these clients.
     pub(crate) fn answer_with(&mut self, question: &Question, clients: impl FnOnce() -> Vec<ClientInfo>) -> Bytes {
-        if let Question::Claims(list) = question {
-            self.waiters.claims.on_list(list);
+        let mut content = Some(Bytes::new());
+        match question {
+            Question::FlushScripts => self.scripts.clear(),
+            Question::Notify(flags) => self.subscribers.set_flags(*flags),
+            Question::Claims(list) => self.waiters.claims.on_list(list),
+            Question::Script(hash) => content = self.scripts.get(hash).or(content),
+            Question::SlowLog(command) => content = Some(command.answer(&self.slow_log).into()),
+            Question::Clients(question) => content = Some(self.act_on_clients(question, clients()).into()),
+            _ => content = question.own_counts(&self.subscribers).map(|counts| questions::lines(counts).into()),
         }
-        let Question::Clients(question) = question else {
-            return question.answer(&mut self.scripts, &mut self.subscribers, &self.slow_log);
-        };
-        let selected = question.select(clients());
-        let content = match question.action {
+        questions::answer(content)
+    }
+
+    fn act_on_clients(&mut self, question: &ClientQuestion, clients: Vec<ClientInfo>) -> String {
+        let selected = question.select(clients);
+        match question.action {
             Action::List(_) => clients::page(&selected),
             Action::Kill(_) => {
                 self.killed.extend(selected.iter().map(|client| client.connection));
@@ -230,8 +227,7 @@ impl Shared {
             Action::Unblock { is_error, .. } => {
                 selected.iter().filter(|client| self.unblock(client.connection, is_error)).count().to_string()
             }
-        };
-        format!("+{content}").into()
+        }
     }
 
     /// CLIENT UNBLOCK. Returns whether the connection is blocked.

@@ -27,15 +27,8 @@ use crate::session::ProtocolSession;
 use crate::shared::Shared;
 use synod_paxos::time::Time;
 
-/// Whether a port takes another connection.
-pub(crate) enum Room {
-    Free,
-    /// The client is sent these bytes.
-    Full(&'static [u8]),
-}
-
-/// Whether a port is below its connection limit.
-pub(crate) fn room(shared: &Shared, port: Port, has_descriptors: bool) -> Room {
+/// Whether a port is below its connection limit. If not, the error has the bytes for the client.
+pub(crate) fn room(shared: &Shared, port: Port, has_descriptors: bool) -> Result<(), &'static [u8]> {
     let (is_free, refusal): (bool, &[u8]) = match port {
         Port::Binary => (false, b""), // the handshake decides
         Port::Debug => (shared.connections(port).len() < DEBUG_CONNECTIONS_MAX, b"ERR too_many_connections\n"),
@@ -44,10 +37,7 @@ pub(crate) fn room(shared: &Shared, port: Port, has_descriptors: bool) -> Room {
             (shared.redis_connections() < shared.config.max_connections, b"-ERR max number of clients reached\r\n")
         }
     };
-    match is_free && has_descriptors {
-        true => Room::Free,
-        false => Room::Full(refusal),
-    }
+    if is_free && has_descriptors { Ok(()) } else { Err(refusal) }
 }
 
 /// The session for a new connection, for which there is [`room`], and the port whose limit it counts towards.

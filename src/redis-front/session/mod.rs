@@ -13,13 +13,13 @@
 //! | `failure` | what has become of the current pipeline |
 //! | `transaction`, `watches` | the commands since MULTI; the keys of WATCH |
 //! | `blocking` | the command that waits for an element |
-//! | `pubsub`, `subscriptions` | push messages; the channels and patterns, with their limits |
+//! | `pubsub` | the subscriptions, and the push messages that are held back |
 //! | `tracking` | the keys that the client has cached |
-//! | `peers`, `scripts` | what the other nodes have said for the next request, and the scripts that they were asked for |
+//! | `peers` | what the other nodes have said for the next request |
 //! | `profile` | addresses and names |
 //!
 //! The other modules keep no state. `item` is one request, and `context` is the node as a session sees it. `rights` and
-//! `upgrade` judge requests. `clients` and `info` answer CLIENT and INFO.
+//! `upgrade` judge requests. `clients`, `info` and `scripts` answer CLIENT, INFO and SCRIPT.
 //!
 //! Not here: repeated attempts of a request, which are the work of a client within the node.
 
@@ -36,7 +36,6 @@ mod pubsub;
 mod replies;
 mod rights;
 mod scripts;
-mod subscriptions;
 #[cfg(test)]
 mod tests;
 mod tracking;

@@ -28,10 +28,9 @@ const QUESTIONS_MAX: usize = 64;
 pub(super) struct Prepared {
     /// The end of the log at some moment after the request arrived.
     cluster_position: Option<Position>,
-    scripts: scripts::Asked,
     /// Whether the node's totals of subscribers are complete; `None`: it has not found out.
     totals: Option<Verdict>,
-    /// `None`: the node had too many open questions.
+    /// `None`: the node had too many open questions, or the answer was a script, which the node keeps.
     answers: Vec<(Question, Option<Vec<Bytes>>)>,
 }
 
@@ -66,7 +65,8 @@ impl Prepared {
 
     /// The question for the next script that a request needs and this node lacks.
     pub(super) fn script_question(&self, item: &Item<'_>, shared: &mut Shared) -> Option<Question> {
-        self.scripts.next_missing(item.script_hashes(), shared).map(Question::Script)
+        let may_ask = self.answers.len() < QUESTIONS_MAX;
+        may_ask.then(|| scripts::missing(item.script_hashes(), shared).find(|question| self.must_ask(question)))?
     }
 
     /// Whether a question is new, and within the limit.
@@ -75,11 +75,11 @@ impl Prepared {
     }
 
     /// Keeps the answers of the peers that could be reached. `None`: the node has too many open questions.
-    pub(super) fn on_answers(&mut self, question: Question, answers: Option<&[Bytes]>, shared: &mut Shared) {
-        match question {
-            Question::Script(hash) => self.scripts.on_answers(&hash, answers.unwrap_or_default(), shared),
-            question => self.answers.push((question, answers.map(<[Bytes]>::to_vec))),
+    pub(super) fn on_answers(&mut self, question: Question, mut answers: Option<&[Bytes]>, shared: &mut Shared) {
+        if let Question::Script(hash) = &question {
+            scripts::on_answers(hash, answers.take().unwrap_or_default(), shared);
         }
+        self.answers.push((question, answers.map(<[Bytes]>::to_vec)));
     }
 
     /// The answers to a question so far, whether or not they are complete.

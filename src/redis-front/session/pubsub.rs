@@ -9,7 +9,6 @@
 
 use super::context::ProcessorContext;
 use super::replies::Replies;
-use super::subscriptions::Subscriptions;
 use super::tracking::Tracking;
 use crate::channels::Topic;
 use crate::count_exchange::Verdict;
@@ -18,20 +17,41 @@ use crate::resp::{Protocol, Reply};
 use crate::shared::{Shared, Signal};
 use crate::subscribers::{Delivery, Position};
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use synod_gateway::limits::SMALL_ANSWER_BYTES;
 use synod_redis::subscribers::Kind;
 
+/// Maximum memory of the subscriptions of a connection. Celery subscribes to one channel for each pending task.
+const BYTES_MAX: usize = 32 << 20;
+/// A connection may subscribe up to this many bytes even if others have filled the buffers.
+const SURE_BYTES: usize = 16 << 10;
+/// While a connection's subscriptions take at most this much memory, they may use the reserve in the node's table of
+/// counts.
+const SHARE_BYTES: usize = 64 << 10;
+/// Memory of a subscription in addition to its name.
+const SUBSCRIPTION_BYTES: usize = 512;
+/// Maximum bytes of a name or pattern.
+const NAME_BYTES_MAX: usize = 4096;
+/// Maximum number of patterns of a connection, and of bytes after their first stars. Each message is matched against all of them, in
+/// a time that can reach the product of those bytes and the length of its channel.
+const PATTERNS_MAX: usize = 1024;
+const STARRED_BYTES_MAX: usize = 16 << 10;
 /// A subscriber is disconnected if its unread output exceeds its largest burst by more than this many bytes.
 const UNREAD_BYTES_MAX: usize = 32 << 20;
 
 /// Where RESP2 clients get redirected invalidations.
 const INVALIDATIONS: &str = "__redis__:invalidate";
 
-/// A connection as the receiver of push messages.
+/// The subscriptions of a connection, and the messages that it is sent.
 #[derive(Debug, Default)]
 pub(super) struct Pubsub {
     connection: u64,
-    subscriptions: Subscriptions,
+    topics: BTreeSet<Topic>,
+    /// Their number for each [`Kind`].
+    counts: [usize; 3],
+    /// Their memory, and the bytes after the first stars of the patterns.
+    bytes: usize,
+    starred_bytes: usize,
     wait: Option<Wait>,
     /// The most bytes of messages that one turn has delivered since the client last had read everything.
     burst_bytes: usize,
@@ -55,11 +75,11 @@ impl Pubsub {
     }
 
     pub(super) fn is_subscriber(&self) -> bool {
-        !self.subscriptions.is_empty()
+        !self.topics.is_empty()
     }
 
     pub(super) fn count(&self, kind: Kind) -> usize {
-        self.subscriptions.count(kind)
+        self.counts[kind as usize]
     }
 
     pub(super) fn is_waiting(&self) -> bool {
@@ -67,7 +87,7 @@ impl Pubsub {
     }
 
     pub(super) fn held_bytes(&self) -> usize {
-        self.subscriptions.bytes() + self.held_back_bytes()
+        self.bytes + self.held_back_bytes()
     }
 
     /// Subscribes to the messages after `since`.
@@ -80,7 +100,7 @@ impl Pubsub {
     ) {
         self.change_subscriptions(context, |pubsub, context| {
             for topic in topics {
-                let reply = match pubsub.subscriptions.add(pubsub.connection, &topic, since, context) {
+                let reply = match pubsub.add(&topic, since, context) {
                     Ok(()) => pubsub.confirmation("subscribe", topic.kind, Reply::Bulk(topic.name)),
                     Err(error) => error.into(),
                 };
@@ -99,7 +119,7 @@ impl Pubsub {
         context: &mut ProcessorContext<'_>,
     ) {
         let topics: Vec<Topic> = match names.is_empty() {
-            true => self.subscriptions.iter().filter(|topic| topic.kind == kind).cloned().collect(),
+            true => self.topics.iter().filter(|topic| topic.kind == kind).cloned().collect(),
             false => names.into_iter().map(|name| Topic { kind, name }).collect(),
         };
         if topics.is_empty() {
@@ -107,7 +127,7 @@ impl Pubsub {
         }
         self.change_subscriptions(context, |pubsub, context| {
             for topic in topics {
-                pubsub.subscriptions.remove(pubsub.connection, &topic, context.shared);
+                pubsub.remove(&topic, context.shared);
                 pubsub.push(&pubsub.confirmation("unsubscribe", kind, Reply::Bulk(topic.name)), protocol, context);
             }
         });
@@ -115,16 +135,16 @@ impl Pubsub {
 
     /// Ends all subscriptions without a confirmation, and the wait for them.
     pub(super) fn clear(&mut self, shared: &mut Shared) {
-        self.subscriptions.clear(self.connection, shared);
+        self.topics.iter().for_each(|topic| shared.subscribers.remove(self.connection, topic));
         shared.subscribers.forget(self.connection);
-        self.wait = None;
+        *self = Pubsub { burst_bytes: self.burst_bytes, ..Pubsub::new(self.connection) };
     }
 
     /// Whether the user has lost the right for a subscription.
     pub(super) fn is_denied(&self, context: &ProcessorContext<'_>) -> bool {
         let is_denied =
             |topic: &Topic| topic.channel().judge(context.node.has_programs(), |needed| context.judge(needed)).is_err();
-        context.node.users().is_some() && self.subscriptions.iter().any(is_denied)
+        context.node.users().is_some() && self.topics.iter().any(is_denied)
     }
 
     pub(super) fn begin_wait(&mut self, wait: Wait, context: &mut ProcessorContext<'_>) {
@@ -232,6 +252,52 @@ impl Pubsub {
         }
     }
 
+    fn add(&mut self, topic: &Topic, since: Position, context: &mut ProcessorContext<'_>) -> Result<(), Error> {
+        let bytes = SUBSCRIPTION_BYTES + topic.name.len();
+        if self.topics.contains(topic) {
+            return Ok(());
+        }
+        if topic.name.len() > NAME_BYTES_MAX {
+            return Err(Error::new("ERR a channel name or pattern has at most 4096 bytes"));
+        }
+        let starred_bytes = self.starred_bytes + starred_bytes(topic);
+        if topic.kind == Kind::Pattern
+            && (self.count(Kind::Pattern) == PATTERNS_MAX || starred_bytes > STARRED_BYTES_MAX)
+        {
+            return Err(Error::new(
+                "ERR too many subscriptions: at most 1024 patterns, with 16 KiB after their first stars",
+            ));
+        }
+        if self.bytes + bytes > BYTES_MAX {
+            return Err(Error::new("ERR too many subscriptions: at most 32 MiB, with 512 bytes of overhead for each"));
+        }
+        // The budget counts new subscriptions only after the command has ended. So require that all of this
+        // connection's subscriptions fit into the free memory.
+        if self.bytes + bytes > context.node.free_large_bytes().max(SURE_BYTES) {
+            return Err(Error::new("ERR too many subscriptions: this node's --buffer-bytes are nearly used up"));
+        }
+        // The name must not keep the memory of all input that came with it.
+        let topic = Topic { name: Bytes::copy_from_slice(&topic.name), ..*topic };
+        context.shared.subscribers.add(self.connection, &topic, since, context.node.position());
+        self.counts[topic.kind as usize] += 1;
+        self.starred_bytes = starred_bytes;
+        self.bytes += bytes;
+        if self.bytes <= SHARE_BYTES {
+            context.shared.subscribers.exchange.prefer(&topic);
+        }
+        self.topics.insert(topic);
+        Ok(())
+    }
+
+    fn remove(&mut self, topic: &Topic, shared: &mut Shared) {
+        if self.topics.remove(topic) {
+            shared.subscribers.remove(self.connection, topic);
+            self.counts[topic.kind as usize] -= 1;
+            self.starred_bytes -= starred_bytes(topic);
+            self.bytes -= SUBSCRIPTION_BYTES + topic.name.len();
+        }
+    }
+
     fn confirmation(&self, what: &str, kind: Kind, name: Reply) -> Reply {
         let count = match kind {
             Kind::Channel | Kind::Pattern => self.count(Kind::Channel) + self.count(Kind::Pattern),
@@ -283,4 +349,9 @@ fn word(kind: Kind, what: &str) -> Reply {
         Kind::Shard => "s",
     };
     Reply::text([prefix, what].concat())
+}
+
+fn starred_bytes(topic: &Topic) -> usize {
+    let star = topic.name.iter().position(|byte| *byte == b'*').filter(|_| topic.kind == Kind::Pattern);
+    star.map_or(0, |star| topic.name.len() - star)
 }

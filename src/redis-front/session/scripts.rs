@@ -2,7 +2,7 @@
 
 use super::context::ProcessorContext;
 use crate::error::{self, Error};
-use crate::questions;
+use crate::questions::{self, Question};
 use crate::resp::Reply;
 use crate::run::{CommandRef, Route};
 use crate::shared::Shared;
@@ -12,8 +12,6 @@ use synod_redis::{lua, table};
 
 /// Length of a SHA-1 in hexadecimal digits.
 const HASH_BYTES: usize = 40;
-/// Maximum number of scripts for which one request asks the peers.
-const ASKED_MAX: usize = 64;
 
 /// Converts a script call to its EVALSHA form, attaches the script's text, and passes the result to `run`.
 pub(super) fn resolve<T>(
@@ -58,32 +56,21 @@ pub(super) fn exist(hashes: &[Bytes], shared: &mut Shared) -> Reply {
     Reply::Array(hashes.iter().map(|hash| Reply::yes(shared.scripts.get(hash).is_some())).collect())
 }
 
-/// The hashes of the scripts that the peers were asked for, on behalf of one request. A client may load a script at one
-/// node and call it at another.
-#[derive(Debug, Default)]
-pub(super) struct Asked(Vec<Bytes>);
+/// The questions for those of `hashes` whose scripts this node lacks. A client may load a script at one node and call it at
+/// another.
+pub(super) fn missing<'a>(
+    hashes: impl Iterator<Item = &'a [u8]>,
+    shared: &mut Shared,
+) -> impl Iterator<Item = Question> {
+    let hashes = hashes.filter(|hash| hash.len() == HASH_BYTES).map(lower_case);
+    let missing = hashes.filter(move |hash| !shared.refuses_scripts && shared.scripts.get(hash).is_none());
+    missing.map(|hash| Question::Script(hash.into_owned().into()))
+}
 
-impl Asked {
-    /// The first of `hashes` whose script this node does not have, and that the peers were not asked for yet.
-    pub(super) fn next_missing<'a>(
-        &self,
-        hashes: impl Iterator<Item = &'a [u8]>,
-        shared: &mut Shared,
-    ) -> Option<Bytes> {
-        if shared.refuses_scripts || self.0.len() >= ASKED_MAX {
-            return None;
-        }
-        let mut hashes = hashes.filter(|hash| hash.len() == HASH_BYTES).map(lower_case);
-        let was_asked = |hash: &[u8]| self.0.iter().any(|asked| asked == hash);
-        hashes.find(|hash| !was_asked(hash) && shared.scripts.get(hash).is_none()).map(|hash| hash.into_owned().into())
-    }
-
-    /// Keeps the script with this hash, if a peer has sent it.
-    pub(super) fn on_answers(&mut self, hash: &Bytes, answers: &[Bytes], shared: &mut Shared) {
-        self.0.push(hash.clone());
-        let mut texts = questions::contents(answers).filter(|text| !text.is_empty());
-        if let Some(text) = texts.find(|text| lua::sha1_hex(text) == *hash) {
-            shared.scripts.insert(hash, text);
-        }
+/// Keeps the script with this hash, if a peer has sent it.
+pub(super) fn on_answers(hash: &Bytes, answers: &[Bytes], shared: &mut Shared) {
+    let mut texts = questions::contents(answers).filter(|text| !text.is_empty());
+    if let Some(text) = texts.find(|text| lua::sha1_hex(text) == *hash) {
+        shared.scripts.insert(hash, text);
     }
 }

@@ -25,22 +25,16 @@ pub(super) struct Watches {
     /// Whether a WATCH has found a collection. That proves that the cluster runs programs, even if this node has not
     /// applied the upgrade yet.
     has_met_collection: bool,
+    watching: Option<Box<Watching>>,
 }
 
 /// Keys that are to be watched, while the revision or their versions are read.
 #[derive(Debug)]
-pub(super) struct Watching {
+struct Watching {
     query: Query,
     keys: Vec<Watched>,
     /// The revision at which the first page was read.
     revision: Option<u64>,
-}
-
-impl Watching {
-    /// The next read, whose outcome goes to [`Watches::on_outcome`].
-    pub(super) fn query(&self) -> Query {
-        self.query.clone()
-    }
 }
 
 impl Watches {
@@ -76,13 +70,13 @@ impl Watches {
         (self.keys, self.has_changed, self.has_failed) = Default::default();
     }
 
-    /// Begins a WATCH. `None`: all its keys are watched already.
+    /// Begins a WATCH, and returns its first read. `None`: all its keys are watched already.
     pub(super) fn begin(
-        &self,
+        &mut self,
         names: &[Bytes],
         db: u8,
         context: &ProcessorContext<'_>,
-    ) -> Result<Option<Box<Watching>>, Error> {
+    ) -> Result<Option<Query>, Error> {
         let by_revision = self.compared_here(context).is_none();
         let prefix = database::prefix(db);
         // A key that cannot exist never changes.
@@ -106,19 +100,16 @@ impl Watches {
         }
         let query = Query::Keys(if by_revision { Vec::new() } else { keys.clone() });
         let keys = keys.into_iter().map(|key| Watched { key, revision: 0, version: None }).collect();
-        Ok(Some(Box::new(Watching { query, keys, revision: None })))
+        Ok(self.read(Box::new(Watching { query, keys, revision: None })))
     }
 
-    /// Handles the revision and the versions of keys that are to be watched. `None`: they are watched now.
-    pub(super) fn on_outcome(
-        &mut self,
-        mut watching: Box<Watching>,
-        outcome: Outcome,
-    ) -> Result<Option<Box<Watching>>, Failure> {
+    /// Handles the outcome of a read, and returns the next one. `None`: the keys are watched now.
+    pub(super) fn on_outcome(&mut self, outcome: Outcome) -> Result<Option<Query>, Failure> {
+        let mut watching = self.watching.take().expect("a WATCH has asked for this outcome");
         let done = match Failure::check(outcome) {
             Err(failure) if failure.code == Code::WrongType && !self.has_met_collection => {
                 (self.has_met_collection, watching.query) = (true, Query::Keys(Vec::new()));
-                return Ok(Some(watching));
+                return Ok(self.read(watching));
             }
             checked => checked?,
         };
@@ -131,10 +122,14 @@ impl Watches {
         }
         if let Some(query) = watching.query.after(&page) {
             watching.query = query;
-            return Ok(Some(watching));
+            return Ok(self.read(watching));
         }
         self.keys.extend(watching.keys.into_iter().map(|watched| Watched { revision, ..watched }));
         self.keys.sort_by(|one, other| one.key.cmp(&other.key));
         Ok(None)
+    }
+
+    fn read(&mut self, watching: Box<Watching>) -> Option<Query> {
+        Some(self.watching.insert(watching).query.clone())
     }
 }

@@ -10,9 +10,9 @@ use crate::session::context::ProcessorContext;
 use crate::session::failure::overload;
 use crate::session::replies::{Pending, published, receivers};
 use crate::session::transaction::Slot;
-use crate::session::watches::Watching;
 use crate::session::{blocking, scripts};
 use bytes::Bytes;
+use synod_proto::kv::Query;
 use synod_proto::wire::{Code, Outcome, RequestOp, Served};
 use synod_redis::encoded::{OutcomeRef, Strings};
 
@@ -300,15 +300,11 @@ impl CommandProcessor {
     /// Sends the next read of a WATCH, or writes its reply.
     pub(super) fn go_on_watching(
         &mut self,
-        next: Result<Option<Box<Watching>>, Error>,
+        next: Result<Option<Query>, Error>,
         context: &mut ProcessorContext<'_>,
     ) -> Option<Ask> {
         match next {
-            Ok(Some(watching)) => {
-                let op = RequestOp::Query(watching.query());
-                self.work = Work::Watch(watching);
-                return Some(Ask::Cluster { op, timeout: context.shared.timeout() });
-            }
+            Ok(Some(query)) => return Some(self.ask(Work::Watch, RequestOp::Query(query), context)),
             Ok(None) => self.reply(&OK, context),
             Err(error) => {
                 self.watches.note_failure();
@@ -345,7 +341,11 @@ impl CommandProcessor {
             self.reply(&reply, context);
             return None;
         };
-        self.work = Work::Keyspace(task);
-        Some(Ask::Cluster { op, timeout: context.shared.timeout() })
+        Some(self.ask(Work::Keyspace(task), op, context))
+    }
+
+    pub(super) fn ask(&mut self, work: Work, op: RequestOp, context: &ProcessorContext<'_>) -> Ask {
+        self.work = work;
+        Ask::Cluster { op, timeout: context.shared.timeout() }
     }
 }

@@ -222,8 +222,7 @@ impl CommandProcessor {
     /// Starts a linearizable read of no keys, which finds the end of the log. When it is answered, this node has
     /// applied the log up to there, unless it is so far behind that it has forwarded the read.
     pub(super) fn catch_up(&mut self, context: &ProcessorContext<'_>) -> Ask {
-        self.work = Work::CatchUp;
-        Ask::Cluster { op: RequestOp::Query(Query::Keys(Vec::new())), timeout: context.shared.timeout() }
+        self.ask(Work::CatchUp, RequestOp::Query(Query::Keys(Vec::new())), context)
     }
 
     pub(super) fn on_caught_up(&mut self, outcome: Outcome, context: &mut ProcessorContext<'_>) {
@@ -300,7 +299,8 @@ impl CommandProcessor {
                 OK
             }
             (TransactionCommand::Watch { keys }, false) => {
-                return self.go_on_watching(self.watches.begin(&keys, self.db, context), context);
+                let first = self.watches.begin(&keys, self.db, context);
+                return self.go_on_watching(first, context);
             }
             // EXEC forgets the keys anyway.
             (TransactionCommand::Unwatch, true) => {

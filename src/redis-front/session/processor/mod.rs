@@ -18,7 +18,7 @@ use super::pubsub::Pubsub;
 use super::replies::Replies;
 use super::tracking::Tracking;
 use super::transaction::Transaction;
-use super::watches::{Watches, Watching};
+use super::watches::Watches;
 use crate::command::table::LastRow;
 use crate::error::Error;
 use crate::keyspace::Task;
@@ -41,7 +41,7 @@ pub const TIMEOUT_MAX: Duration = Duration::from_millis(VALID_MS_MAX - 1_000);
 pub const OUTPUT_BYTES_MAX: usize = 64 << 20;
 
 /// One connection.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct CommandProcessor {
     reader: Reader,
     last_row: LastRow,
@@ -91,7 +91,7 @@ enum Work {
     #[default]
     Nothing,
     Batch,
-    Watch(Box<Watching>),
+    Watch,
     Keyspace(Box<Task>),
     /// A read that brings this node up to date, before the next request runs or a blocked command times out.
     CatchUp,
@@ -106,27 +106,7 @@ impl CommandProcessor {
     }
 
     pub(crate) fn of(profile: Profile) -> CommandProcessor {
-        CommandProcessor {
-            reader: Reader::default(),
-            last_row: LastRow::default(),
-            request_bytes: 0,
-            reservation: Reservation::default(),
-            ahead: None,
-            is_upgraded: false,
-            db: 0,
-            batch: Batch::default(),
-            deadline: Time::ZERO,
-            work: Work::Nothing,
-            replies: Replies::default(),
-            pipeline: Pipeline::default(),
-            prepared: Prepared::default(),
-            transaction: Transaction::default(),
-            watches: Watches::default(),
-            blocking: Blocking::default(),
-            pubsub: Pubsub::new(profile.connection()),
-            tracking: Tracking::default(),
-            profile,
-        }
+        CommandProcessor { pubsub: Pubsub::new(profile.connection()), profile, ..CommandProcessor::default() }
     }
 
     /// Whether a command is in progress, so that the input must wait.
@@ -240,9 +220,8 @@ impl CommandProcessor {
     pub fn on_outcome(&mut self, outcome: Outcome, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let ask = match std::mem::take(&mut self.work) {
             Work::Batch => self.on_batch(outcome, context),
-            Work::Watch(watching) => {
-                let next = self.watches.on_outcome(watching, outcome);
-                let next = next.map_err(|failure| self.fail(&failure, context.now).0);
+            Work::Watch => {
+                let next = self.watches.on_outcome(outcome).map_err(|failure| self.fail(&failure, context.now).0);
                 self.go_on_watching(next, context)
             }
             Work::Keyspace(task) => self.on_keyspace(task, outcome, context),

@@ -122,7 +122,7 @@ fn a_blocking_command_does_not_wait_if_it_is_wrong_or_in_a_transaction() {
 fn at_peer<T>(store: &mut Store, now: Time, step: impl FnOnce(&mut Store) -> T) -> T {
     let swap = |store: &mut Store, from: u16| {
         [&mut store.shared, &mut store.peer].into_iter().for_each(|shared| shared.on_time(now));
-        if let Some(claims) = store.shared.take_claims(synod_paxos::NodeId(from)) {
+        if let Some(claims) = store.shared.waiters.claims.take_list(synod_paxos::NodeId(from)).map(Question::Claims) {
             store.peer.answer(&claims);
         }
         store.peer.on_time(now);
@@ -172,7 +172,7 @@ fn a_claim_holds_one_element_and_only_for_a_moment() {
     producer.talk(&mut store, "RPUSH jobs a b");
     assert_eq!(client.talk(&mut store, "BLPOP jobs 0"), "*2 $4 jobs $1 a");
     assert_eq!(client.talk(&mut store, "BLPOP jobs 0"), "");
-    assert_eq!(store.shared.deadline(), Some(Time::from_millis(150)));
+    assert_eq!(store.shared.waiters.claims.deadline(), Some(Time::from_millis(150)));
     store.shared.on_time(Time::from_millis(150));
     // The peer repeats its claim just then.
     let claims = vec![(crc32fast::hash(b"jobs"), 150)];
