@@ -6,8 +6,7 @@
 #![expect(missing_docs, reason = "the fields are those of `Config` and `Observation`")]
 
 use crate::config::{Config, DebugListen, Member, TlsConfig};
-use crate::monitor::metrics::prometheus::{self, Observation};
-use crate::monitor::metrics::{Gauges, Metrics};
+use crate::monitor::metrics::{Gauges, Metrics, Observation, prometheus};
 use crate::monitor::status::SecurityStatus;
 use crate::port::{NotLoopback, Port};
 use std::net::SocketAddr;
@@ -129,7 +128,7 @@ impl Port {
     }
 }
 
-/// An [`Observation`] with a [`ReleasedConfig`].
+/// What a node knows about itself at one time.
 pub struct ReleasedObservation<'a> {
     pub config: &'a ReleasedConfig,
     pub status: &'a Status,
@@ -141,9 +140,11 @@ pub struct ReleasedObservation<'a> {
     pub started_unix_ms: u64,
 }
 
-/// See [`prometheus::render`].
+/// The text of `/metrics`, without the history and what only the host knows.
 pub fn render(now: &ReleasedObservation<'_>) -> String {
     let ReleasedObservation { config, status, storage, metrics, gauges, security, is_ready, started_unix_ms } = *now;
-    let config = &config.clone().into();
-    prometheus::render(&Observation { config, status, storage, metrics, gauges, security, is_ready, started_unix_ms })
+    let (config, state, usage) = (&config.clone().into(), None, None);
+    let now =
+        Observation { config, status, storage, metrics, gauges, security, is_ready, started_unix_ms, state, usage };
+    prometheus::render(&now)
 }

@@ -1,12 +1,14 @@
 //! Counters and gauges, which `metrics` at the debug port shows as `name value`, and `/metrics` in the format of
-//! Prometheus ([`prometheus`]).
+//! Prometheus (`prometheus`). `table` lists them for both.
 //!
 //! The names are formatted only when they are read. Counters are never reset.
 
 mod histogram;
-pub mod prometheus;
+pub(crate) mod prometheus;
+mod table;
 
 pub use histogram::Histogram;
+pub(crate) use table::Observation;
 
 use crate::monitor::redis_counts::{COUNTED_ERRORS, Counts};
 use std::collections::BTreeMap;
@@ -15,6 +17,7 @@ use synod_engine::machine::ReadIndexCounts;
 use synod_paxos::time::Time;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Outcome, Reply, RequestOp};
+use table::{METRICS, Metric, Rows};
 
 /// All counters of one node. Their number is bounded, because the keys are names of frames, codes and outcomes.
 #[derive(Debug, Default)]
@@ -74,20 +77,6 @@ pub struct Metrics {
     /// Unix time at which a client last confirmed a backup from this node, in seconds; 0: none since the start.
     pub backup_unix_s: u64,
 }
-
-/// A counter's name at the debug port, its name in `/metrics`, its value, and its help in `/metrics`.
-type Counter = (&'static str, &'static str, fn(&Metrics) -> u64, &'static str);
-
-/// The plain counters that both outputs show.
-#[rustfmt::skip]
-const COUNTERS: &[Counter] = &[
-    ("bytes_in", "synod_received_bytes_total", |all| all.bytes_in, "Bytes read from all connections."),
-    ("bytes_out", "synod_sent_bytes_total", |all| all.bytes_out, "Bytes written to all connections."),
-    ("connections_accepted", "synod_connections_accepted_total", |all| all.accepted, "Accepted connections."),
-    ("reads_writes_busy", "synod_reads_writes_busy_total", |all| all.reads_writes_busy, "Attempts of reads and writes that were refused because of overload."),
-    ("sync_records", "synod_log_records_total", |all| all.records, "Records appended to the log."),
-    ("tls_failures", "synod_tls_failures_total", |all| all.tls_failures, "TLS handshakes that failed, on accepted and dialled connections."),
-];
 
 /// The arrival of a request, for the measurement of its latency.
 #[derive(Clone, Copy, Debug)]
@@ -168,8 +157,8 @@ impl Counters {
     }
 
     /// All counters, sorted by name.
-    fn sorted(&self) -> Vec<(&'static str, u64)> {
-        let mut sorted = self.0.clone();
+    fn rows(&self) -> Rows {
+        let mut sorted = table::rows(self.0.iter().copied());
         sorted.sort_unstable();
         sorted
     }
@@ -293,83 +282,21 @@ impl Metrics {
         self.slice_longest = self.slice_longest.max(took);
     }
 
-    /// All counters and gauges as name and value, in a fixed order of groups.
+    /// All counters and gauges of the debug port as name and value, in a fixed order.
     pub fn list(&self, now: &Gauges) -> Vec<(String, u64)> {
-        let mut list: Vec<(String, u64)> = [
-            ("turns", self.turns),
-            ("inputs", self.inputs),
-            ("syncs", self.syncs.count()),
-            ("sync_us", micros(self.syncs.sum())),
-            ("sync_us_longest", micros(self.sync_longest)),
-            ("reads", self.reads.count()),
-            ("read_us", micros(self.reads.sum())),
-            ("writes", self.writes.count()),
-            ("write_us", micros(self.writes.sum())),
-            ("snapshot_slices", self.slices),
-            ("snapshot_us", micros(self.slice_time)),
-            ("snapshot_us_longest", micros(self.slice_longest)),
-            ("connections_refused", self.refused),
-            ("connections_text", self.text),
-            ("http_responses", self.http),
-            ("accept_pauses", self.accept_pauses),
-            ("dials", self.dials),
-            ("replies_dropped", self.replies_dropped),
-            ("log_lines_held", self.log_lines_held),
-            ("clients", now.clients as u64),
-            ("connections_fresh", now.fresh as u64),
-            ("peer_connections", now.peers as u64),
-            ("debug_connections", now.debug as u64),
-            ("http_connections", now.http as u64),
-            ("api_connections", now.api as u64),
-            ("redis_connections", now.redis as u64),
-            ("redis_commands", now.redis_counts.commands),
-            ("redis_limit_refusals", self.limit_refusals.counts().map(|(_, count)| count).sum()),
-            ("tls_connections", now.tls as u64),
-            ("input_bytes", now.input_bytes as u64),
-            ("output_bytes", now.output_bytes as u64),
-            ("clients_stalled", now.stalled as u64),
-            ("requests_in_flight", now.in_flight as u64),
-            ("digests_compared", now.digests.0),
-            ("digests_differing", now.digests.1),
-            ("diverged", now.diverged.into()),
-            ("voter", now.votes.into()),
-            ("generation", now.generation.into()),
-            ("scrub_passes", now.scrub_passes),
-            ("damage_found", now.damage_found),
-            ("damage_repaired", now.damage_repaired),
-            ("damage", now.damage as u64),
-            ("lease_reads", now.lease_reads),
-            ("positions_asked", now.positions.requested),
-            ("positions_told", now.positions.answered),
-            ("position_reads", now.positions.reads),
-            ("protocol_version", now.protocol_version.into()),
-            ("client_records", now.client_records as u64),
-            ("expiring_keys", now.expiring_keys as u64),
-            ("leases", now.leases as u64),
-            ("expired_keys", now.expired_keys),
-            ("users_file", now.users_file),
-        ]
-        .map(|(name, value)| (name.to_string(), value))
-        .into();
-        list.extend(COUNTERS.iter().map(|(name, _, value, _)| (name.to_string(), value(self))));
-        let errors = COUNTED_ERRORS.iter().zip(now.redis_counts.errors);
-        let errors = errors.filter(|(_, count)| *count > 0);
-        list.extend(errors.map(|(code, count)| (format!("redis_errors_{}", code.to_ascii_lowercase()), count)));
-        let groups = [
-            ("frames_in", &self.frames_in),
-            ("frames_out", &self.frames_out),
-            ("frames_dropped", &self.frames_dropped),
-            ("requests", &self.outcomes),
-        ];
-        for (group, counters) in groups {
-            list.extend(
-                counters
-                    .sorted()
-                    .into_iter()
-                    .map(|(name, value)| (format!("{group}_{}", name.to_ascii_lowercase()), value)),
-            );
+        let mut list = Vec::new();
+        for metric in METRICS {
+            match *metric {
+                Metric::Both(name, _, read, _) | Metric::DebugPort(name, read) => {
+                    list.push((name.into(), read(self, now)))
+                }
+                Metric::Group(group, _, _, read, _) | Metric::DebugGroup(group, read) => {
+                    let counted = read(self, now).into_iter().filter(|(_, count)| *count > 0);
+                    list.extend(counted.map(|(of, count)| (format!("{group}_{}", of.to_ascii_lowercase()), count)));
+                }
+                _ => {}
+            }
         }
-        list.extend(self.errors.iter().map(|(code, value)| (format!("errors_{code}"), *value)));
         list
     }
 }
@@ -382,7 +309,7 @@ pub fn outcome_name(reply: &Reply) -> &'static str {
     }
 }
 
-fn micros(time: Duration) -> u64 {
+pub(crate) fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 

@@ -19,7 +19,7 @@ use crate::config::{Config, split_port};
 use crate::context::Context;
 use crate::host::Node;
 use crate::limits::{HTTP_TIMEOUT, PAGE_COMMAND_TIMEOUT, SMALL_READ_BYTES};
-use crate::monitor::metrics::prometheus::{self, Observation};
+use crate::monitor::metrics::{Observation, prometheus};
 use crate::monitor::readiness::{Readiness, missing_link};
 use crate::page;
 use crate::port::Port;
@@ -236,7 +236,7 @@ fn observe(context: &Context<'_>, node: &Node<'_>, page: Page) -> Response {
     let (shared, status) = (&context.shared, node.machine.status(context.now));
     let readiness = Readiness::of(node.machine, &status, context.now);
     if page == Page::Metrics {
-        let text = prometheus::render(&Observation {
+        return Response::metrics(prometheus::render(&Observation {
             config: &shared.config,
             status: &status,
             storage: &shared.monitor.storage,
@@ -245,9 +245,9 @@ fn observe(context: &Context<'_>, node: &Node<'_>, page: Page) -> Response {
             security: &node.host.security(),
             is_ready: readiness.is_ready(),
             started_unix_ms: shared.started_unix_ms,
-        });
-        let history = prometheus::render_history(node.machine.state());
-        return Response::metrics(text + &history + &prometheus::render_usage(node.host.usage()));
+            state: Some(node.machine.state()),
+            usage: Some(node.host.usage()),
+        }));
     }
     if let Page::Started { patience } = page
         && status.uptime < patience
