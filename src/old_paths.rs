@@ -102,8 +102,8 @@ pub(crate) mod modules {
         pub use synod_engine::machine::{Answer, Bounded, DamageFinding, DialList, Directive, Directive as Effect,
             Identity, Input, Machine, Memory, Note, Origin, PROGRESS_EVERY, Probe, QUEUE_WAIT_MAX, Quota, QuotaView,
             ReadIndexCounts, ReadLeaseView, RequestId, SMALL_REPLY_BYTES, ServiceClock, Settings, SlotState, SlotView,
-            Status, Survey, awaits_confirmation, busy_for, has_lost_state, is_id_in_use, is_quota_lowered,
-            is_superseded};
+            Status, Survey, busy_for, is_quota_lowered};
+        pub use synod_client::status::older::{awaits_confirmation, has_lost_state, is_id_in_use, is_superseded};
         pub mod io {
             pub use synod_engine::machine::io::{CLOCK_RATE_BOUND_PPM, DamageFinding, Directive, Directive as Effect,
                 Input, Note, RequestId, Settings};
@@ -162,7 +162,10 @@ pub(crate) mod modules {
                 pub use synod_engine::snapshots::transfer::{FetchView, Remote, SnapshotTransfer, TransferContext};
             }
         }
-        pub mod status { pub use synod_gateway::monitor::status::{SecurityStatus, Usage, add_users, json}; }
+        pub mod status {
+            pub use synod_gateway::monitor::status::{SecurityStatus, Usage};
+            pub use synod_gateway::released::{add_users, status_json as json};
+        }
         pub mod turn { pub use synod_engine::turn::{Flow, Turn}; }
         pub mod users_file { pub use synod_node::users_file::{FILE_BYTES_MAX, UsersFile, check_mode}; }
     }

@@ -2,13 +2,13 @@
 
 use super::{Global, Output, exit};
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
-use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT, ReplyEnd, Survey};
+use synod_client::probe::{DebugError, DebugPort, NodeStatus, PROBE_TIMEOUT, ReplyEnd, Survey};
 use synod_command::Verb;
 use synod_node::console::{is_output_closed, print_all, print_error};
 use synod_paxos::NodeId;
@@ -145,15 +145,9 @@ fn leader(global: &Global) -> io::Result<Result<u16, (&'static str, u8)>> {
     let until = now() + global.timeout;
     loop {
         let answers = global.survey(PROBE_TIMEOUT)?.statuses()?;
-        let leads = |status: &&Value| status["role"] == "leader" && status["has_quorum"] == true;
-        let leader = answers
-            .iter()
-            .filter(|node| node.stray.is_none())
-            .flat_map(|node| &node.answer)
-            .find(leads)
-            .and_then(|status| status["id"].as_u64());
-        if let Some(id) = leader.and_then(|id| u16::try_from(id).ok()) {
-            return Ok(Ok(id));
+        let mut statuses = answers.iter().filter(|node| node.stray.is_none()).flat_map(NodeStatus::view);
+        if let Some(leader) = statuses.find(|status| status.is_leader() && status.has_quorum) {
+            return Ok(Ok(leader.id));
         }
         if now() >= until {
             let (words, code) = match answers.iter().any(|node| node.answer.is_ok()) {
@@ -285,7 +279,7 @@ mod tests {
             |line: &str| String::from_utf8(end_as_json(&ReplyEnd::parse(line.as_bytes()).expect(line))).expect("text");
         assert_eq!(end("OK bye\n"), "{\"outcome\":\"done\"}\n");
         let refused = end("ERR unknown_command \"x\"; try help\n");
-        let refused: Value = serde_json::from_str(&refused).expect("JSON");
+        let refused: serde_json::Value = serde_json::from_str(&refused).expect("JSON");
         assert_eq!(refused["code"], "unknown_command");
         assert!(may_change(b"json  put k v\n") && may_change(b"fault clear\n"));
         assert!(may_change(b"incr k\n") && may_change(b"txn put k v\n") && may_change(b"settle t\n"));

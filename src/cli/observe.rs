@@ -11,6 +11,7 @@ use serde_json::Value;
 use std::io;
 use std::time::Duration;
 use synod_client::probe::PROBE_TIMEOUT;
+use synod_client::status::StatusView;
 
 /// A cluster at one moment.
 pub(super) struct Observation {
@@ -33,8 +34,7 @@ pub(super) struct Node {
 /// What a node shows.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Facts {
-    /// As `json status` shows it.
-    pub(super) status: Value,
+    pub(super) status: StatusView,
     /// As `json metrics` shows them; null without a report.
     pub(super) counters: Value,
     /// Version of its program, from its report.
@@ -44,11 +44,6 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    /// A number of the status.
-    pub(super) fn number(&self, name: &str) -> Option<u64> {
-        self.status[name].as_u64()
-    }
-
     /// A counter.
     pub(super) fn counter(&self, name: &str) -> Option<u64> {
         self.counters[name].as_u64()
@@ -57,7 +52,7 @@ impl Facts {
     fn of(report: &Value) -> Facts {
         let sync = |name: &str| report["sync_us"][name].as_u64().map(Duration::from_micros);
         Facts {
-            status: report["status"].clone(),
+            status: StatusView::from_json(&report["status"]),
             counters: report["rates"].clone(),
             build: report["build"].as_str().map(String::from),
             sync: sync("p50").zip(sync("p99")),
@@ -82,7 +77,7 @@ pub(super) fn observe(global: &Global, events: usize) -> io::Result<Observation>
             Ok(Observation { nodes: reports.list.iter().map(node_of).collect(), reports: Some(reports), problem: None })
         }
         Err((problem, _)) => {
-            let facts = |status| Facts { status, ..Facts::default() };
+            let facts = |status| Facts { status: StatusView::from_json(&status), ..Facts::default() };
             let nodes = survey.statuses()?.into_iter().map(|node| Node {
                 name: match node.id {
                     Some(id) if node.stray.is_none() => format!("node {}", id.0),

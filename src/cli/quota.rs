@@ -1,8 +1,8 @@
 //! How full the memory quota is, by the status of the nodes: for `doctor` and `finish-upgrade`.
 
 use super::Global;
-use serde_json::Value;
 use std::time::Duration;
+use synod_client::status::StatusView;
 use synod_node::console::print_note;
 use synod_proto::units::round_size;
 
@@ -17,7 +17,7 @@ pub(super) struct Usage {
     used: u64,
     quota: u64,
     /// The node with that quota.
-    pub(super) node: u64,
+    pub(super) node: u16,
     is_enforced: bool,
     /// Whether that node has lowered it, because of its real memory.
     is_lowered: bool,
@@ -25,18 +25,18 @@ pub(super) struct Usage {
 
 impl Usage {
     /// The fullest among these statuses. `None`: only older builds answered, or the user is no admin.
-    pub(super) fn fullest<'a>(statuses: impl Iterator<Item = &'a Value>) -> Option<Usage> {
-        let usage = |status: &Value| {
+    pub(super) fn fullest<'a>(statuses: impl Iterator<Item = &'a StatusView>) -> Option<Usage> {
+        let usage = |status: &StatusView| {
             Some(Usage {
-                used: status["quota_used_bytes"].as_u64()?,
-                quota: status["quota_bytes"].as_u64()?,
-                node: status["quota_node"].as_u64()?,
-                is_enforced: status["quota_enforced"] == true,
-                is_lowered: status["quota_lowered"] == true,
+                used: status.quota_used_bytes?,
+                quota: status.quota_bytes?,
+                node: status.quota_node?,
+                is_enforced: status.quota_enforced,
+                is_lowered: status.quota_lowered,
             })
         };
         // The quota of a read replica limits no write.
-        let voters = statuses.filter(|status| status["role"] != "learner");
+        let voters = statuses.filter(|status| !status.is_learner());
         voters.filter_map(usage).max_by_key(Usage::percent)
     }
 
@@ -75,7 +75,8 @@ impl Usage {
 pub(super) fn warn_before_upgrade(global: &Global) {
     let answers = global.statuses(&global.endpoints, STATUS_TIMEOUT.min(global.timeout));
     // The upgrade itself reports why nodes cannot be asked.
-    let usage = Usage::fullest(answers.iter().flatten().flatten());
+    let statuses = Vec::from_iter(answers.iter().flatten().flatten().map(StatusView::from_json));
+    let usage = Usage::fullest(statuses.iter());
     if let Some(usage) = usage.filter(Usage::is_high) {
         print_note(format!("synod: warning: {}: {}", usage.text(), usage.advice()));
     }

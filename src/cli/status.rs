@@ -3,9 +3,11 @@
 use super::diagnosis::{self, STATUS_TIMEOUT};
 use super::{Global, Output, exit};
 use serde_json::{Value, json};
+use std::fmt::Display;
 use std::io;
 use std::time::Duration;
 use synod_client::probe::{NoStatus, NodeStatus};
+use synod_client::status::StatusView;
 use synod_command::text::escape;
 use synod_node::console::{counted, print};
 
@@ -13,7 +15,7 @@ use synod_node::console::{counted, print};
 const COLUMNS: [&str; 9] = ["id", "address", "role", "leader", "ballot", "applied", "lag", "peers", "note"];
 
 /// The reply of one node.
-pub(super) type Answer = Result<Value, NoStatus>;
+pub(super) type Answer = Result<StatusView, NoStatus>;
 
 /// Runs the command and returns the exit code.
 ///
@@ -22,7 +24,7 @@ pub(super) type Answer = Result<Value, NoStatus>;
 pub fn run(global: &Global) -> io::Result<u8> {
     let nodes = global.survey(STATUS_TIMEOUT)?.statuses()?;
     let own = nodes.iter().filter(|node| node.stray.is_none());
-    let answers: Vec<Answer> = own.map(|node| node.answer.clone()).collect();
+    let answers: Vec<Answer> = own.map(NodeStatus::view).collect();
     let diagnosis = diagnosis::of(global, &nodes)?;
     let text = match global.output {
         Output::Json => escape::json_line(diagnosis::added_to(as_json(&nodes), diagnosis.as_ref())),
@@ -63,14 +65,14 @@ fn as_json(nodes: &[NodeStatus]) -> Value {
 }
 
 fn rows(nodes: &[NodeStatus]) -> Vec<Vec<String>> {
-    let applied = |node: &NodeStatus| node.answer.as_ref().ok().filter(|_| node.stray.is_none())?["applied"].as_u64();
+    let applied = |node: &NodeStatus| Some(node.view().ok().filter(|_| node.stray.is_none())?.applied);
     let furthest = nodes.iter().filter_map(applied).max().unwrap_or(0);
     let mut rows = vec![COLUMNS.map(String::from).to_vec()];
     for node in nodes {
         let id = node.id.map_or("-".into(), |id| id.0.to_string());
         let address = if node.address.is_empty() { "-" } else { &node.address };
         let mut row = vec![id, address.to_owned()];
-        match &node.answer {
+        match &node.view() {
             Ok(status) => row.extend(cells(node, status, applied(node).map(|applied| furthest - applied))),
             Err(error) => row.push(failure_cell(error)),
         }
@@ -87,7 +89,7 @@ fn failure_cell(why: &NoStatus) -> String {
 }
 
 /// The cells after the address.
-fn cells(node: &NodeStatus, status: &Value, lag: Option<u64>) -> [String; 7] {
+fn cells(node: &NodeStatus, status: &StatusView, lag: Option<u64>) -> [String; 7] {
     let mut all = notes(status);
     all.extend(node.stray.clone());
     all.extend(node.via.as_ref().map(|(via, why)| {
@@ -95,25 +97,25 @@ fn cells(node: &NodeStatus, status: &Value, lag: Option<u64>) -> [String; 7] {
         format!("asked through {via} ({why})")
     }));
     [
-        cell(&status["role"]),
-        cell(&status["leader"]),
-        cell(&status["ballot"]),
-        cell(&status["applied"]),
-        cell(&lag.into()),
-        cell(&status["peers_up"]),
+        status.role.clone(),
+        cell(status.leader),
+        cell(&status.ballot),
+        status.applied.to_string(),
+        cell(lag),
+        cell(&status.peers_up),
         if all.is_empty() { "-".into() } else { all.join("; ") },
     ]
 }
 
 /// Whether a node leads a majority, or hears from such a leader.
 fn has_quorum(answers: &[Answer]) -> bool {
-    answers.iter().flatten().any(|status| status["has_quorum"] == true)
+    answers.iter().flatten().any(|status| status.has_quorum)
 }
 
 /// The line with the id for `--cluster-id`.
 fn cluster_id(answers: &[Answer]) -> Option<String> {
-    let founded = answers.iter().flatten().find(|status| status["founded"] == true)?;
-    Some(format!("cluster id: {}\n", founded["cluster_id"].as_str()?))
+    let founded = answers.iter().flatten().find(|status| status.founded)?;
+    Some(format!("cluster id: {}\n", founded.cluster_id))
 }
 
 /// A line about a cluster that cannot serve.
@@ -124,45 +126,40 @@ fn no_quorum(answers: &[Answer]) -> Option<String> {
 }
 
 /// Everything unusual about a node.
-pub(super) fn notes(status: &Value) -> Vec<String> {
+pub(super) fn notes(status: &StatusView) -> Vec<String> {
     let mut notes = Vec::new();
-    if status["has_quorum"] == false {
+    if !status.has_quorum {
         notes.push("no quorum".into());
     }
-    if status["voter"] == false {
-        notes.push(format!("does not vote: {}", cell(&status["voter_reason"])));
+    if !status.voter {
+        notes.push(format!("does not vote: {}", status.voter_reason));
     }
-    if status["disk_stalled"] == true {
+    if status.disk_stalled {
         notes.push("waits for its disk".into());
     }
-    if status["faults"].as_array().is_some_and(|faults| !faults.is_empty()) {
-        notes.push(format!("faults: {}", cell(&status["faults"])));
+    if !status.faults.is_empty() {
+        notes.push(format!("faults: {}", cell(&status.faults)));
     }
-    for problem in ["certificate_problem", "users_problem"] {
-        if let Value::String(problem) = &status[problem] {
-            notes.push(problem.clone());
-        }
-    }
+    notes.extend(status.certificate_problem.clone());
+    notes.extend(status.users_problem.clone());
     notes
 }
 
 /// A line about the newest version of the protocol, if a node knows it and none uses it yet.
 pub(super) fn upgrade(answers: &[Answer]) -> Option<String> {
-    let nodes = || answers.iter().flatten().filter(|status| status["founded"] != false);
-    let newest = nodes().filter_map(|status| status["protocol_version_max"].as_u64()).max()?;
-    if nodes().any(|status| status["protocol_version"] == newest) {
+    let nodes = || answers.iter().flatten().filter(|status| status.founded);
+    let newest = nodes().filter_map(|status| status.protocol_version_max).max()?;
+    if nodes().any(|status| status.protocol_version == Some(newest)) {
         return None;
     }
-    let knows = |status: &&Value| status["protocol_version_max"] == newest;
-    let proposed = nodes().find(|status| status["upgrade_proposed"] == true);
+    let knows = |status: &&StatusView| status.protocol_version_max == Some(newest);
+    let proposed = nodes().find(|status| status.upgrade_proposed);
     // The leader decides.
-    let node = nodes().filter(knows).max_by_key(|status| status["role"] == "leader")?;
-    let words = match (proposed, &node["upgrade_obstacle"]) {
-        (Some(status), _) => {
-            format!("is proposed at n{}: run `synod finish-upgrade` until it is done", cell(&status["id"]))
-        }
-        (None, Value::Null) => "is available: see `synod finish-upgrade --help`".into(),
-        (None, obstacle) => format!("is not in use yet: {}", cell(obstacle)),
+    let node = nodes().filter(knows).max_by_key(|status| status.is_leader())?;
+    let words = match (proposed, &node.upgrade_obstacle) {
+        (Some(status), _) => format!("is proposed at n{}: run `synod finish-upgrade` until it is done", status.id),
+        (None, None) => "is available: see `synod finish-upgrade --help`".into(),
+        (None, Some(obstacle)) => format!("is not in use yet: {obstacle}"),
     };
     Some(format!("version {newest} of the protocol {words}\n"))
 }
@@ -170,15 +167,15 @@ pub(super) fn upgrade(answers: &[Answer]) -> Option<String> {
 /// A line about the change to TLS, while a node still allows connections without it.
 pub(super) fn tls(answers: &[Answer]) -> Option<String> {
     let nodes = || answers.iter().flatten();
-    nodes().find(|status| status["tls_mode"] == "allow")?;
-    let sum = |field| nodes().filter_map(|status| status[field].as_u64()).sum::<u64>();
-    let (clients, links) = (sum("plain_clients"), sum("plain_links"));
-    let last = nodes().filter_map(|status| status["plain_seen_ms"].as_u64()).min();
-    let without = nodes().find(|status| status["tls_mode"] == "off");
+    let with_mode = |mode| nodes().find(|status| status.tls_mode.as_deref() == Some(mode));
+    with_mode("allow")?;
+    let clients: u64 = nodes().map(|status| status.plain_clients).sum();
+    let links: u64 = nodes().map(|status| status.plain_links).sum();
+    let last = nodes().filter_map(|status| status.plain_seen_ms).min();
     let words = if answers.iter().any(Result::is_err) {
         "perhaps not safe: a node does not answer".into()
-    } else if let Some(status) = without {
-        format!("not safe yet: n{} has no certificate", cell(&status["id"]))
+    } else if let Some(status) = with_mode("off") {
+        format!("not safe yet: n{} has no certificate", status.id)
     } else if clients + links > 0 {
         let (clients, links) = (counted(clients, "client"), counted(links, "link"));
         format!("not safe yet: {clients} and {links} between nodes do not use TLS")
@@ -193,25 +190,19 @@ pub(super) fn tls(answers: &[Answer]) -> Option<String> {
 
 /// A line about nodes with different users files: a client can choose the most permissive node.
 pub(super) fn users(answers: &[Answer]) -> Option<String> {
-    let files = || answers.iter().flatten().filter(|status| status["users"].is_string());
-    let first = &files().next()?["users"];
-    if files().all(|status| status["users"] == *first) {
+    let files = || answers.iter().flatten().filter_map(|status| Some((status.id, status.users.as_ref()?)));
+    let (_, first) = files().next()?;
+    if files().all(|(_, file)| file == first) {
         return None;
     }
-    let files: Vec<String> =
-        files().map(|status| format!("n{} {}", cell(&status["id"]), cell(&status["users"]))).collect();
+    let files: Vec<String> = files().map(|(id, file)| format!("n{id} {file}")).collect();
     Some(format!("the nodes have different users files: {}\n", files.join(", ")))
 }
 
-/// A JSON value as a cell of the table.
-pub(super) fn cell(value: &Value) -> String {
-    match value {
-        Value::Null => "-".into(),
-        Value::String(text) => text.clone(),
-        Value::Array(values) if values.is_empty() => "-".into(),
-        Value::Array(values) => values.iter().map(cell).collect::<Vec<_>>().join(","),
-        value => value.to_string(),
-    }
+/// An optional value or a list as a cell of the table.
+pub(super) fn cell(values: impl IntoIterator<Item: Display>) -> String {
+    let values = Vec::from_iter(values.into_iter().map(|value| value.to_string()));
+    if values.is_empty() { "-".into() } else { values.join(",") }
 }
 
 /// Columns as wide as their widest cell; the last cell of a row may be wider.
@@ -233,7 +224,11 @@ mod tests {
     use super::*;
     use synod_paxos::NodeId;
 
-    fn node(id: u16, address: &str, answer: Answer) -> NodeStatus {
+    fn answer(status: Value) -> Answer {
+        Ok(StatusView::from_json(&status))
+    }
+
+    fn node(id: u16, address: &str, answer: Result<Value, NoStatus>) -> NodeStatus {
         NodeStatus { id: Some(NodeId(id)), address: address.into(), answer, via: None, stray: None }
     }
 
@@ -243,7 +238,7 @@ mod tests {
             json!({
                 "id": id, "role": "follower", "leader": 1, "ballot": "3.1", "promised": "3.1", "chosen": 12,
                 "applied": applied, "revision": 9, "peers_up": [1, 3], "voter": true, "voter_reason": null,
-                "faults": []
+                "faults": [], "has_quorum": true
             })
         };
         let mut faulty = status(2, 10);
@@ -272,12 +267,12 @@ id  address  role      leader  ballot  applied  lag  peers  note
     #[test]
     fn a_line_says_what_is_left_to_do_for_a_newer_version() {
         let status = |role: &str, version: u16, obstacle: Option<&str>, proposed: bool| {
-            Ok(json!({
+            answer(json!({
                 "id": 1, "role": role, "protocol_version": version, "protocol_version_max": 2,
-                "upgrade_obstacle": obstacle, "upgrade_proposed": proposed,
+                "upgrade_obstacle": obstacle, "upgrade_proposed": proposed, "founded": true,
             }))
         };
-        let older = || Ok(json!({ "id": 2, "role": "leader" }));
+        let older = || answer(json!({ "id": 2, "role": "leader", "founded": true }));
         let obstacle = Some("older builds run on: n2");
         let at_leader = Some("not connected: n3");
         let table = [
@@ -300,7 +295,7 @@ id  address  role      leader  ballot  applied  lag  peers  note
     #[test]
     fn a_line_says_when_tls_can_be_required() {
         let status = |mode: &str, clients: u64, links: u64, seen: Option<u64>| {
-            Ok(json!({
+            answer(json!({
                 "id": 1, "tls_mode": mode, "plain_clients": clients, "plain_links": links, "plain_seen_ms": seen,
             }))
         };
@@ -324,8 +319,8 @@ id  address  role      leader  ballot  applied  lag  peers  note
 
     #[test]
     fn different_users_files_are_named() {
-        let status = |id: u16, users: &str| Ok(json!({ "id": id, "users": users }));
-        let older = || Ok(json!({ "id": 9 }));
+        let status = |id: u16, users: &str| answer(json!({ "id": id, "users": users }));
+        let older = || answer(json!({ "id": 9 }));
         assert_eq!(users(&[older(), Err(NoStatus::NoAnswer("silent".into()))]), None);
         assert_eq!(users(&[status(1, "0a12"), status(2, "0a12"), older()]), None);
         let line = users(&[status(1, "0a12"), status(2, "off")]);
@@ -337,7 +332,7 @@ id  address  role      leader  ballot  applied  lag  peers  note
     fn large_numbers_fit_80_columns() {
         let status = json!({
             "id": 5, "role": "candidate", "leader": 3, "ballot": "123.3", "applied": 12_345_678, "peers_up": [1, 2, 3, 4],
-            "voter": true, "faults": [],
+            "voter": true, "has_quorum": true, "faults": [],
         });
         let text = table(&rows(&[node(5, "192.168.100.10:7001", Ok(status))]));
         assert!(text.lines().all(|line| line.len() <= 80), "{text}");

@@ -6,12 +6,13 @@
 //!
 //! Not here: what nodes do by themselves when they differ (`paxos::digests`).
 
-use super::{Global, Output, exit, status};
+use super::{Global, Output, exit};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT};
+use synod_client::status::StatusView;
 use synod_command::text::escape;
 use synod_node::console::{print, print_error};
 
@@ -74,7 +75,7 @@ pub fn run(global: &Global) -> io::Result<u8> {
                     code = exit::DAMAGED;
                 }
                 if let Some(slot) = node.diverged {
-                    let reason = status::cell(&status["diverged_reason"]);
+                    let reason = &status.diverged_reason;
                     print_error(&format!("node {id} reports that it diverged at slot {slot}: {reason}"));
                 }
                 ports.insert(id, port);
@@ -115,32 +116,21 @@ pub fn run(global: &Global) -> io::Result<u8> {
 }
 
 /// Asks a node for its status, and for the slots whose digests it has.
-fn query(mut port: DebugPort) -> Result<(Node, DebugPort, Value), DebugError> {
-    let (digests, status) = (port.json("digests")?, port.json("status")?);
+fn query(mut port: DebugPort) -> Result<(Node, DebugPort, StatusView), DebugError> {
+    let (digests, status) = (port.json("digests")?, StatusView::from_json(&port.json("status")?));
     let number = |name: &str| {
         digests[name]
             .as_u64()
             .ok_or_else(|| DebugError::Refused { node: port.node(), reason: format!("its digests have no {name}") })
     };
-    let node = Node {
-        id: port.node().0,
-        first: number("first")?,
-        last: number("last")?,
-        diverged: status["diverged"].as_u64(),
-    };
+    let node = Node { id: port.node().0, first: number("first")?, last: number("last")?, diverged: status.diverged };
     Ok((node, port, status))
 }
 
 /// The damage that a node's status reports, one line per finding.
-pub(super) fn damage(status: &Value) -> Vec<String> {
-    let findings = status["damage"].as_array().into_iter().flatten();
-    findings
-        .map(|found| {
-            let text = |name: &str| found[name].as_str().unwrap_or("?").to_owned();
-            let (file, offset) = (text("file"), &found["offset"]);
-            format!("{file}, offset {offset}, {}: {}", text("kind"), text("what"))
-        })
-        .collect()
+pub(super) fn damage(status: &StatusView) -> Vec<String> {
+    let findings = status.damage.iter().flatten();
+    findings.map(|found| format!("{}, offset {}, {}: {}", found.file, found.offset, found.kind, found.what)).collect()
 }
 
 /// The digest at a slot; `None` if the node has dropped it in the meantime.
@@ -307,8 +297,8 @@ mod tests {
             { "file": "d/snap-7.snap", "offset": 300, "kind": "snapshot", "what": "block 2 has crc 1, stated is 2" }
         ] });
         let expected = ["d/snap-7.snap, offset 300, snapshot: block 2 has crc 1, stated is 2"];
-        assert_eq!(damage(&status), expected);
-        assert!(damage(&json!({ "damage": [] })).is_empty() && damage(&json!({})).is_empty());
+        assert_eq!(damage(&StatusView::from_json(&status)), expected);
+        assert!(damage(&StatusView::default()).is_empty());
     }
 
     #[test]

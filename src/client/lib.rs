@@ -56,6 +56,7 @@
 //! 3. [`pool`], with `connection` and `channel` (a socket, with or without TLS).
 //! 4. [`tasks`] and [`lock`]: scans and locks, built from single operations.
 //! 5. `tls`, which nodes use too. `probe` and `source` fetch a node's status and snapshots for administration tools.
+//!    `status` is its type, which nodes fill.
 //!
 //! Not here: commands and their encoding (`synod::kv`, `synod::wire`), and the `synod` command.
 
@@ -91,6 +92,8 @@ pub mod probe;
 mod security;
 #[cfg(feature = "tools")]
 pub mod source;
+#[cfg(feature = "tools")]
+pub mod status;
 mod tags;
 pub mod tasks;
 #[cfg(feature = "tls")]

@@ -12,7 +12,7 @@ use crate::host::{Action, Node};
 use crate::kept_replies::RELEASE_ID;
 use crate::limits::ANSWER_HEAD_BYTES;
 use crate::local_client::Now;
-use crate::monitor::metrics::{Arrival, RequestKind};
+use crate::monitor::metrics::{Arrival, RequestKind, micros};
 use crate::monitor::status;
 use crate::monitor::unit_limits::Refusal;
 use crate::rights;
@@ -287,11 +287,15 @@ impl Context<'_> {
 
     /// The node's status, without the fields that this client may not see.
     pub(crate) fn status(&self, node: &Node<'_>) -> serde_json::Value {
-        let (shared, security) = (&self.shared, node.host.security());
-        let mut status = status::json(node.machine, &shared.monitor.storage, &security, self.now, &shared.faults);
-        status::add_usage(&mut status, node.host.usage());
-        status["redis_refusal"] = shared.monitor.metrics.limit_refusals.last(self.now);
-        status::add_users(&mut status, &security, self.authorize(Right::Admin).is_ok());
+        let (Shared { monitor, faults, .. }, usage) = (&*self.shared, node.host.usage());
+        let mut view = status::view(node.machine, &monitor.storage, &node.host.security(), self.now, faults);
+        view.cpu_us = Some(micros(usage.cpu_time));
+        view.resident_bytes = usage.resident_bytes;
+        view.redis_refusal = monitor.metrics.limit_refusals.last(self.now);
+        let mut status = view.to_json();
+        if self.authorize(Right::Admin).is_err() {
+            status::hide_private(&mut status);
+        }
         status
     }
 

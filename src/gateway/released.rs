@@ -1,4 +1,5 @@
-//! The configuration of release 0.4.0, and the functions of this package that took it. A node does not use them.
+//! The configuration of release 0.4.0, the functions of this package that took it, and those that built the status as JSON.
+//! A node does not use them.
 //!
 //! Other programs may construct [`ReleasedConfig`], so it can never get another field. Each function here converts it to a
 //! [`Config`], in which later settings have their defaults. `src/old_paths.rs` exports the items under their released names.
@@ -6,17 +7,20 @@
 #![expect(missing_docs, reason = "the fields are those of `Config` and `Observation`")]
 
 use crate::config::{Config, DebugListen, Member, TlsConfig};
+use crate::faults::Faults;
 use crate::monitor::metrics::{Gauges, Metrics, Observation, prometheus};
-use crate::monitor::status::SecurityStatus;
+use crate::monitor::status::{self, SecurityStatus};
 use crate::port::{NotLoopback, Port};
+use serde_json::Value;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 use synod_command::AcceptorFailures;
 use synod_engine::connections::Security;
 use synod_engine::env::StorageStatus;
-use synod_engine::machine::{Quota, Settings, Status};
+use synod_engine::machine::{Machine, Quota, Settings, Status};
 use synod_paxos::NodeId;
+use synod_paxos::time::Time;
 use synod_proto::wire::hello::RedisAddresses;
 
 /// Defines the struct and both conversions from one list, so that neither can miss a field.
@@ -147,4 +151,29 @@ pub fn render(now: &ReleasedObservation<'_>) -> String {
     let now =
         Observation { config, status, storage, metrics, gauges, security, is_ready, started_unix_ms, state, usage };
     prometheus::render(&now)
+}
+
+/// The status of a node as JSON, without the fields of [`add_users`].
+pub fn status_json(
+    machine: &Machine,
+    storage: &StorageStatus,
+    security: &SecurityStatus,
+    now: Time,
+    faults: &Faults,
+) -> Value {
+    let mut status = status::view(machine, storage, security, now, faults).to_json();
+    if let Value::Object(fields) = &mut status {
+        fields.retain(|name, _| !["redis_refusal", "users", "users_problem"].contains(&name.as_str()));
+    }
+    status
+}
+
+/// Adds the users file in force, and leaves out what the reader may not see.
+pub fn add_users(status: &mut Value, security: &SecurityStatus, is_admin: bool) {
+    let Value::Object(fields) = status else { return };
+    fields.insert("users".into(), security.users().into());
+    fields.insert("users_problem".into(), security.users_problem.clone().into());
+    if !is_admin {
+        status::hide_private(status);
+    }
 }

@@ -52,7 +52,7 @@
 //! 2. [`wire`]: `request` and `message` for the types, then `bytes` and `frame` for the codec.
 //! 3. `wire::hello`, `wire::body` and `wire::record`: the handshake, entries and log records.
 //! 4. [`versions`] says which version of the protocol has what. [`name`] is the identity in a certificate. [`units`]
-//!    parses and prints sizes and durations, such as `8MiB` and `50ms`.
+//!    parses and prints sizes and durations, such as `8MiB` and `50ms`. [`voter_code`] says why a node votes or not.
 //!
 //! Not here: what a command does to the store, and the layout of files (`synod-engine`); retries (`synod-client`); the
 //! Redis protocol (`synod-redis-front`).
@@ -63,4 +63,5 @@ pub mod kv;
 pub mod name;
 pub mod units;
 pub mod versions;
+pub mod voter_code;
 pub mod wire;

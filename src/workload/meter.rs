@@ -11,6 +11,7 @@ use std::fmt::Write;
 use std::io;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
+use synod_client::status::StatusView;
 use synod_client::{Options, Security};
 use synod_paxos::time::Time;
 use synod_platform::process;
@@ -113,16 +114,16 @@ fn join_statuses(thread: JoinHandle<io::Result<Vec<Result<Value, String>>>>) -> 
 impl NodeCost {
     /// The difference between two samples of a node. Null stands for a missing response.
     fn between(endpoint: &str, first: &Value, last: &Value) -> NodeCost {
-        let micros =
-            |status: &Value, name: &str, unit: u64| status[name].as_u64().map(|n| Duration::from_micros(n * unit));
-        let cpu = micros(first, "cpu_us", 1).zip(micros(last, "cpu_us", 1));
-        let uptime = micros(first, "uptime_ms", 1000).zip(micros(last, "uptime_ms", 1000));
-        let used = cpu.zip(uptime).filter(|(cpu, uptime)| cpu.0 <= cpu.1 && uptime.0 < uptime.1);
+        let has_answered = !last.is_null();
+        let (first, last) = (StatusView::from_json(first), StatusView::from_json(last));
+        let cpu = first.cpu_us.map(Duration::from_micros).zip(last.cpu_us.map(Duration::from_micros));
+        let uptime = (Duration::from_millis(first.uptime_ms), Duration::from_millis(last.uptime_ms));
+        let used = cpu.filter(|cpu| cpu.0 <= cpu.1 && uptime.0 < uptime.1);
         NodeCost {
             endpoint: endpoint.to_owned(),
-            id: last["id"].as_u64(),
-            used: used.map(|(cpu, uptime)| CpuUsage { cpu: cpu.1 - cpu.0, span: uptime.1 - uptime.0 }),
-            resident_bytes: last["resident_bytes"].as_u64(),
+            id: has_answered.then_some(last.id.into()),
+            used: used.map(|cpu| CpuUsage { cpu: cpu.1 - cpu.0, span: uptime.1 - uptime.0 }),
+            resident_bytes: last.resident_bytes,
         }
     }
 }

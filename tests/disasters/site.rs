@@ -10,6 +10,7 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
+use synod_client::status::{StatusView, VoterCode, older};
 
 /// The keys that every cluster gets, and must have in the end.
 const DATA: &str =
@@ -196,6 +197,7 @@ impl Site {
         // The text can still change while nodes start, so each command is compared with a status just before it.
         let advice = |shown: &str| {
             let status: Value = serde_json::from_str(shown.lines().next()?).ok()?;
+            status["nodes"].as_array()?.iter().filter_map(|node| node.get("status")).for_each(check_words);
             let found = &status["diagnosis"];
             let advice = found["advice"].as_str().filter(|_| found["name"] == name)?;
             (advice.contains(&words) && shown.ends_with(&format!("-> {advice}\n"))).then(|| advice.to_owned())
@@ -231,4 +233,13 @@ impl Drop for Site {
             eprintln!("{}", fs::read_to_string(self.path("nodes.log")).unwrap_or_default());
         }
     }
+}
+
+/// Command lines up to 0.5.0 know no codes. They must find in the words of a reason what its code says.
+fn check_words(status: &Value) {
+    let view = StatusView::from_json(status);
+    let has_words =
+        view.has_lost_state() || matches!(view.voter_code, Some(VoterCode::IdInUse | VoterCode::Unconfirmed));
+    assert!(status["voter_code"].is_string(), "{status}");
+    assert_eq!(older::voter_code(&view.voter_reason), view.voter_code.filter(|_| has_words), "{status}");
 }

@@ -12,6 +12,7 @@
 //! what that node has applied, and a warning says so.
 
 use super::backup_file::{self, BackupFile, FileError, Written};
+use super::diagnosis::is_stranded;
 use super::{Global, Output, exit};
 use bytes::Bytes;
 use clap::Args;
@@ -23,9 +24,9 @@ use std::time::{Duration, Instant};
 use synod_client::blocking::Client;
 use synod_client::probe::look_up;
 use synod_client::source::Source;
+use synod_client::status::StatusView;
 use synod_client::{Cause, End};
 use synod_command::text::escape;
-use synod_engine::damage::UNWRITABLE;
 use synod_engine::storage::{Failure, File};
 use synod_node::console::print_error;
 use synod_paxos::{NodeId, Slot};
@@ -179,12 +180,9 @@ fn last_slot(client: &mut Client) -> io::Result<End> {
 /// The stranded node to back up from. `None`: there is none, or another node has applied more, in which case `synod
 /// salvage` gets more from that node's directory.
 fn last_copy<E>(statuses: &[Result<Value, E>]) -> Option<NodeId> {
-    let is_stranded = |status: &Value| {
-        status["damage"].as_array().is_some_and(|damage| damage.iter().any(|found| found["kind"] == UNWRITABLE))
-    };
-    let best = statuses.iter().flatten().max_by_key(|status| (status["applied"].as_u64(), is_stranded(status)))?;
-    let id = best["id"].as_u64().filter(|_| is_stranded(best))?;
-    id.try_into().ok().map(NodeId)
+    let statuses = statuses.iter().flatten().map(StatusView::from_json);
+    let best = statuses.max_by_key(|status| (status.applied, is_stranded(status)))?;
+    is_stranded(&best).then_some(NodeId(best.id))
 }
 
 /// Tells the node that its snapshot is stored as a backup, and waits until it has read that.
@@ -252,7 +250,8 @@ fn connect(global: &Global, address: &str, is_able: impl Fn(NodeId) -> bool) -> 
 /// The endpoints in the order in which they are tried: followers first, to spare the leader.
 fn sources(global: &Global) -> io::Result<Vec<String>> {
     let answers = global.statuses(&global.endpoints, global.timeout)?;
-    let leads = |answer: &Result<Value, _>| answer.as_ref().is_ok_and(|status| status["role"] == "leader");
+    let leads =
+        |answer: &Result<Value, _>| answer.as_ref().is_ok_and(|status| StatusView::from_json(status).is_leader());
     let mut endpoints: Vec<(bool, String)> =
         answers.iter().zip(&global.endpoints).map(|(answer, endpoint)| (leads(answer), endpoint.clone())).collect();
     endpoints.sort_by_key(|(leads, _)| *leads);
@@ -313,7 +312,7 @@ fn wait_for_offer(global: &Global, source: &mut Source, floor: Slot) -> Result<O
         let status = source.status(global.timeout);
         let status = status.and_then(|text| Ok(serde_json::from_str(&text)?));
         let status = status.map_err(|error| CopyError::Source(format!("it no longer answers: {error}")))?;
-        wait.check(&status, began.elapsed())?;
+        wait.check(&StatusView::from_json(&status), began.elapsed())?;
     }
 }
 
@@ -342,20 +341,20 @@ impl SnapshotWait {
     }
 
     /// `now`: the time since the wait began.
-    fn check(&mut self, status: &Value, now: Duration) -> Result<(), CopyError> {
-        let number = |name: &str| status[name].as_u64().unwrap_or_default();
+    fn check(&mut self, status: &StatusView, now: Duration) -> Result<(), CopyError> {
         // Applying entries after `floor` does not count as progress. A node without space for a snapshot could keep
         // applying them forever.
-        let applied = number("applied").min(self.floor.0);
-        let [taking, written, newest] = ["snapshot_taking", "snapshot_written", "snapshot_slot"].map(number);
+        let applied = status.applied.min(self.floor.0);
+        let [taking, written, newest] =
+            [status.snapshot_taking, status.snapshot_written, status.snapshot_slot].map(Option::unwrap_or_default);
         if self.progress != [applied, taking, written, newest] {
             (self.progress, self.progress_at) = ([applied, taking, written, newest], now);
         }
-        let free_bytes = number("free_bytes");
+        let free_bytes = status.free_bytes;
         if free_bytes > self.free_bytes_max {
             (self.free_bytes_max, self.freed_at) = (free_bytes, now);
         }
-        let snapshot_bytes = number("snapshot_bytes").max(number("data_bytes"));
+        let snapshot_bytes = status.snapshot_bytes.max(status.data_bytes).unwrap_or(0);
         let is_full = taking == 0 && free_bytes < snapshot_bytes.saturating_add(DISK_RESERVE_BYTES);
         let is_overdue = now - self.progress_at > self.timeout;
         if is_full && (is_overdue || now - self.progress_at.max(self.freed_at) > PATIENCE_WHEN_FULL) {
@@ -365,7 +364,7 @@ impl SnapshotWait {
         if !is_overdue {
             return Ok(());
         }
-        Err(if !status["diverged"].is_null() {
+        Err(if status.diverged.is_some() {
             CopyError::Unable("its state differs from that of the other nodes".into())
         } else if taking == 0 && applied == self.floor.0 {
             CopyError::Unable("it cannot take a snapshot (is its disk full?)".into())

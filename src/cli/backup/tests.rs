@@ -2,6 +2,7 @@ use super::*;
 use serde_json::json;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use synod_engine::damage::UNWRITABLE;
 use synod_engine::storage::OpenError;
 use synod_paxos::{Incarnation, LogTime, Start};
 use synod_proto::wire::hello::{Base, NodeHello};
@@ -49,9 +50,11 @@ fn copying_gives_up_when_snapshots_are_replaced_too_often() {
 /// The second in which the wait for a snapshot of slot 7 ends, with a timeout of a minute, and the reason.
 fn end_of_wait(status: impl Fn(u64) -> Value) -> Option<(u64, String)> {
     let mut wait = SnapshotWait::new(Slot(7), Duration::from_secs(60));
-    (0..1000).find_map(|second| match wait.check(&status(second), Duration::from_secs(second)) {
-        Err(CopyError::Unable(why)) => Some((second, why)),
-        _ => None,
+    (0..1000).find_map(|second| {
+        match wait.check(&StatusView::from_json(&status(second)), Duration::from_secs(second)) {
+            Err(CopyError::Unable(why)) => Some((second, why)),
+            _ => None,
+        }
     })
 }
 

@@ -17,7 +17,7 @@ mod rules;
 mod tests;
 mod words;
 
-pub(super) use node::disk_reserve;
+pub(super) use node::{disk_reserve, is_stranded};
 
 use super::Global;
 use node::{Node, State};
@@ -27,6 +27,7 @@ use std::io;
 use std::time::Duration;
 use synod_client::Options;
 use synod_client::probe::{NoStatus, NodeStatus, Survey};
+use synod_client::status::StatusView;
 use synod_node::console::print_note;
 use synod_paxos::NodeId;
 use synod_paxos::membership::MEMBERS_MAX;
@@ -156,13 +157,13 @@ pub(super) fn of(global: &Global, rows: &[NodeStatus]) -> io::Result<Option<Diag
     let mut nodes: Vec<Node> = rows.iter().map(Node::of).collect();
     // A survey does not ask a node of another cluster, or of none, that answers at the address of a member. But what that
     // node holds decides the next step.
-    let is_taken = |row: &NodeStatus| matches!(&row.answer, Err(NoStatus::NoAnswer(why)) if why.contains(" leads to "));
+    let is_taken = |row: &NodeStatus| row.answer.as_ref().is_err_and(NoStatus::leads_elsewhere);
     let taken = Vec::from_iter(rows.iter().zip(&mut nodes).filter(|(row, _)| is_taken(row)));
     let addresses = Vec::from_iter(taken.iter().map(|(row, _)| row.address.clone()));
     let answers = global.security()?.node_statuses(&addresses, &Options::random()?, timeout)?;
     for ((_, node), answer) in taken.into_iter().zip(answers) {
         if let Ok(status) = answer {
-            node.set_occupant(&status);
+            node.set_occupant(&StatusView::from_json(&status));
         }
     }
     Ok(rules::diagnose(&nodes))
@@ -171,7 +172,7 @@ pub(super) fn of(global: &Global, rows: &[NodeStatus]) -> io::Result<Option<Diag
 /// Further nodes to ask, which the survey cannot find because nodes without a cluster report no members. They are the
 /// nodes that those have found at their `--join` addresses, or have heard of since they lost their state.
 fn leads(rows: &[NodeStatus]) -> BTreeSet<(Option<NodeId>, String)> {
-    let states = Vec::from_iter(rows.iter().flat_map(|row| &row.answer).map(State::of));
+    let states = Vec::from_iter(rows.iter().flat_map(NodeStatus::view).map(|status| State::of(&status)));
     let has_cluster = states.iter().any(|state| state.cluster.is_some());
     // The members of a cluster that serves are known, and it needs no other copy.
     let is_served = |state: &&State| state.cluster.is_some() && states.iter().any(|other| other.has_quorum);

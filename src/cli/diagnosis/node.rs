@@ -1,16 +1,12 @@
 //! The facts about one node that a diagnosis needs, from its status. Older versions report fewer of them.
 
-use serde_json::Value;
 use synod_client::probe::{NoStatus, NodeStatus};
+use synod_client::status::{StatusView, VoterCode};
 use synod_engine::damage::UNWRITABLE;
-use synod_engine::machine::{has_lost_state, is_id_in_use, is_superseded};
 use synod_paxos::NodeId;
 
 /// The default of `--disk-reserve`, for nodes that do not report theirs.
 const DISK_RESERVE_DEFAULT: u64 = 16 << 20;
-
-/// How the `voter_reason` of a node describes a log that it has renamed.
-const SET_ASIDE: &str = "set aside";
 
 /// An endpoint, or a member that is none of the endpoints.
 #[derive(Clone, Debug)]
@@ -91,14 +87,14 @@ impl Node {
         Node {
             address: row.address.clone(),
             member: row.id.filter(|_| row.stray.is_none()),
-            is_second: row.stray.as_ref().is_some_and(|why| why.starts_with("a second process")),
-            answer: row.answer.as_ref().map(State::of).map_err(NoStatus::clone),
+            is_second: row.is_second_process(),
+            answer: row.view().map(|status| State::of(&status)),
         }
     }
 
     /// The node with this status answers at the member's address. If it has another id, the address is wrong, and the
     /// member may be running elsewhere.
-    pub(super) fn set_occupant(&mut self, status: &Value) {
+    pub(super) fn set_occupant(&mut self, status: &StatusView) {
         let state = State::of(status);
         if self.member == Some(state.id) {
             self.answer = Ok(state);
@@ -112,56 +108,51 @@ impl Node {
 }
 
 impl State {
-    pub(super) fn of(status: &Value) -> State {
-        let text = |name: &str| status[name].as_str().map(String::from);
-        let number = |name: &str| status[name].as_u64();
-        let list = |name: &str| status[name].as_array().into_iter().flatten();
-        let ids = |name: &str| list(name).filter_map(id_of).collect();
-        let reason = status["voter_reason"].as_str().unwrap_or_default();
-        let (is_founded, applied) = (status["founded"] == true, number("applied").unwrap_or(0));
-        let failure = |failure: &Value| Some((id_of(&failure["id"])?, failure["reason"].as_str()?.to_owned()));
-        let place = |place: &Value| Some((id_of(&place["id"]), place["address"].as_str()?.to_owned()));
-        let peer = |peer: &Value| Some((id_of(&peer["id"])?, peer["address"].as_str().map(String::from)));
-        let is_damaged = status["damage"].as_array().map(|files| !files.is_empty());
+    pub(super) fn of(status: &StatusView) -> State {
+        let ids = |ids: &[u16]| ids.iter().copied().map(NodeId).collect();
+        let (has_lost_state, code) = (status.has_lost_state(), status.voter_code);
+        let has_roster = status.cluster_id.bytes().any(|digit| digit != b'0');
+        let is_damaged = status.damage.as_ref().map(|files| !files.is_empty());
+        let join_addresses = status.join_addresses.iter().map(|place| (place.id.map(NodeId), place.address.clone()));
+        let known_peers = status.known_peers.iter().map(|peer| (NodeId(peer.id), peer.address.clone()));
+        let tls_failures = status.tls_failures.iter().map(|failure| (NodeId(failure.id), failure.reason.clone()));
         State {
-            id: id_of(&status["id"]).unwrap_or(NodeId(0)),
-            holds: match (is_founded, applied) {
-                _ if has_lost_state(reason) => Holds::Remains,
+            id: NodeId(status.id),
+            holds: match (status.founded, status.applied) {
+                _ if has_lost_state => Holds::Remains,
                 (true, _) => Holds::Data,
                 (false, 0) => Holds::Nothing,
-                (false, slot) => Holds::Backup { slot, digest: text("digest") },
+                (false, slot) => Holds::Backup { slot, digest: status.digest.clone() },
             },
-            cluster: text("cluster_id").filter(|_| is_founded),
-            founding: text("cluster_id")
-                .filter(|id| !is_founded && !has_lost_state(reason) && id.bytes().any(|digit| digit != b'0')),
-            cluster_name: text("cluster_name"),
-            joins: status["joins"] == true,
-            join_addresses: list("join_addresses").filter_map(place).collect(),
-            heard_of: list("known_peers").filter(|_| has_lost_state(reason)).filter_map(peer).collect(),
-            has_log_aside: has_lost_state(reason) && (reason.contains(SET_ASIDE) || is_damaged == Some(true)),
-            lease_ms: number("lease_ms").unwrap_or(0),
-            requires_tls: status["tls_mode"] == "require",
-            has_users: text("users").is_some_and(|users| users != "off"),
-            config: number("config").unwrap_or(0),
-            voters: ids("voters"),
-            learners: ids("learners"),
-            is_removed: status["role"] == "removed",
-            is_superseded: is_superseded(reason),
-            is_id_in_use: is_id_in_use(reason),
-            has_quorum: status["has_quorum"] == true,
-            applied,
-            keys: number("keys"),
-            peers_up: ids("peers_up"),
-            waits_for: ids("waits_for"),
-            tls_failures: list("tls_failures").filter_map(failure).collect(),
-            has_certificate: text("tls_mode").is_some_and(|mode| mode != "off"),
-            differs: !status["diverged"].is_null(),
-            votes: status["voter"] == true,
+            cluster: status.founded.then(|| status.cluster_id.clone()),
+            founding: (has_roster && !status.founded && !has_lost_state).then(|| status.cluster_id.clone()),
+            cluster_name: status.cluster_name.clone(),
+            joins: status.joins,
+            join_addresses: join_addresses.collect(),
+            heard_of: known_peers.filter(|_| has_lost_state).collect(),
+            has_log_aside: code == Some(VoterCode::LogSetAside) || (has_lost_state && is_damaged == Some(true)),
+            lease_ms: status.lease_ms,
+            requires_tls: status.tls_mode.as_deref() == Some("require"),
+            has_users: status.users.as_ref().is_some_and(|users| users != "off"),
+            config: status.config.unwrap_or(0),
+            voters: ids(status.voters.as_deref().unwrap_or_default()),
+            learners: ids(&status.learners),
+            is_removed: status.is_removed(),
+            is_superseded: code == Some(VoterCode::Superseded),
+            is_id_in_use: code == Some(VoterCode::IdInUse),
+            has_quorum: status.has_quorum,
+            applied: status.applied,
+            keys: status.keys,
+            peers_up: ids(&status.peers_up),
+            waits_for: ids(&status.waits_for),
+            tls_failures: tls_failures.collect(),
+            has_certificate: status.tls_mode.as_ref().is_some_and(|mode| mode != "off"),
+            differs: status.diverged.is_some(),
+            votes: status.voter,
             is_damaged,
-            is_stranded: list("damage").any(|found| found["kind"] == UNWRITABLE),
-            is_stalled: status["disk_stalled"] == true
-                || (status["lagging"] == true && number("installing_slot").is_none()),
-            is_full: number("free_bytes").is_some_and(|free| free < disk_reserve(status)),
+            is_stranded: is_stranded(status),
+            is_stalled: status.disk_stalled || (status.lagging && status.installing_slot.is_none()),
+            is_full: status.free_bytes < disk_reserve(status),
         }
     }
 
@@ -172,10 +163,11 @@ impl State {
 }
 
 /// The free space below which the node with this status counts as full.
-pub(in crate::cli) fn disk_reserve(status: &Value) -> u64 {
-    status["disk_reserve_bytes"].as_u64().unwrap_or(DISK_RESERVE_DEFAULT)
+pub(in crate::cli) fn disk_reserve(status: &StatusView) -> u64 {
+    status.disk_reserve_bytes.unwrap_or(DISK_RESERVE_DEFAULT)
 }
 
-fn id_of(value: &Value) -> Option<NodeId> {
-    value.as_u64()?.try_into().ok().map(NodeId)
+/// Whether the files of the node with this status are incomplete and cannot be repaired.
+pub(in crate::cli) fn is_stranded(status: &StatusView) -> bool {
+    status.damage.iter().flatten().any(|found| found.kind == UNWRITABLE)
 }

@@ -6,9 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use synod_client::probe::NoStatus;
 use synod_paxos::NodeId;
 
-/// How a client or a peer with TLS describes a node without it.
-const SPEAKS_NO_TLS: &str = "speaks no TLS";
-
 /// The most urgent problem of these nodes; `None` if they have none.
 pub(super) fn diagnose(nodes: &[Node]) -> Option<Diagnosis> {
     if states(nodes).next().is_none() {
@@ -452,7 +449,7 @@ impl State {
 
 /// A node without TLS that this client, or a peer that requires TLS, cannot talk to.
 fn without_tls(nodes: &[Node]) -> Option<Diagnosis> {
-    let at_client = |node: &&Node| refusal(node).is_some_and(|why| why.contains(SPEAKS_NO_TLS));
+    let at_client = |node: &&Node| node.answer.as_ref().is_err_and(NoStatus::lacks_tls);
     let at_peer = |state: &State| {
         let is_lacking = |id: &NodeId| states(nodes).any(|other| other.id == *id && !other.has_certificate);
         let mut failed = state.tls_failures.iter().map(|(id, _)| id);
@@ -471,12 +468,9 @@ fn unreachable<'a>(mut nodes: impl Iterator<Item = &'a Node>) -> Option<Diagnosi
     })
 }
 
-/// Why a node that is running gives no status. A machine that is off also times out.
+/// Why a node that is running gives no status.
 fn refusal(node: &Node) -> Option<&str> {
-    match &node.answer {
-        Err(NoStatus::NoAnswer(why)) if !why.starts_with("timed out") => Some(why),
-        _ => None,
-    }
+    node.answer.as_ref().err()?.refusal()
 }
 
 fn not_connected(states: &[&State]) -> Option<Diagnosis> {

@@ -195,6 +195,27 @@ fn the_diagnosis_follows_from_the_states_of_all_nodes() {
 }
 
 #[test]
+fn the_advice_follows_the_code_of_a_reason_and_not_its_words() {
+    let lost = "lost its memory: its log was damaged, and is set aside";
+    for (kinds, code, name, words) in [
+        ([Empty; 3], "no_cluster", "waits_for_init", "synod init"),
+        ([Empty; 3], "lost_state", "all_data_lost", "restore a backup"),
+        ([Empty; 3], "log_set_aside", "all_data_lost", "`synod salvage` on the directories of n1 and n2"),
+        ([Empty; 3], "id_in_use", "id_in_use", "n1 at db1:1"),
+        ([Intact; 3], "recovering", "lost_majority", "salvage"),
+        ([Intact; 3], "superseded", "duplicate_id", "n1"),
+        ([Intact; 3], "confirmed", "", ""),
+    ] {
+        for reason in ["words of a later version", lost] {
+            let changes = json!({ "voter_code": code, "voter_reason": reason, "has_quorum": code == "confirmed" });
+            let mut rows = changed(&kinds, &[1, 2], &changes);
+            rows[2].answer.as_mut().unwrap()["has_quorum"] = false.into();
+            expect(&rows, name, words);
+        }
+    }
+}
+
+#[test]
 fn one_changed_field_is_diagnosed_at_its_node() {
     let tls_failure = json!([{ "id": 3, "reason": "its certificate has expired" }]);
     for (changes, name, words) in [

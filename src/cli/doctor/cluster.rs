@@ -9,7 +9,7 @@ use crate::cli::quota::Usage;
 use crate::cli::{status, verify};
 use std::collections::BTreeSet;
 use synod_client::probe::NoStatus;
-use synod_engine::machine::awaits_confirmation;
+use synod_client::status::{GuessedLink, VoterCode};
 use synod_proto::units::round_size;
 
 /// A node that lacks more slots will be busy for a while to catch up.
@@ -27,7 +27,7 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
     if !facts.is_empty() {
         let members = only(&facts, is_member);
         // A node with `--join` connects to no other until it has a cluster.
-        let linked = only(&facts, |node| !is_removed(node) && (is_member(node) || node.status["joins"] != true));
+        let linked = only(&facts, |node| !is_removed(node) && (is_member(node) || !node.status.joins));
         findings.extend(leader(&facts));
         findings.extend(facts.iter().flat_map(|node| state(node)));
         findings.extend(linked.iter().flat_map(|node| links(node, &linked)));
@@ -53,9 +53,9 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
 fn without_finding(findings: &[Finding], members: &[&Facts], expected: usize) -> Vec<Finding> {
     let count_if = |is_known: bool| if is_known { members.len() } else { 0 };
     let can_compare = members.len() >= expected.min(2);
-    let has_voter = members.iter().any(|node| node.status["voter"] == true);
+    let has_voter = members.iter().any(|node| node.status.voter);
     // Only admins are told of damage.
-    let told = only(members, |node| node.status["damage"].is_array());
+    let told = only(members, |node| node.status.damage.is_some());
     // The subject, its text, and for how many nodes it is known. Only members can name all nodes.
     let subjects = [
         ("nodes", "all nodes answer", if members.is_empty() { 0 } else { expected }),
@@ -89,11 +89,11 @@ fn only<'a>(facts: &[&'a Facts], is_so: impl Fn(&Facts) -> bool) -> Vec<&'a Fact
 }
 
 fn is_removed(node: &Facts) -> bool {
-    node.status["role"] == "removed"
+    node.status.is_removed()
 }
 
 fn is_member(node: &Facts) -> bool {
-    node.status["founded"] == true && !is_removed(node)
+    node.status.founded && !is_removed(node)
 }
 
 fn silent(nodes: &[Node]) -> Vec<Finding> {
@@ -107,7 +107,7 @@ fn silent(nodes: &[Node]) -> Vec<Finding> {
 
 fn leader(facts: &[&Facts]) -> Option<Finding> {
     // The leader itself may be out of this machine's reach.
-    let has_quorum = |facts: &&Facts| facts.status["has_quorum"] == true;
+    let has_quorum = |facts: &&Facts| facts.status.has_quorum;
     let none = || Finding::symptom("leader", "there is no leader, so the cluster cannot serve writes");
     (!facts.iter().any(has_quorum)).then(none)
 }
@@ -116,42 +116,42 @@ fn leader(facts: &[&Facts]) -> Option<Finding> {
 fn state(node: &Facts) -> Vec<Finding> {
     let status = &node.status;
     let mut findings = Vec::new();
-    if status["outdated_list"] == true {
+    if status.outdated_list {
         let text = "its --cluster lacks a voter, so it may not find the cluster after a disk loss";
         findings.push(Finding::change("members", text, "restart it with all nodes of `synod members` in --cluster"));
     }
     if is_removed(node) {
         findings.push(Finding::hint("members", "it is not a member", ""));
-    } else if status["voter"] == false && status["role"] != "learner" {
-        let reason = status["voter_reason"].as_str().unwrap_or("no reason is given");
-        let text = format!("it does not count as a voter: {reason}");
-        findings.push(match awaits_confirmation(reason) {
+    } else if !status.voter && !status.is_learner() {
+        let text = format!("it does not count as a voter: {}", status.voter_reason);
+        findings.push(match status.voter_code == Some(VoterCode::Unconfirmed) {
             true => Finding::hint("votes", text, ""),
             false => Finding::symptom("votes", text),
         });
     }
-    if status["disk_stalled"] == true {
+    if status.disk_stalled {
         let text = "a sync of its log has run for an election timeout, so it cannot vote";
         findings.push(Finding::symptom("votes", text));
     }
     let damage = verify::damage(status).into_iter();
     findings.extend(damage.map(|found| Finding::symptom("data", format!("it reports damage: {found}"))));
-    if !status["diverged"].is_null() {
-        let text = format!("its data differs: {}", status::cell(&status["diverged_reason"]));
+    if status.diverged.is_some() {
+        let text = format!("its data differs: {}", status.diverged_reason);
         findings.push(Finding::symptom("data", text));
     }
-    for (name, advice) in [
-        ("faults", "they expire, or you can clear them with `synod debug ID fault clear`"),
-        ("certificate_problem", "correct or renew the files; the node reloads them automatically"),
-        ("users_problem", "correct the file; the old one remains in effect until then"),
-    ] {
-        let is_empty = status[name].as_array().is_some_and(Vec::is_empty);
-        if !status[name].is_null() && !is_empty {
-            let text = format!("{}: {}", name.replace('_', " "), status::cell(&status[name]));
-            findings.push(Finding::change(name, text, advice));
-        }
+    if !status.faults.is_empty() {
+        let advice = "they expire, or you can clear them with `synod debug ID fault clear`";
+        findings.push(Finding::change("faults", format!("faults: {}", status::cell(&status.faults)), advice));
     }
-    if let Some(refusal) = status["redis_refusal"].as_str() {
+    if let Some(problem) = &status.certificate_problem {
+        let advice = "correct or renew the files; the node reloads them automatically";
+        findings.push(Finding::change("certificate_problem", format!("certificate problem: {problem}"), advice));
+    }
+    if let Some(problem) = &status.users_problem {
+        let advice = "correct the file; the old one remains in effect until then";
+        findings.push(Finding::change("users_problem", format!("users problem: {problem}"), advice));
+    }
+    if let Some(refusal) = status.redis_refusal.as_deref() {
         let advice =
             "if it keeps failing, split its work or raise the flag on all nodes; SLOWLOG GET lists slow commands";
         findings.push(Finding::hint("redis_limits", refusal, advice));
@@ -171,13 +171,11 @@ fn state(node: &Facts) -> Vec<Finding> {
 }
 
 fn links(node: &Facts, all: &[&Facts]) -> Vec<Finding> {
-    let up = node.status["peers_up"].as_array().map_or(&[][..], Vec::as_slice);
-    let others = all.iter().map(|other| &other.status["id"]);
-    let missing = others.filter(|id| **id != node.status["id"] && !up.contains(id));
+    let others = all.iter().map(|other| other.status.id);
+    let missing = others.filter(|id| *id != node.status.id && !node.status.peers_up.contains(id));
     let findings = missing.map(|id| {
-        let failures = node.status["tls_failures"].as_array().into_iter().flatten();
-        let failure = failures.into_iter().find(|failure| failure["id"] == *id);
-        let reason = failure.map(|failure| format!(": {}", status::cell(&failure["reason"])));
+        let failure = node.status.tls_failures.iter().find(|failure| failure.id == id);
+        let reason = failure.map(|failure| format!(": {}", failure.reason));
         let text = format!("it cannot connect to node {id}{}", reason.unwrap_or_default());
         Finding::symptom("links", text)
     });
@@ -186,8 +184,8 @@ fn links(node: &Facts, all: &[&Facts]) -> Vec<Finding> {
 
 /// Only a hint, because a name normally follows a restarted container within a minute.
 fn guessed_links(node: &Facts) -> Vec<Finding> {
-    let findings = node.status["guessed_links"].as_array().into_iter().flatten().map(|link| {
-        let [id, address, listed] = ["id", "address", "listed"].map(|name| status::cell(&link[name]));
+    let findings = node.status.guessed_links.iter().map(|link| {
+        let GuessedLink { id, address, listed, .. } = link;
         let text = format!("it reaches node {id} only by a guess, at {address}: {listed} does not lead to it");
         let advice = "unless DNS is about to follow, correct the name or the member's address: after a restart, the nodes \
                       may not find each other (docs/members.md, \"Changing a node's address\")";
@@ -197,7 +195,7 @@ fn guessed_links(node: &Facts) -> Vec<Finding> {
 }
 
 fn lag(facts: &[&Facts]) -> Vec<Finding> {
-    let applied = |node: &Facts| node.number("applied").unwrap_or(0);
+    let applied = |node: &Facts| node.status.applied;
     let furthest = facts.iter().map(|node| applied(node)).max().unwrap_or(0);
     let behind = facts.iter().filter(|node| furthest - applied(node) > LAG_MAX);
     let findings = behind.flat_map(|node| {
@@ -214,7 +212,7 @@ fn sync(node: &Facts) -> Option<Finding> {
 }
 
 fn free_space(node: &Facts) -> Option<Finding> {
-    let free = node.number("free_bytes")?;
+    let free = node.status.free_bytes;
     let text = format!("{} are free on its disk", round_size(free));
     let finding = match free {
         FREE_BYTES_UNKNOWN.. => {
@@ -230,7 +228,7 @@ fn free_space(node: &Facts) -> Option<Finding> {
 fn memory(facts: &[&Facts]) -> Option<Finding> {
     let usage = Usage::fullest(facts.iter().map(|node| &node.status))?;
     Some(match usage.is_high() {
-        true => Finding::change("quota", usage.text(), usage.advice()).at(usage.node),
+        true => Finding::change("quota", usage.text(), usage.advice()).at(usage.node.into()),
         false => Finding::fine("quota", usage.text()),
     })
 }
@@ -268,8 +266,7 @@ fn differences(nodes: &[Node], facts: &[&Facts]) -> Vec<Finding> {
 }
 
 fn at(node: &Facts, findings: Vec<Finding>) -> Vec<Finding> {
-    let id = node.number("id").unwrap_or(0);
-    findings.into_iter().map(|finding| finding.at(id)).collect()
+    findings.into_iter().map(|finding| finding.at(node.status.id.into())).collect()
 }
 
 #[cfg(test)]
@@ -278,6 +275,7 @@ mod tests {
     use super::*;
     use serde_json::json;
     use std::time::Duration;
+    use synod_client::status::{Damage, StatusView};
 
     fn millis(count: u64) -> Duration {
         Duration::from_millis(count)
@@ -285,11 +283,11 @@ mod tests {
 
     fn node(id: u64) -> Facts {
         Facts {
-            status: json!({
+            status: StatusView::from_json(&json!({
                 "id": id, "role": if id == 1 { "leader" } else { "follower" }, "has_quorum": true, "applied": 5_000,
                 "founded": true, "peers_up": [1, 2, 3], "voter": true, "faults": [], "damage": [], "free_bytes": 1_u64 << 40,
                 "quota_used_bytes": 799, "quota_bytes": 1000, "quota_node": 2, "quota_enforced": true
-            }),
+            })),
             counters: json!({}),
             build: Some("1.0".into()),
             sync: Some((millis(2), millis(9))),
@@ -320,10 +318,8 @@ mod tests {
     #[test]
     fn nothing_about_the_cluster_is_ok_before_it_is_initialized() {
         let found = examined([1, 2, 3].map(node).map(|mut node| {
-            for name in ["founded", "voter", "has_quorum"] {
-                node.status[name] = json!(false);
-            }
-            (node.status["joins"], node.status["peers_up"]) = (json!(true), json!([]));
+            (node.status.founded, node.status.voter, node.status.has_quorum) = (false, false, false);
+            (node.status.joins, node.status.peers_up) = (true, Vec::new());
             Ok(node)
         }));
         let unchecked = "not checked, because no member of an initialized cluster answers: nodes, links, lag, data";
@@ -347,9 +343,9 @@ mod tests {
     #[test]
     fn a_removed_node_is_neither_cut_off_nor_behind() {
         let found = findings(|all| {
-            all.iter_mut().for_each(|node| node.status["peers_up"] = json!([1, 2]));
+            all.iter_mut().for_each(|node| node.status.peers_up = vec![1, 2]);
             let status = &mut all[2].status;
-            (status["role"], status["peers_up"], status["applied"]) = (json!("removed"), json!([]), json!(7));
+            (status.role, status.peers_up, status.applied) = ("removed".into(), Vec::new(), 7);
         });
         assert_eq!(found, [(Level::Hint, "members", Some(3))]);
     }
@@ -368,32 +364,33 @@ mod tests {
     fn each_problem_is_found_at_its_node() {
         use Level::{Change, Hint};
         type Case = (fn(&mut Facts), Level, &'static str);
-        let cases: [Case; 15] = [
+        let cases: [Case; 16] = [
+            (|node| (node.status.voter, node.status.voter_code) = (false, Some(VoterCode::Unconfirmed)), Hint, "votes"),
             (|node| node.counters["connections_refused"] = json!(3), Hint, "connections"),
             (
-                |node| node.status["guessed_links"] = json!([{ "id": 3, "address": "a:1", "listed": "b:1" }]),
+                |node| node.status.guessed_links = vec![GuessedLink::new(3, "a:1".into(), "b:1".into())],
                 Hint,
                 "addresses",
             ),
-            (|node| node.status["quota_used_bytes"] = json!(800), Change, "quota"),
-            (|node| node.status["voter"] = json!(false), Change, "votes"),
-            (|node| node.status["faults"] = json!(["isolate"]), Change, "faults"),
-            (|node| node.status["damage"] = json!([{ "file": "wal" }]), Change, "data"),
-            (|node| node.status["peers_up"] = json!([1]), Change, "links"),
-            (|node| node.status["applied"] = json!(7), Hint, "lag"),
-            (|node| node.status["free_bytes"] = json!(1000), Change, "free_space"),
-            (|node| node.status["free_bytes"] = json!(u64::MAX), Hint, "free_space"),
+            (|node| node.status.quota_used_bytes = Some(800), Change, "quota"),
+            (|node| node.status.voter = false, Change, "votes"),
+            (|node| node.status.faults = vec!["isolate".into()], Change, "faults"),
+            (|node| node.status.damage = Some(vec![Damage::default()]), Change, "data"),
+            (|node| node.status.peers_up = vec![1], Change, "links"),
+            (|node| node.status.applied = 7, Hint, "lag"),
+            (|node| node.status.free_bytes = 1000, Change, "free_space"),
+            (|node| node.status.free_bytes = u64::MAX, Hint, "free_space"),
             (|node| node.counters["reads_writes_busy"] = json!(3), Hint, "load"),
             (|node| node.sync = Some((millis(12), millis(20))), Hint, "sync"),
             (|node| node.sync = Some((millis(2), millis(200))), Change, "sync"),
             (|node| node.counters["requests_busy"] = json!(3), Hint, "load"),
-            (|node| node.status["redis_refusal"] = json!("3 s ago, script ab12 of user jobs"), Hint, "redis_limits"),
+            (|node| node.status.redis_refusal = Some("3 s ago, script ab12".into()), Hint, "redis_limits"),
         ];
         for (change, level, subject) in cases {
             assert_eq!(findings(|all| change(&mut all[1])), [(level, subject, Some(2))]);
         }
         assert_eq!(
-            findings(|all| all.iter_mut().for_each(|node| node.status["has_quorum"] = json!(false))),
+            findings(|all| all.iter_mut().for_each(|node| node.status.has_quorum = false)),
             [(Change, "leader", None)]
         );
         assert_eq!(findings(|all| all[2].build = Some("2.0".into())), [(Hint, "versions", None)]);

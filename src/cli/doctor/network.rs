@@ -7,6 +7,7 @@
 use super::{Finding, Level};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use synod_client::status::StatusView;
 use synod_gateway::trace::joined::Micros;
 use synod_gateway::trace::{Report, Trace};
 use synod_proto::units::round_duration;
@@ -37,7 +38,8 @@ fn round_trips(trace: &Trace) -> Option<Finding> {
     let (micros, to, from) = known.clone().max()?;
     let round_trip = Duration::from_micros(micros);
     let text = format!("round trips take up to {} (nodes {} and {})", round_duration(round_trip), from.0, to.0);
-    let timeouts = trace.nodes.iter().filter_map(|node| node.status["election_timeout_ms"].as_u64());
+    let statuses = Vec::from_iter(trace.nodes.iter().map(|node| StatusView::from_json(&node.status)));
+    let timeouts = statuses.iter().filter_map(|status| status.election_timeout_ms);
     let timeout = timeouts.min().map_or(ELECTION_TIMEOUT_DEFAULT, Duration::from_millis);
     if round_trip * ROUND_TRIPS_IN_TIMEOUT_MIN < timeout {
         let checked = BTreeSet::from_iter(known.map(|(_, from, _)| from));
@@ -47,7 +49,7 @@ fn round_trips(trace: &Trace) -> Option<Finding> {
         "start all nodes with an --election-timeout of at least ten round trips, such as {}s; each write takes one",
         micros.div_ceil(100_000)
     );
-    let has_leader = trace.nodes.iter().any(|node| node.status["has_quorum"] == true);
+    let has_leader = statuses.iter().any(|status| status.has_quorum);
     Some(match has_leader {
         true => Finding::hint("round_trip", text, advice),
         false => Finding::change("round_trip", text, advice),

@@ -6,6 +6,7 @@
 //! Not here: the steps themselves ([`Trace::join`]).
 
 use std::cmp::Reverse;
+use synod_client::status::StatusView;
 use synod_command::render::quote;
 use synod_gateway::trace::joined::{Delivery, Micros, Node, Request, Stage, Trace};
 use synod_gateway::trace::report::is_read;
@@ -233,14 +234,14 @@ impl Explainer<'_> {
 
     /// The number of voters of its slot. `None`: they may have changed since.
     fn voters(&self) -> Option<usize> {
-        let status = &self.node(self.leader()?.0)?.status;
+        let status = StatusView::from_json(&self.node(self.leader()?.0)?.status);
         // Older builds report no voters, and have no learners.
-        let Some(voters) = status["voters"].as_array() else {
+        let Some(voters) = &status.voters else {
             return Some(self.trace.nodes.len());
         };
         let slot = self.trace.slots.iter().find(|slot| Some(slot.slot) == self.request.slot);
         let config = slot.and_then(|slot| slot.ballot).map(|ballot| ballot.config());
-        config.is_none_or(|config| status["config"] == config).then_some(voters.len())
+        config.is_none_or(|config| status.config == Some(config)).then_some(voters.len())
     }
 
     /// The vote that completed the majority.
@@ -366,8 +367,7 @@ impl Explainer<'_> {
             if let Some(problem) = &node.problem {
                 lines.push(format!("Node {} gave no report: {problem}.", node.id.0));
             }
-            let faults = node.status.get("faults").and_then(|faults| faults.as_array());
-            for fault in faults.into_iter().flatten().filter_map(|fault| fault.as_str()) {
+            for fault in StatusView::from_json(&node.status).faults {
                 lines.push(format!("Node {} has an injected fault now: {fault}.", node.id.0));
             }
         }

@@ -12,6 +12,7 @@ use std::io;
 use std::thread;
 use std::time::{Duration, Instant};
 use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT, ReplyEnd, Survey};
+use synod_client::status::StatusView;
 use synod_node::console::{print_error, report};
 use synod_paxos::NodeId;
 
@@ -110,8 +111,8 @@ fn check_space(survey: &Survey, except: &[NodeId]) -> Result<(), Obstacle> {
     let remaining = members.iter().filter(|node| !except.contains(node) && !survey.learners().contains(node));
     let remaining = remaining.map(|node| Report::of(survey, *node));
     let mut remaining = remaining.collect::<Result<Vec<_>, _>>()?;
-    let voters = remaining.first().and_then(|report| report.ids("voters"));
-    let voters = voters.unwrap_or(members); // before 0.3.0, all members vote
+    let voters = remaining.first().and_then(|report| report.status.voters.as_ref());
+    let voters = voters.map_or(members, |ids| ids.iter().copied().map(NodeId).collect()); // before 0.3.0, all members vote
     remaining.retain(|report| voters.contains(&report.node));
 
     let quorum = voters.len() / 2 + 1;
@@ -143,28 +144,23 @@ fn check_space(survey: &Survey, except: &[NodeId]) -> Result<(), Obstacle> {
 /// What a member says about its disk and its peers.
 struct Report {
     node: NodeId,
-    status: Value,
+    status: StatusView,
     is_full: bool,
 }
 
 impl Report {
     fn of(survey: &Survey, node: NodeId) -> Result<Report, DebugError> {
         let mut port = survey.open(node)?;
-        let status = port.json("status")?;
+        let status = StatusView::from_json(&port.json("status")?);
         // The status of an older release does not have the reserve.
         let reserve = port.json("config")?["disk_reserve"].as_u64();
         let reserve = reserve.unwrap_or_else(|| disk_reserve(&status));
-        let is_full = status["free_bytes"].as_u64().is_some_and(|free| free < reserve);
+        let is_full = status.free_bytes < reserve;
         Ok(Report { node, status, is_full })
     }
 
-    fn ids(&self, field: &str) -> Option<Vec<NodeId>> {
-        let id = |id: &Value| id.as_u64()?.try_into().ok().map(NodeId);
-        self.status[field].as_array()?.iter().map(id).collect()
-    }
-
     fn is_connected_to(&self, node: NodeId) -> bool {
-        self.ids("peers_up").is_some_and(|peers| peers.contains(&node))
+        self.status.peers_up.contains(&node.0)
     }
 }
 

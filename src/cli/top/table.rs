@@ -41,8 +41,7 @@ struct Figures {
 
 impl Figures {
     fn between(before: &Facts, after: &Facts) -> Figures {
-        let uptime = |facts: &Facts| facts.number("uptime_ms");
-        let Some(elapsed_ms) = uptime(after).zip(uptime(before)).and_then(|(b, a)| b.checked_sub(a)) else {
+        let Some(elapsed_ms) = after.status.uptime_ms.checked_sub(before.status.uptime_ms) else {
             return Figures::default(); // the node has restarted
         };
         let seconds = elapsed_ms.max(1) as f64 / 1e3;
@@ -89,7 +88,7 @@ impl<'a> Table<'a> {
         Table {
             now,
             nodes: now.nodes.iter().map(figures).collect(),
-            furthest: facts.filter_map(|facts| facts.number("applied")).max().unwrap_or(0),
+            furthest: facts.map(|facts| facts.status.applied).max().unwrap_or(0),
         }
     }
 
@@ -111,53 +110,51 @@ impl<'a> Table<'a> {
     }
 
     fn cluster(&self) -> String {
-        let facts = || self.nodes.iter().flat_map(|(node, _)| &node.answer);
-        let leads = |facts: &&Facts| facts.status["role"] == "leader" && facts.status["has_quorum"] == true;
-        let Some(leader) = facts().find(leads) else {
-            return match facts().find(|facts| facts.status["has_quorum"] == true) {
-                Some(follower) => format!("node {} leads, but does not answer", follower.status["leader"]),
-                None if facts().next().is_none() => "no node answers".into(),
+        let statuses = || self.nodes.iter().flat_map(|(node, _)| &node.answer).map(|facts| &facts.status);
+        let Some(leader) = statuses().find(|status| status.is_leader() && status.has_quorum) else {
+            return match statuses().find(|status| status.has_quorum) {
+                Some(follower) => format!("node {} leads, but does not answer", status::cell(follower.leader)),
+                None if statuses().next().is_none() => "no node answers".into(),
                 None => "no leader: the cluster cannot serve writes".into(),
             };
         };
-        let number = |name| leader.number(name).unwrap_or(0);
         let rates = self.nodes.iter().filter_map(|(_, figures)| figures.requests_per_s);
         let total = rates.reduce(|sum, rate| sum + rate);
         let total = total.map(|total| format!("{total:.0} requests/s   ")).unwrap_or_default();
         format!(
             "node {} leads   {total}revision {}   {}, {}",
-            number("id"),
-            number("revision"),
-            counted(number("keys"), "key"),
-            round_size(number("data_bytes"))
+            leader.id,
+            leader.revision,
+            counted(leader.keys.unwrap_or(0), "key"),
+            round_size(leader.data_bytes.unwrap_or(0))
         )
     }
 
     fn node(&self, facts: &Facts, figures: &Figures) -> String {
         let time = |time: Option<Duration>| time.map_or("-".into(), round_duration);
         row([
-            facts.status["id"].to_string(),
-            facts.status["role"].as_str().unwrap_or("-").to_owned(),
+            facts.status.id.to_string(),
+            facts.status.role.clone(),
             figures.requests_per_s.map_or("-".into(), |rate| format!("{rate:.0}")),
             time(figures.read),
             time(figures.write),
             time(figures.sync),
             queue(facts).to_string(),
-            self.lag(facts).map_or("-".into(), |lag| lag.to_string()),
-            facts.number("free_bytes").map_or("-".into(), round_size),
+            self.lag(facts).to_string(),
+            round_size(facts.status.free_bytes),
         ])
     }
 
     /// Slots by which the node is behind the furthest one.
-    fn lag(&self, facts: &Facts) -> Option<u64> {
-        Some(self.furthest - facts.number("applied")?)
+    fn lag(&self, facts: &Facts) -> u64 {
+        self.furthest - facts.status.applied
     }
 
     fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         for (node, figures) in &self.nodes {
             let Ok(facts) = &node.answer else { continue };
-            let id = &facts.status["id"];
+            let id = facts.status.id;
             let refused = figures.refused_per_s.iter();
             notes.extend(refused.map(|(code, rate)| format!("node {id}: {rate:.0} requests/s end as {code}")));
             notes.extend(status::notes(&facts.status).iter().map(|note| format!("node {id}: {note}")));
@@ -172,8 +169,8 @@ impl<'a> Table<'a> {
         let micros = |time: Option<Duration>| time.map(|time| time.as_micros() as u64);
         let nodes = self.nodes.iter().map(|(node, figures)| match &node.answer {
             Ok(facts) => json!({
-                "id": facts.status["id"],
-                "role": facts.status["role"],
+                "id": facts.status.id,
+                "role": facts.status.role,
                 "requests_per_s": figures.requests_per_s.map(f64::round),
                 "refused_per_s": figures.refused_per_s,
                 "read_us": micros(figures.read),
@@ -181,7 +178,7 @@ impl<'a> Table<'a> {
                 "sync_us": micros(figures.sync),
                 "queue": queue(facts),
                 "lag": self.lag(facts),
-                "free_bytes": facts.status["free_bytes"],
+                "free_bytes": facts.status.free_bytes,
                 "notes": status::notes(&facts.status),
             }),
             Err(problem) => json!({ "name": node.name, "error": problem }),
@@ -197,8 +194,7 @@ fn sum(rates: impl Iterator<Item = f64>) -> f64 {
 
 /// Requests that wait at a node.
 fn queue(facts: &Facts) -> u64 {
-    let waiting = ["queued_writes", "waiting_reads", "relays"].iter();
-    waiting.filter_map(|name| facts.number(name)).sum()
+    facts.status.queued_writes + facts.status.waiting_reads + facts.status.relays
 }
 
 /// The role is aligned to the left, all numbers to the right.
@@ -213,6 +209,7 @@ fn row(cells: [String; COLUMNS.len()]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use synod_client::status::StatusView;
 
     fn node(id: u16, uptime_ms: u64, counters: Value) -> Node {
         let status = json!({
@@ -220,6 +217,7 @@ mod tests {
             "revision": 8, "keys": 2, "data_bytes": 4096, "queued_writes": 3, "waiting_reads": 1, "relays": 0,
             "free_bytes": 61_000_000_000_u64, "uptime_ms": uptime_ms, "voter": true, "faults": []
         });
+        let status = StatusView::from_json(&status);
         Node { name: format!("node {id}"), answer: Ok(Facts { status, counters, ..Facts::default() }) }
     }
 
@@ -262,7 +260,7 @@ node 1: 20 requests/s end as busy";
     fn a_cluster_without_a_leader_says_so() {
         let mut now = observation([node(2, 1, Value::Null)]);
         assert!(Table::new(None, &now).lines()[0].contains("but does not answer"));
-        now.nodes[0].answer.as_mut().unwrap().status["has_quorum"] = json!(false);
+        now.nodes[0].answer.as_mut().unwrap().status.has_quorum = false;
         assert!(Table::new(None, &now).lines()[0].contains("no leader"));
     }
 

@@ -2,8 +2,8 @@
 //!
 //! Not here: whether that is the right node (`survey`, `route`).
 
-use super::NoStatus;
 use super::debug_port::ReplyEnd;
+use super::{NoStatus, TIMED_OUT};
 use crate::cluster_id::{ClusterId, WrongCluster};
 use crate::dial::Stream;
 use crate::security::Security;
@@ -47,7 +47,7 @@ impl From<io::Error> for ContactError {
         let reason = match error.kind() {
             _ if Stream::is_refusal(&error) => error.to_string(),
             ErrorKind::ConnectionRefused => "connection refused".into(),
-            ErrorKind::WouldBlock => "timed out".into(),
+            ErrorKind::WouldBlock => TIMED_OUT.into(),
             ErrorKind::UnexpectedEof => "the connection was closed".into(),
             _ => error.to_string(),
         };

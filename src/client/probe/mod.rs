@@ -20,6 +20,8 @@ use super::outcome::End;
 use super::pool::Pool;
 use super::security::Security;
 use super::source::Source;
+use super::status::StatusView;
+use super::tls::SPEAKS_NO_TLS;
 use serde_json::Value;
 use std::fmt;
 use std::io;
@@ -30,6 +32,12 @@ use synod_proto::wire::{RequestOp, Served};
 /// A node that refuses connections for this time is down.
 const REFUSED_GRACE: Duration = Duration::from_millis(100);
 
+// `NoStatus` and `NodeStatus` carry a cause only as text. The code that writes it and the methods that recognize it
+// share these words, so that tools need not know them.
+const TIMED_OUT: &str = "timed out";
+const LEADS_TO: &str = " leads to ";
+const SECOND_PROCESS: &str = "a second process";
+
 /// Why a node gave no status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NoStatus {
@@ -37,6 +45,26 @@ pub enum NoStatus {
     Down(String),
     /// It did not answer in time, refused the request, or sent something else.
     NoAnswer(String),
+}
+
+impl NoStatus {
+    /// The reason, if something runs at the address. A timeout does not show that: a machine that is off times out, too.
+    pub fn refusal(&self) -> Option<&str> {
+        match self {
+            NoStatus::NoAnswer(why) if !why.starts_with(TIMED_OUT) => Some(why),
+            _ => None,
+        }
+    }
+
+    /// Whether this client uses TLS, and the node does not.
+    pub fn lacks_tls(&self) -> bool {
+        self.refusal().is_some_and(|why| why.contains(SPEAKS_NO_TLS))
+    }
+
+    /// Whether a node answers at a member's address, but is not that member of this cluster.
+    pub fn leads_elsewhere(&self) -> bool {
+        self.refusal().is_some_and(|why| why.contains(LEADS_TO))
+    }
 }
 
 impl fmt::Display for NoStatus {
@@ -107,7 +135,7 @@ impl Security {
 
     /// Refuses the status of a node whose cluster is not the pinned one. A node without a cluster may wait to be added.
     fn unless_foreign(&self, status: Value) -> Result<Value, NoStatus> {
-        let found = status["cluster_id"].as_str().and_then(|id| id.parse().ok());
+        let found = StatusView::from_json(&status).cluster_id.parse().ok();
         match self.check_pin(found) {
             Err(wrong) if found.is_some() => Err(NoStatus::NoAnswer(wrong.to_string())),
             _ => Ok(status),

@@ -7,10 +7,12 @@
 //!
 //! On each, the node's id and cluster id are checked on the connection that then carries the commands.
 
+use super::LEADS_TO;
 use super::contact::{Cluster, Contact, ContactError, denied};
 use super::debug_port::{DebugError, DebugPort};
 use crate::dial::Stream;
 use crate::security::Security;
+use crate::status::StatusView;
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -66,7 +68,7 @@ impl Routes {
         let cluster = contact.cluster.clone();
         // The cluster may have been founded since the last contact.
         if cluster.name != entry.cluster.name || ![0, cluster.id].contains(&entry.cluster.id) {
-            let reason = format!("{} now leads to another cluster ({cluster})", entry.address);
+            let reason = format!("{} now{LEADS_TO}another cluster ({cluster})", entry.address);
             return Err(ContactError::new(ErrorKind::InvalidData, reason));
         }
         if let Some(wrong) = cluster.refusal(&self.security) {
@@ -110,8 +112,8 @@ impl Routes {
 
 /// Checks by its status that the expected node runs the commands of a session.
 fn check_identity(port: &mut DebugPort, cluster: &Cluster) -> Result<(), ContactError> {
-    let status = port.json("status").map_err(DebugError::into_cause)?;
-    match status["id"] == port.node().0 && status["cluster_id"] == format!("{:016x}", cluster.id) {
+    let status = StatusView::from_json(&port.json("status").map_err(DebugError::into_cause)?);
+    match status.id == port.node().0 && status.cluster_id == format!("{:016x}", cluster.id) {
         true => Ok(()),
         false => Err(denied("another node answers there")),
     }

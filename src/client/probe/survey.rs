@@ -5,13 +5,14 @@
 //!
 //! Not here: opening a session on one of these ways (`route`).
 
-use super::NoStatus;
 use super::contact::{Cluster, Contact, ContactError};
 use super::debug_port::{DebugError, DebugPort};
 use super::route::{Entry, Routes};
+use super::{LEADS_TO, NoStatus, SECOND_PROCESS};
 use crate::census::describe_split;
 use crate::cluster_id::ClusterId;
 use crate::security::Security;
+use crate::status::StatusView;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -421,7 +422,7 @@ impl Survey {
         }
         let first = self.probe_of(hello.node)?;
         if first.contact.as_ref().ok()?.hello.start != hello.start {
-            return Some(format!("a second process with id {id}; the first is at {}", first.place()));
+            return Some(format!("{SECOND_PROCESS} with id {id}; the first is at {}", first.place()));
         }
         let is_removed = self.config.is_some() && !self.members.contains_key(&hello.node);
         is_removed.then(|| format!("node {id} is not a member"))
@@ -437,7 +438,7 @@ impl Survey {
             Ok(contact) => {
                 let other = self.why_stray(probe);
                 let other = other.unwrap_or_else(|| format!("node {}", contact.hello.node.0));
-                ContactError::new(ErrorKind::InvalidData, format!("{} leads to {other}", probe.address))
+                ContactError::new(ErrorKind::InvalidData, format!("{}{LEADS_TO}{other}", probe.address))
             }
         }
     }
@@ -467,6 +468,16 @@ impl Probe {
 impl NodeStatus {
     fn new(id: Option<NodeId>, address: &str, answer: Result<Value, ContactError>) -> NodeStatus {
         NodeStatus { id, address: address.to_owned(), answer: answer.map_err(NoStatus::from), via: None, stray: None }
+    }
+
+    /// The answer, decoded.
+    pub fn view(&self) -> Result<StatusView, NoStatus> {
+        self.answer.as_ref().map(StatusView::from_json).map_err(NoStatus::clone)
+    }
+
+    /// Whether another process with this node's id has answered, too, and counts as the node.
+    pub fn is_second_process(&self) -> bool {
+        self.stray.as_ref().is_some_and(|why| why.starts_with(SECOND_PROCESS))
     }
 
     /// Asks through another node, because the address has failed.

@@ -9,6 +9,9 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+/// How a failure describes a side without TLS. `NoStatus::lacks_tls` recognizes it.
+pub(crate) const SPEAKS_NO_TLS: &str = "speaks no TLS";
+
 /// Why TLS failed, in one sentence. [`Session`](super::Session) returns it within an [`io::Error`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
@@ -31,7 +34,7 @@ impl Failure {
         match error {
             Error::InvalidCertificate(error) => Failure::Refused(format!("its certificate {}", flaw(error, ca))),
             Error::AlertReceived(alert) => Failure::RefusedByPeer(meaning(*alert)),
-            Error::InvalidMessage(_) if is_handshaking => Failure::Protocol("the other side speaks no TLS".into()),
+            Error::InvalidMessage(_) if is_handshaking => Failure::Protocol(format!("the other side {SPEAKS_NO_TLS}")),
             Error::PeerIncompatible(why) => Failure::Protocol(format!("the other side {}", incompatibility(why))),
             other => Failure::Protocol(other.to_string()),
         }

@@ -20,7 +20,7 @@ use super::read_path::ReadPath;
 use super::reports::{Reports, own_progress};
 use super::shutdown::Shutdown;
 use super::snapshot::SnapshotAccess;
-use super::standing::Standing;
+use super::standing::{Standing, voter_reason};
 use super::status::Status;
 use super::upgrade::Upgrade;
 use super::views::SlotView;
@@ -29,6 +29,7 @@ use super::{bounds, views};
 use crate::kv::{HISTORY_BYTES, Overlay, Range, Run, State};
 use synod_paxos::time::{Time, earliest};
 use synod_paxos::{EntryKind, LogTime, Replica, Slot};
+use synod_proto::voter_code::VoterCode;
 use synod_proto::wire::nodes::NodeList;
 use synod_proto::wire::{Code, Progress};
 
@@ -166,6 +167,11 @@ impl Machine {
     pub fn status(&self, now: Time) -> Status {
         let Machine { settings, standing, state, consensus, clients, .. } = self;
         Status::gather(now, (settings, standing), state, consensus, clients, self.limits().quota(), self.watches.len())
+    }
+
+    /// The code for [`Status::voter_reason`].
+    pub fn voter_code(&self) -> VoterCode {
+        voter_reason(&self.consensus).0
     }
 
     /// The members of the configuration that this node has applied.

@@ -77,7 +77,6 @@ pub use identity::{DialList, Identity, Origin, ReadLeaseView};
 pub use io::{DamageFinding, Directive, Input, Note, RequestId, Settings};
 pub use machine::Machine;
 pub use members::Planner;
-pub use notices::{awaits_confirmation, has_lost_state, is_id_in_use, is_superseded};
 pub use pauses::ServiceClock;
 pub use snapshot::SnapshotAccess;
 pub use standing::Standing;

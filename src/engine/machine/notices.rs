@@ -1,11 +1,12 @@
 //! Notices to the operator: each once, when what it reports begins.
 
-use super::identity::{ID_IN_USE, Identity};
+use super::identity::Identity;
 use super::io::{Directive, Note};
 use std::time::Duration;
 use synod_paxos::recovery::Stage;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Replica};
+use synod_proto::voter_code::VoterCode;
 
 /// A recovery that makes no progress for this long may need an operator. A notice then explains what to do.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
@@ -99,7 +100,7 @@ impl Notices {
                     let words = format!(
                         "{}: start them with their data directories. If those are gone, `synod status` names the ones \
                          for `synod salvage`",
-                        durable_state(replica, identity)
+                        durable_state(replica, identity).1
                     );
                     directives.push(Directive::Note(Note::WaitsForMemory { words }));
                 }
@@ -111,54 +112,32 @@ impl Notices {
     }
 }
 
-// Tools recognize a `voter_reason` by these words, also that of an older version.
-const UNCONFIRMED: &str = "not confirmed yet";
-const LOST: &str = "lost its memory";
-const RECOVERS: &str = "recovers";
-const SUPERSEDED: &str = "another process runs under this id";
-
-/// Whether the `voter_reason` of a status says that the node has lost its durable state, and has not recovered yet.
-pub fn has_lost_state(voter_reason: &str) -> bool {
-    voter_reason.starts_with(LOST) || voter_reason.starts_with(RECOVERS)
-}
-
-/// Whether the `voter_reason` of a status says that another process uses the node's id.
-pub fn is_superseded(voter_reason: &str) -> bool {
-    voter_reason.contains(SUPERSEDED)
-}
-
-/// Whether the `voter_reason` of a status says that the node is empty, and stays away because a member has its id.
-pub fn is_id_in_use(voter_reason: &str) -> bool {
-    voter_reason.starts_with(ID_IN_USE)
-}
-
-/// Whether the `voter_reason` of a status says that the node only waits for its peers to confirm its data directory.
-pub fn awaits_confirmation(voter_reason: &str) -> bool {
-    voter_reason.starts_with(UNCONFIRMED)
-}
-
 /// Whether this node's durable state allows it to vote, and if not, what it waits for.
-pub(super) fn durable_state(replica: &Replica, identity: &Identity) -> String {
+pub(super) fn durable_state(replica: &Replica, identity: &Identity) -> (VoterCode, String) {
     if let Some(reason) = identity.lost_state() {
         let advice = identity
             .witnesses()
             .map_or(String::new(), |(met, needed)| format!("; {}", needs_peers("remembered by", &met, needed)));
-        return format!("{LOST}: {reason}{advice}");
+        return (identity.state_loss.code(), format!("lost its memory: {reason}{advice}"));
     }
-    let Some(view) = replica.recovery() else {
-        return match identity.unconfirmed_by() {
-            0 => "founded, and remembers its promises".into(),
-            missing => format!(
-                "{UNCONFIRMED}: {missing} more peers must show that they know this data directory; until then it may be \
-                 an old copy"
-            ),
+    if let Some(view) = replica.recovery() {
+        let chosen = replica.learner().chosen_upto();
+        let words = match view.stage {
+            Stage::Asking => needs_peers("recovers, answered by", &view.answered, view.needed),
+            Stage::Learning { upto } => format!("recovers: learns what is chosen up to slot {upto}, knows {chosen}"),
+            Stage::Closing => "recovers: has all, and writes so".into(),
         };
-    };
-    let chosen = replica.learner().chosen_upto();
-    match view.stage {
-        Stage::Asking => needs_peers(&format!("{RECOVERS}, answered by"), &view.answered, view.needed),
-        Stage::Learning { upto } => format!("{RECOVERS}: learns what is chosen up to slot {upto}, knows {chosen}"),
-        Stage::Closing => format!("{RECOVERS}: has all, and writes so"),
+        return (VoterCode::Recovering, words);
+    }
+    match identity.unconfirmed_by() {
+        0 => (VoterCode::Confirmed, "founded, and remembers its promises".into()),
+        missing => (
+            VoterCode::Unconfirmed,
+            format!(
+                "not confirmed yet: {missing} more peers must show that they know this data directory; until then it \
+                 may be an old copy"
+            ),
+        ),
     }
 }
 

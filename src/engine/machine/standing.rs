@@ -9,6 +9,7 @@ use crate::kv::State;
 use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
+use synod_proto::voter_code::VoterCode;
 
 /// How well this node has followed the log since its start.
 #[derive(Debug)]
@@ -55,7 +56,7 @@ impl Standing {
             || !consensus.identity.is_member()
             || is_voter && !is_confirmed_voter(consensus)
         {
-            return Some(voter_reason(consensus));
+            return Some(voter_reason(consensus).1);
         }
         if consensus.replica.is_stalled(now) {
             return Some("a sync of its log has run for an election timeout: check its disk".into());
@@ -81,28 +82,29 @@ pub(super) fn is_confirmed_voter(consensus: &Consensus) -> bool {
     consensus.replica.votes() && consensus.identity.unconfirmed_by() == 0 && consensus.identity.check_belongs().is_ok()
 }
 
-/// Why this node votes or not.
-pub(super) fn voter_reason(consensus: &Consensus) -> String {
+/// Why this node votes or not, for tools and for people. The command lines up to 0.5.0 know no codes, and look for the
+/// words in `synod_client::status::older`.
+pub(super) fn voter_reason(consensus: &Consensus) -> (VoterCode, String) {
     let (own, newest) = (consensus.replica.membership(), consensus.identity.members.newest().number);
     if let Some(reason) = consensus.stranded() {
-        reason.into()
+        (VoterCode::Stranded, reason.into())
     } else if !consensus.identity.is_member() {
-        format!("it is not a member in configuration {newest}")
+        (VoterCode::NotAMember, format!("it is not a member in configuration {newest}"))
     } else if consensus.identity.lost_state().is_some() {
         notices::durable_state(&consensus.replica, &consensus.identity)
     } else if !consensus.identity.is_founded() {
         consensus.identity.why_unfounded()
     } else if let Some(strangers) = consensus.identity.surrounded_by() {
-        let names: Vec<String> = strangers.iter().map(NodeId::to_string).collect();
-        format!("its data directory belongs to another cluster than those of {}", names.join(" "))
+        let names = Vec::from_iter(strangers.iter().map(NodeId::to_string)).join(" ");
+        (VoterCode::OtherCluster, format!("its data directory belongs to another cluster than those of {names}"))
     } else if own.number < newest && !consensus.replica.votes() {
-        format!("it is catching up from configuration {} to {newest}", own.number)
+        (VoterCode::CatchingUp, format!("it is catching up from configuration {} to {newest}", own.number))
     } else if !own.contains(consensus.node) {
-        "it is a non-voting member".into()
+        (VoterCode::Learner, "it is a non-voting member".into())
     } else if consensus.replica.digests().is_diverged() {
-        "its state differs from a quorum's".into()
+        (VoterCode::Diverged, "its state differs from a quorum's".into())
     } else if consensus.replica.acceptor().is_none() {
-        "its acceptor is failed (fault injection)".into()
+        (VoterCode::AcceptorDown, "its acceptor is failed (fault injection)".into())
     } else {
         notices::durable_state(&consensus.replica, &consensus.identity)
     }
@@ -121,7 +123,7 @@ mod tests {
             standing.join_obstacle(parts.now, &parts.consensus, &parts.state)
         };
         let unfounded = Parts::of(3);
-        assert_eq!(obstacle(&unfounded), Some(unfounded.consensus.identity.why_unfounded()));
+        assert_eq!(obstacle(&unfounded), Some(unfounded.consensus.identity.why_unfounded().1));
         let mut parts = Parts::leading();
         parts.choose(synod_proto::wire::body::noop(parts.state.log_time()));
         assert_eq!(obstacle(&parts).as_deref(), Some("it has not caught up since it started"));

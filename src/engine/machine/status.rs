@@ -174,7 +174,7 @@ impl Status {
             cluster_id: consensus.identity.cluster_id(),
             waits_for: consensus.identity.waits_for(),
             voter: is_confirmed_voter(consensus),
-            voter_reason: voter_reason(consensus),
+            voter_reason: voter_reason(consensus).1,
             generation: consensus.identity.incarnation().generation,
             diverged: match replica.digests().health() {
                 Health::Sound => None,

@@ -1,12 +1,12 @@
-//! A node's status as JSON: what `json status` shows, and what a client receives for STATUS. The names are stable, and
-//! listed in `docs/reference/debug-port.md`.
+//! Fills a node's [`StatusView`] from the machine, the storage and the host, and hides what only admins may see.
 
 use crate::faults::Faults;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::time::{Duration, SystemTime};
+use synod_client::status::{Damage, Follower, GuessedLink, JoinAddress, KnownPeer, StatusView, TlsFailure};
 use synod_client::tls::date;
 use synod_engine::env::StorageStatus;
-use synod_engine::machine::{DamageFinding, Machine, Memory, Status};
+use synod_engine::machine::{DamageFinding, Machine, Status};
 use synod_paxos::time::Time;
 use synod_paxos::{Ballot, NodeId};
 
@@ -35,6 +35,13 @@ pub struct SecurityStatus {
     pub failures: Vec<(NodeId, String)>,
 }
 
+impl SecurityStatus {
+    /// The users file in force, as the status names it.
+    pub(crate) fn users(&self) -> String {
+        self.users_hash.map_or("off".into(), |hash| format!("{hash:012x}"))
+    }
+}
+
 /// The resources of a node's process. `None`: the system does not report it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Usage {
@@ -46,79 +53,24 @@ pub struct Usage {
     pub memory_limit_bytes: Option<u64>,
 }
 
-/// The status of a node. Ballots are written as in logs, and as `null` for none.
-pub fn json(
+/// The status of a node, without its [`Usage`] and its last Redis refusal.
+pub(crate) fn view(
     machine: &Machine,
     storage: &StorageStatus,
     security: &SecurityStatus,
     now: Time,
     faults: &Faults,
-) -> Value {
-    let status = machine.status(now);
-    let mut fields = json!({
-        "id": status.id.0,
-        "role": status.role,
-        "leader": status.leader.map(|node| node.0),
-        "ballot": ballot(status.ballot),
-        "promised": ballot(status.promised),
-        "used": ballot(status.used),
-        "first_open": status.first_open.0,
-        "chosen": status.chosen.0,
-        "applied": status.applied.0,
-        "revision": status.revision,
-        "digest": format!("{:016x}", status.digest),
-        "content": format!("{:016x}", status.content),
-        "keys": status.keys,
-        "data_bytes": status.bytes,
-        "sessions": status.sessions,
-        "peers_up": ids(&status.peers_up),
-        "founded": status.founded,
-        "cluster_id": format!("{:016x}", status.cluster_id),
-        "waits_for": ids(&status.waits_for),
-        "voter": status.voter,
-        "voter_reason": status.voter_reason,
-        "generation": status.generation,
-        "diverged": status.diverged.map(|slot| slot.0),
-        "diverged_reason": status.diverged_reason,
-        "damage": damage(storage.damage.findings()),
-        "acceptor_up": status.acceptor_up,
-        "disk_stalled": status.disk_stalled,
-        "has_quorum": status.has_quorum,
-        "open_slots": status.open_slots,
-        "open_bytes": status.open_bytes,
-        "queued_writes": status.queued_writes,
-        "queued_bytes": status.queued_bytes,
-        "waiting_reads": status.waiting_reads,
-        "relays": status.relays,
-        "watches": status.watches,
-        "free_bytes": status.free_bytes,
-        "faults": faults.names(now),
-        "uptime_ms": millis(status.uptime),
-        "cpu_us": null, // see `add_usage`
-        "resident_bytes": null,
-        "followers": followers(&status),
-    });
-    for more in [
-        members(machine, &status, now),
-        disk(machine),
-        history(machine),
-        leases(&status),
-        snapshots(storage, now),
-        versions(&status),
-        quota(&status, machine.limits().memory()),
-        tls(security, now),
-    ] {
-        if let (Value::Object(fields), Value::Object(more)) = (&mut fields, more) {
-            fields.extend(more);
-        }
-    }
-    fields
-}
-
-/// Adds what only the host knows.
-pub(crate) fn add_usage(status: &mut Value, usage: Usage) {
-    status["cpu_us"] = u64::try_from(usage.cpu_time.as_micros()).unwrap_or(u64::MAX).into();
-    status["resident_bytes"] = usage.resident_bytes.into();
+) -> StatusView {
+    let (mut view, status) = (StatusView::default(), machine.status(now));
+    add_standing(&mut view, &status, machine);
+    add_agreement(&mut view, &status);
+    add_members(&mut view, &status, machine, now);
+    add_store(&mut view, &status, machine);
+    add_reads(&mut view, &status);
+    add_files(&mut view, storage, now);
+    add_security(&mut view, security, now);
+    view.faults = faults.names(now);
+    view
 }
 
 /// Fields that only admins get: digests, counts of data, and what names files.
@@ -139,139 +91,152 @@ const PRIVATE: [&str; 14] = [
     "redis_refusal",
 ];
 
-/// Adds the users file in force, and leaves out what the reader may not see.
-pub fn add_users(status: &mut Value, security: &SecurityStatus, is_admin: bool) {
-    let Value::Object(fields) = status else { return };
-    let hash = security.users_hash.map_or("off".into(), |hash| format!("{hash:012x}"));
-    fields.insert("users".into(), hash.into());
-    fields.insert("users_problem".into(), security.users_problem.clone().into());
-    if !is_admin {
-        PRIVATE.iter().for_each(|name| drop(fields.shift_remove(*name)));
+/// Removes what only admins may see. These fields are then absent, and not `null`.
+pub(crate) fn hide_private(status: &mut Value) {
+    if let Value::Object(fields) = status {
+        fields.retain(|name, _| !PRIVATE.contains(&name.as_str()));
     }
+}
+
+fn add_standing(view: &mut StatusView, status: &Status, machine: &Machine) {
+    view.id = status.id.0;
+    view.role = status.role.into();
+    view.founded = status.founded;
+    view.cluster_id = format!("{:016x}", status.cluster_id);
+    view.voter = status.voter;
+    view.voter_reason = status.voter_reason.clone();
+    view.voter_code = Some(machine.voter_code());
+    view.generation = status.generation;
+    view.diverged = status.diverged.map(|slot| slot.0);
+    view.diverged_reason = status.diverged_reason.clone();
+    view.acceptor_up = status.acceptor_up;
+    view.disk_stalled = status.disk_stalled;
+    view.lagging = machine.standing().is_lagging();
+    view.free_bytes = status.free_bytes;
+    view.disk_reserve_bytes = Some(machine.settings().disk_reserve);
+    view.uptime_ms = millis(status.uptime);
+    view.protocol_version = Some(status.version);
+    view.protocol_version_max = Some(status.version_max);
+    view.upgrade_obstacle = status.upgrade_obstacle.clone();
+    view.upgrade_proposed = status.upgrade_proposed;
+}
+
+fn add_agreement(view: &mut StatusView, status: &Status) {
+    view.leader = status.leader.map(|node| node.0);
+    view.has_quorum = status.has_quorum;
+    view.ballot = ballot(status.ballot);
+    view.promised = ballot(status.promised);
+    view.used = ballot(status.used);
+    view.first_open = status.first_open.0;
+    view.chosen = status.chosen.0;
+    view.applied = status.applied.0;
+    view.open_slots = status.open_slots as u64;
+    view.open_bytes = status.open_bytes as u64;
+    view.queued_writes = status.queued_writes as u64;
+    view.queued_bytes = status.queued_bytes as u64;
+    view.relays = status.relays as u64;
+    let followers = status.followers.iter();
+    view.followers = followers.map(|(node, chosen, heard)| Follower::new(node.0, chosen.0, millis(*heard))).collect();
+}
+
+fn add_members(view: &mut StatusView, status: &Status, machine: &Machine, now: Time) {
+    let (members, join) = (machine.member_planner(now).view().members, machine.identity().join_addresses());
+    let guessed = members.iter().filter_map(|member| {
+        let at = machine.identity().guessed_link(member.node).filter(|at| *at != member.address)?;
+        Some(GuessedLink::new(member.node.0, at.to_owned(), member.address.clone()))
+    });
+    let (addresses, peers) = (join.iter().flatten(), machine.consensus().known_peers());
+    view.config = Some(status.config);
+    view.voters = Some(ids(&status.voters));
+    view.learners = ids(&status.learners);
+    view.peers_up = ids(&status.peers_up);
+    view.waits_for = ids(&status.waits_for);
+    view.outdated_list = members.iter().any(|member| member.node == status.id && member.has_outdated_list);
+    view.cluster_name = Some(machine.settings().cluster_name.as_str().into());
+    view.election_timeout_ms = Some(millis(machine.settings().election_timeout));
+    view.joins = join.is_some();
+    view.join_addresses = addresses.map(|(node, at)| JoinAddress::new(node.map(|node| node.0), at.into())).collect();
+    view.known_peers = peers.map(|(node, at)| KnownPeer::new(node.0, at.map(String::from))).collect();
+    view.guessed_links = guessed.collect();
+}
+
+fn add_store(view: &mut StatusView, status: &Status, machine: &Machine) {
+    let (quota, memory) = (&status.quota, machine.limits().memory());
+    view.revision = status.revision;
+    view.digest = Some(format!("{:016x}", status.digest));
+    view.content = Some(format!("{:016x}", status.content));
+    view.keys = Some(status.keys as u64);
+    view.data_bytes = Some(status.bytes);
+    view.sessions = Some(status.sessions as u64);
+    view.watches = Some(status.watches as u64);
+    view.expiring_keys = Some(status.expiring_keys as u64);
+    view.leases = Some(status.leases as u64);
+    view.client_records = Some(status.client_records as u64);
+    view.oldest_revision = Some(machine.state().oldest_revision());
+    view.history_used_bytes = Some(machine.state().history_bytes() as u64);
+    view.quota_used_bytes = Some(quota.usage);
+    view.quota_bytes = Some(quota.lowest.0);
+    view.quota_node = Some(quota.lowest.1.0);
+    view.quota_lowered = quota.lowest_limit().is_lowered();
+    view.quota_enforced = quota.is_enforced;
+    view.own_quota_bytes = Some(quota.own);
+    view.memory_used_bytes = memory.map(|memory| memory.used);
+    view.memory_limit_bytes = memory.map(|memory| memory.limit);
+}
+
+fn add_reads(view: &mut StatusView, status: &Status) {
+    let leases = status.read_leases;
+    view.waiting_reads = status.waiting_reads as u64;
+    view.lease_ms = millis(leases.length);
+    view.lease_left_ms = leases.left.map(millis);
+    view.lease_holder = leases.bound.and_then(|(holder, _)| holder).map(|holder| holder.0);
+    view.lease_bound_ms = leases.bound.map(|(_, left)| millis(left));
+    view.lease_reads = status.lease_reads;
+    view.positions_asked = status.positions.requested;
+    view.positions_told = status.positions.answered;
+    view.position_reads = status.positions.reads;
+}
+
+fn add_files(view: &mut StatusView, storage: &StorageStatus, now: Time) {
+    let StorageStatus { snapshots, fetch, .. } = storage;
+    let (newest, under_way) = (snapshots.kept.first(), snapshots.under_way);
+    view.damage = Some(damage(storage.damage.findings()));
+    view.snapshot_slot = newest.map(|newest| newest.slot.0);
+    view.snapshot_bytes = newest.map(|newest| newest.bytes);
+    view.snapshot_age_ms = newest.and_then(|newest| newest.at).map(|at| millis(now.since(at)));
+    view.snapshot_log_bytes = snapshots.log_bytes;
+    view.snapshot_taking = under_way.map(|(slot, ..)| slot.0);
+    view.snapshot_written = under_way.map(|(_, written, _)| written);
+    view.snapshot_expected = under_way.map(|(.., expected)| expected);
+    view.installing_slot = fetch.map(|fetch| fetch.slot.0);
+    view.installing_received = fetch.map(|fetch| fetch.received);
+    view.installing_bytes = fetch.map(|fetch| fetch.bytes);
+}
+
+fn add_security(view: &mut StatusView, security: &SecurityStatus, now: Time) {
+    view.tls_mode = Some(security.mode.into());
+    view.tls_failures = security.failures.iter().map(|(node, why)| TlsFailure::new(node.0, why.clone())).collect();
+    view.certificate_expires = security.expires.map(date);
+    view.certificate_problem = security.problem.clone();
+    view.plain_links = security.plain_links as u64;
+    view.plain_clients = security.plain_clients as u64;
+    view.plain_seen_ms = security.plain_seen.map(|at| millis(now.since(at)));
+    view.users = Some(security.users());
+    view.users_problem = security.users_problem.clone();
 }
 
 fn ids(nodes: &[NodeId]) -> Vec<u16> {
     nodes.iter().map(|node| node.0).collect()
 }
 
-fn members(machine: &Machine, status: &Status, now: Time) -> Value {
-    let members = machine.member_planner(now).view().members;
-    let guessed = members.iter().filter_map(|member| {
-        let at = machine.identity().guessed_link(member.node).filter(|at| *at != member.address)?;
-        Some(json!({ "id": member.node.0, "address": at, "listed": member.address }))
-    });
-    let join = machine.identity().join_addresses();
-    let addresses = join.iter().flatten();
-    let addresses = addresses.map(|(node, address)| json!({ "id": node.map(|node| node.0), "address": address }));
-    let peers = machine.consensus().known_peers().map(|(node, address)| json!({ "id": node.0, "address": address }));
-    json!({
-        "config": status.config,
-        "voters": ids(&status.voters),
-        "learners": ids(&status.learners),
-        "outdated_list": members.iter().any(|member| member.node == status.id && member.has_outdated_list),
-        "cluster_name": machine.settings().cluster_name.as_str(),
-        "election_timeout_ms": millis(machine.settings().election_timeout),
-        "joins": join.is_some(),
-        "join_addresses": addresses.collect::<Vec<Value>>(),
-        "known_peers": peers.collect::<Vec<Value>>(),
-        "guessed_links": guessed.collect::<Vec<Value>>(),
-    })
-}
-
-fn history(machine: &Machine) -> Value {
-    let state = machine.state();
-    json!({ "oldest_revision": state.oldest_revision(), "history_used_bytes": state.history_bytes() })
-}
-
-fn disk(machine: &Machine) -> Value {
-    json!({ "disk_reserve_bytes": machine.settings().disk_reserve, "lagging": machine.standing().is_lagging() })
-}
-
-fn quota(status: &Status, memory: Option<Memory>) -> Value {
-    let (bytes, node) = status.quota.lowest;
-    json!({
-        "quota_used_bytes": status.quota.usage,
-        "quota_bytes": bytes,
-        "quota_node": node.0,
-        "quota_lowered": status.quota.lowest_limit().is_lowered(),
-        "quota_enforced": status.quota.is_enforced,
-        "own_quota_bytes": status.quota.own,
-        "memory_used_bytes": memory.map(|memory| memory.used),
-        "memory_limit_bytes": memory.map(|memory| memory.limit),
-    })
-}
-
-fn versions(status: &Status) -> Value {
-    json!({
-        "expiring_keys": status.expiring_keys,
-        "leases": status.leases,
-        "client_records": status.client_records,
-        "protocol_version": status.version,
-        "protocol_version_max": status.version_max,
-        "upgrade_obstacle": status.upgrade_obstacle,
-        "upgrade_proposed": status.upgrade_proposed,
-    })
-}
-
-fn tls(security: &SecurityStatus, now: Time) -> Value {
-    let failures = security.failures.iter();
-    let failures = failures.map(|(node, reason)| json!({ "id": node.0, "reason": reason }));
-    json!({
-        "tls_mode": security.mode,
-        "tls_failures": failures.collect::<Vec<Value>>(),
-        "certificate_expires": security.expires.map(date),
-        "certificate_problem": security.problem,
-        "plain_links": security.plain_links,
-        "plain_clients": security.plain_clients,
-        "plain_seen_ms": security.plain_seen.map(|at| millis(now.since(at))),
-    })
-}
-
-fn leases(status: &Status) -> Value {
-    let leases = status.read_leases;
-    json!({
-        "lease_ms": millis(leases.length),
-        "lease_left_ms": leases.left.map(millis),
-        "lease_holder": leases.bound.and_then(|(holder, _)| holder).map(|holder| holder.0),
-        "lease_bound_ms": leases.bound.map(|(_, left)| millis(left)),
-        "lease_reads": status.lease_reads,
-        "positions_asked": status.positions.requested,
-        "positions_told": status.positions.answered,
-        "position_reads": status.positions.reads,
-    })
-}
-
-fn snapshots(storage: &StorageStatus, now: Time) -> Value {
-    let StorageStatus { snapshots, fetch, .. } = storage;
-    let (newest, under_way) = (snapshots.kept.first(), snapshots.under_way);
-    json!({
-        "snapshot_slot": newest.map(|newest| newest.slot.0),
-        "snapshot_bytes": newest.map(|newest| newest.bytes),
-        "snapshot_age_ms": newest.and_then(|newest| newest.at).map(|at| millis(now.since(at))),
-        "snapshot_log_bytes": snapshots.log_bytes,
-        "snapshot_taking": under_way.map(|(slot, ..)| slot.0),
-        "snapshot_written": under_way.map(|(_, written, _)| written),
-        "snapshot_expected": under_way.map(|(.., expected)| expected),
-        "installing_slot": fetch.map(|fetch| fetch.slot.0),
-        "installing_received": fetch.map(|fetch| fetch.received),
-        "installing_bytes": fetch.map(|fetch| fetch.bytes),
-    })
-}
-
-pub(crate) fn damage(findings: &[DamageFinding]) -> Vec<Value> {
+pub(crate) fn damage(findings: &[DamageFinding]) -> Vec<Damage> {
     let rows = findings.iter();
-    rows.map(|found| json!({ "file": found.file, "offset": found.offset, "kind": found.kind, "what": found.what }))
-        .collect()
+    rows.map(|found| Damage::new(found.file.clone(), found.offset, found.kind.into(), found.what.clone())).collect()
 }
 
-fn followers(status: &Status) -> Vec<Value> {
-    let rows = status.followers.iter();
-    rows.map(|(node, chosen, heard)| json!({ "id": node.0, "chosen": chosen.0, "heard_ms": millis(*heard) })).collect()
-}
-
-/// A ballot as `round.node`, or `config:round.node` after a change of members; null for none.
-pub(crate) fn ballot(ballot: Ballot) -> Value {
-    if ballot == Ballot::ZERO { Value::Null } else { Value::String(ballot.to_string()) }
+/// A ballot as `round.node`, or `config:round.node` after a change of members.
+pub(crate) fn ballot(ballot: Ballot) -> Option<String> {
+    (ballot != Ballot::ZERO).then(|| ballot.to_string())
 }
 
 /// Whole milliseconds.

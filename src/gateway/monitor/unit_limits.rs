@@ -3,7 +3,6 @@
 //! `limit-is-reported`: The client's node counts and logs each such refusal, and shows the last one in its status. An
 //! application may repeat the unit for ever and hide the error, while its backlog grows.
 
-use serde_json::{Value, json};
 use synod_paxos::time::Time;
 
 /// The flags, without their dashes. An error at a limit names its flag.
@@ -65,10 +64,9 @@ impl Refusals {
         FLAGS.into_iter().zip(self.counts)
     }
 
-    /// The last refusal for the status, or `null`.
-    pub(crate) fn last(&self, now: Time) -> Value {
-        let line =
-            |(refusal, at): &(Refusal, Time)| json!(format!("{} s ago, {}", now.since(*at).as_secs(), refusal.line()));
-        self.last.as_ref().map_or(Value::Null, line)
+    /// The last refusal, for the status.
+    pub(crate) fn last(&self, now: Time) -> Option<String> {
+        let (refusal, at) = self.last.as_ref()?;
+        Some(format!("{} s ago, {}", now.since(*at).as_secs(), refusal.line()))
     }
 }

@@ -10,6 +10,7 @@ use super::joined::{
 use super::messages::Messages;
 use super::report::{self, Report, SlotTimes, Times};
 use std::collections::BTreeMap;
+use synod_client::status::StatusView;
 use synod_paxos::{NodeId, Slot};
 
 impl Trace {
@@ -263,7 +264,7 @@ impl<'a> Joiner<'a> {
         }
         // A node has no times for what it applied before its restart, or received in a snapshot.
         for report in self.reports {
-            let applied = Slot(report.status["applied"].as_u64().unwrap_or_default());
+            let applied = Slot(StatusView::from_json(&report.status).applied);
             for (_, view) in slots.range_mut(..=applied) {
                 view.nodes.insert(report.node, Progress::Applied);
             }

@@ -21,11 +21,9 @@ use super::{Identity, Origin, Records};
 use crate::machine::survey::Survey;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_paxos::NodeId;
+use synod_proto::voter_code::VoterCode;
 use synod_proto::wire::hello::{FEATURE_JOIN, FEATURE_LOST_STATE, Hello, HelloKind, NodeHello};
 use synod_proto::wire::{InitRequest, RosterEntry};
-
-/// Tools recognize by these words that a running member has the id of this node.
-pub(in crate::machine) const ID_IN_USE: &str = "a member with its id runs at";
 
 /// Why a node does not accept a request to found a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -275,8 +273,8 @@ impl Identity {
         let silent = silent.map_or(String::new(), |silent| format!("; {silent}"));
         if let Some(address) = &join.rival {
             return Some(format!(
-                "{ID_IN_USE} {address}: give this node a new id and run `synod members add`, or stop that one \
-                 to replace it"
+                "a member with its id runs at {address}: give this node a new id and run `synod members add`, or stop \
+                 that one to replace it"
             ));
         }
         Some(match (self.origin, join.invited_by, self.excluded_by) {
@@ -305,11 +303,12 @@ impl Identity {
     }
 
     /// A message for the operator: why this node is not founded.
-    pub(in crate::machine) fn why_unfounded(&self) -> String {
+    pub(in crate::machine) fn why_unfounded(&self) -> (VoterCode, String) {
         if let Some(words) = self.why_waiting() {
-            return words;
+            let has_rival = self.join.as_ref().is_some_and(|join| join.rival.is_some());
+            return (if has_rival { VoterCode::IdInUse } else { VoterCode::NoCluster }, words);
         }
-        match self.origin {
+        let words = match self.origin {
             Origin::Backup(base) => format!(
                 "it holds a backup of slot {}, which begins a new cluster once all listed nodes are restored from it",
                 base.slot
@@ -318,7 +317,8 @@ impl Identity {
                 Some(peer) => format!("it is not a member of the cluster of {peer}: `synod members add` adds it"),
                 None => "it has no cluster yet, and waits for the other listed nodes".into(),
             },
-        }
+        };
+        (VoterCode::NoCluster, words)
     }
 
     /// The feature bits that describe a node with `--join`.

@@ -35,7 +35,7 @@ mod state_loss;
 #[cfg(test)]
 mod tests;
 
-pub(super) use join::{ID_IN_USE, InitRefusal};
+pub(super) use join::InitRefusal;
 pub use members::DialList;
 pub use origin::Origin;
 pub(super) use protection::Weakness;

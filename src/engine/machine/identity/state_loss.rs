@@ -14,6 +14,7 @@ use super::node_info::NodeInfo;
 use fastrand::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_paxos::{Announcement, Incarnation, NodeId, Start};
+use synod_proto::voter_code::VoterCode;
 use synod_proto::wire::{Record, RosterEntry};
 
 /// Separates tokens and nonces from other random numbers that come from the same seed.
@@ -23,6 +24,8 @@ const STREAM: u64 = 0x6d65_6d6f_7279_0001;
 #[derive(Debug)]
 pub(in crate::machine) struct StateLoss {
     state: State,
+    /// The kind of the loss, while `state` is not whole.
+    code: VoterCode,
     /// The newest incarnation of this node that each founded peer remembers, from its HELLO to this process.
     told: BTreeMap<NodeId, Incarnation>,
     /// Peers that remember an incarnation and start that the data directory contains.
@@ -75,6 +78,7 @@ impl StateLoss {
     pub(super) fn new(seed: u64) -> StateLoss {
         StateLoss {
             state: State::Whole,
+            code: VoterCode::LostState,
             told: BTreeMap::new(),
             confirmed: BTreeSet::new(),
             is_known: false,
@@ -93,6 +97,11 @@ impl StateLoss {
             State::Whole => None,
             State::Lost { reason, .. } | State::Takes { reason, .. } | State::Superseded { reason } => Some(reason),
         }
+    }
+
+    /// The code for the words of [`StateLoss::lost`].
+    pub(in crate::machine) fn code(&self) -> VoterCode {
+        self.code
     }
 
     /// Like [`StateLoss::lost`], but returns each loss once.
@@ -216,15 +225,18 @@ impl StateLoss {
 
     /// The state is lost. `mark` is the number of the record that keeps this fact, or 0.
     pub(super) fn lose(&mut self, reason: String, mark: u64) {
-        if matches!(self.state, State::Whole) {
-            self.state = State::Lost { reason, mark };
-        }
+        self.leave_whole(VoterCode::LostState, State::Lost { reason, mark });
     }
 
     /// `confirmed-node-keeps-incarnation`.
     fn supersede(&mut self, reason: String) {
+        self.leave_whole(VoterCode::Superseded, State::Superseded { reason });
+    }
+
+    /// Only the first cause counts.
+    fn leave_whole(&mut self, code: VoterCode, state: State) {
         if matches!(self.state, State::Whole) {
-            self.state = State::Superseded { reason };
+            (self.code, self.state) = (code, state);
         }
     }
 
@@ -334,11 +346,12 @@ impl StateLoss {
     /// Recovers such a record. A start with the counter 0 stands for a damaged log.
     pub(super) fn recover_mark(&mut self, record: Record, start: Start) {
         self.mark_of_loss = Some(record);
-        let reason = match start.counter {
-            0 => "its log was damaged, and is set aside",
+        let code = if start.counter == 0 { VoterCode::LogSetAside } else { VoterCode::LostState };
+        let reason = match code {
+            VoterCode::LogSetAside => "its log was damaged, and is set aside",
             _ => "an earlier start of it found out that this data directory is not the one that voted",
         };
-        self.lose(reason.into(), 0);
+        self.leave_whole(code, State::Lost { reason: reason.into(), mark: 0 });
     }
 
     pub(super) fn mark_of_loss(&self) -> Option<&Record> {

@@ -1,0 +1,284 @@
+//! The status of a node: what `json status` shows, and what a client receives for STATUS. Nodes fill a [`StatusView`],
+//! and tools read one.
+//!
+//! The names and their order are stable, and listed in `docs/reference/debug-port.md`. A tool that passes a status on
+//! keeps the JSON, because a newer node may send fields that this build does not know.
+//!
+//! [`older`] finds the code for the words of a node that sends none. No other code matches the words of a reason.
+
+pub mod older;
+mod rows;
+#[cfg(test)]
+mod tests;
+
+pub use rows::{Damage, Follower, GuessedLink, JoinAddress, KnownPeer, TlsFailure};
+pub use synod_proto::voter_code::VoterCode;
+
+use serde::de::value::MapDeserializer;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// What a node reports of itself. A field that the node has not sent is `None`, empty, `false` or 0.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct StatusView {
+    /// This node.
+    pub id: u16,
+    /// `leader`, `candidate`, `follower`, `learner` or `removed`.
+    pub role: String,
+    /// The leader that it knows.
+    pub leader: Option<u16>,
+    /// The ballot at which it leads or follows, as logs write it.
+    pub ballot: Option<String>,
+    /// The highest ballot that it has promised.
+    pub promised: Option<String>,
+    /// The highest ballot that it has used itself.
+    pub used: Option<String>,
+    /// The first slot for a new entry.
+    pub first_open: u64,
+    /// The end of the prefix that it knows as chosen.
+    pub chosen: u64,
+    /// The end of the prefix that it has applied.
+    pub applied: u64,
+    /// The store's revision.
+    pub revision: u64,
+    /// Digest of the log and its effects up to `applied`. Only for admins.
+    pub digest: Option<String>,
+    /// Digest of the stored data alone. Only for admins.
+    pub content: Option<String>,
+    /// The number of keys. Only for admins.
+    pub keys: Option<u64>,
+    /// The size of all keys and values. Only for admins.
+    pub data_bytes: Option<u64>,
+    /// Open sessions. Only for admins.
+    pub sessions: Option<u64>,
+    /// The peers that it can send to.
+    pub peers_up: Vec<u16>,
+    /// Whether it knows its cluster as initialized.
+    pub founded: bool,
+    /// 16 hexadecimal digits; all zero while it has no roster.
+    pub cluster_id: String,
+    /// The nodes that are still needed to initialize the cluster.
+    pub waits_for: Vec<u16>,
+    /// Whether it votes, and a majority has confirmed its data directory.
+    pub voter: bool,
+    /// Why, for people.
+    pub voter_reason: String,
+    /// Why, for tools. `None`: a reason of another version, which this build does not tell from others.
+    #[serde(with = "code_name")]
+    pub voter_code: Option<VoterCode>,
+    /// 1, and one more after each loss of durable state.
+    pub generation: u32,
+    /// The first slot at which its data was found to differ.
+    pub diverged: Option<u64>,
+    /// From which nodes it differs.
+    pub diverged_reason: String,
+    /// Unrepaired damage. Only for admins.
+    pub damage: Option<Vec<Damage>>,
+    /// `false` only by fault injection.
+    pub acceptor_up: bool,
+    /// Whether a sync of its log has run for an election timeout.
+    pub disk_stalled: bool,
+    /// On the leader: whether it hears a quorum. On other nodes: whether they hear the leader.
+    pub has_quorum: bool,
+    /// Slots that it has proposed, and that are not chosen yet.
+    pub open_slots: u64,
+    /// The size of their entries.
+    pub open_bytes: u64,
+    /// Writes that wait to be proposed.
+    pub queued_writes: u64,
+    /// Their size.
+    pub queued_bytes: u64,
+    /// Reads that wait for confirmation.
+    pub waiting_reads: u64,
+    /// Forwarded requests without a reply.
+    pub relays: u64,
+    /// Ranges that its clients watch. Only for admins.
+    pub watches: Option<u64>,
+    /// Free space on its disk.
+    pub free_bytes: u64,
+    /// Injected faults, each with its remaining time.
+    pub faults: Vec<String>,
+    /// The age of its process.
+    pub uptime_ms: u64,
+    /// The CPU time of its process.
+    pub cpu_us: Option<u64>,
+    /// Its resident memory, if the system reports it.
+    pub resident_bytes: Option<u64>,
+    /// On the leader: what it knows of each peer.
+    pub followers: Vec<Follower>,
+    /// The number of the configuration that it has applied. `None` before 0.3.0.
+    pub config: Option<u64>,
+    /// The voters of that configuration. `None` before 0.3.0, where all nodes vote.
+    pub voters: Option<Vec<u16>>,
+    /// Its non-voting members.
+    pub learners: Vec<u16>,
+    /// Whether its `--cluster` lacks a voter.
+    pub outdated_list: bool,
+    /// Its `--cluster-name`. `None` before 0.4.0.
+    pub cluster_name: Option<String>,
+    /// Its `--election-timeout`. `None` before 0.5.0.
+    pub election_timeout_ms: Option<u64>,
+    /// Whether it uses `--join`.
+    pub joins: bool,
+    /// What it has found at those addresses. Empty until it has probed them.
+    pub join_addresses: Vec<JoinAddress>,
+    /// The nodes that it dials. After a loss of state, all that it has heard of.
+    pub known_peers: Vec<KnownPeer>,
+    /// The members that it reaches only by a guess.
+    pub guessed_links: Vec<GuessedLink>,
+    /// Its `--disk-reserve`. `None` before 0.4.0.
+    pub disk_reserve_bytes: Option<u64>,
+    /// Whether it has not applied a chosen entry for seconds.
+    pub lagging: bool,
+    /// The lowest revision that it can show. `None` before 0.4.0.
+    pub oldest_revision: Option<u64>,
+    /// The memory of old values. Only for admins.
+    pub history_used_bytes: Option<u64>,
+    /// The length of read leases; 0: they are off.
+    pub lease_ms: u64,
+    /// What is left of the leader's read lease.
+    pub lease_left_ms: Option<u64>,
+    /// The other node that holds a read lease on its acceptor.
+    pub lease_holder: Option<u16>,
+    /// How much longer its acceptor ignores PREPARE because of a read lease.
+    pub lease_bound_ms: Option<u64>,
+    /// Reads that a read lease has confirmed.
+    pub lease_reads: u64,
+    /// Read positions that it has requested.
+    pub positions_asked: u64,
+    /// Read positions that it has sent.
+    pub positions_told: u64,
+    /// Reads that it has served at a position.
+    pub position_reads: u64,
+    /// The slot of its newest snapshot.
+    pub snapshot_slot: Option<u64>,
+    /// The size of that snapshot.
+    pub snapshot_bytes: Option<u64>,
+    /// The age of that snapshot; `None` after a restart.
+    pub snapshot_age_ms: Option<u64>,
+    /// The growth of the log since that snapshot.
+    pub snapshot_log_bytes: u64,
+    /// The slot of the snapshot that it is writing.
+    pub snapshot_taking: Option<u64>,
+    /// The bytes written so far.
+    pub snapshot_written: Option<u64>,
+    /// The expected size.
+    pub snapshot_expected: Option<u64>,
+    /// The slot of the snapshot that it is fetching.
+    pub installing_slot: Option<u64>,
+    /// The bytes received so far.
+    pub installing_received: Option<u64>,
+    /// The whole size.
+    pub installing_bytes: Option<u64>,
+    /// Keys with a TTL or a lease. Only for admins.
+    pub expiring_keys: Option<u64>,
+    /// Leases of clients. Only for admins.
+    pub leases: Option<u64>,
+    /// Clients whose recent writes are remembered. Only for admins.
+    pub client_records: Option<u64>,
+    /// The version of the protocol in force. `None` in 0.1.0.
+    pub protocol_version: Option<u16>,
+    /// The highest version that its build knows. `None` in 0.1.0.
+    pub protocol_version_max: Option<u16>,
+    /// What prevents the upgrade to that version.
+    pub upgrade_obstacle: Option<String>,
+    /// Whether it has accepted a change of the version, and does not know the outcome yet.
+    pub upgrade_proposed: bool,
+    /// What counts towards the memory quota. Only for admins.
+    pub quota_used_bytes: Option<u64>,
+    /// The lowest quota of a voter. `None` before 0.3.0.
+    pub quota_bytes: Option<u64>,
+    /// That voter.
+    pub quota_node: Option<u16>,
+    /// Whether that voter has lowered its quota for lack of real memory.
+    pub quota_lowered: bool,
+    /// Whether the version in force enforces that quota.
+    pub quota_enforced: bool,
+    /// This node's configured quota. `None` before 0.3.0.
+    pub own_quota_bytes: Option<u64>,
+    /// What counts against the memory limit, if the system reports it.
+    pub memory_used_bytes: Option<u64>,
+    /// The memory limit that its process is closest to.
+    pub memory_limit_bytes: Option<u64>,
+    /// `off`, `allow` or `require`. `None` in 0.1.0.
+    pub tls_mode: Option<String>,
+    /// The peers with which TLS has failed.
+    pub tls_failures: Vec<TlsFailure>,
+    /// When the first certificate of its chain expires, in UTC.
+    pub certificate_expires: Option<String>,
+    /// What an operator must know about the certificate.
+    pub certificate_problem: Option<String>,
+    /// Connections with peers that do without TLS.
+    pub plain_links: u64,
+    /// Clients without TLS.
+    pub plain_clients: u64,
+    /// The time since a peer or a client last connected without TLS.
+    pub plain_seen_ms: Option<u64>,
+    /// The last Redis command or script that it refused at a limit. Only for admins.
+    pub redis_refusal: Option<String>,
+    /// The beginning of the SHA-256 of the users file in force, or `off`. `None` in 0.1.0.
+    pub users: Option<String>,
+    /// Why the users file on disk was refused. Only for admins.
+    pub users_problem: Option<String>,
+}
+
+impl StatusView {
+    /// Reads the status of a node of any version. A field with an unknown name, type or code counts as not sent, so it
+    /// does not hide the others.
+    pub fn from_json(json: &Value) -> StatusView {
+        let decode = |fields: &[(&str, &Value)]| {
+            StatusView::deserialize(MapDeserializer::<_, serde_json::Error>::new(fields.iter().copied()))
+        };
+        let fields = json.as_object().into_iter().flatten();
+        let mut fields = Vec::from_iter(fields.map(|(name, value)| (name.as_str(), value)));
+        let mut status = decode(&fields).unwrap_or_else(|_| {
+            fields.retain(|field| decode(&[*field]).is_ok());
+            decode(&fields).expect("each field decodes alone")
+        });
+        status.voter_code = status.voter_code.or_else(|| older::voter_code(&status.voter_reason));
+        status
+    }
+
+    /// The JSON object, with all fields in their order. `None` is `null`.
+    pub fn to_json(&self) -> Value {
+        serde_json::to_value(self).expect("all names are text")
+    }
+
+    /// Whether it considers itself the leader. It may have lost its quorum.
+    pub fn is_leader(&self) -> bool {
+        self.role == "leader"
+    }
+
+    /// Whether it is a non-voting member.
+    pub fn is_learner(&self) -> bool {
+        self.role == "learner"
+    }
+
+    /// Whether it is not a member.
+    pub fn is_removed(&self) -> bool {
+        self.role == "removed"
+    }
+
+    /// Whether it has lost its durable state, and has not recovered yet.
+    pub fn has_lost_state(&self) -> bool {
+        use VoterCode::{LogSetAside, LostState, Recovering, Superseded};
+        matches!(self.voter_code, Some(LostState | LogSetAside | Superseded | Recovering))
+    }
+}
+
+/// A [`VoterCode`] by its name.
+mod code_name {
+    use super::VoterCode;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(code: &Option<VoterCode>, to: S) -> Result<S::Ok, S::Error> {
+        VoterCode::NAMES.iter().find(|(known, _)| Some(*known) == *code).map(|(_, name)| name).serialize(to)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<VoterCode>, D::Error> {
+        let name = Option::<String>::deserialize(from)?;
+        Ok(VoterCode::NAMES.iter().find(|(_, known)| Some(*known) == name.as_deref()).map(|(code, _)| *code))
+    }
+}

@@ -1,0 +1,119 @@
+//! The rows of the lists in a status.
+
+use serde::{Deserialize, Serialize};
+
+/// Damage in a file, which the node has survived.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Damage {
+    /// The path of the file.
+    pub file: String,
+    /// Where in the file, in bytes.
+    pub offset: u64,
+    /// A code for the damaged part, such as `record_body`, or `missing` or `unwritable`.
+    pub kind: String,
+    /// What is wrong, for people.
+    pub what: String,
+}
+
+impl Damage {
+    /// A row with these fields.
+    pub fn new(file: String, offset: u64, kind: String, what: String) -> Damage {
+        Damage { file, offset, kind, what }
+    }
+}
+
+/// A peer, as the leader knows it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Follower {
+    /// The peer.
+    pub id: u16,
+    /// The end of its chosen prefix.
+    pub chosen: u64,
+    /// The time since its last message.
+    pub heard_ms: u64,
+}
+
+impl Follower {
+    /// A row with these fields.
+    pub fn new(id: u16, chosen: u64, heard_ms: u64) -> Follower {
+        Follower { id, chosen, heard_ms }
+    }
+}
+
+/// What a node has found at one of its `--join` addresses.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct JoinAddress {
+    /// `None`: no node has answered.
+    pub id: Option<u16>,
+    /// The address that this node advertises, or the silent one.
+    pub address: String,
+}
+
+impl JoinAddress {
+    /// A row with these fields.
+    pub fn new(id: Option<u16>, address: String) -> JoinAddress {
+        JoinAddress { id, address }
+    }
+}
+
+/// A node that another one dials.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct KnownPeer {
+    /// The node.
+    pub id: u16,
+    /// `None`: not known.
+    pub address: Option<String>,
+}
+
+impl KnownPeer {
+    /// A row with these fields.
+    pub fn new(id: u16, address: Option<String>) -> KnownPeer {
+        KnownPeer { id, address }
+    }
+}
+
+/// A member whose listed address does not lead to it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct GuessedLink {
+    /// The member.
+    pub id: u16,
+    /// Where it is reached.
+    pub address: String,
+    /// Its address in `synod members`.
+    pub listed: String,
+}
+
+impl GuessedLink {
+    /// A row with these fields.
+    pub fn new(id: u16, address: String, listed: String) -> GuessedLink {
+        GuessedLink { id, address, listed }
+    }
+}
+
+/// A peer with which TLS has failed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct TlsFailure {
+    /// The peer.
+    pub id: u16,
+    /// Why, for people.
+    pub reason: String,
+}
+
+impl TlsFailure {
+    /// A row with these fields.
+    pub fn new(id: u16, reason: String) -> TlsFailure {
+        TlsFailure { id, reason }
+    }
+}
