@@ -44,6 +44,7 @@ mod ready;
 mod recipes;
 mod redis;
 mod released_config;
+mod released_names;
 mod released_paths;
 mod remote;
 mod salvage;

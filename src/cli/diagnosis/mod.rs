@@ -12,6 +12,8 @@
 //! Not here: what makes a serving cluster slow or fragile ([`super::doctor`]).
 
 mod node;
+#[cfg(test)]
+mod release_tests;
 mod rules;
 #[cfg(test)]
 mod tests;
