@@ -61,9 +61,11 @@ impl Clock {
         Clock { since: now, showed, rate }
     }
 
-    /// The reading at a simulated time.
+    /// The reading at a simulated time. Earlier rates are forgotten, so before the last change it runs at the true rate.
     pub(super) fn at(&self, now: Time) -> Time {
-        let span = now.0.saturating_sub(self.since.0);
+        let Some(span) = now.0.checked_sub(self.since.0) else {
+            return Time(self.showed.0.saturating_sub(self.since.0 - now.0));
+        };
         Time(self.showed.0 + span / MILLION * self.rate + span % MILLION * self.rate / MILLION)
     }
 
@@ -89,6 +91,13 @@ impl Clock {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_change_of_rate_does_not_make_earlier_moments_look_recent() {
+        let mut clock = Clock::new(Time::ZERO, Time(500), 0);
+        clock.set_rate(Time(9_000), 60_000);
+        assert_eq!(clock.at(Time(2_000)), Time(2_500));
+    }
 
     #[test]
     fn a_deadline_is_reached_when_the_clock_shows_it_and_not_before() {

@@ -281,7 +281,7 @@ impl SimNode {
                 }
                 turn
             }
-            Err(why) => return self.check_refused_start(&why).map(Some),
+            Err(why) => return self.check_refused_start(&why, shared).map(Some),
         };
         let found = || narrate::recovered(&records);
         if records.is_empty() && !shared.checks.borrow().has_lost_state(self.id) {

@@ -2,6 +2,7 @@
 
 use super::SimNode;
 use crate::report::Violation;
+use crate::shared::Shared;
 use std::fmt;
 use synod_engine::fatal::Fatal;
 use synod_engine::recover::RecoverError;
@@ -76,14 +77,22 @@ impl SimNode {
         self.build().version < PROTOCOL_VERSION_MAX && reason.contains(NEEDS_NEWER)
     }
 
-    pub(super) fn check_refused_start(&self, why: &RecoverError) -> Result<Exit, Violation> {
+    pub(super) fn check_refused_start(&self, why: &RecoverError, shared: &Shared) -> Result<Exit, Violation> {
         if let Some(ending) = self.exit_in_operation() {
             return Ok(ending);
         }
         if self.is_told_to_upgrade(&why.to_string()) {
             return Ok(Exit::Outdated);
         }
+        // A change of members can leave a damaged node as the only voter, which has no peer to recover from.
+        let is_alone = shared.checks.borrow().intact_voters().iter().any(|(voters, _)| *voters == [self.id]);
         match (why, self.failed_disk_operation()) {
+            (
+                RecoverError::Directory(
+                    OpenError::Damage(_) | OpenError::NoSnapshot { .. } | OpenError::Missing { .. },
+                ),
+                _,
+            ) if is_alone && !self.has_whole_files() => Ok(Exit::Damaged),
             (RecoverError::Directory(OpenError::Failed(_)), _) if self.is_full => Ok(Exit::NoSpace),
             (RecoverError::Directory(OpenError::Failed(_)), Some(ending)) => Ok(ending),
             _ => Err(Violation {
