@@ -13,6 +13,8 @@ use synod_paxos::time::Time;
 
 /// Maximum number of clones. A further one replaces the one that was unused for longest.
 const CLONES_MAX: usize = 16;
+/// Maximum clones of one key whose second page has not been asked for. The key browser asks for none.
+const UNUSED_CLONES_MAX: usize = 3;
 /// A clone is dropped after this time without a request.
 const CLONE_IDLE: Duration = Duration::from_secs(30);
 
@@ -32,6 +34,8 @@ struct Export {
     deadline: Option<LogTime>,
     collection: Collection,
     used_at: Time,
+    /// Whether a request has named its version.
+    is_continued: bool,
 }
 
 impl Exports {
@@ -72,14 +76,26 @@ impl Exports {
                 deadline: state.deadline(stored),
                 collection: stored.collection()?.clone(),
                 used_at: self.now,
+                is_continued: false,
             },
         };
         let page = export.page(usize::try_from(rank).unwrap_or(usize::MAX), log_time, bytes_max);
         if (page.elements.len() as u64) < page.total || place.is_some() {
             export.used_at = self.now;
+            export.is_continued |= version != 0;
             self.clones.push_back(export);
+            self.drop_unused(key);
         }
         Some(Answer::Elements(Box::new(page)))
+    }
+
+    fn drop_unused(&mut self, key: &[u8]) {
+        let is_unused = |clone: &Export| !clone.is_continued && clone.key == *key;
+        if self.clones.iter().filter(|clone| is_unused(clone)).count() > UNUSED_CLONES_MAX
+            && let Some(oldest) = self.clones.iter().position(is_unused).and_then(|place| self.clones.remove(place))
+        {
+            oldest.collection.retire(&mut self.garbage);
+        }
     }
 }
 
