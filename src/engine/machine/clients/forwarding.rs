@@ -179,7 +179,8 @@ impl Clients {
                 .map_err(|refusal| memory::refusal_unless(is_keyed_repeat, refusal))?;
         }
         self.sweep_soon(now);
-        let op = self.uploads.add(self.runner.service_time(now), (peer, &request), part)?;
+        let times = (self.runner.service_time(now), self.deadline_of(now, &request));
+        let op = self.uploads.add(times, (peer, &request), part)?;
         Ok(Request { op, ..request })
     }
 

@@ -45,6 +45,8 @@ struct Upload {
     content: Content,
     /// When a part last arrived, or a waiting write last shared the body.
     used_at: Time,
+    /// That of the last attempt.
+    deadline: Time,
 }
 
 #[derive(Debug)]
@@ -68,7 +70,7 @@ impl Uploads {
     /// The answer to any other part: where the next one must begin, or a refusal.
     pub(super) fn add(
         &mut self,
-        now: Time,
+        (now, deadline): (Time, Time),
         (peer, head): (NodeId, &Request),
         part: &WritePart,
     ) -> Result<RequestOp, Outcome> {
@@ -82,9 +84,9 @@ impl Uploads {
         if !self.bodies.contains_key(&name) {
             self.make_room(length)?;
         }
-        let new = || Upload { content: Content::Arriving(Vec::with_capacity(length)), used_at: now };
+        let new = || Upload { content: Content::Arriving(Vec::with_capacity(length)), used_at: now, deadline };
         let upload = self.bodies.entry(name).or_insert_with(new);
-        upload.used_at = now;
+        (upload.used_at, upload.deadline) = (now, deadline);
         if let Content::Arriving(bytes) = &mut upload.content
             && bytes.len() == offset
         {
@@ -115,13 +117,13 @@ impl Uploads {
         self.limits.check_upload(length, self.bodies.keys().map(|name| name.body.length as usize).sum())
     }
 
-    /// Drops the bodies that were unused for [`IDLE_MAX`]. A body outlives the attempt that sent it, so that a repeat can go on.
+    /// Drops the bodies that no client waits for any more.
     pub(super) fn drop_expired(&mut self, now: Time) {
         self.bodies.retain(|_, upload| {
             if matches!(&upload.content, Content::Complete(bytes) if !bytes.is_unique()) {
                 upload.used_at = now;
             }
-            now.since(upload.used_at) < IDLE_MAX
+            now < upload.deadline && now.since(upload.used_at) < IDLE_MAX
         });
     }
 }
@@ -140,7 +142,7 @@ mod tests {
         let (body, bytes) = WriteBody::of(&op).expect("it is a write");
         let part = WritePart { body, offset: offset as u32, bytes: bytes.slice(offset..100.min(offset + PART_BYTES)) };
         let head = Request { number, low: number, ..Request::without_session(RequestOp::Status) };
-        let added = uploads.add(Time::from_millis(ms), (NodeId(2), &head), &part);
+        let added = uploads.add((Time::from_millis(ms), Time::from_millis(60_000)), (NodeId(2), &head), &part);
         assert!(added.as_ref().ok().is_none_or(|whole| *whole == op));
         added
     }

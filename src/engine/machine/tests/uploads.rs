@@ -70,24 +70,6 @@ fn a_repeat_runs_once_and_sends_no_part_again() {
 }
 
 #[test]
-fn the_leader_keeps_a_body_for_three_seconds_whatever_the_deadline_of_its_attempt() {
-    for (pause_ms, copies) in [(2_500, 1), (3_500, 2)] {
-        let (mut cluster, leader, follower) = started(&[4; 3]);
-        let (sent, text) = (count_parts(&mut cluster), format!("append k {}", "x".repeat(1_000)));
-        let valid_until = LogTime(cluster.machine(leader).state().log_time().0 + 10_000);
-        let op = RequestOp::WriteOnce { valid_until, op: program(&text) };
-        let session = SessionRef { id: 7, ..SessionRef::default() };
-        for _ in 0..2 {
-            let request = Request { deadline_ms: 300, session, number: 1, low: 1, op: op.clone() };
-            let attempt = cluster.submit(follower, None, request);
-            cluster.run(Duration::from_millis(pause_ms));
-            assert_eq!(reply(&cluster, attempt), ";");
-        }
-        assert_eq!(sent.get(), copies * text.len(), "a repeat after {pause_ms} ms");
-    }
-}
-
-#[test]
 fn other_writes_pass_a_slow_upload_whose_age_counts_from_its_last_part() {
     for (pause_ms, code) in [(300, None), (1_100, Some(Code::Busy))] {
         let (mut cluster, _, follower) = started(&[4; 3]);
