@@ -96,7 +96,7 @@ pub(super) struct Checks {
     chosen_upto: Slot,
     configurations: Configurations,
     used: BTreeSet<Ballot>,
-    /// Ballots that a node with lost state has written as used a second time. It cannot know better until it meets a
+    /// Ballots that a node with an old copy has written as used a second time. It cannot know better until it meets a
     /// peer, so only a proposal at one of them breaks `use-ballots-once`.
     reused: BTreeSet<Ballot>,
     /// Checksum of the entry in each proposal that was sent.
@@ -147,6 +147,8 @@ struct DiskState {
     promised: Ballot,
     /// The highest ballot in any PROMISE that it sent.
     told: Ballot,
+    /// Whether it was last replaced by an old copy of itself.
+    is_old_copy: bool,
     used: BTreeSet<Ballot>,
     /// The last record of each slot: the ballot at which it was accepted (zero: learned), and the checksum of the
     /// entry.
@@ -466,7 +468,7 @@ impl Checks {
             if let Record::Used(ballot) = &record
                 && !self.used.insert(*ballot)
             {
-                if self.has_lost_state(node) {
+                if self.has_lost_state(node) && self.disk_mut(node).is_old_copy {
                     self.reused.insert(*ballot);
                 } else {
                     self.report("use-ballots-once", format!("{node} uses ballot {ballot} a second time"))?;
@@ -658,6 +660,12 @@ impl Checks {
             }
         }
         Ok(())
+    }
+
+    /// A node's directory was replaced by an old copy.
+    pub(crate) fn on_old_copy(&mut self, node: NodeId) {
+        self.on_disk_loss(node);
+        self.disk_mut(node).is_old_copy = true;
     }
 
     /// A node's directory was lost or replaced. Nothing is expected of it any more.

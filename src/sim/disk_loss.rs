@@ -211,7 +211,7 @@ pub(super) fn restore_copy(cluster: &mut Cluster, node: usize) {
     if let Some(copy) = sim_node.copy.take() {
         copy.restore_into(sim_node);
     }
-    cluster.shared.checks.borrow_mut().on_disk_loss(sim_node.id);
+    cluster.shared.checks.borrow_mut().on_old_copy(sim_node.id);
 }
 
 /// Offset of the last unit of a segment; 0 if there is none. Units of an earlier use of the file may follow it.

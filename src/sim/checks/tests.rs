@@ -63,6 +63,10 @@ fn a_node_with_an_old_copy_may_campaign_at_a_used_ballot_but_not_lead_at_it() {
     assert_eq!(checks.on_sync(NODE).expect_err("its disk is intact").rule, "use-ballots-once");
 
     checks.on_disk_loss(NODE);
+    checks.on_append(NODE, &[Record::Used(ballot)]);
+    assert_eq!(checks.on_sync(NODE).expect_err("it knows that its directory is empty").rule, "use-ballots-once");
+
+    checks.on_old_copy(NODE);
     syncs(&mut checks, &[Record::Used(ballot)]);
     let entry = body::noop(LogTime(0));
     let proposal = checks.check_proposal(NODE, Slot(2), ballot, &entry);
