@@ -72,9 +72,12 @@ impl ReplyRoom {
             false => self.bytes,
         };
         held.map_or(Ok(()), |held| check_records(state, command, held.records))?;
+        let unapplied = used.saturating_sub(state.kept_reply_bytes());
         // The limit that has less space left decides.
         let (used, limit, whose) = match (held, limit / 3 * 2) {
-            (Some(held), share) if held.bytes + (limit - share) > used => (held.bytes, share, "by this user"),
+            (Some(held), share) if held.bytes + (limit - share) > used => {
+                (held.bytes, share, "by this user and by open writes")
+            }
             _ => (used, limit, "in the cluster"),
         };
         if bytes == 0 || used + bytes <= limit || state.keeps_no_reply_for(command) {
@@ -88,8 +91,9 @@ impl ReplyRoom {
             return Ok(());
         }
         // A client that is blocked by its own replies gives up its writes with unknown outcomes. So report that cause only
-        // if the reply would fit without them.
-        let cause = if fits_without(u64::MAX) { RefusalCause::OwnReplies } else { RefusalCause::OtherReplies };
+        // if the reply would fit without them, and would not fit anyway once the open writes of others are applied.
+        let is_own = fits_without(u64::MAX) && used.saturating_sub(unapplied) + bytes > limit;
+        let cause = if is_own { RefusalCause::OwnReplies } else { RefusalCause::OtherReplies };
         let [used, limit, bytes] = [used, limit, bytes].map(round_size);
         let words = format!(
             "{used} of {limit} are in use {whose}, and this write may add {bytes}; they are freed when \

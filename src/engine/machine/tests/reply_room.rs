@@ -147,6 +147,22 @@ fn a_burst_of_one_user_holds_back_only_the_large_replies_of_another_and_only_unt
     assert_eq!(burst(&mut cluster, bob, 0..10, FIRST, fetch()), 3);
 }
 
+/// A client that is told of its own replies gives up its writes with unknown outcomes.
+#[test]
+fn a_burst_of_another_user_is_not_blamed_on_the_replies_of_a_client() {
+    let (mut cluster, leader) = started();
+    assert_eq!(burst(&mut cluster, (leader, Some(2)), 0..1, FIRST, fetch()), 1);
+    for id in 2_000..2_005 {
+        cluster.submit(leader, Some(1), write(&cluster, id, KEYED, fetch()));
+    }
+    let request = cluster.submit(leader, Some(2), write(&cluster, 1_000, (2, 1), fetch()));
+    cluster.run(SOON);
+    let Outcome::NotDone { code, detail, .. } = &cluster.reply(request).expect("it is answered").outcome else {
+        panic!("the burst counts towards every share");
+    };
+    assert_eq!(RefusalCause::of(*code, detail), Some(RefusalCause::OtherReplies), "{detail}");
+}
+
 #[test]
 fn small_replies_under_idempotency_keys_cannot_lock_out_other_clients() {
     let (mut cluster, leader) = started();
