@@ -11,8 +11,9 @@ use std::time::Duration;
 use synod_engine::kv::State;
 use synod_engine::machine::{Quota, is_quota_lowered};
 use synod_paxos::time::Time;
-use synod_paxos::{Entry, Membership, NodeId, Slot};
-use synod_proto::kv::{Action, Command, Op};
+use synod_paxos::{Entry, EntryKind, Membership, NodeId, Slot};
+use synod_proto::kv::{Action, Command, EntryContent, Op};
+use synod_proto::wire::body;
 
 /// A lowered quota must count for this long after its report. It lapses a little later.
 const LOWERED_COUNTS_FOR: Duration = Duration::from_secs(9);
@@ -105,8 +106,15 @@ impl KnownQuotas {
 }
 
 impl QuotaCheck {
-    /// A leader proposes an entry. If phase 1 has found it, the limit of its first leader stays.
-    pub(super) fn on_proposal(&mut self, slot: Slot, entry: &Entry, limit: u64) {
+    /// A leader proposes an entry. If phase 1 has found it, the limit of its first leader stays. A chain is admitted
+    /// whole, but its parts are sent a few at a time, so they keep the limit of the first.
+    pub(super) fn on_proposal(&mut self, slot: Slot, entry: &Entry, mut limit: u64) {
+        if entry.kind == EntryKind::Part
+            && let Ok(EntryContent::Part(part)) = body::content::<Bytes>(entry)
+        {
+            let of_first = self.limits.range((part.first, 0)..=(part.first, u32::MAX));
+            limit = of_first.map(|(_, limit)| *limit).fold(limit, u64::max);
+        }
         self.limits.entry((slot, entry.crc)).or_insert(limit);
     }
 
