@@ -114,7 +114,9 @@ impl Question {
     pub(super) fn answer_from(&self, copy: &CopiedTable) -> Bytes {
         let count = |name: &Bytes| copy.count(&Topic { kind: self.kind(), name: name.clone() });
         let counts = self.select(|| copy.names(self.kind()), count);
-        counts.map_or(TOO_LONG.into(), |counts| format!("+{}", lines(counts)).into())
+        let Some(mut counts) = counts else { return TOO_LONG.into() };
+        counts.retain(|_, count| *count > 0);
+        format!("+{}", lines(counts)).into()
     }
 
     /// The kind of the subscriptions that it counts, if it counts any.

@@ -70,7 +70,7 @@ struct Run {
     version2: Option<version2::State>,
     request: Request,
     has_changed_keys: bool,
-    /// The names of the units that have ended at a limit, until their errors are written.
+    /// The names of the units that have ended at a limit, until the session takes them.
     refused: VecDeque<String>,
 }
 

@@ -4,7 +4,7 @@
 //!
 //! `no-partial-answer`: If a connected voter does not answer in time, a command whose reply would lack its part fails.
 //!
-//! Not here: the questions (`crate::questions`), and scripts that a node lacks (`scripts`).
+//! Not here: the questions (`crate::questions`), and how a missing script is found and kept (`scripts`).
 
 use super::context::ProcessorContext;
 use super::failure::{Pipeline, overload};
@@ -65,8 +65,7 @@ impl Prepared {
 
     /// The question for the next script that a request needs and this node lacks.
     pub(super) fn script_question(&self, item: &Item<'_>, shared: &mut Shared) -> Option<Question> {
-        let may_ask = self.answers.len() < QUESTIONS_MAX;
-        may_ask.then(|| scripts::missing(item.script_hashes(), shared).find(|question| self.must_ask(question)))?
+        scripts::missing(item.script_hashes(), shared).find(|question| self.must_ask(question))
     }
 
     /// Whether a question is new, and within the limit.

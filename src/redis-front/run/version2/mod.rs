@@ -154,7 +154,8 @@ impl State {
                     self.request = Some(Request::Read { copy, query, is_first: false });
                     return Step::Ask(part, op);
                 }
-                let program = Program { units: program.units[..part].to_vec(), ..program.clone() };
+                let mut program = program.clone();
+                program.units.truncate(part);
                 self.run(&mut copy, &program, is_first, runner)
             }
             _ => Step::Unexpected,
