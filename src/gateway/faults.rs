@@ -268,7 +268,8 @@ fn name(fault: &FaultCommand) -> String {
     line.strip_prefix("fault ").unwrap_or(&line).to_string()
 }
 
-fn millis(span: Duration) -> u64 {
+/// Whole milliseconds.
+pub(crate) fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 

@@ -118,7 +118,7 @@ pub struct StatusView {
     pub outdated_list: bool,
     /// Its `--cluster-name`. `None` before 0.4.0.
     pub cluster_name: Option<String>,
-    /// Its `--election-timeout`. `None` before 0.5.0.
+    /// Its `--election-timeout`. `None` before 0.6.0.
     pub election_timeout_ms: Option<u64>,
     /// Whether it uses `--join`.
     pub joins: bool,

@@ -309,10 +309,6 @@ pub fn outcome_name(reply: &Reply) -> &'static str {
     }
 }
 
-pub(crate) fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

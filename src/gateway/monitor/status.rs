@@ -1,6 +1,6 @@
 //! Fills a node's [`StatusView`] from the machine, the storage and the host, and hides what only admins may see.
 
-use crate::faults::Faults;
+use crate::faults::{Faults, millis};
 use serde_json::Value;
 use std::time::{Duration, SystemTime};
 use synod_client::status::{Damage, Follower, GuessedLink, JoinAddress, KnownPeer, StatusView, TlsFailure};
@@ -237,9 +237,4 @@ pub(crate) fn damage(findings: &[DamageFinding]) -> Vec<Damage> {
 /// A ballot as `round.node`, or `config:round.node` after a change of members.
 pub(crate) fn ballot(ballot: Ballot) -> Option<String> {
     (ballot != Ballot::ZERO).then(|| ballot.to_string())
-}
-
-/// Whole milliseconds.
-pub(crate) fn millis(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }

@@ -6,9 +6,10 @@
 //! A name that ends in `_total` is declared as a counter, and any other as a gauge. Labels have few values, and none
 //! comes from a client: neither keys nor values appear here.
 
-use super::{COUNTED_ERRORS, Gauges, Histogram, Metrics, micros};
+use super::{COUNTED_ERRORS, Gauges, Histogram, Metrics};
 use crate::config::Config;
 use crate::monitor::status::{SecurityStatus, Usage};
+use crate::trace::report::micros;
 use Metric::{Both, DebugGroup, DebugPort, Group, Info, Labelled, Optional, Scraped, Timed};
 use std::time::UNIX_EPOCH;
 use synod_engine::env::StorageStatus;

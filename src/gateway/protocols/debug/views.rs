@@ -4,9 +4,10 @@
 use super::command;
 use crate::config::DebugListen;
 use crate::context::Context;
+use crate::faults::millis;
 use crate::host::Node;
 use crate::monitor::readiness::Readiness;
-use crate::monitor::status::{self, ballot, millis};
+use crate::monitor::status::{self, ballot};
 use serde_json::{Map, Value, json};
 use std::path::Path;
 use synod_command::render::quote;

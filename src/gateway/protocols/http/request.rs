@@ -15,7 +15,7 @@
 //! * No response may be shown in a frame, and none may run a script, except those of the web UI.
 //!
 //! Not here: sockets with their limits and deadlines (`server`), the content of `/metrics`
-//! ([`prometheus`](crate::monitor::metrics::prometheus)) and of the web UI.
+//! (`monitor::metrics`) and of the web UI.
 
 pub mod standalone;
 
