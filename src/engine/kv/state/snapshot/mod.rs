@@ -323,18 +323,6 @@ impl Loader {
     pub fn finish(mut self) -> Result<State, LoadError> {
         self.close_replies()?;
         self.insert_keys();
-        let counts = [
-            ("keys", self.summary.keys, self.store.keys() as u64),
-            ("sessions", self.summary.sessions, self.sessions.len() as u64),
-            ("clients", self.summary.clients, self.clients.len() as u64),
-            ("bytes", self.summary.bytes, self.store.bytes()),
-        ];
-        for (what, stated, found) in counts {
-            if stated != found {
-                return Err(LoadError::Count { what, stated, found });
-            }
-        }
-        let stated = self.summary.content;
         let today = (self.summary.log_time, self.summary.timeline.unix_ms);
         self.store.calendar = Calendar::loaded(self.marks.last_change_ms, today);
         let state = State::loaded(
@@ -345,10 +333,8 @@ impl Loader {
             (self.configurations, self.users),
             self.rules,
         );
-        match state.content() {
-            found if found == stated => Ok(state),
-            found => Err(LoadError::Content(Mismatch { stated, found })),
-        }
+        verify(&self.summary, &state.summary())?;
+        Ok(state)
     }
 }
 
@@ -492,19 +478,23 @@ impl Checker {
 
     /// Checks, after the last item, that the items match the summary.
     pub fn finish(&self) -> Result<(), LoadError> {
-        let (stated, found) = (self.summary, self.found());
-        let counts = [
-            ("keys", stated.keys, found.keys),
-            ("sessions", stated.sessions, found.sessions),
-            ("clients", stated.clients, found.clients),
-            ("bytes", stated.bytes, found.bytes),
-        ];
-        for (what, stated, found) in counts {
-            if stated != found {
-                return Err(LoadError::Count { what, stated, found });
-            }
-        }
-        let (stated, found) = (stated.content, found.content);
-        if stated == found { Ok(()) } else { Err(LoadError::Content(Mismatch { stated, found })) }
+        verify(&self.summary, &self.found())
     }
+}
+
+/// Checks that the items had the counts and the content that the snapshot states.
+fn verify(stated: &Summary, found: &Summary) -> Result<(), LoadError> {
+    let counts = [
+        ("keys", stated.keys, found.keys),
+        ("sessions", stated.sessions, found.sessions),
+        ("clients", stated.clients, found.clients),
+        ("bytes", stated.bytes, found.bytes),
+    ];
+    for (what, stated, found) in counts {
+        if stated != found {
+            return Err(LoadError::Count { what, stated, found });
+        }
+    }
+    let (stated, found) = (stated.content, found.content);
+    if stated == found { Ok(()) } else { Err(LoadError::Content(Mismatch { stated, found })) }
 }
