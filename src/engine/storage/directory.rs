@@ -1,4 +1,4 @@
-//! Locking and listing a data directory, with errors that name it.
+//! Operations on a data directory, with errors that name it or its file.
 
 use super::error::{Failure, OpenError};
 use super::files::{Files, LockError};
@@ -22,4 +22,14 @@ pub(super) fn lock_directory<Fs: Files>(files: &Fs) -> Result<Fs::Lock, OpenErro
 /// The names of all files in the directory.
 pub(super) fn names<Fs: Files>(files: &Fs) -> Result<Vec<String>, Failure> {
     files.list().map_err(|source| Failure::new("list", files.directory(), source))
+}
+
+/// Renames a file. The new name is durable only after [`sync_directory`].
+pub(super) fn rename<Fs: Files>(files: &Fs, from: &str, to: &str) -> Result<(), Failure> {
+    files.rename(from, to).map_err(|source| Failure::new("rename", files.path(from), source))
+}
+
+/// Makes the names in the directory durable.
+pub(super) fn sync_directory<Fs: Files>(files: &Fs) -> Result<(), Failure> {
+    files.sync_directory().map_err(|source| Failure::new("sync", files.directory(), source))
 }

@@ -66,7 +66,7 @@ pub use identity::Identity;
 pub use snapshot::Restart;
 pub use wal::Wal;
 
-use directory::{names, take_directory};
+use directory::{names, rename, sync_directory, take_directory};
 use fastrand::Rng;
 use synced_mark::{SYNCED_NAME, SyncedMark};
 use synod_paxos::{Incarnation, NodeId, Slot, Start};
@@ -272,11 +272,9 @@ pub fn set_log_aside<Fs: Files>(files: &Fs, options: &Options) -> Result<(), Ope
         identity.write_as(files, &format!("{}{DAMAGED_SUFFIX}", identity::IDENTITY_NAME))?;
     }
     for name in log {
-        let renamed = files.rename(&name, &format!("{name}{DAMAGED_SUFFIX}"));
-        renamed.map_err(|source| Failure::new("rename", files.path(&name), source))?;
+        rename(files, &name, &format!("{name}{DAMAGED_SUFFIX}"))?;
     }
-    let synced = files.sync_directory();
-    synced.map_err(|source| Failure::new("sync", files.directory(), source))?;
+    sync_directory(files)?;
     let mut rng = Rng::with_seed(options.seed);
     identity.log_id = rng.u64(..);
     identity.write_as(files, identity::IDENTITY_NAME)?;
@@ -299,11 +297,10 @@ fn archive_earlier_log<Fs: Files>(files: &Fs, log_id: u64) -> Result<(), OpenErr
     let is_of_log = |name: &str| name == identity::IDENTITY_NAME || segment::segment_of(name).is_some();
     earlier.retain(|name| name.strip_suffix(DAMAGED_SUFFIX).is_some_and(is_of_log));
     for name in &earlier {
-        let renamed = files.rename(name, &file_names::archived_name(name.trim_end_matches(DAMAGED_SUFFIX), log_id));
-        renamed.map_err(|source| Failure::new("rename", files.path(name), source))?;
+        rename(files, name, &file_names::archived_name(name.trim_end_matches(DAMAGED_SUFFIX), log_id))?;
     }
     if !earlier.is_empty() {
-        files.sync_directory().map_err(|source| Failure::new("sync", files.directory(), source))?;
+        sync_directory(files)?;
     }
     Ok(())
 }
@@ -337,7 +334,7 @@ fn remove_temporary_files<Fs: Files>(files: &Fs) -> Result<(), Failure> {
         }
     }
     if has_removed {
-        files.sync_directory().map_err(|source| Failure::new("sync", files.directory(), source))?;
+        sync_directory(files)?;
     }
     Ok(())
 }

@@ -9,7 +9,7 @@
 //!
 //! Not here: when the check runs (`turn::file_work`), and the repair (`snapshots::repair`).
 
-use super::directory::{lock_directory, names};
+use super::directory::{lock_directory, names, rename};
 use super::error::{Damage, DamageKind, Failure, OpenError, StorageError, unless_missing};
 use super::file_names::{DAMAGED_SUFFIX, IDENTITY_NAME, archived_name};
 use super::files::{File, Files, out_of_place};
@@ -95,9 +95,8 @@ impl<Fs: Files> Storage<Fs> {
     fn set_strays_aside(&self, names: &[String]) -> Result<(), Failure> {
         let is_stray = |name: &&String| segment_of(name).is_some_and(|segment| segment < self.wal.first_segment());
         for name in names.iter().filter(is_stray) {
-            let renamed = self.files.rename(name, &archived_name(name, self.identity.start().token));
+            unless_missing(rename(&self.files, name, &archived_name(name, self.identity.start().token)))?;
             let path = self.files.path(name);
-            unless_missing(renamed.map_err(|source| Failure::new("rename", &path, source)))?;
             log::warn!("{path} is no longer part of the log, and is kept as *{DAMAGED_SUFFIX}");
         }
         Ok(())

@@ -10,8 +10,8 @@
 //! Not here: the snapshot that is written ([`backup`]).
 
 use super::backup::{self, Proven};
-use super::directory::{names, take_directory};
-use super::error::{Failure, OpenError};
+use super::directory::{names, sync_directory, take_directory};
+use super::error::{Failure, OpenError, unless_missing};
 use super::file_names::{TEMPORARY_SUFFIX, segment_of};
 use super::files::{File, Files, LOCK_NAME};
 use super::identity::IDENTITY_NAME;
@@ -127,12 +127,8 @@ impl<Fs: Files> Restore<Fs> {
     }
 
     fn remove(&self, name: &str) -> Result<(), Failure> {
-        match self.files.remove(name) {
-            Err(source) if source.kind() != io::ErrorKind::NotFound => {
-                Err(Failure::new("remove", self.files.path(name), source))
-            }
-            _ => Ok(()),
-        }
+        let removed = self.files.remove(name);
+        unless_missing(removed.map_err(|source| Failure::new("remove", self.files.path(name), source))).map(drop)
     }
 }
 
@@ -173,11 +169,6 @@ fn is_snapshot(name: &str) -> bool {
 
 fn is_temporary_snapshot(name: &str) -> bool {
     name.strip_suffix(TEMPORARY_SUFFIX).and_then(snapshot_of).is_some()
-}
-
-fn sync_directory<Fs: Files>(files: &Fs) -> Result<(), Failure> {
-    let synced = files.sync_directory();
-    synced.map_err(|source| Failure::new("sync", files.directory(), source))
 }
 
 impl fmt::Display for RestoreError {

@@ -13,6 +13,7 @@
 
 pub use super::file_names::{segment_name, segment_of};
 
+use super::directory::{rename, sync_directory};
 use super::error::{Damage, DamageKind, Failure, OpenError};
 use super::file_names::TEMPORARY_SUFFIX;
 use super::files::{File, Files};
@@ -197,9 +198,8 @@ impl<F: File> NewSegment<F> {
             return Ok(false);
         }
         self.file.sync().map_err(failed)?;
-        let named = |source| Failure::new("rename", files.path(&name), source);
-        files.rename(&name, &segment_name(self.segment)).map_err(named)?;
-        files.sync_directory().map_err(|source| Failure::new("sync", files.directory(), source))?;
+        rename(files, &name, &segment_name(self.segment))?;
+        sync_directory(files)?;
         Ok(true)
     }
 

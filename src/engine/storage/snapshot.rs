@@ -29,6 +29,7 @@ pub use newest::Restart;
 pub use reader::{Block, SnapshotReader};
 pub use writer::SnapshotWriter;
 
+use super::directory::{names, rename, sync_directory};
 use super::error::Failure;
 use super::files::Files;
 use synod_paxos::Slot;
@@ -38,27 +39,19 @@ pub(crate) const SNAPSHOT_BYTES: u64 = 64 << 20;
 
 /// Gives a synced snapshot its final name (`named-snapshot-is-whole`). The name is durable afterwards.
 pub fn publish<Fs: Files>(files: &Fs, slot: Slot) -> Result<(), Failure> {
-    let (from, to) = (temporary_name(slot), snapshot_name(slot));
-    let renamed = files.rename(&from, &to);
-    renamed.map_err(|source| Failure::new("rename", files.path(&from), source))?;
-    let synced = files.sync_directory();
-    synced.map_err(|source| Failure::new("sync", files.directory(), source))
+    rename(files, &temporary_name(slot), &snapshot_name(slot))?;
+    sync_directory(files)
 }
 
 /// Gives a snapshot its temporary name back, for good. Then the file may be shortened and removed.
 pub(crate) fn withdraw<Fs: Files>(files: &Fs, slot: Slot) -> Result<(), Failure> {
-    let (from, to) = (snapshot_name(slot), temporary_name(slot));
-    let renamed = files.rename(&from, &to);
-    renamed.map_err(|source| Failure::new("rename", files.path(&from), source))?;
-    let synced = files.sync_directory();
-    synced.map_err(|source| Failure::new("sync", files.directory(), source))
+    rename(files, &snapshot_name(slot), &temporary_name(slot))?;
+    sync_directory(files)
 }
 
 /// All snapshots in a directory, the newest first, damaged ones included.
 pub fn list<Fs: Files>(files: &Fs) -> Result<Vec<Slot>, Failure> {
-    let names = files.list();
-    let names = names.map_err(|source| Failure::new("list", files.directory(), source))?;
-    let mut slots: Vec<Slot> = names.iter().filter_map(|name| snapshot_of(name)).collect();
+    let mut slots: Vec<Slot> = names(files)?.iter().filter_map(|name| snapshot_of(name)).collect();
     slots.sort_unstable_by(|a, b| b.cmp(a));
     Ok(slots)
 }

@@ -9,6 +9,7 @@
 //!
 //! Not here: which snapshots exist (`snapshot`), and when to truncate (`crate::snapshots`).
 
+use super::super::directory::{rename, sync_directory};
 use super::super::error::{Failure, OpenError, StorageError, unless_missing};
 use super::super::files::{File, Files};
 use super::super::segment::{segment_name, temporary_name};
@@ -253,12 +254,10 @@ impl<Fs: Files> Wal<Fs> {
         let name = segment_name(first);
         let is_spare = self.is_reusable(first);
         self.reader.close();
-        let taken = self.files.rename(&name, &temporary_name(first));
-        let taken = unless_missing(taken.map_err(|source| Failure::new("rename", self.files.path(&name), source)))?;
+        let taken = unless_missing(rename(&self.files, &name, &temporary_name(first)))?;
         // A file may be overwritten only after the loss of its name is durable. Otherwise a crash could bring the name
         // back with other content.
-        let synced = self.files.sync_directory();
-        unless_missing(synced.map_err(|source| Failure::new("sync", self.files.directory(), source)))?;
+        unless_missing(sync_directory(&self.files))?;
         let size = self.segments.remove(&first).unwrap_or_default();
         match taken {
             Some(()) if is_spare => self.spares.segments.push(first),
