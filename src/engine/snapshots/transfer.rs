@@ -16,6 +16,7 @@
 //! Not here: disk space for the file, and its final name (`snapshots`); the request for entries
 //! (`paxos::replica::catch_up`).
 
+use super::failed;
 use super::fetched_file::{Defect, FetchedFile, Proven};
 use super::info::{Offer, SnapshotInfo};
 use super::pieces::Pieces;
@@ -25,7 +26,7 @@ use crate::limits::{CHUNKS_WAITING_MAX, SERVE_TURN_BYTES};
 use crate::machine::{Directive, Machine, Note};
 use crate::storage::snapshot::{publish, snapshot_name};
 use crate::storage::unreadable::{self, RETRY_AFTER, Retry};
-use crate::storage::{Damage, Failure, File, Files, StorageError, unless_missing};
+use crate::storage::{Damage, Failure, File, Files, unless_missing};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -580,10 +581,6 @@ fn read<Fs: Files>(files: &Fs, request: Request) -> Result<Result<Option<Bytes>,
     let mut bytes = vec![0; request.length as usize];
     let read = unreadable::read(&file, &files.path(&name), &mut bytes, request.offset, Retry::NoWait);
     Ok(read.map_err(failed)?.map(|()| Some(bytes.into())))
-}
-
-fn failed(failure: Failure) -> Fatal {
-    Fatal::Storage(StorageError::Failed(failure))
 }
 
 #[cfg(test)]
