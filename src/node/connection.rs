@@ -12,7 +12,7 @@ use super::transport::Transport;
 use mio::net::TcpStream;
 use std::io::{self, ErrorKind, Read};
 use std::net::SocketAddr;
-use synod_client::tls::Session;
+use synod_client::tls::{SESSION_BYTES, Session};
 use synod_engine::limits::TLS_TIMEOUT;
 use synod_gateway::buffers::{Buffers, Flush};
 use synod_paxos::time::Time;
@@ -123,12 +123,12 @@ impl Connection {
 
     /// The name in the certificate of the other side.
     pub(crate) fn peer_name(&self) -> Option<&Name> {
-        self.transport.peer_name()
+        self.tls().and_then(Session::peer)
     }
 
-    /// Memory of TLS.
+    /// Memory of TLS, without the output of the connection.
     pub(crate) fn tls_bytes(&self) -> usize {
-        self.transport.tls_bytes()
+        if self.tls().is_some() { SESSION_BYTES } else { 0 }
     }
 
     /// The poll has reported readiness. `ending`: the other side has closed its direction, or the socket failed.

@@ -3,8 +3,7 @@
 use mio::net::TcpStream;
 use std::io::{self, IoSlice, Read, Write};
 use std::net::Shutdown;
-use synod_client::tls::{SESSION_BYTES, Session};
-use synod_proto::name::Name;
+use synod_client::tls::Session;
 
 /// A socket, and TLS if the connection uses it.
 #[derive(Debug)]
@@ -32,16 +31,6 @@ impl Transport {
     /// The TLS session, if the connection uses TLS.
     pub(crate) fn tls(&self) -> Option<&Session> {
         self.tls.as_deref()
-    }
-
-    /// The name in the certificate of the other side.
-    pub(crate) fn peer_name(&self) -> Option<&Name> {
-        self.tls().and_then(Session::peer)
-    }
-
-    /// Memory of TLS, without the output of the connection.
-    pub(crate) fn tls_bytes(&self) -> usize {
-        if self.tls.is_some() { SESSION_BYTES } else { 0 }
     }
 
     /// The first byte that the other side sent, which stays unread. `None`: it has closed its direction.
