@@ -623,6 +623,7 @@ impl Checks {
         self.disk_mut(node).written = before.written;
         self.disk_mut(node).log_growth = before.log_growth;
         self.disk_mut(node).lease = before.lease;
+        self.disk_mut(node).is_old_copy = before.is_old_copy;
         // An old copy contains votes from before the records of the checker.
         self.disk_mut(node).log_growth.on_write(records, before.written);
         self.disk_mut(node).base = base;

@@ -82,7 +82,7 @@ pub(super) fn flip_bit_at_rest(cluster: &mut Cluster, node: usize, rng: &mut Rng
         }
         1 => {
             sim_node.disk.make_unreadable(name, offset as u64, u64::MAX);
-            sim_node.has_lost_block = true;
+            (sim_node.has_lost_block, sim_node.lost_offset) = (true, Some(offset));
             cluster.shared.counts.borrow_mut().mark("unreadable block");
             None
         }

@@ -92,6 +92,8 @@ pub(super) struct SimNode {
     pub deleted_after: Option<u64>,
     /// Whether a block of its disk has ever become unreadable for good.
     pub has_lost_block: bool,
+    /// The offset of the last such block in its file.
+    pub lost_offset: Option<usize>,
     /// Its directory holds the data of another cluster.
     pub has_foreign_data: bool,
     /// The process is to be killed during a file operation. `false`: the power is to fail during it.
@@ -159,6 +161,7 @@ impl SimNode {
             flipped_bit: None,
             deleted_after: None,
             has_lost_block: false,
+            lost_offset: None,
             has_foreign_data: false,
             is_killed_in_operation: false,
             ends_in_install: None,
@@ -253,6 +256,7 @@ impl SimNode {
             self.disk.wipe();
             shared.checks.borrow_mut().on_disk_loss(self.id);
         }
+        let is_reused = self.find_reused_block();
         let mut records = Vec::new();
         let history_bytes = [0, 1 << 10, 1 << 14, 1 << 20, 1 << 20][(seed % 5) as usize];
         let opened =
@@ -272,6 +276,7 @@ impl SimNode {
                 self.started_with = if joins { usize::MAX } else { self.settings.nodes.len() };
                 shared.checks.borrow_mut().on_directory(self.id, identity.incarnation);
                 self.check_new_log(&records, shared)?;
+                self.flipped_bit.take_if(|_| is_reused);
                 self.deleted_after = None;
                 self.forget_repaired_bit();
                 if let Some(flipped_bit) = &mut self.flipped_bit {

@@ -4,6 +4,7 @@ use super::SimNode;
 use crate::report::Violation;
 use crate::shared::Shared;
 use synod_engine::env::StorageStatus;
+use synod_engine::storage::Files;
 use synod_engine::storage::sim::SimDisk;
 use synod_paxos::Start;
 use synod_proto::wire::Record;
@@ -69,6 +70,16 @@ impl SimNode {
         if !self.flipped_bit.as_ref().is_some_and(is_there) {
             self.flipped_bit = None;
         }
+    }
+
+    /// A segment whose block became unreadable may be truncated before anyone reads it, and its file reused for a later
+    /// segment. A start can then meet that block. Returns whether this is so, and records the damage again.
+    pub(super) fn find_reused_block(&mut self) -> bool {
+        let Some(offset) = self.lost_offset.filter(|_| self.flipped_bit.is_none()) else { return false };
+        let mut names = self.disk.list().unwrap_or_default().into_iter();
+        let name = names.find(|name| name.ends_with(".log") && self.disk.is_unreadable(name, offset as u64));
+        self.flipped_bit = name.map(|name| FlippedBit { name, offset, byte: None, passes: 0 });
+        self.flipped_bit.is_some()
     }
 
     /// Checks that the scrub finds a flipped bit by its second pass. The first pass may already have been beyond it.
