@@ -19,7 +19,7 @@
 //! | `profile` | addresses and names |
 //!
 //! The other modules keep no state. `item` is one request, and `context` is the node as a session sees it. `rights` and
-//! `upgrade` judge requests. `clients`, `info` and `scripts` answer CLIENT, INFO and SCRIPT.
+//! `upgrade` check whether a request may run. `clients`, `info` and `scripts` answer CLIENT, INFO and SCRIPT.
 //!
 //! Not here: repeated attempts of a request, which are the work of a client within the node.
 

@@ -9,7 +9,8 @@
 //!
 //! `one-user-leaves-room`: One user's share is below the part that large replies may fill. So whatever one user holds,
 //! the others have space for any kind of reply. The same goes for client records. This needs writes that name their
-//! user. Without users, or before the upgrade to that version, there are no limits per user.
+//! user. A write that is not applied yet counts towards every share, so a burst can delay the large replies of others
+//! for that long. Without users, or before the upgrade to that version, there are no limits per user.
 //!
 //! Not here: what each user holds (`kv::clients::holdings`), the fixed limits that apply with an entry (`kv::clients`),
 //! and replies that are too large to be cached (`clients::large_replies`).
