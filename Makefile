@@ -228,7 +228,7 @@ test-unit:
 
 test-slow:
 	$(TEST) -p synod-engine -p synod-external-tests --lib -- --ignored
-	$(TEST) --test all -- --ignored fuzz::boundaries size_limits:: sim::after_every_refusal
+	$(TEST) --test all -- --ignored slow:: fuzz::boundaries size_limits:: sim::after_every_refusal
 	$(TEST) --doc
 
 test-upgrade:
@@ -318,35 +318,35 @@ redis-recordings:
 	RECORD=1 REDIS_SERVER=$(REDIS_SERVER) $(TEST) -p synod-redis -p synod-redis-front -p synod-external-tests --lib a_real_server_gives -- --ignored
 	git --no-pager diff --stat -- '*/against_redis/*.txt'
 
-$(REDIS_CLIENTS)/installed: tests/clients/requirements.txt tests/clients/package.json
+$(REDIS_CLIENTS)/installed: tests/redis/clients/requirements.txt tests/redis/clients/package.json
 	$(PLAIN_PATH)
 	python3 -m venv $(REDIS_CLIENTS)/python
-	$(REDIS_CLIENTS)/python/bin/pip install --quiet --no-cache-dir --disable-pip-version-check -r tests/clients/requirements.txt
-	cp tests/clients/package.json $(REDIS_CLIENTS)
+	$(REDIS_CLIENTS)/python/bin/pip install --quiet --no-cache-dir --disable-pip-version-check -r tests/redis/clients/requirements.txt
+	cp tests/redis/clients/package.json $(REDIS_CLIENTS)
 	npm install --prefix $(REDIS_CLIENTS) --cache $(REDIS_CLIENTS)/cache --no-audit --no-fund --no-package-lock --ignore-scripts
 	touch $@
 
-$(REDIS_CLIENTS)/java/Failover.class: tests/clients/java/pom.xml tests/clients/java/Failover.java
+$(REDIS_CLIENTS)/java/Failover.class: tests/redis/clients/java/pom.xml tests/redis/clients/java/Failover.java
 	$(PLAIN_PATH)
 	rm -rf $(@D)
 	mvn -B -q -f $< org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies -DoutputDirectory=$(@D)/jars
-	javac -proc:none -cp '$(JAVA_CLIENTS)' -d $(@D) tests/clients/java/Failover.java
+	javac -proc:none -cp '$(JAVA_CLIENTS)' -d $(@D) tests/redis/clients/java/Failover.java
 
-$(REDIS_CLIENTS)/go-redis: $(wildcard tests/clients/go/*)
-	go build -C tests/clients/go -buildvcs=false -o $@
+$(REDIS_CLIENTS)/go-redis: $(wildcard tests/redis/clients/go/*)
+	go build -C tests/redis/clients/go -buildvcs=false -o $@
 
 # The applications that `make test-clients` runs during failovers.
 .PHONY: lint-apps
 lint-apps: $(APP_LINTERS)/installed
-	$(APP_LINTERS)/python/bin/ruff check --no-cache tests/clients/jobs
-	$(APP_LINTERS)/python/bin/ruff format --no-cache --check tests/clients/jobs
-	$(APP_LINTERS)/node_modules/.bin/eslint --config $(APP_LINTERS)/eslint.config.mjs tests/clients/jobs tests/clients/apps
+	$(APP_LINTERS)/python/bin/ruff check --no-cache tests/redis/clients/jobs
+	$(APP_LINTERS)/python/bin/ruff format --no-cache --check tests/redis/clients/jobs
+	$(APP_LINTERS)/node_modules/.bin/eslint --config $(APP_LINTERS)/eslint.config.mjs tests/redis/clients/jobs tests/redis/clients/apps
 	GEM_PATH=$(APP_LINTERS)/debian/usr/share/rubygems-integration/all: RUBYLIB=$(APP_LINTERS)/debian/usr/lib/ruby/vendor_ruby \
-		$(APP_LINTERS)/debian/usr/bin/rubocop --cache false --enable-pending-cops tests/clients/jobs
+		$(APP_LINTERS)/debian/usr/bin/rubocop --cache false --enable-pending-cops tests/redis/clients/jobs
 
-$(APP_LINTERS)/installed: $(wildcard tests/clients/lint/*)
+$(APP_LINTERS)/installed: $(wildcard tests/redis/clients/lint/*)
 	$(PLAIN_PATH)
-	tests/clients/lint/install $(APP_LINTERS)
+	tests/redis/clients/lint/install $(APP_LINTERS)
 	touch $@
 
 sim: build-lab
@@ -359,12 +359,12 @@ lesson: build-lab
 	@$(LAB) lesson $(LESSON)
 
 lessons:
-	$(TEST) --test all -- --include-ignored lesson shrink:: is_reduced
+	$(TEST) --test all --test lessons --test shrink -- --include-ignored lesson keeps_only_these is_reduced
 
 lessons-page: build-lab
 	@$(LAB) lesson --page > target/lessons.md
 
-# TARGET, SEED, INPUT and KEEP=1 (new cases into tests/corpus) reach it as environment.
+# TARGET, SEED, INPUT and KEEP=1 (new cases into tests/fuzz/corpus) reach it as environment.
 fuzz:
 	FUZZ=$(or $(DURATION),60s) TARGET=$(TARGET) INPUT=$(INPUT) $(TEST) --test all fuzz:: -- --nocapture --test-threads=1
 
@@ -381,7 +381,7 @@ lint-rust:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --document-private-items
 
 lint-scripts: $(LINTERS)/installed
-	$(LINTERS)/bin/shellcheck .ci/run clients/tools/lint clients/tools/package dist/deb/build dist/release/* tests/clients/lint/install tests/upgrade/build-releases
+	$(LINTERS)/bin/shellcheck .ci/run clients/tools/lint clients/tools/package dist/deb/build dist/release/* tests/redis/clients/lint/install tests/upgrade/build-releases
 	$(LINTERS)/bin/actionlint -shellcheck $(LINTERS)/bin/shellcheck .github/workflows/*.yml
 
 $(LINTERS)/installed:
@@ -393,7 +393,7 @@ $(LINTERS)/installed:
 
 # Needs Rust 1.90.
 check-package:
-	CARGO="$(CARGO)" tests/check-package
+	CARGO="$(CARGO)" tests/dist/check-package
 
 # Nothing is linked, so `true` can stand in for the C tools that the build script of `ring` calls.
 check-macos:

@@ -1,68 +1,17 @@
 //! All integration tests in one program: it is linked once, and tests that wait for real processes run at the same time
-//! as those that compute. `cargo test --test all cluster` runs the tests of one file.
+//! as those that compute. `cargo test --test all cluster::` runs the tests of one folder.
 
-mod alerts;
 mod api;
-mod bad_input;
-mod bounds;
-mod certs;
 mod cli;
-mod client;
 mod cluster;
-mod collector;
-mod debug_port;
-mod directories;
-mod disasters;
-mod documents;
-mod environment;
-mod examples;
-mod export;
-mod flag_table;
-mod founding;
 mod fuzz;
-mod help;
-mod history;
-mod http;
-mod install;
-mod invariants;
-mod large_values;
-mod lease;
-mod lessons;
-mod liveness;
-mod lock;
-mod members;
-mod observation;
-mod playground;
-mod procedures;
-mod prometheus;
-mod protocol_md;
-mod pubsub;
-mod quota;
-mod quota_redis;
-mod read_leases;
-mod ready;
-mod recipes;
+mod limits;
+mod manual;
+mod monitoring;
 mod redis;
-mod released_config;
-mod released_names;
-mod released_paths;
-mod remote;
-mod salvage;
-mod same_meaning;
-mod scripts;
-mod shell;
-mod shrink;
+mod released;
+mod security;
 mod sim;
-mod size_limits;
-mod stalls;
-mod tls;
-mod tour;
-mod two_clusters;
-mod undo;
-mod users;
-mod variables;
-mod watch;
-mod workloads;
 
 // Shared modules.
 mod support;

@@ -165,7 +165,7 @@ pub(crate) fn bullmq(settings: &Settings, driver: &mut Driver) {
     let mut servers = Servers::of_nodes(settings, 3, settings.older_synodd());
     driver.row(settings.rounds_or(10), &mut servers.subjects, ("jobs", NOT_SLOWER), |address| {
         let mut node = Command::new(std::env::var_os("NODE").unwrap_or_else(|| "node".into()));
-        node.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/apps/bullmq_load.mjs"));
+        node.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/redis/clients/apps/bullmq_load.mjs"));
         let line = last_line(node.arg(settings.jobs.to_string()).env("NODES", format!("{address},{address}")));
         Figures::of(RATE, line.parse().expect("BullMQ reports a rate"))
     });

@@ -95,7 +95,7 @@ fn a_backup_taken_under_load_starts_a_new_cluster() {
 
 /// The bytes of a backup of protocol version 2.
 pub(super) fn golden_backup() -> Vec<u8> {
-    let lines = include_str!("../golden/snapshot-2.hex").lines();
+    let lines = include_str!("../../src/engine/storage/tests/golden/snapshot-2.hex").lines();
     let hex: String = lines.filter_map(|line| line.split(' ').nth(1)).collect();
     let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("it is hex");
     (0..hex.len()).step_by(2).map(byte).collect()

@@ -56,7 +56,7 @@ fn run_case(input: impl std::fmt::Debug, case: impl FnOnce()) {
 /// One call of every Redis command, and the numeric options that those calls lack.
 fn redis_lines() -> Vec<String> {
     let calls: Vec<(Vec<String>, serde_json::Value)> =
-        serde_json::from_str(include_str!("../clients/commands.json")).expect("calls and their replies");
+        serde_json::from_str(include_str!("../redis/clients/commands.json")).expect("calls and their replies");
     let calls = calls.into_iter().map(|(words, _)| words);
     let plain = calls.filter(|words| words.iter().all(|word| !word.contains([' ', '\'', '"', '\n'])));
     let mut lines: Vec<String> = plain.map(|words| words.join(" ")).collect();

@@ -2,7 +2,7 @@
 //!
 //! There is no coverage instrumentation, so the feedback is the outcome: a case describes in words what happened to its
 //! input. An input with a new description, numbers aside, joins the pool for mutation. With `KEEP=1` it is also written
-//! to `tests/corpus/TARGET`, which every later run replays first.
+//! to `tests/fuzz/corpus/TARGET`, which every later run replays first.
 //!
 //! Environment variables: `TARGET`: the only target to run. `FUZZ`: a duration for all targets together, instead of a
 //! fixed number of cases. `SEED`. `INPUT`: a file that is the only case.
@@ -198,7 +198,7 @@ fn file_name_of(input: &[u8]) -> String {
 }
 
 fn corpus_of(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/corpus").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/corpus").join(name)
 }
 
 /// The files of a target's corpus, sorted by name.

@@ -1,6 +1,6 @@
 //! Real applications, unmodified and with their default settings: `make test-clients`.
 //!
-//! A program in `tests/clients/apps` finds three nodes in `NODES`. It produces at the first, runs its workers at the
+//! A program in `tests/redis/clients/apps` finds three nodes in `NODES`. It produces at the first, runs its workers at the
 //! second, checks the results itself, and exits with 0.
 
 use super::programs::program;
@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-const APPS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/apps");
+const APPS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/redis/clients/apps");
 /// The programs give up sooner, and say what they waited for.
 const TIME_MAX: Duration = Duration::from_secs(300);
 

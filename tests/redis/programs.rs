@@ -1,6 +1,6 @@
 //! Clients in other languages, and Redis' own programs: `make test-clients`.
 //!
-//! A script in `tests/clients` finds the nodes in `NODES`, their ports like a Sentinel's in `SENTINELS`, and all commands
+//! A script in `tests/redis/clients` finds the nodes in `NODES`, their ports like a Sentinel's in `SENTINELS`, and all commands
 //! in `COMMANDS`. After each step it prints a line:
 //!
 //! | line | the test | then the script |
@@ -25,7 +25,7 @@ use std::time::Duration;
 use synod_node::certs::Holder;
 use synod_redis_front::command::table;
 
-const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients");
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/redis/clients");
 
 /// The program in this variable, or that with the usual name.
 pub(super) fn program(variable: &str, name: &str) -> Command {
@@ -182,7 +182,7 @@ fn node_redis_counts_and_locks_while_nodes_are_killed() {
     run_script(command);
 }
 
-/// Runs a client of `tests/clients/java`.
+/// Runs a client of `tests/redis/clients/java`.
 fn run_java(client: &str) {
     let mut command = program("JAVA", "java");
     // The class path is in CLASSPATH. These flags only shorten the start.

@@ -1,4 +1,4 @@
-//! The applications in `tests/clients/jobs`: a producer and a worker of a job library, and what became of each job.
+//! The applications in `tests/redis/clients/jobs`: a producer and a worker of a job library, and what became of each job.
 //!
 //! A producer reads job numbers, one on each line, and ends with its input. The processes print these lines:
 //!
@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/jobs");
+const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/redis/clients/jobs");
 /// The least time between two jobs.
 const PACE: Duration = Duration::from_millis(20);
 /// An application has moved on after this number of new jobs.

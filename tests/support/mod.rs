@@ -103,14 +103,14 @@ fn with_patient_timers<'a>(nodes: u16, flags: &[&'a str]) -> Vec<&'a str> {
     timers.flatten().chain(flags.iter().copied()).collect()
 }
 
-/// Starts the node whose data directory is in `tests/fixtures/NAME`. Version 0.2.0 wrote it, so the cluster runs protocol
+/// Starts the node whose data directory is in `tests/released/fixtures/NAME`. Version 0.2.0 wrote it, so the cluster runs protocol
 /// version 2. That build stops at every start with it.
 pub fn start_from_fixture(name: &str) -> TestCluster {
     let directory = tempfile::tempdir().expect("a directory");
     let data = directory.path().join("1");
     std::fs::create_dir(&data).expect("a directory");
     for file in ["IDENTITY", "wal-0000000001.log"] {
-        let bytes = read_hex(&format!("tests/fixtures/{name}/{file}.hex"));
+        let bytes = read_hex(&format!("tests/released/fixtures/{name}/{file}.hex"));
         std::fs::write(data.join(file), bytes).expect("the file is written");
     }
     let mut cluster = launch_in(directory, 1, &[]);

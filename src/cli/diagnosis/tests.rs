@@ -1,4 +1,4 @@
-//! The rules, on made-up states. `tests/disasters` follows the advice with real nodes.
+//! The rules, on made-up states. `tests/cluster/disasters` follows the advice with real nodes.
 
 use super::rules::diagnose;
 use super::*;

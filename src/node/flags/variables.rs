@@ -11,7 +11,7 @@ const PREFIX: &str = "SYNOD_";
 
 /// Variables that are not settings of `synodd`, but no mistakes either, without the prefix. The three groups are those
 /// that `synod` reads, those that it passes to the commands that it runs, and those of the project's Compose file,
-/// Makefile and examples. `tests/variables.rs` fails if one is missing here.
+/// Makefile and examples. `tests/cli/variables.rs` fails if one is missing here.
 const OF_OTHER_PROGRAMS: [&str; 3] = [
     "BASE_PORT CLUSTER_ID ENDPOINTS HISTORY NODES SECRET SECRET_FILE TIMEOUT",
     "CHANGE CHANGES CHANGE_CAUSE CHANGE_TIME CHANGE_USER CLUSTER_FOUND KEY LEASE OWNER PREVIOUS_VERSION REVISION SHELL_PIPE \

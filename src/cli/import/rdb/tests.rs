@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use synod_proto::kv::Ttl;
 use synod_redis::dump::Content;
 
-const DUMP: &[u8] = include_bytes!("../../../../tests/fixtures/redis-7.0.rdb");
+const DUMP: &[u8] = include_bytes!("../../../../tests/cli/redis-7.0.rdb");
 const YEAR_2100_MS: u64 = 4_102_444_800_000;
 
 fn entries(bytes: &[u8], now_unix_ms: u64) -> Result<(Vec<Entry>, Vec<String>), String> {

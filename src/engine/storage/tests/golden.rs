@@ -1,4 +1,4 @@
-//! Files of every disk format that this build reads. They are in `tests/golden/`, in hex, so that a diff shows a
+//! Files of every disk format that this build reads. They are in `storage/tests/golden/`, in hex, so that a diff shows a
 //! changed byte.
 //!
 //! The tests compare the files of the formats that this build writes byte for byte: 3 to 7, as the version of the
@@ -25,7 +25,7 @@ use synod_proto::wire::{Record, RosterEntry, body};
 const LINE_BYTES: usize = 32;
 
 fn path(name: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "../../tests/golden", name].iter().collect()
+    [env!("CARGO_MANIFEST_DIR"), "storage/tests/golden", name].iter().collect()
 }
 
 /// Offset and bytes in hex. Lines of zeros are left out, and the last line gives the length.
@@ -52,7 +52,8 @@ fn from_hex(text: &str) -> Vec<u8> {
 }
 
 fn golden(name: &str) -> Vec<u8> {
-    let text = std::fs::read_to_string(path(name)).unwrap_or_else(|error| panic!("tests/golden/{name}: {error}"));
+    let text =
+        std::fs::read_to_string(path(name)).unwrap_or_else(|error| panic!("storage/tests/golden/{name}: {error}"));
     from_hex(&text)
 }
 
@@ -64,7 +65,7 @@ fn check(name: &str, bytes: &[u8]) {
     assert_eq!(
         to_hex(bytes),
         to_hex(&golden(name)),
-        "tests/golden/{name}: this build writes other bytes than the format has"
+        "storage/tests/golden/{name}: this build writes other bytes than the format has"
     );
 }
 
@@ -337,5 +338,5 @@ fn every_golden_file_is_shown_without_damage() {
         assert_eq!(formats.iter().map(u32::to_string).collect::<Vec<_>>(), [stated], "{name}");
         shown += 1;
     }
-    assert_eq!(shown, 19, "files in tests/golden");
+    assert_eq!(shown, 19, "files in storage/tests/golden");
 }

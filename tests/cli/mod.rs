@@ -1,0 +1,16 @@
+//! The commands of `synod` and the start of `synodd`, as a person or a script runs them.
+
+mod basics;
+mod environment;
+mod export;
+mod history;
+mod install;
+mod lease;
+mod lock;
+mod ready;
+mod shell;
+mod two_clusters;
+mod undo;
+mod variables;
+mod watch;
+mod workloads;

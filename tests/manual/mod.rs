@@ -1,0 +1,12 @@
+//! The manual and the help texts agree with the code, and their examples run.
+
+mod bounds;
+mod documents;
+mod examples;
+mod flag_table;
+mod help;
+mod invariants;
+mod procedures;
+mod protocol_md;
+mod recipes;
+mod tour;

@@ -1,0 +1,8 @@
+//! What operators see of a running cluster: metrics, alerts, traces, the debug port and the commands that show them.
+
+mod alerts;
+mod commands;
+mod debug_port;
+mod http;
+mod prometheus;
+mod trace_collection;

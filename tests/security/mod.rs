@@ -1,0 +1,5 @@
+//! Certificates, TLS, users and rights.
+
+mod certs;
+mod tls;
+mod users;

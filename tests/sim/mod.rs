@@ -1,0 +1,408 @@
+//! Simulated clusters under all faults, with a few fixed seeds and a new one in each run. `make sim` runs more.
+
+mod liveness;
+mod playground;
+mod pubsub;
+mod read_leases;
+mod scripts;
+mod stalls;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+use synod::rules::Rules;
+use synod_gateway::Port;
+use synod_sim::lessons::{LESSONS, Lesson, page};
+use synod_sim::report::Counts;
+use synod_sim::scenario::Served;
+use synod_sim::shrink::{Budget, shrink};
+use synod_sim::{self as sim, Fault, FaultSet, Options, Report, Scenario, Transcript};
+
+fn run(options: &Options) -> Report {
+    let seed = options.seed;
+    eprintln!("seed {seed}: make sim SEED={seed}");
+    let report =
+        sim::run(options, &Transcript::default()).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+    eprintln!("seed {seed}: digest {:016x}", report.digest);
+    report
+}
+
+/// What the seeds must reach, besides every kind of fault.
+const EVENTS: &[&str] = &[
+    "transactions",
+    "programs",
+    "costs checked",
+    "chains",
+    "chains discarded",
+    "chains before a switch",
+    "chains cut by a switch",
+    "keys expired",
+    "authors checked",
+    "old reads",
+    "old reads compacted",
+    "forwards a write in parts",
+    "leases renewed",
+    "leases revoked with keys",
+    "leases expired with keys",
+    "programs on leased keys",
+    "loads continued",
+    "loads overtaken",
+    "settled: it ran",
+    "settled: it never runs",
+    "clusters of version 3",
+    "counts downtime",
+    "needs a newer build",
+    "refused by the quota",
+    "is short of memory",
+    "has enough memory again",
+    "refused for kept replies",
+    "a user holds many replies",
+    "keys expired while idle",
+    "keys expired after a lull",
+    "Redis rounds checked",
+    "cached reads invalidated",
+    "Redis transactions",
+    "Redis aborts, two WATCHes",
+    "Redis LOADING",
+    "Redis NOTDONE after EXEC",
+    "Redis UNCERTAIN",
+    "Redis replies missing",
+    "HTTP elements",
+    "HTTP events",
+    "HTTP keys reused",
+    "HTTP outcomes unknown",
+    "HTTP searches",
+    "HTTP writes settled by a retry",
+    "configurations",
+    "init requests",
+    "replica of another cluster",
+    "is no member",
+    "dials the wrong node",
+    "syncs in the background",
+    "leads with a slow disk",
+    "files deleted",
+    "log zeroed",
+];
+
+/// The limits that every ordinary run must reach.
+const LIMITS: &[&str] = &[
+    "chains",
+    "costs checked",
+    "refused for kept replies",
+    "fills the room for replies",
+    "renews a large value",
+    "imports its export",
+    "drains a full quota",
+];
+
+/// Those that it must reach if its cluster ends with more than one member.
+const LIMITS_OF_LINKS: &[&str] =
+    &["uploads on slow links", "uploads at a follower", "questions of peers", "waiters take turns"];
+
+/// The limits that a run has not reached. A cluster that has lost its majority for good serves nothing.
+fn missed_limits(counts: &Counts) -> Vec<&'static str> {
+    if counts.marked("loses its majority") > 0 {
+        return Vec::new();
+    }
+    let of_links = LIMITS_OF_LINKS.iter().filter(|_| counts.marked("serves with one member") == 0);
+    let mut missed = Vec::from_iter(LIMITS.iter().chain(of_links).copied().filter(|event| counts.marked(event) == 0));
+    if counts.marked("slow readers at the leader") + counts.marked("slow readers at a follower") == 0 {
+        missed.push("full buffers");
+    }
+    missed
+}
+
+/// Each run reaches the limits. The new seed runs twice, with the same result. `make soak SEEDS=2000` runs more, and checks that
+/// they reach every fault and event.
+#[test]
+fn under_all_faults_no_rule_is_broken_and_every_request_is_served_in_the_end() {
+    let soak = std::env::var("SEEDS").ok();
+    let seeds = soak.as_ref().map_or(2, |seeds| seeds.parse().expect("SEEDS is a number"));
+    let fresh = u64::from(fresh_seed());
+    let mut total = Counts::default();
+    let mut digests = BTreeMap::new();
+    for seed in (1..=seeds).chain([fresh]) {
+        let report = run(&Options::new(seed));
+        total += &report.counts;
+        assert_eq!(missed_limits(&report.counts), [""; 0], "seed {seed} does not reach these limits");
+        assert_eq!(*digests.entry(report.digest).or_insert(seed), seed, "two seeds are one run");
+    }
+    assert_eq!(digests.get(&run(&Options::new(fresh)).digest), Some(&fresh), "one seed is two runs");
+    if soak.is_none() {
+        return;
+    }
+    // Some faults and events are rare.
+    for seed in seeds + 1..=seeds + 200 {
+        if missing(&total).is_empty() {
+            break;
+        }
+        total += &run(&Options::new(seed)).counts;
+    }
+    assert!(missing(&total).is_empty(), "these never happened: {:?}", missing(&total));
+}
+
+/// In this run, a node without `--read-lease` loses its log but keeps a snapshot, and takes the length from its peers.
+#[test]
+fn a_node_that_has_lost_only_its_log_uses_the_length_of_the_cluster_s_read_leases() {
+    run(&Options::new(1_239_314_502));
+}
+
+/// A node has just sent its snapshot to a peer when the TTL of a large value is renewed many times. The search begins at a seed
+/// that gets there.
+#[test]
+fn a_node_that_sends_a_snapshot_still_bounds_its_replay() {
+    let options = |seed| Options { fault_duration: Duration::from_secs(8), nodes: Some(3), ..Options::new(seed) };
+    let seed = (36..200).find(|seed| run(&options(*seed)).counts.marked("renews just after a fetch") > 0);
+    eprintln!("the search should begin at seed {}", seed.expect("no node sent a snapshot"));
+}
+
+/// `make soak` runs ten times its seeds.
+#[test]
+fn no_store_is_founded_without_an_init_of_its_own() {
+    let seeds = std::env::var("SEEDS").map_or(150, |seeds| 10 * seeds.parse::<u64>().expect("SEEDS is a number"));
+    let fresh = u64::from(fresh_seed());
+    let mut total = Counts::default();
+    for seed in (1..=seeds.max(150)).chain(fresh..fresh + 10) {
+        total += &sim::founding::run(seed, &Transcript::default()).unwrap_or_else(|violation| {
+            let transcript = Transcript::whole();
+            drop(sim::founding::run(seed, &transcript));
+            transcript.lines().iter().for_each(|line| eprintln!("{line}"));
+            panic!("seed {seed}: {violation}")
+        });
+    }
+    for event in ["stores founded", "stores lost", "stores that cannot see each other"] {
+        eprintln!("{event}: {}", total.marked(event));
+        assert!(total.marked(event) > 0, "this never happened: {event}");
+    }
+}
+
+/// An entry is void if it is chosen after the barrier of a newer leader. Only about one random run in 200 gets there.
+#[test]
+fn the_writes_of_a_replaced_leader_that_a_third_one_recovers_are_void_and_break_no_rule() {
+    const PATIENCE: Duration = Duration::from_secs(10);
+    for seed in 0..3 {
+        let mut cluster = Scenario::new(3, seed);
+        cluster.use_real_limits();
+        assert!(cluster.served(Served::ByAll, PATIENCE).is_some(), "seed {seed}");
+        cluster.run_for(Duration::from_secs(1));
+        let first = cluster.leader().expect("there is no fault");
+        cluster.isolate(first);
+        for key in 0..8 {
+            let socket = cluster.connect(first, Port::Redis);
+            cluster.send(socket, format!("SET void{key} value{key}\r\n").as_bytes());
+            cluster.run_for(Duration::from_millis(20));
+        }
+        cluster.run_for(Duration::from_secs(2));
+        let second = cluster.leader().filter(|leader| *leader != first).expect("a majority is connected");
+        cluster.kill(second);
+        cluster.heal();
+        assert!(cluster.served(Served::ByAll, PATIENCE).is_some(), "seed {seed}");
+        cluster.start(second);
+        assert!(cluster.served(Served::ByAll, PATIENCE).is_some(), "seed {seed}");
+        assert!(cluster.void_entries() > 0, "seed {seed}");
+    }
+}
+
+/// The search begins at a seed that shows it.
+#[test]
+fn lost_entries_show_that_effects_need_their_base() {
+    let options = |seed| Options {
+        faults: FaultSet::NONE.with(Fault::Loss),
+        fault_duration: Duration::from_secs(8),
+        nodes: Some(3),
+        clients: Some(1),
+        watchers: Some(0),
+        lockers: Some(0),
+        redis_clients: Some(3),
+        rules: Rules::KEPT.without("effects-need-their-base").expect("a rule's name"),
+        ..Options::new(seed)
+    };
+    let violation = (1..60).find_map(|seed| Some((seed, sim::run(&options(seed), &Transcript::default()).err()?)));
+    let (seed, violation) = violation.expect("no seed shows it");
+    eprintln!("the search should begin at seed {seed}");
+    // The checker's own state keeps the rule, so the node differs from it.
+    assert_eq!(violation.rule, "same-log-same-state", "seed {seed}: {violation}");
+}
+
+fn missing(total: &Counts) -> Vec<&'static str> {
+    let faults = Fault::ALL.into_iter().filter(|fault| total.of(*fault) == 0);
+    let events = EVENTS.iter().copied().chain(sim::service_events());
+    let events = events.filter(|event| total.marked(event) == 0);
+    faults.map(Fault::name).chain(events).collect()
+}
+
+/// Few seeds begin with an old protocol version or have a node that must wait for an outcome, so the search goes on until all
+/// pairs have occurred. It begins at seeds that have them all.
+#[test]
+#[ignore = "takes half a minute; make test-slow runs it"]
+fn after_every_refusal_on_every_port_a_connection_is_as_good_as_new() {
+    let mut total = Counts::default();
+    let missing = |total: &Counts| Vec::from_iter(sim::service_events().filter(|event| total.marked(event) == 0));
+    let is_covered = [1, 3, 9].into_iter().chain(10..=30).any(|seed| {
+        let options = Options {
+            service: Some(true),
+            faults: FaultSet::NONE.with(Fault::OtherBuild),
+            fault_duration: Duration::ZERO,
+            nodes: Some(3),
+            ..Options::new(seed)
+        };
+        total += &run(&options).counts;
+        missing(&total).is_empty()
+    });
+    assert!(is_covered, "these never happened: {:?}", missing(&total));
+}
+
+#[test]
+fn leases_end_whole_and_never_early_beside_programs_and_watches() {
+    let events = EVENTS.iter().filter(|event| event.contains("lease"));
+    let mut total = Counts::default();
+    let is_reached = (2..=13).any(|seed| {
+        let options = Options {
+            leases: Some(true),
+            service: Some(false),
+            nodes: Some(3),
+            watchers: Some(1),
+            fault_duration: Duration::from_secs(8),
+            ..Options::new(seed)
+        };
+        total += &run(&options).counts;
+        events.clone().all(|event| total.marked(event) > 0)
+    });
+    assert!(is_reached, "{total:?}");
+}
+
+/// These seeds draw such small entries that most writes are chains, and an α that is about as long as one.
+#[test]
+fn large_writes_stay_atomic_and_linearizable_while_the_members_change() {
+    let options = |seed, luck| Options {
+        members: Some(true),
+        faults: FaultSet::NONE.with(Fault::Kill).with(Fault::Duel),
+        fault_duration: Duration::from_secs(8),
+        nodes: Some(4),
+        watchers: Some(0),
+        lockers: Some(0),
+        redis_clients: Some(1),
+        http_clients: Some(0),
+        luck,
+        ..Options::new(seed)
+    };
+    let mut total = Counts::default();
+    let is_reached = (0..20).flat_map(|luck| [112, 32].map(|seed| options(seed, luck))).any(|options| {
+        eprintln!("{}", options.command());
+        total += &run(&options).counts;
+        ["chains before a switch", "chains cut by a switch"].iter().all(|event| total.marked(event) >= 3)
+    });
+    assert!(is_reached, "{total:?}");
+}
+
+#[test]
+fn without_faults_every_operation_is_done() {
+    for seed in 1..4 {
+        let report = run(&Options {
+            faults: FaultSet::NONE,
+            redis_clients: Some(2),
+            http_clients: Some(1),
+            ..Options::new(seed)
+        });
+        assert_eq!((report.counts.unknown, report.counts.undecided), (0, 0), "seed {seed}");
+        assert!(report.counts.done > 300, "seed {seed}: {} done", report.counts.done);
+        assert!(report.counts.marked("Redis replies") > 300, "seed {seed}");
+        assert!(report.counts.marked("HTTP answers repeated") > 0, "seed {seed}");
+        assert_eq!(report.counts.marked("Redis rounds undecided"), 0, "seed {seed}");
+        assert!(Fault::ALL.into_iter().all(|fault| report.counts.of(fault) == 0), "seed {seed}");
+    }
+}
+
+/// The seed draws long pauses for many lanes, and the options leave two lanes.
+#[test]
+fn the_liveness_phase_asks_no_more_than_the_remaining_lanes_can_do() {
+    run(&Options {
+        clients: Some(1),
+        lanes: Some(2),
+        watchers: Some(2),
+        redis_clients: Some(0),
+        http_clients: Some(0),
+        members: Some(false),
+        service: Some(false),
+        fault_duration: Duration::from_secs(4),
+        ..Options::new(1117)
+    });
+}
+
+#[test]
+#[ignore = "part of `make lessons`"]
+fn a_failing_run_is_reduced_to_a_small_one_in_the_same_way_each_time() {
+    for (name, times) in [("majority", 2), ("promise-survives-restart", 1)] {
+        let rules = Rules::KEPT.without(name).expect("a rule's name");
+        let worlds = (1..60).map(|seed| Options {
+            rules,
+            read_lease: Some(Duration::ZERO),
+            redis_clients: Some(0),
+            http_clients: Some(0),
+            members: Some(false),
+            service: Some(false),
+            fault_duration: Duration::from_secs(8),
+            ..Options::new(seed)
+        });
+        let operations_until_failure = |options: Options| {
+            let transcript = Transcript::default();
+            let violation = sim::attempt(&options, &transcript).err();
+            violation.map(|_| (transcript.summary().ops.len(), options))
+        };
+        // The smallest of some failures: a large one may need more runs than the budget has.
+        let failures = worlds.filter_map(operations_until_failure).take(4);
+        let (_, failed) = failures
+            .min_by_key(|(operations, options)| (options.size(), *operations))
+            .unwrap_or_else(|| panic!("{name} is broken, and no seed shows it"));
+        let found = sim::attempt(&failed, &Transcript::default()).expect_err("it failed");
+        let budget = Budget { runs: 300, ..Budget::default() };
+        let shrunk: Vec<_> =
+            (0..times).map(|_| shrink(&failed, budget, &mut |_| ()).expect("it fails again")).collect();
+        let smallest = &shrunk[0];
+        eprintln!("{name}: {}", smallest.options.command());
+        let (violation, happened) = (&smallest.violation, smallest.transcript.summary());
+        assert_eq!(violation.rule, found.rule, "{name}");
+        let is_small = smallest.nodes <= 4 && happened.faults.len() <= 6 && happened.ops.len() <= 6;
+        assert!(is_small, "{name}: {}", smallest.story());
+
+        let replayed = sim::attempt(&smallest.options, &Transcript::default()).expect_err("it fails");
+        assert_eq!(&replayed, violation, "{name}");
+        for again in &shrunk {
+            assert_eq!((again.options.command(), again.mermaid()), (smallest.options.command(), smallest.mermaid()));
+        }
+    }
+}
+
+/// Each lesson records a seed that shows it. If the code has changed so that another seed does, the test says which.
+#[test]
+#[ignore = "part of `make lessons`"]
+fn in_every_lesson_the_checker_notices_the_broken_rule() {
+    for lesson in &LESSONS {
+        let Lesson { name, seeds, .. } = lesson;
+        let found = lesson.find();
+        let (seed, violation) = found.unwrap_or_else(|| panic!("{name}: no check notices within {seeds} seeds"));
+        eprintln!("{name}: {}", lesson.options(seed).command());
+        if seed != lesson.seed {
+            eprintln!("{name}: seed {} no longer shows it; record `seed: {seed}`", lesson.seed);
+        }
+        assert_eq!(violation.rule, lesson.shows, "{name}, seed {seed}: {violation}");
+        assert!(lesson.holds(seed), "{name}: with the rule kept, seed {seed} fails, too");
+    }
+}
+
+#[test]
+#[ignore = "part of `make lessons`"]
+fn the_library_shows_a_lesson_by_its_smallest_run() {
+    let lesson = Lesson::named("majority").expect("a lesson");
+    let smallest = lesson.run(&mut |_| {}).expect("the checker notices");
+    let lines = smallest.transcript.lines();
+    let marked = Vec::from_iter(lesson.marks(&lines).iter().map(|mark| mark.line));
+    assert_eq!(marked, [lines.len() - 1]);
+    let (short, whole) = (lesson.story(&smallest, true, false), lesson.story(&smallest, true, true));
+    assert!(short.contains("chosen-needs-quorum: ") && short.contains("--break majority "), "{short}");
+    assert!(whole.contains("starts with an empty disk"), "{whole}");
+    assert!(page(&[(lesson, smallest)]).contains("```mermaid\nsequenceDiagram"));
+}
+
+fn fresh_seed() -> u32 {
+    std::process::id().wrapping_mul(2_654_435_761) // another one in every run; printed, so it can be replayed
+}
