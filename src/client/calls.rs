@@ -2,8 +2,8 @@
 //!
 //! Not here: calls of several requests ([`tasks`](crate::tasks)).
 
-use crate::blocking::{Cas, Error, Settled, TxnDone};
 use crate::outcome::{Cause, End, Failure};
+use crate::results::{Cas, Error, Settled, TxnDone, WRITE_LABEL};
 use crate::tasks::page_of;
 use crate::write_id::WriteId;
 use bytes::Bytes;
@@ -12,9 +12,6 @@ use synod_proto::kv::{
     Txn, TxnAnswer, Versioned,
 };
 use synod_proto::wire::{Code, RequestOp, Served};
-
-/// If a write's outcome is unknown, the failure's detail ends with this label and the token for settling the write.
-const WRITE_LABEL: &str = "write ";
 
 /// A request whose answer is a `T`.
 pub(crate) struct Call<T> {
@@ -195,11 +192,6 @@ pub(crate) fn result(end: End, write: Option<WriteId>) -> Result<Served, Error> 
             Err(Error::Unknown(failure))
         }
     }
-}
-
-/// The token that [`result`] has added to a failure.
-pub(crate) fn write_of(failure: &Failure) -> Option<WriteId> {
-    failure.detail.rsplit_once(WRITE_LABEL)?.1.parse().ok()
 }
 
 /// What the result of a `settle` says about its write.

@@ -50,7 +50,7 @@
 //!
 //! # Reading order
 //!
-//! 1. [`outcome`], [`options`], [`blocking`], [`asynchronous`]: what a program sees. Both clients use `calls`.
+//! 1. [`outcome`], [`options`], [`blocking`], [`asynchronous`]: what a program sees. Both clients use `calls` and `results`.
 //! 2. [`machine`], with `operation` (one operation and its attempts), `writes` (sequence numbers), `links` (which node
 //!    to ask), `discovery` (the member list), `binding` and `census` (which cluster) and [`backoff`].
 //! 3. [`pool`], with `connection` and `channel` (a socket, with or without TLS).
@@ -89,6 +89,7 @@ pub mod outcome;
 pub mod pool;
 #[cfg(feature = "tools")]
 pub mod probe;
+mod results;
 mod security;
 #[cfg(feature = "tools")]
 pub mod source;

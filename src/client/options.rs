@@ -141,3 +141,19 @@ impl FromStr for ReadsFrom {
         }
     }
 }
+
+pub(crate) fn endpoint_list<E: AsRef<str>>(endpoints: &[E]) -> io::Result<Vec<String>> {
+    if endpoints.is_empty() {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "no endpoint is named"));
+    }
+    Ok(endpoints.iter().map(|endpoint| endpoint.as_ref().to_string()).collect())
+}
+
+/// A program may use the same options for several clients. Their writes must not have the same names: the cluster would
+/// take one for a repeat of another, and not run it.
+pub(crate) fn with_own_ids(mut options: Options) -> io::Result<Options> {
+    let random = Options::random()?;
+    options.seed ^= random.seed;
+    options.session_id ^= random.session_id;
+    Ok(options)
+}

@@ -8,8 +8,7 @@ use super::mailbox::{Command, Mailbox, Queued, Reply, Request, abandon, answer, 
 use super::signal::Signal;
 use super::watch::Backlog;
 use super::{CALLS_MAX, Error};
-use crate::blocking::with_own_ids;
-use crate::options::{CLOSE_TIMEOUT, FOREVER};
+use crate::options::{CLOSE_TIMEOUT, FOREVER, with_own_ids};
 use crate::outcome::{Cause, End, Failure};
 use crate::{ClientMachine, Completion, Options, Pool, Security, calls};
 use std::collections::BTreeMap;

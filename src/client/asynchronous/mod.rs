@@ -30,8 +30,9 @@
 //! locks and leases on that thread.
 
 use crate::calls::{self, Call};
+use crate::options::endpoint_list;
 use crate::tasks::lookup::Lookup;
-use crate::{Cause, ClusterId, Failure, Options, Security, WriteId, blocking};
+use crate::{Cause, ClusterId, Failure, Options, Security, WriteId};
 use bytes::Bytes;
 use mailbox::{Mailbox, Request};
 use std::io;
@@ -50,10 +51,14 @@ mod ranges;
 mod signal;
 mod watch;
 
-pub use crate::blocking::{Cas, Child, Error, LockOptions, MembersView, Settled, Snapshot, TxnDone};
+pub use crate::lock::options::LockOptions;
+pub use crate::results::{Cas, Error, Settled, TxnDone};
+pub use crate::tasks::level::Child;
+pub use crate::tasks::sorted::Snapshot;
 pub use lease::Lease;
 pub use lock::{Lock, Once};
 pub use ranges::Entries;
+pub use synod_proto::wire::members::MembersView;
 pub use watch::Watch;
 
 /// Maximum number of calls in flight. A cluster accepts no more open writes from one client.
@@ -93,7 +98,7 @@ impl Client {
     pub fn connect_with<E: AsRef<str>>(endpoints: &[E], options: Options, security: Security) -> io::Result<Client> {
         // Calls, watches and locks have connections of their own.
         let security = security.with_shared_cluster();
-        let mailbox = driver::spawn(&blocking::endpoint_list(endpoints)?, &options, security.clone())?;
+        let mailbox = driver::spawn(&endpoint_list(endpoints)?, &options, security.clone())?;
         let handle = Arc::new(Handle(mailbox, security));
         Ok(Client { handle })
     }

@@ -1,27 +1,16 @@
 //! Transactions, and the operations on single keys that are transactions: times to live and counters.
 
-use super::{Cas, Client, Error, Settled, protocol_error};
+use super::{Cas, Client, Error, Settled, TxnDone, protocol_error};
 use crate::tasks::lookup::Lookup;
 use crate::{WriteId, calls};
 use bytes::Bytes;
-use synod_proto::kv::{ActionAnswer, Answer, Expect, Ttl, Txn, Versioned};
+use synod_proto::kv::{Answer, Expect, Ttl, Txn, Versioned};
 use synod_proto::wire::{RequestOp, Served};
-
-/// The answer of a transaction.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TxnDone {
-    /// The store's revision after the transaction: the version of the keys that it changed.
-    pub revision: u64,
-    /// Whether the conditions held.
-    pub held: bool,
-    /// The answers of the actions that ran, in order.
-    pub answers: Vec<ActionAnswer>,
-}
 
 impl Client {
     /// Runs a transaction: conditions, and one of two lists of actions.
     ///
-    /// An action that fails answers [`ActionAnswer::Failed`] and undoes nothing.
+    /// An action that fails answers [`Failed`](synod_proto::kv::ActionAnswer::Failed) and undoes nothing.
     ///
     /// # Errors
     /// [`Error`] says whether it may have been done.

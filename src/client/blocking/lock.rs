@@ -2,33 +2,21 @@
 
 use super::renewed::{Renewed, now};
 use super::{Client, Error, Watch};
+use crate::Failure;
 use crate::lock::claim::{Claim, Step};
 use crate::lock::hold::{Hold, loss_of};
-use crate::lock::{TTL_DEFAULT, TTL_MIN, key_of};
+use crate::lock::options::LockOptions;
 use crate::options::LEAVE_TIMEOUT;
-use crate::{Cause, Failure};
 use bytes::Bytes;
 use std::ops::Deref;
 use std::time::Duration;
-use std::{io, process, thread};
+use std::{io, thread};
 use synod_paxos::time::Time;
-use synod_proto::kv::txn::TTL_MS_MAX;
 use synod_proto::kv::{Condition, Range};
-use synod_proto::wire::{Code, RequestOp};
+use synod_proto::wire::RequestOp;
 
 /// Longest wait for another holder between two looks at the clock and at the flag that interrupts the client.
 const WAIT_MAX: Duration = Duration::from_millis(200);
-
-/// How to get a lock, and for how long.
-#[derive(Clone, Debug)]
-pub struct LockOptions {
-    /// The lock ends this time after its last renewal: at least [`TTL_MIN`].
-    pub ttl: Duration,
-    /// Longest time to wait in the lock's queue. Zero: take the lock only if it is free at once. `Duration::MAX`: forever.
-    pub wait: Duration,
-    /// Describes the holder for people, in the value of the key.
-    pub holder: String,
-}
 
 /// A lock that this process holds: [`Client::lock`]. Dropping it releases the lock.
 ///
@@ -57,41 +45,6 @@ pub enum Once {
     Done,
     /// Another was still at work when the wait ended.
     Busy,
-}
-
-impl Default for LockOptions {
-    /// 10 s to live, 30 s to wait, and the host name and process id as the holder.
-    fn default() -> LockOptions {
-        let host = rustix::system::uname();
-        let host = host.nodename().to_string_lossy();
-        LockOptions {
-            ttl: TTL_DEFAULT,
-            wait: Duration::from_secs(30),
-            holder: format!("host={host},pid={}", process::id()),
-        }
-    }
-}
-
-impl LockOptions {
-    /// The claim to the lock `name` that these options describe. `id` is random.
-    pub(crate) fn claim(&self, name: &[u8], id: u64) -> Result<Claim, Failure> {
-        self.check(name)?;
-        let claim = Claim::new(key_of(name), &self.holder, id, self.ttl);
-        Ok(if self.wait.is_zero() { claim } else { claim.queued() })
-    }
-
-    pub(crate) fn check(&self, name: &[u8]) -> Result<(), Failure> {
-        let wrong = |words: String| Err(Failure::new(Cause::Code(Code::BadRequest), words));
-        if name.is_empty() {
-            return wrong("a lock needs a name".into());
-        }
-        let longest = Duration::from_millis(TTL_MS_MAX);
-        match self.ttl {
-            ttl if ttl < TTL_MIN => wrong(format!("the time to live of a lock is at least {TTL_MIN:?}")),
-            ttl if ttl > longest => wrong(format!("the time to live of a lock is at most {longest:?}")),
-            _ => Ok(()),
-        }
-    }
 }
 
 impl Client {
@@ -236,7 +189,8 @@ impl Lock {
     /// steps of its work, as often as it likes.
     ///
     /// # Errors
-    /// The lock is not certain to be held any more: [`Cause::LockLost`]. If there is no answer, but some time left, the
+    /// The lock is not certain to be held any more: [`Cause::LockLost`](crate::Cause::LockLost).
+    /// If there is no answer, but some time left, the
     /// next call tries again.
     pub fn renew(&mut self) -> Result<(), Error> {
         self.held.renewed.renew(&mut self.client);

@@ -10,8 +10,8 @@
 use crate::calls::{self, Call, protocol_error};
 use crate::cluster_id::ClusterId;
 use crate::machine::ClientMachine;
-use crate::options::{CLOSE_TIMEOUT, Options};
-use crate::outcome::{End, Failure};
+use crate::options::{CLOSE_TIMEOUT, Options, endpoint_list, with_own_ids};
+use crate::outcome::End;
 use crate::pool::Pool;
 use crate::security::Security;
 use crate::write_id::WriteId;
@@ -19,10 +19,10 @@ use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use std::{fmt, io, process};
+use std::{io, process};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
-use synod_proto::kv::{Done, Expect, Versioned};
+use synod_proto::kv::{Expect, Versioned};
 use synod_proto::wire::{RequestOp, Served};
 
 mod keys;
@@ -33,12 +33,13 @@ mod ranges;
 mod renewed;
 mod watch;
 
-pub use keys::TxnDone;
 pub use lease::{HeldLease, Lease};
-pub use lock::{Held, Lock, LockOptions, Once};
+pub use lock::{Held, Lock, Once};
 pub use ranges::{Entries, Updates};
 pub use watch::Watch;
 
+pub use crate::lock::options::LockOptions;
+pub use crate::results::{Cas, Error, Settled, TxnDone};
 pub use crate::tasks::level::Child;
 pub use crate::tasks::scan::Update;
 pub use crate::tasks::sorted::Snapshot;
@@ -47,39 +48,6 @@ pub use synod_proto::wire::members::{MemberView, MembersOp, MembersView, NewMemb
 
 /// Longest wait between two looks at the flag that interrupts an operation.
 const INTERRUPT_WAIT_MAX: Duration = Duration::from_millis(100);
-
-/// Why an operation has no answer.
-#[derive(Debug)]
-pub enum Error {
-    /// The operation was certainly not done.
-    NotDone(Failure),
-    /// The operation may have taken effect, may still do so, or never will. [`Client::unknown_write`] names it for
-    /// [`Client::settle`], and so does the text of the error.
-    Unknown(Failure),
-    /// An error of the operating system in this process. The outcome of an operation that was open is unknown.
-    Io(io::Error),
-}
-
-/// The result of a `cas`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Cas {
-    /// It matched. The key has a new version.
-    Swapped {
-        /// The new version, for the next `cas`.
-        version: u64,
-    },
-    /// It did not match. This is the present value.
-    Mismatch(Option<Versioned>),
-}
-
-/// What became of a write whose outcome was unknown.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Settled {
-    /// It was done, with this answer.
-    Done(Done),
-    /// It has not run, and never will.
-    Never,
-}
 
 /// One client of a cluster, which runs one operation at a time.
 #[derive(Debug)]
@@ -93,48 +61,6 @@ pub struct Client {
     token: u64,
     /// Ends a running operation.
     interrupt: Option<Arc<AtomicBool>>,
-}
-
-impl Error {
-    /// Whether the same operation can safely be called again, and may have another outcome.
-    pub fn is_retryable(&self) -> bool {
-        match self {
-            Error::NotDone(failure) => End::NotDone(failure.clone()).is_retryable(),
-            Error::Unknown(_) | Error::Io(_) => false,
-        }
-    }
-
-    /// Whether the operation may have taken effect.
-    pub fn is_maybe_done(&self) -> bool {
-        !matches!(self, Error::NotDone(_))
-    }
-
-    /// The token with which [`Client::settle`] can decide an unknown write.
-    pub fn unknown_write(&self) -> Option<WriteId> {
-        match self {
-            Error::Unknown(failure) => calls::write_of(failure),
-            Error::NotDone(_) | Error::Io(_) => None,
-        }
-    }
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Error::NotDone(failure) => End::NotDone(failure.clone()).fmt(f),
-            Error::Unknown(failure) => End::Unknown(failure.clone()).fmt(f),
-            Error::Io(error) => write!(f, "unknown: the operating system failed: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for Error {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Error::Io(error) => Some(error),
-            Error::NotDone(_) | Error::Unknown(_) => None,
-        }
-    }
 }
 
 impl Client {
@@ -323,22 +249,6 @@ impl Client {
     fn send<T>(&mut self, call: Call<T>) -> Result<T, Error> {
         (call.decode)(self.call(call.op)?)
     }
-}
-
-pub(crate) fn endpoint_list<E: AsRef<str>>(endpoints: &[E]) -> io::Result<Vec<String>> {
-    if endpoints.is_empty() {
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, "no endpoint is named"));
-    }
-    Ok(endpoints.iter().map(|endpoint| endpoint.as_ref().to_string()).collect())
-}
-
-/// A program may use the same options for several clients. Their writes must not have the same names: the cluster would
-/// take one for a repeat of another, and not run it.
-pub(crate) fn with_own_ids(mut options: Options) -> io::Result<Options> {
-    let random = Options::random()?;
-    options.seed ^= random.seed;
-    options.session_id ^= random.session_id;
-    Ok(options)
 }
 
 fn pool(machine: ClientMachine, security: &Security) -> io::Result<Pool> {

@@ -1,8 +1,8 @@
 //! The calls on leases that the blocking and the async client share.
 
-use crate::blocking::Error;
 use crate::calls::{Call, action_done, protocol_error};
 use crate::outcome::{Cause, Failure};
+use crate::results::Error;
 use crate::tasks::{Task, page_of};
 use bytes::Bytes;
 use std::time::Duration;

@@ -19,6 +19,7 @@
 pub mod claim;
 mod expiring;
 pub mod hold;
+pub(crate) mod options;
 mod queue;
 
 #[cfg(test)]
