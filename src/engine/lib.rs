@@ -74,7 +74,6 @@ pub mod kv;
 pub mod limits;
 pub mod machine;
 pub mod memory_shares;
-pub mod program;
 pub mod recover;
 pub mod salvage;
 pub mod scrub;
@@ -84,3 +83,5 @@ mod timer;
 pub mod turn;
 pub mod version;
 mod voters_on_disk;
+
+pub use kv::programs::interface as program;

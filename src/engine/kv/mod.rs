@@ -29,7 +29,7 @@ mod data;
 pub(crate) mod digest;
 #[expect(hidden_glob_reexports, reason = "`synod_proto::kv::history` is used under that name")]
 mod history;
-mod programs;
+pub(crate) mod programs;
 mod reads;
 pub mod state;
 mod store;

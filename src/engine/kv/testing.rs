@@ -4,7 +4,7 @@ use super::command::EntryContent;
 use super::query::PAGE_BYTES;
 use super::state::State;
 use super::{Overlay, Run, TIMELINE_VERSION, Terms};
-use crate::program::{Executor, View};
+use crate::kv::programs::interface::{Executor, View};
 use bytes::Bytes;
 use synod_paxos::{LogTime, Slot};
 use synod_proto::kv::command::{Answer, Applied, Command, Done, Expect, Op, Refusal, SessionRef, Versioned, Writer};

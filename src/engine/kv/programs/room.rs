@@ -9,7 +9,7 @@
 
 use crate::kv::clients::replies::REPLY_OVERHEAD_BYTES;
 use crate::kv::cost::{COMMAND_HEAD_BYTES, UNIT_BYTES_MAX, WriteCost};
-use crate::program::{Allowance, HEAP_BYTES, REMOVING_UNREAD, Stop, UNIT_BYTES};
+use crate::kv::programs::interface::{Allowance, HEAP_BYTES, REMOVING_UNREAD, Stop, UNIT_BYTES};
 use synod_paxos::NodeId;
 use synod_proto::kv::effect::EFFECTS_BYTES_MAX;
 use synod_proto::kv::txn::ANSWER_BYTES_MAX;

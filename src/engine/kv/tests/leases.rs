@@ -1,10 +1,10 @@
 //! Leases in the state: their schedules, limits, snapshots and programs.
 
 use crate::kv::data::item::Item;
+use crate::kv::programs::interface::{Stop, View};
 use crate::kv::state::snapshot::{Checker, LoadError, Loader};
 use crate::kv::testing::{Programs, put};
 use crate::kv::*;
-use crate::program::{Stop, View};
 use crate::storage::state_codec::{put_item, take_item};
 use ActionAnswer::{Absent, Done, Failed, Number};
 use bytes::Bytes;

@@ -1,11 +1,11 @@
 //! Effects on the state, and the view that produces them.
 
 use crate::kv::data::item::Item;
+use crate::kv::programs::interface::{Stop, Value, View};
 use crate::kv::state::snapshot::{Checker, Loader};
 use crate::kv::store::draft::Drafts;
 use crate::kv::testing::{ClientLog, Programs, cas, del, put, put_if_absent, with_previous};
 use crate::kv::*;
-use crate::program::{Stop, Value, View};
 use crate::storage::state_codec::{put_item, take_item};
 use bytes::Bytes;
 use fastrand::Rng;

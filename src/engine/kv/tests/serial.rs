@@ -3,9 +3,9 @@
 //! The serial model is a second state that applies every command at once. It never has an overlay, a mark or a spare. A
 //! program that does not wait must read and write at the leader exactly what it does there.
 
+use crate::kv::programs::interface::{Found, Stop, Value, View};
 use crate::kv::testing::{ClientLog, Programs};
 use crate::kv::*;
-use crate::program::{Found, Stop, Value, View};
 use bytes::Bytes;
 use fastrand::Rng;
 use std::collections::VecDeque;

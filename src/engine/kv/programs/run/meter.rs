@@ -1,7 +1,7 @@
 //! The budget of a running program, in steps or in time.
 
 use crate::kv::data::found::Found;
-use crate::program::Stop;
+use crate::kv::programs::interface::Stop;
 use crate::timer::{TimeLimit, Timer};
 use synod_paxos::{LogTime, Slot};
 

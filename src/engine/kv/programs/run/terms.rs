@@ -1,7 +1,7 @@
 //! What a caller decides before a program runs: its slot, its time, its budget and whether it may write.
 
+use crate::kv::programs::interface::{Stop, UNIT_STEPS};
 use crate::kv::state::State;
-use crate::program::{Stop, UNIT_STEPS};
 use synod_paxos::{LogTime, Slot};
 use synod_proto::kv::command::Command;
 

@@ -3,12 +3,12 @@
 use super::{Access, Run};
 use crate::kv::cost::footprint::Footprint;
 use crate::kv::data::found::{Found, Value};
+use crate::kv::programs::interface::{Allowance, BYTES_PER_STEP, Stop, View, Visitor};
 use crate::kv::programs::room::Progress;
 use crate::kv::programs::unit_keys::Relief;
 use crate::kv::store::databases;
 use crate::kv::store::draft::{self, Draft, Drafts, Located};
 use crate::kv::tables::key::Key;
-use crate::program::{Allowance, BYTES_PER_STEP, Stop, View, Visitor};
 use crate::timer::Timer;
 use bytes::Bytes;
 use std::collections::BTreeMap;
