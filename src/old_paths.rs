@@ -90,10 +90,10 @@ pub(crate) mod modules {
         }
     }
     pub mod console {
-        pub use synod_node::console::{Notes, counted, is_output_closed, print, print_all, print_error, print_note,
+        pub use synod_command::console::{Notes, counted, is_output_closed, print, print_all, print_error, print_note,
             print_with, report};
         pub mod signals {
-            pub use synod_node::console::signals::{Catcher, Caught, clean_up_with, die, die_by, interrupt_flag,
+            pub use synod_command::console::signals::{Catcher, Caught, clean_up_with, die, die_by, interrupt_flag,
                 interrupts, on_each, remember};
         }
     }
@@ -119,10 +119,10 @@ pub(crate) mod modules {
                 Refusal, Role, Security, State, error_follows};
         }
         pub mod console {
-            pub use synod_node::console::{Notes, counted, is_output_closed, print, print_all, print_error, print_note,
+            pub use synod_command::console::{Notes, counted, is_output_closed, print, print_all, print_error, print_note,
                 print_with, report};
             pub mod signals {
-                pub use synod_node::console::signals::{Catcher, Caught, clean_up_with, die, die_by, interrupt_flag,
+                pub use synod_command::console::signals::{Catcher, Caught, clean_up_with, die, die_by, interrupt_flag,
                     interrupts, on_each, remember};
             }
         }

@@ -13,10 +13,12 @@
 //! 5. [`render`] formats it as text or JSON.
 //!
 //! [`fault`] has the fault injection commands, and [`text`] decodes files and escapes output.
-//! `docs/internals/testing.md` lists what a new command needs.
+//! [`console`] prints the output of every command and tool, and handles the signals that end them.
+//! `docs/internals/extending.md` lists what a new command needs.
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone
 
+pub mod console;
 pub mod data;
 mod error;
 pub mod fault;

@@ -4,7 +4,6 @@
 use super::file_watch::FileWatch;
 use super::limits::{CERTIFICATE_NOTE_AHEAD, CERTIFICATE_NOTE_EVERY};
 use super::service_manager::is_credential;
-use crate::console::counted;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -16,6 +15,7 @@ use synod_gateway::config::{Config, TlsConfig};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::name::{Name, Who};
+use synod_proto::units::counted;
 
 /// The bit of a file's mode that lets every user read it.
 const READABLE_BY_OTHERS: u32 = 0o004;

@@ -68,7 +68,7 @@ impl ElectionLog {
     /// The summary of the lines that were left out, if it is due.
     pub(crate) fn summary(&mut self, now: Time) -> Option<String> {
         self.due_at().filter(|due| *due <= now)?;
-        let lines = crate::console::counted(std::mem::take(&mut self.skipped).into(), "line");
+        let lines = synod_proto::units::counted(std::mem::take(&mut self.skipped).into(), "line");
         let last = self.role.take().map(|role| format!("; the last: {role}"));
         Some(format!("left out {lines} about elections (RUST_LOG=debug shows them){}", last.unwrap_or_default()))
     }

@@ -39,7 +39,7 @@
 //! | `released` | the functions of earlier releases that take their configuration |
 //! | `certificates`, [`users_file`], `file_watch` | files that may change while the node runs |
 //! | [`logging`], `log_queue`, [`signals`], [`service_manager`], [`rlimit`], `memory_meter` | the process |
-//! | [`certs`], [`file_replace`], [`console`] | for the commands and tools: making certificates, replacing files, printing |
+//! | [`certs`], [`file_replace`] | for the commands and tools: making certificates, replacing files |
 //!
 //! Not here: the order of a turn ([`synod_engine::turn`]), and any client protocol ([`synod_gateway`]).
 
@@ -50,7 +50,6 @@ mod certificates;
 pub mod certs;
 pub mod cluster_list;
 mod connection;
-pub mod console;
 mod election_log;
 pub mod environment;
 pub mod file_replace;
@@ -89,3 +88,5 @@ use synod_client::tls; // for `test_ca`
 
 pub use run::{Node, StartError};
 pub use server::{Server, ServerError};
+
+pub use synod_command::console;

@@ -234,7 +234,7 @@ fn open_directory(config: &Config, seed: u64) -> Result<Turn<Disk>, StartError> 
     };
     log::info!(
         "{} up to slot {} read back from {} in {} ms: {snapshot} and {records} records",
-        crate::console::counted(machine.state().keys() as u64, "key"),
+        synod_proto::units::counted(machine.state().keys() as u64, "key"),
         machine.state().applied(),
         config.data_dir.display(),
         began.elapsed().as_millis()

@@ -81,7 +81,7 @@ impl UsersFile {
                 log::info!(
                     "users file {}: {} in force",
                     self.path.display(),
-                    crate::console::counted(users.iter().count() as u64, "user")
+                    synod_proto::units::counted(users.iter().count() as u64, "user")
                 );
                 warn_about_patterns(&self.path, &users);
                 Some(users)

@@ -3,7 +3,7 @@
 //! Each lesson breaks one of [`Rules`] and runs seeds of its own small world until the checker reports a violation. With
 //! the rule kept, the same seed runs without one.
 //!
-//! `catalog`: the lessons. `runs`: their smallest failing runs. `docs/internals/testing.md` explains how to add one.
+//! `catalog`: the lessons. `runs`: their smallest failing runs. `docs/internals/extending.md` explains how to add one.
 //!
 //! Not here: the code that keeps or breaks a rule (search for the name of its field in [`Rules`]), and the scripts that
 //! `synod lesson` shows (`playground::lesson`).

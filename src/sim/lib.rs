@@ -55,7 +55,7 @@
 //! | [`founding`] | runs with several `synod init` commands, in which any disks are lost |
 //! | [`shrink`], [`lessons`] | small failing runs, and rules that are broken on purpose |
 //!
-//! `docs/internals/testing.md` explains how to replay a seed and how to add a fault or a check.
+//! `docs/internals/testing.md` explains how to replay a seed, and `docs/internals/extending.md` how to add a fault or a check.
 //!
 //! Not here: threads, flags and printing (`cli::sim`); real processes and scripted runs (`synod_lab`).
 
