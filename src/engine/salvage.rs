@@ -31,7 +31,7 @@ use crate::storage::read_only::fingerprint;
 use crate::storage::snapshot::{Header, Loading, SnapshotWriter};
 use crate::storage::unreadable::confirmed;
 use crate::storage::{Damage, Failure, File, Files, OpenError};
-use directory::{Claim, Directory};
+use directory::{Directory, Sighting};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use synod_paxos::{Ballot, Entry, Incarnation, LogTime, NodeId, Slot};
@@ -142,8 +142,8 @@ struct Base {
     damaged: Vec<Damage>,
 }
 
-/// For each slot, the best claim and the index of the directory that has it.
-type Picks = BTreeMap<Slot, (Claim, usize)>;
+/// For each slot, the best sighting and the index of the directory that has it.
+type Picks = BTreeMap<Slot, (Sighting, usize)>;
 
 /// Recovers the state from the directories of one cluster. `on_applied` sees each entry, and the state after it.
 ///
@@ -205,12 +205,12 @@ fn read_and_apply<Fs: Files>(
     let (mut configs, mut short) = (BTreeMap::from([(covered, voters.config)]), None);
     for slot in (covered.0 + 1..=last.0).map(Slot) {
         let pick = picks.get(&slot);
-        let is_undecided = !pick.is_some_and(|(claim, _)| claim.is_chosen());
+        let is_undecided = !pick.is_some_and(|(sighting, _)| sighting.is_chosen());
         if short.is_none() && is_undecided && !voters.coverage(&directories).is_complete() {
             short = Some(voters.clone());
         }
         let entry = match pick {
-            Some((claim, index)) if !options.skip.contains(&slot) => directories[*index].entry(slot, *claim)?,
+            Some((sighting, index)) if !options.skip.contains(&slot) => directories[*index].entry(slot, *sighting)?,
             _ => body::noop(LogTime(0)),
         };
         apply(&mut state, slot, &entry)?;
@@ -320,14 +320,14 @@ fn check_reach<Fs: Files>(directories: &[Directory<Fs>], base: &Base) -> Result<
 fn pick<Fs: Files>(directories: &[Directory<Fs>], covered: Slot) -> Result<Picks, SalvageError> {
     let mut picks = Picks::new();
     for (index, directory) in directories.iter().enumerate() {
-        for (slot, claim) in directory.claims_after(covered) {
-            let (best, holder) = picks.entry(slot).or_insert((claim, index));
-            if best.is_chosen() && claim.is_chosen() && best.crc != claim.crc {
+        for (slot, sighting) in directory.sightings_after(covered) {
+            let (best, holder) = picks.entry(slot).or_insert((sighting, index));
+            if best.is_chosen() && sighting.is_chosen() && best.crc != sighting.crc {
                 let (first, other) = (directories[*holder].name.clone(), directory.name.clone());
                 return Err(SalvageError::Conflict { slot, first, other });
             }
-            if claim.rank > best.rank {
-                (*best, *holder) = (claim, index);
+            if sighting.rank > best.rank {
+                (*best, *holder) = (sighting, index);
             }
         }
     }

@@ -7,7 +7,7 @@
 //!
 //! Entries after the snapshot are kept in memory, since a damaged log has no index.
 
-use super::directory::{Claim, Rank, Records};
+use super::directory::{Rank, Records, Sighting};
 use crate::storage::identity::IDENTITY_NAME;
 use crate::storage::inspect::log::LogWalk;
 use crate::storage::inspect::{self, Ended, Part};
@@ -22,7 +22,7 @@ use synod_proto::wire::Record;
 pub(super) struct DamagedLog {
     /// The result of replaying all records except entries. The watermark in it does not prove that any vote is chosen.
     pub(super) records: Records,
-    /// The strongest claim for each slot after the snapshot.
+    /// The strongest sighting for each slot after the snapshot.
     entries: BTreeMap<Slot, (Rank, Entry)>,
 }
 
@@ -64,8 +64,8 @@ impl DamagedLog {
         Ok(Some(log))
     }
 
-    pub(super) fn claims(&self) -> impl Iterator<Item = (Slot, Claim)> {
-        self.entries.iter().map(|(slot, (rank, entry))| (*slot, Claim { rank: *rank, crc: entry.crc }))
+    pub(super) fn sightings(&self) -> impl Iterator<Item = (Slot, Sighting)> {
+        self.entries.iter().map(|(slot, (rank, entry))| (*slot, Sighting { rank: *rank, crc: entry.crc }))
     }
 
     pub(super) fn entry(&self, slot: Slot) -> Option<&Entry> {

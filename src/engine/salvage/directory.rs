@@ -19,12 +19,12 @@ use synod_proto::wire::{Record, RosterEntry};
 
 /// What a directory knows about the entry of a slot.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Claim {
+pub(super) struct Sighting {
     pub(super) rank: Rank,
     pub(super) crc: u32,
 }
 
-/// The strength of a claim, ascending.
+/// The strength of a sighting, ascending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rank {
     /// This node or a peer that it recovered from has accepted the entry at this ballot.
@@ -55,7 +55,7 @@ pub(super) struct Directory<Fs: Files> {
 /// The result of replaying the records of a log.
 #[derive(Debug, Default)]
 pub(super) struct Records {
-    claims: BTreeMap<Slot, Claim>,
+    sightings: BTreeMap<Slot, Sighting>,
     /// Up to here, the last record of each slot holds the chosen entry.
     watermark: Slot,
     roster: Vec<RosterEntry>,
@@ -71,7 +71,7 @@ pub(super) struct Records {
     peers: BTreeMap<NodeId, (Incarnation, Start)>,
 }
 
-impl Claim {
+impl Sighting {
     pub(super) fn is_chosen(self) -> bool {
         self.rank == Rank::Chosen
     }
@@ -82,9 +82,9 @@ impl Records {
         match record {
             Record::Accepted { slot, ballot, entry } | Record::Copied { slot, ballot, entry } => {
                 self.voted_in = self.voted_in.max(ballot.config());
-                self.claim(slot, Rank::Vote(ballot), &entry);
+                self.note(slot, Rank::Vote(ballot), &entry);
             }
-            Record::Learned { slot, entry } => self.claim(slot, Rank::Chosen, &entry),
+            Record::Learned { slot, entry } => self.note(slot, Rank::Chosen, &entry),
             Record::ChosenUpto(upto) | Record::Checkpoint { chosen_upto: upto, .. } => {
                 self.watermark = self.watermark.max(upto);
             }
@@ -101,8 +101,8 @@ impl Records {
         }
     }
 
-    fn claim(&mut self, slot: Slot, rank: Rank, entry: &Entry) {
-        self.claims.insert(slot, Claim { rank, crc: entry.crc });
+    fn note(&mut self, slot: Slot, rank: Rank, entry: &Entry) {
+        self.sightings.insert(slot, Sighting { rank, crc: entry.crc });
     }
 
     /// The roster, if the cluster was founded with it.
@@ -161,7 +161,7 @@ impl<Fs: Files> Directory<Fs> {
 
     /// Whether it shows no cluster and adds no entry, so that it cannot mix two clusters.
     pub(super) fn is_blank(&self) -> bool {
-        self.cluster_id == 0 && self.claims_after(Slot::ZERO).next().is_none()
+        self.cluster_id == 0 && self.sightings_after(Slot::ZERO).next().is_none()
     }
 
     /// Whether both directories provably belong to one cluster. They must have the same cluster id or, if damage has
@@ -190,25 +190,25 @@ impl<Fs: Files> Directory<Fs> {
         }
     }
 
-    /// Its claims for the slots after `covered`, which must not be below [`Directory::needs`]. A slot may have two.
-    pub(super) fn claims_after(&self, covered: Slot) -> impl Iterator<Item = (Slot, Claim)> {
-        let claims = self.records.claims.range(covered.next()..);
-        let claims = claims.map(|(&slot, &claim)| match slot <= self.records.watermark {
+    /// Its sightings for the slots after `covered`, which must not be below [`Directory::needs`]. A slot may have two.
+    pub(super) fn sightings_after(&self, covered: Slot) -> impl Iterator<Item = (Slot, Sighting)> {
+        let sightings = self.records.sightings.range(covered.next()..);
+        let sightings = sightings.map(|(&slot, &sighting)| match slot <= self.records.watermark {
             true => {
                 let rank = Rank::Chosen;
-                (slot, Claim { rank, ..claim })
+                (slot, Sighting { rank, ..sighting })
             }
-            false => (slot, claim),
+            false => (slot, sighting),
         });
-        claims.chain(self.damaged.iter().flat_map(DamagedLog::claims).filter(move |(slot, _)| *slot > covered))
+        sightings.chain(self.damaged.iter().flat_map(DamagedLog::sightings).filter(move |(slot, _)| *slot > covered))
     }
 
-    /// The entry of one of its claims.
-    pub(super) fn entry(&mut self, slot: Slot, claim: Claim) -> Result<Entry, SalvageError> {
-        let is_claimed = |entry: &Entry| entry.crc == claim.crc;
-        let left = self.damaged.as_ref().and_then(|damaged| damaged.entry(slot)).cloned().filter(is_claimed);
+    /// The entry of one of its sightings.
+    pub(super) fn entry(&mut self, slot: Slot, sighting: Sighting) -> Result<Entry, SalvageError> {
+        let is_found = |entry: &Entry| entry.crc == sighting.crc;
+        let left = self.damaged.as_ref().and_then(|damaged| damaged.entry(slot)).cloned().filter(is_found);
         let entry = match (left, &mut self.log) {
-            (None, Some(log)) => log.entry(slot)?.filter(is_claimed),
+            (None, Some(log)) => log.entry(slot)?.filter(is_found),
             (left, _) => left,
         };
         entry.ok_or_else(|| SalvageError::Changed(self.name.clone()))
@@ -239,13 +239,13 @@ impl<Fs: Files> Directory<Fs> {
 
     /// Its description, with respect to the configuration of `voters`.
     pub(super) fn source(&self, voters: &Voters, all: &[Directory<Fs>]) -> Source {
-        let mut claims: BTreeMap<Slot, bool> = BTreeMap::new();
-        for (slot, claim) in self.claims_after(Slot::ZERO) {
-            *claims.entry(slot).or_default() |= claim.is_chosen();
+        let mut sightings: BTreeMap<Slot, bool> = BTreeMap::new();
+        for (slot, sighting) in self.sightings_after(Slot::ZERO) {
+            *sightings.entry(slot).or_default() |= sighting.is_chosen();
         }
         let own_snapshot = self.snapshot.as_ref().map_or(Slot::ZERO, |header| header.summary.slot);
         let mut chosen_upto = self.logs().map(|log| log.watermark).fold(own_snapshot, Slot::max);
-        while claims.get(&chosen_upto.next()) == Some(&true) {
+        while sightings.get(&chosen_upto.next()) == Some(&true) {
             chosen_upto = chosen_upto.next();
         }
         Source {
@@ -253,7 +253,7 @@ impl<Fs: Files> Directory<Fs> {
             node: self.identity.node,
             config: self.snapshot.iter().fold(self.records.voted_in.max(1), |config, header| config.max(header.config)),
             chosen_upto,
-            later_entries: claims.range(chosen_upto.next()..).count() as u64,
+            later_entries: sightings.range(chosen_upto.next()..).count() as u64,
             is_voter: voters.incarnations.contains_key(&self.node()),
             lost_state: self.lost_state(voters, all),
             torn_tail: self.torn_tail.clone(),

@@ -1,6 +1,6 @@
 //! Campaigns: pre-vote, phase 1, winning and losing.
 
-use super::{Claim, Proposer, REACH_SLOTS, Replica};
+use super::{DiskClaim, Proposer, REACH_SLOTS, Replica};
 use crate::election::PreVote;
 use crate::message::Promise;
 use crate::outbox::{Note, Outbox, PeerFault, Write};
@@ -169,7 +169,7 @@ impl Replica {
         out.note(Note::StartsPhase1 { ballot, from_slot });
         self.proposer = Proposer::Candidate { phase1: Phase1::new(ballot, from_slot, Time(u64::MAX)), keeps_clients };
         self.election.begin_ballot(now);
-        self.run_after_sync(Claim::BallotUsed { ballot }, out);
+        self.run_after_sync(DiskClaim::BallotUsed { ballot }, out);
     }
 
     /// A ballot above all that this node has used, promised or seen (`use-ballots-once`).

@@ -1,4 +1,4 @@
-//! Claims: messages and votes that say that something is on this node's disk. They wait in one queue.
+//! Disk claims: messages and votes that say that something is on this node's disk. They wait in one queue.
 //!
 //! A claim waits for all records that were requested before it, even if it adds none: a repeated ACCEPT finds its vote
 //! in memory, while the record of that vote may still wait for the disk.
@@ -11,38 +11,38 @@ use std::collections::VecDeque;
 
 /// An action that waits until the records before it are durable (`sync-before-promise`).
 #[derive(Clone, Debug)]
-pub(super) enum Claim {
+pub(super) enum DiskClaim {
     Send { to: NodeId, message: Message },
     OwnVote { ballot: Ballot, slot: Slot },
     BallotUsed { ballot: Ballot },
     Recovered,
 }
 
-/// Claims in order, each with the number of the last record that it waits for.
+/// Disk claims in order, each with the number of the last record that it waits for.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Claims {
-    queue: VecDeque<(u64, Claim)>,
+pub(super) struct DiskClaims {
+    queue: VecDeque<(u64, DiskClaim)>,
     bytes: usize,
 }
 
-impl Claim {
+impl DiskClaim {
     /// The memory that this claim uses. Entry bodies are not counted, because they are shared with the acceptor.
     fn bytes(&self) -> usize {
         let listed = match self {
-            Claim::Send {
+            DiskClaim::Send {
                 message: Message::Promise(promise) | Message::RecoverAnswer(RecoverAnswer { promise, .. }),
                 ..
             } => promise.accepted.len(),
             _ => 0,
         };
-        size_of::<(u64, Claim)>() + listed * size_of::<AcceptedEntry>()
+        size_of::<(u64, DiskClaim)>() + listed * size_of::<AcceptedEntry>()
     }
 
     /// Merges `next` into this claim if both are ACCEPTED messages for consecutive slots, with the same receiver and
     /// ballot. Each message also reports the incarnations that this node knew, so they are not merged if those have
     /// changed.
-    fn join(&mut self, next: &Claim) -> bool {
-        let (Claim::Send { to, message }, Claim::Send { to: next_to, message: next }) = (self, next) else {
+    fn join(&mut self, next: &DiskClaim) -> bool {
+        let (DiskClaim::Send { to, message }, DiskClaim::Send { to: next_to, message: next }) = (self, next) else {
             return false;
         };
         match (message, next) {
@@ -58,8 +58,8 @@ impl Claim {
     }
 }
 
-impl Claims {
-    pub(super) fn push(&mut self, record: u64, claim: Claim) {
+impl DiskClaims {
+    pub(super) fn push(&mut self, record: u64, claim: DiskClaim) {
         self.bytes += claim.bytes();
         self.queue.push_back((record, claim));
     }
@@ -67,13 +67,13 @@ impl Claims {
     /// Removes the next claim whose records are among the first `synced`. ACCEPTED messages are merged here and not
     /// when they are queued: merging a new vote into a waiting one would delay that one until the next sync, and under
     /// load for ever.
-    pub(super) fn pop_durable(&mut self, synced: u64) -> Option<Claim> {
+    pub(super) fn pop_durable(&mut self, synced: u64) -> Option<DiskClaim> {
         let mut claim = self.pop_if(synced, |_| true)?;
         while self.pop_if(synced, |next| claim.join(next)).is_some() {}
         Some(claim)
     }
 
-    fn pop_if(&mut self, synced: u64, is_taken: impl FnOnce(&Claim) -> bool) -> Option<Claim> {
+    fn pop_if(&mut self, synced: u64, is_taken: impl FnOnce(&DiskClaim) -> bool) -> Option<DiskClaim> {
         self.queue.front().filter(|(record, claim)| *record <= synced && is_taken(claim))?;
         let (_, claim) = self.queue.pop_front()?;
         self.bytes -= claim.bytes();
@@ -85,7 +85,7 @@ impl Claims {
         Some(claim)
     }
 
-    pub(super) fn retain(&mut self, is_kept: impl Fn(&Claim) -> bool) {
+    pub(super) fn retain(&mut self, is_kept: impl Fn(&DiskClaim) -> bool) {
         self.queue.retain(|(_, claim)| is_kept(claim));
         self.bytes = self.queue.iter().map(|(_, claim)| claim.bytes()).sum();
     }

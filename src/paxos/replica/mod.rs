@@ -56,7 +56,7 @@ use super::{Ballot, Entry, Incarnation, Membership, Message, NodeId, Slot, Voter
 use crate::rules::Basics;
 use crate::time::{SuspendDetector, Time};
 use catch_up::CatchUp;
-use claims::{Claim, Claims};
+use claims::{DiskClaim, DiskClaims};
 use disk_space::DiskSpace;
 use leader::Leader;
 use slow_disk::Backlog;
@@ -143,7 +143,7 @@ pub struct Replica {
     used: Ballot,
     /// The highest ballot seen in any message. The next ballot that this node uses is above it.
     highest_seen: Ballot,
-    claims: Claims,
+    claims: DiskClaims,
     backlog: Backlog,
     may_vote: bool,
     /// The incarnation of this node that the configuration names; `None`: this node is no voter.
@@ -186,7 +186,7 @@ impl Replica {
             freshness: Freshness::default(),
             used: Ballot::ZERO,
             highest_seen: Ballot::ZERO,
-            claims: Claims::default(),
+            claims: DiskClaims::default(),
             backlog: Backlog::default(),
             may_vote: false,
             named: Some(config.incarnation).filter(|_| config.membership.contains(config.node)),
@@ -342,13 +342,13 @@ impl Replica {
         self.use_window(now, out);
         while let Some(claim) = self.claims.pop_durable(out.synced()) {
             match claim {
-                Claim::Send { to, message } => {
+                DiskClaim::Send { to, message } => {
                     assert!(self.acceptor().is_some(), "nonvoter-stays-silent: a failed acceptor answers {to}");
                     out.send(to, message);
                 }
-                Claim::OwnVote { ballot, slot } => self.on_own_vote(now, ballot, slot, out),
-                Claim::BallotUsed { ballot } => self.on_ballot_used(now, ballot, out),
-                Claim::Recovered => self.on_recovered(out),
+                DiskClaim::OwnVote { ballot, slot } => self.on_own_vote(now, ballot, slot, out),
+                DiskClaim::BallotUsed { ballot } => self.on_ballot_used(now, ballot, out),
+                DiskClaim::Recovered => self.on_recovered(out),
             }
         }
         self.update_backlog(now, out);
@@ -636,7 +636,7 @@ impl Replica {
     }
 
     /// Runs `claim` once all records written so far are durable (`sync-before-promise`).
-    fn run_after_sync(&mut self, claim: Claim, out: &mut Outbox) {
+    fn run_after_sync(&mut self, claim: DiskClaim, out: &mut Outbox) {
         self.claims.push(out.written(), claim);
     }
 

@@ -10,7 +10,7 @@
 //!   this configuration.
 //! * `learner-never-counts`: A learner counts in no quorum, grants no lease, is no witness and never leads.
 
-use super::{Claim, Proposer, Replica};
+use super::{DiskClaim, Proposer, Replica};
 use crate::configuration::{Announcement, Configuration, Configurations};
 use crate::outbox::{Note, Outbox};
 use crate::time::Time;
@@ -57,7 +57,7 @@ impl Replica {
         self.config.membership = membership;
         self.observe(Ballot::floor(next.number));
         self.recovery = None;
-        self.claims.retain(|claim| !matches!(claim, Claim::Recovered));
+        self.claims.retain(|claim| !matches!(claim, DiskClaim::Recovered));
         self.digests.forget_peers();
         self.grants.release_all();
         self.catch_up.forget_sources_upto(next.number);

@@ -2,7 +2,7 @@
 //! ([`crate::recovery`]). Invariant:
 //! * `recover-from-the-whole`: Only a node that votes in the same configuration answers.
 
-use super::{AcceptorState, Claim, Proposer, Replica};
+use super::{AcceptorState, DiskClaim, Proposer, Replica};
 use crate::message::RecoverAnswer;
 use crate::outbox::{Note, Outbox, Write};
 use crate::promises::QuorumReport;
@@ -123,7 +123,7 @@ impl Replica {
         for promise in self.promise_parts(self.promised(), attempt, from_slot) {
             let answer = RecoverAnswer { nonce, highest: self.highest_seen, lives: lives.to_vec(), promise };
             let message = Message::RecoverAnswer(answer);
-            self.run_after_sync(Claim::Send { to: from, message }, out);
+            self.run_after_sync(DiskClaim::Send { to: from, message }, out);
         }
     }
 
@@ -207,7 +207,7 @@ impl Replica {
             recovery.stage = Stage::Closing;
             let config = self.config.membership.number;
             out.write(Write::Recovered { config });
-            self.run_after_sync(Claim::Recovered, out);
+            self.run_after_sync(DiskClaim::Recovered, out);
         }
     }
 

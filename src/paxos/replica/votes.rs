@@ -1,7 +1,7 @@
 //! The replica as an acceptor: promises, votes and refusals, and the failure and restart of the acceptor.
 
 use super::slow_disk::VoteLag;
-use super::{AcceptorState, Claim, Proposer, Replica};
+use super::{AcceptorState, DiskClaim, Proposer, Replica};
 use crate::acceptor::{Acceptor, Change};
 use crate::message::{AcceptedEntry, Promise};
 use crate::outbox::{Note, Outbox, Output, PeerFault, Write};
@@ -34,7 +34,7 @@ impl Replica {
         for promise in self.promise_parts(ballot, attempt, from_slot) {
             let (to, message) = (from, Message::Promise(promise));
             if self.config.rules.sync_before_promise {
-                self.run_after_sync(Claim::Send { to, message }, out);
+                self.run_after_sync(DiskClaim::Send { to, message }, out);
             } else {
                 out.send(to, message);
             }
@@ -224,7 +224,7 @@ impl Replica {
         );
         let voter = self.voter();
         let message = Message::Accepted { ballot, first: slot, last: slot, voter };
-        self.run_after_sync(Claim::Send { to, message }, out);
+        self.run_after_sync(DiskClaim::Send { to, message }, out);
     }
 
     /// The acceptor fails and loses its memory. The proposer and the learner continue.
@@ -234,7 +234,7 @@ impl Replica {
         }
         self.acceptor = AcceptorState::Down;
         // The claims of the failed acceptor are never sent. Used ballots belong to the proposer.
-        self.claims.retain(|claim| matches!(claim, Claim::BallotUsed { .. } | Claim::Recovered));
+        self.claims.retain(|claim| matches!(claim, DiskClaim::BallotUsed { .. } | DiskClaim::Recovered));
         if let Proposer::Leader(leader) = &mut self.proposer {
             leader.lag = VoteLag::default();
         }

@@ -83,7 +83,7 @@ fn summary(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
 }
 
 /// A consumer that takes over pending entries.
-struct Claim<'a> {
+struct Takeover<'a> {
     handle: GroupHandle<'a>,
     consumer: &'a [u8],
     min_idle_ms: u64,
@@ -99,9 +99,9 @@ struct Claim<'a> {
     deleted: Vec<Reply>,
 }
 
-impl<'a> Claim<'a> {
-    fn new(cx: &CommandContext<'_>, handle: GroupHandle<'a>, consumer: &'a [u8], min_idle_ms: i64) -> Claim<'a> {
-        Claim {
+impl<'a> Takeover<'a> {
+    fn new(cx: &CommandContext<'_>, handle: GroupHandle<'a>, consumer: &'a [u8], min_idle_ms: i64) -> Takeover<'a> {
+        Takeover {
             handle,
             consumer,
             min_idle_ms: min_idle_ms.max(0) as u64,
@@ -141,7 +141,7 @@ fn integer_argument(word: &[u8], what: &str, command: &str) -> Result<i64, Error
 
 pub(super) fn xclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (handle, group) = open(cx, args)?;
-    let mut claim = Claim::new(cx, handle, &args[2], integer_argument(&args[3], "min-idle-time", "XCLAIM")?);
+    let mut takeover = Takeover::new(cx, handle, &args[2], integer_argument(&args[3], "min-idle-time", "XCLAIM")?);
     let wanted: Vec<Id> = args[4..].iter().map_while(|word| ids::strict(word).ok()).collect();
     let (now, mut last_id) = (cx.unix_ms(), Id::ZERO);
     let past = |time: i64| u64::try_from(time).map_or(now, |time| time.min(now));
@@ -149,17 +149,17 @@ pub(super) fn xclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Repl
     while let [name, rest @ ..] = options {
         options = rest;
         match rest {
-            _ if is(name, "force") => claim.is_forced = true,
-            _ if is(name, "justid") => claim.is_only_id = true,
+            _ if is(name, "force") => takeover.is_forced = true,
+            _ if is(name, "justid") => takeover.is_only_id = true,
             [value, rest @ ..] if is(name, "idle") => {
                 let idle = integer_argument(value, "IDLE option", "XCLAIM")?;
-                (claim.delivered_ms, options) = (past((now as i64).saturating_sub(idle)), rest);
+                (takeover.delivered_ms, options) = (past((now as i64).saturating_sub(idle)), rest);
             }
             [value, rest @ ..] if is(name, "time") => {
-                (claim.delivered_ms, options) = (past(integer_argument(value, "TIME option", "XCLAIM")?), rest);
+                (takeover.delivered_ms, options) = (past(integer_argument(value, "TIME option", "XCLAIM")?), rest);
             }
             [value, rest @ ..] if is(name, "retrycount") => {
-                (claim.deliveries, options) =
+                (takeover.deliveries, options) =
                     (integer_argument(value, "RETRYCOUNT option", "XCLAIM")?.try_into().ok(), rest);
             }
             [value, rest @ ..] if is(name, "lastid") => (last_id, options) = (ids::strict(value)?, rest),
@@ -169,11 +169,11 @@ pub(super) fn xclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Repl
         }
     }
     if last_id > group.last_id {
-        claim.handle.save(cx, Group { last_id, ..group })?;
+        takeover.handle.save(cx, Group { last_id, ..group })?;
     }
-    wanted.into_iter().try_for_each(|id| claim.take(cx, id))?;
-    claim.handle.touch_consumer(cx, claim.consumer, !claim.claimed.is_empty())?;
-    Ok(Reply::Array(claim.claimed))
+    wanted.into_iter().try_for_each(|id| takeover.take(cx, id))?;
+    takeover.handle.touch_consumer(cx, takeover.consumer, !takeover.claimed.is_empty())?;
+    Ok(Reply::Array(takeover.claimed))
 }
 
 pub(super) fn xautoclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -197,14 +197,14 @@ pub(super) fn xautoclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<
     let stream = handle.stream(cx)?;
     let ranks = stream.ranks(&handle.pending_prefix, first, Id::MAX);
     let mut candidates = stream.0.ranks(ranks).map(|(subkey, _)| Id::of_subkey(subkey));
-    let mut claim = Claim { is_only_id, ..Claim::new(cx, handle, &args[2], min_idle_ms) };
+    let mut takeover = Takeover { is_only_id, ..Takeover::new(cx, handle, &args[2], min_idle_ms) };
     for id in candidates.by_ref().take(count * ATTEMPTS_PER_ENTRY) {
-        claim.take(cx, id)?;
-        if claim.claimed.len() + claim.deleted.len() == count {
+        takeover.take(cx, id)?;
+        if takeover.claimed.len() + takeover.deleted.len() == count {
             break;
         }
     }
-    claim.handle.touch_consumer(cx, claim.consumer, !claim.claimed.is_empty())?;
+    takeover.handle.touch_consumer(cx, takeover.consumer, !takeover.claimed.is_empty())?;
     let cursor = id_reply(candidates.next().unwrap_or_default());
-    Ok(Reply::Array(vec![cursor, Reply::Array(claim.claimed), Reply::Array(claim.deleted)]))
+    Ok(Reply::Array(vec![cursor, Reply::Array(takeover.claimed), Reply::Array(takeover.deleted)]))
 }
