@@ -359,7 +359,7 @@ lesson: build-lab
 	@$(LAB) lesson $(LESSON)
 
 lessons:
-	$(TEST) --test all --test lessons --test shrink -- --include-ignored lesson keeps_only_these is_reduced
+	$(TEST) --test all --test shrink -- --include-ignored lesson keeps_only_these is_reduced
 
 lessons-page: build-lab
 	@$(LAB) lesson --page > target/lessons.md

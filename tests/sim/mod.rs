@@ -1,5 +1,6 @@
 //! Simulated clusters under all faults, with a few fixed seeds and a new one in each run. `make sim` runs more.
 
+mod lessons;
 mod liveness;
 mod playground;
 mod pubsub;

@@ -1,4 +1,4 @@
-//! The scripts of the lessons. `tests/sim` checks that the simulator finds each broken rule without them.
+//! The scripts of the lessons. `mod.rs` checks that the simulator finds each broken rule without them.
 
 use synod_lab::playground::catalog::script_of;
 use synod_lab::playground::lesson::Played;
