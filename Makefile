@@ -209,8 +209,11 @@ bench-micro:
 torture: build-lab
 	$(LAB) cluster --nodes 5 --torture $(or $(DURATION),60s) $(if $(SEED),--seed $(SEED))
 
+# The integration tests mostly wait for their clusters, so each core gets three threads. They also run the workloads, the
+# simulator and the lab, whose unit tests are left to test-all.
+test: export RUST_TEST_THREADS ?= $(shell expr 3 '*' "$$(getconf _NPROCESSORS_ONLN)")
 test:
-	@TEST="$(TEST)" tests/run
+	$(TEST) --no-fail-fast --workspace $(addprefix --exclude synod-,workload sim lab external-tests) --lib --examples --test all
 
 test-all: test
 	$(MAKE) -j1 test-unit PACKAGES="workload sim lab" test-members test-recipes test-libraries test-generated test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
