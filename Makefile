@@ -8,7 +8,7 @@
 #   make release [RELEASE_DIR=target/dist]             an archive, the Debian package, the chart, the client libraries and checksums
 #   make test                                          unit tests, the simulator, fuzzers and real clusters; needs only the compilers
 #   make test-all                                      also the long runs, and the tests that need other programs
-#   make lint                                          the linters of every language; `make lint-rust` needs only Rust
+#   make lint                                          the linters of every language whose tools are installed
 #   make sim [DURATION=60s] [SEED=n]                   simulated clusters under faults
 #   make torture [DURATION=60s] [SEED=n]               five real nodes under load and faults, checked for lost writes
 #   make bench [TABLES=...]                            throughput and latency of a new cluster; TABLES=help lists the others
@@ -77,14 +77,21 @@ LINTERS = $(CURDIR)/target/linters
 DURATION ?=
 SEEDS ?= 2000
 WORKLOAD ?= workloads/smoke.workload
-CARGO ?= cargo
+# sudo drops rustup's folder from the PATH. `sudo make install` then builds as the calling user, who has the toolchain.
+SUDO_CARGO = $(if $(SUDO_USER),$(shell command -v cargo >/dev/null || echo sudo -H -u $(SUDO_USER) ~$(SUDO_USER)/.cargo/bin/cargo))
+CARGO ?= $(or $(SUDO_CARGO),cargo)
+# Where Cargo builds. CARGO_TARGET_DIR and Cargo's configuration can move it away from target/.
+CARGO_OUT = $(or $(shell $(CARGO) metadata --no-deps --format-version 1 | sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p'),target)
 SYNOD = target/release/synod
 # The build of the tests. PROFILE=dev shares the incremental build of plain Cargo instead.
 PROFILE = suite
-COLD = --config .cargo/cold.toml
+# A build cache such as sccache cannot run the wrappers in .cargo, so they are left out if the user has a wrapper.
+OWN_WRAPPER = $(RUSTC_WRAPPER)$(CARGO_BUILD_RUSTC_WRAPPER)$(shell grep -lsE '^ *(build\.)?rustc-wrapper *=' .cargo/config* "$${CARGO_HOME:-$$HOME/.cargo}"/config*)
+COLD = $(if $(OWN_WRAPPER),,--config .cargo/cold.toml)
 SUITE = --locked --profile $(PROFILE) $(if $(filter suite,$(PROFILE)),$(COLD))
 TEST = $(CARGO) test $(SUITE)
-LAB = target/$(PROFILE:dev=debug)/synod
+TESTED = "$(CARGO_OUT)/$(PROFILE:dev=debug)"
+LAB = $(TESTED)/synod
 WORDS ?=
 PROMTOOL ?= promtool
 PROMETHEUS ?= prometheus
@@ -125,7 +132,7 @@ help-all:
 # The links keep one path for every kind of build. `cargo build --release` replaces them with optimized programs.
 build:
 	$(CARGO) build $(COLD) --profile quick --locked --bins
-	@mkdir -p target/release && ln -sf ../quick/synod ../quick/synodd target/release
+	@mkdir -p target/release && for name in synod synodd; do ln -sf "$(CARGO_OUT)/quick/$$name" target/release; done
 
 # A `synod` whose simulator and checker are optimized. With --examples, it is the same build as for the tests.
 build-lab:
@@ -133,17 +140,17 @@ build-lab:
 
 install:
 	$(CARGO) build --release --locked --bins
-	@$(MAKE) --no-print-directory install-files BUILT=target/release
+	@$(MAKE) --no-print-directory install-files BUILT="$(CARGO_OUT)/release"
 
 # The programs in BUILT, and the files that they generate.
 install-files:
 	install -d $(TO)/bin $(TO)/share/synod $(TO)/share/bash-completion/completions $(TO)/share/zsh/site-functions \
 		$(TO)/share/fish/vendor_completions.d $(TO)/share/doc/synod $(TO)/lib/systemd/system
-	install $(BUILT)/synodd $(BUILT)/synod $(TO)/bin
-	$(BUILT)/synod completions bash >$(TO)/share/bash-completion/completions/synod
-	$(BUILT)/synod completions zsh >$(TO)/share/zsh/site-functions/_synod
-	$(BUILT)/synod completions fish >$(TO)/share/fish/vendor_completions.d/synod.fish
-	$(BUILT)/synod man --dir $(TO)/share/man/man1
+	install "$(BUILT)"/synodd "$(BUILT)"/synod $(TO)/bin
+	"$(BUILT)"/synod completions bash >$(TO)/share/bash-completion/completions/synod
+	"$(BUILT)"/synod completions zsh >$(TO)/share/zsh/site-functions/_synod
+	"$(BUILT)"/synod completions fish >$(TO)/share/fish/vendor_completions.d/synod.fish
+	"$(BUILT)"/synod man --dir $(TO)/share/man/man1
 	for unit in synodd@.service synod-backup.service synod-backup.timer; do \
 		sed 's|/usr/local/|$(PREFIX)/|' dist/systemd/$$unit >$(TO)/lib/systemd/system/$$unit || exit; done
 	install -m 644 dist/grafana-dashboard.json dist/systemd/*-tls.conf dist/proxies/* $(TO)/share/synod
@@ -158,11 +165,11 @@ endif
 
 deb:
 	$(CARGO) build --release --locked --bins
-	@$(MAKE) --no-print-directory deb-file BUILT=target/release
+	@$(MAKE) --no-print-directory deb-file BUILT="$(CARGO_OUT)/release"
 
 # The package of the programs in BUILT.
 deb-file:
-	dist/deb/build $(BUILT) $(DEB_DIR)
+	dist/deb/build "$(BUILT)" $(DEB_DIR)
 
 release: check-tag
 	$(PLAIN_PATH)
@@ -201,7 +208,7 @@ bench-instructions:
 # Only the node is optimized. The benchmark around it is built like a test. BUILT names a directory that has such a node.
 test-cost:
 	$(if $(BUILT),,$(CARGO) build --release --locked --bin synodd)
-	BUILT=$(or $(BUILT),$(or $(CARGO_TARGET_DIR),target)/release) TABLES=cost $(TEST) --bench figures
+	BUILT="$(or $(BUILT),$(CARGO_OUT)/release)" TABLES=cost $(TEST) --bench figures
 
 bench-micro:
 	$(CARGO) bench --locked --bench micro -- $(WORDS)
@@ -248,7 +255,7 @@ test-recipes:
 # The scenario mostly waits, so the other tests run beside it.
 test-libraries: $(CLIENT_TOOLS)/installed
 	$(TEST) --test all --no-run
-	BUILT=$(dir $(LAB)) CLIENT_TOOLS=$(CLIENT_TOOLS) $(CLIENT_TOOLS)/python/bin/python -B -m pytest -q -p no:cacheprovider \
+	BUILT=$(TESTED) CLIENT_TOOLS=$(CLIENT_TOOLS) $(CLIENT_TOOLS)/python/bin/python -B -m pytest -q -p no:cacheprovider \
 		-n 3 --dist loadfile $(if $(FILTER),-k '$(FILTER)') clients/tests
 
 lint-clients: $(CLIENT_TOOLS)/installed $(CLIENT_TOOLS)/staticcheck
@@ -365,7 +372,7 @@ lessons:
 	$(TEST) --test all --test shrink -- --include-ignored lesson keeps_only_these is_reduced
 
 lessons-page: build-lab
-	@$(LAB) lesson --page > target/lessons.md
+	@mkdir -p target && $(LAB) lesson --page > target/lessons.md
 
 # TARGET, SEED, INPUT and KEEP=1 (new cases into tests/fuzz/corpus) reach it as environment.
 fuzz:
@@ -374,7 +381,15 @@ fuzz:
 soak:
 	SEEDS=$(SEEDS) $(TEST) --test all -- sim::under_all_faults sim::no_store
 
-lint: lint-rust lint-scripts lint-clients lint-apps
+# Runs the target $(1) if all programs in $(2) are installed. CI skips nothing.
+if_installed = @missing=$$(for it in $(2); do command -v $$it >/dev/null || printf ' %s' $$it; done); \
+	if [ -z "$$missing" ] || [ -n "$${CI-}" ]; then $(MAKE) --no-print-directory $(1); \
+	else echo "skipped: make $(1), which needs$$missing" >&2; fi
+
+lint: lint-rust
+	$(call if_installed,lint-scripts,micromamba)
+	$(call if_installed,lint-clients,python3 npm go)
+	$(call if_installed,lint-apps,python3 npm ruby)
 
 lint-rust:
 	$(CARGO) fmt --all --check

@@ -15,11 +15,15 @@ jobs:
   check:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
+    env:
+      # A newer Clippy has new warnings, which would fail changes that did not cause them.
+      RUSTUP_TOOLCHAIN: "1.95"
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      # The runner has Rust, a C++ compiler, Python, Ruby and Node.js. The linters also need these two.
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      # The runner has a C++ compiler, Python, Ruby and Node.js. The linters also need these two.
       - uses: actions/setup-go@v5
         with:
           go-version: "1.26"

@@ -1,5 +1,7 @@
 //! `make install` puts every file where shells, `man`, systemd and people look for it.
 
+use crate::support::directory;
+use crate::support::run::Run;
 use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
@@ -67,4 +69,31 @@ fn programs_pages_completions_and_the_unit_are_installed_below_the_prefix() {
     for variable in variables {
         assert!(flags.contains(&variable.replace('_', "\\_")) || flags.contains(variable), "{variable}");
     }
+}
+
+/// The commands that `make` would run for a target, with these variables and no Cargo configuration.
+fn planned(target: &str, variables: &[(&str, &str)]) -> String {
+    let home = directory();
+    let mut make = Command::new("make");
+    make.args(["--dry-run", target]).current_dir(env!("CARGO_MANIFEST_DIR")).env("CARGO_HOME", home.path());
+    for name in ["MAKEFLAGS", "RUSTC_WRAPPER", "CARGO_BUILD_RUSTC_WRAPPER"] {
+        make.env_remove(name);
+    }
+    make.envs(variables.iter().copied()).run().ok().stdout
+}
+
+#[test]
+fn make_follows_cargo_target_dir() {
+    let folder = directory();
+    let moved = folder.path().join("all builds").display().to_string();
+    for (target, profile) in [("build", "quick"), ("install", "release"), ("deb", "release"), ("sim", "")] {
+        let commands = planned(target, &[("CARGO_TARGET_DIR", &moved)]);
+        assert!(commands.contains(&format!("\"{moved}/{profile}")), "{commands}");
+    }
+}
+
+#[test]
+fn build_cache_replaces_the_wrappers() {
+    assert!(planned("build", &[]).contains("cold.toml"));
+    assert!(!planned("build", &[("RUSTC_WRAPPER", "sccache")]).contains("cold.toml"));
 }
