@@ -1,10 +1,10 @@
 //! `synod shell`, without a terminal and at one.
 
 use crate::support::process::Process;
-use crate::support::run::{self, Run, SYNOD};
+use crate::support::run::{self, Run, SYNOD, at_terminal};
 use crate::support::start_cluster;
 use std::io::{Read, Write};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
@@ -111,12 +111,8 @@ struct Terminal {
 impl Terminal {
     fn open(endpoints: &str) -> Terminal {
         let directory = tempfile::tempdir().expect("a directory");
-        let mut child = Command::new("script")
-            .args(["--quiet", "--command"])
-            .arg(format!("{SYNOD} --endpoints {endpoints} --timeout 30s shell"))
-            .arg("/dev/null")
+        let mut child = at_terminal(&format!("{SYNOD} --endpoints {endpoints} --timeout 30s shell"))
             .env("XDG_STATE_HOME", directory.path())
-            .env("TERM", "xterm")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()

@@ -78,10 +78,8 @@ fn the_commands_of_the_tour_work_in_order() {
             });
             let node = Command::new("bash").args(["-c", &format!("exec {command}")]).stderr(Stdio::null()).spawn();
             restarted = Some(Process(node.expect("bash runs")));
-            let all_up =
-                format!("{exports}\nuntil [ \"$(synod status | grep -c ' follower ')\" = 4 ]; do sleep 0.1; done");
-            let waited = Command::new("timeout").args(["30", "bash", "-c", &all_up]).status();
-            assert!(waited.expect("timeout runs").success(), "the node comes back");
+            let status = || Command::new("bash").args(["-c", &format!("{exports}\nsynod status")]).run().stdout;
+            support::wait_for("the node comes back", || status().matches(" follower ").count() == 4);
         }
     }
     assert!(restarted.is_some(), "the page kills a leader");

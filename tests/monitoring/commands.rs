@@ -1,10 +1,10 @@
 //! Commands that show what a running cluster does.
 
-use crate::support::run::{Ran, Run, SYNOD, read_to};
+use crate::support::run::{Ran, Run, SYNOD, at_terminal, read_to};
 use crate::support::{TestCluster, start_cluster};
 use serde_json::Value;
 use std::io::Write;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 fn synod(cluster: &TestCluster, words: &[&str]) -> Ran {
     cluster.synod(words).run()
@@ -29,16 +29,13 @@ fn top_prints_one_table_into_a_pipe() {
     synod(&cluster, &["--endpoints", "127.0.0.1:1", "top"]).shows(5, "");
 }
 
-/// `script` gives the command a terminal, and passes on what is typed.
 #[test]
 fn top_gives_the_terminal_back_after_q_and_after_ctrl_c() {
     let cluster = start_cluster(1, &[]);
     for (key, code) in [("q", "code 0"), ("\x03", "code 130")] {
         let line = format!("trap : INT; stty -g; {SYNOD} top --interval 50ms; echo code $?; stty -g; echo end");
-        let mut child = Command::new("script")
-            .args(["--quiet", "--command", &line, "/dev/null"])
+        let mut child = at_terminal(&line)
             .envs(cluster.variables())
-            .env("TERM", "xterm")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()

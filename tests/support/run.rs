@@ -25,6 +25,17 @@ pub fn with_path(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
+/// A shell line with a terminal, to which `script` passes on its standard input.
+pub fn at_terminal(line: &str) -> Command {
+    let mut command = Command::new("script");
+    match cfg!(target_os = "linux") {
+        true => command.args(["--quiet", "--command", line, "/dev/null"]),
+        false => command.args(["-q", "/dev/null", "sh", "-c", line]),
+    };
+    command.env("TERM", "xterm");
+    command
+}
+
 /// Ways to run a command, which fail the test if it cannot start.
 pub trait Run {
     /// Starts it with pipes for both outputs.
