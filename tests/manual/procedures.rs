@@ -117,7 +117,7 @@ fn a_restore_founds_nothing_on_nodes_that_were_started_without_the_backup() {
 
 #[test]
 fn deleted_keys_come_back_from_a_backup_and_the_log_says_who_deleted_them() {
-    let [_from_history, prefix, single] = blocks("A mistaken delete");
+    let [_from_history, prefix, single, renamed] = blocks("A mistaken delete");
     let (mut cluster, place) = (start_cluster(1, &[TLS]), directory());
     let before = "for key in app/a app/b app/c config/port config/url other; do synod put $key old; done
         synod backup /backup/monday.snap
@@ -128,6 +128,15 @@ fn deleted_keys_come_back_from_a_backup_and_the_log_says_who_deleted_them() {
     run(&cluster, place.path(), &single);
     let listed = run(&cluster, place.path(), "synod list --values '' 2>/dev/null");
     assert_eq!(listed, "app/a\told\napp/b\tnew\napp/c\told\nconfig/port\told\nconfig/url\told\n");
+
+    let recreated = r#"echo '{"key":"queue:mail","type":"list","elements":["a","b"]}' | synod import -
+        rm /backup/monday.snap; synod backup /backup/monday.snap
+        echo '{"key":"queue:mail","type":"list","elements":["new"]}' | synod import -
+        synod export --backup /backup/monday.snap queue: | synod import --if-absent - 2>&1"#;
+    let said = run(&cluster, place.path(), recreated);
+    assert!(said.contains("the elements of \"queue:mail\" were not imported"), "{said}");
+    run(&cluster, place.path(), &renamed);
+    assert!(run(&cluster, place.path(), "synod export queue:mail:saved").contains(r#"["a","b"]"#));
 }
 
 #[test]

@@ -34,7 +34,7 @@ use synod_client::End;
 use synod_command::render::quote;
 use synod_command::text;
 use synod_node::console::{counted, print_error, report, signals};
-use writer::{Changes, Writer};
+use writer::{Changes, Skipped, Writer};
 
 /// Import a Synod, etcd or Consul export, or a Redis dump; existing keys are overwritten, and others are kept
 #[derive(Args, Debug)]
@@ -206,6 +206,7 @@ fn conclude(global: &Global, args: &ImportArgs, writer: &Writer, unit: &str, sto
         0 => format!("imported {}", counted(written, unit)),
         _ => format!("imported {}, kept {}", counted(written, unit), counted(kept, "existing key")),
     };
+    warn_of(writer.skipped());
     let Some(Stopped { line, why }) = stopped else {
         let output = match global.output {
             Output::Json => {
@@ -242,6 +243,18 @@ fn conclude(global: &Global, args: &ImportArgs, writer: &Writer, unit: &str, sto
         (false, _) => print_error("nothing was written"),
     }
     code
+}
+
+fn warn_of(skipped: &Skipped) {
+    for key in &skipped.keys {
+        print_error(&format!("the elements of {} were not imported, because that key exists", quote(key)));
+    }
+    if skipped.unnamed > 0 {
+        print_error(&format!("the same holds for {}", counted(skipped.unnamed, "further collection")));
+    }
+    if !skipped.keys.is_empty() {
+        print_error("to recover those elements, import them under another key: see docs/history.md#a-mistaken-delete");
+    }
 }
 
 /// The command that continues an import, around its `--from-line`.

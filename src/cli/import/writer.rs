@@ -33,6 +33,16 @@ const IN_FLIGHT_BYTES: usize = 4 << 20;
 const OVERTAKING_LINES_MAX: u64 = 10_000;
 /// A key that expires within this time may be gone before it is written, also by a cluster's clock that is ahead.
 const EXPIRES_SOON_MS: u64 = 60_000;
+/// Maximum number of skipped collections whose names are remembered.
+const SKIPPED_NAMES_MAX: usize = 10_000;
+
+/// The collections that `--if-absent` has left out. One new element creates a key again, so these may be a large loss.
+#[derive(Debug, Default)]
+pub(super) struct Skipped {
+    pub(super) keys: Vec<Bytes>,
+    /// The number of further collections, beyond [`SKIPPED_NAMES_MAX`].
+    pub(super) unnamed: u64,
+}
 
 /// What an import has changed, for its undo command.
 #[derive(Debug, Default)]
@@ -73,6 +83,7 @@ pub(super) struct Writer {
     token: u64,
     written: u64,
     kept: u64,
+    skipped: Skipped,
     changes: Changes,
     /// The first line that is not written, and why an entry could not be written. Then no other transaction begins.
     failed: Option<(u64, End)>,
@@ -184,6 +195,7 @@ impl Writer {
             token: 0,
             written: 0,
             kept: 0,
+            skipped: Skipped::default(),
             changes: Changes::default(),
             failed: None,
             incomplete: Vec::new(),
@@ -198,6 +210,10 @@ impl Writer {
     /// The number of entries whose keys existed and were kept.
     pub(super) fn kept(&self) -> u64 {
         self.kept
+    }
+
+    pub(super) fn skipped(&self) -> &Skipped {
+        &self.skipped
     }
 
     /// The first line whose entry may not be written, if it was added.
@@ -346,7 +362,13 @@ impl Writer {
             End::Done(Served::Done(done)) => match done.answer {
                 Answer::Never => return self.submit(batch),
                 Answer::Txn(answer) if !answer.held => self.kept += batch.entries.len() as u64,
-                Answer::Exists { .. } if batch.version.is_none() => self.kept += 1,
+                Answer::Exists { .. } if batch.version.is_none() => {
+                    self.kept += 1;
+                    match self.skipped.keys.len() < SKIPPED_NAMES_MAX {
+                        true => self.skipped.keys.push(batch.entries[0].key.clone()),
+                        false => self.skipped.unnamed += 1,
+                    }
+                }
                 Answer::NotFound if batch.entries[0].ttl != Ttl::Never => self.written += 1, // it has expired, or was deleted
                 Answer::Exists { .. } | Answer::NotFound => {
                     let why = "another client has changed a collection while it was imported";
