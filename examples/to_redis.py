@@ -103,6 +103,11 @@ def copy_database(source: Redis, target: Redis, database: int) -> int:
     return missing
 
 
+def evicted_keys(url: str) -> int:
+    """A full Redis with an eviction policy accepts every key, and drops earlier ones for it."""
+    return int(connect(url, 0).info("stats").get("evicted_keys", 0))
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("synod", help="the URL of a node's Redis port")
@@ -113,6 +118,7 @@ def main() -> int:
         # Old keys would bring back what was deleted in Synod.
         if connect(args.redis, 0).info("keyspace"):
             parser.error("the Redis server has keys; empty it with FLUSHALL, or use another")
+        evicted_before = evicted_keys(args.redis)
     except (RedisError, ValueError) as error:
         parser.error(str(error))
     missing = 0
@@ -123,6 +129,9 @@ def main() -> int:
                 connect(args.redis, database),
             )
             missing += copy_database(source, target, database)
+        if evicted := evicted_keys(args.redis) - evicted_before:
+            print(f"Redis has evicted {evicted} keys: raise its maxmemory, empty it and repeat", file=sys.stderr)
+            return 1
     except RedisError as error:
         print(
             f"the copy has stopped, so empty Redis and repeat it: {error}",

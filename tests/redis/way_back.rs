@@ -114,3 +114,14 @@ fn a_collection_that_is_too_large_for_dump_is_copied_in_parts_or_named() {
     assert_same(&mut synod, &mut redis, &["HGET hash 249", "GET small", "TTL set"]);
     assert_expires_within_an_hour(&mut redis, "list");
 }
+
+#[test]
+#[ignore = "needs redis-server and redis-py: make test-clients"]
+fn eviction_fails_the_copy() {
+    let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
+    let server = Server::start();
+    let writes = (0..100).map(|number| format!("SETRANGE order:{number} 60000 x"));
+    run_all(&mut Redis::connect(cluster.redis_address(1)), writes);
+    run_all(&mut Redis::connect(server.address), ["CONFIG SET maxmemory 4mb maxmemory-policy allkeys-lru"]);
+    server.copy_from(&cluster).reports(1, "Redis has evicted");
+}
