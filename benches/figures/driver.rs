@@ -1,7 +1,7 @@
 //! The driver of all tables: it measures rows, prints them as Markdown, checks their targets, and saves them as JSON.
 //!
 //! On a shared machine, single measurements differ by a third, and those of different hours by half. So the subjects of
-//! a row alternate, and a target applies to the median of their ratios within a round.
+//! a row alternate, and their ratio is that of their medians. Its range is that of the ratios within each round.
 
 use crate::figure::{Figures, Spread, shown};
 use crate::reference::{Kind, References, Shape, measure_sync};
@@ -160,15 +160,16 @@ impl Driver {
             let names: Vec<&str> = first.names().collect();
             let spread = |figure| rounds(all, figure).collect::<Spread>();
             let (ratio, ratio_column) = (measured.ratio(subject, names[0]), format!("{} / it", measured.0[0].0));
+            let of_medians = measured.spread(names[0]).median() / spread(names[0]).median();
             let mut cells = vec![("load", load.into()), ("subject", subject.to_string())];
             cells.push((names[0], spread(names[0]).cell()));
-            cells.extend((measured.0.len() > 1).then(|| (ratio_column.as_str(), ratio.cell())));
+            cells.extend((measured.0.len() > 1).then(|| (ratio_column.as_str(), ratio.cell_around(of_medians))));
             cells.extend(names[1..].iter().map(|name| (*name, shown(spread(name).median()))));
             self.print(&cells);
             let figures: Value = names.iter().map(|name| (*name, Vec::from_iter(rounds(all, name)))).collect();
             self.rows.push(json!({ "load": load, "subject": subject, "rounds": figures }));
             for (_, bound) in targets.iter().filter(|(name, _)| name == subject) {
-                self.check(format!("{load}: {} / {subject}", measured.0[0].0), ratio.median(), *bound);
+                self.check(format!("{load}: {} / {subject}", measured.0[0].0), of_medians, *bound);
             }
         }
     }

@@ -97,9 +97,14 @@ impl Spread {
 
     /// `median (minimum-maximum)`, or the only number.
     pub(crate) fn cell(&self) -> String {
+        self.cell_around(self.median())
+    }
+
+    /// Like [`Spread::cell`], with another figure in place of the median.
+    pub(crate) fn cell_around(&self, middle: f64) -> String {
         match self.0.as_slice() {
             [] | [_] => shown(self.median()),
-            [least, .., most] => format!("{} ({}-{})", shown(self.median()), shown(*least), shown(*most)),
+            [least, .., most] => format!("{} ({}-{})", shown(middle), shown(*least), shown(*most)),
         }
     }
 }
