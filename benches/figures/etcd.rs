@@ -38,7 +38,7 @@ const START_TRIES: u32 = 200;
 /// A running cluster with the default settings. Dropping it kills the processes.
 pub(crate) struct Etcd {
     nodes: Vec<Child>,
-    addresses: [SocketAddr; 3],
+    pub(crate) addresses: [SocketAddr; 3],
     _links: Vec<Link>,
     _wrapper: Wrapper,
     _directory: tempfile::TempDir,

@@ -15,6 +15,7 @@ mod failover;
 mod figure;
 mod generator;
 mod instructions;
+mod libraries;
 mod lockstep;
 mod matrix;
 mod net;
@@ -43,6 +44,11 @@ const TABLES: &[Table] = &[
     ("references", "the targets against an echo server and a bare replication loop", matrix::references),
     ("limits", "this machine alone: disk, echo, bare replication", matrix::limits),
     ("disks", "Synod, etcd and Redis with fast and slow disks; needs strace", compare::disks),
+    (
+        "libraries",
+        "puts, gets, watches and locks in the Go libraries of Synod and etcd; needs Go",
+        libraries::libraries,
+    ),
     ("links", "Synod and etcd with long links between their nodes", compare::links),
     ("slow-leader", "the put rate after the leader's disk has become slow", compare::slow_leader),
     ("failover", "time without writes when a node is killed or stopped", failover::failover),
