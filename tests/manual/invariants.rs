@@ -182,7 +182,8 @@ fn every_test_script_check_and_lesson_of_the_register_exists() {
     let after_fn = code.split("#[test]").skip(1).filter_map(|rest| Some(rest.split_once("fn ")?.1));
     let tests: BTreeSet<&str> = after_fn.filter_map(|rest| Some(rest.split_once('(')?.0)).collect();
     let is_test = |name: &str| tests.contains(name);
-    let is_script = |name: &str| exists(&format!("tests/scripts/{name}.script"));
+    let folders = ["tests/scripts", "tests/scripts/old_versions"];
+    let is_script = |name: &str| folders.iter().any(|folder| exists(&format!("{folder}/{name}.script")));
     let rows = register();
     for Row { name, noticed_by, .. } in &rows {
         assert!(!noticed_by.is_empty(), "{name}: what notices that it is broken?");

@@ -33,6 +33,7 @@ pub(crate) fn scripts() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut paths: Vec<PathBuf> = [
         "tests/scripts",
+        "tests/scripts/old_versions",
         "src/lab/playground/scripts",
         "src/lab/playground/scripts/story",
         "src/lab/playground/scripts/lessons",
