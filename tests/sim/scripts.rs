@@ -7,6 +7,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use synod_lab::stage::Stage;
+use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 
 #[test]
 fn golden_scripts_match_their_recorded_output() {
@@ -26,6 +27,12 @@ fn golden_scripts_match_their_recorded_output() {
         }
     }
     assert_eq!(differing, 0, "scripts differ; if that is meant, record them: make scripts");
+}
+
+#[test]
+#[should_panic(expected = "a node runs an old protocol")]
+fn script_on_previous_version_fails() {
+    play(Path::new("tests/scripts/behind.script"), &format!("> cluster 3 version={}", PROTOCOL_VERSION_MAX - 1));
 }
 
 /// The scenarios, and the playground's story, exercises, solutions and lessons.
@@ -55,6 +62,7 @@ fn name(path: &Path) -> String {
 fn play(path: &Path, script: &str) -> String {
     let mut stage = Stage::default();
     let mut played = String::new();
+    let is_current = path.parent().is_some_and(|folder| folder.ends_with("tests/scripts"));
     for (index, line) in script.lines().enumerate() {
         let Some(commands) = line.strip_prefix("> ") else {
             if line.is_empty() || line.starts_with('#') {
@@ -66,6 +74,13 @@ fn play(path: &Path, script: &str) -> String {
         let lines = catch_unwind(AssertUnwindSafe(|| stage.play(commands)))
             .unwrap_or_else(|_| Err("a node panicked".into()))
             .unwrap_or_else(|error| panic!("{}:{}: {line}: {error}", path.display(), index + 1));
+        assert!(
+            !(is_current && stage.has_older_build()),
+            "{}:{}: a node runs an old protocol. End its options with version={PROTOCOL_VERSION_MAX}, or move the script \
+             to old_versions if that protocol is its subject",
+            path.display(),
+            index + 1
+        );
         lines.into_iter().for_each(|line| played += &format!("{line}\n"));
     }
     played

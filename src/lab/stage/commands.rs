@@ -1,7 +1,7 @@
 //! The commands of a script, separated by line ends or `;`.
 //!
 //! ```text
-//! cluster 3 [apart] [led by n1] [RULE=off] [cache_bytes=0] [read_lease=500ms] [version=2]
+//! cluster 3 [apart] [led by n1] [RULE=off] [cache_bytes=0] [read_lease=500ms] [version=5]
 //!                              creates a founded cluster without a leader; apart: without starting its nodes;
 //!                              RULE: a field of `Rules` that its nodes break, such as pre_vote or majority;
 //!                              version: the highest version of the protocol that its nodes know, 1 if not given
@@ -11,9 +11,10 @@
 //! cluster 3 [quota=100000] [default_quota=100000] [count_downtime=off] [window_slots=2] [reports=on]
 //!                              settings of the nodes; reports: they send PROGRESS, which has their quotas
 //! cluster 3 confirmation=off   READ_POSITION confirms no leader, as in older builds
-//! cluster 3 version=4 entry_bytes=96    a longer batch becomes a chain, whose parts have a third of this size
-//! cluster 3 alpha=2 [machines=5]    members can change: version 3 with this α, PROGRESS every 100 ms, and promotion
-//!                              after a second; machines: spare nodes run too, and every --cluster lists all
+//! cluster 3 version=5 entry_bytes=96    a longer batch becomes a chain, whose parts have a third of this size
+//! cluster 3 alpha=2 [machines=5]    members can change: this α, PROGRESS every 100 ms, promotion after a second,
+//!                              and version 3 unless a `version` follows;
+//!                              machines: spare nodes run too, and every --cluster lists all
 //! node n4 lists n1 n2 n4       adds or replaces a node, with this --cluster
 //! start n1 [read_lease=0ms] [version=2] [lists=5], crash n1, shutdown n1    lists: --cluster has the ids 1 to 5
 //! start n1 [advertise=a:1] [join=on] [n2=b:1]    join: without --cluster; n2: the address that it is given for n2
@@ -22,7 +23,7 @@
 //! erase n1, save n1, restore n1    deletes, copies, or restores the copy of the data directory
 //! meet n1 n2                   the two nodes dial each other
 //! meet                         all nodes dial the peers that they want to reach
-//! open n1                      the client opens its session at n1
+//! open n1                      the client opens its session at n1 (version 1)
 //! put n1 x=1, get n2 x [--stale], del n1 x, cas n1 x --old 1 2, list n1, lease n1 list, nodes n1
 //!                              the client sends a request to a node
 //! txn n1 if x absent, put x 1, else, incr n    the client sends a transaction; commas separate its clauses
@@ -33,7 +34,7 @@
 //! wake alice                   it reads the answer; shows who believes that they hold the lock
 //! fill n1 x 700000             puts a value of 700000 bytes
 //! again n2 [#2]                the client retries its last write (#2: the one before), with the same sequence number
-//! decide n2                    the client asks whether its last write ran, and prevents it if not (version 2)
+//! decide n2                    the client asks whether its last write ran, and prevents it if not (from version 2)
 //! keep-time-limit              the client's writes keep their first time limit, 5 s of log time, after it has passed
 //! many-clients                 each write comes from a new client, whose time limit follows from the node's log time
 //! finish-upgrade n1            an operator asks for the change to the node's highest version of the protocol
@@ -241,7 +242,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Founds a cluster without output. With `led by`, it also elects the leader and opens the client's session.
+    /// Founds a cluster without output. With `led by`, it also elects the leader, and in version 1 opens a session.
     fn cluster(&mut self, ids: Vec<NodeId>, words: &[&str]) -> StageResult {
         let (mut options, mut words): (Vec<&str>, Vec<&str>) = words.iter().partition(|word| word.contains('='));
         let mut keeps = |off: &str| options.extract_if(.., |option| *option == off).count() == 0;

@@ -3,9 +3,18 @@
 use super::{Stage, StageResult};
 use synod_engine::kv::{Answer, Done};
 use synod_paxos::NodeId;
+use synod_proto::wire::hello::{FEATURE_READ_CONFIRMATION, PROTOCOL_VERSION_MAX};
 use synod_proto::wire::{Code, HelloKind, Outcome, Reply, Served};
 
 impl Stage {
+    /// Whether the script lets a node act as an older build.
+    pub fn has_older_build(&self) -> bool {
+        let mut all = self.nodes.values().map(|node| &node.settings);
+        all.any(|settings| {
+            settings.version < PROTOCOL_VERSION_MAX || settings.features & FEATURE_READ_CONFIRMATION == 0
+        })
+    }
+
     pub(super) fn show_facts(&mut self, id: NodeId, names: &[&str]) -> StageResult {
         let node = &self.nodes[&id];
         let machine = node.machine.as_ref().expect("a node that runs");
