@@ -18,6 +18,9 @@ func (o object) with(name, text string) object {
 	return o
 }
 
+// encode returns the JSON. All attempts must send these same bytes, because the order of fields varies.
+func (o object) encode() []byte { return appendJSON(make([]byte, 0, 512), o) }
+
 func milliseconds(d time.Duration) int64 {
 	return (d + time.Millisecond - 1).Milliseconds()
 }
@@ -73,6 +76,14 @@ func OpPut(key, value string, options ...PutOption) Op {
 // OpDelete deletes a key.
 func OpDelete(key string) Op { return Op{object{"op": "delete"}.with("key", key)} }
 
+// OpExpire gives a key a TTL in place of its TTL or lease.
+func OpExpire(key string, ttl time.Duration) Op {
+	return Op{object{"op": "expire", "ttl_ms": milliseconds(ttl)}.with("key", key)}
+}
+
+// OpPersist removes the TTL or lease of a key.
+func OpPersist(key string) Op { return Op{object{"op": "expire"}.with("key", key)} }
+
 // OpIncr adds to the whole number in a key. An absent key counts as 0.
 func OpIncr(key string, by int64) Op { return Op{object{"op": "incr", "by": by}.with("key", key)} }
 
@@ -87,20 +98,23 @@ type Txn struct {
 	Then, Else []Op
 }
 
-func (t Txn) body() object {
-	conditions := []object{}
-	for _, condition := range t.If {
-		conditions = append(conditions, condition.json)
+func (t Txn) body() []byte {
+	body := object{"then": objectsOf(t.Then)}
+	if len(t.If) > 0 {
+		body["if"] = objectsOf(t.If)
 	}
-	body := object{"if": conditions}
-	for name, ops := range map[string][]Op{"then": t.Then, "else": t.Else} {
-		actions := []object{}
-		for _, op := range ops {
-			actions = append(actions, op.json)
-		}
-		body[name] = actions
+	if len(t.Else) > 0 {
+		body["else"] = objectsOf(t.Else)
 	}
-	return body
+	return body.encode()
+}
+
+func objectsOf[T Cond | Op](parts []T) []object {
+	objects := make([]object, len(parts))
+	for i, part := range parts {
+		objects[i] = Op(part).json
+	}
+	return objects
 }
 
 // TxnResult is the result of a transaction.
@@ -112,7 +126,7 @@ type TxnResult struct {
 
 // Answer is the result of one action of a transaction.
 type Answer struct {
-	Found   bool // false if a get or delete has found no key, or if the action has failed
+	Found   bool // false if the action has found no key, or has failed
 	Value   string
 	Version int64
 	Number  int64 // the sum after an increment, or the length after an append
@@ -149,7 +163,7 @@ type Snapshot struct {
 // item is an entry, an answer or a change in a response. Of a field and its base64 form, at most one is set.
 type item struct {
 	Key, Value, Answer, Change, Error string
-	Version, Number, Length           int64
+	Version, Created, Number, Length  int64
 
 	KeyBytes   []byte `json:"key_base64"`
 	ValueBytes []byte `json:"value_base64"`
@@ -160,7 +174,7 @@ type item struct {
 type reply struct {
 	item
 	Held                       bool
-	Revision, Token            int64
+	Revision, Token, Count     int64
 	ID, Next, Message, Outcome string
 	Entries, Answers, Changes  []item
 

@@ -30,6 +30,10 @@ var (
 // ErrLost is the cause with which the context of a lease or lock ends, unless it was released.
 var ErrLost = errors.New("synod: the lease or lock is lost")
 
+// ErrLockLost means that a lock with [LockOptions.Strict] was lost before its release, so another holder may have
+// worked at the same time. It says nothing about the writes of that work, so it does not match [ErrNotDone].
+var ErrLockLost = errors.New("synod: lock lost")
+
 // Error has the details of a failed operation.
 type Error struct {
 	Code    string // a stable name, such as "forbidden"

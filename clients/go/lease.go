@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"strings"
 	"sync"
 	"time"
 )
@@ -21,6 +22,9 @@ const (
 // The longest wait of one lock request. A paused node is noticed only after it.
 const pollMax = 5 * time.Second
 
+// How long a caller that has given up is kept waiting for the revocation of its place in the queue.
+const withdrawalMax = time.Second
+
 // Lease is a lease that a goroutine renews until it is released or lost.
 type Lease struct {
 	ID    string
@@ -32,6 +36,7 @@ type Lease struct {
 	end     context.CancelCauseFunc
 	mutex   sync.Mutex
 	renewed time.Time
+	verdict func() error // releases a strict lock once, and remembers the result; otherwise nil
 }
 
 // Lock is a lock that is held.
@@ -44,6 +49,13 @@ type Lock struct {
 type LockOptions struct {
 	TTL    time.Duration // at least 3 s; 10 s by default
 	Holder string        // tells people who has the lock; the host name by default
+	Strict bool          // WithLock and Release fail with [ErrLockLost] if the lock was lost before its release
+}
+
+// Holder is who has a lock.
+type Holder struct {
+	Name  string // as in [LockOptions]
+	Token int64
 }
 
 // Context ends when the lease is released. It ends with the cause [ErrLost] when the lease is gone, or when 70% of the
@@ -68,8 +80,28 @@ func (l *Lease) check() bool {
 // Release revokes the lease, which deletes its keys. It takes no context, so that it also works in a program that is
 // being stopped, and gives up after the client's Timeout or the TTL. After an error, the lease expires instead.
 func (l *Lease) Release() error {
+	if l.verdict != nil {
+		return l.verdict()
+	}
 	l.end(nil)
 	return l.client.revoke(l.ID, l.ttl)
+}
+
+// releaseStrictly also checks the fence, because someone may have deleted the lock since the last renewal.
+func (l *Lease) releaseStrictly(name string) error {
+	wasHeld := l.Held()
+	l.end(nil)
+	revoke := []Op{opRevoke(l.ID)}
+	result, err := l.client.send(context.Background(), request{
+		path:    "/v1/txn",
+		body:    Txn{If: []Cond{l.Fence}, Then: revoke, Else: revoke}.body(),
+		once:    true, // a second run would find the fence false
+		timeout: min(l.client.config.Timeout, l.ttl),
+	})
+	if !wasHeld || (err == nil && !result.Held) {
+		return newError(ErrLockLost, "lock_lost", fmt.Sprintf("someone else may have had the lock %q meanwhile", name))
+	}
+	return err
 }
 
 // Lease creates a lease that renews itself, also after ctx has ended. Its id begins with prefix, which the user must
@@ -94,18 +126,36 @@ func (c *Client) TryLock(ctx context.Context, name string, options LockOptions) 
 }
 
 // WithLock waits for a lock, calls work, and releases the lock. The context of work also ends when the lock is lost.
+// With [LockOptions.Strict], the error then matches [ErrLockLost], besides any error of work.
 func (c *Client) WithLock(
 	ctx context.Context, name string, options LockOptions, work func(context.Context, *Lock) error,
-) error {
+) (err error) {
 	lock, err := c.Lock(ctx, name, options)
 	if err != nil {
 		return err
 	}
-	defer lock.Release()
+	defer func() {
+		if released := lock.Release(); errors.Is(released, ErrLockLost) {
+			err = errors.Join(err, released)
+		}
+	}()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(lock.ctx, func() { cancel(context.Cause(lock.ctx)) })()
 	return work(ctx, lock)
+}
+
+// LockHolder returns who has a lock. If it is free, the error is [ErrNotFound].
+func (c *Client) LockHolder(ctx context.Context, name string) (Holder, error) {
+	found, err := c.call(ctx, request{path: "/v1/keys/lock/" + url.PathEscape(name)})
+	if err != nil {
+		return Holder{}, err
+	}
+	holder := found.value()
+	if end := strings.LastIndex(holder, ",id="); end >= 0 {
+		holder = holder[:end]
+	}
+	return Holder{holder, found.Created}, nil
 }
 
 func (c *Client) acquire(ctx context.Context, name string, options LockOptions, waits bool) (lock *Lock, err error) {
@@ -116,7 +166,7 @@ func (c *Client) acquire(ctx context.Context, name string, options LockOptions, 
 	}
 	defer func() {
 		if lock == nil && id != "" {
-			_ = c.revoke(id, ttl) // it expires anyway
+			c.withdraw(id, ttl)
 		}
 	}()
 	for {
@@ -125,10 +175,12 @@ func (c *Client) acquire(ctx context.Context, name string, options LockOptions, 
 		}
 		var claim *response
 		if err == nil {
+			body := object{"holder": cmp.Or(options.Holder, host), "wait_ms": milliseconds(poll), "keep_place": waits}
 			// Each request renews the lease, which keeps the place in the queue.
 			claim, err = c.send(ctx, request{
 				path:           "/v1/locks/" + url.PathEscape(name),
-				body:           object{"holder": cmp.Or(options.Holder, host), "wait_ms": milliseconds(poll)}.with("lease", id),
+				body:           body.with("lease", id).encode(),
+				waits:          waits,
 				timeout:        poll + c.config.Timeout,
 				attemptTimeout: poll + c.attemptTimeout(ttl),
 			})
@@ -136,7 +188,11 @@ func (c *Client) acquire(ctx context.Context, name string, options LockOptions, 
 		var failure *Error
 		switch {
 		case err == nil && claim.Held:
-			return &Lock{c.keep(id, ttl, claim.sent, IfVersion("lock/"+name, claim.Token)), claim.Token}, nil
+			lease := c.keep(id, ttl, claim.sent, IfVersion("lock/"+name, claim.Token))
+			if options.Strict {
+				lease.verdict = sync.OnceValue(func() error { return lease.releaseStrictly(name) })
+			}
+			return &Lock{lease, claim.Token}, nil
 		case err == nil:
 			err = newError(ErrLockHeld, "lock_held", fmt.Sprintf("the lock %q is taken", name))
 		case errors.As(err, &failure) && failure.Code == "no_lease":
@@ -150,6 +206,16 @@ func (c *Client) acquire(ctx context.Context, name string, options LockOptions, 
 	}
 }
 
+// withdraw revokes the lease of a caller that has given up. In an outage, that goes on in the background.
+func (c *Client) withdraw(id string, ttl time.Duration) {
+	ctx, done := context.WithCancel(context.Background())
+	go func() {
+		defer done()
+		_ = c.revoke(id, ttl) // it expires anyway
+	}()
+	sleep(ctx, withdrawalMax)
+}
+
 func (c *Client) attemptTimeout(ttl time.Duration) time.Duration {
 	return min(c.config.AttemptTimeout, ttl/100*attemptFor)
 }
@@ -160,16 +226,18 @@ func (c *Client) grant(ctx context.Context, prefix string, ttl time.Duration) (s
 		return "", time.Time{}, newError(ErrNotDone, "bad_request", fmt.Sprintf("a TTL of %v is too short", ttl))
 	}
 	// A repeat makes a new lease, so the time is right for it. The unused one has no keys, and expires.
-	body := object{"ttl_ms": milliseconds(ttl)}.with("prefix", prefix)
-	granted, err := c.send(ctx, request{path: "/v1/leases", body: body, attemptTimeout: c.attemptTimeout(ttl)})
+	body := object{"ttl_ms": milliseconds(ttl)}.with("prefix", prefix).encode()
+	granted, err := c.call(ctx, request{path: "/v1/leases", body: body, attemptTimeout: c.attemptTimeout(ttl)})
 	if err != nil {
 		return "", time.Time{}, err
 	}
 	return granted.ID + string(granted.IDBytes), granted.sent, nil
 }
 
+func opRevoke(id string) Op { return Op{object{"op": "revoke"}.with("lease", id)} }
+
 func (c *Client) revoke(id string, ttl time.Duration) error {
-	body := Txn{Then: []Op{{object{"op": "revoke"}.with("lease", id)}}}.body()
+	body := Txn{Then: []Op{opRevoke(id)}}.body()
 	_, err := c.send(context.Background(), request{path: "/v1/txn", body: body, timeout: min(c.config.Timeout, ttl)})
 	return err
 }
@@ -181,7 +249,7 @@ func (c *Client) keep(id string, ttl time.Duration, renewed time.Time, fence Con
 	return l
 }
 
-func (l *Lease) renew(body object) {
+func (l *Lease) renew(body []byte) {
 	r := request{path: "/v1/txn", body: body, attemptTimeout: l.client.attemptTimeout(l.ttl)}
 	r.timeout = l.ttl / 100 * lostAfter // the signal ends the request before that
 	for l.Held() {

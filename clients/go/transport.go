@@ -1,80 +1,107 @@
 package synod
 
 import (
-	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
-	"crypto/tls"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
 	mathrand "math/rand/v2"
-	"net/http"
-	"net/http/httptrace"
-	"strings"
-	"sync/atomic"
 	"time"
 )
 
-// A healthy node sends an event at least every 10 s.
-const silenceMax = 15 * time.Second
+// The ordinary calls that a client runs at once. Further ones wait for their turn.
+const callsMax = 64
 
 type request struct {
 	path                    string
-	body                    object // nil: the method is GET
+	body                    []byte // nil: the method is GET
 	once                    bool   // the request is a write that must not run twice
 	isStream                bool
+	waits                   bool          // a healthy node may take long to answer
 	timeout, attemptTimeout time.Duration // 0: as in the Config
+
+	// send sets these fields, which let the cluster recognize the copies of a write.
+	key, ticket string
+	validMs     int64
 }
 
-type response struct {
-	reply
-	sent   time.Time // when the successful attempt began
-	node   int
-	stream io.Reader
-	cancel context.CancelFunc // closes the stream
+// call sends an ordinary request when its turn has come. Renewals, releases, lock requests and watches use send
+// instead, so that they neither wait behind a burst nor hold it up.
+func (c *Client) call(ctx context.Context, r request) (*response, error) {
+	began := time.Since(c.created)
+	select {
+	case c.calls <- struct{}{}:
+		defer func() { <-c.calls }()
+	case <-ctx.Done():
+		return nil, canceled(ctx)
+	}
+	// Waiting counts only while no call is answered. So any burst gets through, but fails together in an outage.
+	stalled := time.Since(c.created) - max(began, time.Duration(c.answered.Load()))
+	if r.timeout = c.config.Timeout - stalled; r.timeout <= 0 {
+		return nil, newError(ErrUnavailable, "timeout", "no node has served the calls ahead of this one")
+	}
+	result, err := c.send(ctx, r)
+	if err == nil || isRefusal(err) {
+		c.answered.Store(int64(time.Since(c.created)))
+	}
+	return result, err
+}
+
+// isRefusal reports whether the error is a node's final answer, such as that a key does not exist.
+func isRefusal(err error) bool {
+	var failure *Error
+	return errors.As(err, &failure) && failure.cause == nil && !IsOutage(err)
 }
 
 // send tries one node after another, until it has a result or its time is over.
 func (c *Client) send(ctx context.Context, r request) (*response, error) {
-	header, body := http.Header{}, []byte(nil)
-	if c.config.Secret != "" {
-		header.Set("Authorization", "Bearer "+c.config.Secret)
-	}
-	if r.body != nil {
-		header.Set("Content-Type", "application/json")
-		body, _ = json.Marshal(r.body) // it has only strings, bytes, whole numbers and booleans
-	}
-	if r.once {
-		header.Set("Idempotency-Key", randomKey())
-	}
 	deadline := time.Now().Add(cmp.Or(r.timeout, c.config.Timeout))
-	count, first, timeouts, mayHaveRun := len(c.config.URLs), int(c.node.Load()), 0, false
-	refused, compacted := map[int]bool{}, (*Error)(nil)
-	err := newError(ErrUnavailable, "timeout", "no time was left for a request")
-	for attempt := 0; ctx.Err() == nil; attempt++ {
-		if time.Until(deadline) <= 0 {
-			err = cmp.Or(compacted, err)
+	if r.once {
+		r.key = randomKey()
+		r.ticket, r.validMs = c.tickets.pop(deadline)
+	}
+	count := len(c.pools)
+	first := int(c.node.Load())
+	timeouts := 0
+	mayHaveRun := false
+	refused := map[int]bool{}
+	var err, compacted *Error
+	for failures := 0; ctx.Err() == nil; {
+		left := time.Until(deadline)
+		if left <= 0 {
+			err = cmp.Or(compacted, err, newError(ErrUnavailable, "timeout", "no time was left for a request"))
 			break
 		}
-		node := (first + attempt) % count
+		node := (first + failures) % count
 		// If every node has timed out, the request may just be large or the network slow.
 		patience := cmp.Or(r.attemptTimeout, c.config.AttemptTimeout) * time.Duration(1+timeouts/count)
+		previous := err
 		var result *response
-		if result, err = c.attempt(ctx, node, r, header, body, min(patience, time.Until(deadline))); err == nil {
-			c.node.Store(int32(node))
+		if result, err = c.attempt(ctx, node, &r, min(patience, left)); err == nil {
+			if failures > 0 {
+				c.node.Store(int32(node))
+			}
 			return result, nil
+		}
+		if err.Code == "bad_request" && r.ticket != "" { // the ticket or the node may be too old
+			// Without its ticket, the write is another one to the cluster. That is safe only if no copy can have run.
+			if err.kind = ErrUnavailable; !mayHaveRun {
+				r.ticket = ""
+				err = previous
+				continue
+			}
 		}
 		if err.Code == "timeout" {
 			timeouts++
+			if left < patience && previous != nil { // an attempt that was cut short says less about the cause
+				err = newError(err.kind, previous.Code, previous.Message)
+			}
 		}
 		if err.kind == ErrUnknownOutcome {
-			mayHaveRun, err.kind = r.once, ErrUnavailable
-		} else if err.kind == ErrCompacted || err.Code == "tls" { // another node may do better
+			mayHaveRun = r.once
+			err.kind = ErrUnavailable
+		} else if err.kind == ErrCompacted || (err.kind == ErrNotDone && err.Code == "tls") { // another node may do better
 			if refused[node] = true; err.kind == ErrCompacted {
 				compacted = err
 			}
@@ -84,9 +111,12 @@ func (c *Client) send(ctx context.Context, r request) (*response, error) {
 		} else if err.kind != ErrUnavailable {
 			break
 		}
-		c.leave(ctx, node, *err)
-		if (attempt+1)%count == 0 {
-			pause(ctx, min(50*time.Millisecond*time.Duration((attempt+1)/count), time.Second/2, time.Until(deadline)))
+		// Callers whose deadline is shorter than an attempt must get away from a silent node too.
+		if ctx.Err() == nil || !r.waits {
+			c.leave(ctx, node, *err)
+		}
+		if failures++; failures%count == 0 {
+			pause(ctx, min(50*time.Millisecond*time.Duration(failures/count), time.Second/2, time.Until(deadline)))
 		}
 	}
 	switch {
@@ -101,133 +131,10 @@ func (c *Client) send(ctx context.Context, r request) (*response, error) {
 	return nil, err
 }
 
-func (c *Client) attempt(
-	ctx context.Context, node int, r request, header http.Header, body []byte, timeout time.Duration,
-) (result *response, failure *Error) {
-	var isConnected, isLate atomic.Bool
-	ctx, cancel := context.WithCancel(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GotConn: func(httptrace.GotConnInfo) { isConnected.Store(true) },
-	}))
-	defer time.AfterFunc(timeout, func() { isLate.Store(true); cancel() }).Stop()
-	defer func() {
-		if failure != nil || !r.isStream {
-			cancel()
-		}
-	}()
-	url, method := c.config.URLs[node], http.MethodGet
-	broken := func(err error) *Error {
-		failure := newError(ErrUnavailable, "network", fmt.Sprintf("%s: %v", url, err))
-		if isLate.Load() {
-			failure.Code, failure.Message = "timeout", url+": timed out"
-		}
-		if isConnected.Load() {
-			failure.kind = ErrUnknownOutcome
-		} else if errors.As(err, new(*tls.CertificateVerificationError)) {
-			failure.kind, failure.Code = ErrNotDone, "tls"
-		}
-		return failure
-	}
-	if body != nil {
-		method = http.MethodPost
-	}
-	message, err := http.NewRequestWithContext(ctx, method, url+r.path, bytes.NewReader(body))
-	if err != nil {
-		return nil, newError(ErrNotDone, "bad_request", err.Error())
-	}
-	message.Header = header.Clone()
-	result = &response{sent: time.Now(), node: node, cancel: cancel}
-	answer, err := c.transport.RoundTrip(message)
-	if err != nil {
-		return nil, broken(err)
-	}
-	if r.isStream && answer.StatusCode == http.StatusOK {
-		context.AfterFunc(ctx, func() { answer.Body.Close() })
-		result.stream = answer.Body
-		return result, nil
-	}
-	defer answer.Body.Close()
-	data, err := io.ReadAll(answer.Body)
-	if err != nil {
-		return nil, broken(err)
-	}
-	err = json.Unmarshal(data, &result.reply)
-	if answer.StatusCode >= 300 {
-		return nil, refusal(url, answer.StatusCode, &result.reply)
-	}
-	if err != nil {
-		return nil, broken(err)
-	}
-	return result, nil
-}
-
-func refusal(url string, status int, r *reply) *Error {
-	err := newError(ErrNotDone, r.Error, url+": "+r.Message)
-	if r.Outcome == "" { // the response is a proxy's own
-		err.Code, err.Message = "http", fmt.Sprintf("%s: status %d", url, status)
-	}
-	switch {
-	case status >= 500 && r.Outcome != "not_done":
-		err.kind = ErrUnknownOutcome
-	case status == 408 || status == 429 || status == 503:
-		err.kind = ErrUnavailable
-	case err.Code == "compacted":
-		err.kind = ErrCompacted
-	case err.Code == "not_found":
-		err.kind = ErrNotFound
-	}
-	return err
-}
-
-// events passes the events of one watch stream to handle, until that returns false. It reports whether the watch
-// should go on with a new stream. An outage is no error.
-func (c *Client) events(ctx context.Context, path string, handle func(name string, data *reply) bool) (bool, error) {
-	result, err := c.send(ctx, request{path: path, isStream: true})
-	if errors.Is(err, ErrUnavailable) {
-		return true, nil
-	} else if err != nil {
-		return false, err
-	}
-	defer result.cancel()
-	lines, name := bufio.NewReader(liveReader{result.stream, result.cancel}), ""
-	for err == nil && ctx.Err() == nil {
-		var line []byte
-		if line, err = lines.ReadBytes('\n'); err != nil {
-			break
-		}
-		if rest, ok := bytes.CutPrefix(line, []byte("event:")); ok {
-			name = strings.TrimSpace(string(rest))
-		} else if rest, ok := bytes.CutPrefix(line, []byte("data:")); ok {
-			var data reply
-			if err = json.Unmarshal(rest, &data); name == "end" {
-				err = errors.New(data.Message)
-			} else if err == nil && !handle(name, &data) {
-				return false, nil
-			}
-		}
-	}
-	cause := fmt.Sprintf("%s: %v", c.config.URLs[result.node], err)
-	c.leave(ctx, result.node, *newError(ErrUnavailable, "watch_ended", cause))
-	pause(ctx, 200*time.Millisecond)
-	return true, nil
-}
-
-// liveReader cancels a stream that stays silent. The time between two reads does not count.
-type liveReader struct {
-	stream io.Reader
-	cancel context.CancelFunc
-}
-
-func (r liveReader) Read(buffer []byte) (int, error) {
-	defer time.AfterFunc(silenceMax, r.cancel).Stop()
-	return r.stream.Read(buffer)
-}
-
+// leave makes later requests begin at the next node.
 func (c *Client) leave(ctx context.Context, node int, err Error) {
-	if ctx.Err() != nil {
-		return // the node is not to blame
-	}
-	c.node.CompareAndSwap(int32(node), int32((node+1)%len(c.config.URLs)))
-	if c.config.OnRetry != nil {
+	c.node.CompareAndSwap(int32(node), int32((node+1)%len(c.pools)))
+	if c.config.OnRetry != nil && ctx.Err() == nil {
 		c.config.OnRetry(&err)
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"synod.invalid/synod"
@@ -32,6 +34,33 @@ func hexed(text string) string { return hex.EncodeToString([]byte(text)) }
 
 func say(reply any) { must(0, json.NewEncoder(os.Stdout).Encode(reply)) }
 
+func list(ctx context.Context, prefix string, options synod.ListOptions) ([]string, error) {
+	keys := []string{}
+	for entry, err := range client.ListWith(ctx, prefix, options) {
+		if err != nil {
+			return nil, err
+		}
+		keys = append(keys, hexed(entry.Key))
+	}
+	return keys, nil
+}
+
+func burst(ctx context.Context, key string, calls int64) int64 {
+	var successes atomic.Int64
+	var all sync.WaitGroup
+	for range calls {
+		all.Add(1)
+		go func() {
+			defer all.Done()
+			if _, err := client.Incr(ctx, key, 1); err == nil {
+				successes.Add(1)
+			}
+		}()
+	}
+	all.Wait()
+	return successes.Load()
+}
+
 func run(ctx context.Context, op, key, value string, n int64) (any, error) {
 	span := time.Duration(n) * time.Millisecond
 	switch op {
@@ -45,6 +74,30 @@ func run(ctx context.Context, op, key, value string, n int64) (any, error) {
 		return client.Put(ctx, key, value)
 	case "cas":
 		return client.CompareAndSet(ctx, key, value, n)
+	case "get_at":
+		entry, err := client.GetAt(ctx, key, n)
+		return []any{hexed(entry.Value), entry.Version, entry.TTL > 0}, err
+	case "cas_ttl":
+		return client.CompareAndSetWith(ctx, key, value, 0, synod.WithTTL(span))
+	case "cas_lease":
+		return client.CompareAndSetWith(ctx, key, value, 0, synod.WithLease(kept.ID))
+	case "expire":
+		return client.Expire(ctx, key, span)
+	case "persist":
+		return client.Persist(ctx, key)
+	case "delete_prefix":
+		return client.DeletePrefix(ctx, key)
+	case "count_keys":
+		if n != 0 {
+			return client.CountAt(ctx, key, n)
+		}
+		return client.Count(ctx, key)
+	case "list_limit":
+		return list(ctx, key, synod.ListOptions{Limit: int(n)})
+	case "list_at":
+		return list(ctx, key, synod.ListOptions{At: n})
+	case "burst":
+		return burst(ctx, key, n), nil
 	case "delete":
 		return client.Delete(ctx, key)
 	case "incr":
@@ -95,7 +148,7 @@ func run(ctx context.Context, op, key, value string, n int64) (any, error) {
 			}
 			say([]any{event.Revision, changes})
 		}
-	case "follow":
+	case "follow", "slow_follow":
 		for snapshot, err := range client.Follow(ctx, key) {
 			if err != nil {
 				return nil, err
@@ -105,6 +158,7 @@ func run(ctx context.Context, op, key, value string, n int64) (any, error) {
 				values[hexed(name)] = hexed(text)
 			}
 			say([]any{snapshot.Revision, values})
+			time.Sleep(span)
 		}
 	case "cancel_watch":
 		ctx, cancel := context.WithTimeout(ctx, span)
@@ -134,6 +188,15 @@ func run(ctx context.Context, op, key, value string, n int64) (any, error) {
 		}
 		kept = lock.Lease
 		return lock.Token, nil
+	case "holder":
+		holder, err := client.LockHolder(ctx, key)
+		return []any{holder.Name, holder.Token}, err
+	case "strict":
+		work := func(context.Context, *synod.Lock) error {
+			_, err := client.Delete(ctx, value)
+			return err
+		}
+		return true, client.WithLock(ctx, key, synod.LockOptions{TTL: span, Strict: true}, work)
 	case "hold":
 		select {
 		case <-kept.Context().Done():
@@ -154,6 +217,9 @@ func run(ctx context.Context, op, key, value string, n int64) (any, error) {
 // outcome is the reply for an error. Those that the other languages report as a missing result become null.
 func outcome(err error) any {
 	var details *synod.Error
+	if errors.Is(err, synod.ErrLockLost) && errors.As(err, &details) {
+		return map[string]string{"error": "lock_lost", "code": details.Code}
+	}
 	if !errors.As(err, &details) || errors.Is(err, synod.ErrNotDone) == errors.Is(err, synod.ErrUnknownOutcome) {
 		log.Fatal(err)
 	}

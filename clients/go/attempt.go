@@ -1,0 +1,149 @@
+package synod
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+)
+
+type response struct {
+	reply
+	sent time.Time // when the successful attempt began
+	node int
+
+	// The response to a watch has these fields instead of a reply. The receiver closes the connection.
+	conn    *connection
+	stream  io.Reader
+	cluster string // empty if the node does not name it
+}
+
+// attempt sends a request once. The kind of its error says whether this copy may have run.
+func (c *Client) attempt(ctx context.Context, node int, r *request, timeout time.Duration) (*response, *Error) {
+	used := c.credentials.Load()
+	result, err := c.roundTrip(ctx, node, r, used, timeout)
+	if err == nil || ctx.Err() != nil {
+		return result, err
+	}
+	switch err.Code {
+	case "timeout":
+		c.pools[node].closeIdle() // a machine that has lost its power closes no connection
+	case "network", "tls", "unauthorized":
+		if c.loadCredentials() == nil && c.credentials.Load() != used && err.kind == ErrNotDone {
+			err.kind = ErrUnavailable
+		}
+	}
+	return nil, err
+}
+
+func (c *Client) roundTrip(
+	ctx context.Context, node int, r *request, used *credentials, timeout time.Duration,
+) (*response, *Error) {
+	pool := c.pools[node]
+	result := &response{sent: time.Now(), node: node}
+	deadline := result.sent.Add(timeout)
+	conn, err := pool.take(ctx, used.tls, deadline)
+	if err != nil {
+		return nil, broken(ErrUnavailable, pool.url, deadline, err)
+	}
+	conn.SetDeadline(deadline)
+	detach := conn.closeWith(ctx)
+	r.write(&conn.buffer, pool.url, used.secret)
+	answer, err := conn.exchange()
+	if err == nil && r.isStream && answer.status == http.StatusOK {
+		detach()
+		result.conn = conn
+		result.stream = answer.body
+		result.cluster = answer.cluster
+		return result, nil
+	}
+	if err == nil {
+		_, err = conn.buffer.ReadFrom(answer.body)
+	}
+	if detach() && err == nil && !answer.isLast && conn.reader.Buffered() == 0 {
+		defer pool.put(conn)
+	} else {
+		conn.socket.Close()
+	}
+	if err != nil {
+		return nil, broken(ErrUnknownOutcome, pool.url, deadline, err)
+	}
+	err = result.decode(conn.buffer.Bytes())
+	if answer.status >= 300 || r.isStream {
+		return nil, refusal(pool.url.String(), answer.status, &result.reply)
+	}
+	if err != nil {
+		return nil, broken(ErrUnknownOutcome, pool.url, deadline, err)
+	}
+	if answer.ticket != "" && r.once {
+		c.tickets.push(ticket{answer.ticket, result.sent})
+	}
+	return result, nil
+}
+
+// write encodes the request. No part can contain a line break: paths are escaped, and the secret is checked.
+func (r *request) write(out *bytes.Buffer, node *url.URL, secret string) {
+	add := func(parts ...string) {
+		for _, part := range parts {
+			out.WriteString(part)
+		}
+	}
+	method := "GET "
+	if r.body != nil {
+		method = "POST "
+	}
+	add(method, node.EscapedPath(), r.path)
+	if r.ticket != "" {
+		add("?valid_ms=", strconv.FormatInt(r.validMs, 10))
+	}
+	add(" HTTP/1.1\r\nHost: ", node.Host, "\r\n")
+	if secret != "" {
+		add("Authorization: Bearer ", secret, "\r\n")
+	}
+	if r.once {
+		add("Idempotency-Key: ", r.key, "\r\n")
+	}
+	if r.ticket != "" {
+		add("Synod-Ticket: ", r.ticket, "\r\n")
+	}
+	if r.body != nil {
+		add("Content-Type: application/json\r\nContent-Length: ", strconv.Itoa(len(r.body)), "\r\n")
+	}
+	add("\r\n")
+	out.Write(r.body)
+}
+
+// broken is the error of an attempt without a response.
+func broken(kind error, node *url.URL, deadline time.Time, err error) *Error {
+	switch {
+	case errors.As(err, new(*tls.CertificateVerificationError)) && kind == ErrUnavailable:
+		return newError(ErrNotDone, "tls", fmt.Sprintf("%s: %v", node, err))
+	case time.Until(deadline) <= 0:
+		return newError(kind, "timeout", fmt.Sprintf("%s: timed out", node))
+	}
+	return newError(kind, "network", fmt.Sprintf("%s: %v", node, err))
+}
+
+func refusal(url string, status int, r *reply) *Error {
+	err := newError(ErrNotDone, r.Error, url+": "+r.Message)
+	if r.Outcome == "" { // the response is a proxy's own
+		err.Code, err.Message = "http", fmt.Sprintf("%s: status %d", url, status)
+	}
+	switch {
+	case status >= 500 && r.Outcome != "not_done":
+		err.kind = ErrUnknownOutcome
+	case status == 408 || status == 429 || status == 503:
+		err.kind = ErrUnavailable
+	case err.Code == "compacted":
+		err.kind = ErrCompacted
+	case err.Code == "not_found":
+		err.kind = ErrNotFound
+	}
+	return err
+}

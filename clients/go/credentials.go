@@ -1,0 +1,103 @@
+package synod
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+)
+
+// credentials are the secret and the TLS settings at one time. They are replaced when their files change.
+type credentials struct {
+	secret string
+	tls    *tls.Config
+	files  map[string]string // the contents, by the name of the variable
+}
+
+// credentialPaths returns the files that the environment names and no option overrides, by the name of the variable.
+func (c *Client) credentialPaths() map[string]string {
+	var variables []string
+	if c.config.Secret == "" {
+		variables = append(variables, "SYNOD_SECRET_FILE")
+	}
+	if c.config.TLS == nil && slices.ContainsFunc(c.pools, func(p *pool) bool { return p.url.Scheme == "https" }) {
+		variables = append(variables, "SYNOD_TLS_CA")
+		if os.Getenv("SYNOD_TLS_CERT") != "" {
+			variables = append(variables, "SYNOD_TLS_CERT", "SYNOD_TLS_KEY")
+		}
+	}
+	paths := map[string]string{}
+	for _, variable := range variables {
+		if path := os.Getenv(variable); path != "" {
+			paths[variable] = path
+		}
+	}
+	return paths
+}
+
+// loadCredentials reads the files. After an error, as in the middle of a rotation, the previous credentials stay.
+func (c *Client) loadCredentials() (err error) {
+	previous := c.credentials.Load()
+	files := map[string]string{}
+	for variable, path := range c.paths {
+		content, err := os.ReadFile(path)
+		if err != nil {
+			return fmt.Errorf("%s: %w", variable, err)
+		}
+		files[variable] = strings.TrimPrefix(string(content), "\ufeff")
+	}
+	if previous != nil && maps.Equal(files, previous.files) {
+		return nil
+	}
+	loaded := &credentials{strings.TrimSpace(cmp.Or(c.config.Secret, files["SYNOD_SECRET_FILE"])), c.config.TLS, files}
+	if previous != nil && loaded.secret == "" { // the file is being written
+		loaded.secret = previous.secret
+	}
+	if err := c.checkSecret(loaded.secret); err != nil {
+		return err
+	}
+	if loaded.tls == nil {
+		if loaded.tls, err = c.tlsOf(files); err != nil {
+			return err
+		}
+	}
+	if c.credentials.CompareAndSwap(previous, loaded) {
+		c.Close() // the idle connections have shown the previous certificate
+	}
+	return nil
+}
+
+func (c *Client) checkSecret(secret string) error {
+	if strings.ContainsFunc(secret, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return errors.New("the secret must be one line of ASCII")
+	}
+	for _, p := range c.pools {
+		isLocal := slices.Contains([]string{"localhost", "127.0.0.1", "::1"}, p.url.Hostname())
+		if secret != "" && p.url.Scheme == "http" && !isLocal {
+			return fmt.Errorf("%s would get the secret unencrypted: use https://", p.url)
+		}
+	}
+	return nil
+}
+
+func (c *Client) tlsOf(files map[string]string) (*tls.Config, error) {
+	config := &tls.Config{}
+	if ca, ok := files["SYNOD_TLS_CA"]; ok {
+		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM([]byte(ca)) {
+			return nil, fmt.Errorf("SYNOD_TLS_CA: %s has no certificate", c.paths["SYNOD_TLS_CA"])
+		}
+	}
+	if certificate, ok := files["SYNOD_TLS_CERT"]; ok {
+		pair, err := tls.X509KeyPair([]byte(certificate), []byte(cmp.Or(files["SYNOD_TLS_KEY"], certificate)))
+		if err != nil {
+			return nil, fmt.Errorf("SYNOD_TLS_CERT and SYNOD_TLS_KEY: %w", err)
+		}
+		config.Certificates = []tls.Certificate{pair}
+	}
+	return config, nil
+}

@@ -1,0 +1,149 @@
+package synod
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"maps"
+	"sync"
+	"time"
+)
+
+// A loop over Follow that has not been up to date for so long skips to the newest copy.
+const lagMax = 100 * time.Millisecond
+
+// Follow yields a copy of the keys with a prefix, now and after each change, through any outage. Each copy shows one
+// revision. A loop that falls behind by 100 ms skips to the newest copy. If no node has the next change any more,
+// Follow reads the keys again. An error ends the sequence: that of the context, or a refusal.
+func (c *Client) Follow(ctx context.Context, prefix string) iter.Seq2[Snapshot, error] {
+	return func(yield func(Snapshot, error) bool) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		m := &mirror{state: Snapshot{Values: map[string]string{}}, current: time.Now()}
+		m.changed.L = &m.mutex
+		go func() { m.end(c.feed(ctx, prefix, m)) }()
+		for {
+			snapshot, err := m.next()
+			if ctx.Err() != nil {
+				yield(Snapshot{}, canceled(ctx))
+				return
+			}
+			if !yield(snapshot, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+// feed passes the changes to the mirror, also while the consumer is busy. It returns the error that ends the sequence.
+func (c *Client) feed(ctx context.Context, prefix string, m *mirror) error {
+	w := watch{selector: "prefix", key: prefix, isInitial: true}
+	for {
+		var initial []Change
+		_, err := c.events(ctx, &w, func(name string, event Event) bool {
+			switch name {
+			case "initial":
+				initial = append(initial, event.Changes...)
+			case "change":
+				m.push(update{Event: event})
+				w.moveTo(event.Revision)
+			case "progress":
+				if !w.hasPosition { // the initial values are complete
+					m.push(update{Event: Event{event.Revision, initial}, isReload: true})
+					initial = nil
+				}
+				w.moveTo(event.Revision)
+			}
+			return true
+		})
+		if errors.Is(err, ErrCompacted) {
+			w.hasPosition = false
+		} else if err != nil {
+			return err
+		}
+	}
+}
+
+type update struct {
+	Event
+	isReload bool // the changes replace all keys
+}
+
+// mirror has the followed keys, and the updates that arrived in at most lagMax.
+type mirror struct {
+	mutex     sync.Mutex
+	changed   sync.Cond
+	state     Snapshot
+	isNew     bool      // the consumer has not seen state
+	pending   []update  // not yet in state
+	isAwaited bool      // the consumer has seen everything, and waits
+	current   time.Time // when the consumer was last up to date
+	err       error
+}
+
+func (m *mirror) push(next update) {
+	m.mutex.Lock()
+	defer m.mutex.Unlock()
+	if m.isAwaited {
+		m.current = time.Now()
+	}
+	m.pending = append(m.pending, next)
+	m.skipIfBehind()
+	m.changed.Signal()
+}
+
+func (m *mirror) end(err error) {
+	m.mutex.Lock()
+	defer m.mutex.Unlock()
+	m.err = err
+	m.changed.Signal()
+}
+
+// next waits for a copy that the consumer has not seen.
+func (m *mirror) next() (Snapshot, error) {
+	m.mutex.Lock()
+	defer m.mutex.Unlock()
+	m.skipIfBehind()
+	for !m.isNew && len(m.pending) == 0 {
+		if m.err != nil {
+			return Snapshot{}, m.err
+		}
+		m.isAwaited = true
+		m.changed.Wait()
+		m.isAwaited = false
+	}
+	if !m.isNew {
+		m.apply(1)
+	}
+	m.isNew = false
+	if len(m.pending) == 0 {
+		m.current = time.Now()
+	}
+	return Snapshot{m.state.Revision, maps.Clone(m.state.Values)}, nil
+}
+
+func (m *mirror) skipIfBehind() {
+	if time.Since(m.current) > lagMax {
+		m.apply(len(m.pending))
+	}
+}
+
+// apply moves the oldest pending updates into the state.
+func (m *mirror) apply(count int) {
+	for _, next := range m.pending[:count] {
+		if next.isReload {
+			clear(m.state.Values)
+		}
+		for _, change := range next.Changes {
+			if change.Deleted {
+				delete(m.state.Values, change.Key)
+			} else {
+				m.state.Values[change.Key] = change.Value
+			}
+		}
+		m.state.Revision = next.Revision
+		m.isNew = true
+	}
+	clear(m.pending[:count])
+	m.pending = m.pending[count:]
+}

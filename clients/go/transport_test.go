@@ -1,0 +1,164 @@
+package synod
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// These tests have scripted nodes. Those in clients/tests have real ones.
+
+const success = `{"held":true,"answers":[{"answer":"done"}],"id":"lease","value":"blue","revision":1}`
+
+var background = context.Background()
+
+func node(t *testing.T, handle http.HandlerFunc) *httptest.Server {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		handle(w, r)
+	}))
+	t.Cleanup(func() { server.Config.Close() })
+	return server
+}
+
+func healthy(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, success) }
+
+func clientOf(t *testing.T, nodes ...*httptest.Server) *Client {
+	config := Config{Timeout: timeoutMax, AttemptTimeout: timeoutMax}
+	for _, server := range nodes {
+		config.URLs = append(config.URLs, server.URL)
+	}
+	client, err := New(config)
+	expect(t, err, nil)
+	t.Cleanup(client.Close)
+	return client
+}
+
+func expect(t *testing.T, got, want error) {
+	t.Helper()
+	if !errors.Is(got, want) {
+		t.Fatalf("the error is %v, not %v", got, want)
+	}
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+func TestEndedContextLeavesSilentNode(t *testing.T) {
+	ctx, cancel := context.WithCancel(background)
+	defer cancel()
+	silent := node(t, func(_ http.ResponseWriter, r *http.Request) {
+		cancel()
+		<-r.Context().Done()
+	})
+	client := clientOf(t, silent, node(t, healthy))
+	expect(t, errorOf(client.Get(ctx, "a")), context.Canceled)
+	expect(t, errorOf(client.Get(background, "a")), nil)
+}
+
+func TestLostReplyOnReusedConnectionIsUnknown(t *testing.T) {
+	var requests atomic.Int32
+	client := clientOf(t, node(t, func(w http.ResponseWriter, r *http.Request) {
+		switch requests.Add(1) {
+		case 1:
+			healthy(w, r)
+		case 2:
+			panic(http.ErrAbortHandler)
+		default:
+			w.WriteHeader(http.StatusForbidden)
+		}
+	}))
+	expect(t, errorOf(client.Get(background, "a")), nil)
+	expect(t, errorOf(client.Incr(background, "a", 1)), ErrUnknownOutcome)
+}
+
+func TestClosedIdleConnectionIsNoAttempt(t *testing.T) {
+	server := node(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) })
+	client := clientOf(t, server)
+	expect(t, errorOf(client.Incr(background, "a", 1)), ErrNotDone)
+	server.CloseClientConnections()
+	for isOpen(client.pools[0].idle[0].socket) {
+		time.Sleep(time.Millisecond)
+	}
+	time.Sleep(uncheckedIdleTime)
+	expect(t, errorOf(client.Incr(background, "a", 1)), ErrNotDone)
+}
+
+func TestResponsesOfProxies(t *testing.T) {
+	sized := fmt.Sprintf("Content-Length: %d\r\n\r\n%s", len(success), success)
+	for _, raw := range []string{
+		"200 OK\r\n" + strings.ToLower(sized),
+		"200 OK\r\nConnection: close\r\n\r\n" + success,
+		"100 Continue\r\n\r\nHTTP/1.1 200 OK\r\n" + sized,
+		fmt.Sprintf("200 OK\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", len(success), success),
+	} {
+		client := clientOf(t, node(t, func(w http.ResponseWriter, _ *http.Request) {
+			conn, _, _ := w.(http.Hijacker).Hijack()
+			io.WriteString(conn, "HTTP/1.1 "+raw)
+			conn.Close()
+		}))
+		if entry, err := client.Get(background, "a"); entry.Value != "blue" {
+			t.Errorf("%q gives %v, %v", raw, entry, err)
+		}
+	}
+}
+
+func TestLockWaitEndsInOutage(t *testing.T) {
+	ctx, cancel := context.WithCancel(background)
+	defer cancel()
+	client := clientOf(t, node(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/leases" {
+			healthy(w, r)
+			return
+		}
+		cancel()
+		<-r.Context().Done()
+	}))
+	began := time.Now()
+	expect(t, errorOf(client.Lock(ctx, "a", LockOptions{TTL: time.Hour})), context.Canceled)
+	if time.Since(began) >= timeoutMax {
+		t.Error("the caller has waited for the whole revocation")
+	}
+}
+
+func TestRenewalPassesBurst(t *testing.T) {
+	var gets atomic.Int32
+	renewed, signal := context.WithCancel(background)
+	defer signal()
+	client := clientOf(t, node(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet {
+			gets.Add(1)
+			<-renewed.Done()
+		} else if gets.Load() == callsMax {
+			signal()
+		}
+		healthy(w, r)
+	}))
+	lease, err := client.Lease(background, "", 4*time.Second)
+	expect(t, err, nil)
+	defer lease.Release()
+	results := make(chan error, 3*callsMax)
+	for range cap(results) {
+		go func() { results <- errorOf(client.Get(lease.Context(), "a")) }()
+	}
+	for range cap(results) {
+		expect(t, <-results, nil)
+	}
+}
+
+func TestStrictKeepsErrorOfWork(t *testing.T) {
+	client := clientOf(t, node(t, func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprintf(w, `{"id":"lease","held":%t}`, r.URL.Path != "/v1/txn")
+	}))
+	err := client.WithLock(background, "a", LockOptions{Strict: true}, func(context.Context, *Lock) error {
+		return io.EOF
+	})
+	expect(t, err, io.EOF)
+	expect(t, err, ErrLockLost)
+}

@@ -1,0 +1,134 @@
+package synod
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"math"
+	"net/url"
+	"time"
+)
+
+// A healthy node sends an event at least every 10 s.
+const silenceMax = 15 * time.Second
+
+// WatchOption is an option of [Client.Watch].
+type WatchOption func(*watch)
+
+// watch is what one stream passes on to the next.
+type watch struct {
+	selector, key string
+	isInitial     bool // without a position, the stream begins with the current values
+	hasPosition   bool
+	after         int64
+	cluster       string // the one whose revision after is; empty if unknown
+}
+
+// WithPrefix watches all keys that begin with the given one.
+func WithPrefix() WatchOption { return func(w *watch) { w.selector = "prefix" } }
+
+// After begins a watch after this revision, instead of when the loop has first reached a node.
+func After(revision int64) WatchOption {
+	return func(w *watch) { w.moveTo(revision) }
+}
+
+func (w *watch) moveTo(revision int64) {
+	w.after = revision
+	w.hasPosition = true
+}
+
+func (w *watch) path() string {
+	path := "/v1/watch?" + w.selector + "=" + url.QueryEscape(w.key)
+	switch {
+	case w.hasPosition:
+		return fmt.Sprintf("%s&after=%d", path, w.after)
+	case w.isInitial:
+		return path + "&initial"
+	}
+	return path
+}
+
+// Watch yields every change of a key once and in order, through any outage. An error ends the sequence: that of the
+// context, a refusal, or [ErrCompacted] if no node has the next change any more.
+func (c *Client) Watch(ctx context.Context, key string, options ...WatchOption) iter.Seq2[Event, error] {
+	return func(yield func(Event, error) bool) {
+		w := watch{selector: "key", key: key}
+		for _, option := range options {
+			option(&w)
+		}
+		for goesOn, err := true, error(nil); goesOn; {
+			goesOn, err = c.events(ctx, &w, func(name string, event Event) bool {
+				if name == "change" || name == "progress" {
+					w.moveTo(event.Revision)
+				}
+				return name != "change" || yield(event, nil)
+			})
+			if err != nil {
+				yield(Event{}, err)
+			}
+		}
+	}
+}
+
+// events passes the events of one watch stream to handle, until that returns false. It reports whether the watch
+// should go on with a new stream. An outage is no error.
+func (c *Client) events(ctx context.Context, w *watch, handle func(name string, event Event) bool) (bool, error) {
+	result, err := c.send(ctx, request{path: w.path(), isStream: true})
+	if errors.Is(err, ErrUnavailable) {
+		return true, nil
+	} else if err != nil {
+		return false, err
+	}
+	defer result.conn.socket.Close()
+	defer result.conn.closeWith(ctx)()
+	if w.hasPosition && w.cluster != "" && result.cluster != "" && w.cluster != result.cluster {
+		return false, newError(ErrCompacted, "compacted", "the cluster was created again, with other revisions")
+	}
+	w.cluster = cmp.Or(result.cluster, w.cluster)
+	if err = readEvents(ctx, result, handle); err == nil {
+		return false, nil
+	}
+	if ctx.Err() != nil {
+		return false, canceled(ctx)
+	}
+	cause := fmt.Sprintf("%s: %v", c.pools[result.node].url, err)
+	c.leave(ctx, result.node, *newError(ErrUnavailable, "watch_ended", cause))
+	pause(ctx, 200*time.Millisecond)
+	return true, nil
+}
+
+// readEvents returns why the stream has ended, or nil if handle has returned false.
+func readEvents(ctx context.Context, from *response, handle func(name string, event Event) bool) error {
+	lines := bufio.NewScanner(liveReader{from})
+	lines.Buffer(nil, math.MaxInt32)
+	name := ""
+	for ctx.Err() == nil && lines.Scan() {
+		if rest, ok := bytes.CutPrefix(lines.Bytes(), []byte("event:")); ok {
+			name = string(bytes.TrimSpace(rest))
+		} else if rest, ok := bytes.CutPrefix(lines.Bytes(), []byte("data:")); ok {
+			var data reply
+			if err := data.decode(rest); err != nil {
+				return cmp.Or(lines.Err(), err)
+			}
+			if name == "end" {
+				return errors.New(data.Message)
+			}
+			if !handle(name, data.event()) {
+				return nil
+			}
+		}
+	}
+	return cmp.Or(lines.Err(), errors.New("the node has closed the watch"))
+}
+
+// liveReader fails if a stream stays silent. The time between two reads does not count.
+type liveReader struct{ *response }
+
+func (r liveReader) Read(buffer []byte) (int, error) {
+	r.conn.SetReadDeadline(time.Now().Add(silenceMax))
+	return r.stream.Read(buffer)
+}
