@@ -1,11 +1,23 @@
-import { answerOf, changesOf, encode, entryOf, escape, textOf } from './data.js';
-import { CompactedError, NotDoneError } from './errors.js';
-import { Lease, acquire, grant } from './lease.js';
-import { Transport } from './transport.js';
+'use strict';
 
-/** @import { Answer, Bytes, Entry, Snapshot, Txn, TxnResult, WatchEvent } from './data.js' */
-/** @import { Lock, LockOptions } from './lease.js' */
+const { checkType, checked, refuseSurplus, typeOf } = require('./arguments.js');
+const { answerOf, encode, entryOf, escape, textOf } = require('./data.js');
+const { NotDoneError, SynodError, UnknownOutcomeError } = require('./errors.js');
+const { follow } = require('./follow.js');
+const { Lease, acquire, grant } = require('./lease.js');
+const { Transport } = require('./transport.js');
+const { watch } = require('./watch.js');
+
+/** @import { Answer, Bytes, Entry, Json, Snapshot, Txn, TxnResult, WatchEvent } from './data.js' */
+/** @import { Holder, Lock, LockOptions } from './lease.js' */
+/** @import { ClientOptions, Urls } from './transport.js' */
 /** @typedef {{ signal?: AbortSignal }} Abortable */
+
+const PAGE_KEYS = 1000;
+// The keys that one transaction of `deletePrefix` deletes.
+const DELETION_KEYS = 500;
+// A put also takes the fields of the API.
+const PUT_OPTIONS = ['ttlMs', 'lease', 'signal', 'ttl_ms', 'keep_ttl'];
 
 /**
  * A client of one cluster. It connects at its first request, and needs no closing.
@@ -13,25 +25,38 @@ import { Transport } from './transport.js';
  * An aborted operation rejects with the signal's reason, unless it is a write that may have run. That rejects with an
  * `UnknownOutcomeError`.
  */
-export class Client {
+class Client {
   #transport;
 
-  /** @param {import('./transport.js').ClientOptions} [options] */
-  constructor(options) {
-    this.#transport = new Transport(options);
+  /**
+   * @param {ClientOptions | Urls} [settings] The options, or only the nodes' URLs.
+   * @param {Omit<ClientOptions, 'urls'>} [options] Further options, after the URLs.
+   */
+  constructor(settings = {}, options = {}) {
+    checkType('options', options, 'Object');
+    const first = typeOf(settings) === 'Object' ? settings : { urls: settings };
+    const twice = Object.keys(first).find((name) => name in options);
+    if (twice) throw new TypeError(`the option '${twice}' is given twice`);
+    this.#transport = new Transport({ .../** @type {ClientOptions} */ (first), ...options });
   }
 
   /**
-   * Reads a key. The result is undefined if it does not exist.
+   * Reads a key, now or as it was at the revision `at`. The result is undefined if it does not exist.
    * @param {Bytes} key
-   * @param {Abortable} [options]
+   * @param {Abortable & { at?: number }} [options]
    * @returns {Promise<Entry | undefined>}
    */
-  async get(key, { signal } = {}) {
+  async get(key, options = {}) {
+    const { at, signal } = checked(options, 'at', 'signal');
     if (escape(key) === '') throw new NotDoneError('bad_request', 'a key must not be empty');
+    const found = await this.#find(`/v1/keys/${escape(key)}${at === undefined ? '' : `?at=${at}`}`, signal);
+    return found && entryOf(found, at ?? found.revision);
+  }
+
+  /** @type {(path: string, signal?: AbortSignal) => Promise<Json | undefined>} */
+  async #find(path, signal) {
     try {
-      const { result } = await this.#transport.send({ path: `/v1/keys/${escape(key)}`, signal });
-      return entryOf(result, result.revision);
+      return (await this.#transport.call({ path, signal })).result;
     } catch (error) {
       if (error instanceof NotDoneError && error.code === 'not_found') return undefined;
       throw error;
@@ -45,7 +70,8 @@ export class Client {
    * @param {Abortable & { ttlMs?: number, lease?: string }} [options]
    * @returns {Promise<number>}
    */
-  async put(key, value, { signal, ...expiry } = {}) {
+  async put(key, value, options = {}) {
+    const { signal, ...expiry } = checked(options, ...PUT_OPTIONS);
     const result = await this.txn({ then: [{ ...expiry, op: 'put', key, value }] }, { signal });
     onlyAnswer(result);
     return result.revision;
@@ -55,11 +81,13 @@ export class Client {
    * Writes a key only if it has this version, where 0 means absent. Returns the new version, or else undefined.
    * @param {Bytes} key
    * @param {Bytes} value
-   * @param {Abortable & { version: number }} options
+   * @param {Abortable & { version: number, ttlMs?: number, lease?: string }} options
    * @returns {Promise<number | undefined>}
    */
-  async compareAndSet(key, value, { version, signal }) {
-    const result = await this.txn({ if: [{ key, version }], then: [{ op: 'put', key, value }] }, { signal });
+  async compareAndSet(key, value, options) {
+    const { version, signal, ...expiry } = checked(options, 'version', ...PUT_OPTIONS);
+    checkType('version', version, 'Number');
+    const result = await this.txn({ if: [{ key, version }], then: [{ ...expiry, op: 'put', key, value }] }, { signal });
     if (!result.held) return undefined;
     onlyAnswer(result);
     return result.revision;
@@ -76,6 +104,55 @@ export class Client {
   }
 
   /**
+   * Deletes the keys with a prefix, which must not be empty, and returns their number. It takes one transaction for
+   * every 500 keys. If it stops partway, it throws an `UnknownOutcomeError`, and a repeat deletes the rest.
+   * @param {Bytes} prefix
+   * @param {Abortable} [options]
+   * @returns {Promise<number>}
+   */
+  async deletePrefix(prefix, options = {}) {
+    const { signal } = checked(options, 'signal');
+    if (escape(prefix) === '') throw new NotDoneError('bad_request', 'the prefix to delete must not be empty');
+    let count = 0;
+    let page;
+    try {
+      // With the API's own route, an abandoned attempt could go on deleting after a retry has returned.
+      do {
+        page = await this.#page(prefix, `keys_only&limit=${DELETION_KEYS}`, page, { signal });
+        const then = page.entries.map((/** @type {Json} */ entry) => ({ op: 'delete', key: textOf(entry, 'key') }));
+        if (then.length > 0) count += (await this.txn({ then }, options)).answers.filter(({ found }) => found).length;
+      } while (textOf(page, 'next'));
+      return count;
+    } catch (cause) {
+      if (count === 0) throw cause;
+      const code = cause instanceof SynodError ? cause.code : 'canceled';
+      throw new UnknownOutcomeError(code, `at least ${count} keys are deleted: ${cause}`, { cause });
+    }
+  }
+
+  /**
+   * Gives a key a TTL in place of its TTL or lease, and returns whether the key exists.
+   * @param {Bytes} key
+   * @param {number} ttlMs
+   * @param {Abortable} [options]
+   * @returns {Promise<boolean>}
+   */
+  async expire(key, ttlMs, options) {
+    checkType('ttlMs', ttlMs, 'Number');
+    return onlyAnswer(await this.txn({ then: [{ op: 'expire', key, ttlMs }] }, options)).found;
+  }
+
+  /**
+   * Removes the TTL or lease of a key, and returns whether the key exists.
+   * @param {Bytes} key
+   * @param {Abortable} [options]
+   * @returns {Promise<boolean>}
+   */
+  async persist(key, options) {
+    return onlyAnswer(await this.txn({ then: [{ op: 'expire', key }] }, options)).found;
+  }
+
+  /**
    * Adds to the whole number in a key, and returns the sum, which is exact below 2 ** 53. An absent key counts as 0.
    * @param {Bytes} key
    * @param {number} [by]
@@ -83,6 +160,7 @@ export class Client {
    * @returns {Promise<number>}
    */
   async incr(key, by = 1, options) {
+    checkType('by', by, 'Number');
     return onlyAnswer(await this.txn({ then: [{ op: 'incr', key, by }] }, options)).number;
   }
 
@@ -92,29 +170,62 @@ export class Client {
    * @param {Abortable} [options]
    * @returns {Promise<TxnResult>}
    */
-  async txn(txn, { signal } = {}) {
-    // A misspelled `if` reaches the node, which refuses it.
+  async txn(txn, options = {}) {
+    checked(txn, 'if', 'then', 'else');
+    const { signal } = checked(options, 'signal');
     const body = Object.fromEntries(Object.entries(txn).map(([name, items]) => [name, items?.map(encode)]));
-    const { result } = await this.#transport.send({ path: '/v1/txn', body, once: true, signal });
+    const { result } = await this.#transport.call({ path: '/v1/txn', body, once: true, signal });
     return { held: result.held, answers: result.answers.map(answerOf), revision: result.revision };
   }
 
   /**
    * Yields the keys with a prefix in order, all at one revision. It reads each page when the loop needs it.
+   * `limit` is the most keys to yield, and `at` an earlier revision to read.
    * @param {Bytes} [prefix]
-   * @param {Abortable} [options]
+   * @param {Abortable & { limit?: number, at?: number }} [options]
    * @returns {AsyncGenerator<Entry, void, void>}
    */
-  async *list(prefix = '', { signal } = {}) {
-    const path = `/v1/keys?prefix=${escape(prefix)}`;
-    let { result: page } = await this.#transport.send({ path, signal });
-    const { revision } = page;
-    for (;;) {
-      for (const entry of page.entries) yield entryOf(entry, revision);
-      const start = escape(textOf(page, 'next'));
-      if (!start) return;
-      page = (await this.#transport.send({ path: `${path}&at=${revision}&start=${start}`, signal })).result;
-    }
+  async *list(prefix = '', options = {}) {
+    let { limit = Infinity, at, signal } = checked(options, 'limit', 'at', 'signal');
+    let page;
+    do {
+      page = await this.#page(prefix, `limit=${Math.min(limit, PAGE_KEYS)}`, page, { at, signal });
+      at ??= Number(page.revision);
+      limit -= page.entries.length;
+      for (const entry of page.entries) yield entryOf(entry, at);
+    } while (limit > 0 && textOf(page, 'next'));
+  }
+
+  /**
+   * Returns the number of keys with a prefix, at the current revision or at `at`.
+   * @param {Bytes} [prefix]
+   * @param {Abortable & { at?: number }} [options]
+   * @returns {Promise<number>}
+   */
+  async count(prefix = '', options = {}) {
+    let { at, signal } = checked(options, 'at', 'signal');
+    let count = 0;
+    let page;
+    do {
+      page = await this.#page(prefix, 'count_only', page, { at, signal });
+      at ??= Number(page.revision);
+      count += page.count;
+    } while (textOf(page, 'next'));
+    return count;
+  }
+
+  /**
+   * @param {Bytes} prefix
+   * @param {string} query
+   * @param {Json | undefined} previous The page before this one.
+   * @param {Abortable & { at?: number }} options
+   * @returns {Promise<Json>}
+   */
+  async #page(prefix, query, previous, { at, signal }) {
+    let path = `/v1/keys?prefix=${escape(prefix)}&${query}`;
+    if (at !== undefined) path += `&at=${at}`;
+    if (previous) path += `&start=${escape(textOf(previous, 'next'))}`;
+    return (await this.#transport.call({ path, signal })).result;
   }
 
   /**
@@ -123,50 +234,28 @@ export class Client {
    * It throws a `CompactedError` if no node has the next change any more.
    * @param {Bytes} key
    * @param {Abortable & { prefix?: boolean, after?: number }} [options]
+   * @param {never[]} surplus
    * @returns {AsyncGenerator<WatchEvent, void, void>}
    */
-  async *watch(key, { prefix = false, after, signal } = {}) {
-    const path = `/v1/watch?${prefix ? 'prefix' : 'key'}=${escape(key)}`;
-    for (;;) {
-      const position = after === undefined ? '' : `&after=${escape(String(after))}`;
-      for await (const [name, data] of this.#transport.events(path + position, signal)) {
-        after = data.revision ?? after;
-        if (name === 'change') yield { revision: data.revision, changes: changesOf(data) };
-      }
-    }
+  watch(key, options = {}, ...surplus) {
+    refuseSurplus(surplus, 'loop over the result with `for await`');
+    const { prefix, after, signal } = checked(options, 'prefix', 'after', 'signal');
+    checkType('prefix', prefix ?? false, 'Boolean');
+    return watch(this.#transport, `/v1/watch?${prefix ? 'prefix' : 'key'}=${escape(key)}`, { after }, signal);
   }
 
   /**
    * Yields a copy of the keys with a prefix, now and after each change, through any outage.
-   * Each copy shows one revision. If no node has the next change any more, it reads the keys again.
+   * Each copy shows one revision. A loop that falls behind by 100 ms skips to the newest copy.
+   * If no node has the next change any more, it reads the keys again.
    * @param {Bytes} prefix
    * @param {Abortable} [options]
+   * @param {never[]} surplus
    * @returns {AsyncGenerator<Snapshot, void, void>}
    */
-  async *follow(prefix, { signal } = {}) {
-    const path = `/v1/watch?prefix=${escape(prefix)}`;
-    const values = new Map();
-    /** @type {number | undefined} */
-    let after;
-    for (;;) {
-      if (after === undefined) values.clear();
-      try {
-        const position = after === undefined ? '&initial' : `&after=${after}`;
-        for await (const [name, data] of this.#transport.events(path + position, signal)) {
-          for (const { key, value } of changesOf(data)) {
-            if (value === undefined) values.delete(key);
-            else values.set(key, value);
-          }
-          // The first `progress` completes the initial values.
-          const isNews = name === 'change' || (name === 'progress' && after === undefined);
-          after = data.revision ?? after;
-          if (isNews) yield { revision: data.revision, values: new Map(values) };
-        }
-      } catch (error) {
-        if (!(error instanceof CompactedError)) throw error;
-        after = undefined;
-      }
-    }
+  follow(prefix, options = {}, ...surplus) {
+    refuseSurplus(surplus, 'loop over the result with `for await`');
+    return follow(this.#transport, `/v1/watch?prefix=${escape(prefix)}`, checked(options, 'signal').signal);
   }
 
   /**
@@ -174,7 +263,8 @@ export class Client {
    * @param {Abortable & { ttlMs?: number, prefix?: string }} [options]
    * @returns {Promise<Lease>}
    */
-  async lease({ ttlMs = 10_000, prefix = '', signal } = {}) {
+  async lease(options = {}) {
+    const { ttlMs = 10_000, prefix = '', signal } = checked(options, 'ttlMs', 'prefix', 'signal');
     return new Lease(this.#transport, await grant(this.#transport, prefix, ttlMs, signal));
   }
 
@@ -182,9 +272,11 @@ export class Client {
    * Waits in a lock's queue, through any outage, and returns the held lock.
    * @param {string} name
    * @param {LockOptions} [options]
+   * @param {never[]} surplus
    * @returns {Promise<Lock>}
    */
-  async lock(name, options = {}) {
+  async lock(name, options = {}, ...surplus) {
+    refuseSurplus(surplus, 'only `withLock` takes a function');
     return /** @type {Lock} */ (await acquire(this.#transport, name, options, true));
   }
 
@@ -192,14 +284,17 @@ export class Client {
    * Like `lock`, but returns undefined at once if the lock is taken, and throws an `UnavailableError` in an outage.
    * @param {string} name
    * @param {LockOptions} [options]
+   * @param {never[]} surplus
    * @returns {Promise<Lock | undefined>}
    */
-  async tryLock(name, options = {}) {
+  async tryLock(name, options = {}, ...surplus) {
+    refuseSurplus(surplus, 'only `withLock` takes a function');
     return acquire(this.#transport, name, options, false);
   }
 
   /**
    * Waits for a lock, calls `work`, and releases the lock. `work` must stop when the lock's `signal` aborts.
+   * With `strict`, a lost lock ends in a `LockLostError`, unless `work` has failed for another reason.
    * @template T
    * @param {string} name
    * @param {LockOptions} options
@@ -207,12 +302,32 @@ export class Client {
    * @returns {Promise<T>}
    */
   async withLock(name, options, work) {
+    if (typeof work !== 'function') throw new TypeError('withLock takes a name, options and a function');
     const lock = await this.lock(name, options);
+    let result;
     try {
-      return await work(lock);
-    } finally {
-      await lock.release();
+      result = await work(lock);
+    } catch (error) {
+      const causes = [error, /** @type {Error | undefined} */ (error)?.cause];
+      const isFromLoss = lock.signal.aborted && causes.includes(lock.signal.reason);
+      await lock.release().catch((lost) => {
+        if (isFromLoss) throw Object.assign(lost, { cause: error });
+      });
+      throw error;
     }
+    await lock.release();
+    return result;
+  }
+
+  /**
+   * Returns who has a lock, or undefined if it is free.
+   * @param {string} name
+   * @param {Abortable} [options]
+   * @returns {Promise<Holder | undefined>}
+   */
+  async lockHolder(name, options = {}) {
+    const found = await this.#find(`/v1/keys/lock/${escape(name)}`, checked(options, 'signal').signal);
+    return found && { name: textOf(found, 'value').replace(/^(.*),id=.*$/s, '$1'), token: found.created };
   }
 }
 
@@ -221,3 +336,5 @@ function onlyAnswer({ answers: [answer] }) {
   if (answer.error) throw new NotDoneError(answer.error, `the key was not changed (${answer.error})`);
   return answer;
 }
+
+module.exports = { Client };

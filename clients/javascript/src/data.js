@@ -1,5 +1,8 @@
 // The parts of requests and results, and their JSON.
-import { isUtf8 } from 'node:buffer';
+'use strict';
+
+const { isUtf8 } = require('node:buffer');
+const { isUint8Array } = require('node:util/types');
 
 /** @typedef {string | Uint8Array} Bytes */
 /** @typedef {Record<string, any>} Json */
@@ -12,8 +15,10 @@ import { isUtf8 } from 'node:buffer';
  */
 
 /**
+ * `expire` with neither `ttlMs` nor `lease` removes the key's TTL or lease.
  * @typedef {{ op: 'get' | 'delete', key: Bytes } | { op: 'incr', key: Bytes, by?: number }
  *   | { op: 'put', key: Bytes, value: Bytes, ttlMs?: number, lease?: string }
+ *   | { op: 'expire', key: Bytes, ttlMs?: number, lease?: string }
  *   | { op: 'append', key: Bytes, value: Bytes }} Action
  */
 
@@ -21,7 +26,7 @@ import { isUtf8 } from 'node:buffer';
 
 /**
  * @typedef {object} Answer The result of one action of a transaction.
- * @property {boolean} found False if `get` or `delete` has found no key, or if the action has failed.
+ * @property {boolean} found False if the action has found no key, or has failed.
  * @property {string} value
  * @property {number} version
  * @property {number} number The sum after `incr`, or the length after `append`. It is exact below 2 ** 53.
@@ -51,8 +56,8 @@ const ESCAPE = 0xdc00;
  * @param {Bytes} text
  * @returns {Buffer}
  */
-export function toBytes(text) {
-  if (text instanceof Uint8Array) return Buffer.from(text.buffer, text.byteOffset, text.length);
+function toBytes(text) {
+  if (isUint8Array(text)) return Buffer.from(text.buffer, text.byteOffset, text.length);
   if (typeof text !== 'string') throw new TypeError(`keys and values are strings or bytes, not ${typeof text}`);
   if (!/\p{Surrogate}/u.test(text)) return Buffer.from(text);
   if (/(?![\udc80-\udcff])\p{Surrogate}/u.test(text)) throw new TypeError('the string has half a surrogate pair');
@@ -61,7 +66,7 @@ export function toBytes(text) {
 }
 
 /** @type {(fields: Json, name: string) => string} */
-export function textOf(fields, name) {
+function textOf(fields, name) {
   const encoded = fields[`${name}_base64`];
   if (encoded === undefined) return fields[name] ?? '';
   const units = Uint16Array.from(Buffer.from(encoded, 'base64'), (byte) => (byte < 0x80 ? byte : ESCAPE + byte));
@@ -69,7 +74,7 @@ export function textOf(fields, name) {
 }
 
 /** @type {(text: Bytes) => string} */
-export function escape(text) {
+function escape(text) {
   const percent = (/** @type {string} */ byte) => `%${byte.charCodeAt(0).toString(16).padStart(2, '0')}`;
   return toBytes(text).toString('latin1').replace(/[^\w-]/g, percent);
 }
@@ -78,7 +83,7 @@ export function escape(text) {
  * The JSON of a condition, an action or another request. The node refuses fields that it does not know.
  * @type {(fields: Json) => Json}
  */
-export function encode(fields) {
+function encode(fields) {
   const encoded = Object.entries(fields).map(([name, value]) => {
     // JSON would turn NaN into null, which means the default.
     if (typeof value === 'number' && !Number.isSafeInteger(value)) {
@@ -94,21 +99,23 @@ export function encode(fields) {
 }
 
 /** @type {(json: Json, revision: number) => Entry} */
-export function entryOf(json, revision) {
+function entryOf(json, revision) {
   const { version, ttl_ms: ttlMs } = json;
   return { key: textOf(json, 'key'), value: textOf(json, 'value'), version, ttlMs, revision };
 }
 
 /** @type {(json: Json) => Answer} */
-export function answerOf(json) {
+function answerOf(json) {
   const { answer, version = 0, length = 0, number = length, error } = json;
   return { found: answer !== 'not_found' && answer !== 'failed', value: textOf(json, 'value'), version, number, error };
 }
 
 /** @type {(json: Json) => Change[]} */
-export function changesOf({ changes = [] }) {
+function changesOf({ changes = [] }) {
   return changes.map((/** @type {Json} */ json) => ({
     key: textOf(json, 'key'),
     value: json.change === 'put' ? textOf(json, 'value') : undefined,
   }));
 }
+
+module.exports = { toBytes, textOf, escape, encode, entryOf, answerOf, changesOf };

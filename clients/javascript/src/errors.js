@@ -1,5 +1,7 @@
-/** A failed operation. It is either a `NotDoneError` or an `UnknownOutcomeError`. */
-export class SynodError extends Error {
+'use strict';
+
+/** A failed operation. It is a `NotDoneError` or an `UnknownOutcomeError`, or with `strict` a `LockLostError`. */
+class SynodError extends Error {
   /**
    * @param {string} code
    * @param {string} message
@@ -16,19 +18,22 @@ export class SynodError extends Error {
 }
 
 /** The write may have run, or may still run. */
-export class UnknownOutcomeError extends SynodError {}
+class UnknownOutcomeError extends SynodError {}
 
 /** The operation has changed nothing, and never will. */
-export class NotDoneError extends SynodError {}
+class NotDoneError extends SynodError {}
 
 /** No node could serve the operation in time. It is safe to try again. */
-export class UnavailableError extends NotDoneError {}
+class UnavailableError extends NotDoneError {}
 
 /** The nodes no longer have the revision that a watch or a list needs. */
-export class CompactedError extends NotDoneError {}
+class CompactedError extends NotDoneError {}
 
 /** The reason with which the signal of a lease or lock aborts, unless it was released. */
-export class LostError extends NotDoneError {}
+class LostError extends NotDoneError {}
+
+/** A lock with `strict` was lost before its release, so another holder may have worked at the same time. */
+class LockLostError extends SynodError {}
 
 /**
  * Whether an error can come from an outage of the cluster, so that a service should keep running.
@@ -36,6 +41,17 @@ export class LostError extends NotDoneError {}
  * @param {unknown} error
  * @returns {boolean}
  */
-export function isOutage(error) {
+function isOutage(error) {
   return [UnavailableError, UnknownOutcomeError, LostError].some((kind) => error instanceof kind);
 }
+
+module.exports = {
+  SynodError,
+  UnknownOutcomeError,
+  NotDoneError,
+  UnavailableError,
+  CompactedError,
+  LostError,
+  LockLostError,
+  isOutage,
+};

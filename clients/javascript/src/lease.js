@@ -1,7 +1,10 @@
 // Leases that renew themselves, and the locks that rest on them.
-import { hostname } from 'node:os';
-import { encode, escape, textOf } from './data.js';
-import { LostError, SynodError, UnavailableError } from './errors.js';
+'use strict';
+
+const { hostname } = require('node:os');
+const { checked } = require('./arguments.js');
+const { encode, escape, textOf } = require('./data.js');
+const { LockLostError, LostError, SynodError, UnavailableError } = require('./errors.js');
 
 /** @typedef {import('./data.js').Condition} Condition */
 /** @typedef {import('./transport.js').Transport} Transport */
@@ -10,8 +13,12 @@ import { LostError, SynodError, UnavailableError } from './errors.js';
  * @typedef {object} LockOptions
  * @property {number} [ttlMs] At least 3 s, and 10 s by default.
  * @property {string} [holder] Tells people who has the lock. The default is the host name.
+ * @property {boolean} [strict] `withLock` and `release` throw a `LockLostError` if the lock was lost meanwhile.
  * @property {AbortSignal} [signal] Ends the wait. It has no effect on a lock that is held.
  */
+
+/** @typedef {{ name: string, token: number }} Holder Who has a lock. `name` is the option `holder`. */
+/** @typedef {{ id: string, ttlMs: number, sent: number, strict?: boolean }} Granted */
 
 // Parts of the TTL. They leave time to try three nodes before the lease counts as lost, and time to stop after that.
 const RENEW_AFTER = 0.25;
@@ -19,13 +26,19 @@ const ATTEMPT = 0.2;
 const LOST_AFTER = 0.7;
 // The longest wait of one lock request. A paused node is noticed only after it.
 const POLL_MS_MAX = 5000;
+// The time to revoke the lease of a caller that has given up, which is enough to pass a silent node. Going on in the
+// background would keep the process alive.
+const WITHDRAWAL = { timeoutMs: 1000, attemptTimeoutMs: 500 };
 // A longer timer would fire at once.
 const TTL_MS_MAX = 2 ** 31 - 1;
 
 /** A lease that renews itself until it is released or lost. Until then, it keeps the process alive. */
-export class Lease {
+class Lease {
   #transport;
   #ttlMs;
+  #isStrict;
+  /** The first release of a strict lock, whose result stands. @type {Promise<void> | undefined} */
+  #verdict;
   #renewed = 0;
   #ended = new AbortController();
   /** @type {NodeJS.Timeout[]} */
@@ -34,10 +47,10 @@ export class Lease {
   /**
    * Leases come from `Client.lease`.
    * @param {Transport} transport
-   * @param {{ id: string, ttlMs: number, sent: number }} granted
+   * @param {Granted} granted
    * @param {Condition} [fence]
    */
-  constructor(transport, { id, ttlMs, sent }, fence = { lease: id }) {
+  constructor(transport, { id, ttlMs, sent, strict }, fence = { lease: id }) {
     /** @readonly */
     this.id = id;
     /** A condition for transactions. It holds only while the cluster still has this lease or lock. */
@@ -49,6 +62,7 @@ export class Lease {
     this.signal = this.#ended.signal;
     this.#transport = transport;
     this.#ttlMs = ttlMs;
+    this.#isStrict = strict;
     this.#schedule(sent);
   }
 
@@ -60,9 +74,26 @@ export class Lease {
 
   /** Revokes the lease, which deletes its keys. If the cluster cannot be reached, the lease expires instead. */
   async release() {
+    const wasHeld = this.#isStrict && this.held;
     this.#timers.forEach(clearTimeout);
     this.#ended.abort();
-    await revoke(this.#transport, this.id, this.#ttlMs);
+    const timeoutMs = Math.min(this.#transport.timeoutMs, this.#ttlMs);
+    if (this.#isStrict) await (this.#verdict ??= this.#releaseStrictly(timeoutMs, wasHeld));
+    else await revoke(this.#transport, this.id, { timeoutMs });
+  }
+
+  /**
+   * Also checks the fence, because someone may have deleted the lock since the last renewal.
+   * @param {number} timeoutMs
+   * @param {boolean} [wasHeld]
+   */
+  async #releaseStrictly(timeoutMs, wasHeld) {
+    const actions = [encode({ op: 'revoke', lease: this.id })];
+    const body = { if: [encode(this.fence)], then: actions, else: actions };
+    // A second run would find the fence false.
+    const reply = await this.#transport.send({ path: '/v1/txn', body, once: true, timeoutMs }).catch(() => undefined);
+    if (wasHeld && reply?.result.held !== false) return;
+    throw new LockLostError('lock_lost', `the lock of the lease ${this.id} was lost, so someone else may have had it`);
   }
 
   /** @param {number} renewed */
@@ -96,11 +127,11 @@ export class Lease {
 }
 
 /** A lock that is held. */
-export class Lock extends Lease {
+class Lock extends Lease {
   /**
    * Locks come from `Client.lock`.
    * @param {Transport} transport
-   * @param {{ id: string, ttlMs: number, sent: number }} granted
+   * @param {Granted} granted
    * @param {string} name
    * @param {number} token
    */
@@ -121,24 +152,26 @@ function attemptMs(transport, ttlMs) {
  * @param {string} prefix
  * @param {number} ttlMs
  * @param {AbortSignal} [signal]
- * @returns {Promise<{ id: string, ttlMs: number, sent: number }>}
+ * @returns {Promise<Granted>}
  */
-export async function grant(transport, prefix, ttlMs, signal) {
+async function grant(transport, prefix, ttlMs, signal) {
   if (!(ttlMs > 0 && ttlMs <= TTL_MS_MAX)) throw new RangeError(`ttlMs must be from 1 to ${TTL_MS_MAX}, not ${ttlMs}`);
   // A repeat makes a new lease, so `sent` is right for it. The unused one has no keys, and expires.
   const request = { path: '/v1/leases', body: encode({ ttlMs, prefix }), signal };
-  const { result, sent } = await transport.send({ ...request, attemptTimeoutMs: attemptMs(transport, ttlMs) });
+  const { result, sent } = await transport.call({ ...request, attemptTimeoutMs: attemptMs(transport, ttlMs) });
   return { id: textOf(result, 'id'), ttlMs, sent };
 }
 
-/** @type {(transport: Transport, lease: string, ttlMs: number) => Promise<void>} */
-async function revoke(transport, lease, ttlMs) {
+/** @type {(transport: Transport, lease: string, times: Partial<typeof WITHDRAWAL>) => Promise<void>} */
+async function revoke(transport, lease, times) {
   const body = { then: [encode({ op: 'revoke', lease })] };
-  await transport.send({ path: '/v1/txn', body, timeoutMs: Math.min(transport.timeoutMs, ttlMs) }).catch(() => {});
+  await transport.send({ path: '/v1/txn', body, ...times }).catch(() => {});
 }
 
 /** @type {(transport: Transport, name: string, options: LockOptions, waits: boolean) => Promise<Lock | undefined>} */
-export async function acquire(transport, name, { ttlMs = 10_000, holder = hostname(), signal }, waits) {
+async function acquire(transport, name, options, waits) {
+  checked(options, 'ttlMs', 'holder', 'strict', 'signal');
+  const { ttlMs = 10_000, holder = hostname(), strict, signal } = options;
   const path = `/v1/locks/${escape(name)}`;
   const poll = waits ? Math.ceil(Math.min(RENEW_AFTER * ttlMs, POLL_MS_MAX)) : 0;
   const times = { timeoutMs: poll + transport.timeoutMs, attemptTimeoutMs: poll + attemptMs(transport, ttlMs) };
@@ -148,9 +181,9 @@ export async function acquire(transport, name, { ttlMs = 10_000, holder = hostna
       try {
         id ??= (await grant(transport, `lock/${name}/`, ttlMs, signal)).id;
         // Each request renews the lease, which keeps the place in the queue.
-        const body = encode({ lease: id, holder, wait_ms: poll });
-        const { result, sent } = await transport.send({ path, body, signal, ...times });
-        if (result.held) lock = new Lock(transport, { id, ttlMs, sent }, name, result.token);
+        const body = encode({ lease: id, holder, wait_ms: poll, keep_place: waits });
+        const { result, sent } = await transport.send({ path, body, signal, waits, ...times });
+        if (result.held) lock = new Lock(transport, { id, ttlMs, sent, strict }, name, result.token);
       } catch (error) {
         signal?.throwIfAborted();
         if (error instanceof SynodError && error.code === 'no_lease') {
@@ -161,6 +194,8 @@ export async function acquire(transport, name, { ttlMs = 10_000, holder = hostna
     } while (waits && !lock);
     return lock;
   } finally {
-    if (id && !lock) await revoke(transport, id, ttlMs);
+    if (id && !lock) await revoke(transport, id, WITHDRAWAL);
   }
 }
+
+module.exports = { Lease, Lock, grant, acquire };

@@ -1,17 +1,22 @@
 // Sends a request to one node after another, until it has a result or its time is over.
-import { randomUUID } from 'node:crypto';
-import { readFileSync } from 'node:fs';
-import http from 'node:http';
-import https from 'node:https';
-import { json as readJson, text as readText } from 'node:stream/consumers';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { CompactedError, NotDoneError, SynodError, UnavailableError, UnknownOutcomeError } from './errors.js';
+'use strict';
 
+const { randomUUID } = require('node:crypto');
+const { pause } = require('./abort.js');
+const { checked } = require('./arguments.js');
+const { attempt } = require('./attempt.js');
+const { Credentials, closeIdle } = require('./credentials.js');
+const { NotDoneError, SynodError, UnavailableError, UnknownOutcomeError, isOutage } = require('./errors.js');
+const { Semaphore } = require('./semaphore.js');
+
+/** @import { IncomingMessage } from 'node:http' */
+/** @import { Message, Reply } from './attempt.js' */
+/** @typedef {string | URL | (string | URL)[]} Urls */
 /** @typedef {import('./data.js').Json} Json */
 
 /**
- * @typedef {object} ClientOptions
- * @property {string | string[]} [urls] The nodes' HTTP API. The default is `SYNOD_URLS`, or the local cluster.
+ * @typedef {object} ClientOptions The files that the variables name are read again after a failed attempt.
+ * @property {Urls} [urls] The nodes' HTTP API. The default is `SYNOD_URLS`, or the local cluster.
  * @property {string} [secret] A user's secret. The default is `SYNOD_SECRET`, or the content of `SYNOD_SECRET_FILE`.
  * @property {import('node:tls').SecureContextOptions} [tls] The default uses `SYNOD_TLS_CA`, `_CERT` and `_KEY`.
  * @property {number} [timeoutMs] How long an operation is retried: 10 s by default, and at most 55 s.
@@ -25,48 +30,74 @@ import { CompactedError, NotDoneError, SynodError, UnavailableError, UnknownOutc
  * @property {Json} [body]
  * @property {string} [method] By default, POST with a body and GET without.
  * @property {boolean} [once] The request is a write that must not run twice.
- * @property {(response: http.IncomingMessage) => unknown} [read] Reads a successful response, as JSON by default.
+ * @property {boolean} [waits] A healthy node may take long to answer.
+ * @property {(response: IncomingMessage) => unknown} [read] Reads a successful response, as JSON by default.
  * @property {number} [timeoutMs]
  * @property {number} [attemptTimeoutMs]
  * @property {AbortSignal} [signal]
  */
 
-/** @typedef {{ result: any, sent: number, node: number }} Reply `sent` is when the successful attempt began. */
-
 const DEFAULT_URLS = 'http://127.0.0.1:7501,http://127.0.0.1:7502,http://127.0.0.1:7503';
 // The cluster remembers an idempotency key for 60 s. A later retry could run the write again.
 const TIMEOUT_MS_MAX = 55_000;
-// A healthy node sends an event at least every 10 s.
-const SILENCE_MS_MAX = 15_000;
+// The ordinary calls that a client runs at once. Further ones wait for their turn.
+const CALLS_MAX = 64;
+// The cluster's clock and this one may drift apart, so a time limit is counted only from a recent ticket.
+const TICKET_AGE_MS_MAX = 30_000;
 
-export class Transport {
-  #urls;
-  #agents;
-  #headers;
+class Transport {
+  #credentials;
   #onRetry;
   #node = 0;
+  #calls = new Semaphore(CALLS_MAX);
+  /** When an ordinary call last got an answer. */
+  #answered = 0;
+  /**
+   * A ticket comes with the response to a write. It lets one later write reuse that write's record in the cluster,
+   * whereas a write with only an idempotency key occupies a new record for more than a minute. Each write takes one
+   * from this stack and returns at most one, which bounds its size.
+   * @type {{ text: string, sent: number }[]}
+   */
+  #tickets = [];
 
   /** @param {ClientOptions} [options] */
-  constructor({ urls, secret, tls, timeoutMs = 10_000, attemptTimeoutMs = 2000, onRetry } = {}) {
+  constructor(options = {}) {
+    checked(options, 'urls', 'secret', 'tls', 'timeoutMs', 'attemptTimeoutMs', 'onRetry');
+    const { secret, tls, timeoutMs = 10_000, attemptTimeoutMs = 2000, onRetry } = options;
     if (!(timeoutMs > 0 && timeoutMs <= TIMEOUT_MS_MAX && attemptTimeoutMs > 0)) {
       throw new RangeError(`timeouts must be positive, and timeoutMs at most ${TIMEOUT_MS_MAX}`);
     }
-    const token = (secret ?? (process.env.SYNOD_SECRET || fileOf('SYNOD_SECRET_FILE') || '')).trim();
-    if (/[^ -~]/.test(token)) throw new TypeError('the secret must be one line of ASCII');
-    urls ??= process.env.SYNOD_URLS || DEFAULT_URLS;
-    this.#urls = (typeof urls === 'string' ? urls.split(',') : urls).map((url) => parseUrl(url, token !== ''));
-    if (this.#urls.length === 0) throw new TypeError('the list of URLs is empty');
-    // A node closes an idle connection after 75 s. Idle connections do not keep the process alive.
-    const pool = { keepAlive: true, maxFreeSockets: 16, timeout: 60_000 };
-    this.#agents = this.#urls.map(({ protocol }) => {
-      if (protocol === 'http:') return new http.Agent(pool);
-      tls ??= { ca: fileOf('SYNOD_TLS_CA'), cert: fileOf('SYNOD_TLS_CERT'), key: fileOf('SYNOD_TLS_KEY') };
-      return new https.Agent({ ...pool, ...tls });
-    });
-    this.#headers = token ? { Authorization: `Bearer ${token}` } : {};
+    const urls = options.urls ?? (process.env.SYNOD_URLS || DEFAULT_URLS);
+    this.urls = (Array.isArray(urls) ? urls.map(String) : String(urls).split(',')).map(parseUrl);
+    if (this.urls.length === 0) throw new TypeError('the list of URLs is empty');
+    this.#credentials = new Credentials(this.urls, secret, tls);
     this.#onRetry = onRetry;
     this.timeoutMs = timeoutMs;
     this.attemptTimeoutMs = attemptTimeoutMs;
+  }
+
+  /**
+   * Sends an ordinary request when its turn has come. Renewals, releases, lock requests and watches use `send` instead,
+   * so that they neither wait behind a burst nor hold it up.
+   * @param {Request} request
+   * @returns {Promise<Reply>}
+   */
+  async call(request) {
+    const began = performance.now();
+    await this.#calls.acquire(request.signal);
+    try {
+      // Waiting counts only while no call is answered. So any burst gets through, but fails together in an outage.
+      const timeoutMs = Math.max(began, this.#answered) + this.timeoutMs - performance.now();
+      if (timeoutMs <= 0) throw new UnavailableError('timeout', 'no node has served the calls ahead of this one');
+      const reply = await this.send({ ...request, timeoutMs });
+      this.#answered = performance.now();
+      return reply;
+    } catch (error) {
+      if (error instanceof NotDoneError && !isOutage(error)) this.#answered = performance.now();
+      throw error;
+    } finally {
+      this.#calls.release();
+    }
   }
 
   /**
@@ -75,205 +106,119 @@ export class Transport {
    */
   async send(request) {
     const { signal, once = false, timeoutMs = this.timeoutMs, attemptTimeoutMs = this.attemptTimeoutMs } = request;
-    const body = request.body && Buffer.from(JSON.stringify(request.body));
-    /** @type {http.OutgoingHttpHeaders} */
-    const headers = { ...this.#headers, ...(body && { 'Content-Type': 'application/json' }) };
-    if (once) headers['Idempotency-Key'] = randomUUID();
     const deadline = performance.now() + timeoutMs;
-    const [count, first, refused] = [this.#urls.length, this.#node, new Set()];
-    let [timeouts, mayHaveRun] = [0, false];
-    let error = new UnavailableError('timeout', 'no time was left for a request');
+    const usesTickets = once && request.path === '/v1/txn' && timeoutMs <= TIMEOUT_MS_MAX;
+    /** @type {Message} */
+    const message = {
+      ...request,
+      body: request.body ? JSON.stringify(request.body) : undefined,
+      key: once ? randomUUID() : undefined,
+      ticket: usesTickets ? this.#takeTicket(deadline) : undefined,
+    };
+    const count = this.urls.length;
+    const first = this.#node;
+    const refused = new Set();
+    let timeouts = 0;
+    let mayHaveRun = false;
+    /** @type {SynodError | undefined} */
+    let error;
     let compacted;
-    for (let attempt = 0; !signal?.aborted; attempt++) {
+    for (let failures = 0; !signal?.aborted; ) {
       const left = deadline - performance.now();
       if (left <= 0) {
         error = compacted ?? error;
         break;
       }
-      const node = (first + attempt) % count;
+      const node = (first + failures) % count;
       // If every node has timed out, the request may just be large or the network slow.
       const patience = attemptTimeoutMs * (1 + Math.floor(timeouts / count));
-      const reply = await this.#attempt(node, request, headers, body, Math.min(patience, left));
+      const reply = await this.#attempt(node, message, Math.min(patience, left));
       if (!(reply instanceof SynodError)) {
-        this.#node = node;
+        if (failures > 0) this.#node = node;
+        if (usesTickets && reply.ticket) this.#tickets.push({ text: reply.ticket, sent: reply.sent });
         return reply;
       }
-      error = reply;
-      if (error.code === 'timeout') timeouts++;
+      if (reply.code === 'timeout') timeouts++;
+      // An attempt that was cut short says less about the cause than the previous one.
+      error = reply.code === 'timeout' && left < patience ? transient(error ?? reply) : reply;
       if (reply instanceof UnknownOutcomeError) {
         mayHaveRun = once;
-        error = new UnavailableError(error.code, error.message);
-      } else if (error.code === 'compacted' || error.code === 'tls') {
-        // Another node may do better.
+        error = transient(error);
+      } else if (error.code === 'bad_request' && message.ticket) {
+        // The ticket or the node may be too old. Without its ticket, the write is another one to the cluster. That is
+        // safe only if no copy can have run.
+        error = transient(error);
+        if (!mayHaveRun) {
+          message.ticket = undefined;
+          error = undefined;
+          continue;
+        }
+      } else if (!isOutage(error)) {
+        // After these two refusals, another node may do better.
         if (error.code === 'compacted') compacted = error;
+        else if (error.code !== 'tls') break;
         if (refused.add(node).size === count) break;
-      } else if (!(error instanceof UnavailableError)) break;
-      if (!signal?.aborted) this.#leave(node, error);
-      const rounds = (attempt + 1) / count;
+      }
+      // Callers whose deadline is shorter than an attempt must get away from a silent node too.
+      if (!signal?.aborted) this.leave(node, error);
+      else if (!request.waits) this.leave(node);
+      const rounds = ++failures / count;
       if (Number.isInteger(rounds)) await pause(Math.min(50 * rounds, 500, deadline - performance.now()), signal);
     }
+    error ??= new UnavailableError('timeout', 'no time was left for a request');
     if (mayHaveRun) {
       const cause = signal?.aborted ? signal.reason : error;
       throw new UnknownOutcomeError(error.code, `the write may have run: ${error.message}`, { cause });
     }
     signal?.throwIfAborted();
-    throw error.code === 'tls' && refused.size < count ? new UnavailableError(error.code, error.message) : error;
+    throw error.code === 'tls' && refused.size < count ? transient(error) : error;
   }
 
   /**
-   * The events of one watch stream. They just end if the stream breaks, or if no node can serve it now.
-   * @param {string} path
-   * @param {AbortSignal} [signal]
-   * @returns {AsyncGenerator<[string, Json], void, void>}
-   */
-  async *events(path, signal) {
-    let reply;
-    try {
-      reply = await this.send({ path, signal, read: (response) => response });
-    } catch (error) {
-      if (error instanceof UnavailableError && !signal?.aborted) return;
-      throw error;
-    }
-    /** @type {http.IncomingMessage} */
-    const stream = reply.result;
-    const abort = () => stream.destroy();
-    signal?.addEventListener('abort', abort);
-    let [name, cause] = ['', 'the node has closed the watch'];
-    try {
-      signal?.throwIfAborted();
-      for await (const line of linesOf(stream)) {
-        signal?.throwIfAborted();
-        if (line.startsWith('event:')) name = line.slice(6).trim();
-        if (!line.startsWith('data:')) continue;
-        const data = JSON.parse(line.slice(5));
-        if (name === 'end') throw new Error(data.message);
-        yield [name, data];
-      }
-    } catch (error) {
-      cause = String(error);
-    } finally {
-      signal?.removeEventListener('abort', abort);
-      stream.destroy();
-    }
-    signal?.throwIfAborted();
-    this.#leave(reply.node, new UnavailableError('watch_ended', `${this.#urls[reply.node].host}: ${cause}`));
-    await pause(200, signal);
-  }
-
-  /** @type {(node: number, error: SynodError) => void} */
-  #leave(node, error) {
-    if (this.#node === node) this.#node = (node + 1) % this.#urls.length;
-    this.#onRetry?.(error);
-  }
-
-  /**
+   * Makes later requests begin at the next node.
    * @param {number} node
-   * @param {Request} request
-   * @param {http.OutgoingHttpHeaders} headers
-   * @param {Buffer | undefined} body
-   * @param {number} timeoutMs
-   * @returns {Promise<Reply | SynodError>}
+   * @param {SynodError} [error] For `onRetry`.
    */
-  async #attempt(node, request, headers, body, timeoutMs) {
-    const { signal, read = readJson, method = body ? 'POST' : 'GET' } = request;
-    const [url, sent] = [this.#urls[node], performance.now()];
-    const isTls = url.protocol === 'https:';
-    const path = url.pathname.replace(/\/+$/, '') + request.path;
-    const outgoing = (isTls ? https : http).request(url, { agent: this.#agents[node], method, path, headers });
-    let [isConnected, isLate] = [false, false];
-    outgoing.on('socket', (socket) => {
-      if (outgoing.reusedSocket) isConnected = true;
-      else socket.once(isTls ? 'secureConnect' : 'connect', () => (isConnected = true));
-    });
-    const abort = () => outgoing.destroy(new Error(isLate ? 'timed out' : 'aborted'));
-    const timer = setTimeout(() => {
-      isLate = true;
-      abort();
-    }, timeoutMs);
-    signal?.addEventListener('abort', abort);
-    try {
-      /** @type {http.IncomingMessage} */
-      const response = await new Promise((resolve, reject) => {
-        outgoing.on('response', resolve).on('error', reject).end(body);
-      });
-      const status = response.statusCode ?? 0;
-      if (status >= 300) return refusal(url.host, status, await readText(response));
-      return { result: await read(response), sent, node };
-    } catch (error) {
-      outgoing.destroy();
-      const message = `${url.host}: ${isLate ? 'timed out' : /** @type {Error} */ (error).message || error}`;
-      const socket = /** @type {import('node:tls').TLSSocket | null} */ (outgoing.socket);
-      if (!isConnected && socket?.authorizationError) return new NotDoneError('tls', message);
-      return new (isConnected ? UnknownOutcomeError : UnavailableError)(isLate ? 'timeout' : 'network', message);
-    } finally {
-      clearTimeout(timer);
-      signal?.removeEventListener('abort', abort);
+  leave(node, error) {
+    if (this.#node === node) this.#node = (node + 1) % this.urls.length;
+    if (error) this.#onRetry?.(error);
+  }
+
+  /** @param {number} deadline */
+  #takeTicket(deadline) {
+    const newest = this.#tickets.pop();
+    if (newest && performance.now() - newest.sent < TICKET_AGE_MS_MAX) {
+      return { text: newest.text, validMs: Math.ceil(deadline - newest.sent + 1000) };
     }
+    this.#tickets = [];
+    return undefined;
+  }
+
+  /** @type {(node: number, message: Message, timeoutMs: number) => Promise<Reply | SynodError>} */
+  async #attempt(node, message, timeoutMs) {
+    const used = this.#credentials.current;
+    const agent = used.agents[node];
+    const reply = await attempt({ node, url: this.urls[node], agent, secret: used.secret }, message, timeoutMs);
+    if (!(reply instanceof SynodError) || message.signal?.aborted) return reply;
+    if (reply.code === 'timeout') closeIdle(agent); // a machine that has lost its power closes no connection
+    if (!['network', 'tls', 'unauthorized'].includes(reply.code)) return reply;
+    this.#credentials.reload();
+    return this.#credentials.current !== used && reply instanceof NotDoneError ? transient(reply) : reply;
   }
 }
 
-/**
- * The complete lines of a stream, which fails if it stays silent. The time that the caller takes does not count.
- * @param {http.IncomingMessage} stream
- * @returns {AsyncGenerator<string, void, void>}
- */
-async function* linesOf(stream) {
-  const arm = () => setTimeout(() => stream.destroy(new Error('timed out')), SILENCE_MS_MAX);
-  let [timer, rest] = [arm(), ''];
-  try {
-    for await (const chunk of stream.setEncoding('utf8')) {
-      clearTimeout(timer);
-      const lines = chunk.split('\n');
-      lines[0] = rest + lines[0];
-      rest = lines.pop();
-      yield* lines;
-      timer = arm();
-    }
-  } finally {
-    clearTimeout(timer);
-  }
+/** @type {(error: SynodError) => UnavailableError} */
+function transient({ code, message, status }) {
+  return new UnavailableError(code, message, { status });
 }
 
-/** @type {(host: string, status: number, text: string) => SynodError} */
-function refusal(host, status, text) {
-  let fields = { error: 'http', message: `status ${status}`, outcome: status < 500 ? 'not_done' : 'unknown' };
-  try {
-    const parsed = JSON.parse(text);
-    if (parsed.outcome) fields = parsed;
-  } catch {
-    // The response is a proxy's own.
-  }
-  let Kind = NotDoneError;
-  if (fields.outcome !== 'not_done') Kind = UnknownOutcomeError;
-  else if ([408, 429, 503].includes(status)) Kind = UnavailableError;
-  else if (fields.error === 'compacted') Kind = CompactedError;
-  return new Kind(fields.error, `${host}: ${fields.message} (${fields.error})`, { status });
-}
-
-/** @type {(text: string, hasSecret: boolean) => URL} */
-function parseUrl(text, hasSecret) {
+/** @type {(text: string) => URL} */
+function parseUrl(text) {
   if (text.includes('@')) throw new TypeError("a node's URL has no user or password: set SYNOD_SECRET");
-  if (!/^\s*https?:\/\/[^/?][^?]*$/.test(text)) {
+  if (!/^\s*https?:\/\/[^/?#][^?#]*$/.test(text)) {
     throw new TypeError(`'${text}' is not a URL such as http://127.0.0.1:7501`);
   }
-  const url = new URL(text);
-  if (hasSecret && url.protocol === 'http:' && !['localhost', '127.0.0.1', '[::1]'].includes(url.hostname)) {
-    throw new TypeError(`${text} would get the secret unencrypted: use https://`);
-  }
-  return url;
+  return new URL(text);
 }
 
-/** @type {(variable: string) => string | undefined} */
-function fileOf(variable) {
-  const path = process.env[variable];
-  try {
-    return path ? readFileSync(path, 'utf8') : undefined;
-  } catch (cause) {
-    throw new Error(`cannot read ${variable}=${path}`, { cause });
-  }
-}
-
-/** @type {(mostMs: number, signal?: AbortSignal) => Promise<void>} */
-function pause(mostMs, signal) {
-  return sleep(Math.max(0, mostMs) * (1 - Math.random() / 2), undefined, { signal }).catch(() => {});
-}
+module.exports = { Transport };

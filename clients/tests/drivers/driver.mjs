@@ -10,13 +10,32 @@ const say = (reply) => console.log(JSON.stringify(reply ?? null));
 const isReasonOf = (signal, promise) => promise.then(Boolean, (error) => error === signal.reason);
 let kept;
 
+async function list(prefix, options) {
+  const keys = [];
+  for await (const { key } of client.list(prefix, options)) keys.push(hexed(key));
+  return keys;
+}
+
 const ops = {
-  async get(key) {
-    const entry = await client.get(key);
+  get: (key) => ops.get_at(key),
+  async get_at(key, _, at) {
+    const entry = await client.get(key, { at });
     return entry && [hexed(entry.value), entry.version, entry.ttlMs !== undefined];
   },
   put: (key, value, n) => client.put(key, value, { ttlMs: n || undefined }),
   cas: (key, value, version) => client.compareAndSet(key, value, { version }),
+  cas_ttl: (key, value, ttlMs) => client.compareAndSet(key, value, { version: 0, ttlMs }),
+  cas_lease: (key, value) => client.compareAndSet(key, value, { version: 0, lease: kept.id }),
+  expire: (key, _, ttlMs) => client.expire(key, ttlMs),
+  persist: (key) => client.persist(key),
+  delete_prefix: (prefix) => client.deletePrefix(prefix),
+  count_keys: (prefix, _, at) => client.count(prefix, { at: at || undefined }),
+  list_limit: (prefix, _, limit) => list(prefix, { limit }),
+  list_at: (prefix, _, at) => list(prefix, { at }),
+  async burst(key, _, length) {
+    const results = await Promise.allSettled(Array.from({ length }, () => client.incr(key)));
+    return results.filter(({ status }) => status === 'fulfilled').length;
+  },
   delete: (key) => client.delete(key),
   incr: (key, _, n) => client.incr(key, n),
   async count(key, value) {
@@ -44,8 +63,12 @@ const ops = {
       say([revision, hexedPairs(changes.map((it) => [it.key, it.value]))]);
     }
   },
-  async follow(prefix) {
-    for await (const { revision, values } of client.follow(prefix)) say([revision, hexedPairs(values)]);
+  follow: (prefix) => ops.slow_follow(prefix),
+  async slow_follow(prefix, _, ms) {
+    for await (const { revision, values } of client.follow(prefix)) {
+      say([revision, hexedPairs(values)]);
+      if (ms) await sleep(ms);
+    }
   },
   cancel_watch(key, _, n) {
     const signal = AbortSignal.timeout(n);
@@ -64,6 +87,11 @@ const ops = {
     kept = await client.tryLock(String(key), { ttlMs, holder: String(value) });
     return kept?.token;
   },
+  holder: (key) => client.lockHolder(String(key)).then((holder) => holder && [holder.name, holder.token]),
+  async strict(key, value, ttlMs) {
+    await client.withLock(String(key), { ttlMs, strict: true }, () => client.delete(value));
+    return true;
+  },
   hold: (_key, _value, n) => sleep(n, undefined, { signal: kept.signal }).then(() => kept.held, () => false),
   fenced: async (key) => (await client.txn({ if: [kept.fence], then: [{ op: 'incr', key }] })).held,
   release: () => kept.release().then(() => kept.held),
@@ -73,6 +101,7 @@ const KINDS = {
   UnknownOutcomeError: 'unknown',
   UnavailableError: 'unavailable',
   CompactedError: 'compacted',
+  LockLostError: 'lock_lost',
   NotDoneError: 'not_done',
 };
 

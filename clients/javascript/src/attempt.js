@@ -1,0 +1,113 @@
+// Sends a request once. The class of the error says whether this copy may have run.
+'use strict';
+
+const http = require('node:http');
+const https = require('node:https');
+const { onAbort } = require('./abort.js');
+const { isTls } = require('./credentials.js');
+const { CompactedError, NotDoneError, UnavailableError, UnknownOutcomeError } = require('./errors.js');
+
+/** @import { SynodError } from './errors.js' */
+
+/**
+ * @typedef {object} Message A request, as all of its attempts send it.
+ * @property {string} path
+ * @property {string} [method]
+ * @property {string} [body]
+ * @property {string} [key] The idempotency key.
+ * @property {{ text: string, validMs: number }} [ticket]
+ * @property {(response: http.IncomingMessage) => unknown} [read]
+ * @property {AbortSignal} [signal]
+ */
+
+/** @typedef {{ result: any, sent: number, node: number, ticket?: string }} Reply `sent` is when the attempt began. */
+/** @typedef {{ node: number, url: URL, agent: http.Agent, secret: string }} Target */
+
+/** @type {(target: Target, message: Message, timeoutMs: number) => Promise<Reply | SynodError>} */
+async function attempt(target, message, timeoutMs) {
+  const { node, url } = target;
+  const sent = performance.now();
+  const outgoing = open(target, message);
+  let isConnected = false;
+  let isLate = false;
+  outgoing.on('socket', (socket) => {
+    if (outgoing.reusedSocket) isConnected = true;
+    else socket.once(isTls(url) ? 'secureConnect' : 'connect', () => (isConnected = true));
+  });
+  const abort = () => outgoing.destroy(new Error(isLate ? 'timed out' : 'aborted'));
+  const timer = setTimeout(() => {
+    isLate = true;
+    abort();
+  }, timeoutMs);
+  const detach = onAbort(message.signal, abort);
+  try {
+    /** @type {http.IncomingMessage} */
+    const response = await new Promise((resolve, reject) => {
+      outgoing.on('response', resolve).on('error', reject).end(message.body);
+    });
+    const status = response.statusCode ?? 0;
+    if (status >= 300) return refusal(url.host, status, await readText(response));
+    const result = message.read ? await message.read(response) : JSON.parse(await readText(response));
+    return { result, sent, node, ticket: response.headers['synod-ticket']?.toString() };
+  } catch (error) {
+    outgoing.destroy();
+    const why = `${url.host}: ${isLate ? 'timed out' : /** @type {Error} */ (error).message || error}`;
+    const socket = /** @type {import('node:tls').TLSSocket | null} */ (outgoing.socket);
+    if (!isConnected && socket?.authorizationError) return new NotDoneError('tls', why);
+    return new (isConnected ? UnknownOutcomeError : UnavailableError)(isLate ? 'timeout' : 'network', why);
+  } finally {
+    clearTimeout(timer);
+    detach();
+  }
+}
+
+/** @type {(target: Target, message: Message) => http.ClientRequest} */
+function open({ url, agent, secret }, { path, body, method = body ? 'POST' : 'GET', key, ticket }) {
+  /** @type {http.OutgoingHttpHeaders} */
+  const headers = {};
+  if (secret) headers.Authorization = `Bearer ${secret}`;
+  if (body) headers['Content-Type'] = 'application/json';
+  if (key) headers['Idempotency-Key'] = key;
+  if (ticket) headers['Synod-Ticket'] = ticket.text;
+  return (isTls(url) ? https : http).request({
+    agent,
+    method,
+    headers,
+    hostname: url.hostname.replace(/^\[|]$/g, ''),
+    port: url.port,
+    path: url.pathname.replace(/\/+$/, '') + path + (ticket ? `?valid_ms=${ticket.validMs}` : ''),
+  });
+}
+
+/**
+ * Listeners cost less CPU time than the async iterator of `node:stream/consumers`.
+ * @type {(response: http.IncomingMessage) => Promise<string>}
+ */
+function readText(response) {
+  return new Promise((resolve, reject) => {
+    if (response.destroyed) reject(new Error('aborted'));
+    /** @type {Buffer[]} */
+    const chunks = [];
+    response.on('data', (chunk) => chunks.push(chunk));
+    response.on('end', () => resolve(Buffer.concat(chunks).toString()));
+    response.on('error', reject);
+  });
+}
+
+/** @type {(host: string, status: number, text: string) => SynodError} */
+function refusal(host, status, text) {
+  let fields = { error: 'http', message: `status ${status}`, outcome: status < 500 ? 'not_done' : 'unknown' };
+  try {
+    const parsed = JSON.parse(text);
+    if (parsed.outcome) fields = parsed;
+  } catch {
+    // The response is a proxy's own.
+  }
+  let Kind = NotDoneError;
+  if (fields.outcome !== 'not_done') Kind = UnknownOutcomeError;
+  else if ([408, 429, 503].includes(status)) Kind = UnavailableError;
+  else if (fields.error === 'compacted') Kind = CompactedError;
+  return new Kind(fields.error, `${host}: ${fields.message} (${fields.error})`, { status, cause: fields });
+}
+
+module.exports = { attempt };

@@ -1,0 +1,132 @@
+// A copy of the keys with a prefix. The changes are read in the background, also while the consumer is busy.
+'use strict';
+
+const { setImmediate: nextIteration } = require('node:timers/promises');
+const { onAbort } = require('./abort.js');
+const { changesOf } = require('./data.js');
+const { CompactedError } = require('./errors.js');
+const { events } = require('./watch.js');
+
+/** @import { Snapshot, WatchEvent } from './data.js' */
+/** @import { Transport } from './transport.js' */
+/** @typedef {WatchEvent & { isReload?: boolean }} Update The changes of a reload replace all keys. */
+
+// A consumer that has not been up to date for so long skips to the newest copy.
+const LAG_MS_MAX = 100;
+
+/**
+ * @param {Transport} transport
+ * @param {string} path
+ * @param {AbortSignal} [signal]
+ * @returns {AsyncGenerator<Snapshot, void, void>}
+ */
+async function* follow(transport, path, signal) {
+  const mirror = new Mirror();
+  const ended = new AbortController();
+  const detach = onAbort(signal, () => ended.abort(signal?.reason));
+  feed(transport, path, mirror, ended.signal).catch((error) => mirror.end(error));
+  try {
+    for (;;) {
+      const snapshot = await mirror.next();
+      signal?.throwIfAborted();
+      yield snapshot;
+    }
+  } finally {
+    detach();
+    ended.abort();
+  }
+}
+
+/** @type {(transport: Transport, path: string, mirror: Mirror, signal: AbortSignal) => Promise<never>} */
+async function feed(transport, path, mirror, signal) {
+  /** @type {import('./watch.js').Position} */
+  let position = {};
+  for (;;) {
+    const initial = [];
+    const query = position.after === undefined ? '&initial' : '';
+    try {
+      for await (const [name, data] of events(transport, path + query, position, signal)) {
+        const { revision } = data;
+        if (name === 'initial') initial.push(changesOf(data));
+        if (name === 'change') mirror.push({ revision, changes: changesOf(data) });
+        // The first `progress` completes the initial values.
+        if (name === 'progress' && position.after === undefined) {
+          mirror.push({ revision, changes: initial.splice(0).flat(), isReload: true });
+        }
+        position.after = revision ?? position.after;
+      }
+    } catch (error) {
+      if (signal.aborted || !(error instanceof CompactedError)) throw error;
+      position = {};
+    }
+  }
+}
+
+/** The followed keys, and the updates that arrived in at most `LAG_MS_MAX`. */
+class Mirror {
+  /** @type {Map<string, string>} */
+  #values = new Map();
+  #revision = 0;
+  /** The consumer has not seen the values. */
+  #isNew = false;
+  /** @type {Update[]} */
+  #pending = [];
+  /** When the consumer was last up to date. */
+  #current = performance.now();
+  /** Set while the consumer has seen everything, and waits. @type {((value?: unknown) => void) | undefined} */
+  #wake;
+  /** @type {{ error: unknown } | undefined} */
+  #ending;
+
+  /** @param {Update} update */
+  push(update) {
+    if (this.#wake) this.#current = performance.now();
+    this.#pending.push(update);
+    this.#skipIfBehind();
+    this.#wake?.();
+  }
+
+  /** @param {unknown} error */
+  end(error) {
+    this.#ending = { error };
+    this.#wake?.();
+  }
+
+  /**
+   * Waits for a copy that the consumer has not seen.
+   * @returns {Promise<Snapshot>}
+   */
+  async next() {
+    for (;;) {
+      await nextIteration(); // timers and sockets get their turn between two copies
+      if (this.#isNew || this.#pending.length > 0) break;
+      if (this.#ending) throw this.#ending.error;
+      await new Promise((resolve) => (this.#wake = resolve));
+      this.#wake = undefined;
+    }
+    this.#skipIfBehind();
+    if (!this.#isNew) this.#apply(1);
+    this.#isNew = false;
+    if (this.#pending.length === 0) this.#current = performance.now();
+    return { revision: this.#revision, values: new Map(this.#values) };
+  }
+
+  #skipIfBehind() {
+    if (performance.now() - this.#current > LAG_MS_MAX) this.#apply(this.#pending.length);
+  }
+
+  /** @param {number} count How many of the oldest pending updates. */
+  #apply(count) {
+    for (const { revision, changes, isReload } of this.#pending.splice(0, count)) {
+      if (isReload) this.#values.clear();
+      for (const { key, value } of changes) {
+        if (value === undefined) this.#values.delete(key);
+        else this.#values.set(key, value);
+      }
+      this.#revision = revision;
+      this.#isNew = true;
+    }
+  }
+}
+
+module.exports = { follow };

@@ -1,0 +1,139 @@
+// What is special to the JavaScript library, against scripted nodes.
+import assert from 'node:assert/strict';
+import { getEventListeners, once } from 'node:events';
+import { createServer } from 'node:http';
+import { test } from 'node:test';
+import { setImmediate as nextIteration, setTimeout as sleep } from 'node:timers/promises';
+import { Client, LockLostError } from '../../javascript/src/index.js';
+
+const PATIENT = { timeoutMs: 55_000, attemptTimeoutMs: 55_000 };
+const SUCCESS = { held: true, answers: [{ answer: 'done' }], id: 'lease', value: 'blue', revision: 1 };
+const times = (length, make) => Array.from({ length }, (_, index) => make(index));
+
+/** Returns the URL of a node that sends what `answer` returns, and stays silent if that is nothing. */
+async function node(t, answer = () => SUCCESS) {
+  const server = createServer(async (request, response) => {
+    const body = await answer(request.resume(), response);
+    if (body) response.end(JSON.stringify(body));
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close().closeAllConnections());
+  return `http://127.0.0.1:${server.address().port}`;
+}
+
+test('an aborted call leaves a silent node', async (t) => {
+  const stop = new AbortController();
+  const client = new Client([await node(t, () => stop.abort()), await node(t)], PATIENT);
+  await assert.rejects(client.get('a', { signal: stop.signal }), { name: 'AbortError' });
+  assert.equal((await client.get('a')).value, 'blue');
+});
+
+test('a lock wait ends in an outage', async (t) => {
+  const stop = new AbortController();
+  const client = new Client(await node(t, ({ url }) => (url === '/v1/leases' ? SUCCESS : stop.abort())), PATIENT);
+  const began = performance.now();
+  await assert.rejects(client.lock('a', { ttlMs: 3_600_000, signal: stop.signal }), { name: 'AbortError' });
+  assert.ok(performance.now() - began < PATIENT.timeoutMs);
+});
+
+test('a renewal passes a burst', async (t) => {
+  let gets = 0;
+  let onRenewal;
+  const renewed = new Promise((resolve) => (onRenewal = resolve));
+  const url = await node(t, async ({ method }) => {
+    if (method === 'GET') {
+      gets++;
+      await renewed;
+    } else if (gets === 64) onRenewal();
+    return SUCCESS;
+  });
+  const client = new Client(url, PATIENT);
+  const lease = await client.lease({ ttlMs: 4000 });
+  await Promise.all(times(200, () => client.get('a', { signal: lease.signal })));
+  await lease.release();
+});
+
+test('calls share one listener on a signal', async (t) => {
+  const client = new Client(await node(t, ({ url }) => url === '/v1/keys/b' && SUCCESS), PATIENT);
+  const stop = new AbortController();
+  const options = { signal: stop.signal };
+  await client.get('b', options);
+  assert.equal(getEventListeners(stop.signal, 'abort').length, 0);
+  const calls = [...times(200, () => client.get('a', options)), ...times(20, () => client.follow('a', options).next())];
+  await nextIteration();
+  assert.equal(getEventListeners(stop.signal, 'abort').length, 1);
+  stop.abort();
+  for (const { reason } of await Promise.allSettled(calls)) assert.equal(reason, stop.signal.reason);
+  await Promise.all(times(200, () => client.get('b'))); // the aborted calls have left their places
+});
+
+/** A watch whose changes 1 to 300 arrive together. */
+function backlog(_, response) {
+  const event = (revision) => `event: ${revision ? 'change' : 'progress'}\ndata: {"revision":${revision}}\n\n`;
+  response.write(times(301, event).join(''));
+}
+
+test('follow frees the event loop between copies', async (t) => {
+  t.mock.method(performance, 'now', () => 0); // the consumer keeps up on any machine
+  let turns = 0;
+  for await (const { revision } of new Client(await node(t, backlog)).follow('')) {
+    assert.equal(revision, turns);
+    if (revision === 300) break;
+    setImmediate(() => turns++);
+  }
+});
+
+test('follow skips copies for a consumer that blocks', async (t) => {
+  let now = 0;
+  t.mock.method(performance, 'now', () => now);
+  for await (const { revision } of new Client(await node(t, backlog)).follow('')) {
+    if (revision === 300) break;
+    now += 30;
+  }
+  assert.ok(now < 1000);
+});
+
+test('strict replaces only an error that the loss has caused', async (t) => {
+  const client = new Client(await node(t, ({ url }) => ({ ...SUCCESS, held: url !== '/v1/txn' })));
+  const run = (work) => client.withLock('a', { strict: true, ttlMs: 3000 }, work);
+  await assert.rejects(run(({ signal }) => sleep(60_000, undefined, { signal })), LockLostError);
+  await assert.rejects(run(() => Promise.reject(new RangeError())), RangeError);
+});
+
+test('the URLs can be the first argument', async (t) => {
+  const url = await node(t);
+  for (const urls of [url, `${url},${url}`, [url], new URL(url)]) {
+    assert.equal((await new Client(urls).get('a')).value, 'blue');
+  }
+});
+
+test('wrong arguments are refused before a request', async (t) => {
+  let requests = 0;
+  const url = await node(t, () => ++requests && SUCCESS);
+  const client = new Client(url);
+  for (const [message, call] of [
+    [/unknown option 'url'/, () => new Client({ url })],
+    [/urls must be/, () => new Client(7501)],
+    [/given twice/, () => new Client(url, { urls: url })],
+    [/timeoutMs must be/, () => new Client(url, { timeoutMs: '1000' })],
+    [/not AbortSignal/, () => client.get('a', AbortSignal.abort())],
+    [/signal must be/, () => client.get('a', { signal: new AbortController() })],
+    [/not Number/, () => client.put('a', 'b', 5000)],
+    [/unknown option 'ttl'/, () => client.compareAndSet('a', 'b', { version: 0, ttl: 5 })],
+    [/version must be/, () => client.compareAndSet('a', 'b', {})],
+    [/unknown option 'prefix'/, () => client.delete('a', { prefix: true })],
+    [/not undefined/, () => client.deletePrefix()],
+    [/ttlMs must be/, () => client.expire('a')],
+    [/unknown option 'when'/, () => client.txn({ when: [] })],
+    [/unknown option 'reverse'/, () => client.list('a', { reverse: true }).next()],
+    [/prefix must be/, () => client.watch('', { prefix: 'a' })],
+    [/not Function/, () => client.watch('a', () => {})],
+    [/for await/, () => client.follow('a', {}, () => {})],
+    [/not Number/, () => client.lease(5000)],
+    [/only `withLock`/, () => client.lock('a', {}, () => {})],
+    [/options and a function/, () => client.withLock('a', () => {})],
+  ]) {
+    await assert.rejects(async () => call(), { name: 'TypeError', message });
+  }
+  assert.equal(requests, 0);
+});
