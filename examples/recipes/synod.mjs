@@ -20,14 +20,20 @@ export class SynodError extends Error {
 function translate(error) {
   if (!(error instanceof library.SynodError)) throw error;
   if (!error.status || library.isOutage(error)) throw new SynodError(`no node has answered: ${error.message}`);
-  const refusal = { error: error.code, message: error.message, outcome: 'not_done' };
-  throw new SynodError(JSON.stringify(refusal), error.status);
+  throw new SynodError(JSON.stringify(error.cause), error.status);
 }
 
 /** Tries the nodes in turn for `totalMs`, each for `attemptMs`. The idempotency key makes a POST run once. */
 export async function send(method, path, body, { totalMs = 10_000, attemptMs = 1000, read = (it) => it.json() } = {}) {
   const asResponse = (it) => new Response(Readable.toWeb(it), { status: it.statusCode, headers: it.headers });
-  const request = { method, path, body, once: method === 'POST', read: (it) => read(asResponse(it)) };
+  const isValue = method.toUpperCase() === 'PUT' && path.startsWith('/v1/keys/');
+  const request = {
+    method,
+    path: path.replace(/[^!-~]|["<>`]/gu, encodeURIComponent),
+    body: isValue ? { toJSON: () => body } : body, // false, 0, '' and null are values too
+    once: method === 'POST',
+    read: (it) => read(asResponse(it)),
+  };
   return (await transport.send({ ...request, timeoutMs: totalMs, attemptTimeoutMs: attemptMs }).catch(translate)).result;
 }
 
@@ -78,7 +84,7 @@ export function lease(prefix, work) {
 
 /** Calls `work` under a lock, with the condition that fences writes. Without `wait`, it does nothing if the lock is held. */
 export function lock(name, { holder, wait = true }, work) {
-  const acquire = (signal) => client[wait ? 'lock' : 'tryLock'](name, { ttlMs: TTL_MS, holder, signal });
+  const acquire = (signal) => client[wait ? 'lock' : 'tryLock'](String(name), { ttlMs: TTL_MS, holder, signal });
   return holding(acquire, ({ fence }) => work(fence));
 }
 
