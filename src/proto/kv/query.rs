@@ -181,7 +181,10 @@ impl Range {
 
     /// Whether the bounds are those of [`Range::of_key`].
     pub fn is_one_key(&self) -> bool {
-        !self.end.is_empty() && self.end == next_key(&self.start)
+        match self.start.len() < KEY_BYTES_MAX {
+            true => self.end.strip_suffix(b"\0") == Some(&self.start[..]),
+            false => !self.end.is_empty() && self.end == next_key(&self.start),
+        }
     }
 
     /// Whether a key is within the bounds.

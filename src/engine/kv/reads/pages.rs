@@ -80,6 +80,13 @@ impl State {
     }
 
     fn query_range(&self, range: &Range, now: LogTime, filling: &mut Filling) {
+        // A hash lookup is much cheaper than finding both bounds in the ordered map.
+        if range.is_one_key() {
+            if let Some(stored) = self.visible(&range.start) {
+                filling.push(self, (&range.start, stored), range.content, now);
+            }
+            return;
+        }
         let Some(bounds) = bounds_of(range) else { return };
         let entries = range_order(range, self.store().range(bounds));
         filling.walk(range, entries, |filling, key, stored| match self.hides(stored) {

@@ -151,7 +151,9 @@ impl State {
 }
 
 fn with_details(details: &Details, value: Option<(Option<u8>, &[u8])>) -> Bytes {
-    let mut out = Vec::new();
+    // Most details fit into this, so that one allocation is enough.
+    const USUAL_HEAD_BYTES: usize = 32;
+    let mut out = Vec::with_capacity(USUAL_HEAD_BYTES + value.map_or(0, |(_, string)| string.len()));
     details.encode(&mut out);
     if let Some((collection, string)) = value {
         out.reserve_exact(2 + string.len());
