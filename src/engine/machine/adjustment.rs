@@ -24,4 +24,6 @@ pub enum Adjustment {
     NoHousekeeping,
     /// See [`synod_paxos::Replica::set_basics`].
     Basics(Basics),
+    /// See [`synod_paxos::Replica::omit_early_heartbeats`].
+    NoEarlyHeartbeats,
 }

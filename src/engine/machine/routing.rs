@@ -48,6 +48,7 @@ impl Machine {
                 self.consensus.time.omit_barriers();
             }
             Adjustment::Basics(basics) => self.consensus.replica.set_basics(basics),
+            Adjustment::NoEarlyHeartbeats => self.consensus.replica.omit_early_heartbeats(),
         }
     }
 

@@ -264,6 +264,8 @@ impl Stage {
         let mut machine = Machine::new(node.settings.clone());
         machine.adjust(Adjustment::Executor(Box::<synod_redis::Executor>::default()));
         machine.adjust(Adjustment::Basics(self.basics));
+        // The timer of an early heartbeat would change which deadline `wait n1` waits for in a saved script.
+        machine.adjust(Adjustment::NoEarlyHeartbeats);
         if self.is_plain {
             machine.adjust(Adjustment::NoHousekeeping);
         }

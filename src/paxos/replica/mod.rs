@@ -127,6 +127,8 @@ enum AcceptorState {
 pub struct Replica {
     config: Config,
     basics: Basics,
+    /// Whether a chosen entry that no proposal follows brings the next heartbeat forward.
+    has_early_heartbeats: bool,
     acceptor: AcceptorState,
     /// The leases that the acceptor has granted.
     grants: Grants,
@@ -174,6 +176,7 @@ impl Replica {
         incarnations.set_voters(config.membership.voters());
         Replica {
             basics: Basics::default(),
+            has_early_heartbeats: true,
             acceptor: AcceptorState::Up(Acceptor::default()),
             grants: Grants::under(config.rules),
             suspends: SuspendDetector::default(),
@@ -213,6 +216,11 @@ impl Replica {
     /// Leaves out parts of Paxos, which makes it unsafe. For the playground.
     pub fn set_basics(&mut self, basics: Basics) {
         self.basics = basics;
+    }
+
+    /// Lets followers learn of a chosen entry only from the next proposal or regular heartbeat. For the playground.
+    pub fn omit_early_heartbeats(&mut self) {
+        self.has_early_heartbeats = false;
     }
 
     /// Sets whether this node may vote, which requires that its cluster is founded and its durable state is intact.
