@@ -327,6 +327,14 @@ impl LocalClient {
         request
     }
 
+    /// Ends the operation with the refusal that it has just got. A write that is in doubt goes on, to find out its outcome.
+    pub(crate) fn accept_refusal(&mut self) -> LocalStep {
+        if self.is_asking || self.client.as_ref().and_then(ClientMachine::settles_at).is_some() {
+            return LocalStep::Wait;
+        }
+        self.give_up().unwrap_or(LocalStep::Wait)
+    }
+
     /// Ends the operation without another attempt.
     pub fn give_up(&mut self) -> Option<LocalStep> {
         let mut effects = Vec::new();

@@ -3,6 +3,7 @@
 use super::idempotency::WriteName;
 use super::response::{ApiError, Response};
 use crate::context::Context;
+use crate::local_client::ClusterView;
 use bytes::Bytes;
 use std::fmt::Debug;
 use std::time::Duration;
@@ -55,6 +56,7 @@ pub(super) struct Facts<'a, 'b> {
     pub(super) version: u16,
     /// From the request's `Idempotency-Key`. A call that is idempotent by itself clears it.
     pub(super) name: Option<WriteName>,
+    pub(super) cluster: ClusterView,
     pub(super) context: &'a mut Context<'b>,
 }
 

@@ -1,13 +1,17 @@
 //! `Idempotency-Key`: a write that runs once, however often and at whichever node it is sent.
 //!
 //! The key and the user determine a client id, and the hash of the request is the write's number. The cluster keeps that
-//! client's record with the reply for a minute ([`Request::is_keyed`]).
+//! client's record with the reply for a minute ([`Request::is_keyed`]). A write with a [`ticket`] gets its name from
+//! that instead.
 
 use super::request::Head;
 use super::response::ApiError;
+use super::ticket::{self, Ticket};
+use crate::local_client::ClusterView;
 use ring::digest::{self, SHA256};
 use std::time::Duration;
-use synod_proto::wire::{Request, RequestOp};
+use synod_client::WriteId;
+use synod_proto::wire::{Code, RefusalCause, Request, RequestOp};
 
 /// Maximum bytes of a key.
 const KEY_BYTES_MAX: usize = 255;
@@ -20,22 +24,32 @@ pub(super) const PAUSED_TIMEOUT_MAX: Duration = Duration::from_secs(13);
 
 /// The name under which the cluster knows a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct WriteName {
-    id: u128,
-    number: u64,
+pub(super) enum WriteName {
+    Keyed {
+        id: u128,
+        number: u64,
+    },
+    /// To the cluster, this is the write of a native client.
+    Ticketed(WriteId),
 }
 
 /// The part of a [`WriteName`] that is known from the request's head, before its body has arrived.
 #[derive(Debug)]
-pub(super) struct PartialName {
-    key: String,
-    head_hash: u128,
+pub(super) enum PartialName {
+    Keyed { key: String, head_hash: u128 },
+    Ticketed(WriteId),
 }
 
 impl PartialName {
     /// `None`: the request has no key, or is a read.
-    pub(super) fn of(head: &Head<'_>) -> Result<Option<PartialName>, ApiError> {
+    ///
+    /// A ticket counts only with the parameter `valid_ms`. A node of 0.6.0 refuses that parameter, whereas it would ignore
+    /// the header, and run a repeat again under the key.
+    pub(super) fn of(head: &Head<'_>, valid_ms: Option<u64>) -> Result<Option<PartialName>, ApiError> {
         let key = head.headers.idempotency_key;
+        if valid_ms.is_some() && (key.is_none() || head.headers.ticket.is_none()) {
+            return Err(ApiError::bad_request("valid_ms needs the headers Idempotency-Key and Synod-Ticket"));
+        }
         let Some(key) = key.filter(|_| !matches!(head.method, "GET" | "HEAD")) else {
             return Ok(None);
         };
@@ -45,31 +59,69 @@ impl PartialName {
             let message = format!("an Idempotency-Key has 1 to {KEY_BYTES_MAX} bytes");
             return Err(ApiError::bad_request(message));
         }
+        if let Some((ticket, valid_ms)) = head.headers.ticket.zip(valid_ms) {
+            return Ok(Some(PartialName::Ticketed(Ticket::parse(ticket)?.redeem(key, valid_ms)?)));
+        }
         let [if_match, if_none_match] =
             [&head.headers.if_match, &head.headers.if_none_match].map(|tags| tags.as_deref().unwrap_or_default());
         let parts = [head.method, head.path, head.query, if_match, if_none_match];
-        Ok(Some(PartialName { key: key.into(), head_hash: hash(&parts.map(str::as_bytes)) }))
+        Ok(Some(PartialName::Keyed { key: key.into(), head_hash: hash(&parts.map(str::as_bytes)) }))
     }
 
-    pub(super) fn finish(self, user: &str, body: &[u8]) -> WriteName {
-        WriteName {
-            id: hash(&[user.as_bytes(), self.key.as_bytes()]).max(1),
-            // A number is positive, and far enough below 2^62 that nothing overflows.
-            number: (hash(&[&self.head_hash.to_be_bytes(), body]) >> 67) as u64 + 1,
+    pub(super) fn finish(self, user: &str, body: &[u8], cluster: &ClusterView) -> Result<WriteName, ApiError> {
+        match self {
+            PartialName::Keyed { key, head_hash } => Ok(WriteName::Keyed {
+                id: hash(&[user.as_bytes(), key.as_bytes()]).max(1),
+                // A number is positive, and far enough below 2^62 that nothing overflows.
+                number: (hash(&[&head_hash.to_be_bytes(), body]) >> 67) as u64 + 1,
+            }),
+            PartialName::Ticketed(write) => ticket::check(write, cluster).map(|()| WriteName::Ticketed(write)),
         }
     }
 }
 
 impl WriteName {
-    /// Replaces the name that the local client has given an attempt. The attempt keeps its own time limit.
+    /// Replaces the name that the local client has given an attempt. Without a ticket, the attempt keeps its time limit.
     pub(super) fn apply(self, request: &mut Request) {
-        assert!(matches!(request.op, RequestOp::WriteOnce { .. }), "run-writes-once: a keyed write has no session");
-        (request.session.id, request.number, request.low) = (self.id, self.number, 0);
+        let RequestOp::WriteOnce { valid_until, .. } = &mut request.op else {
+            panic!("run-writes-once: a keyed write has no session");
+        };
+        (request.session.id, request.number) = self.id_and_number();
+        match self {
+            WriteName::Keyed { .. } => request.low = 0,
+            WriteName::Ticketed(write) => {
+                request.low = write.number; // frees the reply to the previous write
+                *valid_until = write.valid_until;
+            }
+        }
+    }
+
+    /// The error for a refusal that is due to this name, and that further attempts would get too.
+    pub(super) fn refusal(self, code: Code, detail: &str) -> Option<ApiError> {
+        match (self, code) {
+            (WriteName::Keyed { .. }, Code::NumberReused) => Some(ApiError::key_reused()),
+            (WriteName::Keyed { .. }, _) if RefusalCause::of(code, detail) == Some(RefusalCause::OtherReplies) => {
+                Some(ApiError::too_many_keys(detail))
+            }
+            (WriteName::Ticketed(_), Code::TooLate) => Some(ticket::expired()),
+            (WriteName::Ticketed(_), Code::NumberForgotten | Code::NumberReused) => {
+                Some(ApiError::bad_ticket("was used for another request"))
+            }
+            _ => None,
+        }
     }
 
     /// Bits that look random, and are the same for every repeat of the request.
     pub(super) fn bits(self) -> u64 {
-        hash(&[&self.id.to_be_bytes(), &self.number.to_be_bytes()]) as u64
+        let (id, number) = self.id_and_number();
+        hash(&[&id.to_be_bytes(), &number.to_be_bytes()]) as u64
+    }
+
+    fn id_and_number(self) -> (u128, u64) {
+        match self {
+            WriteName::Keyed { id, number } => (id, number),
+            WriteName::Ticketed(write) => (write.client, write.number),
+        }
     }
 }
 

@@ -5,7 +5,7 @@
 //!
 //! * `request`, `body`: from bytes to a request. `routes`, `arguments`: from a request to a call.
 //! * `keys`, `list`, `elements`, `removal`, `txn`, `leases`, `locks`, `members`, `watch`: the calls.
-//! * `idempotency`: writes that run once, however often they are sent.
+//! * `idempotency`, `ticket`: writes that run once, however often they are sent.
 //! * `search`: which keys a list with `contains` shows.
 //! * `response`, `json`: the bytes of responses and errors.
 //!
@@ -31,12 +31,14 @@ mod routes;
 mod search;
 #[cfg(test)]
 mod tests;
+mod ticket;
 mod txn;
 mod watch;
 
 pub(super) use request::is_for_api;
 pub(super) use response::refusal_when_off;
 pub use routes::check_request;
+pub use ticket::FIRST_TICKET_NUMBER;
 
 use super::http::request::Hosts;
 use super::http::{HttpSession, known_hosts};
@@ -56,12 +58,12 @@ use crate::port::Port;
 use crate::reply_size::expected_bytes;
 use crate::session::{ProtocolSession, Step};
 use crate::shared::Shared;
-use body::Body;
 use bytes::{Buf, Bytes};
 use call::{Call, Facts, Progress};
 use idempotency::WriteName;
 use request::Head;
 use response::{ApiError, Delivery, Response};
+use routes::Received;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_proto::kv::{KeyChange, Range, RangeContent};
@@ -110,15 +112,6 @@ enum Phase {
     Watching(Stream),
 }
 
-/// A request whose head was accepted.
-#[derive(Debug)]
-struct Received {
-    call: Box<dyn Call>,
-    head_bytes: usize,
-    body: Body,
-    name: Option<idempotency::PartialName>,
-}
-
 #[derive(Debug)]
 struct Running {
     call: Box<dyn Call>,
@@ -127,6 +120,12 @@ struct Running {
     is_write: bool,
     /// Memory that each attempt reserves for its reply.
     reply_bytes: usize,
+}
+
+impl Running {
+    fn refusal(&self, code: Code, detail: &str) -> Option<ApiError> {
+        self.name?.refusal(code, detail)
+    }
 }
 
 impl ProtocolSession for ApiSession {
@@ -173,7 +172,16 @@ impl ProtocolSession for ApiSession {
     }
 
     fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
-        let next = self.cluster.on_reply(context.clocks(), request, reply);
+        let is_final = match (&self.phase, &reply.outcome) {
+            (Phase::Running(running), Outcome::NotDone { code, detail, .. }) => {
+                running.refusal(*code, detail).is_some()
+            }
+            _ => false,
+        };
+        let next = match self.cluster.on_reply(context.clocks(), request, reply) {
+            LocalStep::Wait if is_final => self.cluster.accept_refusal(),
+            next => next,
+        };
         self.follow(context, next);
     }
 
@@ -210,7 +218,7 @@ impl ProtocolSession for ApiSession {
     fn on_deadline(&mut self, context: &mut Context<'_>, node: &Node<'_>) {
         match &mut self.phase {
             Phase::Running(running) => {
-                self.cluster.set_cluster(cluster_view(context, node, running.name));
+                self.cluster.set_cluster(cluster_view(ClusterView::of(node.machine, context.now), running.name));
                 let next = self.cluster.on_deadline(context.clocks());
                 self.follow(context, next);
             }
@@ -312,10 +320,7 @@ impl ApiSession {
             self.delivery.is_last = true;
             return Err((ApiError::too_many_connections(), head.bytes));
         }
-        let accepted = self.authenticate(context, head).and_then(|()| {
-            let (call, body) = routes::resolve(head)?;
-            Ok(Received { call, head_bytes: head.bytes, body, name: idempotency::PartialName::of(head)? })
-        });
+        let accepted = self.authenticate(context, head).and_then(|()| routes::resolve(head));
         match &accepted {
             Ok(_) if head.expects_continue => context.client.buffers.output.push_copy(response::CONTINUE),
             Ok(_) => {}
@@ -405,10 +410,14 @@ impl ApiSession {
         self.waited = context.client.waited(context.service_time());
         let users = context.shared.users.as_ref();
         let user = users.and_then(|users| users.user(&context.client.identity));
-        let name = name.map(|name| name.finish(user.map_or("", |user| &user.name), &body));
-        let facts = &mut Facts { version: node.machine.upgrade_view().cluster_version(), name, context };
+        let cluster = ClusterView::of(node.machine, context.now);
+        let name = match name.map(|name| name.finish(user.map_or("", |user| &user.name), &body, &cluster)).transpose() {
+            Ok(name) => name,
+            Err(error) => return self.respond(context, error.into()),
+        };
+        let facts = &mut Facts { version: node.machine.upgrade_view().cluster_version(), name, cluster, context };
         let (progress, name) = (call.begin(body, facts), facts.name);
-        self.cluster.set_cluster(cluster_view(context, node, name));
+        self.cluster.set_cluster(cluster_view(cluster, name));
         let reply_bytes = match &progress {
             Ok(Progress::Ask(op)) => expected_bytes(op, Some(node.machine.state())),
             _ => 0,
@@ -492,8 +501,10 @@ impl ApiSession {
         };
         let progress = match outcome {
             Outcome::Done(served) => running.call.on_served(served, context.now),
-            Outcome::NotDone { code: Code::NumberReused, .. } if running.name.is_some() => Err(ApiError::key_reused()),
-            Outcome::NotDone { code, detail, .. } => running.call.on_refused(code, detail),
+            Outcome::NotDone { code, detail, .. } => match running.refusal(code, &detail) {
+                Some(error) => Err(error),
+                None => running.call.on_refused(code, detail),
+            },
             Outcome::Unknown { code } => Err(running.call.on_unknown(code)),
         };
         self.resume(context, running, progress);
@@ -547,8 +558,7 @@ impl ApiSession {
 
 /// The view of the cluster for the local client. A write with an idempotency key never uses a session of version 1,
 /// even if this node is behind. The leader decides whether the cluster supports such a write.
-fn cluster_view(context: &Context<'_>, node: &Node<'_>, name: Option<WriteName>) -> ClusterView {
-    let view = ClusterView::of(node.machine, context.now);
+fn cluster_view(view: ClusterView, name: Option<WriteName>) -> ClusterView {
     ClusterView {
         version: name.map_or(view.version, |_| view.version.max(Capability::WritesWithoutSession.version())),
         ..view

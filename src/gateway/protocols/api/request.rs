@@ -43,6 +43,7 @@ pub(super) struct Headers<'a> {
     pub(super) if_match: Option<Cow<'a, str>>,
     pub(super) if_none_match: Option<Cow<'a, str>>,
     pub(super) idempotency_key: Option<&'a str>,
+    pub(super) ticket: Option<&'a str>,
     pub(super) last_event_id: Option<&'a str>,
 }
 
@@ -121,6 +122,7 @@ impl<'a> Headers<'a> {
                     continue;
                 }
                 () if is("idempotency-key") => &mut headers.idempotency_key,
+                () if is("synod-ticket") => &mut headers.ticket,
                 () if is("last-event-id") => &mut headers.last_event_id,
                 () if is("connection") => {
                     let mut options = value.split(|byte| *byte == b',');

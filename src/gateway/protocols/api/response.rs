@@ -107,6 +107,11 @@ impl Response {
         Response { headers: format!("ETag: \"{version}\"\r\n"), ..self }
     }
 
+    /// With further headers, each with its line end.
+    pub(super) fn with_headers(self, headers: String) -> Response {
+        Response { headers, ..self }
+    }
+
     pub(super) fn body_bytes(&self) -> usize {
         self.body.len()
     }
@@ -301,6 +306,19 @@ impl ApiError {
     pub(super) fn key_reused() -> ApiError {
         let message = "this Idempotency-Key was used for a different request";
         ApiError::new("422 Unprocessable Content", "idempotency_key_reused", message)
+    }
+
+    pub(super) fn too_many_keys(detail: &str) -> ApiError {
+        let message = format!(
+            "the cluster has no space for further idempotency keys until some expire, within about 80 s; programs that \
+             write often should use tickets, as the libraries do since 0.7.0 ({detail})"
+        );
+        ApiError::of_code(Code::Busy, message)
+    }
+
+    pub(super) fn bad_ticket(why: &str) -> ApiError {
+        let advice = "if no earlier attempt of this write may have run, send it again without valid_ms";
+        ApiError::bad_request(format!("the Synod-Ticket {why}: {advice}"))
     }
 
     pub(super) fn head_too_large() -> ApiError {

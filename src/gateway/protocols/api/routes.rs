@@ -3,6 +3,7 @@
 use super::arguments::{Arguments, shown};
 use super::body::Body;
 use super::call::{Call, Facts, Progress};
+use super::idempotency::PartialName;
 use super::request::{self, Head};
 use super::response::{ApiError, Response};
 use super::{elements, keys, leases, list, locks, members, removal, txn, watch};
@@ -44,7 +45,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route::new("PUT", "/v1/keys/{key}", &["ttl_ms", "keep_ttl", "lease"], keys::put).conditional().with(Content::Value),
     Route::new("DELETE", "/v1/keys/{key}", &[], keys::delete).conditional(),
     Route::new("GET", "/v1/keys", list::PARAMETERS, list::list),
-    Route::new("POST", "/v1/txn", &[], txn::txn).with(Content::Json),
+    Route::new("POST", "/v1/txn", &["valid_ms"], txn::txn).with(Content::Json),
     Route::new("GET", "/v1/watch", &["key", "prefix", "after", "initial", "keys_only", "prev"], watch::watch),
     Route::new("POST", "/v1/leases", &[], leases::grant).with(Content::Json),
     Route::new("GET", "/v1/leases", &["prefix", "start", "limit"], leases::list),
@@ -107,8 +108,17 @@ impl Route {
     }
 }
 
-/// The call that a request asks for, and its body.
-pub(super) fn resolve(head: &Head<'_>) -> Result<(Box<dyn Call>, Body), ApiError> {
+/// A request whose head was accepted.
+#[derive(Debug)]
+pub(super) struct Received {
+    pub(super) call: Box<dyn Call>,
+    pub(super) head_bytes: usize,
+    pub(super) body: Body,
+    pub(super) name: Option<PartialName>,
+}
+
+/// Finds the call that a request asks for.
+pub(super) fn resolve(head: &Head<'_>) -> Result<Received, ApiError> {
     let method = if head.method == "HEAD" { "GET" } else { head.method };
     let mut routes = ROUTES.iter().filter(|route| route.method == method);
     let Some((route, subject)) = routes.find_map(|route| Some((route, route.subject(head.path)?))) else {
@@ -121,7 +131,12 @@ pub(super) fn resolve(head: &Head<'_>) -> Result<(Box<dyn Call>, Body), ApiError
         Content::Json => JSON_BYTES_MAX,
     };
     let arguments = Arguments::new((subject, head.query), &head.headers, route.parameters)?;
-    Ok(((route.new)(&arguments)?, Body::new(head.framing, bytes_max)?))
+    Ok(Received {
+        call: (route.new)(&arguments)?,
+        head_bytes: head.bytes,
+        body: Body::new(head.framing, bytes_max)?,
+        name: PartialName::of(head, arguments.number("valid_ms")?)?,
+    })
 }
 
 fn no_route(head: &Head<'_>) -> ApiError {
@@ -147,12 +162,12 @@ pub fn check_request(input: &[u8]) -> Result<Option<usize>, Bytes> {
         let Some(head) = request::parse(input, &Hosts::new([]))? else {
             return Ok(None);
         };
-        let ((_, mut body), mut rest) = (resolve(&head)?, BytesMut::from(input));
+        let mut body = resolve(&head)?.body;
+        let mut rest = BytesMut::from(input);
         head.identity();
         let Some(body) = body.take(&mut rest, head.bytes)? else {
             return Ok(None);
         };
-        super::idempotency::PartialName::of(&head)?;
         if head.path == "/v1/txn" {
             txn::parse(&body)?;
         } else if let Some(name) = head.path.strip_prefix("/v1/locks/") {

@@ -1,6 +1,7 @@
 //! Connections, framing, users and limits. `tests/api` runs the calls against real nodes.
 
 mod calls;
+mod names;
 
 use super::routes::{Content, OPENAPI, ROUTES};
 use crate::config::{TlsConfig, TlsMode};
@@ -126,6 +127,9 @@ fn a_bad_request_is_told_its_cause_and_reaches_no_machine() {
         (chunked(&"1\r\na\r\n".repeat(60_000)), 413, "too many chunks"),
         (chunked("1\r\nab\r\n"), 400, "malformed"),
         (chunked("\r\n\r\n"), 400, "malformed"),
+        (request("POST /v1/txn?valid_ms=1", JSON, "{}"), 400, "valid_ms needs the headers"),
+        (names::ticketed("garbage", "1", 1, "{}"), 400, "Synod-Ticket is malformed"),
+        (names::ticketed(names::TICKET, "1", 90_001, "{}"), 400, "at most 90000"),
         (txn("[]"), 400, "must be a JSON object"),
         (txn(r#"{"than":[]}"#), 400, "unknown field `than`"),
         (txn(r#"{"then":[{"op":"put","key":"k"}]}"#), 400, "then[0]: this op needs the field value"),

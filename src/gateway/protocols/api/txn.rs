@@ -2,12 +2,15 @@
 
 use super::arguments::Arguments;
 use super::call::{Call, Facts, Progress};
-use super::json::{self, Bounded, bytes_field};
+use super::idempotency::WriteName;
+use super::json::{self, Bounded, Object, bytes_field};
 use super::response::{ApiError, Response};
+use super::ticket::Ticket;
 use bytes::Bytes;
 use serde::Deserialize;
-use synod_command::render::action_json;
-use synod_proto::kv::{Action, Answer, Comparison, Condition, Done, Test, Ttl, Txn};
+use synod_command::AnswerKind;
+use synod_proto::kv::{Action, ActionAnswer, Answer, Comparison, Condition, Done, Op, Test, Ttl, Txn};
+use synod_proto::wire::RequestOp;
 
 /// When a written key expires.
 #[derive(Clone, Debug)]
@@ -201,25 +204,96 @@ fn required<T>(name: &str, field: &mut Option<T>) -> Result<T, String> {
 }
 
 #[derive(Debug)]
-struct RunTxn;
+struct RunTxn {
+    /// The ticket for the client's next write. `None`: the request has no idempotency key.
+    ticket: Option<Ticket>,
+}
 
 pub(super) fn txn(_: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
-    Ok(Box::new(RunTxn))
+    Ok(Box::new(RunTxn { ticket: None }))
 }
 
 impl Call for RunTxn {
-    fn begin(&mut self, body: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
-        parse(&body).map(Progress::txn)
+    fn begin(&mut self, body: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+        let txn = parse(&body)?;
+        if let Some(WriteName::Ticketed(write)) = facts.name {
+            self.ticket = Some(Ticket::after(write, &facts.cluster));
+            return Ok(Progress::Ask(RequestOp::Write(cheapest_op(txn))));
+        }
+        // A repeat under a plain key may reach a node of 0.6.0, which expects the cached answer of a transaction.
+        self.ticket = facts.name.map(|_| Ticket::first(facts.context.shared.random_id(), &facts.cluster));
+        Ok(Progress::txn(txn))
     }
 
     fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
-        let Answer::Txn(answer) = done.answer else {
-            return Err(ApiError::unexpected());
+        let (held, answers): (bool, &[ActionAnswer]) = match &done.answer {
+            Answer::Txn(answer) => (answer.held, &answer.answers),
+            Answer::Written { .. } => (true, &[ActionAnswer::Done]),
+            Answer::NotFound => (true, &[ActionAnswer::Absent]),
+            _ => return Err(ApiError::unexpected()),
         };
-        Ok(Progress::Respond(Response::json(|object| {
-            object.value("held", &answer.held);
-            object.value("answers", &answer.answers.iter().map(action_json).collect::<Vec<_>>());
+        let response = Response::json(|object| {
+            object.value("held", &held);
+            object.array("answers", answers, write_answer);
             object.value("revision", &done.revision);
-        })))
+        });
+        Ok(Progress::Respond(response.with_headers(self.ticket.map(Ticket::header).unwrap_or_default())))
+    }
+}
+
+/// A plain put or delete if that is all that `txn` does. Every node decodes and applies those much faster.
+fn cheapest_op(mut txn: Txn) -> Op {
+    use std::mem::take;
+    match (&txn.conditions[..], &mut txn.then[..], &txn.otherwise[..]) {
+        ([], [Action::Put { key, value, ttl: Ttl::Never }], []) => {
+            Op::Put { key: take(key), value: take(value), if_absent: false, want_previous: false }
+        }
+        ([], [Action::Del { key }], []) => Op::Del { key: take(key), want_previous: false },
+        _ => Op::Txn(Box::new(txn)),
+    }
+}
+
+fn write_answer(object: &mut Object<'_>, answer: &ActionAnswer) {
+    object.value("answer", AnswerKind::of_action(answer).name());
+    match answer {
+        ActionAnswer::Done | ActionAnswer::Absent => {}
+        ActionAnswer::Found { value, ttl_ms } => {
+            object.bytes("value", &value.value);
+            object.value("version", &value.version);
+            object.value("created", &value.created);
+            object.optional("ttl_ms", *ttl_ms);
+        }
+        ActionAnswer::Number(number) => object.value("number", number),
+        ActionAnswer::Decimal(text) => object.bytes("number", text),
+        ActionAnswer::Length(length) => object.value("length", length),
+        ActionAnswer::Failed(error) => object.value("error", error.name()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use synod_proto::kv::{ActionError, Versioned};
+
+    #[test]
+    fn answers_match_cli_json() {
+        let found = |value: &'static [u8], ttl_ms| ActionAnswer::Found {
+            value: Versioned { value: value.into(), created: 1, version: 2 },
+            ttl_ms,
+        };
+        for answer in [
+            ActionAnswer::Done,
+            ActionAnswer::Absent,
+            found(b"a\"b", Some(5)),
+            found(b"\xff", None),
+            ActionAnswer::Number(-1),
+            ActionAnswer::Decimal("1.5".into()),
+            ActionAnswer::Length(3),
+            ActionAnswer::Failed(ActionError::NoLease),
+        ] {
+            let mut out = Vec::new();
+            Object::write(&mut out, |object| write_answer(object, &answer));
+            assert_eq!(String::from_utf8(out).unwrap(), synod_command::render::action_json(&answer).to_string());
+        }
     }
 }
