@@ -107,7 +107,7 @@ pub use budget::{Budget, Held};
 pub use gateway::{Gateway, Handover};
 pub use host::{Action, Host, Node, SocketCounts};
 pub use port::{NotLoopback, Port};
-pub use protocols::api::check_request as check_api_request;
+pub use protocols::api::{FIRST_TICKET_NUMBER, check_request as check_api_request};
 pub use protocols::http::request as http;
 #[cfg(test)]
 use tests::new_front;

@@ -2,6 +2,7 @@
 //!
 //! A write under an idempotency key is repeated at other nodes until it has an answer, and now and then once more after
 //! that. Some writes cut their node off from its peers, so that they are chosen while the node cannot learn it.
+//! Most keyed writes use a ticket, by the rules that the libraries follow.
 //!
 //! Not here: the bytes of requests and the check of responses (`counter`).
 
@@ -151,7 +152,7 @@ impl HttpClients {
             return false;
         }
         let (mut rng, state) = (cluster.clients[client].stream(id), self.get(client));
-        state.counter.begin(id.number, &mut rng);
+        state.counter.begin(id.number, now, &mut rng);
         state.begun = Some((now, is_calm));
         cluster.shared.transcript.operation_begun(id);
         true

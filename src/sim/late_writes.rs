@@ -6,6 +6,7 @@
 use super::report::Violation;
 use std::time::Duration;
 use synod_engine::machine::Machine;
+use synod_gateway::FIRST_TICKET_NUMBER;
 use synod_gateway::Port;
 use synod_paxos::time::Time;
 use synod_proto::kv::Op;
@@ -47,8 +48,9 @@ impl LateWrites {
             _ => return Ok(()),
         };
         let limit = Duration::from_millis(match request.op {
-            // The limit of a write with an idempotency key is the time for which the key is kept.
-            RequestOp::WriteOnce { valid_until, .. } if !request.is_keyed() => {
+            // The limit of a write with an idempotency key is the time for which the key is kept. With a ticket,
+            // the client chooses the limit.
+            RequestOp::WriteOnce { valid_until, .. } if !request.is_keyed() && request.number < FIRST_TICKET_NUMBER => {
                 valid_until.0.saturating_sub(machine.log_time(local).0)
             }
             _ => request.deadline_ms.into(),

@@ -8,6 +8,7 @@ use crate::report::Violation;
 use bytes::Bytes;
 use fastrand::Rng;
 use serde_json::{Value, json};
+use synod_paxos::time::Time;
 
 /// The version of the protocol that has all of the API.
 const FULL_VERSION: u16 = 3;
@@ -35,6 +36,8 @@ enum Operation {
         answer: Option<Value>,
         /// The next request uses the key for another increment.
         misuses_key: bool,
+        /// The ticket that the write uses, and its `valid_ms`.
+        ticket: Option<(String, u64)>,
     },
     Read,
     /// Finds the key by a part of its name.
@@ -58,6 +61,12 @@ pub(super) struct Counter {
     /// Number of writes that may have run.
     possible: u64,
     operation: Operation,
+    /// When the operation began.
+    begun: Time,
+    /// The newest ticket, and when the operation began that got it.
+    ticket: Option<(String, Time)>,
+    /// The ticket that was used last.
+    used_ticket: Option<(String, Time)>,
     /// Whether `possible` counts the present write because of an earlier request.
     is_in_doubt: bool,
     /// Whether a request is sent and not answered.
@@ -91,6 +100,9 @@ impl Counter {
             seen: 0,
             possible: 0,
             operation: Operation::Read,
+            begun: Time::ZERO,
+            ticket: None,
+            used_ticket: None,
             is_in_doubt: false,
             is_sent: false,
             followed: None,
@@ -100,7 +112,8 @@ impl Counter {
         }
     }
 
-    pub(super) fn begin(&mut self, number: u32, rng: &mut Rng) {
+    pub(super) fn begin(&mut self, number: u32, now: Time, rng: &mut Rng) {
+        self.begun = now;
         self.is_in_doubt = false;
         self.operation = match rng.u8(..10) {
             0 => Operation::Write,
@@ -108,8 +121,20 @@ impl Counter {
             1 | 2 if number % 4 == 3 => Operation::Browse,
             1 | 2 => Operation::Read,
             3 | 4 if self.followed.is_some() => Operation::Watch,
-            _ => Operation::Keyed { key: number, answer: None, misuses_key: false },
+            _ => Operation::Keyed { key: number, answer: None, misuses_key: false, ticket: self.draw_ticket(rng) },
         };
+    }
+
+    /// Some writes use a ticket again, as a forked process would. Some time limits pass while their write is under way.
+    fn draw_ticket(&mut self, rng: &mut Rng) -> Option<(String, u64)> {
+        match rng.u8(..8) {
+            0..3 => return None,
+            3 => {}
+            _ => self.used_ticket = self.ticket.take(),
+        }
+        let (ticket, got_at) = self.used_ticket.clone()?;
+        let timeout_ms = if rng.u8(..4) == 0 { rng.u64(..500) } else { 11_000 };
+        Some((ticket, self.begun.since(got_at).as_millis() as u64 + timeout_ms))
     }
 
     pub(super) fn is_writing(&self) -> bool {
@@ -130,6 +155,11 @@ impl Counter {
         let get = |target: String| (format!("GET /v1/{target}"), String::new(), String::new());
         let (line, headers, body) = match &self.operation {
             Operation::Write => add(1, String::new()),
+            Operation::Keyed { key, ticket: Some((ticket, valid_ms)), .. } => {
+                let (line, headers, body) =
+                    add(1, format!("Idempotency-Key: {name}/{key}\r\nSynod-Ticket: {ticket}\r\n"));
+                (format!("{line}?valid_ms={valid_ms}"), headers, body)
+            }
             Operation::Keyed { key, misuses_key, .. } => {
                 add(if *misuses_key { 1000 } else { 1 }, format!("Idempotency-Key: {name}/{key}\r\n"))
             }
@@ -178,6 +208,9 @@ impl Counter {
         let Ok(body) = serde_json::from_slice::<Value>(&self.input[head_bytes..]) else {
             return Ok(None);
         };
+        if let Some(ticket) = head.lines().find_map(|line| line.strip_prefix("Synod-Ticket: ")) {
+            self.ticket = Some((ticket.into(), self.begun));
+        }
         let status = head[9..12].parse().expect("a status has three digits");
         let verdict = self.on_response(status, body, version, rng)?;
         let is_closing = verdict == Verdict::Served && head.contains("Connection: close");
@@ -233,6 +266,13 @@ impl Counter {
                 Ok(Verdict::Served)
             }
             (Operation::Write | Operation::Keyed { .. }, 200) => self.on_written(body, rng),
+            (Operation::Keyed { ticket: Some(_), answer: Some(_), .. }, 400) => Ok(Verdict::Served),
+            (Operation::Keyed { ticket: Some(_), .. }, 400) if self.is_in_doubt => Ok(Verdict::Failed),
+            (Operation::Keyed { ticket: ticket @ Some(_), .. }, 400) => {
+                *ticket = None;
+                self.marks.push("HTTP tickets refused");
+                Ok(self.on_not_done(Verdict::Again))
+            }
             (_, 504) => {
                 self.marks.push("HTTP outcomes unknown");
                 Ok(self.on_lost())
@@ -262,9 +302,12 @@ impl Counter {
         if self.is_in_doubt {
             self.marks.push("HTTP writes settled by a retry");
         }
+        if matches!(self.operation, Operation::Keyed { ticket: Some(_), .. }) {
+            self.marks.push("HTTP tickets used");
+        }
         match &mut self.operation {
-            Operation::Keyed { answer, misuses_key, .. } if rng.u8(..3) == 0 => {
-                (*answer, *misuses_key) = (Some(body), rng.u8(..3) == 0);
+            Operation::Keyed { answer, misuses_key, ticket, .. } if rng.u8(..3) == 0 => {
+                (*answer, *misuses_key) = (Some(body), ticket.is_none() && rng.u8(..3) == 0);
                 Ok(Verdict::Again)
             }
             _ => Ok(Verdict::Served),
