@@ -91,6 +91,7 @@ impl Driver<'_> {
             let fits = budget.has_room_for_answer(bytes.saturating_sub(open.answer_bytes));
             if !fits && (open.is_read || has_large_value(&reply)) {
                 reply.outcome = busy_for(Duration::ZERO);
+                self.session.on_reply_dropped(bytes);
             } else {
                 client.note_reply(bytes, budget);
             }

@@ -46,6 +46,10 @@ pub trait ProtocolSession: Any + Debug + Send {
     /// Handles the reply to a request that the session has admitted.
     fn on_reply(&mut self, _: &mut Context<'_>, _request: u64, _: Reply) {}
 
+    /// A reply of this size did not fit into memory, and the session gets `busy` instead. If it retries, it should reserve
+    /// this much, so that the reply is not built again until it fits.
+    fn on_reply_dropped(&mut self, _bytes: usize) {}
+
     /// Handles one of the replies to a watch.
     fn on_changes(&mut self, _: &mut Context<'_>, _request: u64, _: Reply) {}
 

@@ -97,6 +97,8 @@ struct ApiSession {
     until: Time,
     /// How long the current request has waited to be read.
     waited: Duration,
+    /// Memory that each attempt of the current operation reserves for its reply.
+    reply_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -118,8 +120,6 @@ struct Running {
     /// From the request's `Idempotency-Key`.
     name: Option<WriteName>,
     is_write: bool,
-    /// Memory that each attempt reserves for its reply.
-    reply_bytes: usize,
 }
 
 impl Running {
@@ -183,6 +183,10 @@ impl ProtocolSession for ApiSession {
             next => next,
         };
         self.follow(context, next);
+    }
+
+    fn on_reply_dropped(&mut self, bytes: usize) {
+        self.reply_bytes = bytes;
     }
 
     fn on_changes(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
@@ -269,6 +273,7 @@ pub(super) fn open(
         phase: Phase::Idle,
         delivery: Delivery::LAST,
         waited: Duration::ZERO,
+        reply_bytes: 0,
         until: now + if is_surplus { HTTP_TIMEOUT } else { API_IDLE_TIMEOUT },
     };
     (if is_surplus { Port::Http } else { Port::Api }, Box::new(session))
@@ -418,11 +423,11 @@ impl ApiSession {
         let facts = &mut Facts { version: node.machine.upgrade_view().cluster_version(), name, cluster, context };
         let (progress, name) = (call.begin(body, facts), facts.name);
         self.cluster.set_cluster(cluster_view(cluster, name));
-        let reply_bytes = match &progress {
+        self.reply_bytes = match &progress {
             Ok(Progress::Ask(op)) => expected_bytes(op, Some(node.machine.state())),
             _ => 0,
         };
-        let running = Running { call, name, is_write: false, reply_bytes };
+        let running = Running { call, name, is_write: false };
         self.advance(context, running, progress);
     }
 
@@ -480,13 +485,15 @@ impl ApiSession {
                 if let Some(name) = running.name.filter(|_| running.is_write) {
                     name.apply(&mut request);
                 }
-                context.admit(id, request, Cost::reserving(running.reply_bytes));
+                context.admit(id, request, Cost::reserving(self.reply_bytes));
             }
             (LocalStep::End(outcome), Phase::Running(_)) => {
                 context.release(self.cluster.release(Occasion::Answered));
                 self.on_outcome(context, outcome);
             }
-            (LocalStep::Ask(id, request), Phase::Watching(_)) => context.admit(id, request, Cost::SMALL),
+            (LocalStep::Ask(id, request), Phase::Watching(_)) => {
+                context.admit(id, request, Cost::reserving(self.reply_bytes))
+            }
             (LocalStep::End(outcome), Phase::Watching(stream)) => {
                 stream.on_reply(context, outcome);
                 self.continue_stream(context);
@@ -520,9 +527,9 @@ impl ApiSession {
         self.resume(context, running, progress);
     }
 
-    fn resume(&mut self, context: &mut Context<'_>, mut running: Running, progress: Result<Progress, ApiError>) {
+    fn resume(&mut self, context: &mut Context<'_>, running: Running, progress: Result<Progress, ApiError>) {
         if let Ok(Progress::Ask(op)) = &progress {
-            running.reply_bytes = expected_bytes(op, None);
+            self.reply_bytes = expected_bytes(op, None);
         }
         self.advance(context, running, progress);
     }
@@ -545,6 +552,7 @@ impl ApiSession {
             && (!stream.has_begun() || context.client.unsent_bytes() <= CLIENT_OUTPUT_LOW_BYTES)
             && let Some(op) = stream.next_read()
         {
+            self.reply_bytes = expected_bytes(&op, None);
             self.run(context, op, Duration::MAX);
         }
     }

@@ -334,6 +334,9 @@ fn a_read_waits_for_memory_only_if_its_real_reply_does_not_fit() {
     bench.reply(read, crate::testing::found(&"v".repeat(5_000)));
     assert_eq!(bench.text(id), "");
     bench.pass(Duration::from_millis(500));
+    assert!(bench.requests().is_empty(), "the list is not built again while it cannot fit");
+    bench.hold(0);
+    bench.pass(Duration::from_millis(500));
     let [(again, _)] = bench.requests().try_into().unwrap();
     bench.reply(again, done(Answer::Page(Box::default())));
     assert!(bench.text(id).starts_with("HTTP/1.1 200 "));

@@ -50,7 +50,7 @@ pub(crate) struct Interpreter {
     /// How the answer of the running data command is read.
     form: Form,
     /// The memory that each attempt of that command reserves for its reply.
-    reply_bytes: usize,
+    pub(super) reply_bytes: usize,
     follower: Option<Follower>,
     /// The request id of the running `watch`.
     watch: Option<u64>,

@@ -149,6 +149,10 @@ impl ProtocolSession for DebugSession {
         refusal(code, detail)
     }
 
+    fn on_reply_dropped(&mut self, bytes: usize) {
+        self.interpreter.reply_bytes = bytes;
+    }
+
     fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
         self.interpreter.on_reply(context, request, reply);
         self.flush(context);
