@@ -73,8 +73,13 @@ impl Output {
 
     /// Appends a frame.
     pub fn push_frame(&mut self, frame: &Frame, request_id: u64) {
+        self.push_with(|out| frame::encode(frame, request_id, out));
+    }
+
+    /// Appends what `append` adds to the end of a buffer.
+    pub(crate) fn push_with(&mut self, append: impl FnOnce(&mut Vec<u8>)) {
         let before = self.tail.len();
-        frame::encode(frame, request_id, &mut self.tail);
+        append(&mut self.tail);
         self.bytes += self.tail.len() - before;
     }
 

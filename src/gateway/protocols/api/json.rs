@@ -30,7 +30,7 @@ impl Object<'_> {
     }
 
     pub(super) fn value(&mut self, name: &'static str, value: &(impl Serialize + ?Sized)) {
-        self.name(name, "");
+        self.name(name);
         serde_json::to_writer(&mut *self.out, value).expect("memory takes all bytes, and keys are strings");
     }
 
@@ -41,13 +41,15 @@ impl Object<'_> {
     }
 
     pub(super) fn bytes(&mut self, name: &'static str, bytes: &[u8]) {
-        if let Ok(text) = std::str::from_utf8(bytes) {
-            return self.value(name, text);
+        if is_plain(bytes) {
+            self.name(name);
+            self.quoted(bytes);
+        } else if let Ok(text) = std::str::from_utf8(bytes) {
+            self.value(name, text);
+        } else {
+            self.name(&[name, "_base64"].concat());
+            self.quoted(STANDARD.encode(bytes).as_bytes());
         }
-        self.name(name, "_base64");
-        self.out.push(b'"');
-        self.out.extend_from_slice(STANDARD.encode(bytes).as_bytes());
-        self.out.push(b'"');
     }
 
     /// An array with one object for each item.
@@ -57,7 +59,7 @@ impl Object<'_> {
         items: impl IntoIterator<Item = T>,
         mut fill: impl FnMut(&mut Object<'_>, T),
     ) {
-        self.name(name, "");
+        self.name(name);
         self.out.push(b'[');
         for (index, item) in items.into_iter().enumerate() {
             if index > 0 {
@@ -69,16 +71,32 @@ impl Object<'_> {
     }
 
     pub(super) fn object(&mut self, name: &'static str, fill: impl FnOnce(&mut Object<'_>)) {
-        self.name(name, "");
+        self.name(name);
         Object::write(self.out, fill);
     }
 
-    fn name(&mut self, name: &'static str, suffix: &'static str) {
-        let comma = if std::mem::take(&mut self.is_empty) { "" } else { "," };
-        for part in [comma, "\"", name, suffix, "\":"] {
-            self.out.extend_from_slice(part.as_bytes());
+    #[inline]
+    fn name(&mut self, name: &str) {
+        if !std::mem::take(&mut self.is_empty) {
+            self.out.push(b',');
         }
+        self.quoted(name.as_bytes());
+        self.out.push(b':');
     }
+
+    #[inline]
+    fn quoted(&mut self, plain: &[u8]) {
+        self.out.push(b'"');
+        self.out.extend_from_slice(plain);
+        self.out.push(b'"');
+    }
+}
+
+/// Whether `bytes` are ASCII that needs no escaping. The loop has no early exit, so that the compiler vectorizes it.
+fn is_plain(bytes: &[u8]) -> bool {
+    bytes
+        .iter()
+        .fold(true, |is_plain, byte| is_plain & (b' '..0x80).contains(byte) & (*byte != b'"') & (*byte != b'\\'))
 }
 
 /// Reads the body of a request.
@@ -141,5 +159,23 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for BoundedVisitor<T> {
             items.push(item);
         }
         Ok(Bounded(items))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_byte_is_escaped_or_encoded() {
+        for byte in 0..=u8::MAX {
+            let mut out = Vec::new();
+            Object::write(&mut out, |object| object.bytes("key", &[b'a', byte]));
+            let expected = match byte.is_ascii() {
+                true => serde_json::json!({ "key": format!("a{}", char::from(byte)) }),
+                false => serde_json::json!({ "key_base64": STANDARD.encode([b'a', byte]) }),
+            };
+            assert_eq!(out, expected.to_string().as_bytes());
+        }
     }
 }

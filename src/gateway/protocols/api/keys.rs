@@ -58,7 +58,7 @@ impl Item {
 /// Writes `time` and `user`, as far as they are known.
 pub(super) fn write_provenance(object: &mut Object<'_>, details: &Details) {
     let Some(provenance) = &details.provenance else { return };
-    object.value("time", &provenance.time());
+    object.bytes("time", provenance.time().as_bytes());
     if let Some(user) = &provenance.user {
         object.value("user", user);
     }

@@ -79,7 +79,7 @@ impl Response {
 
     /// An object with the fields that `fill` writes.
     pub(super) fn json(fill: impl FnOnce(&mut Object<'_>)) -> Response {
-        let mut body = Vec::with_capacity(256);
+        let mut body = Vec::with_capacity(512);
         Object::write(&mut body, fill);
         body.push(b'\n');
         Response::new(JSON, body.into())
@@ -104,7 +104,7 @@ impl Response {
 
     /// With the version of its key as the `ETag`.
     pub(super) fn with_version(self, version: u64) -> Response {
-        Response { headers: format!("ETag: \"{version}\"\r\n"), ..self }
+        self.with_headers(["ETag: \"", itoa::Buffer::new().format(version), "\"\r\n"].concat())
     }
 
     /// With further headers, each with its line end.
@@ -123,7 +123,8 @@ impl Response {
             (self, delivery.is_last) = (self.into_end_event(source), true);
         }
         context.shared.monitor.metrics.http += 1;
-        context.write(&mut self.head(delivery, Some(DateHeader(context.unix_us()))));
+        let date = DateHeader(context.unix_us());
+        context.client.buffers.output.push_with(|out| self.write_head(out, delivery, Some(date)));
         if !delivery.is_head {
             context.write_shared(self.body);
         }
@@ -141,10 +142,13 @@ impl Response {
 
     /// The bytes of a response after which the connection closes.
     pub(super) fn last_bytes(self) -> Bytes {
-        [&self.head(Delivery::LAST, None), &self.body[..]].concat().into()
+        let mut out = Vec::new();
+        self.write_head(&mut out, Delivery::LAST, None);
+        out.extend_from_slice(&self.body);
+        out.into()
     }
 
-    fn head(&self, delivery: Delivery, date: Option<DateHeader>) -> Vec<u8> {
+    fn write_head(&self, out: &mut Vec<u8>, delivery: Delivery, date: Option<DateHeader>) {
         let head = ResponseHead {
             status: self.status,
             date,
@@ -154,7 +158,7 @@ impl Response {
             policy: NOTHING_RUNS,
             is_last: delivery.is_last,
         };
-        head.encode().into_bytes()
+        head.write(out);
     }
 }
 

@@ -270,7 +270,7 @@ impl Stream {
             policy: NOTHING_RUNS,
             is_last: true,
         };
-        context.write(&mut head.encode().into_bytes());
+        context.client.buffers.output.push_with(|out| head.write(out));
     }
 
     fn send(&self, context: &mut Context<'_>, mut events: Vec<u8>) {
@@ -288,8 +288,13 @@ fn push_progress(out: &mut Vec<u8>, revision: u64) {
 
 /// JSON has no line break, so no key or value can end the event or add a field.
 fn push_event(out: &mut Vec<u8>, name: &str, id: Option<u64>, fill: impl FnOnce(&mut Object<'_>)) {
-    let id = id.map(|id| format!("id: {id}\n")).unwrap_or_default();
-    out.extend_from_slice(format!("event: {name}\n{id}data: ").as_bytes());
+    out.extend_from_slice(b"event: ");
+    out.extend_from_slice(name.as_bytes());
+    if let Some(id) = id {
+        out.extend_from_slice(b"\nid: ");
+        out.extend_from_slice(itoa::Buffer::new().format(id).as_bytes());
+    }
+    out.extend_from_slice(b"\ndata: ");
     Object::write(out, fill);
     out.extend_from_slice(b"\n\n");
 }

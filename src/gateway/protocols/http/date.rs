@@ -1,7 +1,5 @@
 //! The `Date` header, which caches and proxies expect in every response.
 
-use std::fmt;
-
 /// The header at this Unix time in microseconds, with its line end.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::protocols) struct DateHeader(pub(in crate::protocols) u64);
@@ -10,13 +8,12 @@ impl DateHeader {
     /// Adds the header to the bytes of a response.
     pub(in crate::protocols) fn add_to(self, mut response: String) -> String {
         let after_status = response.find('\n').map_or(0, |end| end + 1);
-        response.insert_str(after_status, &self.to_string());
+        response.insert_str(after_status, &String::from_utf8_lossy(&self.bytes()));
         response
     }
-}
 
-impl fmt::Display for DateHeader {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// Fills in a template, which takes a tenth of the instructions of `format!`.
+    pub(super) fn bytes(self) -> [u8; 37] {
         const WEEKDAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
         const MONTHS: [&str; 12] = ["Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec", "Jan", "Feb"];
         let (days, second) = (self.0 / 86_400_000_000, self.0 / 1_000_000 % 86_400);
@@ -27,9 +24,17 @@ impl fmt::Display for DateHeader {
         let month = (5 * day_of_year + 2) / 153;
         let day = day_of_year - (153 * month + 2) / 5 + 1;
         let year = 400 * era + year_of_era + u64::from(month >= 10);
-        let (weekday, month) = (WEEKDAYS[(days % 7) as usize], MONTHS[month as usize]);
-        let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
-        write!(f, "Date: {weekday}, {day:02} {month} {year} {hour:02}:{minute:02}:{second:02} GMT\r\n")
+        let digits = |number: u64| [b'0' + (number / 10 % 10) as u8, b'0' + (number % 10) as u8];
+        let mut text = *b"Date: Www, DD Mmm YYYY hh:mm:ss GMT\r\n";
+        text[6..9].copy_from_slice(WEEKDAYS[(days % 7) as usize].as_bytes());
+        text[11..13].copy_from_slice(&digits(day));
+        text[14..17].copy_from_slice(MONTHS[month as usize].as_bytes());
+        text[18..20].copy_from_slice(&digits(year / 100));
+        text[20..22].copy_from_slice(&digits(year));
+        text[23..25].copy_from_slice(&digits(second / 3600));
+        text[26..28].copy_from_slice(&digits(second / 60 % 60));
+        text[29..31].copy_from_slice(&digits(second % 60));
+        text
     }
 }
 
@@ -45,7 +50,7 @@ mod tests {
             (951_868_799, "Tue, 29 Feb 2000 23:59:59"),
             (4_107_542_400, "Mon, 01 Mar 2100 00:00:00"),
         ] {
-            assert_eq!(DateHeader(seconds * 1_000_000).to_string(), format!("Date: {date} GMT\r\n"));
+            assert_eq!(DateHeader(seconds * 1_000_000).bytes(), format!("Date: {date} GMT\r\n").as_bytes());
         }
     }
 }

@@ -6,7 +6,7 @@ use super::date::DateHeader;
 use crate::config::split_port;
 use httparse::{Header, Request, Status};
 use std::collections::BTreeSet;
-use std::fmt::Write;
+use std::mem::MaybeUninit;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// Longest request line with all headers, bytes. Browsers send the cookies of all programs on a host, whatever their port.
@@ -14,7 +14,7 @@ pub const HEAD_BYTES_MAX: usize = 32 * 1024;
 /// Maximum number of headers of a request.
 pub(crate) const HEADERS_MAX: usize = 100;
 /// The memory into which [`Head::parse`] puts the headers.
-pub(crate) const NO_HEADERS: [Header<'static>; HEADERS_MAX] = [httparse::EMPTY_HEADER; HEADERS_MAX];
+pub(crate) const NO_HEADERS: [MaybeUninit<Header<'static>>; HEADERS_MAX] = [MaybeUninit::uninit(); HEADERS_MAX];
 /// The `Content-Security-Policy` of everything but the web UI.
 pub(crate) const NOTHING_RUNS: &str = "default-src 'none'; frame-ancestors 'none'";
 
@@ -74,6 +74,9 @@ pub(crate) struct Target<'a> {
 impl<'a> Target<'a> {
     pub(crate) fn of(target: &'a str) -> Target<'a> {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        if path.starts_with('/') {
+            return Target { authority: None, path, query };
+        }
         let is_http = |scheme: &str| scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https");
         let (authority, path) = match path.split_once("://") {
             Some((scheme, rest)) if is_http(scheme) => {
@@ -91,11 +94,11 @@ impl<'h, 'a> Head<'h, 'a> {
     pub(crate) fn parse(
         input: &'a [u8],
         hosts: &Hosts,
-        headers: &'h mut [Header<'a>],
+        headers: &'h mut [MaybeUninit<Header<'a>>],
     ) -> Result<Option<Self>, HeadError> {
         let visible = &input[..input.len().min(HEAD_BYTES_MAX)];
-        let mut request = Request::new(headers);
-        let bytes = match request.parse(visible) {
+        let mut request = Request::new(&mut []);
+        let bytes = match request.parse_with_uninit_headers(visible, headers) {
             Ok(Status::Complete(bytes)) => bytes,
             Ok(Status::Partial) if visible.len() < HEAD_BYTES_MAX => return Ok(None),
             Ok(Status::Partial) | Err(httparse::Error::TooManyHeaders) => return Err(HeadError::TooLarge),
@@ -140,26 +143,41 @@ impl HeadError {
 }
 
 impl ResponseHead<'_> {
-    /// The text, with the headers that keep browsers from caching or sniffing the response.
     pub(crate) fn encode(&self) -> String {
-        let mut text = String::with_capacity(384);
-        text.extend(["HTTP/1.1 ", self.status, "\r\n"]);
-        // Writing to a String cannot fail.
+        let mut out = Vec::new();
+        self.write(&mut out);
+        String::from_utf8(out).expect("all parts are text")
+    }
+
+    /// Appends the head, with the headers that keep browsers from caching or sniffing the response.
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        push_line(out, "HTTP/1.1 ", self.status);
         if let Some(date) = self.date {
-            let _ = write!(text, "{date}");
+            out.extend_from_slice(&date.bytes());
         }
-        text.extend(self.headers.iter().copied());
+        for header in self.headers {
+            out.extend_from_slice(header.as_bytes());
+        }
         if let Some(content_type) = self.content_type {
-            text.extend(["Content-Type: ", content_type, "\r\n"]);
+            push_line(out, "Content-Type: ", content_type);
         }
         if let Some(length) = self.content_length {
-            let _ = write!(text, "Content-Length: {length}\r\n");
+            push_line(out, "Content-Length: ", itoa::Buffer::new().format(length));
         }
-        let end = if self.is_last { "Connection: close\r\n\r\n" } else { "\r\n" };
-        let always = "\r\nCache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n";
-        text.extend(["Content-Security-Policy: ", self.policy, always, end]);
-        text
+        push_line(out, "Content-Security-Policy: ", self.policy);
+        out.extend_from_slice(b"Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n");
+        if self.is_last {
+            out.extend_from_slice(b"Connection: close\r\n");
+        }
+        out.extend_from_slice(b"\r\n");
     }
+}
+
+#[inline]
+fn push_line(out: &mut Vec<u8>, start: &str, rest: &str) {
+    out.extend_from_slice(start.as_bytes());
+    out.extend_from_slice(rest.as_bytes());
+    out.extend_from_slice(b"\r\n");
 }
 
 /// Whether a page from `origin` belongs to the site `host`.
