@@ -227,7 +227,8 @@ impl ProtocolSession for ApiSession {
                 self.follow(context, next);
             }
             Phase::Waiting(_) => self.wake(context, Ok(None)),
-            Phase::Watching(_) if self.cluster.is_busy() => {
+            Phase::Watching(stream) if self.cluster.is_busy() => {
+                stream.cluster_id = node.machine.identity().cluster_id();
                 let next = self.cluster.on_deadline(context.clocks());
                 self.follow(context, next);
             }
@@ -447,7 +448,7 @@ impl ApiSession {
                 context.admit(WAIT_ID, Request::without_session(RequestOp::Watch { range, after }), Cost::SMALL);
             }
             Ok(Progress::Watch { range, after }) => {
-                self.phase = Phase::Watching(Stream::new(range, after, self.delivery));
+                self.phase = Phase::Watching(Stream::new(range, after, self.delivery, self.cluster.cluster_id()));
                 self.until = context.now + context.shared.config.request_timeout;
                 self.continue_stream(context);
             }

@@ -96,16 +96,19 @@ pub(super) struct Stream {
     position: u64,
     /// Whether the head is sent. It waits for the first reply, so that a refusal has a status of its own.
     has_begun: bool,
+    /// The cluster whose revisions the ids are; 0: this node does not know it yet.
+    pub(super) cluster_id: u64,
 }
 
 impl Stream {
-    pub(super) fn new(range: Range, after: Option<u64>, delivery: Delivery) -> Stream {
+    pub(super) fn new(range: Range, after: Option<u64>, delivery: Delivery, cluster_id: u64) -> Stream {
         Stream {
             scan: after.is_none().then(|| Box::new(Scan::new(range.clone()))),
             range,
             delivery: Delivery { is_last: true, ..delivery },
             position: after.unwrap_or(0),
             has_begun: false,
+            cluster_id,
         }
     }
 
@@ -261,10 +264,14 @@ impl Stream {
     fn send_head(&self, context: &mut Context<'_>) {
         context.shared.monitor.metrics.http += 1;
         let chunked = if self.delivery.is_http_1_1 { "Transfer-Encoding: chunked\r\n" } else { "" };
+        let cluster = match self.cluster_id {
+            0 => String::new(),
+            id => format!("Synod-Cluster: {id:016x}\r\n"),
+        };
         let head = ResponseHead {
             status: "200 OK",
             date: Some(DateHeader(context.unix_us())),
-            headers: &[NO_EMBEDDING, chunked, "X-Accel-Buffering: no\r\n"],
+            headers: &[NO_EMBEDDING, chunked, &cluster, "X-Accel-Buffering: no\r\n"],
             content_type: Some("text/event-stream"),
             content_length: None,
             policy: NOTHING_RUNS,
