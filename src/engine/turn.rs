@@ -192,6 +192,11 @@ impl<F: Files> Turn<F> {
         self.machine.adjust(Adjustment::EntryBytes(bytes));
     }
 
+    /// See [`Adjustment::NoEarlyHeartbeats`].
+    pub fn omit_early_heartbeats(&mut self) {
+        self.machine.adjust(Adjustment::NoEarlyHeartbeats);
+    }
+
     /// See [`Adjustment::ReplyRoomBytes`].
     pub fn limit_reply_room(&mut self, bytes: u64) {
         self.machine.adjust(Adjustment::ReplyRoomBytes(bytes));

@@ -63,6 +63,8 @@ pub(super) struct SimNode {
     pub redis_timeout: Duration,
     /// As a leader, it cuts a longer batch into a chain.
     pub entry_bytes: usize,
+    /// As a leader, it sends a heartbeat soon after a chosen entry.
+    pub has_early_heartbeats: bool,
     /// The real memory of its next processes; `None`: they do not measure it.
     pub(super) memory_bytes: Option<u64>,
     /// The scale of its data: copying one byte takes it as long as copying this many bytes takes a real node.
@@ -146,6 +148,7 @@ impl SimNode {
             usual_speed: DiskSpeed::FAST,
             never_blocks: false,
             entry_bytes: usize::MAX,
+            has_early_heartbeats: true,
             memory_bytes: None,
             byte_scale: 1,
             may_pause: false,
@@ -317,6 +320,9 @@ impl SimNode {
         process.turn.gather_again_after(1);
         if self.never_blocks {
             process.turn.never_block();
+        }
+        if !self.has_early_heartbeats {
+            process.turn.omit_early_heartbeats();
         }
         process.turn.set_entry_bytes(self.entry_bytes);
         process.turn.limit_reply_room(shared.checks.borrow().reply_room.bytes);

@@ -26,7 +26,9 @@ use synod_engine::machine::{Input, Machine, Settings, Status};
 use synod_engine::storage::sim::SimDisk;
 use synod_gateway::Port;
 use synod_gateway::monitor::readiness::Readiness;
-use synod_paxos::{NodeId, Role};
+use synod_paxos::{MemberRole, NodeId, Role};
+use synod_proto::wire::members::NewMember;
+use synod_proto::wire::{Frame, MembersOp, MembersRequest, Request, RequestOp, frame};
 
 /// Longer than any scenario.
 const NO_END: Duration = Duration::from_secs(86_400);
@@ -273,6 +275,23 @@ impl Scenario {
         if let Some(process) = &mut self.world.cluster.nodes[place(node)].process {
             process.env.lift_reply_limit();
         }
+    }
+
+    /// The nodes that start from now on tell followers of a chosen entry only with the next proposal or regular heartbeat.
+    pub fn omit_early_heartbeats(&mut self) {
+        self.world.cluster.nodes.iter_mut().for_each(|node| node.has_early_heartbeats = false);
+    }
+
+    /// Asks the leader to turn a voter into a read replica.
+    pub fn demote(&mut self, node: NodeId) {
+        let leader = self.leader().expect("the cluster has a leader");
+        let config = self.world.cluster.shared.checks.borrow().newest_configuration().number;
+        let add = vec![NewMember { node, address: format!("{node}:7001"), role: MemberRole::Learner }];
+        let change = MembersRequest { config, op: MembersOp::Change { add, remove: Vec::new() } };
+        let request = Frame::Request(Request::without_session(RequestOp::Members(Box::new(change))));
+        let sent =
+            self.world.cluster.send_as_operator(place(leader), "a demotion", frame::encode_to_bytes(&request, 1));
+        self.check(sent);
     }
 
     /// The true Unix time in milliseconds.
