@@ -38,7 +38,8 @@ impl Document {
         );
         self.see(format!("{id} {status}"));
         for (name, _) in entries(&described["headers"]) {
-            assert!(response.headers.contains_key(&name.to_lowercase()), "{line}: no {name}");
+            let is_due = name != "Synod-Ticket" || headers.iter().any(|it| it.starts_with("Idempotency-Key:"));
+            assert_eq!(response.headers.contains_key(&name.to_lowercase()), is_due, "{line}: {name}");
         }
         match response.headers.get("content-type").map(String::as_str) {
             Some(json @ "application/json") => {
