@@ -1,9 +1,16 @@
 """A client for Synod's HTTP API: keys, transactions, watches, leases and locks. Begin with `Client`."""
 
-from ._client import Client
-from ._data import Answer, Change, Entry, Event, If, Op, Snapshot, TxnResult, to_bytes
-from ._errors import CompactedError, LockHeldError, NotDoneError, SynodError, UnavailableError, UnknownOutcomeError
-from ._lease import Lease, Lock
+from ._client import Client, Lease, Lock
+from ._data import Answer, Change, Entry, Event, Holder, If, Op, Snapshot, TxnResult, to_bytes
+from ._errors import (
+    CompactedError,
+    LockHeldError,
+    LockLostError,
+    NotDoneError,
+    SynodError,
+    UnavailableError,
+    UnknownOutcomeError,
+)
 
 __all__ = [
     "Answer",
@@ -12,10 +19,12 @@ __all__ = [
     "CompactedError",
     "Entry",
     "Event",
+    "Holder",
     "If",
     "Lease",
     "Lock",
     "LockHeldError",
+    "LockLostError",
     "NotDoneError",
     "Op",
     "Snapshot",

@@ -1,27 +1,23 @@
-"""The client's operations."""
+"""The blocking client. It runs the same coroutines as the asyncio client, as `_runtime.py` explains."""
 
 from __future__ import annotations
 
 import contextlib
-import math
-import os
-import socket
 import ssl
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from pathlib import Path
 from typing import TYPE_CHECKING
-from urllib.parse import quote
 
-from . import _data as data
-from ._data import Answer, Entry, Event, If, Op, Snapshot, TxnResult
-from ._errors import CompactedError, LockHeldError, NotDoneError, SynodError
-from ._lease import Lease, Lock, acquire, grant
-from ._transport import TIMEOUT_MAX, Request, Transport, parse_url
+from ._data import Entry, Event, Holder, If, Op, Snapshot, TxnResult
+from ._errors import LockHeldError, SynodError
+from ._keys import Keys, Listing
+from ._lease import BaseLease, Keeper, acquire, new_lease
+from ._settings import Settings
+from ._threads import ThreadRuntime, run
+from ._transport import Transport
+from ._watch import Follower, Watch
 
 if TYPE_CHECKING:
     from typing_extensions import Self
-
-DEFAULT_URLS = "http://127.0.0.1:7501,http://127.0.0.1:7502,http://127.0.0.1:7503"
 
 
 class Client:
@@ -46,70 +42,59 @@ class Client:
         attempt_timeout: float = 2,
         on_retry: Callable[[SynodError], None] | None = None,
     ) -> None:
-        if not (0 < timeout <= TIMEOUT_MAX and attempt_timeout > 0):
-            raise ValueError(f"timeouts must be positive, and timeout at most {TIMEOUT_MAX:g} s")
-        if urls is None:
-            urls = os.environ.get("SYNOD_URLS") or DEFAULT_URLS
-        secret = (secret_of_environment() if secret is None else secret).strip()
-        if not (secret.isascii() and secret.isprintable()):
-            raise ValueError("the secret must be one line of ASCII")
-        nodes = [parse_url(url, bool(secret)) for url in (urls.split(",") if isinstance(urls, str) else urls)]
-        if not nodes:
-            raise ValueError("the list of URLs is empty")
-        if tls is None and any(node.scheme == "https" for node in nodes):
-            tls = tls_of_environment()
-        self._transport = Transport(nodes, secret, tls, timeout, attempt_timeout, on_retry)
+        self._transport = Transport(Settings(urls, secret, tls, timeout, attempt_timeout, on_retry), ThreadRuntime)
+        self._keys = Keys(self._transport)
 
-    def get(self, key: str | bytes) -> Entry | None:
-        """Reads a key. Returns None if it does not exist."""
-        if not key:
-            raise NotDoneError("bad_request", "a key must not be empty")
-        try:
-            found = self._transport.send(Request("GET", "/v1/keys/" + escape(key))).json
-        except NotDoneError as error:
-            if error.code == "not_found":
-                return None
-            raise
-        return data.entry_of(found, found["revision"])
+    def get(self, key: str | bytes, *, at: int | None = None) -> Entry | None:
+        """Reads a key, now or as it was at the revision `at`. Returns None if it does not exist."""
+        return run(self._keys.get(key, at=at))
 
     def put(self, key: str | bytes, value: str | bytes, *, ttl: float | None = None, lease: str | None = None) -> int:
         """Writes a key, and returns its new version. It expires after `ttl`, or with the lease whose id is `lease`."""
-        result = self.txn(then=[Op.put(key, value, ttl=ttl, lease=lease)])
-        only_answer(result)
-        return result.revision
+        return run(self._keys.put(key, value, ttl=ttl, lease=lease))
 
-    def compare_and_set(self, key: str | bytes, value: str | bytes, *, version: int) -> int | None:
-        """Writes a key only if it has this version, where 0 means absent. Returns the new version, or else None."""
-        result = self.txn([If.version(key, version)], [Op.put(key, value)])
-        if not result.held:
-            return None
-        only_answer(result)
-        return result.revision
+    def compare_and_set(
+        self, key: str | bytes, value: str | bytes, *, version: int, ttl: float | None = None, lease: str | None = None
+    ) -> int | None:
+        """Like `put`, but only if the key has this version, where 0 means absent. Otherwise it returns None."""
+        return run(self._keys.compare_and_set(key, value, version=version, ttl=ttl, lease=lease))
 
     def delete(self, key: str | bytes) -> bool:
         """Deletes a key, and returns whether it existed."""
-        return only_answer(self.txn(then=[Op.delete(key)])).found
+        return run(self._keys.delete(key))
+
+    def delete_prefix(self, prefix: str | bytes) -> int:
+        """Deletes the keys with a prefix, 500 at a time, and returns their number. The prefix must not be empty."""
+        return run(self._keys.delete_prefix(prefix))
+
+    def expire(self, key: str | bytes, ttl: float) -> bool:
+        """Gives a key a TTL instead of its old TTL or lease, and returns whether the key exists."""
+        return run(self._keys.expire(key, ttl))
+
+    def persist(self, key: str | bytes) -> bool:
+        """Removes a key's TTL or lease, and returns whether the key exists."""
+        return run(self._keys.persist(key))
 
     def incr(self, key: str | bytes, by: int = 1) -> int:
         """Adds to the whole number in a key, and returns the sum. An absent key counts as 0."""
-        return only_answer(self.txn(then=[Op.incr(key, by)])).number
+        return run(self._keys.incr(key, by))
 
     def txn(self, when: Iterable[If] = (), then: Iterable[Op] = (), otherwise: Iterable[Op] = ()) -> TxnResult:
         """Atomically runs `then` if all conditions hold, and else `otherwise`. A failed action undoes no other."""
-        body = {"if": [it.json for it in when], "then": [it.json for it in then], "else": [it.json for it in otherwise]}
-        reply = self._transport.send(Request("POST", "/v1/txn", body, once=True)).json
-        return TxnResult(reply["held"], [data.answer_of(answer) for answer in reply["answers"]], reply["revision"])
+        return run(self._keys.txn(when, then, otherwise))
 
-    def list(self, prefix: str | bytes = "") -> Iterator[Entry]:
-        """Yields the keys with a prefix in order, all at one revision. It reads each page when the loop needs it."""
-        path = "/v1/keys?prefix=" + escape(prefix)
-        page = self._transport.send(Request("GET", path)).json
-        revision = page["revision"]
-        while True:
-            yield from (data.entry_of(entry, revision) for entry in page["entries"])
-            if not (start := data.text_of(page, "next")):
-                return
-            page = self._transport.send(Request("GET", f"{path}&at={revision}&start={escape(start)}")).json
+    def count(self, prefix: str | bytes = "", *, at: int | None = None) -> int:
+        """Counts the keys with a prefix, now or at the revision `at`."""
+        return run(self._keys.count(prefix, at=at))
+
+    def list(self, prefix: str | bytes = "", *, limit: int | None = None, at: int | None = None) -> Iterator[Entry]:
+        """Yields the keys with a prefix in order, or the first `limit` of them, at the current revision or at `at`.
+
+        It reads each page when the loop needs it.
+        """
+        listing = Listing(self._transport, prefix, limit, at)
+        while entries := run(listing.next()):
+            yield from entries
 
     def watch(
         self, key: str | bytes, *, prefix: bool = False, after: int | None = None
@@ -119,66 +104,48 @@ class Client:
         It begins after the revision `after`, or else when the loop has first reached a node. It ends when the client is
         closed. It raises `CompactedError` if no node has the next change any more.
         """
-        path = f"/v1/watch?{'prefix' if prefix else 'key'}={escape(key)}"
-        while not self._transport.closed.is_set():
-            position = "" if after is None else f"&after={after}"
-            with contextlib.closing(self._transport.events(path + position)) as events:
-                for name, fields in events:
-                    after = fields.get("revision", after)
-                    if name == "change":
-                        yield Event(fields["revision"], data.changes_of(fields))
+        with contextlib.closing(Watch(self._transport, key, prefix, after)) as watch:
+            while event := run(watch.next()):
+                yield event
 
     def follow(self, prefix: str | bytes) -> Generator[Snapshot, None, None]:
         """Yields a copy of the keys with a prefix, now and after each change, until the client is closed.
 
-        Each copy shows one revision. If no node has the next change any more, it reads the keys again.
+        Each copy shows one revision. A slow loop skips outdated copies. If no node has the next change any more, it
+        reads the keys again.
         """
-        path = f"/v1/watch?prefix={escape(prefix)}"
-        values: dict[str, str] = {}
-        after = None
-        while not self._transport.closed.is_set():
-            if after is None:
-                values.clear()
-            try:
-                position = "&initial" if after is None else f"&after={after}"
-                with contextlib.closing(self._transport.events(path + position)) as events:
-                    for name, fields in events:
-                        for change in data.changes_of(fields):
-                            if change.value is None:
-                                values.pop(change.key, None)
-                            else:
-                                values[change.key] = change.value
-                        # The first `progress` completes the initial values.
-                        is_news = name == "change" or (name == "progress" and after is None)
-                        after = fields.get("revision", after)
-                        if is_news:
-                            yield Snapshot(values, fields["revision"])
-            except CompactedError:
-                after = None
+        with contextlib.closing(Follower(self._transport, prefix)) as follower:
+            while (snapshot := run(follower.next())) is not None:
+                yield snapshot
 
     def lease(self, ttl: float = 10, *, prefix: str = "") -> Lease:
         """Creates a lease that renews itself. Its id begins with `prefix`, which the user must have rights to write."""
-        lease, sent = grant(self._transport, prefix, ttl)
-        return Lease(self._transport, lease, ttl, sent, If(data.field("lease", lease)))
+        return Lease(run(new_lease(self._transport, prefix, ttl)))
 
-    def lock(self, name: str, *, ttl: float = 10, holder: str | None = None, wait: float | None = None) -> Lock:
+    def lock(
+        self, name: str, *, ttl: float = 10, holder: str | None = None, wait: float | None = None, strict: bool = False
+    ) -> Lock:
         """Waits in a lock's queue, through any outage, and returns the held lock.
 
-        After `wait` seconds it raises `LockHeldError`, or a timeout later `UnavailableError` in an outage.
+        After `wait` seconds it raises `LockHeldError`, or a few seconds later `UnavailableError` in an outage.
         `ttl` is at least 3. `holder` tells people who has the lock, and is the host name by default.
+        With `strict`, the end of a `with` block or `release` raises `LockLostError` if the lock was lost.
         """
-        holder = socket.gethostname() if holder is None else holder
-        return acquire(self._transport, name, holder, ttl, math.inf if wait is None else wait)
+        return Lock(*run(acquire(self._transport, name, ttl, holder, wait, strict)))
 
-    def try_lock(self, name: str, *, ttl: float = 10, holder: str | None = None) -> Lock | None:
+    def try_lock(self, name: str, *, ttl: float = 10, holder: str | None = None, strict: bool = False) -> Lock | None:
         """Like `lock`, but returns None at once if the lock is taken."""
         with contextlib.suppress(LockHeldError):
-            return self.lock(name, ttl=ttl, holder=holder, wait=0)
+            return self.lock(name, ttl=ttl, holder=holder, wait=0, strict=strict)
         return None
 
+    def lock_holder(self, name: str) -> Holder | None:
+        """Tells who holds a lock. Returns None if it is free."""
+        return run(self._keys.lock_holder(name))
+
     def close(self) -> None:
-        """Ends all requests and watches, also those of other threads. Leases that were not released expire."""
-        self._transport.close()
+        """Ends all requests, watches and renewals, also those of other threads. Leases can still be released."""
+        run(self._transport.close())
 
     def __enter__(self) -> Self:
         return self
@@ -187,28 +154,27 @@ class Client:
         self.close()
 
 
-def escape(text: str | bytes) -> str:
-    return quote(data.to_bytes(text), safe="")
+class Lease(BaseLease):
+    """A lease that a thread renews until it is released or lost. Leaving a `with` block releases it."""
+
+    def wait_lost(self, timeout: float | None = None) -> bool:
+        """Waits until `held` is false, for at most `timeout` seconds. Returns whether it is false."""
+        return run(self._keeper.wait_lost(timeout))
+
+    def release(self) -> None:
+        """Revokes the lease, which deletes its keys. If the cluster cannot be reached, the lease expires instead."""
+        run(self._keeper.release())
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        run(self._keeper.release(exception[1] if exception else None))
 
 
-def only_answer(result: TxnResult) -> Answer:
-    [answer] = result.answers
-    if answer.error:
-        raise NotDoneError(answer.error, "the key was not changed")
-    return answer
+class Lock(Lease):
+    """A lock that is held. Its `token` is larger than that of every earlier holder."""
 
-
-def secret_of_environment() -> str:
-    file = os.environ.get("SYNOD_SECRET_FILE")
-    return os.environ.get("SYNOD_SECRET") or (Path(file).read_text() if file else "")
-
-
-def tls_of_environment() -> ssl.SSLContext:
-    ca, certificate, key = (os.environ.get(f"SYNOD_TLS_{name}") or None for name in ("CA", "CERT", "KEY"))
-    try:
-        context = ssl.create_default_context(cafile=ca)
-        if certificate:
-            context.load_cert_chain(certificate, key)
-    except OSError as error:
-        raise ValueError(f"cannot load SYNOD_TLS_CA={ca}, _CERT={certificate} and _KEY={key}: {error}") from error
-    return context
+    def __init__(self, keeper: Keeper, token: int) -> None:
+        super().__init__(keeper)
+        self.token = token

@@ -6,6 +6,7 @@ import base64
 import math
 from dataclasses import dataclass
 from typing import Any, Literal
+from urllib.parse import quote_from_bytes
 
 Json = dict[str, Any]
 
@@ -17,6 +18,10 @@ def to_bytes(text: str | bytes) -> bytes:
     if isinstance(text, bytes):
         return text
     raise TypeError(f"keys and values are str or bytes, not {type(text).__name__}")
+
+
+def escape(text: str | bytes) -> str:
+    return quote_from_bytes(to_bytes(text), b"")
 
 
 def field(name: str, text: str | bytes) -> Json:
@@ -37,6 +42,12 @@ def milliseconds(ttl: float) -> int:
     if not 0 < ttl < math.inf:
         raise ValueError(f"a TTL is a positive number of seconds, not {ttl}")
     return math.ceil(ttl * 1000)
+
+
+def whole_number(name: str, number: int, least: int) -> int:
+    if isinstance(number, bool) or not isinstance(number, int) or number < least:
+        raise ValueError(f"{name} is a whole number of at least {least}, not {number!r}")
+    return number
 
 
 @dataclass(frozen=True)
@@ -93,6 +104,16 @@ class Op:
         return Op({"op": "delete", **field("key", key)})
 
     @staticmethod
+    def expire(key: str | bytes, ttl: float) -> Op:
+        """The key expires after `ttl` seconds, instead of with its old TTL or lease."""
+        return Op({"op": "expire", **field("key", key), "ttl_ms": milliseconds(ttl)})
+
+    @staticmethod
+    def persist(key: str | bytes) -> Op:
+        """Removes the key's TTL or lease."""
+        return Op({"op": "expire", **field("key", key)})
+
+    @staticmethod
     def incr(key: str | bytes, by: int = 1) -> Op:
         return Op({"op": "incr", **field("key", key), "by": by})
 
@@ -117,11 +138,20 @@ class Entry:
 
 
 @dataclass(frozen=True)
+class Holder:
+    """Who has a lock."""
+
+    name: str
+    """What was passed as `holder`."""
+    token: int
+
+
+@dataclass(frozen=True)
 class Answer:
     """The result of one action of a transaction."""
 
     found: bool
-    """False if `get` or `delete` has found no key, or if the action has failed."""
+    """False if `get`, `delete`, `expire` or `persist` has found no key, or if the action has failed."""
     value: str
     version: int
     number: int

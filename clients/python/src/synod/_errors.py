@@ -1,4 +1,4 @@
-"""Every failure is either a `NotDoneError` or an `UnknownOutcomeError`."""
+"""Every failure of a call is either a `NotDoneError` or an `UnknownOutcomeError`."""
 
 
 class SynodError(Exception):
@@ -31,3 +31,7 @@ class CompactedError(NotDoneError):
 
 class LockHeldError(NotDoneError):
     """Someone else had the lock, or was ahead in its queue, for the whole wait."""
+
+
+class LockLostError(SynodError):
+    """A lock with `strict` was lost before its release. What its block has done stays done."""

@@ -2,19 +2,16 @@
 
 from __future__ import annotations
 
-import contextlib
 import math
+import os
+import socket
 import threading
 import time
-from typing import TYPE_CHECKING
-from urllib.parse import quote
 
-from ._data import If, field, milliseconds, text_of, to_bytes
-from ._errors import LockHeldError, NotDoneError, SynodError, UnavailableError
+from ._data import If, Json, escape, field, milliseconds, text_of
+from ._errors import LockHeldError, LockLostError, NotDoneError, SynodError, UnavailableError
+from ._runtime import CLEANUP_SECONDS_MAX
 from ._transport import Request, Transport
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 # Parts of the TTL. They leave time to try three nodes before the lease counts as lost, and time to stop after that.
 RENEW_AFTER = 0.25
@@ -24,114 +21,169 @@ LOST_AFTER = 0.7
 POLL_MAX = 5.0
 
 
-class Lease:
-    """A lease that a thread renews until it is released or lost. Leaving a `with` block releases it."""
+class Keeper:
+    """Renews a lease in the background until it is released or lost."""
 
-    def __init__(self, transport: Transport, lease: str, ttl: float, renewed: float, fence: If) -> None:
+    def __init__(
+        self, transport: Transport, lease: str, ttl: float, renewed: float, fence: If, is_strict: bool = False
+    ) -> None:
         self.id = lease
         self.fence = fence
-        """A condition for transactions. It holds only while the cluster still has this lease or lock."""
         self._transport = transport
         self._ttl = ttl
         self._renewed = renewed
-        self._ended = threading.Event()
+        self._is_strict = is_strict
+        self._was_lost: bool | None = None  # None: not released yet
+        self._pid = os.getpid()
+        self._ended = transport.runtime.flag()
         self._mutex = threading.RLock()
-        threading.Thread(target=self._renew, name="synod-lease", daemon=True).start()
+        transport.runtime.spawn(self._renew())
+
+    def left(self) -> float:
+        """The seconds until the lease counts as lost. It reads the clock, so it is right even if renewals are stuck."""
+        if self._pid != os.getpid():
+            return 0
+        with self._mutex:
+            return 0 if self._ended.is_set() else self._renewed + LOST_AFTER * self._ttl - time.monotonic()
+
+    async def wait_lost(self, timeout: float | None) -> bool:
+        until = math.inf if timeout is None else time.monotonic() + timeout
+        while (left := min(self.left(), until - time.monotonic())) > 0:
+            await self._ended.wait(left)
+        return self.left() <= 0
+
+    async def release(self, error: object = None) -> None:
+        """`error` is what a `with` block has raised. It takes precedence over the loss of the lock."""
+        if self._pid != os.getpid():  # the lease is the parent's
+            return
+        with self._mutex:
+            is_first = self._was_lost is None
+            if is_first:
+                self._was_lost = self.left() <= 0
+            self._ended.set()
+        is_cancelled = not (error is None or isinstance(error, Exception | SystemExit | GeneratorExit))
+        patience = CLEANUP_SECONDS_MAX if is_cancelled else None
+        await self._transport.runtime.clean_up(self._revoke(self._is_strict and is_first), patience)
+        if self._is_strict and self._was_lost and error is None:
+            key = text_of(self.fence.json, "key")
+            raise LockLostError("lock_lost", f"{key!r} was lost before its release, so others may have held it")
+
+    async def _revoke(self, checks_fence: bool) -> None:
+        # The fence shows whether someone has deleted the lock since the last renewal.
+        reply = await revoke(self._transport, self.id, self._ttl, self.fence if checks_fence else None)
+        if reply and not reply["held"]:
+            self._was_lost = True
+
+    async def _renew(self) -> None:
+        body = {"if": [self.fence.json], "then": [{"op": "keep_alive", **field("lease", self.id)}]}
+        request = Request("POST", "/v1/txn", body, attempt_timeout=attempt_timeout(self._transport, self._ttl))
+        try:
+            while not await self.wait_lost(self._renewed + RENEW_AFTER * self._ttl - time.monotonic()):
+                request.deadline = time.monotonic() + self.left()
+                reply = await self._transport.send_now(request)
+                with self._mutex:
+                    if not (reply.json["held"] and self.left() > 0):
+                        break
+                    self._renewed = reply.sent
+        except SynodError:
+            pass
+        finally:
+            self._ended.set()
+
+
+class BaseLease:
+    """What the leases of both clients have in common."""
+
+    def __init__(self, keeper: Keeper) -> None:
+        self.id = keeper.id
+        self.fence = keeper.fence
+        """A condition for transactions. It holds only while the cluster still has this lease or lock."""
+        self._keeper = keeper
 
     @property
     def held(self) -> bool:
         """Turns false for good on release, on loss, or when 70% of the TTL has passed without a renewal."""
-        return self._left() > 0
-
-    def wait_lost(self, timeout: float | None = None) -> bool:
-        """Waits until `held` is false, for at most `timeout` seconds. Returns whether it is false."""
-        until = math.inf if timeout is None else time.monotonic() + timeout
-        while (left := min(self._left(), until - time.monotonic())) > 0:
-            self._ended.wait(left)
-        return not self.held
-
-    def release(self) -> None:
-        """Revokes the lease, which deletes its keys. If the cluster cannot be reached, the lease expires instead."""
-        self._ended.set()
-        revoke(self._transport, self.id, self._ttl)
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *exception: object) -> None:
-        self.release()
-
-    def _left(self) -> float:
-        """Reads the clock, so that the answer is right even if the renewing thread is stuck."""
-        with self._mutex:
-            return 0 if self._ended.is_set() else self._renewed + LOST_AFTER * self._ttl - time.monotonic()
-
-    def _renew(self) -> None:
-        body = {"if": [self.fence.json], "then": [{"op": "keep_alive", **field("lease", self.id)}]}
-        attempt = attempt_timeout(self._transport, self._ttl)
-        with contextlib.suppress(SynodError):
-            while not self.wait_lost(self._renewed + RENEW_AFTER * self._ttl - time.monotonic()):
-                request = Request("POST", "/v1/txn", body, timeout=self._left(), attempt_timeout=attempt)
-                reply = self._transport.send(request)
-                with self._mutex:
-                    if not (reply.json["held"] and self.held):
-                        break
-                    self._renewed = reply.sent
-        self._ended.set()
-
-
-class Lock(Lease):
-    """A lock that is held. Its `token` is larger than that of every earlier holder."""
-
-    def __init__(self, transport: Transport, lease: str, ttl: float, renewed: float, name: str, token: int) -> None:
-        self.token = token
-        super().__init__(transport, lease, ttl, renewed, If.version("lock/" + name, token))
+        return self._keeper.left() > 0
 
 
 def attempt_timeout(transport: Transport, ttl: float) -> float:
-    return min(transport.attempt_timeout, ATTEMPT * ttl)
+    return min(transport.settings.attempt_timeout, ATTEMPT * ttl)
 
 
-def grant(transport: Transport, prefix: str, ttl: float) -> tuple[str, float]:
+async def grant(transport: Transport, prefix: str, ttl: float, deadline: float | None) -> tuple[str, float]:
     """The id of a new lease, and a time before its TTL began."""
     # A repeat makes a new lease, so `sent` is right for it. The unused one has no keys, and expires.
     body = {"ttl_ms": milliseconds(ttl), **field("prefix", prefix)}
-    reply = transport.send(Request("POST", "/v1/leases", body, attempt_timeout=attempt_timeout(transport, ttl)))
+    request = Request("POST", "/v1/leases", body, deadline=deadline, attempt_timeout=attempt_timeout(transport, ttl))
+    reply = await transport.send(request)
     return text_of(reply.json, "id"), reply.sent
 
 
-def revoke(transport: Transport, lease: str, ttl: float) -> None:
-    body = {"then": [{"op": "revoke", **field("lease", lease)}]}
-    with contextlib.suppress(SynodError):
-        transport.send(Request("POST", "/v1/txn", body, timeout=min(transport.timeout, ttl)))
+async def revoke(transport: Transport, lease: str, ttl: float, fence: If | None = None) -> Json | None:
+    """Revokes a lease, even if the client is closed. The reply, if there is one, says whether `fence` still held."""
+    actions = [{"op": "revoke", **field("lease", lease)}]
+    body = {"if": [fence.json], "then": actions, "else": actions} if fence else {"then": actions}
+    deadline = time.monotonic() + min(transport.settings.timeout, ttl)
+    # A second run would find the fence broken by the first.
+    request = Request("POST", "/v1/txn", body, once=fence is not None, deadline=deadline)
+    try:
+        return (await transport.send_now(request)).json
+    except SynodError as error:
+        if error.code != "closed":
+            return None
+        has_not_run = isinstance(error, NotDoneError)
+    spare = transport.reopened()
+    try:
+        return await revoke(spare, lease, ttl, fence if has_not_run else None)
+    finally:
+        await spare.close()
 
 
-def acquire(transport: Transport, name: str, holder: str, ttl: float, wait: float) -> Lock:
-    until, lease = time.monotonic() + wait, None
+async def new_lease(transport: Transport, prefix: str, ttl: float) -> Keeper:
+    lease, sent = await grant(transport, prefix, ttl, None)
+    return Keeper(transport, lease, ttl, sent, If(field("lease", lease)))
+
+
+async def acquire(
+    transport: Transport, name: str, ttl: float, holder: str | None, wait: float | None, is_strict: bool
+) -> tuple[Keeper, int]:
+    """Waits for a lock, and returns it with its token."""
+    wait = math.inf if wait is None else wait
+    if math.isnan(wait):
+        raise ValueError("wait is a number of seconds, or None")
+    until = time.monotonic() + wait
+    # The last request of a limited wait gets the time of one attempt. Without a wait, the client's timeout applies.
+    deadline = until + transport.settings.attempt_timeout if 0 < wait < math.inf else None
+    path = "/v1/locks/" + escape(name)
+    options = {"holder": socket.gethostname() if holder is None else holder, "keep_place": wait > 0}
+    lease = None
     try:
         while True:
             error: SynodError
             try:
-                lease = lease or grant(transport, f"lock/{name}/", ttl)[0]
+                lease = lease or (await grant(transport, f"lock/{name}/", ttl, deadline))[0]
                 # Each request renews the lease, which keeps the place in the queue.
                 poll = max(0, min(RENEW_AFTER * ttl, POLL_MAX, until - time.monotonic()))
-                body = {**field("lease", lease), "holder": holder, "wait_ms": math.ceil(poll * 1000)}
-                request = Request("POST", "/v1/locks/" + quote(to_bytes(name), safe=""), body)
-                request.timeout = poll + transport.timeout
+                body = {**field("lease", lease), **options, "wait_ms": math.ceil(poll * 1000)}
+                request = Request("POST", path, body, is_long_poll=poll > 0)
+                request.deadline = min(time.monotonic() + poll + transport.settings.timeout, deadline or math.inf)
                 request.attempt_timeout = poll + attempt_timeout(transport, ttl)
-                reply = transport.send(request)
+                reply = await transport.send_now(request)
                 if reply.json["held"]:
-                    return Lock(transport, lease, ttl, reply.sent, name, reply.json["token"])
+                    token = reply.json["token"]
+                    fence = If.version("lock/" + name, token)
+                    return Keeper(transport, lease, ttl, reply.sent, fence, is_strict), token
                 error = LockHeldError("lock_held", f"the lock {name!r} is taken")
             except UnavailableError as failure:
                 error = failure
             except NotDoneError as failure:
                 if failure.code != "no_lease":
                     raise
-                lease, error = None, UnavailableError(failure.code, "the lease expired during the wait for the lock")
+                lease = None
+                error = UnavailableError(failure.code, "the lease expired during the wait for the lock")
             if time.monotonic() >= until:
                 raise error
-    except BaseException:
-        if lease:
-            revoke(transport, lease, ttl)
+    except BaseException as failure:
+        if lease and not isinstance(failure, GeneratorExit):  # a coroutine that is being destroyed cannot await
+            await transport.runtime.clean_up(revoke(transport, lease, ttl), CLEANUP_SECONDS_MAX)
         raise

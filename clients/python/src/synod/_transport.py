@@ -3,252 +3,241 @@
 from __future__ import annotations
 
 import contextlib
-import http.client
-import itertools
 import json
 import os
 import random
-import socket
 import ssl
-import threading
 import time
-import uuid
-from collections.abc import Callable, Generator, Sequence
-from dataclasses import dataclass
-from urllib.parse import SplitResult, urlsplit
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, replace
 
 from ._data import Json
 from ._errors import CompactedError, NotDoneError, SynodError, UnavailableError, UnknownOutcomeError
+from ._runtime import Message, NotSentError, Response, Runtime
+from ._settings import Settings
+from ._turns import CALLS_MAX, Turns
 
-# The cluster remembers an idempotency key for 60 s. A later retry could run the write again.
-TIMEOUT_MAX = 55.0
-# A node closes an idle connection after 75 s.
-IDLE_SECONDS_MAX = 60.0
-IDLE_CONNECTIONS_MAX = 16
-# A healthy node sends an event at least every 10 s.
-SILENCE_MAX = 15.0
-NETWORK_ERRORS = (OSError, http.client.HTTPException, json.JSONDecodeError, UnicodeDecodeError)
+TICKET_SECONDS_MAX = 30.0
+NETWORK_ERRORS = (OSError, json.JSONDecodeError, UnicodeDecodeError)
 
-
-def parse_url(url: str, has_secret: bool) -> SplitResult:
-    parts = urlsplit(url.strip().rstrip("/"))
-    if parts.username is not None:
-        raise ValueError("a node's URL has no user or password: set SYNOD_SECRET")
-    if parts.scheme not in ("http", "https") or not parts.hostname or parts.port == 0 or parts.query:
-        raise ValueError(f"{url!r} is not a URL such as http://127.0.0.1:7501")
-    if has_secret and parts.scheme == "http" and parts.hostname not in ("localhost", "127.0.0.1", "::1"):
-        raise ValueError(f"{url} would get the secret unencrypted: use https://")
-    return parts
+encode_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 
-@dataclass
+@dataclass(slots=True, eq=False)
 class Request:
     method: str
     path: str
     body: Json | None = None
     once: bool = False
     """The request is a write that must not run twice."""
-    timeout: float | None = None
+    deadline: float | None = None
+    """On the monotonic clock. None: the client's timeout applies."""
     attempt_timeout: float | None = None
     is_stream: bool = False
+    is_long_poll: bool = False
+    """The node is expected to be silent for a while."""
 
 
-@dataclass
+@dataclass(slots=True)
 class Reply:
     json: Json
     sent: float
     """When the successful attempt began."""
     node: int
-    connection: http.client.HTTPConnection
-    response: http.client.HTTPResponse
+    response: Response
+    """It is still open only for a stream."""
 
 
 class Transport:
-    def __init__(
-        self,
-        urls: Sequence[SplitResult],
-        secret: str | None,
-        tls: ssl.SSLContext | None,
-        timeout: float,
-        attempt_timeout: float,
-        on_retry: Callable[[SynodError], None] | None,
-    ) -> None:
-        self.timeout = timeout
-        self.attempt_timeout = attempt_timeout
-        self.closed = threading.Event()
-        self._urls = urls
-        self._headers = {"Authorization": "Bearer " + secret} if secret else {}
-        self._tls = tls
-        self._on_retry = on_retry
-        self._node = 0
-        self._mutex = threading.RLock()
-        self._idle: list[tuple[int, float, http.client.HTTPConnection]] = []
-        self._busy: dict[http.client.HTTPConnection, socket.socket] = {}
+    def __init__(self, settings: Settings, new_runtime: Callable[[], Runtime], node: int = 0) -> None:
+        self.settings = settings
+        self._new_runtime = new_runtime
+        self._node = node
+        self._answered = 0.0  # when a call that needed a turn last got a node's answer
+        self._begin_process()
+        self.closed = self.runtime.flag()
+
+    def _begin_process(self) -> None:
+        self.runtime = self._new_runtime()
+        self._turns = Turns(self.runtime.flag)
+        self._tickets: deque[tuple[str, float]] = deque(maxlen=CALLS_MAX)  # each with its `Reply.sent`, the newest last
         self._pid = os.getpid()
 
-    def send(self, request: Request) -> Reply:
-        headers = dict(self._headers)
-        body = None
-        if request.body is not None:
-            headers["Content-Type"] = "application/json"
-            body = json.dumps(request.body, ensure_ascii=False, allow_nan=False).encode()
-        if request.once:
-            headers["Idempotency-Key"] = uuid.uuid4().hex
-        deadline = time.monotonic() + (self.timeout if request.timeout is None else request.timeout)
-        count, first, timeouts, may_have_run = len(self._urls), self._node, 0, False
+    def _forget_parent(self) -> None:
+        """After a fork, two processes on one connection would get each other's replies."""
+        if self._pid != os.getpid():
+            self._begin_process()
+
+    async def send(self, request: Request) -> Reply:
+        """Sends a request when its turn has come."""
+        self._forget_parent()
+        turns = self._turns
+        began = time.monotonic()
+        try:
+            if turn := turns.enter(request):
+                await turn.wait(None if request.deadline is None else request.deadline - began)
+                # The wait counts only while the queue stands still. So a burst succeeds however long it takes, and in
+                # an outage all its calls fail after one timeout.
+                began = max(began, self._answered)
+            reply = await self._retry(request, request.deadline or began + self.settings.timeout)
+            self._answered = time.monotonic()
+            return reply
+        except NotDoneError as error:
+            if not isinstance(error, UnavailableError):
+                self._answered = time.monotonic()
+            raise
+        finally:
+            turns.leave(request)
+
+    async def send_now(self, request: Request) -> Reply:
+        """Sends a request that must not wait for a turn, or that would keep its turn for long."""
+        self._forget_parent()
+        return await self._retry(request, request.deadline or time.monotonic() + self.settings.timeout)
+
+    def leave(self, node: int, error: SynodError | None = None) -> None:
+        """Makes later requests begin at another node."""
+        if self._node == node:
+            self._node = (node + 1) % len(self.settings.nodes)
+        if error and self.settings.on_retry:
+            self.settings.on_retry(error)
+
+    async def pause(self, seconds: float) -> None:
+        await self.closed.wait(seconds * random.uniform(0.5, 1))
+
+    async def close(self) -> None:
+        self._forget_parent()
+        self.closed.set()
+        await self.runtime.close()
+
+    def reopened(self) -> Transport:
+        return Transport(self.settings, self._new_runtime, self._node)
+
+    async def _retry(self, request: Request, deadline: float) -> Reply:
+        plain = message_of(request)
+        message = self._with_ticket(plain, deadline) if request.once else plain
+        count = len(self.settings.nodes)
+        node = self._node
+        failures = timeouts = 0
+        may_have_run = False
         refusals: dict[int, SynodError] = {}
-        error: SynodError = UnavailableError("timeout", "no time was left for a request")
-        for attempt in itertools.count():
-            left = deadline - time.monotonic()
-            if self.closed.is_set():
-                error = NotDoneError("closed", "the client is closed")
-                break
-            if left <= 0:
+        error: SynodError | None = None
+        while not self.closed.is_set():
+            if time.monotonic() >= deadline:
                 error = next((it for it in refusals.values() if isinstance(it, CompactedError)), error)
                 break
-            node = (first + attempt) % count
             # If every node has timed out, the request may just be large or the network slow.
-            patience = (request.attempt_timeout or self.attempt_timeout) * (1 + timeouts // count)
-            result = self._attempt(node, request, headers, body, min(patience, left))
+            patience = (request.attempt_timeout or self.settings.attempt_timeout) * (1 + timeouts // count)
+            result = await self._attempt(node, request, message, patience, deadline)
             if isinstance(result, Reply):
                 self._node = node
                 return result
-            error = result
-            timeouts += error.code == "timeout"
-            if isinstance(error, UnknownOutcomeError):
+            if isinstance(result, UnknownOutcomeError):
                 may_have_run = request.once
-                error = UnavailableError(error.code, error.message)
-            elif error.code in ("compacted", "tls"):  # another node may do better
-                refusals[node] = error
+                result = UnavailableError(result.code, result.message)
+            elif result.code == "bad_request" and message is not plain:  # the ticket or the node is too old
+                # To the cluster, the write without its ticket is another write. So none may be under way with it.
+                if not may_have_run:
+                    message = plain
+                    continue
+                result = UnavailableError(result.code, result.message)
+            # An attempt that the deadline has cut short says less about the cause than the one before it.
+            if not (error and result.code == "timeout" and time.monotonic() >= deadline):
+                error = result
+            if result.code in ("compacted", "tls"):  # another node may do better
+                refusals[node] = result
                 if len(refusals) == count:
                     break
-            elif not isinstance(error, UnavailableError):
+            elif not isinstance(result, UnavailableError):
                 break
-            self._leave(node, error)
-            if (attempt + 1) % count == 0:
-                self.pause(min(0.05 * (attempt + 1) / count, 0.5, deadline - time.monotonic()))
+            self.leave(node, None if self.closed.is_set() else result)
+            node = (node + 1) % count
+            timeouts += result.code == "timeout"
+            failures += 1
+            if failures % count == 0:
+                await self.pause(min(0.05 * failures / count, 0.5, deadline - time.monotonic()))
+        else:
+            error = NotDoneError("closed", "the client is closed")
+        if error is None:
+            raise UnavailableError("timeout", "no time was left for a request")
         if may_have_run:
             raise UnknownOutcomeError(error.code, f"the write may have run: {error.message}")
         if error.code == "tls" and len(refusals) < count:
             raise UnavailableError(error.code, error.message)
         raise error
 
-    def events(self, path: str) -> Generator[tuple[str, Json], None, None]:
-        """The events of one watch stream. They just end if the stream breaks, or if no node can serve it now."""
-        try:
-            reply = self.send(Request("GET", path, is_stream=True))
-        except NotDoneError as error:
-            if isinstance(error, UnavailableError) or self.closed.is_set():
-                return
-            raise
-        name, cause = "", "the node has closed the watch"
-        try:
-            while (line := reply.response.readline()).endswith(b"\n"):
-                if line.startswith(b"event:"):
-                    name = line[6:].strip().decode()
-                elif line.startswith(b"data:"):
-                    data = json.loads(line[5:])
-                    if name == "end":
-                        cause = data["message"]
-                        break
-                    yield name, data
-        except NETWORK_ERRORS as error:
-            cause = str(error)
-        finally:
-            reply.response.close()
-            self._discard(reply.connection)
-        if not self.closed.is_set():
-            self._leave(reply.node, UnavailableError("watch_ended", f"{self._urls[reply.node].netloc}: {cause}"))
-            self.pause(0.2)
+    def _with_ticket(self, message: Message, deadline: float) -> Message:
+        """A ticket lets a write reuse the record of an earlier one in the cluster's table of replies."""
+        with contextlib.suppress(IndexError):
+            ticket, sent = self._tickets.pop()
+            if time.monotonic() - sent < TICKET_SECONDS_MAX:
+                # Every attempt must name the same limit, which counts from when the ticket was issued.
+                path = f"{message.path}?valid_ms={int((deadline - sent + 1) * 1000)}"
+                return Message(message.method, path, {**message.headers, "Synod-Ticket": ticket}, message.body)
+        return message
 
-    def pause(self, seconds: float) -> None:
-        self.closed.wait(seconds * random.uniform(0.5, 1))
-
-    def close(self) -> None:
-        with self._mutex:
-            self._forget_parent()
-            self.closed.set()
-            while self._idle:
-                self._idle.pop()[2].close()
-            for busy in list(self._busy.values()):
-                with contextlib.suppress(OSError):
-                    # This wakes the thread that reads. SSLSocket.shutdown would also take its TLS state away.
-                    socket.socket.shutdown(busy, socket.SHUT_RDWR)
-
-    def _leave(self, node: int, error: SynodError) -> None:
-        if self._node == node:
-            self._node = (node + 1) % len(self._urls)
-        if self._on_retry:
-            self._on_retry(error)
-
-    def _attempt(
-        self, node: int, request: Request, headers: dict[str, str], body: bytes | None, timeout: float
+    async def _attempt(
+        self, node: int, request: Request, message: Message, patience: float, deadline: float
     ) -> Reply | SynodError:
-        url, sent = self._urls[node], time.monotonic()
-        connection = self._take(node, timeout)
-        failure: type[SynodError] = UnavailableError
-        is_handed_on = False
+        """Asks one node, which may be silent for `patience` at a time."""
+        address = self.settings.nodes[node]
+        credentials = self.settings.credentials
+        if credentials.headers:
+            message = replace(message, headers=message.headers | credentials.headers)
+        sent = time.monotonic()
         try:
-            if connection.sock is None:
-                connection.connect()
-            sock = connection.sock
-            with self._mutex:
-                if self.closed.is_set():
-                    return NotDoneError("closed", "the client is closed")
-                self._busy[connection] = sock
-            sock.settimeout(timeout)
-            failure = UnknownOutcomeError
-            # A node that refuses a large body answers before it has all of it.
-            with contextlib.suppress(BrokenPipeError, ConnectionResetError):
-                connection.request(request.method, url.path + request.path, body, headers)
-            response = connection.getresponse()
+            response = await self.runtime.request(address, credentials.tls, message, min(patience, deadline - sent))
             if request.is_stream and response.status == 200:
-                sock.settimeout(SILENCE_MAX)
-                is_handed_on = True
-                return Reply({}, sent, node, connection, response)
-            data = response.read()
-            is_handed_on = self._keep(node, connection)
-            if response.status >= 300:
-                return refusal(url.netloc, response.status, data)
-            return Reply(json.loads(data), sent, node, connection, response)
-        except ssl.SSLCertVerificationError as error:
-            return NotDoneError("tls", f"{url.netloc}: {error}")
-        except NETWORK_ERRORS as error:
-            return failure("timeout" if isinstance(error, TimeoutError) else "network", f"{url.netloc}: {error}")
-        finally:
-            if not is_handed_on:
-                self._discard(connection)
+                return Reply({}, sent, node, response)
+            body = await read_body(response, patience, deadline)
+            if response.status < 300:
+                reply = Reply(json.loads(body.decode()), sent, node, response)
+                if request.once and (ticket := response.header("synod-ticket")):
+                    self._tickets.append((ticket, sent))
+                return reply
+            error = refusal(address.authority, response.status, body)
+        except NETWORK_ERRORS as cause:
+            error = network_failure(address.authority, cause)
+        except BaseException:
+            # Callers whose own deadline is shorter than `patience` would otherwise never leave a silent node.
+            if not request.is_long_poll:
+                self.leave(node)
+            raise
+        if error.code in ("network", "tls", "unauthorized"):
+            self.settings.reload()
+            if error.code != "network" and self.settings.credentials is not credentials:
+                return UnavailableError("credentials_changed", error.message)
+        return error
 
-    def _take(self, node: int, timeout: float) -> http.client.HTTPConnection:
-        with self._mutex:
-            self._forget_parent()
-            while self._idle:
-                of, since, connection = self._idle.pop()
-                if of == node and time.monotonic() - since < IDLE_SECONDS_MAX:
-                    return connection
-                connection.close()
-        url = self._urls[node]
-        if url.scheme == "https":
-            return http.client.HTTPSConnection(url.netloc, timeout=timeout, context=self._tls)
-        return http.client.HTTPConnection(url.netloc, timeout=timeout)
 
-    def _keep(self, node: int, connection: http.client.HTTPConnection) -> bool:
-        with self._mutex:
-            if connection.sock is None or self.closed.is_set() or len(self._idle) >= IDLE_CONNECTIONS_MAX:
-                return False
-            self._busy.pop(connection, None)
-            self._idle.append((node, time.monotonic(), connection))
-            return True
+def message_of(request: Request) -> Message:
+    if request.body is None:
+        return Message(request.method, request.path, {}, None)
+    headers = {"Content-Type": "application/json"}
+    if request.once:
+        headers["Idempotency-Key"] = os.urandom(16).hex()
+    return Message(request.method, request.path, headers, encode_json(request.body).encode())
 
-    def _discard(self, connection: http.client.HTTPConnection) -> None:
-        with self._mutex:
-            self._busy.pop(connection, None)
-        connection.close()
 
-    def _forget_parent(self) -> None:
-        """After a fork, two processes on one connection would get each other's replies."""
-        if self._pid != os.getpid():
-            self._pid, self._idle, self._busy = os.getpid(), [], {}
+async def read_body(response: Response, patience: float, deadline: float) -> bytes:
+    try:
+        parts = []
+        while part := await response.read(min(patience, deadline - time.monotonic())):
+            parts.append(part)
+        return b"".join(parts)
+    finally:
+        response.close()
+
+
+def network_failure(host: str, error: Exception) -> SynodError:
+    is_sent = not isinstance(error, NotSentError)
+    cause = error if is_sent else error.__cause__
+    if not is_sent and isinstance(cause, ssl.SSLCertVerificationError):
+        return NotDoneError("tls", f"{host}: {cause}")
+    kind = UnknownOutcomeError if is_sent else UnavailableError
+    if isinstance(cause, TimeoutError):
+        return kind("timeout", f"{host}: timed out")
+    return kind("network", f"{host}: {cause}")
 
 
 def refusal(host: str, status: int, data: bytes) -> SynodError:

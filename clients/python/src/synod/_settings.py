@@ -1,0 +1,121 @@
+"""A client's options, with their defaults from the environment."""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import os
+import re
+import ssl
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from ._errors import SynodError
+
+DEFAULT_URLS = "http://127.0.0.1:7501,http://127.0.0.1:7502,http://127.0.0.1:7503"
+# The cluster remembers an idempotency key for 60 s. A later retry could run the write again.
+TIMEOUT_MAX = 55.0
+
+
+class Node:
+    """The address of a node's HTTP API."""
+
+    def __init__(self, url: str) -> None:
+        if not isinstance(url, str):
+            raise TypeError(f"a URL is a str, not {type(url).__name__}")
+        parts = urlsplit(url.strip().rstrip("/"))
+        if parts.username is not None:
+            raise ValueError("a node's URL has no user or password: set SYNOD_SECRET")
+        has_extras = parts.query or parts.fragment or re.search(r"[\0- ]", url.strip())
+        if parts.scheme not in ("http", "https") or not parts.hostname or has_extras or parts.port == 0:
+            raise ValueError(f"{url!r} is not a URL such as http://127.0.0.1:7501")
+        self.has_tls = parts.scheme == "https"
+        self.host = parts.hostname
+        self.port = parts.port or (443 if self.has_tls else 80)
+        self.authority = parts.netloc if parts.netloc.isascii() else parts.netloc.encode("idna").decode()
+        self.path = parts.path
+        self.url = f"{parts.scheme}://{self.authority}{self.path}"
+
+
+@dataclass(frozen=True, repr=False)
+class Credentials:
+    headers: dict[str, str]
+    tls: ssl.SSLContext | None
+
+
+class Settings:
+    def __init__(
+        self,
+        urls: str | Sequence[str] | None,
+        secret: str | None,
+        tls: ssl.SSLContext | None,
+        timeout: float,
+        attempt_timeout: float,
+        on_retry: Callable[[SynodError], None] | None,
+    ) -> None:
+        if not (0 < timeout <= TIMEOUT_MAX and attempt_timeout > 0):
+            raise ValueError(f"timeouts must be positive, and timeout at most {TIMEOUT_MAX:g} s")
+        if on_retry is not None and (not callable(on_retry) or inspect.iscoroutinefunction(on_retry)):
+            raise TypeError("on_retry must be an ordinary function, which is not awaited")
+        if not (tls is None or isinstance(tls, ssl.SSLContext)):
+            raise TypeError("tls must be an ssl.SSLContext; URLs with https:// turn TLS on")
+        if urls is None:
+            urls = os.environ.get("SYNOD_URLS") or DEFAULT_URLS
+        self.nodes = [Node(url) for url in (urls.split(",") if isinstance(urls, str) else urls)]
+        if not self.nodes:
+            raise ValueError("the list of URLs is empty")
+        self.timeout = timeout
+        self.attempt_timeout = attempt_timeout
+        self.on_retry = on_retry
+
+        self._secret = (os.environ.get("SYNOD_SECRET") or None) if secret is None else secret
+        self._secret_file = file_of("SYNOD_SECRET_FILE") if self._secret is None else None
+        self._tls = tls
+        needs_tls = tls is None and any(node.has_tls for node in self.nodes)
+        self._tls_files = [file_of(f"SYNOD_TLS_{name}") for name in ("CA", "CERT", "KEY")] if needs_tls else []
+        self._contents = self._read_files()
+        self.credentials = self._load()
+
+    def reload(self) -> None:
+        """Replaces `credentials` if their files have changed. Files that are only half replaced leave the old ones."""
+        contents = self._read_files()
+        if contents != self._contents:
+            with contextlib.suppress(OSError, ValueError):
+                self.credentials = self._load()
+                self._contents = contents
+
+    def _read_files(self) -> list[bytes] | None:
+        with contextlib.suppress(OSError):
+            # A pipe can be read only once.
+            return [file.read_bytes() for file in (self._secret_file, *self._tls_files) if file and file.is_file()]
+        return None
+
+    def _load(self) -> Credentials:
+        if self._secret_file and (self._secret is None or self._secret_file.is_file()):
+            self._secret = self._secret_file.read_text("utf-8-sig", "replace")
+        secret = (self._secret or "").strip()
+        if not (secret.isascii() and secret.isprintable()):
+            raise ValueError("the secret must be one line of ASCII")
+        for node in self.nodes:
+            if secret and not node.has_tls and node.host not in ("localhost", "127.0.0.1", "::1"):
+                raise ValueError(f"{node.url} would get the secret unencrypted: use https://")
+        headers = {"Authorization": "Bearer " + secret} if secret else {}
+        return Credentials(headers, load_tls(*self._tls_files) if self._tls_files else self._tls)
+
+
+def file_of(variable: str) -> Path | None:
+    """The path is absolute, because the program may change its directory before the file is read again."""
+    name = os.environ.get(variable)
+    return Path(name).absolute() if name else None
+
+
+def load_tls(ca: Path | None, certificate: Path | None, key: Path | None) -> ssl.SSLContext:
+    try:
+        context = ssl.create_default_context(cafile=ca)
+        if certificate:
+            context.load_cert_chain(certificate, key)
+    except OSError as error:
+        raise ValueError(f"cannot load SYNOD_TLS_CA={ca}, _CERT={certificate} and _KEY={key}: {error}") from error
+    return context

@@ -1,0 +1,37 @@
+"""Limits how many calls use the network at once. The others wait in the order of their arrival."""
+
+from __future__ import annotations
+
+import threading
+from collections import OrderedDict
+from collections.abc import Callable
+
+from ._runtime import Flag
+
+CALLS_MAX = 64
+
+
+class Turns:
+    def __init__(self, new_flag: Callable[[], Flag]) -> None:
+        self._new_flag = new_flag
+        self._mutex = threading.RLock()
+        self._running: set[object] = set()
+        self._waiting: OrderedDict[object, Flag] = OrderedDict()
+
+    def enter(self, call: object) -> Flag | None:
+        """Returns None if the call may run now, or else a flag that is set when it may."""
+        with self._mutex:
+            if len(self._running) < CALLS_MAX:
+                self._running.add(call)
+                return None
+            return self._waiting.setdefault(call, self._new_flag())
+
+    def leave(self, call: object) -> None:
+        """Ends a call's turn or its wait."""
+        with self._mutex:
+            self._running.discard(call)
+            self._waiting.pop(call, None)
+            if self._waiting and len(self._running) < CALLS_MAX:
+                first, flag = self._waiting.popitem(last=False)
+                self._running.add(first)
+                flag.set()

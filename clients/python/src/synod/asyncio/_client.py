@@ -1,0 +1,152 @@
+"""The asyncio client. It awaits the same coroutines as the blocking client, as `synod/_runtime.py` explains."""
+
+from __future__ import annotations
+
+import contextlib
+import ssl
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Sequence
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from .._data import Entry, Event, Snapshot
+from .._errors import LockHeldError, SynodError
+from .._keys import Keys, Listing
+from .._lease import BaseLease, Keeper, acquire, new_lease
+from .._settings import Settings
+from .._transport import Transport
+from .._watch import Follower, Watch
+from ._runtime import TaskRuntime
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+L = TypeVar("L", bound="Lease")
+
+
+class Client(Keys):
+    """A client with the options, calls and promises of `synod.Client`. The tasks of one event loop may share it.
+
+    Cancelling a task ends its call, and gives up its place in a lock's queue. A cancelled write may still run.
+    """
+
+    def __init__(
+        self,
+        urls: str | Sequence[str] | None = None,
+        *,
+        secret: str | None = None,
+        tls: ssl.SSLContext | None = None,
+        timeout: float = 10,
+        attempt_timeout: float = 2,
+        on_retry: Callable[[SynodError], None] | None = None,
+    ) -> None:
+        super().__init__(Transport(Settings(urls, secret, tls, timeout, attempt_timeout, on_retry), TaskRuntime))
+
+    async def list(
+        self, prefix: str | bytes = "", *, limit: int | None = None, at: int | None = None
+    ) -> AsyncGenerator[Entry, None]:
+        """Yields the keys with a prefix in order, or the first `limit` of them, at the current revision or at `at`."""
+        listing = Listing(self._transport, prefix, limit, at)
+        while entries := await listing.next():
+            for entry in entries:
+                yield entry
+
+    async def watch(
+        self, key: str | bytes, *, prefix: bool = False, after: int | None = None
+    ) -> AsyncGenerator[Event, None]:
+        """Yields every change of a key, or of the keys with that prefix, once and in order, through any outage."""
+        with contextlib.closing(Watch(self._transport, key, prefix, after)) as watch:
+            while event := await watch.next():
+                yield event
+
+    async def follow(self, prefix: str | bytes) -> AsyncGenerator[Snapshot, None]:
+        """Yields a copy of the keys with a prefix, now and after each change. A slow loop skips outdated copies."""
+        with contextlib.closing(Follower(self._transport, prefix)) as follower:
+            while (snapshot := await follower.next()) is not None:
+                yield snapshot
+
+    def lease(self, ttl: float = 10, *, prefix: str = "") -> Pending[Lease]:
+        """Creates a lease that renews itself. Use the call with `async with`, or await it."""
+
+        async def lease() -> Lease:
+            return Lease(await new_lease(self._transport, prefix, ttl))
+
+        return Pending(lease())
+
+    def lock(
+        self, name: str, *, ttl: float = 10, holder: str | None = None, wait: float | None = None, strict: bool = False
+    ) -> Pending[Lock]:
+        """Waits in a lock's queue, as `synod.Client.lock` does. Use the call with `async with`, or await it."""
+
+        async def lock() -> Lock:
+            return Lock(*await acquire(self._transport, name, ttl, holder, wait, strict))
+
+        return Pending(lock())
+
+    async def try_lock(
+        self, name: str, *, ttl: float = 10, holder: str | None = None, strict: bool = False
+    ) -> Lock | None:
+        """Like `lock`, but returns None at once if the lock is taken."""
+        with contextlib.suppress(LockHeldError):
+            return await self.lock(name, ttl=ttl, holder=holder, wait=0, strict=strict)
+        return None
+
+    async def close(self) -> None:
+        """Ends all requests, watches and renewals, also those of other tasks. Leases can still be released."""
+        await self._transport.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.close()
+
+
+class Lease(BaseLease):
+    """A lease that a task renews until it is released or lost. Leaving an `async with` block releases it."""
+
+    async def wait_lost(self, timeout: float | None = None) -> bool:
+        """Waits until `held` is false, for at most `timeout` seconds. Returns whether it is false."""
+        return await self._keeper.wait_lost(timeout)
+
+    async def release(self) -> None:
+        """Revokes the lease, even if the task is cancelled meanwhile. Without a cluster, the lease expires instead."""
+        await self._keeper.release()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self._keeper.release(exception[1])
+
+
+class Lock(Lease):
+    """A lock that is held. Its `token` is larger than that of every earlier holder."""
+
+    def __init__(self, keeper: Keeper, token: int) -> None:
+        super().__init__(keeper)
+        self.token = token
+
+
+class Pending(Coroutine[Any, Any, L]):
+    """A coroutine that returns a lease or lock, and that also works in `async with`."""
+
+    def __init__(self, coroutine: Coroutine[Any, Any, L]) -> None:
+        self._coroutine = coroutine
+
+    def send(self, value: Any) -> Any:
+        return self._coroutine.send(value)
+
+    def throw(self, *exception: Any) -> Any:
+        return self._coroutine.throw(*exception)
+
+    def close(self) -> None:
+        self._coroutine.close()
+
+    def __await__(self) -> Generator[Any, None, L]:
+        return self._coroutine.__await__()
+
+    async def __aenter__(self) -> L:
+        self._lease = await self._coroutine
+        return self._lease
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self._lease.__aexit__(*exception)
