@@ -18,6 +18,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 BUILT = Path(os.environ.get("BUILT") or ROOT / "target/debug").resolve()
 LANGUAGES = ["python", "go", "javascript"]
+CLIENTS = [*LANGUAGES, "asyncio"]
 # Only a test that fails waits for so long.
 PATIENCE = 60
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("SYNOD_", "PYTHONPATH"))}
@@ -44,10 +45,14 @@ def in_background(function, *arguments):
     return thread
 
 
+def language_of(client):
+    return "python" if client == "asyncio" else client
+
+
 def build(language, directory, bug=None):
     """Copies a library and its driver, with `bug` planted, and returns the command that runs the driver."""
     library = directory / ("node_modules/synod-client" if language == "javascript" else "library")
-    shutil.copytree(ROOT / "clients" / language, library)
+    shutil.copytree(ROOT / "clients" / language_of(language), library)
     if bug:
         file, right, wrong = bug
         source = (library / file).read_text()
@@ -60,6 +65,9 @@ def build_driver(language, directory, library):
     drivers = ROOT / "clients/tests/drivers"
     if language == "python":
         return [sys.executable, shutil.copy(drivers / "driver.py", library / "src")]
+    if language == "asyncio":
+        shutil.copy(drivers / "driver.py", library / "src")
+        return [sys.executable, shutil.copy(drivers / "asyncio_driver.py", library / "src")]
     if language == "javascript":
         return ["node", shutil.copy(drivers / "driver.mjs", directory)]
     shutil.copytree(drivers / "go", directory / "driver")
@@ -117,6 +125,15 @@ class Cluster(contextlib.ExitStack):
         assert not reply.startswith("ERR"), reply
         return reply
 
+    def secure(self):
+        """Gives the first node TLS, and the users admin and shop. The latter's secret is in the file `secret`."""
+        run(BUILT / "synod", "certs", "init", "certs", "--nodes", self.members, cwd=self.directory)
+        add = [BUILT / "synod", "user", "add", "--users", self.directory / "users"]
+        run(*add, "admin", "admin", "--no-secret")
+        (self.directory / "secret").write_text(run(*add, "shop", "write=shop/", "write=lock/shop/"))
+        self.flags = ["--users", "users", "--tls-ca", "certs/node-1/ca.crt"]
+        self.flags += ["--tls-cert", "certs/node-1/tls.crt", "--tls-key", "certs/node-1/tls.key"]
+
     def wait_until_whole(self):
         """Waits until every node votes and follows one leader, and returns that."""
 
@@ -155,6 +172,7 @@ class Link(contextlib.ExitStack):
         self.is_cut = False
         self.replies_to_lose = 0
         self.cuts_after_loss = False
+        self.accepted = []  # the address of each connection's node
         self._sockets = set()
         urls = []
         for port in cluster.api[first:] + cluster.api[:first]:
@@ -164,6 +182,9 @@ class Link(contextlib.ExitStack):
             urls.append(f"http://{cluster.host}:{listener.getsockname()[1]}")
         self.urls = ",".join(urls)
         self.callback(self.cut)
+
+    def open_connections(self):
+        return len(self._sockets)
 
     def cut(self):
         self.is_cut = True
@@ -180,6 +201,7 @@ class Link(contextlib.ExitStack):
                 in_background(self._serve, listener.accept()[0], address)
 
     def _serve(self, client, address):
+        self.accepted.append(address)
         with client, contextlib.suppress(OSError):
             if self.is_cut:
                 return
@@ -243,6 +265,10 @@ class Driver:
         self._reader.join()
         with contextlib.suppress(BrokenPipeError), self.process:
             assert not (has_run and self.errors), f"a library must not print: {self.errors}"
+
+
+def failure(kind, code):
+    return {"error": kind, "code": code}
 
 
 def hexed(text):

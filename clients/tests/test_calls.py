@@ -1,58 +1,25 @@
-"""What each call of each library returns, also for bad input, and with TLS and users."""
+"""What each call of each library returns, also for bad input, and with TLS and users.
 
-import contextlib
+These tests also run against the nodes of the last release.
+"""
+
 import http.server
+import shutil
+import signal
 import socket
 import time
 
 import pytest
-from harness import BUILT, LANGUAGES, Cluster, Driver, Link, build, hexed, in_background, run, unhexed, wait_for
-
-
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
-    with Cluster(tmp_path_factory.mktemp("plain"), size=1) as cluster:
-        cluster.start_all()
-        yield cluster
+from harness import BUILT, Cluster, Driver, Link, build, failure, hexed, in_background, run, unhexed, wait_for
 
 
 @pytest.fixture(scope="module")
 def secure(tmp_path_factory):
-    with Cluster(folder := tmp_path_factory.mktemp("secure"), size=1) as cluster:
-        for name in ("certs", "other"):
-            run(BUILT / "synod", "certs", "init", name, "--nodes", cluster.members, cwd=folder)
-        add = [BUILT / "synod", "user", "add", "--users", folder / "users"]
-        run(*add, "admin", "admin", "--no-secret")
-        (folder / "secret").write_text(run(*add, "shop", "write=shop/", "write=lock/shop/"))
-        cluster.flags = ["--users", "users", "--tls-ca", "certs/node-1/ca.crt"]
-        cluster.flags += ["--tls-cert", "certs/node-1/tls.crt", "--tls-key", "certs/node-1/tls.key"]
+    with Cluster(tmp_path_factory.mktemp("secure"), size=1) as cluster:
+        cluster.secure()
+        run(BUILT / "synod", "certs", "init", "other", "--nodes", cluster.members, cwd=cluster.directory)
         cluster.start(0)
         yield cluster
-
-
-@pytest.fixture(scope="module", params=LANGUAGES)
-def language(request):
-    return request.param
-
-
-@pytest.fixture(scope="module")
-def command(language, tmp_path_factory):
-    return build(language, tmp_path_factory.mktemp(language))
-
-
-@pytest.fixture
-def start(command, cluster):
-    with contextlib.ExitStack() as drivers:
-        yield lambda urls=None, **options: drivers.enter_context(Driver(command, urls or cluster.urls(), **options))
-
-
-@pytest.fixture
-def key(request, language):
-    return f"{language}/{request.function.__name__}"
-
-
-def failure(kind, code):
-    return {"error": kind, "code": code}
 
 
 def test_keys(start, key):
@@ -66,6 +33,48 @@ def test_keys(start, key):
     assert call("get", key) == ["", newer, False]
     assert [call("delete", key), call("delete", key)] == [True, False]
     assert [call("incr", key, "", 5), call("incr", key, "", -7)] == [5, -2]
+
+
+def test_ttls(start, key):
+    call = start()
+    assert [call("expire", key, "", 60_000), call("persist", key)] == [False, False]
+    version = call("cas_ttl", key, "blue", 60_000)
+    assert call("get", key) == [hexed("blue"), version, True]
+    assert call("cas_ttl", key, "red", 60_000) is None
+    assert [call("persist", key), call("get", key)[2]] == [True, False]
+    assert [call("expire", key, "", 60_000), call("get", key)[2]] == [True, True]
+
+
+def test_compare_and_set_with_a_lease(start, key):
+    call = start()
+    call("lease", key, "", 60_000)
+    assert call("cas_lease", key, "here") == call("get", key)[1]
+    call("release")
+    assert call("cas_lease", key, "here") == failure("not_done", "no_lease")
+
+
+def test_reads_at_a_revision(start, key):
+    call = start()
+    old = call("put", key, "old")
+    call("put", key, "new")
+    call("put", key + "/later", "")
+    assert call("get_at", key, "", old)[:2] == [hexed("old"), old]
+    assert call("get_at", key + "/later", "", old) is None
+    assert call("list_at", key, "", old) == [hexed(key)]
+    assert [call("count_keys", key, "", old), call("count_keys", key)] == [1, 2]
+
+
+def test_prefix_of_several_pages(start, cluster, key):
+    keys = [f"{key}/{number:04}" for number in range(1020)]
+    cluster.write(*({"op": "put", "key": name, "value": ""} for name in [key, *keys]))
+    call = start()
+    for limit in (2, 1001):
+        assert call("list_limit", key + "/", "", limit) == [hexed(name) for name in keys[:limit]]
+    call("put", key.encode() + b"/\xff", "")
+    assert call("count_keys", key + "/") == 1021
+    assert call("delete_prefix", "") == failure("not_done", "bad_request")
+    assert [call("delete_prefix", key + "/"), call("delete_prefix", key + "/")] == [1021, 0]
+    assert cluster.read(key) == {key: ""}
 
 
 def test_any_bytes_are_keys_and_values(start, key):
@@ -136,6 +145,33 @@ def test_a_watch_of_one_key_and_its_end(start, cluster, key):
     assert time.monotonic() - began < 10, "it does not wait for the next event"
 
 
+def test_follow_yields_each_revision_to_a_fast_consumer(start, cluster, key):
+    call = start()
+    assert call("follow", key)[1] == {}
+    for _ in range(20):
+        assert cluster.write({"op": "incr", "key": key}) == call.receive()[0]
+
+
+def test_follow_skips_for_a_slow_consumer(start, cluster, key):
+    call = start()
+    assert call("slow_follow", key, "", 200)[1] == {}
+    call.process.send_signal(signal.SIGSTOP)
+    last = [cluster.write({"op": "put", "key": f"{key}/{number}", "value": ""}) for number in range(30)][-1]
+    call.process.send_signal(signal.SIGCONT)
+    copies = [call.receive()]
+    while copies[-1][0] < last:
+        copies.append(call.receive())
+    assert len(copies) < 10 and len(copies[-1][1]) == 30
+
+
+def test_bursts_reuse_connections(start, cluster, key):
+    with Link(cluster) as link:
+        call = start(link.urls)
+        assert [call("burst", key, "", 200) for _ in range(3)] == [200] * 3
+        assert cluster.read(key) == {key: "600"}
+        assert len(link.accepted) <= 2 * 64
+
+
 def test_a_lease_outlives_its_ttl_until_it_is_released(start, key):
     call = start()
     call("lease", key, "", 3000)
@@ -165,6 +201,23 @@ def test_locks(start, cluster, key):
     assert second("fenced", key) is True
     second("release")
     assert cluster.read(f"lock/{key}") == {}
+
+
+def test_lock_holder(start, cluster, key):
+    call = start()
+    assert call("holder", key) is None
+    token = call("lock", key, "db1,id=7", 60_000)
+    assert call("holder", key) == ["db1,id=7", token]
+    token = cluster.write({"op": "put", "key": f"lock/{key}-plain", "value": "someone"})
+    assert call("holder", key + "-plain") == ["someone", token]
+
+
+def test_strict_block(start, cluster, key):
+    call = start()
+    assert call("strict", key, "none", 60_000) is True
+    assert call("holder", key) is None
+    assert call("strict", key, f"lock/{key}", 60_000) == failure("lock_lost", "lock_lost")
+    assert cluster.request(0, f"/v1/leases?prefix=lock/{key}")["leases"] == []
 
 
 def test_outcomes_without_an_answer(start, cluster, key):
@@ -211,6 +264,30 @@ def test_tls_and_users(start, secure, key):
     assert start(url, SSL_CERT_FILE=ca, NODE_EXTRA_CA_CERTS=ca, SYNOD_SECRET=secret)("get", "shop/none") is None
     assert start(url, SYNOD_TLS_CA=ca, SYNOD_SECRET="wrong")("get", key) == failure("not_done", "unauthorized")
     assert start(url, SYNOD_TLS_CA=folder / "other/user-admin/ca.crt")("follow", key) == failure("not_done", "tls")
+
+
+def test_secret_file_with_a_byte_order_mark(start, secure, tmp_path):
+    (tmp_path / "secret").write_bytes(b"\xef\xbb\xbf" + (secure.directory / "secret").read_bytes().strip() + b"\r\n")
+    files = {"SYNOD_TLS_CA": secure.directory / "certs/user-admin/ca.crt", "SYNOD_SECRET_FILE": tmp_path / "secret"}
+    assert start(secure.urls(scheme="https"), **files)("get", "shop/none") is None
+
+
+def test_changed_credentials_are_read_again(start, secure, tmp_path):
+    url = secure.urls(scheme="https")
+    shutil.copytree(secure.directory / "other/user-admin", tmp_path, dirs_exist_ok=True)
+    ca = tmp_path / "ca.crt"
+    call = start(url, SYNOD_TLS_CA=ca, SYNOD_TLS_CERT=tmp_path / "tls.crt", SYNOD_TLS_KEY=tmp_path / "tls.key")
+    assert call("get", "none") == failure("not_done", "tls")
+    ca.unlink()
+    assert call("get", "none") == failure("not_done", "tls")
+    shutil.copytree(secure.directory / "certs/user-admin", tmp_path, dirs_exist_ok=True)
+    assert call("get", "none") is None
+
+    (tmp_path / "secret").write_text("old")
+    call = start(url, SYNOD_TLS_CA=ca, SYNOD_SECRET_FILE=tmp_path / "secret")
+    assert call("get", "shop/none") == failure("not_done", "unauthorized")
+    shutil.copy(secure.directory / "secret", tmp_path)
+    assert call("get", "shop/none") is None
 
 
 def test_bad_settings_name_their_cause(start, cluster, secure, tmp_path):

@@ -1,4 +1,4 @@
-"""All three libraries count, watch, follow and lock in one cluster, while its nodes and their links fail.
+"""All four clients count, watch, follow and lock in one cluster, while its nodes and their links fail.
 
 Copies of each library with a planted bug run beside them. The same checks must pass the libraries and fail the copies.
 """
@@ -12,7 +12,19 @@ import subprocess
 import threading
 import time
 
-from harness import BUILT, ENVIRONMENT, LANGUAGES, Cluster, Driver, Link, build, in_background, unhexed, wait_for
+from harness import (
+    BUILT,
+    CLIENTS,
+    ENVIRONMENT,
+    Cluster,
+    Driver,
+    Link,
+    build,
+    in_background,
+    language_of,
+    unhexed,
+    wait_for,
+)
 
 OUTAGE_SECONDS = 30
 TTL_MS = 5000
@@ -21,8 +33,8 @@ BUGS = {
     ("Counter", "ran twice"): {  # a new idempotency key for each retry
         "python": (
             "src/synod/_transport.py",
-            "self._attempt(node, request, headers,",
-            'self._attempt(node, request, headers | {"Idempotency-Key": uuid.uuid4().hex},',
+            "self._attempt(node, request, message,",
+            "self._attempt(node, request, message_of(request),",
         ),
         "go": ("transport.go", "previous := err", 'previous := err\nr.key, r.ticket = randomKey(), ""'),
         "javascript": (
@@ -37,12 +49,12 @@ BUGS = {
         "javascript": ("src/transport.js", "mayHaveRun = once;", ""),
     },
     ("Watcher", "gap or duplicate"): {  # a watch resumes where it began
-        "python": ("src/synod/_client.py", 'after = fields.get("revision", after)\n' + " " * 20 + "if name", "if name"),
+        "python": ("src/synod/_watch.py", 'self._after = fields.get("revision", self._after)', ""),
         "go": ("watch.go", "w.moveTo(event.Revision)", ""),
         "javascript": ("src/watch.js", "position.after = data.revision ?? position.after;", ""),
     },
     ("Follower", "differs from the store"): {  # a reload keeps the old keys
-        "python": ("src/synod/_client.py", "values.clear()", "pass"),
+        "python": ("src/synod/_watch.py", "self._values.clear()", "pass"),
         "go": ("follow.go", "clear(m.state.Values)", ""),
         "javascript": ("src/follow.js", "this.#values.clear()", ""),
     },
@@ -183,12 +195,13 @@ class Scene(contextlib.ExitStack):
 
     def begin(self, seed):
         cast = []
-        for language in LANGUAGES:
+        for language in CLIENTS:
             command = build(language, self.directory / language)
             cast += [(role, language, command, None) for role in (Counter, Watcher, Follower, Contender, CutOffHolder)]
             for number, ((role, fault), bugs) in enumerate(BUGS.items()):
                 name = f"bug{number}-{language}"
-                cast.append((globals()[role], name, build(language, self.directory / name, bugs[language]), fault))
+                faulty = build(language, self.directory / name, bugs[language_of(language)])
+                cast.append((globals()[role], name, faulty, fault))
         self.cluster = self.enter_context(Cluster(self.directory))
         self.cluster.start_all()
         self.first = self.cluster.wait_until_whole()

@@ -4,11 +4,12 @@ import json
 import os
 import sys
 import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import synod
 from synod import If, Op
 
-client = synod.Client(timeout=int(sys.argv[1]) / 1000)
 kept = None
 
 
@@ -20,11 +21,11 @@ def say(reply):
     print(json.dumps(reply), flush=True)
 
 
-def run(op, key, value, n):
+def run(client, op, key, value, n):
     global kept
     match op:
-        case "get":
-            entry = client.get(key)
+        case "get" | "get_at":
+            entry = client.get(key, at=n or None)
             return entry and [hexed(entry.value), entry.version, entry.ttl is not None]
         case "put":
             return client.put(key, value, ttl=n / 1000 if n else None)
@@ -32,6 +33,26 @@ def run(op, key, value, n):
             return client.compare_and_set(key, value, version=n)
         case "delete":
             return client.delete(key)
+        case "cas_ttl":
+            return client.compare_and_set(key, value, version=0, ttl=n / 1000)
+        case "cas_lease":
+            return client.compare_and_set(key, value, version=0, lease=kept.id)
+        case "delete_prefix":
+            return client.delete_prefix(key)
+        case "expire":
+            return client.expire(key, n / 1000)
+        case "persist":
+            return client.persist(key)
+        case "count_keys":
+            return client.count(key, at=n or None)
+        case "list_limit":
+            return [hexed(entry.key) for entry in client.list(key, limit=n)]
+        case "list_at":
+            return [hexed(entry.key) for entry in client.list(key, at=n)]
+        case "burst":
+            with ThreadPoolExecutor(n) as threads:
+                calls = [threads.submit(client.incr, key) for _ in range(n)]
+            return sum(not call.exception() for call in calls)
         case "incr":
             return client.incr(key, n)
         case "count":
@@ -52,9 +73,10 @@ def run(op, key, value, n):
         case "watch":
             for event in client.watch(key, prefix=bool(value), after=n):
                 say([event.revision, {hexed(it.key): hexed(it.value) for it in event.changes}])
-        case "follow":
+        case "follow" | "slow_follow":
             for values in client.follow(key):
                 say([values.revision, {hexed(name): hexed(text) for name, text in values.items()}])
+                time.sleep(n / 1000)
         case "cancel_watch":
             threading.Timer(n / 1000, client.close).start()
             return list(client.watch(key)) == []
@@ -70,6 +92,13 @@ def run(op, key, value, n):
         case "lock" | "try_lock":
             kept = getattr(client, op)(key.decode(), ttl=n / 1000, holder=value.decode())
             return kept and kept.token
+        case "strict":
+            with client.lock(key.decode(), ttl=n / 1000, strict=True):
+                client.delete(value)
+            return True
+        case "holder":
+            holder = client.lock_holder(key.decode())
+            return holder and [holder.name, holder.token]
         case "hold":
             return not kept.wait_lost(n / 1000)
         case "fenced":
@@ -91,11 +120,18 @@ KINDS = {
     synod.UnavailableError: "unavailable",
     synod.CompactedError: "compacted",
     synod.NotDoneError: "not_done",
+    synod.LockLostError: "lock_lost",
 }
 
-for line in sys.stdin:
-    op, key, value, n = line.split(" ")
-    try:
-        say(run(op, bytes.fromhex(key), bytes.fromhex(value), int(n)))
-    except synod.SynodError as error:
-        say({"error": KINDS[type(error)], "code": error.code})
+
+def serve(client):
+    for line in sys.stdin:
+        op, key, value, n = line.split(" ")
+        try:
+            say(run(client, op, bytes.fromhex(key), bytes.fromhex(value), int(n)))
+        except synod.SynodError as error:
+            say({"error": KINDS[type(error)], "code": error.code})
+
+
+if __name__ == "__main__":
+    serve(synod.Client(timeout=int(sys.argv[1]) / 1000))

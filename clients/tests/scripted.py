@@ -1,0 +1,57 @@
+"""A server in the place of a node. It gives prepared responses, and notes the requests."""
+
+import contextlib
+import http.server
+import json
+from collections import namedtuple
+
+from harness import in_background
+
+Seen = namedtuple("Seen", "path key ticket body")
+# The connection closes without a response.
+LOST = b""
+
+
+def response(fields, status=200, ticket=None):
+    body = json.dumps(fields)
+    header = f"Synod-Ticket: {ticket}\r\n" if ticket else ""
+    return f"HTTP/1.1 {status} -\r\n{header}Content-Length: {len(body)}\r\n\r\n{body}".encode()
+
+
+def refusal(status, code):
+    return response({"error": code, "message": "refused", "outcome": "not_done"}, status)
+
+
+def done(ticket=None):
+    return response({"held": True, "answers": [{"answer": "done"}], "revision": 1}, ticket=ticket)
+
+
+@contextlib.contextmanager
+def scripted(*responses):
+    """Yields the URL and the list of requests. The last response is repeated.
+
+    A response is bytes, or None for silence, or a dict that has the bytes for each path that gets an answer.
+    """
+    seen = []
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            body = json.loads(self.rfile.read(int(self.headers["Content-Length"] or 0)) or "null")
+            data = responses[min(len(seen), len(responses) - 1)]
+            if isinstance(data, dict):
+                data = data.get(self.path)
+            seen.append(Seen(self.path, self.headers["Idempotency-Key"], self.headers["Synod-Ticket"], body))
+            self.close_connection = data is not None and not data.startswith(b"HTTP/1.1")
+            self.wfile.write(data or b"")
+
+        do_GET = do_POST
+
+    class Server(http.server.ThreadingHTTPServer):
+        request_queue_size = 256
+
+    with Server(("127.0.0.1", 0), Handler) as server:
+        in_background(server.serve_forever, 0.01)
+        try:
+            yield f"http://127.0.0.1:{server.server_port}", seen
+        finally:
+            server.shutdown()

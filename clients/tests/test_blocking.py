@@ -1,0 +1,161 @@
+"""Python's blocking client: threads, forks, arguments and its HTTP."""
+
+import contextlib
+import json
+import socket
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import synod
+from harness import PATIENCE, ROOT, Link, run, wait_for
+from scripted import done, response, scripted
+from synod import _http, _settings, _threads
+
+ENTRY = json.dumps({"key": "k", "value": "v", "version": 1, "revision": 1}).encode()
+CHUNKED = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n"
+
+
+@pytest.fixture
+def client(cluster):
+    with synod.Client(cluster.urls(), secret="") as client:
+        yield client
+
+
+def test_forked_child_leaves_the_parents_lock(cluster):
+    program = """if True:
+        import os, sys, synod
+        client = synod.Client()
+        with client.lock("fork", ttl=60, strict=True) as lock:
+            if os.fork():
+                assert os.wait()[1] == 0
+                assert client.lock_holder("fork").token == lock.token
+            else:
+                assert not lock.held
+    """
+    run(sys.executable, "-Bc", program, SYNOD_URLS=cluster.urls(), PYTHONPATH=str(ROOT / "clients/python/src"))
+
+
+def test_release_after_close(client, cluster):
+    lock = client.lock("closed", ttl=600, strict=True)
+    client.close()
+    lock.release()
+    assert cluster.read("lock/closed") == {}
+
+
+def test_close_ends_a_lock_wait(client, cluster):
+    client.put("lock/taken", "")
+    with ThreadPoolExecutor() as threads:
+        waiter = threads.submit(client.lock, "taken", ttl=600, wait=PATIENCE)
+        wait_for("it waits", lambda: cluster.read("lock-queue/taken"))
+        client.close()
+        assert waiter.exception().code == "closed"
+    wait_for("it has left", lambda: not cluster.read("lock-queue/taken"))
+
+
+def test_strict_lock(client):
+    with client.lock("strict", strict=True) as lock:
+        lock.release()
+    with pytest.raises(KeyError), client.lock("strict", strict=True):
+        client.delete("lock/strict")
+        raise KeyError
+    with client.lock("strict"):
+        client.delete("lock/strict")
+
+
+def test_strict_lock_without_renewals():
+    lease, held = response({"id": "lock/k/1"}), response({"held": True, "token": 1})
+    with scripted(lease, held, None) as (url, _), synod.Client(url) as client:
+        lock = client.lock("k", ttl=1, strict=True)
+        assert lock.wait_lost(PATIENCE)
+        with pytest.raises(synod.LockLostError):
+            lock.release()
+
+
+def test_lock_wait_ends_in_an_outage():
+    with (
+        scripted(response({"id": "lock/k/1"}), None) as (url, _),
+        synod.Client(url, timeout=55, attempt_timeout=0.5) as client,
+    ):
+        began = time.monotonic()
+        with pytest.raises(synod.UnavailableError):
+            client.lock("k", ttl=30, wait=0.1)
+        assert time.monotonic() - began < 25
+
+
+def test_dead_connections_cost_one_retry(cluster):
+    retries = []
+    with Link(cluster) as link, synod.Client(link.urls, attempt_timeout=10, on_retry=retries.append) as client:
+        with ThreadPoolExecutor(8) as threads:
+            wait_for("several connections", lambda: list(threads.map(client.incr, "abcdefgh")) and link.accepted[3:])
+        link.cut()
+        link.is_cut = False
+        assert client.get("none") is None
+    assert len(retries) == 1
+
+
+def test_old_ticket_is_dropped(monkeypatch):
+    monkeypatch.setattr("synod._transport.TICKET_SECONDS_MAX", 0)
+    with scripted(done("A")) as (url, seen), synod.Client(url) as client:
+        assert [client.put("k", ""), client.put("k", "")] == [1, 1]
+    assert (seen[1].path, seen[1].ticket) == ("/v1/txn", None)
+
+
+def test_follow_yields_revisions_that_arrive_together(monkeypatch):
+    monkeypatch.setattr("synod._watch.LAG_MAX", PATIENCE)
+    events = b"".join(b'event: change\ndata: {"revision":%d}\n\n' % number for number in range(3))
+    with scripted(b"HTTP/1.0 200 OK\r\n\r\n" + events) as (url, _), synod.Client(url) as client:
+        copies = client.follow("")
+        assert [next(copies).revision for _ in range(3)] == [0, 1, 2]
+
+
+def test_wrong_arguments(client):
+    async def log(_):
+        pass
+
+    for cause, call in [
+        ("on_retry", lambda: synod.Client(on_retry=log)),
+        ("SSLContext", lambda: synod.Client(tls="ca.crt")),
+        ("not a URL", lambda: synod.Client("http://127.0.0.1/a b")),
+        ("True or False", lambda: next(client.watch("", prefix="config/"))),
+        ("limit", lambda: next(client.list(limit=0))),
+        ("at is", lambda: client.get("k", at="1&raw")),
+        ("TTL", lambda: client.expire("k", 0)),
+        ("wait", lambda: client.lock("k", wait=float("nan"))),
+        ("str or bytes", lambda: client.delete_prefix(None)),
+    ]:
+        with pytest.raises((TypeError, ValueError), match=cause):
+            call()
+
+
+def test_malformed_responses_are_retried():
+    malformed = [
+        b"-ERR unknown command\r\n\r\n",
+        b"HTTP/1.1 200 OK\r\n" + b"x" * 70_000,
+        b"HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n",
+        b"HTTP/1.0 200 OK\r\nContent-Length: 999\r\n\r\n" + ENTRY,
+        CHUNKED + b"-5\r\n",
+    ]
+    retries = []
+    with (
+        scripted(*malformed, b"HTTP/1.0 200 OK\r\n\r\n" + ENTRY) as (url, _),
+        synod.Client([url] * 6, on_retry=retries.append) as client,
+    ):
+        assert client.get("k").value == "v"
+    assert [error.code for error in retries] == ["network"] * len(malformed)
+
+
+def test_chunks_may_pause_at_any_byte():
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        connection = _http.Connection(_settings.Node(f"http://127.0.0.1:{server.getsockname()[1]}"), None, PATIENCE)
+        connection.buffer += CHUNKED
+        reusable, parts = [], []
+        chunks = _http.Response(connection, 0, lambda _, is_reusable: reusable.append(is_reusable))
+        for byte in b"2;x=y\r\n\r\n\r\nA\r\n0123456789\r\n0\r\nAge: 1\r\n\r\n":
+            connection.buffer.append(byte)
+            with contextlib.suppress(TimeoutError):
+                parts.append(_threads.run(chunks.read(0)))
+        chunks.close()
+        connection.close()
+    assert (b"".join(parts), parts.index(b""), reusable) == (b"\r\n0123456789", 12, [True])

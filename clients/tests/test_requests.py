@@ -1,0 +1,76 @@
+"""What each client sends, above all its tickets, and what it makes of rare responses."""
+
+import shutil
+import signal
+
+from harness import Cluster, Link, failure, unhexed
+from scripted import LOST, done, refusal, response, scripted
+
+BAD_REQUEST = refusal(400, "bad_request")
+
+
+def test_each_ticket_is_used_once(start):
+    with scripted(done("A"), done("B"), refusal(403, "forbidden"), done()) as (url, seen):
+        call = start(url)
+        assert [call("put", "k") for _ in range(4)] == [1, 1, failure("not_done", "forbidden"), 1]
+    assert [it.ticket for it in seen] == [None, "A", "B", None]
+    assert len({it.key for it in seen}) == 4
+    assert int(seen[1].path.removeprefix("/v1/txn?valid_ms=")) >= 20_990
+
+
+def test_refused_ticket_falls_back_to_the_key(start):
+    with scripted(done("A"), BAD_REQUEST, done()) as (url, seen):
+        call = start(url)
+        assert [call("put", "k"), call("put", "k")] == [1, 1]
+    assert seen[2] == seen[1]._replace(path="/v1/txn", ticket=None)
+
+
+def test_write_in_doubt_keeps_its_ticket(start):
+    with scripted(done("A"), LOST, BAD_REQUEST, done()) as (url, seen):
+        call = start(url)
+        assert [call("put", "k"), call("put", "k")] == [1, 1]
+    assert seen[1].ticket == "A" and seen[1:] == [seen[1]] * 3
+
+
+def test_write_with_a_ticket_runs_once(start, cluster, key):
+    with Link(cluster) as link:
+        call = start(link.urls)
+        for count in range(1, 4):
+            link.replies_to_lose = 2
+            assert call("incr", key, "", 1) == count
+
+
+def test_last_timeout_does_not_hide_the_cause(start):
+    with scripted(refusal(503, "busy"), None) as (url, _):
+        assert start(url, timeout_ms=1000)("put", "k")["code"] == "busy"
+
+
+def test_try_lock_keeps_no_place(start):
+    with scripted(response({"id": "lock/k/1"}, 201), response({"held": False}), done()) as (url, seen):
+        assert start(url)("try_lock", "k", "", 60_000) is None
+    assert seen[1].body["keep_place"] is False
+
+
+def test_partly_deleted_prefix_is_unknown(start):
+    page = response({"entries": [{"key": "k1", "version": 1}], "next": "k2", "revision": 1})
+    with scripted(page, done(), refusal(403, "forbidden")) as (url, _):
+        assert start(url)("delete_prefix", "k") == failure("unknown", "forbidden")
+
+
+def test_cluster_created_again(start, tmp_path):
+    with Cluster(tmp_path, size=1) as cluster:
+        cluster.start_all()
+        revision = cluster.write({"op": "put", "key": "k/old", "value": ""})
+        follower, watcher = start(cluster.urls()), start(cluster.urls())
+        assert follower("follow", "k/")[0] == watcher("watch", "k/", "prefix", revision - 1)[0] == revision
+        for each in (follower, watcher):
+            each.process.send_signal(signal.SIGSTOP)
+        cluster.kill(0)
+        shutil.rmtree(tmp_path / "0")
+        cluster.start_all()
+        while cluster.write({"op": "put", "key": "k/new", "value": ""}) <= revision:
+            pass
+        for each in (follower, watcher):
+            each.process.send_signal(signal.SIGCONT)
+        assert unhexed(follower.receive()[1]) == {"k/new": ""}
+        assert watcher.receive() == failure("compacted", "compacted")
