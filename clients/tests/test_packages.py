@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from harness import ENVIRONMENT, PATIENCE, ROOT, Cluster, Driver, build_driver, in_background, run
+from harness import BUILT, ENVIRONMENT, PATIENCE, ROOT, Driver, build_driver, in_background, run, wait_for
 
 TOOLS = Path(os.environ.get("CLIENT_TOOLS") or ROOT / "target/client-tools")
 VERSION = (ROOT / "Cargo.toml").read_text().split('\nversion = "')[1].split('"')[0]
@@ -18,13 +18,6 @@ DRIVERS = ROOT / "clients/tests/drivers"
 def packages(tmp_path_factory):
     run(ROOT / "clients/tools/package", TOOLS, out := tmp_path_factory.mktemp("packages"))
     return out
-
-
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
-    with Cluster(tmp_path_factory.mktemp("cluster"), size=1) as cluster:
-        cluster.start_all()
-        yield cluster
 
 
 def assert_works(command, cluster, key):
@@ -47,6 +40,7 @@ def test_pip(source, packages, cluster, tmp_path):
     offline = ["--no-index", "--no-build-isolation", "--no-cache-dir"]
     run(sys.executable, "-m", "pip", "install", *offline, "--target", tmp_path / "app", package)
     assert (tmp_path / "app/synod/py.typed").exists()
+    run(sys.executable, "-c", "from synod.asyncio import Client", cwd=tmp_path / "app")
     assert_works([sys.executable, "-S", shutil.copy(DRIVERS / "driver.py", tmp_path / "app")], cluster, source)
 
 
@@ -90,8 +84,8 @@ def test_the_first_program_of_the_manual(page, language, cluster, tmp_path):
         run("npm", "install", *offline, ROOT / "clients/javascript", cwd=tmp_path)
         command = ["node", "--input-type=module", "-e", code]
     else:
-        head = 'package main\nimport ("context"; "fmt"; "synod.invalid/synod")\nvar ctx = context.Background()'
-        head += "\nfunc check(err error) { if err != nil { panic(err) } }"
+        head = 'package main\nimport ("context"; "fmt"; "log"; "synod.invalid/synod")'
+        head += "\nvar ctx = context.Background()\nfunc check(err error) { if err != nil { panic(err) } }"
         (tmp_path / "main.go").write_text(f"{head}\nfunc main() {{\n{code}}}")
         for words in (["init", "app"], ["edit", "-replace", f"synod.invalid/synod={ROOT}/clients/go"], ["tidy"]):
             run("go", "mod", *words, cwd=tmp_path, GOPROXY="off")
@@ -104,6 +98,18 @@ def test_the_first_program_of_the_manual(page, language, cluster, tmp_path):
         in_background(lambda: lines.append(program.stdout.readline())).join(PATIENCE)
         program.kill()
     assert "blue" in lines[0]
+
+
+def test_configuration_recipe_without_keys(cluster, tmp_path):
+    script = (ROOT / "docs/recipes.md").read_text().split("# configure.sh\n")[1].split("```")[0]
+    cluster.write({"op": "delete", "key": "config/color"})
+    (file := tmp_path / "config.tsv").write_text("config/color\tblue\n")
+    env = ENVIRONMENT | {"SYNOD_ENDPOINTS": cluster.endpoints, "PATH": f"{BUILT}:{os.environ['PATH']}"}
+    with subprocess.Popen(["sh", "-c", script], cwd=tmp_path, env=env) as recipe:
+        try:
+            wait_for("the deleted setting is gone", lambda: file.read_text() == "")
+        finally:
+            recipe.kill()
 
 
 def test_the_module_of_the_node_recipes_keeps_its_exports(cluster):
