@@ -20,8 +20,12 @@ use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_proto::wire::members::split_port;
+
+/// How long a guessed link stays open while it keeps its peer from becoming a voter.
+const GUESS_LIFETIME: Duration = Duration::from_secs(3);
 
 /// An open connection that the peer has dialled, after its handshake.
 #[derive(Clone, Copy, Debug)]
@@ -53,6 +57,8 @@ pub(crate) struct PeerAddresses {
     tried: BTreeSet<SocketAddr>,
     /// The address of the last link: the last dial whose handshake succeeded.
     link: Option<SocketAddr>,
+    /// When the open link is given up if it is still a guess. `None`: it has held up no promotion.
+    guess_ends: Option<Time>,
 }
 
 impl PeerAddresses {
@@ -125,8 +131,25 @@ impl PeerAddresses {
     /// The handshake of the dial succeeded. Returns its address.
     pub(crate) fn reached(&mut self) -> Option<String> {
         self.link = self.current;
+        self.guess_ends = None;
         self.begin_round();
         self.dialled()
+    }
+
+    /// Whether to close the open link, which is a guess. The next dial then begins with the listed addresses, which may
+    /// work by now. Other guessed links stay, because a working link matters more than its address.
+    ///
+    /// The deadline outlasts the promotion, so that followers also try once more after the leader has succeeded.
+    pub(crate) fn give_up_guess(&mut self, now: Time, awaits_promotion: bool) -> bool {
+        if awaits_promotion {
+            self.guess_ends.get_or_insert(now + GUESS_LIFETIME);
+        }
+        let is_due = self.guess_ends.is_some_and(|end| now >= end);
+        if is_due {
+            self.current = None;
+            self.begin_round();
+        }
+        is_due
     }
 
     /// The dial failed for another reason than its address, so that one is tried again in this round.

@@ -164,3 +164,16 @@ fn an_excused_dial_is_repeated_at_the_same_address() {
     assert_eq!(addresses.failed(), None);
     assert_eq!(failing(&mut addresses, None), [OLD, NEW]);
 }
+
+#[test]
+fn guess_is_given_up_only_for_a_promotion() {
+    let mut addresses = moved();
+    let after = |lifetimes| Time::ZERO + GUESS_LIFETIME * lifetimes;
+    assert!(!addresses.give_up_guess(after(0), false));
+    assert!(!addresses.give_up_guess(after(1), true));
+    assert!(addresses.give_up_guess(after(2), false));
+    assert_eq!(ends(&mut addresses), [(OLD.into(), false)]);
+    assert_eq!(dial(&mut addresses, from("10.0.0.9:50000")), NEW);
+    addresses.reached();
+    assert!(!addresses.give_up_guess(after(9), false));
+}

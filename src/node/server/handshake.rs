@@ -54,6 +54,11 @@ impl Server {
             // The time for a ping.
             Some(Role::To(peer)) => {
                 if let Some(addresses) = self.addresses.get_mut(&peer) {
+                    if machine.identity().guessed_link(peer).is_some()
+                        && addresses.give_up_guess(now, machine.member_planner(now).awaits_promotion(peer))
+                    {
+                        return self.close(number, "it was a guess, and the member's address may work by now", now);
+                    }
                     addresses.watch_names(now, |name| self.resolver.ask(name));
                     self.inputs.extend(addresses.dialled().map(|address| Input::Reached { peer, address }.into()));
                 }

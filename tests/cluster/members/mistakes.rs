@@ -3,7 +3,8 @@
 use super::operator::{Operator, PATIENCE};
 use crate::support::{self, TLS};
 use socket2::{Domain, Socket, Type};
-use std::net::SocketAddr;
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::{io, thread};
 
 fn assert_refused(operator: &mut Operator, command: &str, cause: &str) {
     let (code, shown) = operator.try_run(&format!("synod members {command}"));
@@ -157,4 +158,38 @@ fn a_node_that_is_reached_only_by_a_guess_is_named_and_does_not_become_a_voter()
     launch(&mut operator, real);
     let (status, shown) = operator.wait(add);
     assert!(status.success() && shown.contains("voters n1 n2;"), "{shown}");
+}
+
+/// Passes all connections on to `target`, until that refuses one.
+fn forward(listener: &TcpListener, target: SocketAddr) -> io::Result<()> {
+    loop {
+        let (outer, _) = listener.accept()?;
+        let inner = TcpStream::connect(target)?;
+        for (mut from, mut to) in [(outer.try_clone()?, inner.try_clone()?), (inner, outer)] {
+            thread::spawn(move || io::copy(&mut from, &mut to).and(to.shutdown(Shutdown::Both)));
+        }
+    }
+}
+
+#[test]
+#[ignore = "make test-members"]
+fn late_address_ends_the_guess() {
+    let mut operator = Operator::init(4, &[]);
+    let real = operator.cluster.address(4);
+    let late = SocketAddr::from(([127, 0, 0, 9], real.port()));
+    let flags = support::SMALL.iter().chain(&support::LONG_ELECTION_TIMEOUT).map(|flag| (*flag).into());
+    operator.cluster.set_flags(flags.chain([format!("--advertise={late}")]).collect());
+    operator.launch(&[4], &[1, 2, 3]);
+    let add = operator.spawn(&format!("synod --timeout 100s members add 4={late}"));
+    for id in 1..=3 {
+        operator.cluster.wait_for_status(id, |status| status["guessed_links"][0]["id"] == 4);
+    }
+
+    let listener = TcpListener::bind(late).expect("the port is reserved");
+    thread::spawn(move || forward(&listener, real));
+    let (status, shown) = operator.wait(add);
+    assert!(status.success() && shown.contains("voters n1 n2 n3 n4;"), "{shown}");
+    for id in 1..=3 {
+        operator.cluster.wait_for_status(id, |status| status["guessed_links"] == serde_json::json!([]));
+    }
 }

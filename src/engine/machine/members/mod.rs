@@ -90,6 +90,13 @@ impl Planner<'_> {
         }
     }
 
+    /// Whether `node` is to become a voter, and has caught up.
+    pub fn awaits_promotion(&self, node: NodeId) -> bool {
+        let (_, members) = self.newest_members();
+        members.iter().any(|member| member.node == node && plan::is_joining(member))
+            && self.fitness.current_for(node, &plan::voters(&members)).is_ok()
+    }
+
     /// The reply to a request that has succeeded.
     pub(super) fn outcome(&self) -> Outcome {
         Outcome::Done(Served::Members(Box::new(self.view())))
