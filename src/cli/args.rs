@@ -173,7 +173,10 @@ fn try_parse(words: &[OsString]) -> Result<Cli, clap::Error> {
     let overview = groups(&definition, |_| true);
     let mut definition = help::for_terminal(definition, &overview);
     let matches = definition.try_get_matches_from_mut(words)?;
-    let cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut definition))?;
+    let mut cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut definition))?;
+    if let (Command::Ready(args), Some((_, matches))) = (&mut cli.command, matches.subcommand()) {
+        args.choose_node(matches);
+    }
     Ok(Cli { more: MoreFlags::of(&matches), ..cli })
 }
 

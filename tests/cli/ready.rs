@@ -13,6 +13,7 @@ fn a_node_may_be_restarted_only_while_all_others_are_ready() {
     let one_endpoint = format!("--endpoints {} --all", cluster.addresses()[0]);
     ready(&cluster, &one_endpoint).ok();
     ready(&cluster, "--all --except 9").shows(2, "there is no node 9");
+    ready(&cluster, "--all --require 9").shows(2, "there is no node 9");
 
     assert!(cluster.kill_node(3));
     ready(&cluster, "--all --except 3").ok();
@@ -56,4 +57,27 @@ fn a_node_may_not_be_restarted_if_writes_need_its_disk_space() {
     ready(&cluster, "--all --except 1").ok();
     start_full(&mut cluster, 1);
     ready(&cluster, "--all --except 2").ok();
+}
+
+#[test]
+fn endpoints_flag_names_the_node() {
+    let mut cluster = start_cluster(3, &[TLS]);
+    assert!(cluster.kill_node(3));
+    let local = cluster.debug_address(1).to_string();
+    let run = |cluster: &TestCluster, line: String| {
+        cluster.synod(line.split(' ')).env("SYNOD_HTTP_LISTEN", &local).env("SYNOD_TIMEOUT", "60s").run()
+    };
+    let [live, dead] = [2, 3].map(|id| cluster.address(id));
+    cluster.wait_for("node 2 is ready", |cluster| {
+        run(cluster, format!("ready --endpoints {dead},{live}")).stdout == "ok: node 2 is ready\n"
+    });
+    run(&cluster, format!("ready --live --endpoints {dead}")).shows(5, "connection refused");
+    run(&cluster, format!("--endpoints {dead} ready")).shows(5, "connection refused");
+    run(&cluster, format!("--endpoints {dead} ready --live {local}")).ok();
+    let mut probe = cluster.synod(["ready", "--live"]);
+    probe.env("SYNOD_ENDPOINTS", dead.to_string()).env("SYNOD_HTTP_LISTEN", &local).run().ok();
+
+    assert!(cluster.kill_node(1));
+    cluster.wait_for("node 2 is alone", |cluster| run(cluster, format!("ready --endpoints {live}")).code == Some(1));
+    run(&cluster, format!("ready --live --endpoints {live}")).shows(0, "node 2 is alive");
 }

@@ -1,60 +1,33 @@
-//! `synod ready --all`: waits until every member is ready, so that one of them can be stopped without losing the majority.
+//! `synod ready --all`: waits until every voter is ready, so that one of them can be stopped without losing the majority.
 //! With `--except`, it also waits while writes depend on the disk space of those nodes.
 //!
 //! No majority needs a read replica. So `--except` checks only voters, and without it a replica is awaited only if it answers.
+//! `--require` names replicas that must be ready in any case.
 //!
 //! It uses only debug commands that the nodes of an older release also know. They are the ones that get upgraded.
 
+use super::node::{self, Obstacle};
 use crate::cli::diagnosis::disk_reserve;
 use crate::cli::{Global, exit};
-use serde_json::Value;
 use std::io;
 use std::thread;
 use std::time::{Duration, Instant};
-use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT, ReplyEnd, Survey};
+use synod_client::probe::{DebugError, PROBE_TIMEOUT, Survey};
 use synod_client::status::StatusView;
 use synod_node::console::{print_error, report};
 use synod_paxos::NodeId;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The checks of `ready`, the most telling first.
-const CHECKS: [&str; 4] = ["alive", "has_joined", "has_quorum", "can_write"];
-
-/// Why not all members are ready.
-struct Obstacle {
-    reason: String,
-    /// The exit code if it stays.
-    code: u8,
-}
-
-impl Obstacle {
-    fn can_pass(&self) -> bool {
-        matches!(self.code, exit::NO | exit::UNREACHABLE)
-    }
-}
-
-impl From<DebugError> for Obstacle {
-    fn from(error: DebugError) -> Obstacle {
-        let code = match error {
-            DebugError::NoEndpoint(_) => exit::UNREACHABLE,
-            DebugError::NoSuchNode { .. } => exit::USAGE,
-            _ if error.is_refusal() => exit::NOT_DONE,
-            _ => exit::NO,
-        };
-        let reason = error.to_string();
-        Obstacle { reason, code }
-    }
-}
 
 /// Returns the exit code.
-pub(super) fn wait(global: &Global, except: &[NodeId]) -> io::Result<u8> {
+pub(super) fn wait(global: &Global, except: &[NodeId], required: &[NodeId]) -> io::Result<u8> {
     #[expect(clippy::disallowed_methods, reason = "a tool lives in real time")]
     let began = Instant::now();
     let mut reported = String::new();
     let ready = loop {
         let mut survey = global.survey(PROBE_TIMEOUT)?;
         survey.complete()?;
-        let obstacle = match check(&survey, except) {
+        let obstacle = match check(&survey, except, required) {
             Ok(ready) => break ready,
             Err(obstacle) => obstacle,
         };
@@ -74,27 +47,29 @@ pub(super) fn wait(global: &Global, except: &[NodeId]) -> io::Result<u8> {
 }
 
 /// Returns who is ready: all "members", or only all "voters".
-fn check(survey: &Survey, except: &[NodeId]) -> Result<&'static str, Obstacle> {
+fn check(survey: &Survey, except: &[NodeId], required: &[NodeId]) -> Result<&'static str, Obstacle> {
     let members = survey.members();
     if members.is_empty() {
         let reasons = [survey.silent_endpoints(), survey.stray_endpoints()].concat();
         return Err(Obstacle { reason: format!("no member answers: {}", reasons.join("; ")), code: exit::UNREACHABLE });
     }
+    if let Some(&node) = required.iter().find(|node| !members.contains(node)) {
+        return Err(DebugError::NoSuchNode { node, members }.into());
+    }
     let mut ready = "members";
-    for &node in members.iter().filter(|node| !except.contains(node)) {
-        let (ask, id) = (|| why_not_ready(survey.open(node)?), node.0);
-        let reason = if !survey.learners().contains(&node) {
-            ask()?.map(|reason| format!("node {id}: {reason}"))
-        } else if except.is_empty()
-            && let Ok(reason) = ask()
-        {
-            reason.map(|reason| format!("node {id}: {reason}; it does not vote, so you may go on with --except {id}"))
-        } else {
-            ready = "voters";
-            None
-        };
-        if let Some(reason) = reason {
-            return Err(Obstacle { reason, code: exit::NO });
+    for &node in members.iter().filter(|node| !except.contains(node) || required.contains(node)) {
+        if !survey.learners().contains(&node) || required.contains(&node) {
+            node::check(survey, node, "ready")?;
+            continue;
+        }
+        match except.is_empty().then(|| node::why_not("ready", survey.open(node)?)) {
+            Some(Ok(None)) => {}
+            Some(Ok(Some(reason))) => {
+                let reason =
+                    format!("node {0}: {reason}; it does not vote, so you may go on with --except {0}", node.0);
+                return Err(Obstacle { reason, code: exit::NO });
+            }
+            Some(Err(_)) | None => ready = "voters",
         }
     }
     // With a mistyped id, the caller would go on to restart some other node.
@@ -162,20 +137,4 @@ impl Report {
     fn is_connected_to(&self, node: NodeId) -> bool {
         self.status.peers_up.contains(&node.0)
     }
-}
-
-/// `None`: the node is ready.
-fn why_not_ready(mut port: DebugPort) -> Result<Option<String>, DebugError> {
-    port.send(b"json ready")?;
-    let line = port.next_line()?;
-    if let Some(ReplyEnd::Err { code, message }) = ReplyEnd::parse(&line) {
-        return Ok(Some(format!("{code}: {message}")));
-    }
-    let answer: Value = serde_json::from_slice(&line).unwrap_or_default();
-    if answer["ready"] == true {
-        return Ok(None);
-    }
-    let failed = CHECKS.iter().find(|check| answer[**check] == false);
-    let reason = failed.and_then(|check| answer[format!("{check}_reason")].as_str());
-    Ok(Some(reason.unwrap_or("it gives no reason").into()))
 }

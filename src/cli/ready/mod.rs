@@ -2,10 +2,12 @@
 //! no `curl`. Not here: the check of the whole cluster before a restart (`all.rs`).
 
 mod all;
+mod node;
 
 use super::global::parse_endpoint;
 use super::{Global, exit};
-use clap::Args;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args};
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
@@ -18,7 +20,9 @@ const RESPONSE_BYTES_MAX: u64 = 16 << 10;
 
 /// Check whether one node can serve requests; if not, print the reason and exit with 1
 ///
-/// This requests /readyz, so it needs no certificate and no user.
+/// This requests /readyz, so it needs no certificate and no user. If you give --endpoints instead of HOST:PORT, it asks
+/// at that client port, with the usual TLS flags. Of several endpoints, one must be ready. SYNOD_ENDPOINTS counts only
+/// with --all.
 #[derive(Args, Clone, Debug)]
 #[command(mut_args(environment::clean))]
 pub struct ReadyArgs {
@@ -28,23 +32,41 @@ pub struct ReadyArgs {
     /// Request /livez instead: only check that the node runs, whatever its peers do
     #[arg(long)]
     live: bool,
-    /// Instead, wait up to --timeout until every member of the cluster at --endpoints is ready. This takes the usual TLS
-    /// flags, and the admin right
+    /// Instead, wait up to --timeout until every voter of the cluster at --endpoints is ready, and every read replica
+    /// that answers. This takes the usual TLS flags, and the admin right
     #[arg(long, conflicts_with = "live")]
     all: bool,
     /// With --all, leave out these members, such as the one that you are about to restart, and all read replicas. Also
     /// waits while writes depend on those members, because another voter is below its --disk-reserve
     #[arg(long, requires = "all", value_name = "ID", value_delimiter = ',', value_parser = clap::value_parser!(u16).range(1..))]
     except: Vec<u16>,
+    /// With --all, wait for these members even if they are silent read replicas, such as one that you have restarted
+    #[arg(long, requires = "all", value_name = "ID", value_delimiter = ',', value_parser = clap::value_parser!(u16).range(1..))]
+    require: Vec<u16>,
+    /// Whether `--endpoints` names the node to ask.
+    #[arg(skip)]
+    asks_endpoints: bool,
+}
+
+impl ReadyArgs {
+    /// Only the flag `--endpoints` names a node. A container's health check inherits the variable, which lists the cluster.
+    pub(super) fn choose_node(&mut self, matches: &ArgMatches) {
+        let is_given = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
+        self.asks_endpoints = is_given("endpoints") && !is_given("address");
+    }
 }
 
 /// Runs the command and returns the exit code.
 pub fn run(global: &Global, args: &ReadyArgs) -> u8 {
-    if !args.all {
-        return check_one(global, &args.address, if args.live { "/livez" } else { "/readyz" });
-    }
-    let except: Vec<NodeId> = args.except.iter().copied().map(NodeId).collect();
-    all::wait(global, &except).unwrap_or_else(|error| {
+    let nodes = |ids: &[u16]| Vec::from_iter(ids.iter().copied().map(NodeId));
+    let checked = if args.all {
+        all::wait(global, &nodes(&args.except), &nodes(&args.require))
+    } else if args.asks_endpoints {
+        node::check_endpoints(global, if args.live { "alive" } else { "ready" })
+    } else {
+        Ok(check_one(global, &args.address, if args.live { "/livez" } else { "/readyz" }))
+    };
+    checked.unwrap_or_else(|error| {
         print_error(&error.to_string());
         exit::of_error(&error)
     })

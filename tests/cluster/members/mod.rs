@@ -114,6 +114,23 @@ fn a_paused_read_replica_fails_no_command_and_holds_up_no_restart() {
 }
 
 #[test]
+#[ignore = "make test-members"]
+fn restart_node_fails_for_a_dead_replica() {
+    let mut operator = Operator::start(1, 2, &[]);
+    operator.launch(&[2], &[1, 2]);
+    operator.run("synod members add --replica 2=db2:7001");
+    let directory = support::directory();
+    let setup = format!("cd '{}'; PATH=$PWD:$PATH", directory.path().display());
+    let restart = concat!("sh '", env!("CARGO_MANIFEST_DIR"), "/dist/restart-node'");
+    operator.run(&format!("{setup}; echo 'echo systemctl $1' >systemctl; chmod +x systemctl; {restart} 2"));
+
+    assert!(operator.cluster.kill_node(2));
+    let (code, shown) = operator.try_run(&format!("{setup}; WAIT=3s {restart} 2"));
+    assert!(code == Some(1) && shown.contains("systemctl restart") && shown.contains("not ready: node 2"), "{shown}");
+    operator.run(&format!("{setup}; {restart} 1"));
+}
+
+#[test]
 fn a_removed_node_says_that_it_is_not_a_member() {
     let mut operator = Operator::start(2, 2, &[]);
     operator.run("synod put k v");
