@@ -33,9 +33,10 @@ use writes::{Tally, Write, Writer, batches};
 /// Take back revisions, or return a key or prefix to an earlier point
 ///
 /// It prints a line for each key, with tabs, and then writes. Keys get their original expiry. Locks of `synod lock`,
-/// and keys whose TTL or lease has ended, stay gone. A key that was changed again is skipped, and so is a collection:
-/// then the exit code is 1. Undo several mistakes newest first. After an interruption, repeat the command with the same
-/// revisions or date. `synod history` shows the revisions.
+/// and keys whose TTL or lease has ended, stay gone. A key is skipped if it no longer holds what the revision left, and
+/// so is a collection: then the exit code is 1. Only the current state counts, so undoing a delete also restores a key
+/// that was put and deleted again since. Undo several mistakes newest first. After an interruption, repeat the command
+/// with the same revisions or date. `synod history` shows the revisions.
 #[derive(Args, Clone, Debug)]
 #[command(group(ArgGroup::new("keys").args(["key", "prefix"])))]
 pub(in crate::cli) struct UndoArgs {
