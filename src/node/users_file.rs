@@ -119,7 +119,10 @@ fn read(path: &Path) -> Result<Vec<u8>, String> {
 }
 
 /// The users in the bytes of a file, and the beginning of their SHA-256.
-fn parse(path: &Path, bytes: Vec<u8>) -> Result<(Users, u64), String> {
+///
+/// # Errors
+/// One line that names the file and what is wrong with it.
+pub fn parse(path: &Path, bytes: Vec<u8>) -> Result<(Users, u64), String> {
     let name = format!("users file {}", path.display());
     let hash = sha256(&bytes)[..HASH_BYTES].iter().fold(0, |hash, byte| (hash << 8) | u64::from(*byte));
     let text = text::decode(bytes).map_err(|error| format!("{name}: {error}"))?;

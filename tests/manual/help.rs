@@ -64,6 +64,10 @@ fn every_example_in_the_help_runs() {
         } else if example.contains("settle") {
             let (code, shown) = operator.try_run(&format!("{setup}; {example}"));
             assert!(code == Some(3) && shown.contains("has not run"), "{line}: {code:?} {shown}");
+        } else if example.contains("user check") {
+            // The nodes were stopped for `salvage`.
+            let (code, shown) = operator.try_run(&format!("{setup}; {example} --timeout 1ms"));
+            assert!(code == Some(5) && shown.contains("no member answers"), "{line}: {code:?} {shown}");
         } else if example.contains("doctor") {
             // A busy machine gives it something to complain about.
             let (code, shown) = operator.try_run(&format!("{setup}; {example}"));

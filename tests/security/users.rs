@@ -2,9 +2,10 @@
 
 use crate::support::process::Process;
 use crate::support::run::{self, Run};
-use crate::support::{PATIENCE, TLS, http_get, start_cluster};
+use crate::support::{PATIENCE, TLS, TestCluster, http_get, start_cluster};
 use rustix::process::Signal;
 use std::ffi::OsString;
+use std::fs;
 use std::io::{BufRead, BufReader, IoSlice, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::os::fd::OwnedFd;
@@ -131,5 +132,93 @@ fn denials_at_every_port_are_logged() {
         ["Redis SET: shop may not write \"other\"", "HTTP: this needs a user", "debug port: this needs a user"]
     {
         cluster.wait_for_line(&[denial]);
+    }
+}
+
+fn check(cluster: &TestCluster, file: &Path, timeout: &str) -> Command {
+    let mut command = synod(&["user", "check", "--timeout", timeout]);
+    command.envs(cluster.variables()).env("SYNOD_USERS", file);
+    command
+}
+
+#[test]
+fn secret_rotates_under_one_name() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("users");
+    user(&file, &["add", "--no-secret", "admin", "admin"]);
+    let old = user(&file, &["add", "shop", "write=shop/"]);
+    let cluster = start_cluster(1, &[TLS, "--users", file.to_str().expect("text")]);
+    let change = |words: &[&str]| {
+        let printed = user(&file, words);
+        assert!(cluster.signal(1, Signal::HUP));
+        check(&cluster, &file, "40s").run().ok();
+        printed
+    };
+    let put = |secret: &str, key| synod_as(&cluster.variables(), secret, &["put", key, "1"]).run();
+
+    let new = change(&["add-secret", "shop"]);
+    change(&["set-rights", "shop", "write=cart/"]);
+    for secret in [&old, &new] {
+        put(secret, "cart/1").ok();
+        put(secret, "shop/1").shows(NOT_DONE, "shop may not write");
+    }
+    change(&["drop-secret", "shop"]);
+    put(&old, "cart/1").shows(NOT_DONE, "no user of this node");
+    put(&new, "cart/1").ok();
+}
+
+#[test]
+fn refused_changes_leave_the_file() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("users");
+    let refuses = |words: &[&str], why| synod(&["user"]).args(words).env("SYNOD_USERS", &file).run().reports(2, why);
+    user(&file, &["add", "shop", "read"]);
+    let before = fs::read(&file).expect("it exists");
+    refuses(&["drop-secret", "shop"], "no second secret");
+    refuses(&["add-secret", "shoe"], "shoe is not in");
+    refuses(&["set-rights", "shop"], "RIGHT");
+    refuses(&["set-rights", "shop", "admin", "read"], "includes all other rights");
+    refuses(&["set-rights", "shop", "read=a\nb"], "nodes would refuse");
+    user(&file, &["add-secret", "shop"]);
+    assert_eq!(user(&file, &["list"]), "shop  two-secrets  read");
+    refuses(&["add-secret", "shop"], "already has two");
+    user(&file, &["drop-secret", "shop", "--newer"]);
+    assert_eq!(fs::read(&file).expect("it exists"), before);
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "make test-slow"]
+    fn check_names_each_member_without_the_file() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let [file, installed] = ["users", "installed"].map(|name| directory.path().join(name));
+        user(&file, &["add", "--no-secret", "admin", "admin"]);
+        user(&file, &["add", "guest", "read"]);
+        fs::copy(&file, &installed).expect("a copy");
+        let mut cluster = start_cluster(3, &[TLS, "--users", installed.to_str().expect("text")]);
+        let fails_with = |cluster: &mut TestCluster, parts: &[&str]| {
+            (1..=3).for_each(|id| _ = cluster.signal(id, Signal::HUP));
+            cluster.wait_for(parts[0], |cluster| {
+                let ran = check(cluster, &file, "500ms").args(["--endpoints", &cluster.addresses()[0]]).run();
+                assert_ne!(ran.code, Some(0), "{ran:?}");
+                ran.code == Some(1) && parts.iter().all(|part| ran.stdout.contains(part))
+            });
+        };
+        synod(&["user", "remove", "guest", "--users"]).arg(&file).run().reports(0, "synod user check --users ");
+        fails_with(&mut cluster, &["node 1 has another file", "node 3 has another file"]);
+        fs::write(&installed, "admin\n").expect("written");
+        fails_with(&mut cluster, &["node 2 keeps its previous users", "line 1"]);
+
+        assert!(cluster.kill_node(3));
+        fs::copy(&file, &installed).expect("a copy");
+        fails_with(&mut cluster, &["node 3 does not answer", "before it starts", "node 1 has this", "node 2 has this"]);
+        cluster.start_node(3).expect("it starts");
+        let text = fs::read(&file).expect("it exists");
+        let shown = check(&cluster, Path::new("-"), "40s").arg("--output=json").run_with(text).ok().json();
+        assert!(shown["confirmed"] == true && shown["nodes"][2]["state"] == "same", "{shown}");
+
+        check(&start_cluster(1, &[]), &file, "40s").run().shows(1, "node 1 runs without --users");
     }
 }

@@ -1,27 +1,23 @@
-//! `synod user`: adds, removes and lists users in the file that nodes read (`synodd --users`).
+//! `synod user`: changes and lists the users in the file that nodes read (`synodd --users`).
 
+mod check;
+mod file;
+
+use super::global::cluster_flags;
 use super::{Global, Output, exit};
 use clap::{Args, Subcommand};
+use file::{Failure, commit, failed, lock, prepare, read, wrong};
 use serde_json::json;
-use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 use synod_command::text::{self, TextError, TextFault, escape};
-use synod_gateway::access::{Grant, SecretHash, User, Users, edit};
+use synod_gateway::access::{Grant, SecretHash, User, UserLine, Users, edit};
 use synod_node::console::{print, print_all, print_error, print_note, report};
 use synod_node::environment;
-use synod_node::file_replace::{Replacement, directory_of};
-use synod_node::users_file::{FILE_BYTES_MAX, check_mode};
+use synod_node::users_file::FILE_BYTES_MAX;
 use synod_proto::wire::Secret;
 
-/// The mode of a new file: it has only hashes of secrets, and nodes may run as another user.
-const NEW_FILE_MODE: u32 = 0o644;
-/// How long a command waits for others that change the file, and the pause between two attempts.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
-const LOCK_PAUSE: Duration = Duration::from_millis(10);
-
-/// Add, remove and list users
+/// Manage users, their secrets and their rights
 #[derive(Args, Debug)]
 pub struct UserArgs {
     #[command(subcommand)]
@@ -31,7 +27,7 @@ pub struct UserArgs {
 #[derive(Debug, Subcommand)]
 enum UserCommand {
     /// Add a user and print the new secret
-    #[command(after_help = RIGHTS_HELP)]
+    #[command(after_help = format!("{RIGHTS_HELP}\n\n{SECRET_HELP}"))]
     Add {
         /// User name: letters a to z, digits, and . _ @ -
         name: String,
@@ -48,6 +44,48 @@ enum UserCommand {
     Remove {
         /// User name
         name: String,
+        #[command(flatten)]
+        file: UsersFlag,
+    },
+    /// Replace all rights of a user
+    #[command(after_help = RIGHTS_HELP)]
+    SetRights {
+        /// User name
+        name: String,
+        /// What the user may do from now on; see below
+        #[arg(value_name = "RIGHT", required_unless_present = "none")]
+        rights: Vec<Grant>,
+        /// Take all rights away
+        #[arg(long, conflicts_with = "rights")]
+        none: bool,
+        #[command(flatten)]
+        file: UsersFlag,
+    },
+    /// Give a user a second secret and print it
+    ///
+    /// Both secrets work until `synod user drop-secret`. Nodes older than 0.7.0 refuse a file in which a user has two.
+    #[command(after_help = SECRET_HELP)]
+    AddSecret {
+        /// User name
+        name: String,
+        #[command(flatten)]
+        file: UsersFlag,
+    },
+    /// Drop the older of a user's two secrets
+    DropSecret {
+        /// User name
+        name: String,
+        /// Drop the newer secret instead, to abandon a rotation
+        #[arg(long)]
+        newer: bool,
+        #[command(flatten)]
+        file: UsersFlag,
+    },
+    /// Check that every member has this users file in force
+    ///
+    /// It waits up to --timeout for the nodes to reload their files. It then names each member that has another file or
+    /// does not answer, and exits with 1. The files must be equal byte for byte. `--users -` reads standard input.
+    Check {
         #[command(flatten)]
         file: UsersFlag,
     },
@@ -71,67 +109,54 @@ Rights:
   read=PREFIX   read the keys that begin with PREFIX
   write=PREFIX  read and write them
   read, write   the same for all keys
-  admin         everything, such as backups and the debug port
-
+  admin         everything, such as backups and the debug port";
+const SECRET_HELP: &str = "\
 The secret is printed to standard output and is not stored. `synod` reads it from
 SYNOD_SECRET, or from the file that SYNOD_SECRET_FILE names.";
 
 /// Runs the command and returns the exit code.
 ///
 /// # Errors
-/// Standard output cannot be written, or the system gives no random numbers.
+/// The file to list or check cannot be read, standard output cannot be written, or the system gives no random numbers.
 pub fn run(global: &Global, args: &UserArgs) -> io::Result<u8> {
-    let done = match &args.command {
+    let (file, changed) = match &args.command {
         UserCommand::Add { name, rights, no_secret, file } => {
-            let mut bits = [0; 20];
-            getrandom::fill(&mut bits).map_err(|error| io::Error::other(format!("no random numbers: {error}")))?;
-            let secret = (!no_secret).then(|| Secret::of_bits(bits));
+            let secret = (!no_secret).then(random_secret).transpose()?;
             let show = |secret: &Secret| print_all(secret_line(global.output, name, Some(secret)).as_bytes());
             let added = add(&file.path, name, secret.as_ref(), rights, show);
             if added.is_ok() && secret.is_none() {
                 report(secret_line(global.output, name, None).as_bytes());
             }
-            added
+            (file, added)
         }
-        UserCommand::Remove { name, file } => remove(&file.path, name),
-        UserCommand::List { file } => match read(&file.path) {
-            Ok((_, users)) => return list(global.output, &users).map(|()| exit::DONE),
-            Err(error) => Err(error),
-        },
+        UserCommand::Remove { name, file } => (file, remove(&file.path, name)),
+        UserCommand::SetRights { name, rights, file, .. } => (file, set_rights(&file.path, name, rights)),
+        UserCommand::AddSecret { name, file } => (file, add_secret(&file.path, name, &random_secret()?, global.output)),
+        UserCommand::DropSecret { name, newer, file } => (file, drop_secret(&file.path, name, *newer)),
+        UserCommand::Check { file } => return check::run(global, &file.path),
+        UserCommand::List { file } => {
+            let (_, users) = read(&file.path).map_err(|failure| io::Error::other(failure.words))?;
+            return list(global.output, &users).map(|()| exit::DONE);
+        }
     };
-    Ok(match done {
-        Ok(()) => exit::DONE,
-        Err(Failure { words, code }) => {
-            print_error(&words);
-            code
-        }
-    })
+    if let Err(Failure { words, code }) = changed {
+        print_error(&words);
+        return Ok(code);
+    }
+    let path = file.path.to_string_lossy();
+    let mut flags = cluster_flags(global);
+    flags.push(format!("--users {}", shlex::try_quote(&path).unwrap_or_default()));
+    print_note(format_args!(
+        "copy the file to every node, and confirm that with: synod user check {}",
+        flags.join(" ")
+    ));
+    Ok(exit::DONE)
 }
 
-/// Why nothing was changed.
-struct Failure {
-    words: String,
-    code: u8,
-}
-
-/// The file cannot be read or written.
-fn failed(words: impl Into<String>) -> Failure {
-    let (words, code) = (words.into(), exit::NOT_DONE);
-    Failure { words, code }
-}
-
-/// What was asked for makes no sense.
-fn wrong(words: impl Into<String>) -> Failure {
-    let (words, code) = (words.into(), exit::USAGE);
-    Failure { words, code }
-}
-
-/// The text of the file, and the users in it.
-fn read(path: &Path) -> Result<(String, Users), Failure> {
-    let text = text::read(path, FILE_BYTES_MAX).map_err(|error| failed(error.to_string()))?;
-    let users = text.parse::<Users>();
-    let users = users.map_err(|error| failed(format!("{}: {error}", text::name(path))))?;
-    Ok((text, users))
+fn random_secret() -> io::Result<Secret> {
+    let mut bits = [0; 20];
+    getrandom::fill(&mut bits).map_err(|error| io::Error::other(format!("no random numbers: {error}")))?;
+    Ok(Secret::of_bits(bits))
 }
 
 /// Adds a user, but only after `show` has delivered the secret: it is stored nowhere else.
@@ -149,7 +174,8 @@ fn add(
         Ok(_) => {
             let (text, users) = read(path)?;
             if users.iter().any(|user| user.name == name) {
-                let words = format!("{name} is already in {}: edit that line, or remove it first", path.display());
+                let words =
+                    format!("{name} is already in {}: use `synod user set-rights` or `add-secret`", path.display());
                 return Err(wrong(words));
             }
             text
@@ -162,17 +188,14 @@ fn add(
         failed(format!("cannot write the secret to standard output: {error}; {name} was not added"))
     })?;
     commit(path, replacement)?;
-    print_note(added_note(&user));
-    print_note("each node accepts this user within 10 s of receiving the file");
+    print_note(format_args!("added {}", describe(&user)));
     Ok(())
 }
 
 fn remove(path: &Path, name: &str) -> Result<(), Failure> {
     let _lock = lock(path)?;
     let (text, users) = read(path)?;
-    let Some(text) = edit::without_user(&text, name) else {
-        return Err(wrong(format!("{name} is not in {}", path.display())));
-    };
+    let text = edit::without_user(&text, name).ok_or_else(|| no_such_user(path, name))?;
     if users.iter().count() == 1 {
         let words =
             format!("{name} is the last user. Nodes refuse a file without users, and {name} would stay: add another");
@@ -183,39 +206,75 @@ fn remove(path: &Path, name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Keeps other commands from changing the file until the result is dropped. The lock is on the directory, because each
-/// change replaces the file, and the first one creates it.
-fn lock(path: &Path) -> Result<File, Failure> {
-    let directory = directory_of(path);
-    let cannot_lock = |why: String| failed(format!("cannot lock the directory {}: {why}", directory.display()));
-    let lock = File::open(&directory).map_err(|error| cannot_lock(error.to_string()))?;
-    for _ in 0..LOCK_TIMEOUT.as_millis() / LOCK_PAUSE.as_millis() {
-        match lock.try_lock() {
-            Ok(()) => return Ok(lock),
-            Err(TryLockError::WouldBlock) => std::thread::sleep(LOCK_PAUSE),
-            Err(TryLockError::Error(error)) => return Err(cannot_lock(error.to_string())),
-        }
+fn set_rights(path: &Path, name: &str, rights: &[Grant]) -> Result<(), Failure> {
+    let _lock = lock(path)?;
+    let (text, mut line) = read_line(path, name)?;
+    let before = rights_of(&line.user).join(", ");
+    line.user = User::new(name.to_owned(), line.user.secret, rights.to_vec()).map_err(wrong)?;
+    commit(path, prepare(path, &edit::with_line(&text, &line))?)?;
+    print_note(format_args!("changed {}", describe(&line.user)));
+    print_note(format_args!("the previous rights were: {}", if before.is_empty() { "none" } else { &before }));
+    Ok(())
+}
+
+/// Adds a secret, but only after it was printed.
+fn add_secret(path: &Path, name: &str, secret: &Secret, output: Output) -> Result<(), Failure> {
+    let _lock = lock(path)?;
+    let (text, mut line) = read_line(path, name)?;
+    match line.secrets().count() {
+        0 => line.user.secret = Some(SecretHash::of(secret)),
+        1 => line.new_secret = Some(SecretHash::of(secret)),
+        _ => return Err(wrong(format!("{name} already has two secrets: drop one with `synod user drop-secret`"))),
     }
-    Err(cannot_lock(format!("another process has held its lock for {LOCK_TIMEOUT:?}; nothing was changed")))
-}
-
-fn prepare(path: &Path, text: &str) -> Result<Replacement, Failure> {
-    Replacement::prepare(path, text.as_bytes(), NEW_FILE_MODE).map_err(|error| unwritable(path, &error))
-}
-
-fn commit(path: &Path, replacement: Replacement) -> Result<(), Failure> {
-    replacement.commit().map_err(|error| unwritable(path, &error))?;
-    if let Ok(Err(why)) = fs::metadata(path).map(|status| check_mode(path, &status)) {
-        print_error(&format!("nodes refuse {}: {why}", path.display()));
+    let replacement = prepare(path, &edit::with_line(&text, &line))?;
+    print_all(secret_line(output, name, Some(secret)).as_bytes())
+        .map_err(|error| failed(format!("cannot write the secret to standard output: {error}; it was not added")))?;
+    commit(path, replacement)?;
+    print_note(format_args!("added a secret for {name}"));
+    if line.new_secret.is_some() {
+        print_note(
+            "the old one works until `synod user drop-secret`; until then, nodes older than 0.7.0 refuse this file",
+        );
     }
     Ok(())
 }
 
-fn unwritable(path: &Path, error: &io::Error) -> Failure {
-    failed(format!("{} cannot be written: {error}", path.display()))
+/// The last secret is never dropped, so repeating the command locks nobody out.
+fn drop_secret(path: &Path, name: &str, drops_newer: bool) -> Result<(), Failure> {
+    let _lock = lock(path)?;
+    let (text, mut line) = read_line(path, name)?;
+    let Some(newer) = line.new_secret.take() else {
+        return Err(wrong(format!(
+            "{name} has no second secret: run `synod user add-secret` first, or remove the user"
+        )));
+    };
+    if !drops_newer {
+        line.user.secret = Some(newer);
+    }
+    commit(path, prepare(path, &edit::with_line(&text, &line))?)?;
+    let which = if drops_newer { "newer" } else { "older" };
+    print_note(format_args!(
+        "dropped the {which} secret of {name}; nodes with this file disconnect clients that use it"
+    ));
+    Ok(())
 }
 
-/// What `add` prints on standard output.
+/// The text of the file, and the line of one user.
+fn read_line(path: &Path, name: &str) -> Result<(String, UserLine), Failure> {
+    let (text, users) = read(path)?;
+    let line = users.lines().find(|line| line.user.name == name).ok_or_else(|| no_such_user(path, name))?;
+    Ok((text, line.clone()))
+}
+
+fn no_such_user(path: &Path, name: &str) -> Failure {
+    wrong(format!("{} is not in {}", name.escape_debug(), path.display()))
+}
+
+fn rights_of(user: &User) -> Vec<String> {
+    user.grants.iter().map(Grant::to_string).collect()
+}
+
+/// What `add` and `add-secret` print on standard output.
 fn secret_line(output: Output, name: &str, secret: Option<&Secret>) -> String {
     let secret = secret.map(Secret::text);
     match output {
@@ -224,19 +283,16 @@ fn secret_line(output: Output, name: &str, secret: Option<&Secret>) -> String {
     }
 }
 
-/// Confirms a new user and its rights. A prefix that ends within a word covers more than it seems to, and
+/// Describes a user and its rights. A prefix that ends within a word covers more than it seems to, and
 /// one that looks like a pattern covers less.
-fn added_note(user: &User) -> String {
+fn describe(user: &User) -> String {
     let mut words = match user.grants.is_empty() {
-        true => format!("added user {}, who may only see the status of nodes", user.name),
-        false => {
-            let rights: Vec<String> = user.grants.iter().map(Grant::to_string).collect();
-            format!("added user {}, with the rights: {}", user.name, rights.join(", "))
-        }
+        true => format!("user {}, who may only see the status of nodes", user.name),
+        false => format!("user {}, with the rights: {}", user.name, rights_of(user).join(", ")),
     };
     for grant in &user.grants {
         if let Some(warning) = grant.pattern_warning() {
-            words += &format!("\n{warning}. To change it, remove the user and add it again");
+            words += &format!("\n{warning}. To change it, use `synod user set-rights`");
         } else if let Grant::Read(keys) | Grant::Write(keys) = grant
             && keys.start.last().is_some_and(u8::is_ascii_alphanumeric)
         {
@@ -248,22 +304,23 @@ fn added_note(user: &User) -> String {
 }
 
 fn list(output: Output, users: &Users) -> io::Result<()> {
-    let rights = |user: &User| user.grants.iter().map(Grant::to_string).collect::<Vec<String>>();
     let text = match output {
         Output::Json => {
-            let users = users
-                .iter()
-                .map(|user| json!({ "name": user.name, "has_secret": user.secret.is_some(), "rights": rights(user) }));
+            let users = users.lines().map(|line| {
+                let secrets = line.secrets().count();
+                let rights = rights_of(&line.user);
+                json!({ "name": line.user.name, "has_secret": secrets > 0, "rights": rights, "secrets": secrets })
+            });
             escape::json_line(json!({ "users": users.collect::<Vec<_>>() }))
         }
         Output::Text => {
             let width = users.iter().map(|user| user.name.len()).max().unwrap_or(0);
-            let row = |user: &User| {
-                let login = if user.secret.is_some() { "secret" } else { "certificate" };
-                let row = format!("{:<width$}  {login:<11}  {}", user.name, rights(user).join("  "));
+            let row = |line: &UserLine| {
+                let login = ["certificate", "secret", "two-secrets"][line.secrets().count()];
+                let row = format!("{:<width$}  {login:<11}  {}", line.user.name, rights_of(&line.user).join("  "));
                 format!("{}\n", row.trim_end())
             };
-            users.iter().map(row).collect()
+            users.lines().map(row).collect()
         }
     };
     print(text.as_bytes())
@@ -272,7 +329,7 @@ fn list(output: Output, users: &Users) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::fs::Permissions;
+    use std::fs::{self, Permissions};
     use std::os::unix::fs::PermissionsExt;
 
     fn grants(words: &[&str]) -> Vec<Grant> {
@@ -311,11 +368,11 @@ mod tests {
 
     #[test]
     fn a_prefix_that_ends_within_a_word_or_looks_like_a_pattern_is_pointed_out() {
-        let words = |rights: &[&str]| added_note(&User::new("bob".into(), None, grants(rights)).unwrap());
-        assert_eq!(words(&["read=app/", "write"]), "added user bob, with the rights: read=app/, write");
+        let words = |rights: &[&str]| describe(&User::new("bob".into(), None, grants(rights)).unwrap());
+        assert_eq!(words(&["read=app/", "write"]), "user bob, with the rights: read=app/, write");
         assert_eq!(
             words(&["read=app"]),
-            "added user bob, with the rights: read=app\nread=app also covers appx; app/ would not"
+            "user bob, with the rights: read=app\nread=app also covers appx; app/ would not"
         );
         assert!(words(&["write=app/*"]).contains("not a pattern"));
     }

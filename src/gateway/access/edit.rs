@@ -1,6 +1,7 @@
-//! The text of a users file with a user more or less. Comments, blank lines and all other lines stay as they are.
+//! Changes to one user in the text of a users file. Comments, blank lines and all other lines stay as they are.
 
-use super::users::{User, user_of_line};
+use super::users::{User, UserLine, user_of_line};
+use synod_command::lexer;
 
 /// How a new file begins.
 const HEADING: &str = "\
@@ -18,9 +19,29 @@ pub fn with_user(text: &str, user: &User) -> String {
 
 /// The text without the line of this user. `None`: there is no such line.
 pub fn without_user(text: &str, name: &str) -> Option<String> {
-    let is_other = |line: &&str| !matches!(user_of_line(line), Ok(Some(user)) if user.name == name);
-    let kept: String = text.split_inclusive('\n').filter(is_other).collect();
+    let kept: String = text.split_inclusive('\n').filter(|line| !is_line_of(name, line)).collect();
     (kept.len() < text.len()).then_some(kept)
+}
+
+/// The text in which `new` replaces the line of its user.
+pub fn with_line(text: &str, new: &UserLine) -> String {
+    let replace = |line| match is_line_of(&new.user.name, line) {
+        true => format!("{new}{}", after_words(line)),
+        false => line.to_owned(),
+    };
+    text.split_inclusive('\n').map(replace).collect()
+}
+
+fn is_line_of(name: &str, line: &str) -> bool {
+    matches!(user_of_line(line), Ok(Some(found)) if found.user.name == name)
+}
+
+/// The comment and the end of a line. A `#` can also be part of a right, so the lexer decides.
+fn after_words(line: &str) -> &str {
+    let words = lexer::words(line);
+    let mut beginnings = line.match_indices('#').map(|(at, _)| &line[..at]);
+    let without_comment = beginnings.find(|beginning| lexer::words(beginning) == words).unwrap_or(line);
+    &line[without_comment.trim_end().len()..]
 }
 
 #[cfg(test)]
@@ -29,7 +50,7 @@ mod tests {
     use crate::access::Users;
 
     fn user(line: &str) -> User {
-        user_of_line(line).unwrap().unwrap()
+        user_of_line(line).unwrap().unwrap().user
     }
 
     #[test]
@@ -41,6 +62,15 @@ mod tests {
         assert_eq!(without_user(&more, "ops"), Some(format!("{text}\n")));
         assert_eq!(without_user(text, "alice").as_deref(), Some("# the shop\n\nbob no-secret admin"));
         assert_eq!(without_user(text, "shop"), None);
+    }
+
+    #[test]
+    fn changed_line_keeps_its_comment() {
+        let new = user_of_line("bob no-secret write").unwrap().unwrap();
+        for end in ["", "\n", "\r\n", "  # Bob's #1\r\nbobby no-secret\n"] {
+            let text = format!("# bob\nbob no-secret read=a#b 'read=c #d'{end}");
+            assert_eq!(with_line(&text, &new), format!("# bob\nbob no-secret write{end}"));
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Users and their rights: who may read and write which keys. Pure.
 //!
 //! * [`right`]: what an operation needs, and what a user was granted.
-//! * [`users`]: the users file, and the judgement of an operation by it. [`edit`]: the same text with a user more or less.
+//! * [`users`]: the users file, and the judgement of an operation by it. [`edit`]: changes to its text.
 //!
 //! Invariants:
 //! * `permit-every-key`: An operation runs only if its user has the right to every key that it names.
@@ -16,4 +16,4 @@ pub mod right;
 pub mod users;
 
 pub use right::{Grant, Right};
-pub use users::{Denied, Identity, SecretHash, User, Users, UsersError};
+pub use users::{Denied, Identity, SecretHash, User, UserLine, Users, UsersError};

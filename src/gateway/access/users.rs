@@ -1,7 +1,8 @@
 //! The users file, and the authorization of operations against it.
 //!
 //! Each line has a user: the name, `sha256:` and the hash of the secret (or no-secret, for a user with a certificate),
-//! and the rights. Words are split as in a shell, and `#` begins a comment. `docs/reference/security.md` has more.
+//! and the rights. During a rotation, a comma and the hash of the new secret follow the first hash. Words are split as in
+//! a shell, and `#` begins a comment. `docs/reference/security.md` has more.
 
 use super::right::{Grant, Right};
 use ring::digest;
@@ -46,10 +47,20 @@ pub struct User {
     pub grants: Vec<Grant>,
 }
 
+/// A user's line in the file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UserLine {
+    /// The user, with the older secret if there are two.
+    pub user: User,
+    /// The second secret during a rotation. Only a user with a first secret has one.
+    pub new_secret: Option<SecretHash>,
+}
+
 /// All users of a cluster, at least one.
 #[derive(Clone, Debug)]
 pub struct Users {
-    users: BTreeMap<String, User>,
+    users: BTreeMap<String, UserLine>,
     names: BTreeMap<SecretHash, String>,
 }
 
@@ -69,16 +80,22 @@ pub struct Denied(pub String);
 impl Users {
     /// The users in their order.
     pub fn iter(&self) -> impl Iterator<Item = &User> {
+        self.lines().map(|line| &line.user)
+    }
+
+    /// The lines of the users, ordered by name.
+    pub fn lines(&self) -> impl Iterator<Item = &UserLine> {
         self.users.values()
     }
 
     /// The user with this identity.
     pub fn user(&self, identity: &Identity) -> Option<&User> {
-        match identity {
-            Identity::Nobody => None,
-            Identity::Secret(hash) => self.users.get(self.names.get(hash)?),
-            Identity::Certificate(name) => self.users.get(name),
-        }
+        let name = match identity {
+            Identity::Nobody => return None,
+            Identity::Secret(hash) => self.names.get(hash)?,
+            Identity::Certificate(name) => name,
+        };
+        self.users.get(name).map(|line| &line.user)
     }
 
     /// Whether the user with this identity was there before, and is gone.
@@ -107,16 +124,17 @@ impl Users {
         }
     }
 
-    fn add(&mut self, user: User) -> Result<(), String> {
+    fn add(&mut self, line: UserLine) -> Result<(), String> {
+        let user = &line.user;
         if self.users.contains_key(&user.name) {
             return Err(format!("{} already has a line; put all of a user's rights on one line", user.name));
         }
-        if let Some(hash) = user.secret
-            && let Some(other) = self.names.insert(hash, user.name.clone())
-        {
-            return Err(format!("{} has the same secret as {other}", user.name));
+        for hash in line.secrets() {
+            if let Some(other) = self.names.insert(hash, user.name.clone()) {
+                return Err(format!("{} has the same secret as {other}", user.name));
+            }
         }
-        self.users.insert(user.name.clone(), user);
+        self.users.insert(user.name.clone(), line);
         Ok(())
     }
 }
@@ -139,7 +157,7 @@ impl FromStr for Users {
 }
 
 /// The user in a line. `None`: it is blank or a comment.
-pub(super) fn user_of_line(line: &str) -> Result<Option<User>, String> {
+pub(super) fn user_of_line(line: &str) -> Result<Option<UserLine>, String> {
     let words = lexer::words(line).map_err(|error| format!("column {}: {}", error.column, error.fault))?;
     let words: Vec<&str> = words.iter().map(|Word { text, .. }| text.as_str()).collect();
     let Some((name, rest)) = words.split_first() else {
@@ -149,9 +167,15 @@ pub(super) fn user_of_line(line: &str) -> Result<Option<User>, String> {
     let Some((secret, grants)) = rest.split_first() else {
         return Err(format!("after {name} comes {HASH_BEGINNING}… or {NO_SECRET}"));
     };
-    let secret = secret_of_word(name, secret)?;
+    let secrets = secret.split(',').map(|word| secret_of_word(name, word)).collect::<Result<Vec<_>, String>>()?;
+    let (secret, new_secret) = match secrets[..] {
+        [only] => (only, None),
+        [Some(old), Some(new)] if old != new => (Some(old), Some(new)),
+        _ => return Err(format!("{name} can have {NO_SECRET}, one hash, or two different hashes")),
+    };
     let grants = grants.iter().map(|grant| grant.parse()).collect::<Result<Vec<Grant>, String>>()?;
-    User::new((*name).to_owned(), secret, grants).map(Some)
+    let user = User::new((*name).to_owned(), secret, grants)?;
+    Ok(Some(UserLine { user, new_secret }))
 }
 
 fn secret_of_word(name: &str, word: &str) -> Result<Option<SecretHash>, String> {
@@ -203,15 +227,25 @@ impl User {
     }
 }
 
+impl UserLine {
+    /// The hashes of the secrets that identify the user, the older one first.
+    pub fn secrets(&self) -> impl Iterator<Item = SecretHash> + use<> {
+        self.user.secret.into_iter().chain(self.new_secret)
+    }
+}
+
+impl fmt::Display for UserLine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let hashes = Vec::from_iter(self.secrets().map(|hash| hash.to_string())).join(",");
+        write!(f, "{} {}", self.user.name, if hashes.is_empty() { NO_SECRET } else { &hashes })?;
+        self.user.grants.iter().try_for_each(|grant| write!(f, " {}", quoted(&grant.to_string())))
+    }
+}
+
 /// The line of the users file.
 impl fmt::Display for User {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ", self.name)?;
-        match &self.secret {
-            Some(hash) => write!(f, "{hash}")?,
-            None => f.write_str(NO_SECRET)?,
-        }
-        self.grants.iter().try_for_each(|grant| write!(f, " {}", quoted(&grant.to_string())))
+        UserLine { user: self.clone(), new_secret: None }.fmt(f)
     }
 }
 
@@ -317,7 +351,7 @@ mod tests {
         let alice = users.user(&Identity::Secret(hash(1))).unwrap();
         assert!(alice.may(Right::Write(b"my app/x")) && !alice.may(Right::Write(b"app/x")));
         assert_eq!(users.user(&Identity::Certificate("alice".into())), Some(alice));
-        assert_eq!(user_of_line(&alice.to_string()), Ok(Some(alice.clone())));
+        assert_eq!(user_of_line(&alice.to_string()).unwrap().unwrap().user, *alice);
         assert!(users.user(&Identity::Certificate("ops".into())).unwrap().may(Right::Admin));
         assert!(users.user(&Identity::Secret(hash(2))).unwrap().may(Right::User));
         assert_eq!(users.user(&Identity::Secret(hash(3))), None);
@@ -338,6 +372,12 @@ mod tests {
             (format!("alice {one} admin read=app/\n"), 1, "leave them out"),
             (format!("alice {one} read\nbob {one} read\n"), 2, "bob has the same secret as alice"),
             (format!("alice {one} read\n\nalice no-secret\n"), 3, "already has a line"),
+            (format!("alice {one},{one}\n"), 1, "two different hashes"),
+            (format!("alice no-secret,{one}\n"), 1, "two different hashes"),
+            (format!("alice {one},{},{}\n", hash(2), hash(3)), 1, "two different hashes"),
+            (format!("alice {one},\n"), 1, "64 hexadecimal digits"),
+            (format!("alice {},{}\n", hash(2), secret.text()), 1, "its hash belongs here"),
+            (format!("alice {one}\nbob {},{one}\n", hash(2)), 2, "bob has the same secret as alice"),
             ("ali/ce no-secret\n".into(), 1, "is not a valid user name"),
             ("alice no-secret 'read=a\n".into(), 1, "column 17: a quote is not closed"),
         ] {

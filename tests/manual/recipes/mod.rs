@@ -6,13 +6,13 @@
 
 mod proxy;
 
-use crate::support::run::{Run, synod, with_path};
+use crate::support::run::{Run, with_path};
 use crate::support::{PATIENCE, TestCluster, client, now, start_cluster};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -62,12 +62,17 @@ static GO_PROGRAMS: LazyLock<PathBuf> = LazyLock::new(|| {
     directory.into()
 });
 
+/// The checkout that the recipes come from. `make test-upgrade` names that of the last release.
+fn recipes_root() -> PathBuf {
+    std::env::var_os("RECIPES_ROOT").unwrap_or(ROOT.into()).into()
+}
+
 fn example(name: &str) -> PathBuf {
-    Path::new(ROOT).join("examples/recipes").join(name)
+    recipes_root().join("examples/recipes").join(name)
 }
 
 fn page(name: &str) -> String {
-    fs::read_to_string(Path::new(ROOT).join("docs").join(name)).expect("the page exists")
+    fs::read_to_string(recipes_root().join("docs").join(name)).expect("the page exists")
 }
 
 /// The code blocks of the page, by the file name in the comment that begins each.
@@ -390,28 +395,6 @@ fn the_services_outlast_an_outage() {
 }
 
 #[test]
-fn only_a_valid_users_file_with_an_admin_is_installed() {
-    let mut scene = Scene::new(Language::Shell);
-    let (mut client, file) = (scene.client(), scene.directory.path().join("users"));
-    let first = "ops no-secret admin\n";
-    client.put("synod/users", first).expect("the cluster answers");
-    let watch = scene.start("users users");
-    scene.wait_until("the file is written", |scene| scene.read("users") == first);
-    synod(["user", "list"]).env("SYNOD_USERS", file).run().shows(0, "ops");
-
-    for invalid in ["ops admin\n", "", "shop no-secret read\n", "admin no-secret read=admin\n"] {
-        client.put("synod/users", invalid).expect("the cluster answers");
-    }
-    client.del("synod/users").expect("the cluster answers");
-    scene.wait_until("all are refused", |scene| scene.read(&format!("{watch}.err")).matches("unchanged").count() == 5);
-    assert_eq!(scene.read("users"), first);
-
-    let second = format!("{first}shop no-secret read\n");
-    client.put("synod/users", second.clone()).expect("the cluster answers");
-    scene.wait_until("the file is replaced", |scene| scene.read("users") == second);
-}
-
-#[test]
 fn the_audit_file_resumes_within_a_revision_and_reports_a_gap() {
     let mut scene = Scene::new(Language::Shell);
     let (mut client, file) = (scene.client(), scene.directory.path().join("log"));
@@ -457,7 +440,7 @@ fn the_scenarios_know_every_file() {
         let entries = fs::read_dir(example(folder)).expect("the folder exists");
         BTreeSet::from_iter(entries.map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned()))
     };
-    let scripts = sorted(named(".sh"), &["lead.sh", "audit.sh", "users.sh", "traefik.sh"]);
+    let scripts = sorted(named(".sh"), &["lead.sh", "audit.sh", "traefik.sh"]);
     assert_eq!(BTreeSet::from_iter(files().into_keys()), scripts);
     assert_eq!(listed(""), sorted([named(".py"), named(".mjs")].concat(), &["go", "synod.mjs"]));
     assert_eq!(listed("go"), sorted(named(""), &["go.mod"]));
