@@ -8,8 +8,23 @@ use std::process::{Command, Output};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Release {
     pub(crate) commit: &'static str,
+    pub(crate) version: &'static str,
     /// The highest version of the protocol that it knows.
     pub(crate) protocol: u64,
+}
+
+impl Release {
+    /// The lines of the file `releases`, the newest last.
+    pub(crate) fn all() -> impl Iterator<Item = Release> {
+        include_str!("releases").lines().map(|line| match Vec::from_iter(line.split(' '))[..] {
+            [commit, version, "protocol", number] => Release { commit, version, protocol: number.parse().expect(line) },
+            _ => panic!("not COMMIT VERSION protocol NUMBER: {line}"),
+        })
+    }
+
+    pub(crate) fn named(version: &str) -> Release {
+        Release::all().find(|release| release.version == version).expect("the file `releases` has this version")
+    }
 }
 
 /// Both programs of a build.

@@ -30,40 +30,19 @@ const NEWEST: u64 = PROTOCOL_VERSION_MAX as u64;
 /// The load of one test would starve the nodes of the other.
 static TURN: Mutex<()> = Mutex::new(());
 
+/// `UPGRADE_FROM=0.5.0` selects one release.
 #[test]
-fn a_cluster_of_fb126ac_is_upgraded_under_load() {
-    let (commit, protocol) = ("fb126ac", 1);
-    upgrade(Release { commit, protocol });
+fn each_release_upgrades_under_load() {
+    match std::env::var("UPGRADE_FROM") {
+        Ok(version) => upgrade(Release::named(&version)),
+        Err(_) => Release::all().for_each(upgrade),
+    }
 }
 
 #[test]
-fn a_cluster_of_2011561_is_upgraded_under_load() {
-    let (commit, protocol) = ("2011561", 2);
-    upgrade(Release { commit, protocol });
-}
-
-#[test]
-fn a_cluster_of_0aa015b_is_upgraded_under_load() {
-    let (commit, protocol) = ("0aa015b", 3);
-    upgrade(Release { commit, protocol });
-}
-
-#[test]
-fn a_cluster_of_7ee8605_is_upgraded_under_load() {
-    let (commit, protocol) = ("7ee8605", 4);
-    upgrade(Release { commit, protocol });
-}
-
-#[test]
-fn a_cluster_of_0ac11f7f_is_upgraded_under_load() {
-    let (commit, protocol) = ("0ac11f7f", 5);
-    upgrade(Release { commit, protocol });
-}
-
-#[test]
-fn a_client_of_0aa015b_gets_an_error_for_a_large_value() {
+fn a_client_of_0_3_gets_an_error_for_a_large_value() {
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    let release = Build::release(Release { commit: "0aa015b", protocol: 3 });
+    let release = Build::release(Release::named("0.3.0"));
     let cluster = support::start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
     let (endpoints, mut redis) = (cluster.endpoints(), Redis::connect(cluster.redis_address(1)));
     assert_eq!(redis.ask("SET early value"), "+OK");
@@ -79,9 +58,9 @@ fn a_client_of_0aa015b_gets_an_error_for_a_large_value() {
 }
 
 #[test]
-fn old_reads_pass_over_a_node_of_0aa015b() {
+fn old_reads_pass_over_a_node_of_0_3() {
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    let (release, present) = (Build::release(Release { commit: "0aa015b", protocol: 3 }), Build::present());
+    let (release, present) = (Build::release(Release::named("0.3.0")), Build::present());
     let mut cluster = start_cluster_of(&release.synodd, 3, &[]);
     let endpoints = cluster.endpoints();
     let say = |arguments: &[&str]| succeed(&present.synod(&endpoints, arguments));
@@ -105,6 +84,7 @@ fn assert_no_unknown_bytes(cluster: &TestCluster) {
 
 fn upgrade(from: Release) {
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    println!("upgrading from {}", from.version);
     let (release, present) = (Build::release(from), Build::present());
     let directory = tempfile::tempdir().expect("the system has room for a directory");
     salvage_release(&release, &present, directory.path());
