@@ -30,7 +30,7 @@
 ##   make model                                         the model checker: over 20 million states
 ##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
 ##   make test-cost [RECORD=1]                          fail if a command's instructions differ by 5% from the record; needs valgrind
-##   make test-upgrade                                  build each release, and upgrade a cluster from it under load
+##   make test-upgrade [UPGRADE_FROM=0.6.0]             upgrade a cluster of each release under load; run the last release's libraries and recipes
 ##   make test-clients [REDIS_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real clients and applications; docs/internals/testing.md says what it needs
 ##   make test-async                                    the async client and its example under tokio, across leader kills
 ##   make test-members                                  real nodes change their members under load, also with crashes
@@ -241,9 +241,10 @@ test-slow:
 	$(TEST) --test all -- --ignored slow:: fuzz::boundaries size_limits:: sim::after_every_refusal
 	$(TEST) --doc
 
-test-upgrade:
+test-upgrade: $(CLIENT_TOOLS)/installed
 	CARGO="$(CARGO)" tests/upgrade/build-releases
 	$(TEST) --test upgrade -- --nocapture
+	TEST="$(TEST)" tests/upgrade/libraries $(CLIENT_TOOLS) $(TESTED)
 
 test-members:
 	$(TEST) --test all members:: -- --ignored --test-threads=3
@@ -399,7 +400,7 @@ lint-rust:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --document-private-items
 
 lint-scripts: $(LINTERS)/installed
-	$(LINTERS)/bin/shellcheck .ci/run clients/tools/lint clients/tools/package dist/deb/build dist/release/* tests/redis/clients/lint/install tests/upgrade/build-releases
+	$(LINTERS)/bin/shellcheck .ci/run clients/tools/lint clients/tools/package dist/deb/build dist/release/* tests/redis/clients/lint/install tests/upgrade/build-releases tests/upgrade/libraries
 	$(LINTERS)/bin/actionlint -shellcheck $(LINTERS)/bin/shellcheck .github/workflows/*.yml
 
 $(LINTERS)/installed:
