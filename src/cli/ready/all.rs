@@ -14,7 +14,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 use synod_client::probe::{DebugError, PROBE_TIMEOUT, Survey};
 use synod_client::status::StatusView;
-use synod_node::console::{print_error, report};
+use synod_command::console::{print_error, report};
 use synod_paxos::NodeId;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

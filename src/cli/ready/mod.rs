@@ -11,7 +11,7 @@ use clap::{ArgMatches, Args};
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
-use synod_node::console::{print_error, report};
+use synod_command::console::{print_error, report};
 use synod_node::environment;
 use synod_paxos::NodeId;
 

@@ -4,7 +4,7 @@ use crate::cli::{Global, exit};
 use serde_json::Value;
 use std::io;
 use synod_client::probe::{DebugError, DebugPort, ReplyEnd, Survey};
-use synod_node::console::{print_error, report};
+use synod_command::console::{print_error, report};
 use synod_paxos::NodeId;
 
 /// The checks of `ready`, the most telling first.

@@ -10,8 +10,8 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 use synod_client::probe::{NodeStatus, PROBE_TIMEOUT};
+use synod_command::console::{print, print_error};
 use synod_command::text::{self, escape};
-use synod_node::console::{print, print_error};
 use synod_node::users_file::{self, FILE_BYTES_MAX};
 use synod_paxos::NodeId;
 

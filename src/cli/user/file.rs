@@ -5,9 +5,9 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::Path;
 use std::time::Duration;
+use synod_command::console::print_error;
 use synod_command::text;
 use synod_gateway::access::Users;
-use synod_node::console::print_error;
 use synod_node::file_replace::{Replacement, directory_of};
 use synod_node::users_file::{FILE_BYTES_MAX, check_mode};
 
