@@ -69,12 +69,13 @@ type update struct {
 	isReload bool // the changes replace all keys
 }
 
-// mirror has the followed keys, and the updates that arrived in at most lagMax.
+// mirror has the followed keys, and the updates that arrived in at most lagMax or during one copy.
 type mirror struct {
 	mutex     sync.Mutex
 	changed   sync.Cond
 	state     Snapshot
 	isNew     bool      // the consumer has not seen state
+	isCopying bool      // state must not change
 	pending   []update  // not yet in state
 	isAwaited bool      // the consumer has seen everything, and waits
 	current   time.Time // when the consumer was last up to date
@@ -119,11 +120,21 @@ func (m *mirror) next() (Snapshot, error) {
 	if len(m.pending) == 0 {
 		m.current = time.Now()
 	}
-	return Snapshot{m.state.Revision, maps.Clone(m.state.Values)}, nil
+	return m.copyState(), nil
+}
+
+// copyState releases the mutex while it works. Otherwise, the changes of a large map would pile up in the socket.
+func (m *mirror) copyState() Snapshot {
+	m.isCopying = true
+	m.mutex.Unlock()
+	snapshot := Snapshot{m.state.Revision, maps.Clone(m.state.Values)}
+	m.mutex.Lock()
+	m.isCopying = false
+	return snapshot
 }
 
 func (m *mirror) skipIfBehind() {
-	if time.Since(m.current) > lagMax {
+	if !m.isCopying && time.Since(m.current) > lagMax {
 		m.apply(len(m.pending))
 	}
 }

@@ -101,7 +101,8 @@ func (c *Client) send(ctx context.Context, r request) (*response, error) {
 		if err.kind == ErrUnknownOutcome {
 			mayHaveRun = r.once
 			err.kind = ErrUnavailable
-		} else if err.kind == ErrCompacted || (err.kind == ErrNotDone && err.Code == "tls") { // another node may do better
+		} else if err.kind == ErrCompacted || (err.kind == ErrNotDone && err.Code == "tls") {
+			// Another node may do better.
 			if refused[node] = true; err.kind == ErrCompacted {
 				compacted = err
 			}
