@@ -4,7 +4,7 @@
 //! history records each operation's times just before its sending and just after its reply. Figures measure latency
 //! from the intended start.
 
-use super::faults::FaultRequests;
+use super::faults::{FaultRequests, Reply};
 use super::generator::seeded;
 use super::history::History;
 use super::meter::{Costs, Meter};
@@ -12,6 +12,7 @@ use super::plan::{Action, Ended, Kind, Plan, Stop, Submission};
 use super::progress::Progress;
 use super::record::{RecordError, Recorder};
 use super::script::Program;
+use super::script::program::LEADER;
 use super::summary::Summary;
 use std::io;
 use std::path::PathBuf;
@@ -19,6 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use synod_client::pool::{Completion, Pool};
 use synod_client::{ClientMachine, End, Options, Security};
+use synod_command::FaultCommand;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::kv::KeyChanges;
@@ -120,6 +122,8 @@ struct Runner<'s, 'n> {
     recorder: Option<Recorder>,
     fault_requests: FaultRequests,
     nodes: Option<&'n mut (dyn NodeControl + 'n)>,
+    /// The nodes that were killed as `leader` and are still down, the latest last.
+    killed_leaders: Vec<NodeId>,
     progress: Progress,
     /// The open operation of each worker.
     open: Vec<Option<InFlight>>,
@@ -164,6 +168,7 @@ pub fn run<'n>(
         },
         fault_requests: FaultRequests::new(settings.security.clone()),
         nodes,
+        killed_leaders: Vec::new(),
         progress: Progress::new(settings.is_progress_shown),
         open: Vec::new(),
         next_poll: Time::ZERO,
@@ -220,9 +225,18 @@ impl Runner<'_, '_> {
     }
 
     /// Carries out one action of the plan.
-    fn act(&mut self, action: Action, now: Time) -> Result<(), RunError> {
+    fn act(&mut self, mut action: Action, now: Time) -> Result<(), RunError> {
+        let names_leader = action.nodes_mut().iter().any(|node| **node == LEADER);
         match action {
             Action::Submit(submission) => self.submit(submission, now)?,
+            Action::Fault { worker, .. } | Action::Kill { worker, .. } if names_leader => {
+                self.fault_requests.find_leader(worker, action, &self.settings.endpoints)?;
+                self.next_poll = now + REPLY_POLL_INTERVAL;
+            }
+            Action::Start { worker, .. } if names_leader => match self.killed_leaders.pop() {
+                Some(node) => self.act(Action::Start { worker, node }, now)?,
+                None => self.plan.on_action_done(worker, Err("`start leader` needs an earlier `kill leader`".into())),
+            },
             Action::Fault { worker, node, command } => {
                 let endpoints = &self.settings.endpoints;
                 self.fault_requests.begin(worker, node, command, endpoints)?;
@@ -233,12 +247,32 @@ impl Runner<'_, '_> {
                 self.plan.on_action_done(worker, outcome);
             }
             Action::Start { worker, node } => {
+                self.killed_leaders.retain(|killed| *killed != node);
                 let outcome = self.nodes.as_mut().map_or_else(not_owned, |nodes| nodes.start(node));
                 self.plan.on_action_done(worker, outcome);
             }
             Action::Print(words) => self.progress.print(&words),
         }
         Ok(())
+    }
+
+    /// Carries out an action that names the leader, which is now known.
+    fn act_on_leader(&mut self, worker: usize, leader: NodeId, mut action: Action, now: Time) -> Result<(), RunError> {
+        let mut nodes = action.nodes_mut();
+        nodes.iter_mut().filter(|node| ***node == LEADER).for_each(|node| **node = leader);
+        // A script cannot know who wins an election, so this is no error.
+        if matches!(&nodes[..], [node, peer] if node == peer) {
+            self.progress
+                .print(&format!("node {} is the leader itself, so the fault on its link is skipped", leader.0));
+            self.plan.on_action_done(worker, Ok(()));
+            return Ok(());
+        }
+        if matches!(action, Action::Kill { .. } | Action::Fault { command: FaultCommand::Crash, .. }) {
+            self.killed_leaders.push(leader);
+        }
+        let what = if let Action::Kill { .. } = action { "kill" } else { "fault" };
+        self.progress.print(&format!("{what}: the leader is node {}", leader.0));
+        self.act(action, now)
     }
 
     /// Queues an operation. Its bytes are sent in the pool's next turn, so `now` is before the first byte.
@@ -286,7 +320,10 @@ impl Runner<'_, '_> {
     /// Periodic work: replies of debug ports, the nodes' processes, the progress line.
     fn poll(&mut self, now: Time) -> Result<(), RunError> {
         while let Some(reply) = self.fault_requests.next() {
-            self.plan.on_action_done(reply.worker, reply.outcome);
+            match reply {
+                Reply::Ended { worker, outcome } => self.plan.on_action_done(worker, outcome),
+                Reply::Leader { worker, leader, action } => self.act_on_leader(worker, leader, *action, now)?,
+            }
         }
         if let Some(nodes) = &mut self.nodes {
             nodes.poll().map_err(RunError::Nodes)?;

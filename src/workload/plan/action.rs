@@ -40,6 +40,21 @@ pub enum Action {
     Print(String),
 }
 
+impl Action {
+    /// The nodes that the action names: its target, and then the peer of a fault on a link.
+    pub(crate) fn nodes_mut(&mut self) -> Vec<&mut NodeId> {
+        match self {
+            Action::Fault {
+                node, command: FaultCommand::Drop { peer, .. } | FaultCommand::Delay { peer, .. }, ..
+            } => {
+                vec![node, peer]
+            }
+            Action::Fault { node, .. } | Action::Kill { node, .. } | Action::Start { node, .. } => vec![node],
+            Action::Submit(_) | Action::Print(_) => Vec::new(),
+        }
+    }
+}
+
 /// Why a run ended before its script did.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say it")]

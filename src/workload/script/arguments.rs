@@ -2,7 +2,10 @@
 
 use super::error::{Position, ScriptError, ScriptErrorKind};
 use super::lexer::Word;
+use super::program::LEADER;
+use std::ffi::OsString;
 use std::time::Duration;
+use synod_command::{FaultCommand, ParseError};
 use synod_paxos::NodeId;
 use synod_proto::units::parse_duration;
 
@@ -47,8 +50,28 @@ pub(super) fn duration(word: &Word) -> Result<Duration, ScriptError> {
     parse_duration(&word.text).map_err(|error| ScriptError::new(word.at, ScriptErrorKind::Unit(error)))
 }
 
-/// The id of a node.
+/// The id of a node, or [`LEADER`].
 pub(super) fn node(word: &Word) -> Result<NodeId, ScriptError> {
-    let id = number(word, 1, u64::from(u16::MAX))?;
-    Ok(NodeId(u16::try_from(id).expect("checked against the bound")))
+    match word.text.parse() {
+        Ok(id @ 1..) => Ok(NodeId(id)),
+        _ if word.text == "leader" => Ok(LEADER),
+        _ => Err(ScriptError::new(word.at, ScriptErrorKind::Node { word: word.text.clone() })),
+    }
+}
+
+/// A fault, whose peer may be [`LEADER`].
+pub(super) fn fault(mut words: Vec<OsString>) -> Result<FaultCommand, ParseError> {
+    // The debug port's parser knows only ids, so it gets a stand-in.
+    if let [kind, peer, ..] = &mut words[..]
+        && (kind == "drop" || kind == "delay")
+        && let Some(direction @ ("" | ":in" | ":out")) = peer.to_str().and_then(|peer| peer.strip_prefix("leader"))
+    {
+        *peer = format!("1{direction}").into();
+        let mut command = FaultCommand::from_words(&words)?;
+        if let FaultCommand::Drop { peer, .. } | FaultCommand::Delay { peer, .. } = &mut command {
+            *peer = LEADER;
+        }
+        return Ok(command);
+    }
+    FaultCommand::from_words(&words)
 }

@@ -32,6 +32,9 @@ pub enum ScriptErrorKind {
     /// A character is wrong.
     #[error("{0}")]
     Word(WordFault),
+    /// A word names no node.
+    #[error("`{}` is neither a node's id nor `leader`", word.escape_debug())]
+    Node { word: String },
     /// The first word of a line is not a verb.
     #[error("unknown verb `{verb}`; verbs are {}", super::verbs::verbs().join(", "))]
     UnknownVerb { verb: String },

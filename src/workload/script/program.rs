@@ -13,6 +13,8 @@ use std::time::Duration;
 use synod_command::{DataCommand, FaultCommand};
 use synod_paxos::NodeId;
 
+/// Stands for the word `leader` until the runner has found that node. No node has this id.
+pub const LEADER: NodeId = NodeId(0);
 /// Most clients in one declaration. Each has its own connections.
 pub const CLIENTS_MAX: u64 = 65_536;
 /// Most workers in a script: the sum of clients times pipeline.

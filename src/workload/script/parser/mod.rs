@@ -3,7 +3,7 @@
 
 mod declarations;
 
-use super::arguments::{duration, misplaced, no_arguments, node, number, only_argument, usage};
+use super::arguments::{duration, fault, misplaced, no_arguments, node, number, only_argument, usage};
 use super::error::{Position, ScriptError, ScriptErrorKind};
 use super::expect;
 use super::lexer::{Word, statements};
@@ -15,7 +15,7 @@ use clap::ValueEnum;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
-use synod_command::{DataCommand, FaultCommand, ParseError, TxnLines, Verb};
+use synod_command::{DataCommand, ParseError, TxnLines, Verb};
 
 /// Bound for rounds of a loop and operations per second, larger than any practical number.
 const NUMBER_MAX: u64 = 1 << 53;
@@ -374,7 +374,7 @@ impl<'a> Parser<'a> {
             return Err(usage(at, "fault NODE COMMAND, such as fault 2 acceptor down 5s"));
         };
         let node = node(id)?;
-        let command = FaultCommand::from_words(&texts(what));
+        let command = fault(texts(what));
         let at_command = what.first().map_or(at, |word| word.at);
         let command = command.map_err(|error| ScriptError::new(at_command, ScriptErrorKind::Command(error)))?;
         self.emit(at, Step::Fault { node, command });
