@@ -4,6 +4,7 @@
 //! Not here: the layout of the help (`help`), and hints for wrong lines (`mistakes`).
 
 use super::check::CheckArgs;
+use super::cluster::ClusterCommand;
 use super::data::{self, MoreFlags, history, stat, undo};
 use super::global::Global;
 use super::mistakes::{self, LITERAL};
@@ -12,12 +13,12 @@ use super::{
     members, pages, playground, ready, restore, salvage, sim, top, trace, user,
 };
 use clap::error::ErrorKind;
+use clap::parser::ValueSource;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use synod_command::{DataCommand, Verb};
 use synod_engine::version::VERSION;
-use synod_lab::cluster::run::ClusterArgs;
 use synod_node::environment;
 use synod_proto::units::months_warning;
 
@@ -96,7 +97,7 @@ pub(super) enum Command {
     Run(load::RunArgs),
     Bench(load::BenchArgs),
     Check(CheckArgs),
-    Cluster(ClusterArgs),
+    Cluster(ClusterCommand),
     Sim(sim::SimArgs),
     Lesson(lesson::LessonArgs),
     Playground(playground::PlaygroundArgs),
@@ -129,7 +130,7 @@ impl Command {
             | Command::Lock(_)
             | Command::Ready(_)
             | Command::Certs(_) => true,
-            Command::Cluster(args) => args.run.is_none(),
+            Command::Cluster(args) => !args.prints_statistics(),
             _ => false,
         }
     }
@@ -174,8 +175,12 @@ fn try_parse(words: &[OsString]) -> Result<Cli, clap::Error> {
     let mut definition = help::for_terminal(definition, &overview);
     let matches = definition.try_get_matches_from_mut(words)?;
     let mut cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut definition))?;
-    if let (Command::Ready(args), Some((_, matches))) = (&mut cli.command, matches.subcommand()) {
-        args.choose_node(matches);
+    match (&mut cli.command, matches.subcommand()) {
+        (Command::Ready(args), Some((_, matches))) => args.choose_node(matches),
+        (Command::Cluster(args), Some((_, matches))) => {
+            args.has_port_flag = matches.value_source("base_port") == Some(ValueSource::CommandLine);
+        }
+        _ => {}
     }
     Ok(Cli { more: MoreFlags::of(&matches), ..cli })
 }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use synod_client::probe::{PROBE_TIMEOUT, Survey};
 use synod_client::{Cause, ReadsFrom};
@@ -123,7 +124,7 @@ fn preset_names() -> [PossibleValue; PRESETS.len()] {
 pub fn run(global: &Global, args: &RunArgs) -> io::Result<u8> {
     let parameters = args.set.iter().cloned().collect();
     match read(&args.file, &parameters) {
-        Ok(program) => run_program(global, program, &args.flags, None),
+        Ok(program) => run_program(global, program, &args.flags, None, None),
         Err(words) => {
             print_error(&words);
             Ok(exit::USAGE)
@@ -147,7 +148,7 @@ pub fn bench(global: &Global, args: &BenchArgs) -> io::Result<u8> {
             if let Some(NodeId(id)) = unoptimized_node(global) {
                 print_note(format_args!("node {id} is not fully optimized; for real figures, run `make install`"));
             }
-            run_program(global, program, &args.flags, None)
+            run_program(global, program, &args.flags, None, None)
         }
         Err(error) => {
             print_error(&format!("bench {}: {}", args.preset, error.kind));
@@ -207,11 +208,15 @@ pub(super) fn read(file: &Path, parameters: &BTreeMap<String, String>) -> Result
 }
 
 /// Runs a parsed script and prints the results; returns the exit code.
+///
+/// With `stop`, the script runs beside another program, which gets standard output and the signals. The flag then
+/// interrupts the script.
 pub(super) fn run_program(
     global: &Global,
     program: Program,
     flags: &RunFlags,
     nodes: Option<&mut dyn NodeControl>,
+    stop: Option<&AtomicBool>,
 ) -> io::Result<u8> {
     let is_recorded = flags.history.is_some() || flags.check;
     if let Err(error) = check_program(&program, is_recorded, nodes.is_some()) {
@@ -232,10 +237,15 @@ pub(super) fn run_program(
         seed,
         history: flags.history.clone(),
         is_checked: flags.check,
-        is_progress_shown: io::stderr().is_terminal() && global.output == Output::Text,
+        is_progress_shown: io::stderr().is_terminal() && global.output == Output::Text && stop.is_none(),
     };
-    let interrupt = signals::interrupt_flag()?;
-    let report = match runner::run(program, &settings, nodes, &interrupt) {
+    let ran = match stop {
+        Some(stop) => runner::run(program, &settings, nodes, stop),
+        None => runner::run(program, &settings, nodes, &*signals::interrupt_flag()?),
+    };
+    let report = match ran {
+        // The end of the other program must not hide a failure of the script.
+        Ok(report) if stop.is_some() && report.stop.is_some() => Report { is_interrupted: false, ..report },
         Ok(report) => report,
         Err(RunError::Io(error)) => return Err(error),
         Err(error) => {
@@ -254,8 +264,11 @@ pub(super) fn run_program(
         Output::Text => table(&report, flags),
     };
     // The exit code reports the run, which has written to the store, even if its figures cannot be printed.
-    if let Err(error) = print(figures.as_bytes()) {
-        print_error(&format!("the results of the run cannot be written: {error}"));
+    match stop {
+        None => print(figures.as_bytes())
+            .unwrap_or_else(|error| print_error(&format!("the results of the run cannot be written: {error}"))),
+        Some(_) if report.summary.all().ops() > 0 => print_note(figures.trim_end()),
+        Some(_) => {}
     }
     if let Some(error) = &report.history_file_error {
         print_error(&format!("the history is incomplete, its file cannot be written: {error}"));

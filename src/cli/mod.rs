@@ -11,7 +11,7 @@
 //! * [`inspect`]: the contents of a node's files. [`backup`] and [`restore`]: a cluster's state in one file, and back.
 //!   [`salvage`]: a backup from data directories. `data_file`, `backup_file`: their input and output, also through pipes.
 //! * [`export`] and [`import`]: keys and values as JSON Lines, and back.
-//! * [`load`]: `run` and `bench`; also a script under `synod cluster --run`, which may kill and start nodes.
+//! * [`load`]: `run` and `bench`. `cluster`: a local cluster, with a script or a shell command.
 //! * [`members`]: lists and changes the members.
 //! * [`certs`]: the certificates of a cluster. [`ready`]: the health check of one node.
 //! * `args`: the definition of the command line, and its parser. `global`: the flags that all subcommands share, with those of `tls`.
@@ -30,6 +30,7 @@ mod backup_file;
 pub mod bundle;
 pub mod certs;
 pub mod check;
+mod cluster;
 mod collection_lines;
 pub mod data;
 mod data_file;
@@ -49,7 +50,6 @@ pub mod inspect;
 mod job;
 pub mod lesson;
 pub mod load;
-mod load_cluster;
 pub mod lock;
 pub mod members;
 mod mistakes;
@@ -142,10 +142,7 @@ fn run(cli: &Cli) -> io::Result<u8> {
         Command::Certs(args) => certs::run(args),
         Command::Run(args) => load::run(&cli.global, args),
         Command::Bench(args) => load::bench(&cli.global, args),
-        Command::Cluster(args) => match &args.run {
-            Some(file) => load_cluster::run(&cli.global, args, file),
-            None => Ok(synod_lab::cluster::run::run(args)),
-        },
+        Command::Cluster(args) => cluster::run(&cli.global, args),
     }
 }
 

@@ -1,6 +1,5 @@
 //! Workloads against real clusters: the scripts of `workloads/`, the presets of `synod bench`, and their output.
 
-use crate::support::ports::Ports;
 use crate::support::run::{Ran, Run, synod};
 use crate::support::{PATIENCE, TestCluster, client, start_cluster};
 use serde_json::Value;
@@ -341,18 +340,5 @@ fn a_preset_prints_its_script_with_the_flags_applied() {
 #[test]
 fn a_rolling_kill_loses_no_write_and_fails_no_operation() {
     let path = format!("{}/workloads/failover.workload", env!("CARGO_MANIFEST_DIR"));
-    for _ in 0..10 {
-        let directory = tempfile::tempdir().expect("a directory");
-        let ports = Ports::reserve();
-        let output = synod(["cluster", "--base-port", &ports.base.to_string(), "--run", &path, "--data-dir"])
-            .arg(directory.path())
-            .args(["--", "--segment-bytes", "8MiB"])
-            .run();
-        // A taken port is a usage error. Another one is tried.
-        if output.code != Some(2) {
-            output.ok();
-            return;
-        }
-    }
-    panic!("no free ports");
+    synod(["cluster", "--temporary", "--run", &path, "--", "--segment-bytes", "8MiB"]).run().ok();
 }

@@ -79,7 +79,9 @@ impl Options {
 #[expect(missing_docs, reason = "the names say it")]
 pub enum ClusterError {
     /// A port that a node needs is in use.
-    #[error("port {port} ({purpose}) is taken on 127.0.0.1: stop what uses it, or choose another --base-port")]
+    #[error(
+        "port {port} ({purpose}) is taken on 127.0.0.1: stop what uses it, choose another --base-port, or use --temporary"
+    )]
     PortTaken { port: u16, purpose: &'static str },
     /// The node binary cannot be executed.
     #[error("cannot run {}: {source}", program.display())]
@@ -96,6 +98,9 @@ pub enum ClusterError {
     /// No leader was elected in time.
     #[error("no leader was elected in time")]
     NoLeader,
+    /// A node did not become ready in time.
+    #[error("node {id} did not become ready in time")]
+    NotReady { id: u16 },
     /// The caller interrupted the wait.
     #[error("interrupted")]
     Interrupted,
@@ -195,6 +200,38 @@ impl LocalCluster {
     pub fn exports(&self) -> String {
         let certificates = self.certificates.as_ref();
         certificates.map_or_else(String::new, |folder| folder.exports(&Holder::User("admin".into())))
+    }
+
+    /// The variables that [`LocalCluster::exports`] sets.
+    pub fn tls_variables(&self) -> Vec<(&'static str, PathBuf)> {
+        let Some(folder) = &self.certificates else { return Vec::new() };
+        let Files { ca, own } = folder.files(&Holder::User("admin".into()));
+        let files = iter::once(ca).chain(own.into_iter().flat_map(<[PathBuf; 2]>::from));
+        let files = files.map(|file| std::path::absolute(&file).unwrap_or(file));
+        ["SYNOD_TLS_CA", "SYNOD_TLS_CERT", "SYNOD_TLS_KEY"].into_iter().zip(files).collect()
+    }
+
+    /// The variables that lead `synod`, the libraries and Redis clients to this cluster.
+    pub fn address_variables(&self, leader: u16) -> Vec<(&'static str, String)> {
+        let secure = if self.options.is_tls { "s" } else { "" };
+        let url =
+            |scheme: &str, flag: &str, id: u16| Some(format!("{scheme}{secure}://{}", self.flag_value(id, flag)?));
+        let urls: Option<Vec<String>> = self.listed.iter().map(|id| url("http", "--api-listen", *id)).collect();
+        let mut variables = vec![("SYNOD_ENDPOINTS", self.endpoints())];
+        variables.extend(urls.map(|urls| ("SYNOD_URLS", urls.join(","))));
+        variables.extend(url("redis", "--redis-listen", self.follower_of(leader)).map(|url| ("REDIS_URL", url)));
+        variables
+    }
+
+    /// A node whose address keeps working when the user stops the leader, unless the leader is the only node.
+    pub(crate) fn follower_of(&self, leader: u16) -> u16 {
+        self.ids().into_iter().find(|id| *id != leader).unwrap_or(leader)
+    }
+
+    fn flag_value(&self, id: u16, name: &str) -> Option<String> {
+        let flags = self.flags(id);
+        let words = flags.iter().flat_map(|flag| flag.splitn(2, '='));
+        words.skip_while(|word| *word != name).nth(1).map(str::to_owned)
     }
 
     /// How clients connect: as the user `admin`, or in plain text.
@@ -451,9 +488,21 @@ impl LocalCluster {
     pub(crate) fn wait_for_leader_unless(
         &mut self,
         limit: Duration,
+        is_interrupted: impl FnMut() -> bool,
+        line: impl FnMut(u16, &str),
+    ) -> Result<u16, ClusterError> {
+        self.wait_for_nodes(&[], limit, is_interrupted, line)
+    }
+
+    /// Waits until there is a leader and the nodes `ids` are ready, or `is_interrupted` returns true. Returns the leader.
+    pub(crate) fn wait_for_nodes(
+        &mut self,
+        ids: &[u16],
+        limit: Duration,
         mut is_interrupted: impl FnMut() -> bool,
         mut line: impl FnMut(u16, &str),
     ) -> Result<u16, ClusterError> {
+        let mut obstacle = ClusterError::NoLeader;
         #[expect(clippy::disallowed_methods, reason = "the launcher is at the edge: it reads the clock")]
         let now = Instant::now;
         let until = now() + limit;
@@ -465,11 +514,17 @@ impl LocalCluster {
             {
                 return Err(ClusterError::Ended { id, status });
             }
-            if let Some(leader) = self.leader() {
-                return Ok(leader);
-            }
+            obstacle = match (self.leader(), ids.iter().find(|id| !self.is_ready(**id))) {
+                (Some(leader), None) => return Ok(leader),
+                (Some(_), Some(id)) => ClusterError::NotReady { id: *id },
+                (None, _) => ClusterError::NoLeader,
+            };
         }
-        Err(ClusterError::NoLeader)
+        Err(obstacle)
+    }
+
+    fn is_ready(&self, id: u16) -> bool {
+        self.ask(id, "ready").is_ok_and(|reply| reply.lines().any(|line| line == "OK"))
     }
 
     /// Stops all nodes with SIGTERM and waits for them. The leader is first, so that it can hand over its leadership.

@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum number of log lines that are held back while the cluster starts.
 const HELD_LINES_MAX: usize = 10_000;
 
-/// Run a local cluster until Ctrl-C
+/// Run a local cluster: until Ctrl-C, or for a command or script
 #[derive(Args, Clone, Debug)]
 #[command(mut_args(environment::clean))]
 pub struct ClusterArgs {
@@ -27,7 +27,7 @@ pub struct ClusterArgs {
     pub nodes: u16,
 
     /// Port of node 1; the other nodes follow. Debug ports are 100 higher, Redis ports 200, and the HTTP API 500
-    #[arg(long, default_value_t = 7001, env = "SYNOD_BASE_PORT", value_parser = clap::value_parser!(u16).range(1..=65_000))]
+    #[arg(long, default_value_t = 7001, env = "SYNOD_BASE_PORT", value_parser = parse_base_port)]
     pub base_port: u16,
 
     /// Where the nodes keep their data [default: data/N-nodes]
@@ -67,20 +67,33 @@ pub struct ClusterArgs {
     pub flags: Vec<String>,
 }
 
+fn parse_base_port(text: &str) -> Result<u16, &'static str> {
+    let port = text.parse().ok().filter(|port| (1..=65_000).contains(port));
+    port.ok_or("expected a port from 1 to 65000; --temporary chooses free ports")
+}
+
 /// Runs the command, and returns its exit code.
 pub fn run(args: &ClusterArgs) -> u8 {
     let result = match args.torture {
         Some(duration) => torture(args, duration),
-        None => run_until_interrupted(args),
+        None => run_until_interrupted(args, false),
     };
-    result.unwrap_or_else(|error| {
-        console::print_note(format_args!("synod cluster: {error}"));
-        match error {
-            ClusterError::PortTaken { .. } | ClusterError::CannotRun { .. } | ClusterError::Certificates(_) => 2,
-            ClusterError::Interrupted => 130,
-            ClusterError::Ended { .. } | ClusterError::NoLeader | ClusterError::Io(_) => 5,
-        }
-    })
+    result.unwrap_or_else(|error| report(&error))
+}
+
+/// Runs a cluster until Ctrl-C, in a data directory that the caller deletes afterwards. Returns the exit code.
+pub fn run_temporary(args: &ClusterArgs) -> u8 {
+    run_until_interrupted(args, true).unwrap_or_else(|error| report(&error))
+}
+
+/// Prints an error, and returns its exit code.
+pub fn report(error: &ClusterError) -> u8 {
+    console::print_note(format_args!("synod cluster: {error}"));
+    match error {
+        ClusterError::PortTaken { .. } | ClusterError::CannotRun { .. } | ClusterError::Certificates(_) => 2,
+        ClusterError::Interrupted => 130,
+        ClusterError::Ended { .. } | ClusterError::NoLeader | ClusterError::NotReady { .. } | ClusterError::Io(_) => 5,
+    }
 }
 
 /// Counts SIGINT, SIGTERM and SIGHUP: the first one stops the cluster cleanly, the second one kills it. A signal
@@ -140,29 +153,56 @@ fn let_in_users_only(args: &ClusterArgs, options: &mut Options) -> io::Result<Op
     Ok(Some(files))
 }
 
-fn run_until_interrupted(args: &ClusterArgs) -> Result<u8, ClusterError> {
-    let mut interrupts = Interrupts::listen().map_err(ClusterError::Io)?;
+fn start(args: &ClusterArgs) -> Result<(LocalCluster, Option<UserFiles>), ClusterError> {
     let mut options = options(args)?;
     let users = let_in_users_only(args, &mut options).map_err(ClusterError::Io)?;
-    let mut cluster = LocalCluster::start(options)?;
+    Ok((LocalCluster::start(options)?, users))
+}
+
+/// Starts a cluster, and waits until all its nodes are ready. Also returns the leader.
+pub fn start_ready(
+    args: &ClusterArgs,
+    is_interrupted: impl FnMut() -> bool,
+) -> Result<(LocalCluster, u16), ClusterError> {
+    let (mut cluster, _) = start(args)?;
+    let leader = wait_quietly(&mut cluster, true, is_interrupted)?;
+    Ok((cluster, leader))
+}
+
+/// Waits for a leader, and for a test fixture until all nodes are ready. The routine lines of a start would push other
+/// output off the screen, so they are shown only if the start fails.
+pub fn wait_quietly(
+    cluster: &mut LocalCluster,
+    is_fixture: bool,
+    is_interrupted: impl FnMut() -> bool,
+) -> Result<u16, ClusterError> {
+    let ids = if is_fixture { cluster.ids() } else { Vec::new() };
     let mut log = LogPrinter::default();
-    let is_interrupted = || interrupts.count() > 0;
-    // The routine lines of a start would push the addresses off the screen. They are shown only if the start fails.
-    let is_verbose = std::env::var_os("RUST_LOG").is_some();
     let mut held = Vec::new();
-    let started = cluster.wait_for_leader_unless(LEADER_TIMEOUT, is_interrupted, |id, line| {
-        match is_routine(line) && !is_verbose && held.len() < HELD_LINES_MAX {
+    let started = cluster.wait_for_nodes(&ids, LEADER_TIMEOUT, is_interrupted, |id, line| {
+        match is_routine(line, is_fixture) && held.len() < HELD_LINES_MAX {
             true => held.push((id, line.to_string())),
             false => log.print(id, line),
         }
     });
-    match started {
-        Ok(leader) => console::print(welcome(&cluster, leader, users.as_ref()).as_bytes()).map_err(ClusterError::Io)?,
-        Err(ClusterError::Interrupted) => {}
-        Err(error) => {
-            held.iter().for_each(|(id, line)| log.print(*id, line));
-            return Err(error);
+    if !matches!(started, Ok(_) | Err(ClusterError::Interrupted)) {
+        held.iter().for_each(|(id, line)| log.print(*id, line));
+    }
+    started
+}
+
+fn run_until_interrupted(args: &ClusterArgs, is_temporary: bool) -> Result<u8, ClusterError> {
+    let mut interrupts = Interrupts::listen().map_err(ClusterError::Io)?;
+    let (mut cluster, users) = start(args)?;
+    let mut log = LogPrinter::default();
+    // With old data, a node may never become ready, and the user needs the others to repair it.
+    match wait_quietly(&mut cluster, is_temporary, || interrupts.count() > 0) {
+        Ok(leader) => {
+            let text = welcome(&cluster, leader, users.as_ref(), is_temporary);
+            console::print(text.as_bytes()).map_err(ClusterError::Io)?;
         }
+        Err(ClusterError::Interrupted) => {}
+        Err(error) => return Err(error),
     }
     while interrupts.count() == 0 {
         for (id, status) in cluster.pump(POLL_INTERVAL, |id, line| log.print(id, line)).map_err(ClusterError::Io)? {
@@ -183,9 +223,11 @@ fn run_until_interrupted(args: &ClusterArgs) -> Result<u8, ClusterError> {
     Ok(0)
 }
 
-/// Whether a log line is at the level INFO.
-fn is_routine(line: &str) -> bool {
-    line.split_once(']').is_some_and(|(head, _)| head.contains("INFO "))
+/// Whether a log line may be hidden: it is at the level INFO, or warns that a test fixture is only for tests.
+fn is_routine(line: &str, is_fixture: bool) -> bool {
+    let (head, message) = line.split_once("] ").unwrap_or_default();
+    let is_expected = head.contains("INFO ") || is_fixture && message.starts_with("--allow-faults:");
+    is_expected && std::env::var_os("RUST_LOG").is_none()
 }
 
 /// Runs `--torture`, and returns the exit code.
@@ -211,7 +253,7 @@ fn torture(args: &ClusterArgs, duration: Duration) -> Result<u8, ClusterError> {
     Ok(code)
 }
 
-fn welcome(cluster: &LocalCluster, leader: u16, users: Option<&UserFiles>) -> String {
+fn welcome(cluster: &LocalCluster, leader: u16, users: Option<&UserFiles>, is_temporary: bool) -> String {
     let node = |id: u16| {
         let role = if id == leader { "  leader" } else { "" };
         let (address, debug, redis) = (cluster.address(id), cluster.debug_address(id), cluster.redis_address(id));
@@ -226,7 +268,11 @@ fn welcome(cluster: &LocalCluster, leader: u16, users: Option<&UserFiles>) -> St
     let (ip, port) = (debug.ip(), debug.port());
     let more = match cluster.certificates() {
         None => {
-            format!("  echo status | nc -N {ip} {port}\n  redis-cli -p {redis} get color\n  curl {api}/v1/keys/color\n")
+            format!(
+                "  printf 'status\\nquit\\n' | nc {ip} {port}
+  redis-cli -p {redis} get color
+  curl {api}/v1/keys/color\n"
+            )
         }
         Some(_) => format!(
             "  synod debug {leader} status
@@ -234,17 +280,18 @@ fn welcome(cluster: &LocalCluster, leader: u16, users: Option<&UserFiles>) -> St
   curl --cacert \"$SYNOD_TLS_CA\" --cert \"$SYNOD_TLS_CERT\" --key \"$SYNOD_TLS_KEY\" https://{api}/v1/keys/color\n"
         ),
     };
-    // Link to a follower's web UI, which keeps working when the user stops the leader.
-    let ids = cluster.ids();
-    let page = cluster.debug_address(ids.iter().copied().find(|id| *id != leader).unwrap_or(leader));
+    let page = cluster.debug_address(cluster.follower_of(leader));
+    // In a terminal that stays open, REDIS_URL would also redirect programs that have nothing to do with Synod.
+    let variables =
+        cluster.address_variables(leader).into_iter().filter(|(name, _)| is_temporary || *name != "REDIS_URL");
+    let exports: String = variables.map(|(name, value)| format!("  export {name}={value}\n")).collect();
+    let data = if is_temporary { "is then deleted" } else { "stays" };
     format!(
         "\n{nodes}\nwatch the nodes agree: http://{page}/\n\ntry, in another terminal:
-{}  export SYNOD_ENDPOINTS={}
-{}  synod put color blue
+{}{exports}{}  synod put color blue
   synod get color
-{more}{}Ctrl-C stops the cluster; its data stays.\n\n",
+{more}{}Ctrl-C stops the cluster; its data {data}.\n\n",
         path_line(),
-        cluster.endpoints(),
         cluster.exports(),
         users.map(users_lines).unwrap_or_default(),
     )
@@ -277,19 +324,28 @@ fn path_line() -> String {
 /// Prints log lines with the node's name, coloured on a terminal.
 pub struct LogPrinter {
     is_coloured: bool,
+    is_quiet: bool,
 }
 
 impl Default for LogPrinter {
     fn default() -> LogPrinter {
         let is_refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-        LogPrinter { is_coloured: io::stderr().is_terminal() && !is_refused }
+        LogPrinter { is_coloured: io::stderr().is_terminal() && !is_refused, is_quiet: false }
     }
 }
 
 impl LogPrinter {
+    /// A printer that leaves out routine lines.
+    pub fn quiet() -> LogPrinter {
+        LogPrinter { is_quiet: true, ..LogPrinter::default() }
+    }
+
     /// Prints one log line of node `id` to standard error.
     pub fn print(&mut self, id: u16, line: &str) {
         const COLOURS: [u8; 6] = [36, 33, 35, 32, 34, 31];
+        if self.is_quiet && is_routine(line, true) {
+            return;
+        }
         if self.is_coloured {
             let colour = COLOURS[usize::from(id - 1) % COLOURS.len()];
             console::print_note(format_args!("\x1b[{colour}mn{id}\x1b[0m {line}"));

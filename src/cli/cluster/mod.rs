@@ -1,0 +1,66 @@
+//! `synod cluster`: a local cluster, which can run a `script`, a shell command (`exec`), or both.
+//!
+//! Not here: the nodes' processes, the cluster that runs until Ctrl-C, and `--torture` ([`synod_lab::cluster`]).
+
+mod exec;
+mod script;
+
+use super::{Global, exit, load};
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use std::collections::BTreeMap;
+use std::io;
+use synod_lab::cluster::run::{self, ClusterArgs};
+use synod_lab::cluster::temporary::{Directory, Reservation};
+use synod_node::console::print_error;
+
+/// Run a local cluster: until Ctrl-C, or for a command or script
+// `ClusterArgs` is released with all its fields, so new flags go here.
+#[derive(Args, Clone, Debug)]
+pub(super) struct ClusterCommand {
+    /// Start an empty cluster on free ports, and delete its data at the end
+    #[arg(long, conflicts_with_all = ["data_dir", "torture"])]
+    temporary: bool,
+    /// Run this shell command once all nodes are ready, and exit with its code. It gets SYNOD_ENDPOINTS, SYNOD_URLS and
+    /// REDIS_URL. With --run, the script runs at the same time
+    #[arg(long, value_name = "COMMAND", conflicts_with = "torture", value_parser = NonEmptyStringValueParser::new())]
+    exec: Option<String>,
+    #[command(flatten)]
+    args: ClusterArgs,
+    /// Whether `--base-port` is on the command line. A temporary cluster ignores the flag's variable.
+    #[arg(skip)]
+    pub(super) has_port_flag: bool,
+}
+
+impl ClusterCommand {
+    /// Whether standard output gets the statistics of a script.
+    pub(super) fn prints_statistics(&self) -> bool {
+        self.args.run.is_some() && self.exec.is_none()
+    }
+}
+
+/// Runs the command and returns the exit code.
+pub(super) fn run(global: &Global, command: &ClusterCommand) -> io::Result<u8> {
+    let mut args = command.args.clone();
+    let program = match args.run.as_deref().map(|file| load::read(file, &BTreeMap::new())).transpose() {
+        Ok(program) => program,
+        Err(words) => {
+            print_error(&words);
+            return Ok(exit::USAGE);
+        }
+    };
+    let ports = (command.temporary && !command.has_port_flag).then(|| Reservation::new(args.nodes)).transpose()?;
+    if let Some(ports) = &ports {
+        args.base_port = ports.base_port;
+    }
+    let directory = command.temporary.then(Directory::create).transpose()?;
+    if let Some(directory) = &directory {
+        args.data_dir = Some(directory.path().into());
+    }
+    match (&command.exec, program) {
+        (Some(line), program) => exec::run(global, &args, line, program),
+        (None, Some(program)) => script::run(global, &args, program, command.temporary),
+        (None, None) if command.temporary => Ok(run::run_temporary(&args)),
+        (None, None) => Ok(run::run(&args)),
+    }
+}

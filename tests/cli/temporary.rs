@@ -1,0 +1,165 @@
+//! `synod cluster --temporary` as a test fixture, with a command and with faults.
+
+use crate::support::ports::Ports;
+use crate::support::process::Process;
+use crate::support::redis::Redis;
+use crate::support::run::{Ran, Run, read_to, synod};
+use crate::support::{self, exchange};
+use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::SocketAddr;
+use std::process::{Command, Stdio};
+use tempfile::TempDir;
+
+/// The working and temporary directory of the clusters of one test.
+struct Place(TempDir);
+
+impl Place {
+    fn new() -> Place {
+        Place(support::directory())
+    }
+
+    fn cluster(&self, nodes: &str, flags: &[&str]) -> Command {
+        let mut command = synod(["cluster", "--temporary", "--nodes", nodes]);
+        command.args(flags).current_dir(&self.0).env("TMPDIR", self.0.path()).env("SYNOD_TIMEOUT", "30s");
+        command
+    }
+
+    fn run(&self, nodes: &str, script: &str, line: &str) -> Ran {
+        let ran = self.cluster(nodes, &["--run", "-", "--exec", line]).run_with(script);
+        assert!(self.is_empty(), "{ran:?}");
+        ran
+    }
+
+    fn is_empty(&self) -> bool {
+        fs::read_dir(&self.0).unwrap().next().is_none()
+    }
+}
+
+fn exported(welcome: &str, start: &str) -> SocketAddr {
+    welcome.lines().find_map(|line| line.strip_prefix("  export ")?.strip_prefix(start)?.parse().ok()).expect(welcome)
+}
+
+#[test]
+fn command_gets_only_its_own_cluster() {
+    let place = Place::new();
+    let line = r#"synod put k v >&2 && echo "${SYNOD_URLS%%:*} ${REDIS_URL%%:*} $SYNOD_SECRET"; exit 42"#;
+    for (flags, printed) in [(&[][..], "http redis \n"), (&["--tls"], "https rediss \n")] {
+        let foreign = [("SYNOD_CLUSTER_ID", "00000000000000ab"), ("SYNOD_TLS_CA", "absent"), ("SYNOD_SECRET", "x")];
+        let ran = place.cluster("1", &["--exec", line]).args(flags).envs(foreign).run();
+        assert_eq!(ran.shows(42, "OK 1").stdout, printed);
+        assert!(place.is_empty());
+    }
+}
+
+#[test]
+fn printed_variables_reach_the_node() {
+    let place = Place::new();
+    let mut launcher = Process(place.cluster("1", &[]).start());
+    let welcome = read_to("deleted", launcher.0.stdout.as_mut().unwrap());
+    assert_eq!(Redis::connect(exported(&welcome, "REDIS_URL=redis://")).ask("SET k v"), "+OK");
+    let request = "GET /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+    assert!(exchange(exported(&welcome, "SYNOD_URLS=http://"), request).starts_with("HTTP/1.1 200"));
+    assert!(welcome.contains(r"printf 'status\nquit\n' | nc 127.0.0.1 "), "{welcome}");
+    kill_process(Pid::from_child(&launcher.0), Signal::TERM).unwrap();
+    assert!(launcher.0.wait().unwrap().success() && place.is_empty());
+}
+
+#[test]
+fn background_processes_end() {
+    let ran = Place::new().cluster("1", &["--exec", "sleep 60 >&- 2>&- & echo $!"]).run().ok();
+    assert!(test_kill_process(Pid::from_raw(ran.stdout.trim().parse().unwrap()).unwrap()).is_err());
+}
+
+#[test]
+fn signal_reaches_the_command_before_the_nodes() {
+    let place = Place::new();
+    let line = "trap 'synod put k v && exit 7' TERM; echo up; for _ in $(seq 600); do sleep 0.1; done";
+    let mut launcher = Process(place.cluster("1", &["--exec", line]).start());
+    read_to("up", launcher.0.stdout.as_mut().unwrap());
+    kill_process(Pid::from_child(&launcher.0), Signal::TERM).unwrap();
+    assert_eq!(launcher.0.wait().unwrap().code(), Some(7));
+    assert!(place.is_empty());
+}
+
+#[test]
+fn first_failure_decides_the_exit_code() {
+    let place = Place::new();
+    place.run("1", "sleep 60s\nexpect ops > 0", "exit 9").shows(9, "skipped");
+    place.run("1", "start leader", "sleep 60").shows(3, "needs an earlier `kill leader`");
+}
+
+#[test]
+fn script_outlasts_the_command_only_for_expectations() {
+    let place = Place::new();
+    assert_eq!(place.run("1", "sleep 60s", "true").shows(0, "skipped").stdout, "");
+    place.run("1", "sleep 500ms\nget k\nexpect found", "true").shows(1, "expected found");
+}
+
+#[test]
+fn failed_start_leaves_nothing() {
+    let place = Place::new();
+    let ran = place.cluster("1", &["--exec", "echo ran", "--", "--no-such-flag"]).run();
+    assert_eq!(ran.shows(5, "--no-such-flag").stdout, "");
+    place.cluster("1", &["--data-dir", "mine"]).run().shows(2, "cannot be used with");
+    assert!(place.is_empty());
+}
+
+mod slow {
+    use super::*;
+
+    const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+
+    #[test]
+    #[ignore = "make test-slow"]
+    fn eight_clusters_at_once() {
+        let place = Place::new();
+        let ignored = Ports::reserve();
+        let line = r#"synod put k v --if-absent >&2 && echo "$SYNOD_ENDPOINTS" && cat"#;
+        let mut command = place.cluster("3", &["--exec", line]);
+        command.env("SYNOD_BASE_PORT", ignored.base.to_string()).stdin(Stdio::piped());
+        let mut launchers = [(); 8].map(|()| Process(command.start()));
+        let endpoints = launchers.iter_mut().map(|it| read_to("\n", it.0.stdout.as_mut().unwrap()));
+        assert_eq!(BTreeSet::from_iter(endpoints).len(), 8);
+        assert!(launchers.iter_mut().all(|it| it.0.wait().unwrap().success()));
+        assert!(place.is_empty());
+    }
+
+    #[test]
+    #[ignore = "make test-slow"]
+    fn sigkill_leaves_nothing() {
+        let place = Place::new();
+        let mut launcher = Process(place.cluster("3", &["--exec", "echo up; sleep 60"]).start());
+        read_to("up", launcher.0.stdout.as_mut().unwrap());
+        assert!(!place.is_empty());
+        drop(launcher);
+        support::wait_for("the directory is removed", || place.is_empty());
+    }
+
+    #[test]
+    #[ignore = "make test-slow"]
+    fn leader_names_the_current_leader() {
+        let script = "fault leader drop leader:in\nfault 1 delay leader 1ms\nfault 2 delay leader 1ms\n\
+                      kill leader\nkill leader\nstart leader\nstart leader\nput done 1\nexpect ok";
+        let line = "until synod get done; do sleep 0.1; done; synod ready --all";
+        let ran = Place::new().run("3", script, line).shows(0, "is the leader itself");
+        let killed = BTreeSet::from_iter(ran.stderr.lines().filter(|line| line.starts_with("kill: the leader is")));
+        assert_eq!(killed.len(), 2, "{ran:?}");
+    }
+
+    #[test]
+    #[ignore = "make test-slow"]
+    fn duel_loses_no_increment() {
+        let script = format!("{ROOT}/workloads/duel.workload");
+        Place::new().cluster("3", &["--run", &script, "--check"]).run().shows(0, "linearizable");
+    }
+
+    #[test]
+    #[ignore = "make test-slow"]
+    fn example_survives_outages() {
+        let flags = ["--run", "workloads/outages.workload", "--exec", "python3 -B examples/transfers.py"];
+        let ran = Place::new().cluster("3", &flags).current_dir(ROOT).env("PYTHONPATH", "clients/python/src").run();
+        ran.shows(0, "transfers ran once").reports(0, "kill: the leader is");
+    }
+}
