@@ -5,7 +5,7 @@
 
 use super::check::CheckArgs;
 use super::cluster::ClusterCommand;
-use super::data::{self, MoreFlags, history, stat, undo};
+use super::data::{self, MoreFlags, history, stat, sync, undo};
 use super::global::Global;
 use super::mistakes::{self, LITERAL};
 use super::{
@@ -28,7 +28,7 @@ fn command_groups() -> [(&'static str, Vec<&'static str>); 5] {
         Verb::all().map(Verb::name).partition(|name| *name == Verb::FinishUpgrade.name());
     let names = |names: &'static str| names.split(' ').collect::<Vec<_>>();
     [
-        ("Data", [data, names("stat history undo lock export import")].concat()),
+        ("Data", [data, names("stat history undo lock export import sync")].concat()),
         ("Diagnostics", names("status ready top trace explain doctor verify debug bundle")),
         ("Administration", [names("init members backup restore salvage inspect certs user"), admin].concat()),
         ("Testing and learning", names("cluster run bench check sim lesson playground")),
@@ -94,6 +94,7 @@ pub(super) enum Command {
     Certs(certs::CertsArgs),
     Export(export::ExportArgs),
     Import(import::ImportArgs),
+    Sync(sync::SyncArgs),
     Run(load::RunArgs),
     Bench(load::BenchArgs),
     Check(CheckArgs),

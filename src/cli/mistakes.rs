@@ -15,9 +15,9 @@ pub(super) const LITERAL: &str = "--literal";
 /// Commands that delete or overwrite data, remove members or users, or cannot be undone. One is suggested only for a
 /// single typing error, or by `habits`. Similar spelling is not enough: `renew` resembles `revoke`, and `restart` `restore`.
 const DESTRUCTIVE_COMMANDS: &str =
-    "bench cancel del drop-secret expire finish-upgrade import init remove replace restore revoke undo";
+    "bench cancel del drop-secret expire finish-upgrade import init remove replace restore revoke sync undo";
 /// The same for flags that override a safety check.
-const DESTRUCTIVE_FLAGS: &str = "--force --skip --skip-unsupported --yes";
+const DESTRUCTIVE_FLAGS: &str = "--delete --force --skip --skip-unsupported --yes";
 
 /// The words of a command line before `--`, split into commands, flags and the rest, without validating them.
 struct Line<'a> {

@@ -113,6 +113,7 @@ fn run(cli: &Cli) -> io::Result<u8> {
         Command::Stat(args) => data::stat::run(&cli.global, args),
         Command::History(args) => data::history::run(&cli.global, args),
         Command::Undo(args) => data::undo::run(&cli.global, args),
+        Command::Sync(args) => data::sync::run(&cli.global, args),
         Command::Lock(args) => lock::run(&cli.global, args),
         Command::Debug(args) => debug::run(&cli.global, args),
         Command::Verify => verify::run(&cli.global),

@@ -9,6 +9,7 @@ mod lease;
 mod lock;
 mod ready;
 mod shell;
+mod sync;
 mod temporary;
 mod two_clusters;
 mod undo;

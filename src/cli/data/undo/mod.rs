@@ -8,7 +8,7 @@ mod plan;
 mod revisions;
 mod writes;
 
-pub(in crate::cli) use offer::offer;
+pub(in crate::cli) use offer::{offer, print_command};
 
 use super::history::{each_change, next_start, revision_of};
 use crate::cli::data::show::{confirm, line, refuse, show_error};
@@ -228,7 +228,8 @@ fn summarize(Tally { written, skipped, revisions }: &Tally, is_dry: bool) {
     }
 }
 
-fn step_line(global: &Global, action: &str, key: &[u8], words: &str) -> Vec<u8> {
+/// One line of a plan.
+pub(super) fn step_line(global: &Global, action: &str, key: &[u8], words: &str) -> Vec<u8> {
     if global.output == Output::Text {
         return [action.as_bytes(), b"\t", &render::field(key), b"\t", words.as_bytes(), b"\n"].concat();
     }

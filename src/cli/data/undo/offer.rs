@@ -1,4 +1,4 @@
-//! The `synod undo` command that `del --prefix` and `import` print on a terminal.
+//! The `synod undo` command that `del --prefix`, `import` and `sync` print.
 
 use super::revisions::Revisions;
 use crate::cli::Global;
@@ -10,10 +10,20 @@ use synod_node::console::{print_error, print_note};
 use synod_proto::kv::Query;
 use synod_proto::wire::{RequestOp, Served};
 
+/// As [`print_command`], but only on a terminal.
+pub(in crate::cli) fn offer(global: &Global, client: &mut Client, prefix: &[u8], revisions: Vec<u64>) -> bool {
+    io::stdout().is_terminal() && print_command(global, client, prefix, revisions)
+}
+
 /// Prints the command that takes back these revisions, as far as the history still has them. All their keys begin with
 /// `prefix`, so the command needs no right to other keys. Returns whether it has printed one.
-pub(in crate::cli) fn offer(global: &Global, client: &mut Client, prefix: &[u8], mut revisions: Vec<u64>) -> bool {
-    if revisions.is_empty() || !io::stdout().is_terminal() {
+pub(in crate::cli) fn print_command(
+    global: &Global,
+    client: &mut Client,
+    prefix: &[u8],
+    mut revisions: Vec<u64>,
+) -> bool {
+    if revisions.is_empty() {
         return false;
     }
     revisions.sort_unstable();

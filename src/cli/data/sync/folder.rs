@@ -1,0 +1,125 @@
+//! Reads the files of a folder.
+//!
+//! A file that cannot be read is an error and is never skipped, because `--delete` would then delete its key.
+
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use synod_command::render::quote;
+use synod_proto::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+
+/// Most files and subfolders. Links to subfolders can multiply them.
+const ENTRIES_MAX: usize = 100_000;
+/// Largest total size of the files, which are all in memory.
+const FOLDER_BYTES_MAX: usize = 256 << 20;
+/// The files of version control, editors and file managers. A pattern has at most one `*`.
+const IGNORED: &str = ".git .gitattributes .gitignore .gitkeep .gitmodules .hg .svn .idea .vscode .DS_Store Thumbs.db \
+                       ._* .#* #*# *~ *.swp *.swo *.bak *.orig *.rej";
+
+/// The contents of a folder, by key.
+#[derive(Default)]
+pub(super) struct Folder {
+    pub(super) files: BTreeMap<Bytes, Bytes>,
+    /// The keys that the ignored files and subfolders would have.
+    pub(super) ignored: Vec<Bytes>,
+}
+
+#[derive(Default)]
+struct Walk {
+    folder: Folder,
+    /// The real paths of the folders that are being read, outermost first.
+    open: Vec<PathBuf>,
+    entries: usize,
+    bytes: usize,
+}
+
+/// Reads all files below `path`. The key of a file is `prefix` and its relative path.
+pub(super) fn read(path: &Path, prefix: &[u8]) -> Result<Folder, String> {
+    let mut walk = Walk::default();
+    let real = path.canonicalize().map_err(|error| failure(path, error))?;
+    walk.read_folder(path, real, prefix)?;
+    if walk.folder.files.is_empty() {
+        return Err(failure(path, "the folder has no files to sync; to delete all keys, use `synod del --prefix`"));
+    }
+    Ok(walk.folder)
+}
+
+/// Whether any part of a relative path has an ignored name.
+pub(super) fn is_ignored(path: &[u8]) -> bool {
+    let matches = |name: &[u8], pattern: &str| match pattern.split_once('*') {
+        Some((start, end)) => name.strip_prefix(start.as_bytes()).is_some_and(|rest| rest.ends_with(end.as_bytes())),
+        None => name == pattern.as_bytes(),
+    };
+    path.split(|byte| *byte == b'/').any(|name| IGNORED.split(' ').any(|pattern| matches(name, pattern)))
+}
+
+impl Walk {
+    fn read_folder(&mut self, path: &Path, real: PathBuf, prefix: &[u8]) -> Result<(), String> {
+        self.open.push(real);
+        for entry in fs::read_dir(path).map_err(|error| failure(path, error))? {
+            let name = entry.map_err(|error| failure(path, error))?.file_name();
+            let key = Bytes::from([prefix, name.as_bytes()].concat());
+            match is_ignored(name.as_bytes()) {
+                true => self.folder.ignored.push(key),
+                false => self.read_entry(&path.join(name), key)?,
+            }
+            self.entries += 1;
+            if self.entries > ENTRIES_MAX || self.bytes > FOLDER_BYTES_MAX {
+                let why = format!("the folder has more than {ENTRIES_MAX} entries or {} MiB", FOLDER_BYTES_MAX >> 20);
+                return Err(failure(&self.open[0], why));
+            }
+        }
+        self.open.pop();
+        Ok(())
+    }
+
+    fn read_entry(&mut self, path: &Path, key: Bytes) -> Result<(), String> {
+        if key.len() > KEY_BYTES_MAX {
+            return Err(failure(path, format!("its key would have more than {KEY_BYTES_MAX} bytes")));
+        }
+        let real = self.resolve(path).map_err(|why| failure(path, why))?;
+        if real.is_dir() {
+            return self.read_folder(path, real, &[&key[..], b"/"].concat());
+        }
+        let value = read_file(&real).map_err(|error| failure(path, error))?;
+        self.bytes += value.len();
+        self.folder.files.insert(key, value.into());
+        Ok(())
+    }
+
+    /// The real path of an entry, which may be a symbolic link.
+    fn resolve(&self, path: &Path) -> Result<PathBuf, String> {
+        let real = path.canonicalize().map_err(|error| match path.is_symlink() {
+            true => format!("the link is broken: {error}"),
+            false => error.to_string(),
+        })?;
+        let target = match real.strip_prefix(&self.open[0]) {
+            Err(_) => "out of the folder",
+            // In a build job, `.git/config` often holds a token.
+            Ok(inner) if is_ignored(inner.as_os_str().as_bytes()) => "to an ignored file",
+            Ok(_) if self.open.contains(&real) => "to a folder that contains it",
+            Ok(_) => return Ok(real),
+        };
+        Err(format!("the link leads {target}; remove it, or replace it with a copy"))
+    }
+}
+
+fn read_file(path: &Path) -> io::Result<Vec<u8>> {
+    // Opening a named pipe would block.
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    let mut value = Vec::new();
+    File::open(path)?.take(VALUE_BYTES_MAX as u64 + 1).read_to_end(&mut value)?;
+    if value.len() > VALUE_BYTES_MAX {
+        return Err(io::Error::other(format!("a value can have at most {} MiB", VALUE_BYTES_MAX >> 20)));
+    }
+    Ok(value)
+}
+
+fn failure(path: &Path, why: impl std::fmt::Display) -> String {
+    format!("{}: {why}", quote(path.as_os_str().as_bytes()))
+}

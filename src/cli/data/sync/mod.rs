@@ -1,0 +1,158 @@
+//! `synod sync`: makes a prefix equal to a folder, in one conditional transaction.
+//!
+//! * `folder`: reads the files. `plan`: what happens to each key.
+
+mod folder;
+mod plan;
+
+use super::show::{confirm, line, refuse, show_error};
+use super::undo;
+use crate::cli::{Global, Output, exit};
+use clap::Args;
+use plan::{Step, Verdict};
+use serde_json::json;
+use std::ffi::OsString;
+use std::io::{self, IsTerminal, Write};
+use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
+use synod_client::blocking::{Client, Error};
+use synod_command::ParseError;
+use synod_command::render::{field, quote};
+use synod_node::console::{counted, print_error, print_note, print_with, report};
+use synod_proto::kv::{Range, Txn};
+
+/// Make a prefix equal to a folder, with one key for each file
+///
+/// It prints a line for each key that differs, asks if it runs at a terminal, and writes those keys in one revision. If
+/// one of them has changed meanwhile, it writes nothing and exits with 1. It never touches collections or the keys of
+/// leases, and it ignores .git and editors' backup files.
+#[derive(Args, Clone, Debug)]
+pub(in crate::cli) struct SyncArgs {
+    /// The folder to read, with its subfolders
+    folder: PathBuf,
+    /// What precedes a file's path in its key, such as config/
+    prefix: OsString,
+    /// Also delete the keys that have no file
+    #[arg(long)]
+    delete: bool,
+    /// Change nothing, and exit with 1 if there is something to change
+    #[arg(long)]
+    dry_run: bool,
+    /// Also print the lines that differ, including any secrets in them
+    #[arg(long)]
+    diff: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
+}
+
+/// How a sync has ended, if the cluster has answered.
+#[derive(Clone, Copy)]
+enum Outcome {
+    Equal,
+    /// The revision of the writes.
+    Written(u64),
+    /// Why the differences remain.
+    Differs(&'static str),
+}
+
+/// Runs the command and returns the exit code.
+pub(in crate::cli) fn run(global: &Global, args: &SyncArgs) -> io::Result<u8> {
+    let prefix = args.prefix.as_bytes();
+    // The prefix `app` would also cover `apple/`, and an unset shell variable would cover every key.
+    if !prefix.last().is_some_and(|last| b"/:.-_".contains(last)) {
+        let words = format!("the prefix {} must end with a separator, as config/ or config: does", quote(prefix));
+        return refuse(&ParseError::usage(words));
+    }
+    if args.diff && global.output == Output::Json {
+        return refuse(&ParseError::usage("--diff prints text only, so leave out --output json"));
+    }
+    let folder = match folder::read(&args.folder, prefix) {
+        Ok(folder) => folder,
+        Err(words) => return refuse(&ParseError::usage(words)),
+    };
+    let mut client = global.client()?;
+    let steps = match client.scan(Range::of_prefix(prefix.to_vec()).with_details()) {
+        Ok(stored) => plan::steps(folder, &stored.entries, prefix, args.delete),
+        Err(error) => return show_error(global, error),
+    };
+    print_with(|out| steps.iter().try_for_each(|step| write_step(out, global, step, args.diff)))?;
+    let txn = match plan::transaction(&steps) {
+        Ok(txn) => txn,
+        Err(words) => return refuse(&ParseError::usage(words)),
+    };
+    let outcome = match reason_to_stop(args, &steps, &txn)?.map_or_else(|| write(&mut client, txn), Ok) {
+        Ok(outcome) => outcome,
+        Err(Error::Io(error)) => {
+            print_error(&format!("unknown, the sync may or may not take effect, and is safe to repeat: {error}"));
+            return Ok(exit::UNKNOWN);
+        }
+        Err(error) => return show_error(global, error),
+    };
+    summarize(global, args, &steps, outcome);
+    if let Outcome::Written(revision) = outcome {
+        undo::print_command(global, &mut client, prefix, vec![revision]);
+    }
+    Ok(if matches!(outcome, Outcome::Differs(_)) { exit::NO } else { exit::DONE })
+}
+
+fn write_step(out: &mut dyn Write, global: &Global, step: &Step, with_lines: bool) -> io::Result<()> {
+    out.write_all(&undo::step_line(global, step.verdict.name(), &step.key, &step.details))?;
+    if with_lines {
+        for (sign, lines) in ['-', '+'].into_iter().zip(step.differing_lines()) {
+            for line in lines {
+                let (text, note) = line.strip_suffix(b"\n").map_or((line, "\t(no newline)"), |text| (text, ""));
+                writeln!(out, "  {sign} {}{note}", String::from_utf8_lossy(&field(text)))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The outcome if the transaction must not be sent.
+fn reason_to_stop(args: &SyncArgs, steps: &[Step], txn: &Txn) -> io::Result<Option<Outcome>> {
+    let asks = !args.yes && io::stdin().is_terminal();
+    Ok(if steps.iter().any(|step| step.verdict == Verdict::Conflict) {
+        Some(Outcome::Differs("for each `conflict`, rename the file or delete the key"))
+    } else if txn.then.is_empty() {
+        Some(Outcome::Equal)
+    } else if args.dry_run {
+        Some(Outcome::Differs("this is a dry run"))
+    } else if asks && !confirm(&format!("Change {}?", counted(txn.then.len() as u64, "key")))? {
+        Some(Outcome::Differs("you did not confirm"))
+    } else {
+        None
+    })
+}
+
+fn write(client: &mut Client, txn: Txn) -> Result<Outcome, Error> {
+    let done = client.txn(txn)?;
+    Ok(match done.held {
+        true => Outcome::Written(done.revision),
+        false => Outcome::Differs("one of these keys has changed meanwhile; repeat the command to compare again"),
+    })
+}
+
+fn summarize(global: &Global, args: &SyncArgs, steps: &[Step], outcome: Outcome) {
+    let count = |verdict| steps.iter().filter(|step| step.verdict == verdict).count();
+    let [add, change, delete] = [Verdict::Add, Verdict::Change, Verdict::Delete].map(count);
+    if global.output == Output::Json {
+        let mut object = json!({
+            "outcome": "done", "answer": "sync", "dry_run": args.dry_run,
+            "add": add, "change": change, "delete": delete, "revision": null,
+        });
+        match outcome {
+            Outcome::Equal => {}
+            Outcome::Written(revision) => object["revision"] = revision.into(),
+            Outcome::Differs(why) => object["reason"] = why.into(),
+        }
+        return report(&line(&object));
+    }
+    match outcome {
+        Outcome::Equal => print_note("there is nothing to change"),
+        Outcome::Written(revision) => {
+            print_note(format_args!("added {add}, changed {change} and deleted {delete} in revision {revision}"));
+        }
+        Outcome::Differs(why) => print_error(&format!("nothing was changed: {why}")),
+    }
+}

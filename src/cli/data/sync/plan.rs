@@ -1,0 +1,150 @@
+//! What a sync does with each key, and the transaction that does it.
+
+use super::folder::{Folder, is_ignored};
+use bytes::Bytes;
+use synod_node::console::counted;
+use synod_proto::kv::command::VALUE_BYTES_MAX;
+use synod_proto::kv::query::Entry;
+use synod_proto::kv::txn::ACTIONS_MAX;
+use synod_proto::kv::{Action, Condition, Test, Ttl, Txn, TypedValue, lock};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Add,
+    Change,
+    Delete,
+    /// The key has no file, and stays.
+    Keep,
+    /// The name is ignored, both in the folder and in the store.
+    Ignore,
+    /// The key has a file, but must not be overwritten.
+    Conflict,
+}
+
+/// A key that does not simply equal its file.
+pub(super) struct Step {
+    pub(super) key: Bytes,
+    pub(super) verdict: Verdict,
+    pub(super) details: String,
+    /// The version that a write requires; 0: the key is absent.
+    version: u64,
+    /// The values before and after a write. Both are empty if nothing is written.
+    old: Bytes,
+    new: Bytes,
+}
+
+impl Verdict {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Verdict::Add => "add",
+            Verdict::Change => "change",
+            Verdict::Delete => "delete",
+            Verdict::Keep => "keep",
+            Verdict::Ignore => "ignore",
+            Verdict::Conflict => "conflict",
+        }
+    }
+}
+
+/// Compares a folder with the entries of `prefix`, which were read with their details. The steps are in key order.
+pub(super) fn steps(mut folder: Folder, entries: &[Entry], prefix: &[u8], may_delete: bool) -> Vec<Step> {
+    let mut steps = Vec::new();
+    for entry in entries {
+        match entry.key.strip_prefix(prefix).is_some_and(is_ignored) {
+            true => folder.ignored.push(entry.key.clone()),
+            false => steps.extend(compare(entry, folder.files.remove(&entry.key), may_delete)),
+        }
+    }
+    for (key, new) in folder.files {
+        let step = Step::new(key, Verdict::Add, size(&new));
+        steps.push(Step { new, ..step });
+    }
+    for key in folder.ignored {
+        steps.push(Step::new(key, Verdict::Ignore, "version control or an editor uses this name".into()));
+    }
+    steps.sort_by(|one, other| one.key.cmp(&other.key));
+    steps.dedup_by(|one, other| one.key == other.key);
+    steps
+}
+
+fn compare(entry: &Entry, file: Option<Bytes>, may_delete: bool) -> Option<Step> {
+    let step = |verdict, details| Step::new(entry.key.clone(), verdict, details);
+    let old = match plain_value(entry) {
+        Ok(old) => old,
+        Err(why) if file.is_some() => return Some(step(Verdict::Conflict, why)),
+        Err(why) => return Some(step(Verdict::Keep, why)),
+    };
+    let write = match &file {
+        Some(new) if *new == old && entry.ttl_ms.is_none() => return None,
+        Some(new) => {
+            let ttl = if entry.ttl_ms.is_some() { ", and its TTL is removed" } else { "" };
+            step(Verdict::Change, format!("{} -> {}{ttl}", old.len(), size(new)))
+        }
+        None if may_delete => step(Verdict::Delete, size(&old)),
+        None => return Some(step(Verdict::Keep, "it has no file; --delete deletes it".into())),
+    };
+    Some(Step { version: entry.value.version, old, new: file.unwrap_or_default(), ..write })
+}
+
+/// The value of a key that a sync may write, or the reason why it may not.
+fn plain_value(entry: &Entry) -> Result<Bytes, String> {
+    let (details, entry) = entry.split_details().ok_or("the node's description of it is malformed")?;
+    let expires = entry.ttl_ms.is_some();
+    let is_lock = [lock::PREFIX, lock::QUEUE_PREFIX].iter().any(|prefix| entry.key.starts_with(prefix.as_bytes()));
+    match entry.typed_value() {
+        TypedValue::Collection(name) => Err(format!("it is a {name}")),
+        _ if details.lease().is_some() => Err("it belongs to a lease".into()),
+        _ if expires && is_lock => Err("it belongs to a lock".into()),
+        _ if expires && details.expires.is_none() => {
+            Err("it may belong to a lease; this older node does not say".into())
+        }
+        TypedValue::String(value) => Ok(value),
+    }
+}
+
+fn size(value: &[u8]) -> String {
+    counted(value.len() as u64, "byte")
+}
+
+/// All writes, on the condition that none of their keys has changed. A new TTL or lease also changes a key's version.
+pub(super) fn transaction(steps: &[Step]) -> Result<Txn, String> {
+    let mut txn = Txn::default();
+    for step in steps {
+        txn.then.push(match step.verdict {
+            Verdict::Add | Verdict::Change => {
+                Action::Put { key: step.key.clone(), value: step.new.clone(), ttl: Ttl::Never }
+            }
+            Verdict::Delete => Action::del(step.key.clone()),
+            Verdict::Keep | Verdict::Ignore | Verdict::Conflict => continue,
+        });
+        txn.conditions.push(Condition { key: step.key.clone(), test: Test::of_version(step.version) });
+    }
+    let bytes: usize = steps.iter().map(|step| step.new.len()).sum();
+    if txn.then.len() > ACTIONS_MAX || bytes > VALUE_BYTES_MAX {
+        return Err(format!(
+            "this change of {} keys and {bytes} bytes is too large for one revision, which holds {ACTIONS_MAX} keys and {} \
+             MiB; nothing was changed. Sync one subfolder at a time, or split the change",
+            txn.then.len(),
+            VALUE_BYTES_MAX >> 20
+        ));
+    }
+    Ok(txn)
+}
+
+impl Step {
+    fn new(key: Bytes, verdict: Verdict, details: String) -> Step {
+        Step { key, verdict, details, version: 0, old: Bytes::new(), new: Bytes::new() }
+    }
+
+    /// The lines of the old and of the new value, from the first one that differs to the last.
+    pub(super) fn differing_lines(&self) -> [Vec<&[u8]>; 2] {
+        let [mut old, mut new] =
+            [&self.old, &self.new].map(|value| Vec::from_iter(value.split_inclusive(|byte| *byte == b'\n')));
+        while !old.is_empty() && old.last() == new.last() {
+            old.pop();
+            new.pop();
+        }
+        let same = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
+        [old.split_off(same), new.split_off(same)]
+    }
+}
