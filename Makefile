@@ -45,6 +45,7 @@
 ##   make test-prometheus [PROMETHEUS=prometheus]       evaluate the dashboard and alert queries
 ##
 ## Other checks
+##   make test-interface                                compare the public Rust interface with that of the last release; needs Python
 ##   make test-unit PACKAGES="gateway node" [FILTER=word]   the unit tests of these packages of src/
 ##   make lint-apps                                     Ruff, ESLint and RuboCop on the job applications of test-clients
 ##   make scripts                                       record the golden scripts again; review the diff
@@ -246,6 +247,10 @@ test-upgrade: $(CLIENT_TOOLS)/installed
 	$(TEST) --test upgrade -- --nocapture
 	TEST="$(TEST)" tests/upgrade/libraries $(CLIENT_TOOLS) $(TESTED)
 
+.PHONY: test-interface
+test-interface:
+	CARGO="$(CARGO)" python3 -B tests/released/test_interface.py
+
 test-members:
 	$(TEST) --test all members:: -- --ignored --test-threads=3
 
@@ -400,7 +405,7 @@ lint-rust:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --document-private-items
 
 lint-scripts: $(LINTERS)/installed
-	$(LINTERS)/bin/shellcheck .ci/run clients/tools/lint clients/tools/package dist/deb/build dist/release/* tests/redis/clients/lint/install tests/upgrade/build-releases tests/upgrade/libraries
+	$(LINTERS)/bin/shellcheck .ci/run clients/tools/lint clients/tools/package dist/deb/build dist/release/* tests/released/rustdoc tests/redis/clients/lint/install tests/upgrade/build-releases tests/upgrade/libraries
 	$(LINTERS)/bin/actionlint -shellcheck $(LINTERS)/bin/shellcheck .github/workflows/*.yml
 
 $(LINTERS)/installed:

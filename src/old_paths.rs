@@ -1,5 +1,5 @@
 //! Paths that releases had, and that the project itself no longer uses. Programs may, so they keep compiling
-//! (`tests/released/paths.rs`). New code names the package that has the item.
+//! (`make test-interface`). New code names the package that has the item.
 //!
 //! Each item is listed by name, never by a glob or with its whole module, so a new public item of a package is not released.
 //! When an item moves or gets another name, only its source changes here. When a type must change, its released form and the

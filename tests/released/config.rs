@@ -7,24 +7,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 use synod::node::flags::{Arguments, Config, DebugListen, Flags, UsageError};
-use synod::node::metrics::prometheus::{Observation, render};
 use synod::node::{Node, Port, Server};
-
-/// Fails to compile if `Config` gains or loses a field.
-#[rustfmt::skip]
-fn _fields(config: Config, observation: Observation<'_>) -> (&Config, String) {
-    let Config {
-        node: _, members: _, cluster_name: _, data_dir: _, listen: _,
-        advertise: _, debug: _, debug_allow_remote: _, http_listen: _, api_listen: _,
-        redis_listen: _, sentinel_listen: _, redis_advertise: _, redis_steps: _, redis_scripts: _,
-        http_hosts: _, tls: _, users: _, heartbeat: _, election_timeout: _,
-        read_lease: _, clock_rate_bound_ppm: _, count_downtime: _, request_timeout: _, max_connections: _,
-        segment_bytes: _, snapshot_bytes: _, disk_reserve: _, scrub_bytes_per_second: _, quota: _,
-        queue_bytes: _, buffer_bytes: _, cache_bytes: _, allow_faults: _, acceptor_failures: _,
-        exit_with_parent: _, fast_sync: _,
-    } = config;
-    (observation.config, render(&observation))
-}
 
 /// Runs the node until its debug port has shown the configuration.
 fn shown_config(node: &mut Node) -> Value {

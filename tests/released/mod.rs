@@ -2,4 +2,3 @@
 
 mod config;
 mod names;
-mod paths;
