@@ -3,17 +3,9 @@
 import os
 from pathlib import Path
 
-import pytest
-from harness import ROOT, Cluster, run
+from harness import ROOT, run
 
 TOOLS = Path(os.environ.get("CLIENT_TOOLS") or ROOT / "target/client-tools").resolve()
-
-
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
-    with Cluster(tmp_path_factory.mktemp("node"), size=1) as cluster:
-        cluster.start_all()
-        yield cluster
 
 
 def test_go():
