@@ -149,10 +149,11 @@ class Interface:
         head = self.render(block.crate, {part: inner[part] for part in ("trait", "for", "generics")})
         if inner["trait"] is None:
             yield from (f"{statement} in {head}" for statement in self.describe_members(path, members))
-        elif not (inner["blanket_impl"] or inner["is_negative"] or inner["trait"]["path"] in UNSTABLE_TRAITS):
-            if "UNNAMED" not in head:
-                yield f"{path} has the impl {head}"
-                yield from self.describe_members(path, [it for it in members if self.inner(it)[0] == "assoc_type"])
+            return
+        is_usable = "UNNAMED" not in head and inner["trait"]["path"] not in UNSTABLE_TRAITS
+        if is_usable and not inner["blanket_impl"] and not inner["is_negative"]:
+            yield f"{path} has the impl {head}"
+            yield from self.describe_members(path, [it for it in members if self.inner(it)[0] == "assoc_type"])
 
     def render(self, crate: str, value: Any) -> str:
         """A type or signature as text that does not depend on rustdoc's ids, or on how the source spells a path."""
