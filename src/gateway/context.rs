@@ -4,7 +4,7 @@
 //! authorization, memory limit, load shedding, log and metrics.
 
 use crate::access::right::shown;
-use crate::access::{Denied, Right, User};
+use crate::access::{Denied, Right};
 use crate::client::{Client, State};
 use crate::cluster::collector::Purpose;
 use crate::front::Front;
@@ -25,6 +25,7 @@ use synod_engine::machine::{Input, QUEUE_WAIT_MAX, RequestId, busy_for};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::kv::Author;
+use synod_proto::kv::lock;
 use synod_proto::wire::{Code, Outcome, Request, RequestOp};
 
 /// Output up to this size is copied to the end of the queue, so that many small replies need one write.
@@ -204,7 +205,16 @@ impl Context<'_> {
     #[cold]
     fn advise(&self, op: &RequestOp, denied: Denied) -> Denied {
         let user = self.shared.users.as_ref().and_then(|users| users.user(&self.client.identity));
-        match user.filter(|_| rights::is_lease_grant(op)).and_then(User::writable_prefix) {
+        let Some((user, id)) = user.zip(rights::granted_lease(op)) else { return denied };
+        // The lease of a lock is `lock/NAME/…`, and the libraries offer no other prefix for it.
+        if let Some(rest) = id.strip_prefix(lock::PREFIX.as_bytes())
+            && let Some(end) = rest.iter().rposition(|byte| *byte == b'/')
+        {
+            let right = |prefix: &str| shown(&[b"write=", prefix.as_bytes(), &rest[..end]].concat());
+            let [own, queue] = [lock::PREFIX, lock::QUEUE_PREFIX].map(right);
+            return Denied(format!("{denied}, the lease of a lock: this lock needs the rights {own} and {queue}"));
+        }
+        match user.writable_prefix() {
             Some(prefix) => Denied(format!(
                 "{denied}, the id of the new lease: begin the id with a prefix that this user may write, such as {} \
                  (--prefix of `synod lease`, or \"prefix\" in the HTTP API)",

@@ -30,10 +30,13 @@ pub(crate) fn of_request<'a, E>(op: &'a RequestOp, check: &mut dyn FnMut(Right<'
     }
 }
 
-/// Whether a request only creates a lease, so that the right to write its id is all that it needs.
-pub(crate) fn is_lease_grant(op: &RequestOp) -> bool {
-    let Some(Op::Txn(txn)) = op.write() else { return false };
-    matches!((&txn.conditions[..], &txn.then[..], &txn.otherwise[..]), ([], [Action::Grant { .. }], []))
+/// The id of the lease, if a request only creates one. The right to write that id is then all that it needs.
+pub(crate) fn granted_lease(op: &RequestOp) -> Option<&[u8]> {
+    let Some(Op::Txn(txn)) = op.write() else { return None };
+    match (&txn.conditions[..], &txn.then[..], &txn.otherwise[..]) {
+        ([], [Action::Grant { lease, .. }], []) => Some(lease),
+        _ => None,
+    }
 }
 
 fn of_query<'a, E>(query: &'a Query, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>) -> Result<(), E> {
