@@ -15,6 +15,7 @@ use super::leadership::Leadership;
 use super::log_time::Stamps;
 use super::sync_times::SyncTimes;
 use crate::kv::State;
+use std::cell::Cell;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{EntryKind, NodeId, Replica};
@@ -26,6 +27,8 @@ use synod_proto::wire::QuotaLimit;
 pub(super) struct Batcher {
     batch_wait: BatchWait,
     pub(super) sync_times: SyncTimes,
+    /// Writes that were refused at the quota since the start.
+    pub(super) quota_refusals: u64,
     /// See [`Settings`].
     version_max: u16,
     disk_reserve: u64,
@@ -50,6 +53,7 @@ impl Batcher {
         Batcher {
             batch_wait: BatchWait::default(),
             sync_times: SyncTimes::default(),
+            quota_refusals: 0,
             version_max: settings.version,
             disk_reserve: settings.disk_reserve,
             fast_sync: settings.fast_sync,
@@ -112,6 +116,7 @@ impl Batcher {
         let admission = Admission {
             disks: Disks::of(&consensus.replica, self.disk_reserve),
             quota: QuotaCheck { state, limit: quota },
+            quota_refusals: Cell::from_mut(&mut self.quota_refusals),
             reply_room,
             spare_memory: clients.spare_memory,
             held: None,

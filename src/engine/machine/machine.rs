@@ -31,7 +31,7 @@ use synod_paxos::time::{Time, earliest};
 use synod_paxos::{EntryKind, LogTime, Replica, Slot};
 use synod_proto::voter_code::VoterCode;
 use synod_proto::wire::nodes::NodeList;
-use synod_proto::wire::{Code, Progress};
+use synod_proto::wire::{Code, Outcome, Progress};
 
 /// One node without its sockets, files and clock.
 #[derive(Debug)]
@@ -193,6 +193,19 @@ impl Machine {
     pub fn write_obstacle(&self, now: Time) -> Option<Code> {
         let availability = Availability::of(&self.consensus, &self.state, self.is_ending());
         views::write_obstacle(now, self.settings.disk_reserve, &availability, &self.clients, &self.reports)
+    }
+
+    /// Whether clients may be shown this node's own state, which may be outdated.
+    ///
+    /// # Errors
+    /// The refusal of a node that is shutting down, has diverged, or does not have its cluster's data.
+    pub fn check_own_state(&self) -> Result<(), Outcome> {
+        Availability::of(&self.consensus, &self.state, self.is_ending()).check_own_state()
+    }
+
+    /// How often this node, as the leader, has refused a write at the quota since its start.
+    pub fn quota_refusals(&self) -> u64 {
+        self.batcher.quota_refusals
     }
 
     /// This node's estimate of the leader's log clock.

@@ -4,6 +4,7 @@ use super::{PREFETCHED_COMMANDS, State};
 use crate::kv::collection::HoldsCollection;
 use crate::kv::data::stored::Stored;
 use bytes::Bytes;
+use std::ops::Bound;
 use synod_paxos::ids::LogTime;
 use synod_proto::kv::command::Versioned;
 use synod_proto::versions::Capability;
@@ -12,6 +13,11 @@ impl State {
     /// The entry of `key`, unless it counts as absent.
     pub fn visible(&self, key: &[u8]) -> Option<&Stored> {
         self.store.get(key).filter(|stored| !self.hides(stored))
+    }
+
+    /// The keys from `start` on, in order. Due keys are included, because they use memory until an entry removes them.
+    pub fn stored_from<'s>(&'s self, start: &'s [u8]) -> impl Iterator<Item = (&'s [u8], &'s Stored)> {
+        self.store.range((Bound::Included(start), Bound::Unbounded))
     }
 
     /// The value of `key`, which is empty for a collection.

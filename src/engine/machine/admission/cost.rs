@@ -10,6 +10,7 @@ use crate::kv::{Command, Held, UnitMemory, WriteCost};
 use crate::machine::io::RESERVE_FOR_VOTES;
 use crate::machine::refusals::{not_done, refuse};
 use crate::program::{Allowance, Stop};
+use std::cell::Cell;
 use synod_paxos::Replica;
 use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::{Code, Outcome};
@@ -19,6 +20,8 @@ use synod_proto::wire::{Code, Outcome};
 pub(in crate::machine) struct Admission<'a> {
     pub(in crate::machine) disks: Disks<'a>,
     pub(in crate::machine) quota: QuotaCheck<'a>,
+    /// Counts the refusals of `quota`. Those of programs show nowhere else, because they are part of a reply.
+    pub(in crate::machine) quota_refusals: &'a Cell<u64>,
     pub(in crate::machine) reply_room: ReplyRoom,
     /// The memory that a native write may use. A program is not checked against it, but is stopped while it runs.
     pub(in crate::machine) spare_memory: UnitMemory,
@@ -63,8 +66,10 @@ impl Admission<'_> {
         if !self.disks.can_take(before.log_bytes + cost.log_bytes, adds_data) {
             return Err(Shortage::Disk);
         }
-        if adds_data {
-            self.quota.admit(&command.op, (cost.data_bytes, allowance), before.data_bytes).map_err(Shortage::Quota)?;
+        if adds_data && let Err(detail) = self.quota.admit(&command.op, (cost.data_bytes, allowance), before.data_bytes)
+        {
+            self.quota_refusals.set(self.quota_refusals.get() + 1);
+            return Err(Shortage::Quota(detail));
         }
         let kept_bytes = state.kept_reply_bytes() + before.reply_bytes;
         self.reply_room.check(state, (command, cost.reply_bytes), (kept_bytes, self.held)).map_err(Shortage::Replies)

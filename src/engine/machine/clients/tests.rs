@@ -117,6 +117,7 @@ impl Node {
             admission: Admission {
                 disks: Disks::of(&replica, 0),
                 quota: QuotaCheck { state, limit },
+                quota_refusals: &Default::default(),
                 reply_room: ReplyRoom::new(limit.0, limit.0.bytes(), u64::MAX),
                 spare_memory: UnitMemory::UNLIMITED,
                 held: None,
