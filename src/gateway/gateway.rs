@@ -14,6 +14,7 @@ use crate::kept_replies::RELEASE_ID;
 use crate::limits::{CLIENT_OUTPUT_LOW_BYTES, NO_DESCRIPTORS, USER_TIMEOUT};
 use crate::monitor::Monitor;
 use crate::monitor::metrics::Gauges;
+use crate::monitor::quota_log::QuotaLog;
 use crate::port::Port;
 use crate::protocols::{self, Requester, binary};
 use crate::session::ProtocolSession;
@@ -46,6 +47,7 @@ pub struct Gateway {
     front: Box<dyn Front>,
     /// The unsent bytes of all connections at the last moment in this turn at which a watch had to wait for space.
     watch_waits_at: Option<usize>,
+    quota_log: QuotaLog,
 }
 
 /// A connection of the binary port that the owner of the sockets hands over.
@@ -70,7 +72,13 @@ impl Gateway {
         new_front: impl FnOnce(&mut Shared) -> F,
     ) -> Gateway {
         let mut shared = Shared::new(config, users, seed, unix_us);
-        Gateway { table: Table::default(), front: Box::new(new_front(&mut shared)), shared, watch_waits_at: None }
+        Gateway {
+            table: Table::default(),
+            front: Box::new(new_front(&mut shared)),
+            shared,
+            watch_waits_at: None,
+            quota_log: QuotaLog::default(),
+        }
     }
 
     /// The front that the gateway was made with.
@@ -374,6 +382,8 @@ impl Gateway {
         self.watch_waits_at = None;
         self.shared.service_clock = node.machine.clients().service_clock();
         self.shared.queries.commands_in_turn = 0;
+        self.shared.monitor.metrics.elections.on_turn(node.machine.replica().promised(), now);
+        self.quota_log.on_turn(node.machine, now);
         for (port, is_open) in self.front.open_ports(&self.shared, node.machine, now) {
             self.keep_port(port, is_open, now);
         }

@@ -122,6 +122,8 @@ pub struct StatusView {
     pub election_timeout_ms: Option<u64>,
     /// Whether it uses `--join`.
     pub joins: bool,
+    /// How often it has promised a higher ballot in the last 30 minutes, up to 1,000. `None` before 0.7.0.
+    pub recent_elections: Option<u64>,
     /// What it has found at those addresses. Empty until it has probed them.
     pub join_addresses: Vec<JoinAddress>,
     /// The nodes that it dials. After a loss of state, all that it has heard of.

@@ -30,6 +30,7 @@ pub struct Metrics {
     /// Reads and writes that were refused as busy. Other requests also get that code while they wait for other nodes.
     pub(crate) reads_writes_busy: u64,
     pub(crate) limit_refusals: super::unit_limits::Refusals,
+    pub(crate) elections: super::elections::Elections,
     /// Bytes read from all sockets.
     pub bytes_in: u64,
     /// Bytes written to all sockets.

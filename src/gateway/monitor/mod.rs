@@ -2,11 +2,14 @@
 //!
 //! * [`metrics`]: counters and histograms. [`event_log`]: the latest protocol events. `log_limiter`: rate limits for the
 //!   log. `unit_limits`: Redis units that were refused at a limit. `redis_counts`: the totals of the Redis front.
+//! * `elections`: how many there were lately. `quota_log`: when refusals at the quota begin and end.
 //! * [`status`], [`readiness`]: the current state, for people and for probes.
 
+mod elections;
 pub mod event_log;
 mod log_limiter;
 pub mod metrics;
+pub(crate) mod quota_log;
 pub mod readiness;
 pub(crate) mod redis_counts;
 pub mod status;

@@ -1,0 +1,79 @@
+//! One log line when a leader begins to refuse writes at the quota, and one when that has ended.
+
+use log::Level;
+use std::time::Duration;
+use synod_engine::machine::{Machine, QuotaView};
+use synod_paxos::time::Time;
+use synod_proto::units::round_size;
+
+/// Refusals have not ended before this time has passed without one. A store at its quota refuses and accepts writes
+/// alternately, as keys expire.
+const QUIET: Duration = Duration::from_secs(10);
+/// With this fraction of the quota free, the store was not full, but the refused write was very large.
+const QUOTA_PER_AMPLE_SPACE: u64 = 5;
+
+#[derive(Debug, Default)]
+pub(crate) struct QuotaLog {
+    /// The last reading of [`Machine::quota_refusals`].
+    refusals: u64,
+    /// The time of the last refusal, and the free bytes then. `None`: refusals have ended.
+    last: Option<(Time, u64)>,
+}
+
+impl QuotaLog {
+    #[inline]
+    pub(crate) fn on_turn(&mut self, machine: &Machine, now: Time) {
+        let refusals = machine.quota_refusals();
+        if (refusals != self.refusals || self.last.is_some())
+            && let Some((level, line)) =
+                self.line(refusals, machine.limits().quota(), machine.state().data_usage(), now)
+        {
+            log::log!(level, "{line}");
+        }
+    }
+
+    /// `data_bytes` leaves out the cached replies, whose expiry frees no space for data.
+    fn line(&mut self, refusals: u64, quota: QuotaView, data_bytes: u64, now: Time) -> Option<(Level, String)> {
+        let (limit, node) = quota.lowest;
+        let free = limit.saturating_sub(data_bytes);
+        let figure = || {
+            let percent = quota.usage.saturating_mul(100) / limit.max(1);
+            let [used, limit] = [quota.usage, limit].map(round_size);
+            format!("the data uses {used}, {percent}% of the {limit} memory quota of {node}")
+        };
+        if std::mem::replace(&mut self.refusals, refusals) != refusals {
+            let line = || format!("refuses writes at the quota: {}; `synod du` shows which keys use it", figure());
+            return self.last.replace((now, free)).is_none().then(|| (Level::Warn, line()));
+        }
+        // Silence alone is no end: the clients may have given up.
+        let is_ample = free > limit / QUOTA_PER_AMPLE_SPACE;
+        self.last.take_if(|(at, free_then)| now.since(*at) >= QUIET && (free > *free_then || is_ample))?;
+        Some((Level::Info, format!("no longer refuses writes at the quota: {}", figure())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use synod_paxos::NodeId;
+
+    #[test]
+    fn an_incident_takes_two_lines() {
+        let mut log = QuotaLog::default();
+        for (second, refusals, usage, expected) in [
+            (0, 0, 990, None),
+            (1, 1, 990, Some(Level::Warn)),
+            (2, 1, 900, None), // a key has expired
+            (3, 9, 990, None),
+            (60, 9, 990, None), // the clients have given up
+            (61, 9, 900, Some(Level::Info)),
+            (99, 9, 100, None),
+            (100, 10, 100, Some(Level::Warn)), // one huge write
+            (110, 10, 200, Some(Level::Info)),
+        ] {
+            let quota = QuotaView { usage, own: 1000, lowest: (1000, NodeId(1)), is_enforced: true };
+            let line = log.line(refusals, quota, usage, Time::from_millis(second * 1000));
+            assert_eq!(line.map(|(level, _)| level), expected, "at {second} s");
+        }
+    }
+}
