@@ -1,4 +1,4 @@
-//! How full the memory quota is, by the status of the nodes: for `doctor` and `finish-upgrade`.
+//! How full the memory quota is, by the status of the nodes. All commands print this one figure.
 
 use super::Global;
 use std::time::Duration;
@@ -65,8 +65,8 @@ impl Usage {
 
     pub(super) fn advice(&self) -> &'static str {
         match self.is_lowered {
-            true => "delete keys, restart that node to defragment its memory, or give it more",
-            false => "delete keys, or restart that node with more memory or a higher --quota",
+            true => "find keys to delete with `synod du`, restart that node to defragment its memory, or give it more",
+            false => "find keys to delete with `synod du`, or restart that node with more memory or a higher --quota",
         }
     }
 }

@@ -1,6 +1,7 @@
 //! `synod status`: one row for each endpoint, and one for each member that is not among them. Below is the diagnosis.
 
 use super::diagnosis::{self, STATUS_TIMEOUT};
+use super::quota::Usage;
 use super::{Global, Output, exit};
 use serde_json::{Value, json};
 use std::fmt::Display;
@@ -29,7 +30,14 @@ pub fn run(global: &Global) -> io::Result<u8> {
     let text = match global.output {
         Output::Json => escape::json_line(diagnosis::added_to(as_json(&nodes), diagnosis.as_ref())),
         Output::Text => {
-            let lines = [cluster_id(&answers), no_quorum(&answers), upgrade(&answers), tls(&answers), users(&answers)];
+            let lines = [
+                cluster_id(&answers),
+                no_quorum(&answers),
+                upgrade(&answers),
+                tls(&answers),
+                users(&answers),
+                quota(&answers),
+            ];
             table(&rows(&nodes))
                 + &lines.into_iter().flatten().collect::<String>()
                 + &diagnosis::text(diagnosis.as_ref())
@@ -123,6 +131,15 @@ fn no_quorum(answers: &[Answer]) -> Option<String> {
     let (up, all) = (answers.iter().flatten().count(), answers.len());
     let line = format!("no quorum: no node that answers ({up} of {all}) can serve reads or writes\n");
     (up > 0 && !has_quorum(answers)).then_some(line)
+}
+
+/// The lines about a quota that is nearly full, or that may be full without this user seeing it.
+fn quota(answers: &[Answer]) -> Option<String> {
+    if let Some(usage) = Usage::fullest(answers.iter().flatten()) {
+        return usage.is_high().then(|| format!("{}\n-> {}\n", usage.text(), usage.advice()));
+    }
+    let is_hidden = |status: &StatusView| status.quota_bytes.is_some() && status.quota_used_bytes.is_none();
+    answers.iter().flatten().any(is_hidden).then(|| "this user may not see how full the memory quota is\n".into())
 }
 
 /// Everything unusual about a node.

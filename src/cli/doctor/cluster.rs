@@ -14,6 +14,8 @@ use synod_proto::units::round_size;
 
 /// A node that lacks more slots will be busy for a while to catch up.
 const LAG_MAX: u64 = 1_000;
+/// More elections within 30 minutes raise the alert `SynodFrequentElections`.
+const RECENT_ELECTIONS_MAX: u64 = 6;
 /// Less free space than this gets a hint, so that the operator can act before writes are refused.
 const FREE_BYTES_LOW: u64 = 1 << 30;
 /// A node that could not measure its disk reports more than this.
@@ -29,6 +31,7 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
         // A node with `--join` connects to no other until it has a cluster.
         let linked = only(&facts, |node| !is_removed(node) && (is_member(node) || !node.status.joins));
         findings.extend(leader(&facts));
+        findings.extend(elections(&members));
         findings.extend(facts.iter().flat_map(|node| state(node)));
         findings.extend(linked.iter().flat_map(|node| links(node, &linked)));
         findings.extend(members.iter().flat_map(|node| guessed_links(node)));
@@ -110,6 +113,15 @@ fn leader(facts: &[&Facts]) -> Option<Finding> {
     let has_quorum = |facts: &&Facts| facts.status.has_quorum;
     let none = || Finding::symptom("leader", "there is no leader, so the cluster cannot serve writes");
     (!facts.iter().any(has_quorum)).then(none)
+}
+
+/// Only a hint, because a rolling restart also causes several elections.
+fn elections(facts: &[&Facts]) -> Option<Finding> {
+    let most = facts.iter().filter_map(|node| node.status.recent_elections).max()?;
+    let text = format!("there were at least {most} elections in the last 30 minutes, and each delays requests");
+    let advice = "the logs say why each leader was lost: look for restarts, slow disks, lost packets and a lack of CPU, \
+                  or raise --election-timeout on all nodes";
+    (most > RECENT_ELECTIONS_MAX).then(|| Finding::hint("elections", text, advice))
 }
 
 /// What a node reports of itself.
@@ -354,6 +366,12 @@ mod tests {
     #[test]
     fn requests_that_waited_for_other_nodes_are_no_load() {
         assert_eq!(findings(|all| all[0].counters = json!({ "requests_busy": 9, "reads_writes_busy": 0 })), []);
+    }
+
+    #[test]
+    fn frequent_elections_get_a_hint() {
+        assert_eq!(findings(|all| all[1].status.recent_elections = Some(6)), []);
+        assert_eq!(findings(|all| all[1].status.recent_elections = Some(7)), [(Level::Hint, "elections", None)]);
     }
 
     #[test]
