@@ -9,7 +9,7 @@ use super::data::{self, MoreFlags, history, stat, sync, undo};
 use super::global::Global;
 use super::mistakes::{self, LITERAL};
 use super::{
-    backup, bundle, certs, debug, doctor, exit, explain, export, help, import, init, inspect, lesson, load, lock,
+    backup, bundle, certs, debug, doctor, du, exit, explain, export, help, import, init, inspect, lesson, load, lock,
     members, pages, playground, ready, restore, salvage, sim, top, trace, user,
 };
 use clap::error::ErrorKind;
@@ -29,7 +29,7 @@ fn command_groups() -> [(&'static str, Vec<&'static str>); 5] {
     let names = |names: &'static str| names.split(' ').collect::<Vec<_>>();
     [
         ("Data", [data, names("stat history undo lock export import sync")].concat()),
-        ("Diagnostics", names("status ready top trace explain doctor verify debug bundle")),
+        ("Diagnostics", names("status ready top du trace explain doctor verify debug bundle")),
         ("Administration", [names("init members backup restore salvage inspect certs user"), admin].concat()),
         ("Testing and learning", names("cluster run bench check sim lesson playground")),
         ("Shell integration", names("shell completions man")),
@@ -75,6 +75,7 @@ pub(super) enum Command {
     Status,
     Ready(ready::ReadyArgs),
     Top(top::TopArgs),
+    Du(du::DuArgs),
     Trace(trace::TraceArgs),
     Explain(explain::ExplainArgs),
     Doctor(doctor::DoctorArgs),

@@ -9,6 +9,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("read,fetch,cat,show,find,mget,kv get", "use `synod get KEY…`"),
     ("exists,type,strlen,describe", "use `synod stat KEY`"),
     ("keys,scan,range", "use `synod list PREFIX`"),
+    ("memory,bigkeys,memkeys,sizes,df", "use `synod du PREFIX`"),
     ("dbsize,count", "use `synod list --count`"),
     ("delete,rm,remove,unset,erase,unlink,kv delete", "use `synod del KEY…`"),
     ("flushall,flushdb", "use `synod del --prefix PREFIX`"),

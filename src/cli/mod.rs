@@ -4,6 +4,7 @@
 //!
 //! * [`data`]: `put`, `get`, `del`, `cas`. [`debug`]: a node's debug port. [`status`]: all nodes in a table.
 //!   [`top`]: what they do now. [`doctor`]: what to change. [`verify`]: whether all nodes have the same state.
+//!   `du`: which keys use their memory.
 //! * [`trace`]: the messages between nodes as a picture. [`explain`]: a request in sentences. [`bundle`]: both for a bug
 //!   report. [`reports`]: where they get what the nodes did.
 //! * [`lock`]: a command that runs once at a time in the cluster. `job`: supervision of that command, and of the
@@ -37,6 +38,7 @@ mod data_file;
 pub mod debug;
 mod diagnosis;
 pub mod doctor;
+mod du;
 pub mod exit;
 pub mod explain;
 pub mod export;
@@ -129,6 +131,7 @@ fn run(cli: &Cli) -> io::Result<u8> {
         Command::Trace(args) => trace::run(&cli.global, args),
         Command::Explain(args) => explain::run(&cli.global, args),
         Command::Doctor(args) => doctor::run(&cli.global, args),
+        Command::Du(args) => du::run(&cli.global, args),
         Command::Bundle(args) => bundle::run(&cli.global, args),
         Command::User(args) => user::run(&cli.global, args),
         Command::Init(args) => init::run(&cli.global, args),

@@ -45,7 +45,7 @@ impl Driver<'_> {
                 }
                 return false;
             }
-            if taken == client.limits.requests_per_turn {
+            if taken >= client.limits.requests_per_turn {
                 client.is_paused = true;
                 shared.actions.push(Action::Read(client.id));
                 return false;

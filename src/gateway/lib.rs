@@ -57,7 +57,7 @@
 //! | [`access`], `rights` | users, and the rights that each request needs |
 //! | [`front`], `local_client` | how `synod-redis-front` adds the Redis ports; retries |
 //! | [`monitor`], `cluster`, [`trace`], [`faults`] | metrics and status; questions to other nodes, and their joined answers; injected faults |
-//! | [`page`] | the web UI |
+//! | [`page`], `sizes` | the web UI; the memory of folders and keys |
 //! | [`config`], [`released`], [`first_line`] | the node's settings, and their form in earlier releases; clients on the wrong port |
 //!
 //! Not here: Redis sessions (`synod-redis-front`), sockets, TLS and files (`synod-node`), the handshake of the binary port
@@ -96,6 +96,7 @@ mod reply_size;
 mod rights;
 mod session;
 mod shared;
+mod sizes;
 mod stalls;
 mod table;
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The elements of collections, and the search for names.
+//! The elements of collections, their sizes, and the search for names.
 
 use super::client::Api;
 use crate::support::TestCluster;
@@ -60,6 +60,20 @@ pub(super) fn elements(api: &mut Api<'_>, cluster: &TestCluster) {
         }
         assert_eq!(all, expected, "{kind}");
     }
+}
+
+pub(super) fn sizes(api: &mut Api<'_>) {
+    let first = api.get("/v1/sizes?prefix=c/&limit=1").ok();
+    assert_eq!(
+        json!([first["keys"][0]["key"], first["keys"][0]["length"], first["next"]]),
+        json!(["c/hash", 2, "c/list"])
+    );
+    let last = api.get("/v1/sizes?start=c/zset&limit=1").ok();
+    assert_eq!(
+        json!([last["folders"][0]["prefix"], last["folders"][0]["bytes"]]),
+        json!(["c/", last["keys"][0]["bytes"]])
+    );
+    assert_eq!(api.get(&format!("/v1/sizes?prefix={}", "x".repeat(1025))).error(), "413 too_large");
 }
 
 pub(super) fn searches(api: &mut Api<'_>) {

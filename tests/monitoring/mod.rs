@@ -3,6 +3,7 @@
 mod alerts;
 mod commands;
 mod debug_port;
+mod du;
 mod http;
 mod prometheus;
 mod trace_collection;

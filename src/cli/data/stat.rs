@@ -2,7 +2,7 @@
 
 use super::changes::{malformed, with_provenance};
 use super::show::{line, refuse, show_error, show_reply};
-use crate::cli::{Global, Output, exit};
+use crate::cli::{Global, Output, du, exit};
 use bytes::Bytes;
 use clap::Args;
 use serde_json::{Map, Value};
@@ -20,8 +20,9 @@ use synod_proto::wire::{Code, RequestOp, Served};
 /// Print the type, size, versions, TTL, lease and last change of KEY; exit with 1 if it is absent
 ///
 /// `version` is the revision of the key's last change, as `cas --version` expects it, and `created` that of its creation.
-/// Only a string has `bytes`, and only a key with a lease has `lease`. `changed` is the time of the last change, and `user`
-/// its author, if the cluster has users.
+/// A string has `bytes`. A collection has `length`, the number of its elements, and `memory`, its bytes as the quota counts
+/// them. Only a key with a lease has `lease`. `changed` is the time of the last change, and `user` its author, if the
+/// cluster has users.
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct StatArgs {
     /// 1 to 1024 bytes
@@ -51,9 +52,10 @@ pub(in crate::cli) fn run(global: &Global, args: &StatArgs) -> io::Result<u8> {
         Ok(lease) => lease,
         Err(error) => return show_error(global, error),
     };
+    let sizes = sizes_of(global, &entry);
     print(&match global.output {
-        Output::Text => text(&entry, lease, &details),
-        Output::Json => line(&with_provenance(json(&entry, lease, done.revision), &details)),
+        Output::Text => text(&entry, &sizes, lease, &details),
+        Output::Json => line(&with_provenance(json(&entry, &sizes, lease, done.revision), &details)),
     })?;
     Ok(exit::DONE)
 }
@@ -85,12 +87,24 @@ fn lease_of(client: &mut Client, entry: &Entry, details: &Details) -> Result<Opt
     }
 }
 
-fn text(entry: &Entry, lease: Option<Bytes>, details: &Details) -> Vec<u8> {
+/// The fields that describe the size. An older node cannot measure a collection, which must not fail the command.
+fn sizes_of(global: &Global, entry: &Entry) -> Vec<(&'static str, u64)> {
+    if let TypedValue::String(value) = entry.typed_value() {
+        return vec![("bytes", value.len() as u64)];
+    }
+    match du::of_key(global, &entry.key) {
+        Ok(key) => key.length().map(|length| ("length", length)).into_iter().chain([("memory", key.bytes)]).collect(),
+        Err(reason) => {
+            print_error(&format!("the size is unknown: {reason}"));
+            Vec::new()
+        }
+    }
+}
+
+fn text(entry: &Entry, sizes: &[(&str, u64)], lease: Option<Bytes>, details: &Details) -> Vec<u8> {
     let value = entry.typed_value();
     let mut text = format!("type {}\n", value.type_name());
-    if let TypedValue::String(value) = value {
-        text += &format!("bytes {}\n", value.len());
-    }
+    text.extend(sizes.iter().map(|(name, size)| format!("{name} {size}\n")));
     let ttl = entry.ttl_ms.map_or("never".into(), format_time_left);
     text += &format!("version {}\ncreated {}\nttl {ttl}\n", entry.value.version, entry.value.created);
     let provenance = details.provenance.as_ref();
@@ -103,15 +117,13 @@ fn text(entry: &Entry, lease: Option<Bytes>, details: &Details) -> Vec<u8> {
     text
 }
 
-fn json(entry: &Entry, lease: Option<Bytes>, revision: u64) -> Value {
+fn json(entry: &Entry, sizes: &[(&str, u64)], lease: Option<Bytes>, revision: u64) -> Value {
     let value = entry.typed_value();
     let mut object = Map::new();
     object.insert("outcome".into(), "done".into());
     object.insert("answer".into(), "found".into());
     object.insert("type".into(), value.type_name().into());
-    if let TypedValue::String(value) = value {
-        object.insert("bytes".into(), value.len().into());
-    }
+    object.extend(sizes.iter().map(|&(name, size)| (name.into(), size.into())));
     if let Value::Object(fields) = render::entry_json(entry, false) {
         object.extend(fields);
     }

@@ -281,7 +281,8 @@ fn next_command(last: Option<&Command>) -> Option<Command> {
         Some(Command::Auth { .. }) => Command::Quit,
         Some(Command::Quit) => Command::Data(DataCommand::FinishUpgrade),
         Some(Command::Data(_)) => Command::Status,
-        Some(Command::Status) => Command::Peers,
+        Some(Command::Status) => Command::Du(Default::default()),
+        Some(Command::Du(_)) => Command::Peers,
         Some(Command::Peers) => Command::Ballots,
         Some(Command::Ballots) => Command::Slots { from: None, count: 1 },
         Some(Command::Slots { .. }) => Command::Digests { from: None, count: 1 },
@@ -307,10 +308,10 @@ fn the_debug_port_is_for_admins_except_for_a_few_commands() {
     let users = users();
     for (place, command) in all(next_command).into_iter().enumerate() {
         // The first six commands show nothing private, or are authorized later as a request. Every user may run
-        // `status`.
+        // `status`, and `du`, which checks its prefix later.
         let expected = match place {
             0..6 => [true; 4],
-            6 => [false, false, true, true],
+            6 | 7 => [false, false, true, true],
             _ => [false, false, false, true],
         };
         let who = [NOBODY, identity(0), identity(3), identity(4)];

@@ -5,7 +5,7 @@ import sys
 
 from synod_client import Client
 from synod_client.api.default import (about, delete, delete_prefix, elements, get, get_lease, grant, keep_alive, list_,
-                                      list_leases, lock, members, openapi, put, revoke, txn, watch)
+                                      list_leases, lock, members, openapi, put, revoke, sizes, txn, watch)
 from synod_client.models import Action, ActionOp, Claim, Condition, Grant, Txn
 from synod_client.types import File
 
@@ -24,6 +24,7 @@ version = call(put, "app/color", body=File(io.BytesIO(b"blue"))).version
 assert call(get, "app/color").value == call(get, "app/color", at=version).value == call(get, "app/color", at="0s").value == "blue"
 assert call(list_, prefix="app/").entries[0].time and call(list_, count_only=True).count == 2
 assert call(elements, key="jobs").length == 1
+assert call(sizes, prefix="jobs").total.keys == 1
 
 actions = [
     Action(ActionOp.GRANT, lease="l", ttl_ms=60000), Action(ActionOp.KEEP_ALIVE, lease="l"), Action(ActionOp.PUT, key="a", value="1"),

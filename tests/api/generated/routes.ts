@@ -28,6 +28,7 @@ for (const at of [undefined, version, "0s"]) {
 }
 check((await ok(client.GET("/v1/keys", { params: { query: { count_only: true } } }))).count === 2);
 check((await ok(client.GET("/v1/elements", { params: { query: { key: "jobs" } } }))).length === 1);
+check((await ok(client.GET("/v1/sizes", { params: { query: { prefix: "jobs" } } }))).total.keys === 1);
 
 const result = await ok(client.POST("/v1/txn", {
   body: {

@@ -7,6 +7,7 @@ use crate::local_client::ClusterView;
 use bytes::Bytes;
 use std::fmt::Debug;
 use std::time::Duration;
+use synod_engine::machine::Machine;
 use synod_paxos::Slot;
 use synod_paxos::time::Time;
 use synod_proto::kv::{ActionAnswer, Answer, Done, KeyChange, Op, Page, Query, Range, Txn};
@@ -57,6 +58,7 @@ pub(super) struct Facts<'a, 'b> {
     /// From the request's `Idempotency-Key`. A call that is idempotent by itself clears it.
     pub(super) name: Option<WriteName>,
     pub(super) cluster: ClusterView,
+    pub(super) machine: &'a Machine,
     pub(super) context: &'a mut Context<'b>,
 }
 

@@ -4,7 +4,7 @@
 //! operations run through the connection's local client. A watch keeps its connection until one of them ends.
 //!
 //! * `request`, `body`: from bytes to a request. `routes`, `arguments`: from a request to a call.
-//! * `keys`, `list`, `elements`, `removal`, `txn`, `leases`, `locks`, `members`, `watch`: the calls.
+//! * `keys`, `list`, `elements`, `removal`, `txn`, `leases`, `locks`, `members`, `sizes`, `watch`: the calls.
 //! * `idempotency`, `ticket`: writes that run once, however often they are sent.
 //! * `search`: which keys a list with `contains` shows.
 //! * `response`, `json`: the bytes of responses and errors.
@@ -29,6 +29,7 @@ mod request;
 mod response;
 mod routes;
 mod search;
+mod sizes;
 #[cfg(test)]
 mod tests;
 mod ticket;
@@ -421,7 +422,13 @@ impl ApiSession {
             Ok(name) => name,
             Err(error) => return self.respond(context, error.into()),
         };
-        let facts = &mut Facts { version: node.machine.upgrade_view().cluster_version(), name, cluster, context };
+        let facts = &mut Facts {
+            version: node.machine.upgrade_view().cluster_version(),
+            name,
+            cluster,
+            machine: node.machine,
+            context,
+        };
         let (progress, name) = (call.begin(body, facts), facts.name);
         self.cluster.set_cluster(cluster_view(cluster, name));
         self.reply_bytes = match &progress {

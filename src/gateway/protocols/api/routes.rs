@@ -6,7 +6,7 @@ use super::call::{Call, Facts, Progress};
 use super::idempotency::PartialName;
 use super::request::{self, Head};
 use super::response::{ApiError, Response};
-use super::{elements, keys, leases, list, locks, members, removal, txn, watch};
+use super::{elements, keys, leases, list, locks, members, removal, sizes, txn, watch};
 use crate::access::Grant;
 use crate::protocols::http::request::Hosts;
 use bytes::{Bytes, BytesMut};
@@ -56,6 +56,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route::new("DELETE", "/v1/keys", &["prefix", "all"], removal::delete),
     Route::new("GET", "/v1/members", &[], members::list),
     Route::new("GET", "/v1/elements", &["key", "start", "limit"], elements::elements),
+    Route::new("GET", "/v1/sizes", &["prefix", "start", "limit"], sizes::sizes),
     Route::new("GET", "/v1", &[], |_| Ok(Box::new(About::Node))),
     Route::new("GET", "/v1/openapi.json", &[], |_| Ok(Box::new(About::Api))),
 ];

@@ -233,6 +233,7 @@ fn a_search_and_a_collection_need_the_right_to_read_them() {
     for (target, is_allowed) in [
         ("/v1/keys?contains=app/", false),
         ("/v1/keys?contains=x&prefix=app/", true),
+        ("/v1/sizes?prefix=app&start=app/", false),
         ("/v1/elements?key=other", false),
         ("/v1/elements?key=app/jobs", true),
     ] {

@@ -6,6 +6,8 @@
 use crate::access::Right;
 use crate::limits::{ROWS_MAX, TRACE_EVENTS_DEFAULT};
 use crate::monitor::event_log::EVENTS_MAX;
+use crate::sizes::SizesQuery;
+use bytes::Bytes;
 use std::ffi::OsString;
 use synod_command as command;
 use synod_command::fault::FAULT_FORMS;
@@ -33,6 +35,7 @@ pub(crate) enum Command {
         secret: Secret,
     },
     Status,
+    Du(SizesQuery),
     Ready,
     Peers,
     Ballots,
@@ -94,6 +97,8 @@ impl Command {
             // They become requests, which are authorized by the keys that they name.
             Command::Data(_) => Right::Nothing,
             Command::Status => Right::User,
+            // The query checks the right to read its prefix.
+            Command::Du(_) => Right::User,
             Command::Peers
             | Command::Ballots
             | Command::Slots { .. }
@@ -138,12 +143,13 @@ impl Command {
 }
 
 /// The form and description of the node's own commands. `command` has those of data commands and faults.
-const HELP: [(&str, &str); 20] = [
+const HELP: [(&str, &str); 21] = [
     ("help", "this list"),
     ("ping", "replies OK pong"),
     ("auth SECRET", "names your user, on a node with --users"),
     ("status", "role, ballots, slots, queues, faults of this node"),
     ("ready", "whether the node is alive, has a quorum and can write: OK only if all hold"),
+    ("du [PREFIX] [START] [N]", "the memory of the folders and keys among N keys (10000) beginning with START"),
     ("peers", "connections to the other nodes, and the progress of each"),
     ("ballots", "the ballots that this node has promised, used and seen"),
     ("slots [FROM] [N]", "N slots of the log (20; at most 1000) beginning with FROM, or the newest"),
@@ -235,6 +241,14 @@ fn parse_words(words: &[OsString], line: &[u8]) -> Result<Command, ParseError> {
             Err(error) => Err(ParseError::usage(format!("{error}"))),
         },
         ("status", []) => Ok(Command::Status),
+        ("du", [] | [_] | [_, _] | [_, _, _]) => {
+            let bytes = |at: usize| words.get(at).map(|word| Bytes::copy_from_slice(word.as_encoded_bytes()));
+            Ok(Command::Du(SizesQuery {
+                prefix: bytes(1).unwrap_or_default(),
+                start: bytes(2).unwrap_or_default(),
+                limit: rest.get(2).copied().map(number).transpose()?,
+            }))
+        }
         ("ready", []) => Ok(Command::Ready),
         ("peers", []) => Ok(Command::Peers),
         ("ballots", []) => Ok(Command::Ballots),
@@ -319,7 +333,6 @@ pub(super) fn help() -> impl Iterator<Item = (&'static str, &'static str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bytes::Bytes;
 
     fn command(line: &str) -> Command {
         parse(line.as_bytes()).unwrap().expect(line).command

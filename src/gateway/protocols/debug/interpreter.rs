@@ -199,6 +199,10 @@ impl Interpreter {
                 reply::ok(&mut self.out, "bye");
                 self.has_quit = true;
             }
+            Command::Du(query) => match query.answer(context, node.machine) {
+                Ok(page) => return Some(page),
+                Err((code, message)) => reply::err(&mut self.out, code.name(), &message),
+            },
             Command::Ready => self.ready(context, node),
             Command::Auth { secret } => self.authenticate(context, &secret),
             Command::Fault(fault) => return self.inject(context, node, fault),

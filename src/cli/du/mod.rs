@@ -1,0 +1,129 @@
+//! `synod du`: which folders and keys use the memory.
+//!
+//! * `source`: the nodes that measure their keys, page by page. `summary`: the sum of those pages.
+//!
+//! Not here: what a page holds (`sizes` in the gateway).
+
+mod source;
+mod summary;
+
+use super::progress::Progress;
+use super::quota::Usage;
+use super::reports::Failure;
+use super::status::{cell, table};
+use super::{Global, Output, exit};
+use clap::Args;
+use serde_json::json;
+use source::Source;
+use std::ffi::OsString;
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use summary::{Folder, Sum, Summary};
+use synod_command::console::{print, print_error};
+use synod_command::render::field;
+use synod_command::text::escape;
+use synod_proto::kv::command::KEY_BYTES_MAX;
+use synod_proto::kv::query::PAGE_KEYS_MAX;
+use synod_proto::units::{counted, round_size};
+
+pub(super) use summary::Key;
+
+/// Show which folders and keys use the most memory
+///
+/// A folder ends at the next `/` or `:` after PREFIX. Sizes are those that the quota counts, including the overhead of
+/// each key and element. `no TTL` is the share of the size that never expires. One node measures its own copy of the data,
+/// and sends no values. This requires the right to read PREFIX.
+#[derive(Args, Clone, Debug)]
+pub(super) struct DuArgs {
+    /// Measure only the keys that begin with this
+    prefix: Option<OsString>,
+    /// Number of folders and of keys to show, at most 100
+    #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u8).range(1..=100))]
+    limit: u8,
+}
+
+/// Runs the command and returns the exit code.
+pub(super) fn run(global: &Global, args: &DuArgs) -> io::Result<u8> {
+    let mut progress = Progress::new(global);
+    let report = report(global, args, &mut progress);
+    progress.end();
+    match report {
+        Ok(text) => print(text.as_bytes()).map(|()| exit::DONE),
+        Err((message, code)) => {
+            print_error(&message);
+            Ok(code)
+        }
+    }
+}
+
+/// The size of one key, or why it is not known.
+pub(super) fn of_key(global: &Global, key: &[u8]) -> Result<Key, String> {
+    let page = Source::open(global).and_then(|mut source| source.page(key, key, 1)).map_err(|(message, _)| message)?;
+    page.keys.into_iter().find(|found| found.name == key).ok_or_else(|| "the key has just changed".into())
+}
+
+fn report(global: &Global, args: &DuArgs, progress: &mut Progress) -> Result<String, Failure> {
+    let prefix = args.prefix.as_deref().unwrap_or_default().as_bytes();
+    if prefix.len() > KEY_BYTES_MAX {
+        return Err((format!("the prefix is longer than a key, which has at most {KEY_BYTES_MAX} bytes"), exit::USAGE));
+    }
+    let mut source = Source::open(global)?;
+    let usage = Usage::fullest(source.statuses());
+    let all_keys = source.statuses().filter_map(|status| status.keys).max().filter(|_| prefix.is_empty());
+    let mut summary = Summary { next: Some(Vec::new()), ..Summary::default() };
+    while let Some(start) = &summary.next {
+        let page = source.page(prefix, start, PAGE_KEYS_MAX)?;
+        summary.add(page, args.limit.into());
+        progress.show(|| {
+            let of_all = all_keys.map(|all| format!(" of {}", all.max(summary.total.keys))).unwrap_or_default();
+            format!("measured {}{of_all} keys, {}", summary.total.keys, round_size(summary.total.bytes))
+        });
+    }
+    Ok(match global.output {
+        Output::Json => escape::json_line(json!({
+            "total": summary.total.to_json(),
+            "direct": summary.direct.to_json(),
+            "folders": Vec::from_iter(summary.folders.iter().map(Folder::to_json)),
+            "keys": Vec::from_iter(summary.keys.iter().map(|key| &key.json)),
+        })),
+        Output::Text => {
+            let total = format!("{} in {}", round_size(summary.total.bytes), counted(summary.total.keys, "key"));
+            let quota = usage.map(|usage| format!("in the whole store, {}\n", usage.text())).unwrap_or_default();
+            match summary.total.keys {
+                0 => format!("{total}\n{quota}"),
+                _ => format!("{}\n{}\n{total}\n{quota}", folder_table(&summary), key_table(&summary.keys)),
+            }
+        }
+    })
+}
+
+fn folder_table(summary: &Summary) -> String {
+    let named = summary.folders.iter().map(|folder| (shown(&folder.prefix), folder.sum));
+    let rest = [("(other folders)".into(), summary.other_folders()), ("(in no folder)".into(), summary.direct)];
+    let mut sums: Vec<(String, Sum)> = named.chain(rest).filter(|(_, sum)| sum.keys > 0).collect();
+    sums.sort_by_key(|(_, sum)| std::cmp::Reverse(sum.bytes));
+    let mut rows = vec![["size", "share", "keys", "no TTL", "folder"].map(String::from).to_vec()];
+    for (name, Sum { keys, bytes, bytes_without_ttl }) in sums {
+        let share = percent(bytes, summary.total.bytes);
+        rows.push(vec![round_size(bytes), share, keys.to_string(), percent(bytes_without_ttl, bytes), name]);
+    }
+    table(&rows)
+}
+
+fn key_table(keys: &[Key]) -> String {
+    let mut rows = vec![["size", "type", "length", "TTL", "key"].map(String::from).to_vec()];
+    for key in keys {
+        let ttl = if key.json["has_ttl"] == true { "yes" } else { "no" };
+        let kind = cell(key.json["type"].as_str());
+        rows.push(vec![round_size(key.bytes), kind, cell(key.length()), ttl.into(), shown(&key.name)]);
+    }
+    table(&rows)
+}
+
+fn percent(part: u64, whole: u64) -> String {
+    format!("{:.0}%", 100.0 * part as f64 / whole.max(1) as f64)
+}
+
+fn shown(name: &[u8]) -> String {
+    String::from_utf8_lossy(&field(name)).into_owned()
+}

@@ -1,0 +1,89 @@
+//! The nodes that can measure the keys. If one fails, or runs a version without `du`, the next one continues.
+
+use super::summary::Summary;
+use crate::cli::reports::Failure;
+use crate::cli::{Global, exit};
+use std::io;
+use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT};
+use synod_client::status::StatusView;
+use synod_command::console::print_note;
+use synod_command::render::quote;
+
+pub(super) struct Source {
+    /// The nodes at the endpoints that have not failed. The last one is asked.
+    nodes: Vec<(DebugPort, StatusView)>,
+    errors: Vec<DebugError>,
+    has_warned: bool,
+}
+
+impl Source {
+    pub(super) fn open(global: &Global) -> Result<Source, Failure> {
+        let failure = |error: io::Error| (error.to_string(), exit::of_error(&error));
+        let mut survey = global.survey(PROBE_TIMEOUT).map_err(failure)?;
+        let ids = survey.first_nodes();
+        if ids.is_empty() {
+            survey.complete().map_err(failure)?; // names the cluster that has answered instead of the pinned one
+            let error = DebugError::NoEndpoint(survey.silent_endpoints().join("; "));
+            return Err((format!("{error}; {}", exit::CHECK_ENDPOINTS), exit::UNREACHABLE));
+        }
+        let mut source = Source { nodes: Vec::new(), errors: Vec::new(), has_warned: false };
+        for id in ids {
+            let opened = survey.open(id).and_then(|mut port| {
+                port.set_timeout(global.timeout)?;
+                let status = StatusView::from_json(&port.json("status")?);
+                Ok((port, status))
+            });
+            match opened {
+                Ok(node) => source.nodes.push(node),
+                Err(error) => source.errors.push(error),
+            }
+        }
+        // Among nodes with the newest data, a follower delays fewer requests than the leader.
+        source.nodes.sort_by_key(|(_, status)| (is_current(status), status.applied, !status.is_leader()));
+        Ok(source)
+    }
+
+    pub(super) fn statuses(&self) -> impl Iterator<Item = &StatusView> {
+        self.nodes.iter().map(|(_, status)| status)
+    }
+
+    /// Measures up to `keys` keys with this prefix, from `start` on.
+    pub(super) fn page(&mut self, prefix: &[u8], start: &[u8], keys: usize) -> Result<Summary, Failure> {
+        while let Some((port, status)) = self.nodes.last_mut() {
+            match port.json(&format!("du {} {} {keys}", quote(prefix), quote(start))) {
+                Ok(page) => {
+                    let id = status.id;
+                    if !is_current(status) && !std::mem::replace(&mut self.has_warned, true) {
+                        print_note(format!(
+                            "synod: warning: node {id} lags or has no quorum, so the sizes may be outdated"
+                        ));
+                    }
+                    let advances = |page: &Summary| page.next.as_deref().is_none_or(|next| next > start);
+                    let page = Summary::from_json(&page).filter(advances);
+                    return page.ok_or_else(|| (format!("node {id} has sent malformed sizes"), exit::PROTOCOL));
+                }
+                Err(error) => self.errors.push(error),
+            }
+            self.nodes.pop();
+        }
+        let mut reasons = Vec::from_iter(self.errors.iter().map(reason));
+        reasons.dedup();
+        let is_refused = self.errors.iter().any(DebugError::is_refusal);
+        Err((reasons.join("; "), if is_refused { exit::NOT_DONE } else { exit::UNREACHABLE }))
+    }
+}
+
+fn is_current(status: &StatusView) -> bool {
+    status.has_quorum && !status.lagging && !status.has_lost_state()
+}
+
+/// A refusal does not name its node, because all nodes usually give the same one.
+fn reason(error: &DebugError) -> String {
+    match error {
+        DebugError::Refused { reason, .. } if reason.starts_with("unknown_command") => {
+            "measuring keys needs a node of version 0.7.0 or newer in --endpoints".into()
+        }
+        DebugError::Refused { reason, .. } => reason.clone(),
+        other => other.to_string(),
+    }
+}

@@ -1,0 +1,181 @@
+//! Where the memory is: the sizes of folders and keys in this node's own state, one page at a time. The debug command `du`
+//! and `GET /v1/sizes` return such a page. Nothing is counted ahead, so writes pay nothing for it.
+//!
+//! The keys of a folder are adjacent, so only the first and the last folder of a page can have keys on other pages. A page
+//! names these two and the largest of the others. From that, a client finds the exact largest folders in constant memory.
+
+use crate::access::Right;
+use crate::context::Context;
+use bytes::Bytes;
+use serde_json::{Map, Value as Json};
+use std::cmp::Reverse;
+use synod_command::render::put_bytes;
+use synod_engine::kv::{State, Stored, key_usage};
+use synod_engine::machine::Machine;
+use synod_proto::kv::Range;
+use synod_proto::kv::command::KEY_BYTES_MAX;
+use synod_proto::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX};
+use synod_proto::wire::{Code, Outcome};
+use synod_redis::layout::{Kind, type_name};
+
+/// A page names this many of its largest folders, and of its largest keys. The clients and the manual rely on the number.
+const LARGEST: usize = 100;
+
+/// A request for one page.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SizesQuery {
+    pub(crate) prefix: Bytes,
+    /// The first key: the `next` of the previous page.
+    pub(crate) start: Bytes,
+    /// The number of keys to measure. `None`: as many as a page of a list has.
+    pub(crate) limit: Option<u64>,
+}
+
+/// One measured key.
+struct Key<'a> {
+    name: &'a [u8],
+    stored: &'a Stored,
+    bytes: u64,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Sum {
+    keys: u64,
+    bytes: u64,
+    bytes_without_ttl: u64,
+}
+
+impl SizesQuery {
+    /// The page as a JSON object, or the code and the message of its refusal.
+    pub(crate) fn answer(&self, context: &mut Context<'_>, machine: &Machine) -> Result<Json, (Code, String)> {
+        if self.prefix.len().max(self.start.len()) > KEY_BYTES_MAX {
+            return Err((Code::TooLarge, format!("a prefix or key has at most {KEY_BYTES_MAX} bytes")));
+        }
+        if self.limit.is_some_and(|limit| !(1..=PAGE_KEYS_MAX as u64).contains(&limit)) {
+            return Err((Code::BadRequest, format!("the limit must be 1 to {PAGE_KEYS_MAX}")));
+        }
+        if let Err(denied) = context.authorize(Right::ReadRange(&Range::of_prefix(self.prefix.clone()))) {
+            context.log_denial(&format!("du: {denied}"));
+            return Err((Code::Forbidden, denied.0));
+        }
+        if let Err(Outcome::NotDone { code, detail, .. }) = machine.check_own_state() {
+            return Err((code, detail));
+        }
+        // A page does not wait in the machine's queues, so a pipeline of them would otherwise block the event loop.
+        context.client.limits.requests_per_turn = 1;
+        let mut page = self.page(machine.state());
+        let quota = machine.limits().quota();
+        let (bytes, node) = quota.lowest;
+        // The quota of a read replica limits no write.
+        let is_of_voter = machine.replica().membership().voters().contains(&node);
+        if is_of_voter && context.authorize(Right::ReadRange(&Range::default())).is_ok() {
+            page.insert("quota_used_bytes".into(), quota.usage.into());
+            page.insert("quota_bytes".into(), bytes.into());
+            page.insert("quota_node".into(), node.0.into());
+        }
+        Ok(page.into())
+    }
+
+    fn page(&self, state: &State) -> Map<String, Json> {
+        let (keys, next) = self.measure(state);
+        let mut total = Sum::default();
+        let mut direct = Sum::default();
+        let mut folders: Vec<(&[u8], Sum)> = Vec::new();
+        for key in &keys {
+            total = total.with(key);
+            match folders.last_mut() {
+                Some((name, sum)) if key.name.starts_with(name) => *sum = sum.with(key),
+                _ => match folder_of(key.name, self.prefix.len()) {
+                    Some(name) => folders.push((name, Sum::default().with(key))),
+                    None => direct = direct.with(key),
+                },
+            }
+        }
+        let folders = match &folders[..] {
+            [first, inner @ .., last] => [vec![first], largest(inner, |(_, sum)| sum.bytes), vec![last]].concat(),
+            few => few.iter().collect(),
+        };
+        let mut page = Map::new();
+        page.insert("total".into(), total.added_to(Map::new()));
+        page.insert("direct".into(), direct.added_to(Map::new()));
+        page.insert("folders".into(), folders.iter().map(|(name, sum)| sum.added_to(named("prefix", name))).collect());
+        page.insert("keys".into(), largest(&keys, |key| key.bytes).into_iter().map(Key::to_json).collect());
+        if let Some(next) = next {
+            put_bytes(&mut page, "next", next);
+        }
+        page
+    }
+
+    /// The keys of the page, within the bounds of a list's page, and the first key of the next one.
+    fn measure<'a>(&'a self, state: &'a State) -> (Vec<Key<'a>>, Option<&'a [u8]>) {
+        let limit = self.limit.map_or(PAGE_KEYS_MAX, |limit| limit as usize);
+        let start = std::cmp::max(&self.start, &self.prefix);
+        let mut keys = Vec::new();
+        let mut name_bytes = 0;
+        for (name, stored) in state.stored_from(start).take_while(|(name, _)| name.starts_with(&self.prefix)) {
+            if keys.len() == limit || name_bytes >= PAGE_BYTES {
+                return (keys, Some(name));
+            }
+            name_bytes += name.len();
+            keys.push(Key { name, stored, bytes: key_usage(name, stored.content()) });
+        }
+        (keys, None)
+    }
+}
+
+/// The folder of a key below a prefix of this length. A separator right after the prefix ends no folder, so that Django's
+/// `:1:key` is in `:1:`, and the prefix `app` has the folders of `app/`.
+fn folder_of(key: &[u8], prefix_bytes: usize) -> Option<&[u8]> {
+    let end = (prefix_bytes + 1..key.len()).find(|at| matches!(key[*at], b'/' | b':'))?;
+    Some(&key[..=end])
+}
+
+/// The [`LARGEST`] rows, in descending order of their bytes. Equal rows keep their order.
+fn largest<T>(rows: &[T], bytes: impl Fn(&T) -> u64) -> Vec<&T> {
+    let mut ranks = Vec::from_iter(rows.iter().enumerate().map(|(place, row)| (Reverse(bytes(row)), place)));
+    if ranks.len() > LARGEST {
+        ranks.select_nth_unstable(LARGEST);
+        ranks.truncate(LARGEST);
+    }
+    ranks.sort_unstable();
+    ranks.into_iter().map(|(_, place)| &rows[place]).collect()
+}
+
+fn named(field: &str, name: &[u8]) -> Map<String, Json> {
+    let mut object = Map::new();
+    put_bytes(&mut object, field, name);
+    object
+}
+
+impl Key<'_> {
+    fn to_json(&self) -> Json {
+        let mut object = named("key", self.name);
+        object.insert("type".into(), type_name(self.stored.content()).into());
+        object.insert("bytes".into(), self.bytes.into());
+        object.insert("has_ttl".into(), self.stored.lifetime().is_some().into());
+        if let Some(collection) = self.stored.collection()
+            && let Some(kind) = Kind::from_tag(collection.kind())
+        {
+            object.insert("length".into(), kind.length(collection.elements()).into());
+        }
+        object.into()
+    }
+}
+
+impl Sum {
+    fn with(self, key: &Key<'_>) -> Sum {
+        let without_ttl = if key.stored.lifetime().is_none() { key.bytes } else { 0 };
+        Sum {
+            keys: self.keys + 1,
+            bytes: self.bytes + key.bytes,
+            bytes_without_ttl: self.bytes_without_ttl + without_ttl,
+        }
+    }
+
+    fn added_to(self, mut object: Map<String, Json>) -> Json {
+        object.insert("keys".into(), self.keys.into());
+        object.insert("bytes".into(), self.bytes.into());
+        object.insert("bytes_without_ttl".into(), self.bytes_without_ttl.into());
+        object.into()
+    }
+}
