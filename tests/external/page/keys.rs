@@ -54,6 +54,30 @@ fn without_the_api_it_names_the_flag() {
 }
 
 #[test]
+fn sizes_lead_from_the_quota_warning_to_the_largest_key() {
+    let (mut cluster, mut browser) = start(&[API[0], API[1], "--quota", "256KiB"]);
+    for (key, bytes, ttl) in [("app/<b>/big", 150_000, ""), ("app/cache:1", 50_000, "--ttl 1h"), ("zone", 20_000, "")] {
+        ask(&mut cluster, &format!("put {key} {} {ttl}", "x".repeat(bytes)));
+    }
+    wait_for_text(&mut browser, "quota", "84% of the 256 KiB memory quota of n1");
+    click(&mut browser, "show-sizes");
+    wait_for_text(&mut browser, "sizes-bars", "2 keys, 75% without TTL");
+    let widths = "[...document.querySelector('.size-bar').children].map((part) => parseInt(part.style.width))";
+    assert_eq!(browser.eval(widths), json!([68, 22]));
+    for (id, text) in
+        [("sizes-outcome", "196 KiB in 2 keys"), ("sizes-outcome", "147 KiB in 1 key"), ("key-name", "app/<b>/big")]
+    {
+        browser.eval("document.querySelector('#sizes-bars button').click()");
+        wait_for_text(&mut browser, id, text);
+    }
+    browser.eval("location.hash = '#cluster'");
+    wait_for_text(&mut browser, "map-caption", "Node 1 leads");
+    wait_for_text(&mut browser, "quota", "84%");
+    ask(&mut cluster, "del app/<b>/big");
+    browser.wait_for("document.getElementById('quota').hidden");
+}
+
+#[test]
 fn a_key_is_found_by_keyboard_and_changed_only_in_the_version_that_was_seen() {
     let (mut cluster, mut browser) = start(&API);
     for line in ["put app/db/host one --ttl 1h", "put app/mode fast", "put zone 1"] {

@@ -89,6 +89,8 @@ async function visit(signal) {
   followHolders(signal);
 }
 
+const mayRead = (prefix) => browser.about.readable.some((right) => prefix.startsWith(bytesOf(right, "prefix")));
+
 /** A user who may not read everything starts at the first prefix of their rights. */
 function offerReadable() {
   const prefixes = browser.about.readable.map((right) => bytesOf(right, "prefix"));
@@ -123,6 +125,7 @@ async function followKeys(signal) {
 async function followHolders(signal) {
   for (let tick = 0; !signal.aborted; tick += 1) {
     if (!document.hidden && tick % (HOLDERS_MS / REST_MS) === 0) {
+      await guarded(loadQuota);
       await guarded(loadHolders);
       await guarded(loadKey);
       if (tree.rows.some((row) => row.entry?.expiresAt && row.entry.expiresAt < performance.now() + HOLDERS_MS)) wake();
@@ -158,6 +161,7 @@ function startKeys() {
   startEditor();
   startElements();
   startHolders();
+  startSizes();
   byId("confirm-no").addEventListener("click", () => byId("confirm").close());
   byId("filter").addEventListener("input", () => {
     clearTimeout(browser.typing);

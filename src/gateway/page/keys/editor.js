@@ -10,7 +10,7 @@ const drafts = new Map();
 
 /** Shows one of `nothing`, `editor` and `lease`. */
 function showInspector(part) {
-  for (const id of ["nothing", "editor", "lease"]) byId(id).hidden = id !== part;
+  for (const id of ["nothing", "editor", "lease", "sizes"]) byId(id).hidden = id !== part;
   if (part !== "editor") Object.assign(editor, { key: null, isNew: false });
   if (part !== "lease") holders.inspected = null;
   showAddress();

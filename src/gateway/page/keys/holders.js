@@ -19,11 +19,17 @@ const lockNameIn = (id, prefix) => id.slice(prefix.length, id.lastIndexOf("/"));
 /** Without the random id that makes each claim unique. */
 const holderIn = (entry) => shorten(escaped((entry.value ?? "").slice(0, 400)).replace(/,?id=[\da-f]{16}-\d*/, ""), 100) || "an unnamed client";
 
+/** Lists all that has the prefix. The node's own refusal would name the end of a range, such as `lock0`, and fill its log. */
+function listIfReadable(list, prefix, limit) {
+  if (mayRead(prefix)) return list({ prefix, limit });
+  throw new ApiError({ error: "forbidden", message: `This needs the right to read ${prefix === "" ? "all keys" : escaped(prefix)}` });
+}
+
 async function loadHolders() {
   const lists = {
-    locks: () => listKeys({ prefix: LOCKS, limit: HOLDERS_MAX }),
-    waiters: () => listKeys({ prefix: WAITERS, limit: WAITERS_MAX }),
-    leases: () => listLeases({ prefix: listing.prefix, limit: HOLDERS_MAX }),
+    locks: () => listIfReadable(listKeys, LOCKS, HOLDERS_MAX),
+    waiters: () => listIfReadable(listKeys, WAITERS, WAITERS_MAX),
+    leases: () => listIfReadable(listLeases, listing.prefix, HOLDERS_MAX),
     members: () => call("/members"),
   };
   for (const [name, load] of Object.entries(lists)) {
@@ -87,7 +93,7 @@ function showHolders() {
     problems.locks,
     locks && lockList.length === 0 && "No lock is held.",
     locks?.next !== undefined && `These are the first ${locks.entries.length}. The folder ${LOCKS} has all.`,
-    locks && problems.waiters && `Waiters are not shown: ${problems.waiters}`,
+    locks && problems.waiters && `Waiters are not shown. ${problems.waiters}`,
     waiters?.next !== undefined && `Some waiters are not shown. The folder ${WAITERS} has all.`,
   ]);
   fillList("leases", leases ? leaseItems() : [], [

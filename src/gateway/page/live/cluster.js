@@ -40,6 +40,7 @@ function showCluster() {
   const cards = trace.nodes.map((node) => cardOf(node, leader));
   showCards(cards);
   drawMap(trace, leader, cards);
+  showQuota(trace.nodes.map((node) => node.status).filter((status) => status?.role !== "learner"));
 }
 
 function cardOf(node, leader) {
@@ -69,8 +70,14 @@ function roleOf({ id, up, status }, leader) {
   if (id === leader) return { role: "leader", tone: "leader" };
   if (status.role === "leader") return warn("old leader");
   if (status.has_quorum || status.role === "removed") return { role: status.role };
-  return warn(leader !== null ? "cut off" : status.role === "follower" ? "no leader" : status.role);
+  // A node that duels follows no leader either, but the leader's messages reach it.
+  if (leader !== null && !hasHeard(id, leader)) return warn("cut off");
+  return warn(status.role === "follower" ? "no leader" : status.role);
 }
+
+/** Whether a node has received a message from another within the last second. */
+const hasHeard = (to, from) =>
+  seen.trace.messages.some((message) => message.to === to && message.from === from && message.received_us > Math.max(0, seen.trace.now_us - 1e6));
 
 function plot(label, values, text) {
   const highest = Math.max(1e-9, ...values);

@@ -61,6 +61,8 @@ function eventsNeeded() {
 function show(trace) {
   byId("main").hidden = false;
   byId("gone").hidden = true;
+  // A Redis command has the operation `program`, which would tell the reader nothing.
+  for (const record of trace.requests) record.op = record.command ?? record.op;
   remember(trace, isReading());
   rememberEntries(trace);
   sample(trace);

@@ -1,0 +1,93 @@
+// Where the memory is: the largest folders and keys below a prefix, as bars. The node measures every key for it, so this
+// runs only on request.
+
+const SIZE_ROWS = 10;
+const NO_SIZE = { keys: 0, bytes: 0, bytes_without_ttl: 0 };
+
+/** `trail`: the prefixes that led to the shown one, which is the last. Each measurement has an array of its own. */
+const sizes = { trail: [] };
+
+/** `sum` with the figures of `other` added, or subtracted if `sign` is -1. */
+const sumOf = (sum, other, sign = 1) =>
+  ({ ...sum, ...Object.fromEntries(Object.keys(NO_SIZE).map((name) => [name, sum[name] + sign * other[name]])) });
+
+const bySize = (rows) => [...rows].sort((a, b) => b.bytes - a.bytes);
+
+/** Keeps only the largest rows, and the last folder, which may continue on the next page. */
+function withPage(summary, page) {
+  const folders = [...summary.folders];
+  for (const row of page.folders) {
+    const name = bytesOf(row, "prefix");
+    folders.push(folders.at(-1)?.name === name ? sumOf(folders.pop(), row) : { ...row, name });
+  }
+  const next = bytesOf(page, "next");
+  const unfinished = next === undefined ? [] : folders.splice(-1);
+  return {
+    total: sumOf(summary.total, page.total),
+    direct: sumOf(summary.direct, page.direct),
+    folders: [...bySize(folders).slice(0, SIZE_ROWS), ...unfinished],
+    keys: bySize([...summary.keys, ...page.keys]).slice(0, SIZE_ROWS),
+    next,
+  };
+}
+
+async function inspectSizes(trail) {
+  const prefix = trail.at(-1);
+  const isWanted = () => sizes.trail === trail && !byId("sizes").hidden;
+  sizes.trail = trail;
+  showInspector("sizes");
+  say(byId("sizes-title"), prefix === "" ? "Sizes of all keys" : `Sizes in ${escaped(prefix)}`);
+  byId("sizes-back").hidden = trail.length === 1;
+  byId("sizes-bars").replaceChildren();
+  byId("sizes-title").focus();
+  let summary = { total: NO_SIZE, direct: NO_SIZE, folders: [], keys: [], next: "" };
+  try {
+    while (summary.next !== undefined) {
+      report("sizes-outcome", `Measuring… ${counted(summary.total.keys, "key")}`);
+      summary = withPage(summary, await call("/sizes", { prefix, start: summary.next }));
+      if (!isWanted()) return;
+    }
+    showSizes(summary);
+  } catch (error) {
+    if (error instanceof Refusal) askForSecret(error.message);
+    if (isWanted()) report("sizes-outcome", `Not measured: ${error.message}`, "failed");
+  }
+}
+
+/** The whole width of the bar stands for `fullBytes`. */
+function sizeItem(label, facts, { bytes, bytes_without_ttl }, fullBytes) {
+  const bar = make("div", { class: "size-bar", "aria-hidden": "true" }, make("i", { class: "lasting" }), make("i", { class: "expiring" }));
+  bar.firstChild.style.width = `${(100 * bytes_without_ttl) / fullBytes}%`;
+  bar.lastChild.style.width = `${(100 * (bytes - bytes_without_ttl)) / fullBytes}%`;
+  return make("li", {}, label, make("span", { class: "about" }, facts), make("b", {}, sizeText(bytes)), bar);
+}
+
+function showSizes({ total, direct, folders, keys }) {
+  report("sizes-outcome", `${sizeText(total.bytes)} in ${counted(total.keys, "key")}, as the quota counts them.`);
+  if (total.keys === 0) return;
+  const others = [...folders, direct].reduce((rest, sum) => sumOf(rest, sum, -1), total);
+  const rows = bySize([...folders, { ...others, title: "Other folders" }, { ...direct, title: "In no folder" }]);
+  const folderItems = rows.filter((row) => row.keys > 0).map((row) => {
+    const label = row.title ? make("span", {}, row.title) : linkTo(row.name, () => inspectSizes([...sizes.trail, row.name]));
+    const facts = `${counted(row.keys, "key")}, ${Math.round((100 * row.bytes_without_ttl) / row.bytes)}% without TTL`;
+    return sizeItem(label, facts, row, total.bytes);
+  });
+  const keyItems = keys.map((row) => {
+    const key = bytesOf(row, "key");
+    const facts = `${row.type}${row.length === undefined ? "" : ` of ${grouped(row.length)}`}, ${row.has_ttl ? "expires" : "no TTL"}`;
+    return sizeItem(linkTo(key, () => inspectKey(key)), facts, { ...row, bytes_without_ttl: row.has_ttl ? 0 : row.bytes }, total.bytes);
+  });
+  byId("sizes-bars").replaceChildren(
+    make("h3", {}, "Largest folders"), make("ul", {}, ...folderItems),
+    make("h3", {}, "Largest keys"), make("ul", {}, ...keyItems));
+}
+
+/** The smallest page of sizes has the figures of the quota, too. */
+async function loadQuota() {
+  showQuota(mayRead("") ? [await call("/sizes", { limit: 1 })] : []);
+}
+
+function startSizes() {
+  byId("show-sizes").addEventListener("click", () => inspectSizes([listing.prefix]));
+  byId("sizes-back").addEventListener("click", () => inspectSizes(sizes.trail.slice(0, -1)));
+}
