@@ -9,10 +9,10 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{env, io, thread};
+use synod_command::console::signals::Catcher;
+use synod_command::console::{print_error, print_note};
 use synod_lab::cluster::LocalCluster;
 use synod_lab::cluster::run::{ClusterArgs, LogPrinter, report, start_ready};
-use synod_node::console::signals::Catcher;
-use synod_node::console::{print_error, print_note};
 use synod_platform::boottime;
 use synod_workload::script::Program;
 

@@ -10,9 +10,9 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use std::collections::BTreeMap;
 use std::io;
+use synod_command::console::print_error;
 use synod_lab::cluster::run::{self, ClusterArgs};
 use synod_lab::cluster::temporary::{Directory, Reservation};
-use synod_node::console::print_error;
 
 /// Run a local cluster: until Ctrl-C, or for a command or script
 // `ClusterArgs` is released with all its fields, so new flags go here.

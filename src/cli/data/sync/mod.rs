@@ -17,8 +17,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use synod_client::blocking::{Client, Error};
 use synod_command::ParseError;
+use synod_command::console::{counted, print_error, print_note, print_with, report};
 use synod_command::render::{field, quote};
-use synod_node::console::{counted, print_error, print_note, print_with, report};
 use synod_proto::kv::{Range, Txn};
 
 /// Make a prefix equal to a folder, with one key for each file

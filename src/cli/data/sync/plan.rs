@@ -2,7 +2,7 @@
 
 use super::folder::{Folder, is_ignored};
 use bytes::Bytes;
-use synod_node::console::counted;
+use synod_command::console::counted;
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::query::Entry;
 use synod_proto::kv::txn::ACTIONS_MAX;
