@@ -1,11 +1,6 @@
-"""The tests that are written in Go and JavaScript, and the ways to load the JavaScript library."""
-
-import os
-from pathlib import Path
+"""The tests that are written in Go and JavaScript."""
 
 from harness import ROOT, run
-
-TOOLS = Path(os.environ.get("CLIENT_TOOLS") or ROOT / "target/client-tools").resolve()
 
 
 def test_go():
@@ -14,26 +9,6 @@ def test_go():
 
 def test_javascript():
     run("node", ROOT / "clients/tests/javascript/library.test.mjs")
-
-
-def test_commonjs_under_jest(cluster, tmp_path):
-    (tmp_path / "package.json").write_text("{}")
-    offline = ["--offline", "--no-audit", "--no-fund", "--cache", tmp_path / "cache"]
-    run("npm", "install", *offline, ROOT / "clients/javascript", cwd=tmp_path)
-    (tmp_path / "app.test.js").write_text("""
-        const { Client } = require('synod-client');
-        test('a write under a lock', async () => {
-          const client = new Client(process.env.SYNOD_URLS.split(','));
-          await client.withLock('jest', { strict: true }, () => client.put('jest', new TextEncoder().encode('blue')));
-          const copies = client.follow('jest', { signal: new AbortController().signal });
-          expect((await copies.next()).value.values).toEqual(new Map([['jest', 'blue']]));
-          await copies.return();
-        }, 60_000);
-    """)
-    jest = [TOOLS / "node_modules/.bin/jest", "--no-watchman", "--cacheDirectory", tmp_path / "cache"]
-    run(*jest, cwd=tmp_path, SYNOD_URLS=cluster.urls())
-    same = "import('synod-client').then((it) => assert.equal(it.SynodError, require('synod-client').SynodError))"
-    run("node", "-e", same, cwd=tmp_path)
 
 
 def test_recipe_module_sends_any_key_or_value(cluster):

@@ -44,10 +44,14 @@ def test_pip(source, packages, cluster, tmp_path):
     assert_works([sys.executable, "-S", shutil.copy(DRIVERS / "driver.py", tmp_path / "app")], cluster, source)
 
 
+def npm_install(packages, directory):
+    (directory / "package.json").write_text("{}")
+    offline = ["--offline", "--no-audit", "--no-fund", "--cache", directory / "cache"]
+    run("npm", "install", *offline, packages / f"synod-client-{VERSION}.tgz", cwd=directory)
+
+
 def test_npm_and_typescript(packages, cluster, tmp_path):
-    (tmp_path / "package.json").write_text("{}")
-    offline = ["--offline", "--no-audit", "--no-fund", "--cache", tmp_path / "cache"]
-    run("npm", "install", *offline, packages / f"synod-client-{VERSION}.tgz", cwd=tmp_path)
+    npm_install(packages, tmp_path)
     assert_works(["node", shutil.copy(DRIVERS / "driver.mjs", tmp_path)], cluster, "npm")
     (tmp_path / "app.mts").write_text("""
         import { Client, type Entry } from 'synod-client';
@@ -61,9 +65,34 @@ def test_npm_and_typescript(packages, cluster, tmp_path):
         await client.txn({ then: [{ op: 'put', key: 'a' }] });
     """)
     types = ["--typeRoots", TOOLS / "node_modules/@types", "--types", "node", "--skipLibCheck", "--lib", "es2022"]
-    run(
-        TOOLS / "node_modules/.bin/tsc", "--strict", "--noEmit", "--module", "nodenext", *types, "app.mts", cwd=tmp_path
-    )
+    (tmp_path / "old.cts").write_text("import { Client } from 'synod-client'; export const it: Client = new Client();")
+    tsc = [TOOLS / "node_modules/.bin/tsc", "--strict", "--noEmit", "--module", "node16"]
+    run(*tsc, *types, "app.mts", "old.cts", cwd=tmp_path)
+
+
+def test_bundled_into_an_es_module(packages, cluster, tmp_path):
+    npm_install(packages, tmp_path)
+    esbuild = [TOOLS / "node_modules/.bin/esbuild", "--bundle", "--platform=node", "--format=esm"]
+    run(*esbuild, shutil.copy(DRIVERS / "driver.mjs", tmp_path), "--outfile=bundle.mjs", cwd=tmp_path)
+    assert_works(["node", tmp_path / "bundle.mjs"], cluster, "bundle")
+
+
+def test_require_and_jest(packages, cluster, tmp_path):
+    npm_install(packages, tmp_path)
+    (tmp_path / "app.test.js").write_text("""
+        const { Client } = require('synod-client');
+        test('a write under a lock', async () => {
+          const client = new Client(process.env.SYNOD_URLS.split(','));
+          await client.withLock('jest', { strict: true }, () => client.put('jest', new TextEncoder().encode('blue')));
+          const copies = client.follow('jest', { signal: new AbortController().signal });
+          expect((await copies.next()).value.values).toEqual(new Map([['jest', 'blue']]));
+          await copies.return();
+        }, 60_000);
+    """)
+    jest = [TOOLS / "node_modules/.bin/jest", "--no-watchman", "--cacheDirectory", tmp_path / "cache"]
+    run(*jest, cwd=tmp_path, SYNOD_URLS=cluster.urls())
+    same = "import('synod-client').then((it) => assert.equal(it.SynodError, require('synod-client').SynodError))"
+    run("node", "-e", f"if (process.features.require_module) {same}", cwd=tmp_path)
 
 
 def test_go_with_a_replace_line(packages, cluster, tmp_path):

@@ -1,7 +1,5 @@
 // Waits that a signal ends. All calls share one listener on a signal, because Node.js warns about more than ten.
-'use strict';
-
-const { setTimeout: sleep } = require('node:timers/promises');
+import { setTimeout as sleep } from 'node:timers/promises';
 
 /** @type {WeakMap<AbortSignal, { callbacks: Set<() => void>, listener: () => void }>} */
 const subscriptions = new WeakMap();
@@ -12,7 +10,7 @@ const subscriptions = new WeakMap();
  * @param {() => void} callback
  * @returns {() => void}
  */
-function onAbort(signal, callback) {
+export function onAbort(signal, callback) {
   if (signal?.aborted) callback();
   if (!signal || signal.aborted) return () => {};
   const { callbacks, listener } = subscriptions.get(signal) ?? subscribe(signal);
@@ -36,11 +34,9 @@ function subscribe(signal) {
  * Waits for a random time of at least half of `mostMs`, or until the signal aborts.
  * @type {(mostMs: number, signal?: AbortSignal) => Promise<void>}
  */
-async function pause(mostMs, signal) {
+export async function pause(mostMs, signal) {
   const own = new AbortController();
   const detach = onAbort(signal, () => own.abort());
   await sleep(Math.max(0, mostMs) * (1 - Math.random() / 2), undefined, { signal: own.signal }).catch(() => {});
   detach();
 }
-
-module.exports = { onAbort, pause };

@@ -1,6 +1,4 @@
 // Refuses the arguments that JavaScript would silently ignore.
-'use strict';
-
 
 /** The types that each option may have. @type {Record<string, string[]>} */
 const TYPES = {
@@ -26,12 +24,12 @@ const TYPES = {
  * Unlike `instanceof`, this also knows the values of another realm, such as that of a test under Jest.
  * @type {(value: unknown) => string}
  */
-function typeOf(value) {
+export function typeOf(value) {
   return Object.prototype.toString.call(value).slice('[object '.length, -1);
 }
 
 /** @type {(name: string, value: unknown, ...types: string[]) => void} */
-function checkType(name, value, ...types) {
+export function checkType(name, value, ...types) {
   if (types.includes(typeOf(value))) return;
   throw new TypeError(`${name} must be of type ${types.join(' or ')}, not ${typeOf(value)}`);
 }
@@ -43,7 +41,7 @@ function checkType(name, value, ...types) {
  * @param {string[]} names
  * @returns {T}
  */
-function checked(options, ...names) {
+export function checked(options, ...names) {
   if (typeOf(options) !== 'Object') throw new TypeError(`expected { ${names.join(', ')} }, not ${typeOf(options)}`);
   for (const [name, value] of Object.entries(options)) {
     if (value === undefined || value === null) continue;
@@ -55,8 +53,6 @@ function checked(options, ...names) {
 }
 
 /** @type {(surplus: unknown[], advice: string) => void} */
-function refuseSurplus(surplus, advice) {
+export function refuseSurplus(surplus, advice) {
   if (surplus.length > 0) throw new TypeError(`too many arguments: ${advice}`);
 }
-
-module.exports = { typeOf, checkType, checked, refuseSurplus };

@@ -1,11 +1,9 @@
 // Sends a request once. The class of the error says whether this copy may have run.
-'use strict';
-
-const http = require('node:http');
-const https = require('node:https');
-const { onAbort } = require('./abort.js');
-const { isTls } = require('./credentials.js');
-const { CompactedError, NotDoneError, UnavailableError, UnknownOutcomeError } = require('./errors.js');
+import http from 'node:http';
+import https from 'node:https';
+import { onAbort } from './abort.js';
+import { isTls } from './credentials.js';
+import { CompactedError, NotDoneError, UnavailableError, UnknownOutcomeError } from './errors.js';
 
 /** @import { SynodError } from './errors.js' */
 
@@ -24,7 +22,7 @@ const { CompactedError, NotDoneError, UnavailableError, UnknownOutcomeError } = 
 /** @typedef {{ node: number, url: URL, agent: http.Agent, secret: string }} Target */
 
 /** @type {(target: Target, message: Message, timeoutMs: number) => Promise<Reply | SynodError>} */
-async function attempt(target, message, timeoutMs) {
+export async function attempt(target, message, timeoutMs) {
   const { node, url } = target;
   const sent = performance.now();
   const outgoing = open(target, message);
@@ -109,5 +107,3 @@ function refusal(host, status, text) {
   else if (fields.error === 'compacted') Kind = CompactedError;
   return new Kind(fields.error, `${host}: ${fields.message} (${fields.error})`, { status, cause: fields });
 }
-
-module.exports = { attempt };

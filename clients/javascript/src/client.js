@@ -1,12 +1,10 @@
-'use strict';
-
-const { checkType, checked, refuseSurplus, typeOf } = require('./arguments.js');
-const { answerOf, encode, entryOf, escape, textOf } = require('./data.js');
-const { NotDoneError, SynodError, UnknownOutcomeError } = require('./errors.js');
-const { follow } = require('./follow.js');
-const { Lease, acquire, grant } = require('./lease.js');
-const { Transport } = require('./transport.js');
-const { watch } = require('./watch.js');
+import { checkType, checked, refuseSurplus, typeOf } from './arguments.js';
+import { answerOf, encode, entryOf, escape, textOf } from './data.js';
+import { NotDoneError, SynodError, UnknownOutcomeError } from './errors.js';
+import { follow } from './follow.js';
+import { Lease, acquire, grant } from './lease.js';
+import { Transport } from './transport.js';
+import { watch } from './watch.js';
 
 /** @import { Answer, Bytes, Entry, Json, Snapshot, Txn, TxnResult, WatchEvent } from './data.js' */
 /** @import { Holder, Lock, LockOptions } from './lease.js' */
@@ -25,7 +23,7 @@ const PUT_OPTIONS = ['ttlMs', 'lease', 'signal', 'ttl_ms', 'keep_ttl'];
  * An aborted operation rejects with the signal's reason, unless it is a write that may have run. That rejects with an
  * `UnknownOutcomeError`.
  */
-class Client {
+export class Client {
   #transport;
 
   /**
@@ -336,5 +334,3 @@ function onlyAnswer({ answers: [answer] }) {
   if (answer.error) throw new NotDoneError(answer.error, `the key was not changed (${answer.error})`);
   return answer;
 }
-
-module.exports = { Client };

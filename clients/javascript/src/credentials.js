@@ -1,11 +1,9 @@
 // The secret and the TLS settings, with the connections that use them.
-'use strict';
-
-const { readFileSync } = require('node:fs');
-const http = require('node:http');
-const https = require('node:https');
-const { createSecureContext } = require('node:tls');
-const { isDeepStrictEqual } = require('node:util');
+import { readFileSync } from 'node:fs';
+import http from 'node:http';
+import https from 'node:https';
+import { createSecureContext } from 'node:tls';
+import { isDeepStrictEqual } from 'node:util';
 
 /**
  * @typedef {object} Identity The credentials at one time.
@@ -18,7 +16,7 @@ const { isDeepStrictEqual } = require('node:util');
 // of the ordinary calls, and of the renewals and lock requests beside them.
 const POOL = { keepAlive: true, maxFreeSockets: 256, timeout: 60_000 };
 
-class Credentials {
+export class Credentials {
   #urls;
   #secret;
   #tls;
@@ -88,13 +86,11 @@ class Credentials {
 }
 
 /** @type {(url: URL) => boolean} */
-function isTls(url) {
+export function isTls(url) {
   return url.protocol === 'https:';
 }
 
 /** @type {(agent: http.Agent) => void} */
-function closeIdle(agent) {
+export function closeIdle(agent) {
   for (const socket of Object.values(agent.freeSockets).flat()) socket?.destroy();
 }
-
-module.exports = { Credentials, isTls, closeIdle };

@@ -1,8 +1,6 @@
 // The parts of requests and results, and their JSON.
-'use strict';
-
-const { isUtf8 } = require('node:buffer');
-const { isUint8Array } = require('node:util/types');
+import { isUtf8 } from 'node:buffer';
+import { isUint8Array } from 'node:util/types';
 
 /** @typedef {string | Uint8Array} Bytes */
 /** @typedef {Record<string, any>} Json */
@@ -56,7 +54,7 @@ const ESCAPE = 0xdc00;
  * @param {Bytes} text
  * @returns {Buffer}
  */
-function toBytes(text) {
+export function toBytes(text) {
   if (isUint8Array(text)) return Buffer.from(text.buffer, text.byteOffset, text.length);
   if (typeof text !== 'string') throw new TypeError(`keys and values are strings or bytes, not ${typeof text}`);
   if (!/\p{Surrogate}/u.test(text)) return Buffer.from(text);
@@ -66,7 +64,7 @@ function toBytes(text) {
 }
 
 /** @type {(fields: Json, name: string) => string} */
-function textOf(fields, name) {
+export function textOf(fields, name) {
   const encoded = fields[`${name}_base64`];
   if (encoded === undefined) return fields[name] ?? '';
   const units = Uint16Array.from(Buffer.from(encoded, 'base64'), (byte) => (byte < 0x80 ? byte : ESCAPE + byte));
@@ -74,7 +72,7 @@ function textOf(fields, name) {
 }
 
 /** @type {(text: Bytes) => string} */
-function escape(text) {
+export function escape(text) {
   const percent = (/** @type {string} */ byte) => `%${byte.charCodeAt(0).toString(16).padStart(2, '0')}`;
   return toBytes(text).toString('latin1').replace(/[^\w-]/g, percent);
 }
@@ -83,7 +81,7 @@ function escape(text) {
  * The JSON of a condition, an action or another request. The node refuses fields that it does not know.
  * @type {(fields: Json) => Json}
  */
-function encode(fields) {
+export function encode(fields) {
   const encoded = Object.entries(fields).map(([name, value]) => {
     // JSON would turn NaN into null, which means the default.
     if (typeof value === 'number' && !Number.isSafeInteger(value)) {
@@ -99,23 +97,21 @@ function encode(fields) {
 }
 
 /** @type {(json: Json, revision: number) => Entry} */
-function entryOf(json, revision) {
+export function entryOf(json, revision) {
   const { version, ttl_ms: ttlMs } = json;
   return { key: textOf(json, 'key'), value: textOf(json, 'value'), version, ttlMs, revision };
 }
 
 /** @type {(json: Json) => Answer} */
-function answerOf(json) {
+export function answerOf(json) {
   const { answer, version = 0, length = 0, number = length, error } = json;
   return { found: answer !== 'not_found' && answer !== 'failed', value: textOf(json, 'value'), version, number, error };
 }
 
 /** @type {(json: Json) => Change[]} */
-function changesOf({ changes = [] }) {
+export function changesOf({ changes = [] }) {
   return changes.map((/** @type {Json} */ json) => ({
     key: textOf(json, 'key'),
     value: json.change === 'put' ? textOf(json, 'value') : undefined,
   }));
 }
-
-module.exports = { toBytes, textOf, escape, encode, entryOf, answerOf, changesOf };

@@ -1,7 +1,5 @@
-'use strict';
-
 /** A failed operation. It is a `NotDoneError` or an `UnknownOutcomeError`, or with `strict` a `LockLostError`. */
-class SynodError extends Error {
+export class SynodError extends Error {
   /**
    * @param {string} code
    * @param {string} message
@@ -18,22 +16,22 @@ class SynodError extends Error {
 }
 
 /** The write may have run, or may still run. */
-class UnknownOutcomeError extends SynodError {}
+export class UnknownOutcomeError extends SynodError {}
 
 /** The operation has changed nothing, and never will. */
-class NotDoneError extends SynodError {}
+export class NotDoneError extends SynodError {}
 
 /** No node could serve the operation in time. It is safe to try again. */
-class UnavailableError extends NotDoneError {}
+export class UnavailableError extends NotDoneError {}
 
 /** The nodes no longer have the revision that a watch or a list needs. */
-class CompactedError extends NotDoneError {}
+export class CompactedError extends NotDoneError {}
 
 /** The reason with which the signal of a lease or lock aborts, unless it was released. */
-class LostError extends NotDoneError {}
+export class LostError extends NotDoneError {}
 
 /** A lock with `strict` was lost before its release, so another holder may have worked at the same time. */
-class LockLostError extends SynodError {}
+export class LockLostError extends SynodError {}
 
 /**
  * Whether an error can come from an outage of the cluster, so that a service should keep running.
@@ -41,17 +39,6 @@ class LockLostError extends SynodError {}
  * @param {unknown} error
  * @returns {boolean}
  */
-function isOutage(error) {
+export function isOutage(error) {
   return [UnavailableError, UnknownOutcomeError, LostError].some((kind) => error instanceof kind);
 }
-
-module.exports = {
-  SynodError,
-  UnknownOutcomeError,
-  NotDoneError,
-  UnavailableError,
-  CompactedError,
-  LostError,
-  LockLostError,
-  isOutage,
-};

@@ -1,11 +1,9 @@
 // A copy of the keys with a prefix. The changes are read in the background, also while the consumer is busy.
-'use strict';
-
-const { setImmediate: nextIteration } = require('node:timers/promises');
-const { onAbort } = require('./abort.js');
-const { changesOf } = require('./data.js');
-const { CompactedError } = require('./errors.js');
-const { events } = require('./watch.js');
+import { setImmediate as nextIteration } from 'node:timers/promises';
+import { onAbort } from './abort.js';
+import { changesOf } from './data.js';
+import { CompactedError } from './errors.js';
+import { events } from './watch.js';
 
 /** @import { Snapshot, WatchEvent } from './data.js' */
 /** @import { Transport } from './transport.js' */
@@ -20,7 +18,7 @@ const LAG_MS_MAX = 100;
  * @param {AbortSignal} [signal]
  * @returns {AsyncGenerator<Snapshot, void, void>}
  */
-async function* follow(transport, path, signal) {
+export async function* follow(transport, path, signal) {
   const mirror = new Mirror();
   const ended = new AbortController();
   const detach = onAbort(signal, () => ended.abort(signal?.reason));
@@ -128,5 +126,3 @@ class Mirror {
     }
   }
 }
-
-module.exports = { follow };

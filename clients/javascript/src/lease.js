@@ -1,10 +1,8 @@
 // Leases that renew themselves, and the locks that rest on them.
-'use strict';
-
-const { hostname } = require('node:os');
-const { checked } = require('./arguments.js');
-const { encode, escape, textOf } = require('./data.js');
-const { LockLostError, LostError, SynodError, UnavailableError } = require('./errors.js');
+import { hostname } from 'node:os';
+import { checked } from './arguments.js';
+import { encode, escape, textOf } from './data.js';
+import { LockLostError, LostError, SynodError, UnavailableError } from './errors.js';
 
 /** @typedef {import('./data.js').Condition} Condition */
 /** @typedef {import('./transport.js').Transport} Transport */
@@ -33,7 +31,7 @@ const WITHDRAWAL = { timeoutMs: 1000, attemptTimeoutMs: 500 };
 const TTL_MS_MAX = 2 ** 31 - 1;
 
 /** A lease that renews itself until it is released or lost. Until then, it keeps the process alive. */
-class Lease {
+export class Lease {
   #transport;
   #ttlMs;
   #isStrict;
@@ -127,7 +125,7 @@ class Lease {
 }
 
 /** A lock that is held. */
-class Lock extends Lease {
+export class Lock extends Lease {
   /**
    * Locks come from `Client.lock`.
    * @param {Transport} transport
@@ -154,7 +152,7 @@ function attemptMs(transport, ttlMs) {
  * @param {AbortSignal} [signal]
  * @returns {Promise<Granted>}
  */
-async function grant(transport, prefix, ttlMs, signal) {
+export async function grant(transport, prefix, ttlMs, signal) {
   if (!(ttlMs > 0 && ttlMs <= TTL_MS_MAX)) throw new RangeError(`ttlMs must be from 1 to ${TTL_MS_MAX}, not ${ttlMs}`);
   // A repeat makes a new lease, so `sent` is right for it. The unused one has no keys, and expires.
   const request = { path: '/v1/leases', body: encode({ ttlMs, prefix }), signal };
@@ -169,7 +167,7 @@ async function revoke(transport, lease, times) {
 }
 
 /** @type {(transport: Transport, name: string, options: LockOptions, waits: boolean) => Promise<Lock | undefined>} */
-async function acquire(transport, name, options, waits) {
+export async function acquire(transport, name, options, waits) {
   checked(options, 'ttlMs', 'holder', 'strict', 'signal');
   const { ttlMs = 10_000, holder = hostname(), strict, signal } = options;
   const path = `/v1/locks/${escape(name)}`;
@@ -197,5 +195,3 @@ async function acquire(transport, name, options, waits) {
     if (id && !lock) await revoke(transport, id, WITHDRAWAL);
   }
 }
-
-module.exports = { Lease, Lock, grant, acquire };

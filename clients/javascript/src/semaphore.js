@@ -1,9 +1,7 @@
-'use strict';
-
-const { onAbort } = require('./abort.js');
+import { onAbort } from './abort.js';
 
 /** Admits a fixed number of callers at once, and further ones in the order of their arrival. */
-class Semaphore {
+export class Semaphore {
   #free;
   /** @type {Set<() => void>} */
   #waiting = new Set();
@@ -49,5 +47,3 @@ class Semaphore {
     admit();
   }
 }
-
-module.exports = { Semaphore };

@@ -1,13 +1,11 @@
 // Sends a request to one node after another, until it has a result or its time is over.
-'use strict';
-
-const { randomUUID } = require('node:crypto');
-const { pause } = require('./abort.js');
-const { checked } = require('./arguments.js');
-const { attempt } = require('./attempt.js');
-const { Credentials, closeIdle } = require('./credentials.js');
-const { NotDoneError, SynodError, UnavailableError, UnknownOutcomeError, isOutage } = require('./errors.js');
-const { Semaphore } = require('./semaphore.js');
+import { randomUUID } from 'node:crypto';
+import { pause } from './abort.js';
+import { checked } from './arguments.js';
+import { attempt } from './attempt.js';
+import { Credentials, closeIdle } from './credentials.js';
+import { NotDoneError, SynodError, UnavailableError, UnknownOutcomeError, isOutage } from './errors.js';
+import { Semaphore } from './semaphore.js';
 
 /** @import { IncomingMessage } from 'node:http' */
 /** @import { Message, Reply } from './attempt.js' */
@@ -45,7 +43,7 @@ const CALLS_MAX = 64;
 // The cluster's clock and this one may drift apart, so a time limit is counted only from a recent ticket.
 const TICKET_AGE_MS_MAX = 30_000;
 
-class Transport {
+export class Transport {
   #credentials;
   #onRetry;
   #node = 0;
@@ -220,5 +218,3 @@ function parseUrl(text) {
   }
   return new URL(text);
 }
-
-module.exports = { Transport };

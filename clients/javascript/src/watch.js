@@ -1,9 +1,7 @@
 // Watch streams, which go on at another node when one ends.
-'use strict';
-
-const { onAbort, pause } = require('./abort.js');
-const { changesOf, escape } = require('./data.js');
-const { CompactedError, UnavailableError } = require('./errors.js');
+import { onAbort, pause } from './abort.js';
+import { changesOf, escape } from './data.js';
+import { CompactedError, UnavailableError } from './errors.js';
 
 /** @import { IncomingMessage } from 'node:http' */
 /** @import { Json, WatchEvent } from './data.js' */
@@ -20,7 +18,7 @@ const SILENCE_MS_MAX = 15_000;
  * @param {AbortSignal} [signal]
  * @returns {AsyncGenerator<WatchEvent, void, void>}
  */
-async function* watch(transport, path, position, signal) {
+export async function* watch(transport, path, position, signal) {
   for (;;) {
     for await (const [name, data] of events(transport, path, position, signal)) {
       position.after = data.revision ?? position.after;
@@ -37,7 +35,7 @@ async function* watch(transport, path, position, signal) {
  * @param {AbortSignal} [signal]
  * @returns {AsyncGenerator<[string, Json], void, void>}
  */
-async function* events(transport, path, position, signal) {
+export async function* events(transport, path, position, signal) {
   const after = position.after === undefined ? '' : `&after=${escape(String(position.after))}`;
   let reply;
   try {
@@ -98,5 +96,3 @@ async function* linesOf(stream) {
     clearTimeout(timer);
   }
 }
-
-module.exports = { watch, events };
