@@ -4,15 +4,12 @@
 const TYPES = {
   after: ['Number', 'BigInt', 'String'],
   at: ['Number'],
-  attemptTimeoutMs: ['Number'],
-  else: ['Array'],
+  attemptTimeoutMs: ['Number', 'String'],
   holder: ['String'],
-  if: ['Array'],
   limit: ['Number'],
   onRetry: ['Function', 'AsyncFunction'],
   secret: ['String'],
   strict: ['Boolean'],
-  then: ['Array'],
   timeoutMs: ['Number'],
   tls: ['Object'],
   ttlMs: ['Number'],
@@ -35,21 +32,34 @@ export function checkType(name, value, ...types) {
 }
 
 /**
- * Returns the options, if they are an object that sets only these names.
+ * Checks the options with these names. Callers also pass objects that serve other purposes too, such as a lock for its
+ * signal. So another name is refused only if it looks misspelled, or if the object has none of these names.
  * @template {object} T
  * @param {T} options
  * @param {string[]} names
  * @returns {T}
  */
 export function checked(options, ...names) {
-  if (typeOf(options) !== 'Object') throw new TypeError(`expected { ${names.join(', ')} }, not ${typeOf(options)}`);
+  const expected = () => `expected { ${names.join(', ')} }`;
+  const hasOption = !Array.isArray(options) && names.some((name) => name in Object(options));
+  if (!hasOption && typeOf(options) !== 'Object') throw new TypeError(`${expected()}, not ${typeOf(options)}`);
   for (const [name, value] of Object.entries(options)) {
-    if (value === undefined || value === null) continue;
-    if (!names.includes(name)) throw new TypeError(`unknown option '${name}': expected { ${names.join(', ')} }`);
+    if (value === undefined || value === null || names.includes(name)) continue;
+    const isMisspelled = names.some((known) => !(known in options) && stemOf(known) === stemOf(name));
+    if (isMisspelled || !hasOption) throw new TypeError(`unknown option '${name}': ${expected()}`);
+  }
+  for (const name of names) {
+    const value = /** @type {Record<string, any>} */ (options)[name];
+    if (value === undefined || value === null || (name === 'tls' && !value)) continue;
     if (name === 'signal' && typeof value.aborted !== 'boolean') checkType(name, value, 'AbortSignal');
     if (name in TYPES) checkType(name, value, ...TYPES[name]);
   }
   return options;
+}
+
+/** The name without its case, unit and plural. @type {(name: string) => string} */
+function stemOf(name) {
+  return name.toLowerCase().replace(/_|(ms|millis|sec(ond)?s?|s)$/g, '');
 }
 
 /** @type {(surplus: unknown[], advice: string) => void} */

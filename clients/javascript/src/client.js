@@ -14,8 +14,6 @@ import { watch } from './watch.js';
 const PAGE_KEYS = 1000;
 // The keys that one transaction of `deletePrefix` deletes.
 const DELETION_KEYS = 500;
-// A put also takes the fields of the API.
-const PUT_OPTIONS = ['ttlMs', 'lease', 'signal', 'ttl_ms', 'keep_ttl'];
 
 /**
  * A client of one cluster. It connects at its first request, and needs no closing.
@@ -30,12 +28,15 @@ export class Client {
    * @param {ClientOptions | Urls} [settings] The options, or only the nodes' URLs.
    * @param {Omit<ClientOptions, 'urls'>} [options] Further options, after the URLs.
    */
-  constructor(settings = {}, options = {}) {
-    checkType('options', options, 'Object');
-    const first = typeOf(settings) === 'Object' ? settings : { urls: settings };
-    const twice = Object.keys(first).find((name) => name in options);
-    if (twice) throw new TypeError(`the option '${twice}' is given twice`);
-    this.#transport = new Transport({ .../** @type {ClientOptions} */ (first), ...options });
+  constructor(settings = {}, options = undefined) {
+    if (typeof settings === 'object' && !['Array', 'URL'].includes(typeOf(settings))) {
+      if (typeOf(options) === 'Object') throw new TypeError('the options are given twice');
+      this.#transport = new Transport(/** @type {ClientOptions} */ (settings));
+    } else {
+      if (options !== undefined) checked(options, 'secret', 'tls', 'timeoutMs', 'attemptTimeoutMs', 'onRetry');
+      if (options && 'urls' in options) throw new TypeError('the URLs are given twice');
+      this.#transport = new Transport({ ...options, urls: /** @type {Urls} */ (settings) });
+    }
   }
 
   /**
@@ -69,7 +70,8 @@ export class Client {
    * @returns {Promise<number>}
    */
   async put(key, value, options = {}) {
-    const { signal, ...expiry } = checked(options, ...PUT_OPTIONS);
+    checkType('options', options, 'Object');
+    const { signal, ...expiry } = options; // the node refuses fields that it does not know
     const result = await this.txn({ then: [{ ...expiry, op: 'put', key, value }] }, { signal });
     onlyAnswer(result);
     return result.revision;
@@ -83,7 +85,9 @@ export class Client {
    * @returns {Promise<number | undefined>}
    */
   async compareAndSet(key, value, options) {
-    const { version, signal, ...expiry } = checked(options, 'version', ...PUT_OPTIONS);
+    const { version, ttlMs, lease, signal } = checked(options, 'version', 'ttlMs', 'lease', 'signal');
+    // An entry that was read can stand for its version. Its `ttlMs` does not ask for a TTL.
+    const expiry = 'revision' in options ? {} : { ttlMs, lease };
     checkType('version', version, 'Number');
     const result = await this.txn({ if: [{ key, version }], then: [{ ...expiry, op: 'put', key, value }] }, { signal });
     if (!result.held) return undefined;
@@ -158,7 +162,7 @@ export class Client {
    * @returns {Promise<number>}
    */
   async incr(key, by = 1, options) {
-    checkType('by', by, 'Number');
+    checkType('by', by ?? 1, 'Number');
     return onlyAnswer(await this.txn({ then: [{ op: 'incr', key, by }] }, options)).number;
   }
 
@@ -169,7 +173,7 @@ export class Client {
    * @returns {Promise<TxnResult>}
    */
   async txn(txn, options = {}) {
-    checked(txn, 'if', 'then', 'else');
+    checkType('txn', txn, 'Object'); // a misspelled `if` reaches the node, which refuses it
     const { signal } = checked(options, 'signal');
     const body = Object.fromEntries(Object.entries(txn).map(([name, items]) => [name, items?.map(encode)]));
     const { result } = await this.#transport.call({ path: '/v1/txn', body, once: true, signal });

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { getEventListeners, once } from 'node:events';
 import { createServer } from 'node:http';
+import { json } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { setImmediate as nextIteration, setTimeout as sleep } from 'node:timers/promises';
 import { Client, LockLostError } from '../../javascript/src/index.js';
@@ -107,14 +108,32 @@ test('the URLs can be the first argument', async (t) => {
   }
 });
 
+test('options can be part of a larger object', async (t) => {
+  const urls = await node(t);
+  const client = new Client({ urls, tls: false, attemptTimeoutMs: '55000', logLevel: 'debug' });
+  await client.withLock('a', { ttlMs: 3_600_000 }, (lock) => client.get('a', lock));
+  await client.get('a', new Request(urls));
+  await client.delete('a', { ttlMs: 5000, signal: undefined });
+  await new Client(await import(`data:text/javascript,export const urls = '${urls}'`)).get('a');
+  assert.throws(() => new Client(Object.create({ urls: 'inherited' })), /'inherited' is not a URL/);
+});
+
+test('an entry stands only for its version', async (t) => {
+  let sent;
+  const client = new Client(await node(t, async (request) => (sent = await json(request)) && SUCCESS), PATIENT);
+  await client.compareAndSet('a', 'new', { key: 'a', value: 'old', version: 7, ttlMs: 5, revision: 9 });
+  assert.deepEqual(sent, { if: [{ key: 'a', version: 7 }], then: [{ op: 'put', key: 'a', value: 'new' }] });
+});
+
 test('wrong arguments are refused before a request', async (t) => {
   let requests = 0;
   const url = await node(t, () => ++requests && SUCCESS);
   const client = new Client(url);
   for (const [message, call] of [
     [/unknown option 'url'/, () => new Client({ url })],
+    [/unknown option 'timeout'/, () => new Client({ urls: url, timeout: 5 })],
     [/urls must be/, () => new Client(7501)],
-    [/given twice/, () => new Client(url, { urls: url })],
+    [/given twice/, () => new Client(url, { urls: url, timeoutMs: 1 })],
     [/timeoutMs must be/, () => new Client(url, { timeoutMs: '1000' })],
     [/not AbortSignal/, () => client.get('a', AbortSignal.abort())],
     [/signal must be/, () => client.get('a', { signal: new AbortController() })],
@@ -124,7 +143,7 @@ test('wrong arguments are refused before a request', async (t) => {
     [/unknown option 'prefix'/, () => client.delete('a', { prefix: true })],
     [/not undefined/, () => client.deletePrefix()],
     [/ttlMs must be/, () => client.expire('a')],
-    [/unknown option 'when'/, () => client.txn({ when: [] })],
+    [/not Array/, () => client.txn([])],
     [/unknown option 'reverse'/, () => client.list('a', { reverse: true }).next()],
     [/prefix must be/, () => client.watch('', { prefix: 'a' })],
     [/not Function/, () => client.watch('a', () => {})],
