@@ -31,9 +31,10 @@ func (c *Client) attempt(ctx context.Context, node int, r *request, timeout time
 	if err == nil || ctx.Err() != nil {
 		return result, err
 	}
-	switch err.Code {
-	case "timeout":
+	if err.Code == "timeout" || err.Code == "network" {
 		c.pools[node].closeIdle() // a machine that has lost its power closes no connection
+	}
+	switch err.Code {
 	case "network", "tls", "unauthorized":
 		if c.loadCredentials() == nil && c.credentials.Load() != used && err.kind == ErrNotDone {
 			err.kind = ErrUnavailable

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -88,6 +89,28 @@ func TestClosedIdleConnectionIsNoAttempt(t *testing.T) {
 	}
 	time.Sleep(uncheckedIdleTime)
 	expect(t, errorOf(client.Incr(background, "a", 1)), ErrNotDone)
+}
+
+func TestDeadConnectionDiscardsIdleOnes(t *testing.T) {
+	var dead sync.Map
+	client := clientOf(t, node(t, func(w http.ResponseWriter, r *http.Request) {
+		if _, isDead := dead.Load(r.RemoteAddr); isDead {
+			panic(http.ErrAbortHandler)
+		}
+		healthy(w, r)
+	}))
+	for range 5 {
+		conn, err := client.pools[0].dial(background, nil)
+		expect(t, err, nil)
+		dead.Store(conn.LocalAddr().String(), true)
+		client.pools[0].put(conn)
+	}
+	retries := 0
+	client.config.OnRetry = func(error) { retries++ }
+	expect(t, errorOf(client.Get(background, "a")), nil)
+	if retries != 1 {
+		t.Errorf("%d retries", retries)
+	}
 }
 
 func TestResponsesOfProxies(t *testing.T) {

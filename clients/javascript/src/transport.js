@@ -198,7 +198,8 @@ export class Transport {
     const agent = used.agents[node];
     const reply = await attempt({ node, url: this.urls[node], agent, secret: used.secret }, message, timeoutMs);
     if (!(reply instanceof SynodError) || message.signal?.aborted) return reply;
-    if (reply.code === 'timeout') closeIdle(agent); // a machine that has lost its power closes no connection
+    // A machine that has lost its power closes no connection.
+    if (['timeout', 'network'].includes(reply.code)) closeIdle(agent);
     if (!['network', 'tls', 'unauthorized'].includes(reply.code)) return reply;
     this.#credentials.reload();
     return this.#credentials.current !== used && reply instanceof NotDoneError ? transient(reply) : reply;

@@ -29,6 +29,16 @@ test('an aborted call leaves a silent node', async (t) => {
   assert.equal((await client.get('a')).value, 'blue');
 });
 
+test('one dead connection discards the idle ones', async (t) => {
+  const used = new Set();
+  let retries = 0;
+  const url = await node(t, ({ socket }) => (used.has(socket) ? void socket.destroy() : used.add(socket) && SUCCESS));
+  const client = new Client(url, { ...PATIENT, onRetry: () => retries++ });
+  await Promise.all(times(5, () => client.get('a')));
+  await client.get('a');
+  assert.equal(retries, 1);
+});
+
 test('a lock wait ends in an outage', async (t) => {
   const stop = new AbortController();
   const client = new Client(await node(t, ({ url }) => (url === '/v1/leases' ? SUCCESS : stop.abort())), PATIENT);
