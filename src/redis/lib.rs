@@ -1,6 +1,6 @@
 //! Redis commands and scripts, as programs that run on a [`View`](synod_engine::program::View) of the store.
 //!
-//! The gateway turns a connection's requests into a [`program::Program`]. If it may write, the leader runs it with the
+//! The Redis front turns a connection's requests into a [`program::Program`]. If it may write, the leader runs it with the
 //! [`Executor`], and the log holds only its effects and its reply. A read-only program runs at the client's node. Each
 //! command is written once, as a function of a [`context::CommandContext`] and its arguments, and serves plain requests,
 //! transactions and scripts alike.
@@ -8,7 +8,7 @@
 //! # Reading order
 //!
 //! 1. [`program`]: units, their outcomes, and the encoding of both. [`executor`] runs them, with the node's [`options`].
-//!    With [`encoded`], the gateway writes units and reads outcomes in place.
+//!    With [`encoded`], the Redis front writes units and reads outcomes in place.
 //! 2. [`context`]: what a command can do. It applies the [`database`] prefix, the user's [`rights`] and the budget.
 //! 3. [`spec`] describes a command, [`table`] finds it, and `commands` implements it, with one module for each type.
 //!    [`lua`] runs scripts.

@@ -1,4 +1,4 @@
-//! What commands know of the subscribers of all nodes. The gateway keeps it up to date.
+//! What commands know of the subscribers of all nodes. The Redis front keeps it up to date.
 
 use crate::error::{self, Error};
 use crate::glob;

@@ -2,7 +2,7 @@
 //!
 //! Each family of commands lists its own rows, and `commands` names the families.
 //!
-//! Not here: commands that concern a connection, which the gateway answers.
+//! Not here: commands that concern a connection, which the Redis front answers.
 
 use crate::commands::FAMILIES;
 use crate::error::Error;

@@ -1,4 +1,4 @@
-//! The commands that a gateway adds to a transaction for client-side caching. No client or script can name them.
+//! The commands that the Redis front adds to a transaction for client-side caching. No client or script can name them.
 //!
 //! Only the node that runs a script knows which keys it reads and changes. So a unit of a tracking connection runs between
 //! [`OBSERVE`] and [`REPORT`], whose reply lists them: for each stored key, its flags (u8), its length (u16) and its bytes.

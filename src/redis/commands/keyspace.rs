@@ -1,6 +1,6 @@
 //! Commands on all keys of a database, as transactions and scripts run them: at once, and within the budget.
 //!
-//! Not here: KEYS, SCAN and the flushes on their own, which the gateway runs page by page without a limit.
+//! Not here: KEYS, SCAN and the flushes on their own, which the Redis front runs page by page without a limit.
 
 use crate::context::CommandContext;
 use crate::error::{self, Error};

@@ -1,4 +1,4 @@
-//! List commands. A blocking command makes only one attempt here, and the gateway does the waiting.
+//! List commands. A blocking command makes only one attempt here, and the Redis front does the waiting.
 
 use super::common::End::{self, First, Last};
 use super::common::{self, MultiPop, element, open};

@@ -1,4 +1,4 @@
-//! PUBLISH, and the gateway's commands that scripts may call or that change how the rest of a transaction runs.
+//! PUBLISH, and the Redis front's commands that scripts may call or that change how the rest of a transaction runs.
 
 use crate::context::CommandContext;
 use crate::database;
@@ -99,7 +99,7 @@ fn describe(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error>
     Ok(Reply::Text(info::chosen_sections(&sections, args)))
 }
 
-/// The gateway has checked the version, and gives the real reply.
+/// The Redis front has checked the version, and gives the real reply.
 fn hello(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     cx.protocol = if args[0] == "3" { Protocol::Resp3 } else { Protocol::Resp2 };
     Ok(OK)

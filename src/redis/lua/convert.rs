@@ -103,7 +103,7 @@ pub(super) fn to_lua(env: Env<'_>, reply: &Reply, protocol: Protocol) -> Result<
         (Reply::Array(items) | Reply::Push(items), _) | (Reply::Set(items), false) => {
             array(items.len(), &mut items.iter())
         }
-        (Reply::Written { .. }, _) => unreachable!("only the gateway encodes parts of a reply in advance"),
+        (Reply::Written { .. }, _) => unreachable!("only the Redis front encodes parts of a reply in advance"),
         (Reply::Null | Reply::NullArray, false) => Ok(Value::Boolean(false)),
         (Reply::Double(double), false) => env.string(format_double(*double).as_bytes()),
         (Reply::Bool(is_true), false) => Ok(Value::Integer((*is_true).into())),

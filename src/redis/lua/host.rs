@@ -19,7 +19,7 @@ const CALL_STEPS: u64 = 50;
 /// Steps for a line that the log shows by default.
 const LOG_STEPS: u64 = 2000;
 const LOG_BYTES_MAX: usize = 1024;
-/// Commands that the gateway answers.
+/// Commands that the Redis front answers.
 const CONNECTION_COMMANDS: &str = "acl auth bgrewriteaof bgsave client command config debug discard exec hello \
     monitor multi psubscribe punsubscribe quit replicaof reset role save script shutdown slaveof ssubscribe \
     subscribe sunsubscribe unsubscribe unwatch wait waitaof watch";

@@ -8,7 +8,7 @@
 //! * `host`: commands that a script calls. `convert`: their replies, and the script's own.
 //! * `cache`: what a node keeps between scripts. `hash`: their names.
 //!
-//! Not here: SCRIPT LOAD and the texts that a node keeps for its clients (the gateway).
+//! Not here: SCRIPT LOAD and the texts that a node keeps for its clients (the Redis front).
 
 pub(crate) mod cache;
 mod convert;
