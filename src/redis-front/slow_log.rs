@@ -7,6 +7,9 @@ use bytes::Bytes;
 use std::cmp::Reverse;
 use synod_redis::slow_log::{SlowEntry, SlowLog};
 
+/// Begins a line with the address for the entry before it. Older builds skip such a line.
+const CLIENT: &str = "client ";
+
 /// A subcommand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SlowLogCommand {
@@ -19,15 +22,17 @@ pub enum SlowLogCommand {
 }
 
 impl SlowLogCommand {
-    /// Carries the command out for a peer: one line for each entry.
+    /// Carries the command out for a peer: one line for each entry, and one for its client.
     pub(super) fn answer(self, log: &SlowLog) -> String {
         if self == SlowLogCommand::Reset {
             log.clear();
         }
         let line = |entry: &SlowEntry| {
+            let client = entry.client.map(|address| format!("{CLIENT}{address}\n"));
             let texts = [&entry.user].into_iter().chain(&entry.words);
             texts.fold(format!("{} {}", entry.unix_ms, entry.took_us), |line, text| line + " " + &BASE64.encode(text))
                 + "\n"
+                + &client.unwrap_or_default()
         };
         log.entries().iter().map(line).collect()
     }
@@ -35,7 +40,14 @@ impl SlowLogCommand {
     /// Carries the command out at this node, with the answers of its peers.
     pub(super) fn reply<'a>(self, log: &SlowLog, answers: impl Iterator<Item = &'a [u8]>) -> Reply {
         let lines = answers.filter_map(|answer| str::from_utf8(answer).ok()).flat_map(str::lines);
-        let mut entries: Vec<SlowEntry> = lines.filter_map(parse).chain(log.entries()).collect();
+        let mut entries: Vec<SlowEntry> = Vec::new();
+        for line in lines {
+            match (line.strip_prefix(CLIENT), entries.last_mut()) {
+                (Some(address), Some(entry)) => entry.client = address.parse().ok(),
+                _ => entries.extend(parse(line)),
+            }
+        }
+        entries.extend(log.entries());
         entries.sort_by_key(|entry| Reverse(entry.unix_ms));
         match self {
             SlowLogCommand::Get(count) => Reply::Array(entries.into_iter().take(count).map(describe).collect()),
@@ -52,14 +64,15 @@ fn parse(line: &str) -> Option<SlowEntry> {
     let mut fields = line.split(' ');
     let (unix_ms, took_us) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
     let mut texts = fields.map(|text| BASE64.decode(text).ok().map(Bytes::from));
-    Some(SlowEntry { unix_ms, took_us, user: texts.next()??, words: texts.collect::<Option<_>>()? })
+    Some(SlowEntry { unix_ms, took_us, user: texts.next()??, client: None, words: texts.collect::<Option<_>>()? })
 }
 
-/// The id is the time in milliseconds, and the user takes the place of the client's name. The node that ran the
-/// command does not know the client's address, but tools split that field into a host and a port.
+/// The id is the time in milliseconds, and the user takes the place of the client's name. An unknown address is
+/// not left empty, because tools split that field into a host and a port.
 fn describe(entry: SlowEntry) -> Reply {
     let number = |value: u64| Reply::Number(i64::try_from(value).unwrap_or(i64::MAX));
     let words = Reply::Array(entry.words.into_iter().map(Reply::Bulk).collect());
     let [id, unix_s, took_us] = [entry.unix_ms, entry.unix_ms / 1_000, entry.took_us].map(number);
-    Reply::Array(vec![id, unix_s, took_us, words, Reply::text("0.0.0.0:0"), Reply::Bulk(entry.user)])
+    let address = entry.client.map_or("0.0.0.0:0".into(), |address| address.to_string());
+    Reply::Array(vec![id, unix_s, took_us, words, Reply::text(address), Reply::Bulk(entry.user)])
 }

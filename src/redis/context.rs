@@ -17,6 +17,7 @@ use crate::spec::Spec;
 use crate::tracking::{self, Accesses};
 use bytes::Bytes;
 use std::ops::{Bound, ControlFlow, Range};
+use std::time::Duration;
 use synod_engine::kv::Tree;
 use synod_engine::program::{Allowance, BYTES_PER_STEP, Found, Stop, Timer, Value, View, Visitor};
 use synod_paxos::LogTime;
@@ -30,6 +31,8 @@ const COMMAND_STEPS: u64 = 20;
 const ELEMENT_STEPS: u64 = 6;
 /// Every node has the memory for a reply of this size.
 const UNCHECKED_REPLY_BYTES: usize = 1 << 20;
+/// A unit is timed for the slow log once its reply has this size. Ordinary commands thus read no clock.
+const UNTIMED_REPLY_BYTES: usize = 32 << 10;
 /// Steps for one search in a collection.
 pub const LOOKUP_STEPS: u64 = 25;
 
@@ -56,6 +59,8 @@ pub struct CommandContext<'a> {
     has_emitted: bool,
     /// The bytes that the current command has copied into its reply.
     reply_bytes: usize,
+    /// The wall clock at the first [`CommandContext::start_timing`].
+    pub(crate) timed_from: Option<Duration>,
     /// Set by a blocking command that found nothing: the arguments for its next attempt.
     pub(crate) blocked: Option<Vec<Bytes>>,
     /// How far the unit may go beyond the quota: the lowest allowance of its commands so far.
@@ -145,6 +150,7 @@ impl<'a> CommandContext<'a> {
             halt: None,
             has_emitted: false,
             reply_bytes: 0,
+            timed_from: None,
             blocked: None,
             allowance: Allowance::Reserve,
             denied_allowance: Allowance::Quota,
@@ -220,6 +226,11 @@ impl<'a> CommandContext<'a> {
         self.view.timer()
     }
 
+    /// Notes the time, because the unit may turn out to belong in the slow log.
+    pub(crate) fn start_timing(&mut self) {
+        self.timed_from = self.timed_from.or_else(|| Some((self.options.clocks?.wall)()));
+    }
+
     /// See [`View::steps_left`].
     pub fn steps_left(&self) -> u64 {
         self.view.steps_left()
@@ -243,6 +254,10 @@ impl<'a> CommandContext<'a> {
     /// Ends the unit if the node has no memory for a reply of this size.
     #[inline]
     pub(crate) fn check_reply(&mut self, bytes: usize) -> Result<(), Error> {
+        if bytes <= UNTIMED_REPLY_BYTES {
+            return Ok(());
+        }
+        self.start_timing();
         if bytes <= UNCHECKED_REPLY_BYTES {
             return Ok(());
         }

@@ -10,6 +10,7 @@ use crate::slow_log::{self, SlowEntry};
 use crate::table;
 use bytes::Bytes;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
 use synod_engine::program::{self, BYTES_PER_STEP, Clocks, Origin, View};
 use synod_proto::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 use synod_proto::kv::txn::ANSWER_BYTES_MAX;
@@ -28,6 +29,8 @@ pub struct Executor {
     /// Memory that all programs share: empty units to decode into, and the reply.
     units: Vec<RedisUnit>,
     reply: OutcomeWriter,
+    /// [`CommandContext::timed_from`] of the last unit.
+    timed_from: Option<Duration>,
 }
 
 impl program::Executor for Executor {
@@ -155,15 +158,10 @@ impl Executor {
             }
             ran
         });
-        // Record a slow unit in the slow log. It runs alone, so the unit after it is only postponed, and must not be
-        // recorded.
-        if let Some(timer) = view.timer().filter(|_| !matches!(ended, Err(Halt::Later | Halt::NeedsScript(_)))) {
-            self.options.slow_log.push(SlowEntry {
-                unix_ms: view.unix_ms(),
-                took_us: timer.elapsed().as_micros() as u64,
-                user: program.user.as_ref().map_or(Bytes::new(), |user| Bytes::copy_from_slice(user.name.as_bytes())),
-                words: slow_log::words_of(&unit.body),
-            });
+        // A unit with a timer runs alone, so the unit after it is only postponed, and must not be recorded.
+        let is_slow = view.timer().is_some() || self.reply.len() - before > slow_log::LARGE_REPLY_BYTES;
+        if is_slow && !matches!(ended, Err(Halt::Later | Halt::NeedsScript(_))) {
+            self.log_slow_unit(program, unit, view);
         }
         let halt = match ended {
             Ok(goes_on) => return goes_on,
@@ -182,6 +180,19 @@ impl Executor {
             return false;
         }
         goes_on
+    }
+
+    #[cold]
+    fn log_slow_unit(&self, program: &Program, unit: &RedisUnit, view: &dyn View) {
+        let measured = || Some((self.options.clocks?.wall)().saturating_sub(self.timed_from?));
+        let took = view.timer().map(|timer| timer.elapsed()).or_else(measured);
+        self.options.slow_log.push(SlowEntry {
+            unix_ms: view.unix_ms(),
+            took_us: took.unwrap_or_default().as_micros() as u64,
+            user: program.user.as_ref().map_or(Bytes::new(), |user| Bytes::copy_from_slice(user.name.as_bytes())),
+            client: program.client.as_ref().and_then(|address| str::from_utf8(address).ok()?.parse().ok()),
+            words: slow_log::words_of(&unit.body),
+        });
     }
 }
 
@@ -203,6 +214,7 @@ fn run_body(program: &Program, unit: &RedisUnit, executor: &mut Executor, view: 
         Body::Transaction { commands, .. } => run_transaction(cx, commands, out),
     }
     let (halt, allowance, is_blocked) = (cx.halted().cloned(), cx.allowance, cx.blocked.is_some());
+    executor.timed_from = cx.timed_from;
     view.allow(allowance);
     halt.map_or(Ok(!is_blocked), Err)
 }

@@ -11,7 +11,8 @@
 //! outcomes = 1 | (tag u8 | fields)*
 //! ```
 //!
-//! Lists and byte strings begin with their length as a `u32`.
+//! Lists and byte strings begin with their length as a `u32`. The text with the empty hash is the client's address. Older
+//! builds take it for a script that nobody calls.
 
 use crate::database;
 use crate::encoded::Outcomes;
@@ -21,7 +22,7 @@ use bytes::Bytes;
 use synod_proto::wire::bytes::{DecodeError, Reader, Writer};
 
 pub(crate) const FORMAT: u8 = 1;
-const FORMAT_WITH_REPLY_LIMIT: u8 = 2;
+pub(crate) const FORMAT_WITH_REPLY_LIMIT: u8 = 2;
 
 pub(crate) const UNIT_COMMAND: u8 = 1;
 pub(crate) const UNIT_TRANSACTION: u8 = 2;
@@ -44,6 +45,8 @@ pub struct Program {
     pub protocol: Protocol,
     /// `None`: everything is allowed.
     pub user: Option<User>,
+    /// The address of the client, for the slow log.
+    pub client: Option<Bytes>,
     /// Scripts that the executor may not know: their SHA-1 in lower-case hexadecimal, and their text.
     pub scripts: Vec<(Bytes, Bytes)>,
     /// The longest reply for which the client's node has reserved memory; `None`: any. Only a leader with
@@ -143,7 +146,9 @@ impl Program {
         let of_prefixes = |prefixes: &[Bytes]| 4 + prefixes.iter().map(|prefix| 4 + prefix.len()).sum::<usize>();
         let of_user = |user: &User| 4 + user.name.len() + of_prefixes(&user.readable) + of_prefixes(&user.writable);
         let of_scripts: usize = self.scripts.iter().map(|(hash, text)| 8 + hash.len() + text.len()).sum();
-        let mut bytes = Vec::with_capacity(16 + self.user.as_ref().map_or(0, of_user) + of_scripts + units.len());
+        let of_client = self.client.as_ref().map_or(0, |address| 8 + address.len());
+        let head_bytes = 16 + self.user.as_ref().map_or(0, of_user) + of_scripts + of_client;
+        let mut bytes = Vec::with_capacity(head_bytes + units.len());
         let out = &mut Writer::new(&mut bytes);
         match self.reply_bytes_max {
             None => out.u8(FORMAT),
@@ -159,7 +164,11 @@ impl Program {
             put_strings(&user.readable, out);
             put_strings(&user.writable, out);
         }
-        out.length32(self.scripts.len());
+        out.length32(self.scripts.len() + usize::from(self.client.is_some()));
+        if let Some(address) = &self.client {
+            out.length32(0);
+            put_string(address, out);
+        }
         for (hash, text) in &self.scripts {
             put_string(hash, out);
             put_string(text, out);
@@ -198,10 +207,17 @@ impl Program {
             }),
             false => None,
         };
-        let scripts = take_list(from, |from| Ok((take_string(from)?, take_string(from)?)))?;
+        let mut client = None;
+        let mut scripts = Vec::new();
+        for _ in 0..from.u32("count")? {
+            match from.u32("length")? {
+                0 => client = Some(take_string(from)?),
+                length => scripts.push((from.bytes(length as usize, "string")?, take_string(from)?)),
+            }
+        }
         let units = Units { left: from.u32("units")?, from: reader };
         units.check_end()?;
-        Ok((Program { protocol, user, scripts, reply_bytes_max, units: Vec::new() }, units))
+        Ok((Program { protocol, user, client, scripts, reply_bytes_max, units: Vec::new() }, units))
     }
 }
 
@@ -413,6 +429,7 @@ mod tests {
         let program = Program {
             protocol: Protocol::Resp3,
             user: Some(User { name: "app".into(), readable: vec!["a/".into()], writable: vec![Bytes::new()] }),
+            client: Some("10.0.0.7:4000".into()),
             scripts: vec![("hash".into(), "return 1".into())],
             reply_bytes_max: Some(70_000),
             units: vec![

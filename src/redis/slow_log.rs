@@ -4,12 +4,15 @@ use crate::program::Body;
 use bytes::Bytes;
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::rc::Rc;
 
 /// The number of entries that a node keeps. This and the next two are the limits of Redis.
 const ENTRIES_MAX: usize = 128;
 const WORDS_MAX: usize = 32;
 const WORD_BYTES_MAX: usize = 128;
+/// A unit with a longer reply counts as slow however fast it ran, because most of its cost lies in sending the reply.
+pub(crate) const LARGE_REPLY_BYTES: usize = 1 << 20;
 
 /// The entries, newest first. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -24,6 +27,8 @@ pub struct SlowEntry {
     pub took_us: u64,
     /// Empty for an admin, and without users.
     pub user: Bytes,
+    /// `None`: the client's node, or the node that ran the unit, is of an older build.
+    pub client: Option<SocketAddr>,
     /// The beginning of the command; for a transaction, EXEC and the names of its commands.
     pub words: Vec<Bytes>,
 }

@@ -182,6 +182,11 @@ impl Batch {
         self.run.version2 = watched.map(version2::State::new);
     }
 
+    /// Names the client in the batch's programs.
+    pub(crate) fn set_client(&mut self, address: Bytes) {
+        self.run.program.client = Some(address);
+    }
+
     /// Sets how much the next request may reserve for a reply of unknown size. `None`: it names no limit.
     pub(crate) fn set_spare_bytes(&mut self, bytes: Option<usize>) {
         self.run.spare_bytes = bytes;

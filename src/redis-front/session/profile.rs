@@ -2,6 +2,7 @@
 
 use crate::clients::{ClientInfo, IDS_PER_NODE};
 use crate::resp::{Protocol, Reply};
+use bytes::Bytes;
 use std::net::SocketAddr;
 use synod_paxos::time::Time;
 use synod_redis::info::REDIS_VERSION;
@@ -14,6 +15,8 @@ pub(crate) struct Profile {
     /// The number of the node, which is part of the id that clients see.
     node: u16,
     address: String,
+    /// A copy of `address` that programs share.
+    shared_address: Bytes,
     /// The node's end of the connection.
     local_address: Option<SocketAddr>,
     /// Whether it is a connection of the Sentinel port.
@@ -28,7 +31,8 @@ pub(crate) struct Profile {
 
 impl Profile {
     pub(crate) fn new(connection: u64, address: String, now: Time) -> Profile {
-        Profile { connection, address, begun: now, active_at: now, ..Profile::default() }
+        let shared_address = address.clone().into();
+        Profile { connection, address, shared_address, begun: now, active_at: now, ..Profile::default() }
     }
 
     /// The same connection with an id that no other node gives.
@@ -50,6 +54,10 @@ impl Profile {
 
     pub(super) fn address(&self) -> &str {
         &self.address
+    }
+
+    pub(super) fn shared_address(&self) -> Bytes {
+        self.shared_address.clone()
     }
 
     /// The id that clients see.

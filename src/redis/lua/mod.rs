@@ -161,6 +161,7 @@ fn run(
     input: (&[Bytes], &[Bytes]),
     is_read_only: bool,
 ) -> Result<Reply, Error> {
+    cx.start_timing();
     if cx.options.refuses_scripts {
         return Err(TURNED_OFF);
     }

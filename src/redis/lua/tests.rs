@@ -31,6 +31,7 @@ impl Store {
         let words = words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
         let program = Program {
             reply_bytes_max: None,
+            client: None,
             protocol: Protocol::Resp2,
             user: self.user.clone(),
             scripts: self.scripts.clone(),

@@ -314,9 +314,10 @@ fn slowlog_merges_and_resets_the_logs_of_all_nodes() {
     let (mut store, mut client) = (Store::new(), Client::new());
     for (shared, unix_ms, user) in [(&store.shared, 1_000, ""), (&store.peer, 2_000, "jobs")] {
         let (user, words) = (user.into(), vec!["SORT".into(), "k".into()]);
-        shared.slow_log.push(synod_redis::slow_log::SlowEntry { unix_ms, took_us: 70, user, words });
+        let client = "10.0.0.7:4000".parse().ok();
+        shared.slow_log.push(synod_redis::slow_log::SlowEntry { unix_ms, took_us: 70, user, client, words });
     }
-    let newest = "*1 *6 :2000 :2 :70 *2 $4 SORT $1 k $9 0.0.0.0:0 $4 jobs";
+    let newest = "*1 *6 :2000 :2 :70 *2 $4 SORT $1 k $13 10.0.0.7:4000 $4 jobs";
     assert_eq!(client.talk(&mut store, "CONFIG GET slowlog-max-len"), "*2 $15 slowlog-max-len $3 128");
     assert_eq!(client.talk(&mut store, "SLOWLOG LEN | SLOWLOG GET 1"), format!(":2 {newest}"));
     assert_eq!(client.talk(&mut store, "SLOWLOG RESET | SLOWLOG GET -1"), "+OK *0");
