@@ -8,7 +8,7 @@
 //! # Reading order
 //!
 //! 1. [`program`]: units, their outcomes, and the encoding of both. [`executor`] runs them, with the node's [`options`].
-//!    With [`encoded`], the Redis front writes units and reads outcomes in place.
+//!    With [`encoded`], the Redis front writes units and reads outcomes in place. Traces keep an [`excerpt`].
 //! 2. [`context`]: what a command can do. It applies the [`database`] prefix, the user's [`rights`] and the budget.
 //! 3. [`spec`] describes a command, [`table`] finds it, and `commands` implements it, with one module for each type.
 //!    [`lua`] runs scripts.
@@ -30,6 +30,7 @@ pub mod dump;
 pub mod encoded;
 pub mod error;
 pub mod event;
+pub mod excerpt;
 pub mod executor;
 pub mod glob;
 pub mod info;

@@ -5,12 +5,14 @@
 //!
 //! Not here: the steps themselves ([`Trace::join`]).
 
+use crate::cli::quota::Usage;
 use std::cmp::Reverse;
 use synod_client::status::StatusView;
 use synod_command::render::quote;
 use synod_gateway::trace::joined::{Delivery, Micros, Node, Request, Stage, Trace};
 use synod_gateway::trace::report::is_read;
 use synod_paxos::NodeId;
+use synod_proto::units::round_size;
 
 /// Most steps that get a sentence of their own.
 const STEPS_MAX: usize = 3;
@@ -54,7 +56,7 @@ const REFUSALS: &[Refusal] = &[
         "its deadline passed before it was proposed",
         "Try again, with a later deadline if the cluster is slow.",
     ),
-    refusal("no_space", "the disks of a majority are nearly full", "Make room on them, or delete keys."),
+    refusal("no_space", "it did not fit into the memory quota, or onto the disks of a majority", "`synod doctor` shows what is short."),
     refusal("shutting_down", "the node was shutting down", "Try another node."),
     refusal(
         "not_caught_up",
@@ -107,7 +109,7 @@ pub fn explain(trace: &Trace, key: Option<&[u8]>) -> Vec<String> {
     let write = requests.clone().find(|request| !is_read(&request.op));
     match write.or_else(|| requests.next()) {
         Some(request) => explain_request(trace, request),
-        None => vec![nothing_known(trace, key)],
+        None => [nothing_known(trace, key)].into_iter().chain(redis_hint(trace)).collect(),
     }
 }
 
@@ -117,7 +119,9 @@ pub fn explain_request(trace: &Trace, request: &Request) -> Vec<String> {
     let mut lines = vec![explainer.summary()];
     lines.extend(explainer.earlier_attempts());
     let code = &*request.outcome;
-    if let Some(refusal) = REFUSALS.iter().find(|refusal| refusal.code == code) {
+    if let Some(sentences) = explainer.lack_of_space() {
+        lines.extend(sentences);
+    } else if let Some(refusal) = REFUSALS.iter().find(|refusal| refusal.code == code) {
         lines.push(format!("Nothing was done, because {}. {}", refusal.why, refusal.next));
     } else if let Some((_, why)) = UNKNOWN.iter().find(|(unknown, _)| *unknown == code) {
         lines.push(format!("Its outcome is unknown: {why}. It may have taken effect, or may yet."));
@@ -148,6 +152,14 @@ fn nothing_known(trace: &Trace, key: Option<&[u8]>) -> String {
         [] => format!("{what} is in the trace. {reach}"),
         _ => format!("{what} is in the trace, but {} did not answer. {reach}", silent.join(" and ")),
     }
+}
+
+/// Says which keys of Redis clients a trace lacks, if it has such clients.
+fn redis_hint(trace: &Trace) -> Option<String> {
+    let is_redis = |request: &Request| request.op.starts_with(char::is_uppercase) || request.op.ends_with("program");
+    let hint = "The trace has only the first key of a Redis pipeline, transaction or script. Keys of database N begin with \
+                __dbN__:, unless N is 0.";
+    trace.requests.iter().any(is_redis).then(|| hint.into())
 }
 
 struct Explainer<'a> {
@@ -186,6 +198,25 @@ impl Explainer<'_> {
             format!("; the median of {kind} there is {}", short_time(usual as Micros))
         });
         format!("{op}{key}{more} reached node {} {age} ago, and was answered after {took}{usual}.", node.0)
+    }
+
+    /// Explains `no_space`. The trace does not say whether memory or disk was short, so this goes by the current status.
+    fn lack_of_space(&self) -> Option<[String; 2]> {
+        let answering = self.trace.nodes.iter().filter(|node| node.problem.is_none());
+        let statuses = Vec::from_iter(answering.map(|node| StatusView::from_json(&node.status)));
+        let usage = Usage::fullest(statuses.iter()).filter(|_| self.request.outcome == "no_space")?;
+        let free_bytes = statuses.iter().map(|status| status.free_bytes).min()?;
+        let is_disk_low = |status: &StatusView| status.free_bytes / 2 < status.disk_reserve_bytes.unwrap_or(0);
+        Some(match usage.is_high() && !statuses.iter().any(is_disk_low) {
+            true => [
+                format!("Nothing was done, because the memory quota was full: {}.", usage.text()),
+                format!("What to do: {}.", usage.advice()),
+            ],
+            false => [
+                "Nothing was done, because it did not fit into the memory quota, or onto the disks of a majority.".into(),
+                format!("Now the fullest disk has {} free, and {}.", round_size(free_bytes), usage.text()),
+            ],
+        })
     }
 
     /// The attempts of the client before this one.

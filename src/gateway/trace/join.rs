@@ -121,7 +121,7 @@ impl<'a> Joiner<'a> {
             rates: report.rates.clone(),
             latency_us: times(report, |_| true),
             read_us: times(report, |request| request.outcome == "done" && report::is_read(&request.op)),
-            write_us: times(report, |request| request.outcome == "done" && !report::is_read(&request.op)),
+            write_us: times(report, |request| request.outcome == "done" && is_logged_write(report, request)),
             links: links.collect(),
             page: None,
         }
@@ -277,6 +277,14 @@ impl<'a> Joiner<'a> {
 fn times(report: &Report, is_counted: impl Fn(&report::Request) -> bool) -> Times {
     let counted = report.requests.iter().filter(|request| is_counted(request));
     Times::of(counted.map(|request| request.took_us).collect())
+}
+
+/// Whether a request has waited for the log. A write that changes nothing, such as the pop of an empty queue, is as fast as
+/// a read, and names a slot that was applied before it arrived.
+fn is_logged_write(report: &Report, request: &report::Request) -> bool {
+    let place = report.slots.binary_search_by_key(&request.slot, |times| Some(times.slot));
+    let applied_us = place.ok().and_then(|place| report.slots[place].applied_us);
+    !report::is_read(&request.op) && applied_us.is_none_or(|applied_us| applied_us >= request.at_us)
 }
 
 fn missing(report: &Report) -> Node {

@@ -149,7 +149,8 @@ pub struct Request {
     /// The node that the client asked.
     #[serde(with = "Form")]
     pub node: NodeId,
-    /// Name of the operation.
+    /// Name of the operation, or of a Redis command in upper case.
+    #[serde(flatten, with = "super::report::op")]
     pub op: Name,
     /// The first key that it names.
     #[serde(flatten, with = "json::key")]

@@ -13,6 +13,11 @@ use serde_json::{Map, Value, json};
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Ballot, NodeId, Slot};
+use synod_redis::spec::Spec;
+
+/// The operations that carry Redis commands.
+pub(super) const PROGRAM: &str = "program";
+const READ_PROGRAM: &str = "read_program";
 
 /// The report of one node. Read it with [`Report::from_json`], which checks the bounds and adds the events.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -66,7 +71,8 @@ pub struct Request {
     pub connection: u64,
     /// Its id on the connection.
     pub request: u64,
-    /// Name of the operation.
+    /// Name of the operation, or of a Redis command in upper case.
+    #[serde(flatten, with = "op")]
     pub op: Name,
     /// The first key that it names.
     #[serde(flatten, with = "json::key")]
@@ -136,7 +142,40 @@ pub struct Times {
 
 /// Whether an operation of this name only reads.
 pub fn is_read(op: &str) -> bool {
-    ["get", "get_stale", "query", "query_stale"].contains(&op)
+    ["get", "get_stale", "query", "query_stale", "elements", READ_PROGRAM].contains(&op)
+        || redis_command(op).is_some_and(|spec| !spec.is_write())
+}
+
+fn redis_command(op: &str) -> Option<&'static Spec> {
+    let name = op.starts_with(char::is_uppercase).then(|| op.replace(' ', "|"))?;
+    synod_redis::table::by_name(name.as_bytes())
+}
+
+/// An operation, flattened into its request. In JSON, `op` is always that of the protocol, and a Redis command is `command`.
+pub(super) mod op {
+    use super::{Name, PROGRAM, READ_PROGRAM, redis_command};
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    #[derive(Deserialize)]
+    struct Names {
+        op: Option<String>,
+        command: Option<String>,
+    }
+
+    pub(in crate::trace) fn serialize<S: Serializer>(name: &str, serializer: S) -> Result<S::Ok, S::Error> {
+        match redis_command(name) {
+            Some(spec) if spec.is_write() => serializer.collect_map([("op", PROGRAM), ("command", name)]),
+            Some(_) => serializer.collect_map([("op", READ_PROGRAM), ("command", name)]),
+            None => serializer.collect_map([("op", name)]),
+        }
+    }
+
+    pub(in crate::trace) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Name, D::Error> {
+        let names = Names::deserialize(from).map_err(|_| D::Error::custom("a request whose op is text"))?;
+        let known = names.command.filter(|name| redis_command(name).is_some());
+        Ok(known.or(names.op).unwrap_or_default().into())
+    }
 }
 
 impl Report {

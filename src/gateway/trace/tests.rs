@@ -193,3 +193,19 @@ fn a_ballot_of_a_later_configuration_is_read_as_it_was_written() {
         assert_eq!(parse(text), None, "{text}");
     }
 }
+
+#[test]
+fn write_median_counts_only_logged_writes() {
+    let write = json!({ "op": "program", "command": "HSET", "outcome": "done", "took_us": 40_000, "slot": 7 });
+    for mut quick in [
+        json!({ "op": "read_program" }),
+        json!({ "op": "read_program", "command": "XINFO STREAM" }),
+        json!({ "op": "elements" }),
+        json!({ "op": "program", "command": "LPOP", "at_us": 50_000, "slot": 7 }),
+    ] {
+        quick["outcome"] = "done".into();
+        let slots = [json!({ "slot": 7, "applied_us": 40_000 })];
+        let report = Report::from_json(&json!({ "node": 1, "requests": [write, quick, quick], "slots": slots }));
+        assert_eq!(Trace::join(&[report.unwrap()], NodeId(1)).nodes[0].write_us.p50, Some(40_000), "{quick}");
+    }
+}

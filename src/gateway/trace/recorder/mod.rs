@@ -3,7 +3,7 @@
 //! The event loop reports each step when it happens. Invariants:
 //! * Each step takes constant time, and allocates nothing once the buffers have their size.
 //! * Memory is bounded: [`REQUESTS_MAX`], [`SLOWEST_MAX`], [`SLOTS_MAX`] and [`OPEN_MAX`] records. Each has at most one
-//!   key, and at most one vote of each peer.
+//!   key, one excerpt of a Redis program, and at most one vote of each peer.
 //!
 //! * `requests`: requests of clients. `slots`: slots of the log.
 //!

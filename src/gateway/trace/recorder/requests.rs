@@ -16,8 +16,9 @@ use std::time::Duration;
 use synod_engine::machine::RequestId;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Slot};
-use synod_proto::kv::{Done, Op, Query};
-use synod_proto::wire::{Outcome, Reply, RequestOp, Served};
+use synod_proto::kv::{Answer, Done, Op, Query};
+use synod_proto::wire::{Code, Outcome, Reply, RequestOp, Served};
+use synod_redis::excerpt;
 
 /// Answered requests that are remembered.
 pub const REQUESTS_MAX: usize = 1000;
@@ -41,6 +42,8 @@ struct RequestRecord {
     /// Empty: it names none.
     key: Vec<u8>,
     keys: u32,
+    /// The beginning of a Redis program, in place of `key`. Empty for other requests.
+    excerpt: Vec<u8>,
     slot: Option<Slot>,
     /// The leader to which it was forwarded, and its number there.
     forwarded: Option<(NodeId, u64)>,
@@ -81,6 +84,7 @@ impl Default for RequestRecord {
             outcome: "",
             key: Vec::new(),
             keys: 0,
+            excerpt: Vec::new(),
             slot: None,
             forwarded: None,
         }
@@ -91,7 +95,7 @@ const NO_ID: RequestId = RequestId { connection: 0, request: 0 };
 
 impl RequestRecord {
     fn report(&self) -> report::Request {
-        report::Request {
+        let mut request = report::Request {
             at_us: at_us(self.at),
             took_us: micros(self.took),
             connection: self.id.connection,
@@ -104,7 +108,13 @@ impl RequestRecord {
             forwarded_to: self.forwarded.map(|(node, _)| node),
             relay: self.forwarded.map(|(_, relay)| relay),
             slot_times: None,
+        };
+        if let Some(subject) = excerpt::subject(&self.excerpt, self.op == report::PROGRAM) {
+            request.op = subject.spec.name.to_uppercase().replace('|', " ").into();
+            request.key = subject.key;
+            request.keys = subject.keys as u64;
         }
+        request
     }
 }
 
@@ -131,6 +141,10 @@ impl Requests {
         record.keys = u32::try_from(keys).unwrap_or(u32::MAX);
         record.key.clear();
         record.key.extend_from_slice(key);
+        record.excerpt.clear();
+        if let (RequestOp::ReadProgram(program), _) | (_, Some(Op::Program(program))) = (op, op.write()) {
+            record.excerpt.extend_from_slice(excerpt::of(program).unwrap_or_default());
+        }
     }
 
     fn find(&self, id: RequestId) -> Option<u32> {
@@ -157,11 +171,15 @@ impl Requests {
             if key.capacity() > KEY_BYTES_KEPT {
                 *key = Vec::new();
             }
+            // So many places are unused only after an overload.
+            if self.unused.len() > REQUESTS_MAX {
+                records[oldest as usize].excerpt = Vec::new();
+            }
         }
         self.last.push_back(place);
         let record = &mut records[place as usize];
         record.took = at.since(record.at);
-        record.outcome = outcome;
+        record.outcome = if is_program_without_space(reply) { Code::NoSpace.name() } else { outcome };
         record.slot = slot_of(reply);
         let is_slow = self.slowest.len() < SLOWEST_MAX || record.took > self.slow_from;
         if is_slow || at >= self.forget_at {
@@ -185,7 +203,9 @@ impl Requests {
         };
         let mut key = std::mem::take(&mut place.request.key);
         key.clone_from(&request.key);
-        place.request = RequestRecord { key, ..*request };
+        let mut excerpt = std::mem::take(&mut place.request.excerpt);
+        excerpt.clone_from(&request.excerpt);
+        place.request = RequestRecord { key, excerpt, ..*request };
         match (&mut place.slot, slot) {
             (Some(kept), Some(slot)) => kept.copy_from(slot),
             (kept, slot) => *kept = slot.cloned(),
@@ -256,6 +276,12 @@ fn keys_of(op: &RequestOp) -> Option<(&[u8], usize)> {
         | RequestOp::Watch { .. }
         | RequestOp::Unwatch { .. } => None,
     }
+}
+
+/// A program counts as done even if its command was refused, because the refusal is a Redis reply.
+fn is_program_without_space(reply: &Reply) -> bool {
+    matches!(&reply.outcome, Outcome::Done(Served::Done(Done { answer: Answer::Program(outcomes), .. }))
+        if excerpt::lacks_space(outcomes))
 }
 
 fn slot_of(reply: &Reply) -> Option<Slot> {
