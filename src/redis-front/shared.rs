@@ -81,6 +81,8 @@ pub struct Process {
     pub cpu_times: Option<[Duration; 2]>,
     /// Its resident memory.
     pub resident_bytes: Option<u64>,
+    /// The lowest of RAM, cgroup limits and resource limits.
+    pub memory_limit_bytes: Option<u64>,
 }
 
 /// Something that has happened to a connection outside its own steps.

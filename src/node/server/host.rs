@@ -8,6 +8,7 @@ use crate::link::Link;
 use crate::slab::Slab;
 use crate::users_file::UsersFile;
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 use synod_engine::connections::{Connections, Peer, Role, Security};
 use synod_engine::machine::Machine;
 use synod_gateway::monitor::status::{SecurityStatus, Usage};
@@ -79,10 +80,13 @@ impl Server {
 
 /// What the INFO of Redis shows of this process.
 pub(super) fn process_figures() -> Process {
+    // Finding the limit reads several files, and some clients send INFO on every connection.
+    static MEMORY_LIMIT: LazyLock<Option<u64>> = LazyLock::new(synod_platform::memory_limit);
     Process {
         id: std::process::id(),
         cpu_times: synod_platform::cpu_times(),
         resident_bytes: process::resident_bytes(),
+        memory_limit_bytes: *MEMORY_LIMIT,
     }
 }
 

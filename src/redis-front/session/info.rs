@@ -1,6 +1,6 @@
 //! INFO. It has only the figures that a node really has: there are no keyspace hits, for instance.
 //!
-//! As in the status, only admins see how much data there is.
+//! As in the status, only a user who may read all keys sees how much data there is.
 
 use super::context::ProcessorContext;
 use super::{COUNTED_ERRORS, Facts};
@@ -8,6 +8,9 @@ use crate::resp::Reply;
 use crate::shared::Process;
 use bytes::Bytes;
 use std::fmt::Write as _;
+use synod_gateway::access::Right;
+use synod_proto::kv::Range;
+use synod_redis::database;
 use synod_redis::info::{self, chosen_sections};
 use synod_redis::subscribers::Kind;
 
@@ -59,13 +62,21 @@ fn memory(facts: &Facts, process: Option<Process>, context: &ProcessorContext<'_
     let private = [("used_memory", used), ("used_memory_peak", peak), ("used_memory_scripts", script_bytes as u64)];
     let resident = process.and_then(|process| Some(("used_memory_rss", process.resident_bytes?)));
     let private = private.into_iter().chain(resident);
+    let system = process.and_then(|process| Some(("total_system_memory", process.memory_limit_bytes?)));
+    let public = [("maxmemory", facts.quota_bytes)].into_iter().chain(system);
+    let sees_all = may_count(0, context);
     let mut lines = String::new();
-    for (name, bytes) in private.filter(|_| context.is_admin()).chain([("maxmemory", facts.quota_bytes)]) {
+    for (name, bytes) in private.filter(|_| sees_all).chain(public) {
         let _ = writeln!(lines, "{name}:{bytes}\n{name}_human:{}", human(bytes));
     }
-    if context.is_admin() {
+    if sees_all {
         let percent = if peak == 0 { 100.0 } else { 100.0 * used as f64 / peak as f64 };
         let _ = writeln!(lines, "used_memory_peak_perc:{percent:.2}%");
+        if let Some((_, resident)) = resident {
+            let _ = writeln!(lines, "mem_fragmentation_ratio:{:.2}", resident as f64 / used.max(1) as f64);
+        }
+    } else {
+        lines += "synod_hidden:the used memory and the number of keys need the right to read all keys\n";
     }
     let _ = writeln!(lines, "maxmemory_policy:noeviction\nnumber_of_cached_scripts:{scripts}");
     lines + &zeros(&["number_of_functions", "number_of_libraries", "mem_replication_backlog", "active_defrag_running"])
@@ -142,6 +153,11 @@ fn errors(context: &ProcessorContext<'_>) -> String {
 
 fn keyspace(context: &ProcessorContext<'_>) -> String {
     let counts = context.shared.key_counts.iter().enumerate();
-    let shown = counts.filter(|(_, count)| count.keys > 0 && context.is_admin());
+    let shown = counts.filter(|(db, count)| count.keys > 0 && may_count(*db as u8, context));
     shown.map(|(db, count)| format!("db{db}:keys={},expires={},avg_ttl=0\n", count.keys, count.expiring)).collect()
+}
+
+/// Whether the user may read all keys of a database, as for DBSIZE. Database 0 has no prefix, so it stands for all keys.
+fn may_count(db: u8, context: &ProcessorContext<'_>) -> bool {
+    context.judge(Right::ReadRange(&Range::of_prefix(database::prefix(db)))).is_ok()
 }

@@ -5,7 +5,7 @@ use crate::command::table;
 use crate::command::table::Needs;
 use crate::questions::Question;
 
-const USERS: &str = "shop no-secret write=cart/ read=catalog/\nops no-secret admin";
+const USERS: &str = "shop no-secret write=cart/ read=catalog/\nops no-secret admin\nmonitor no-secret read\njobs no-secret write=__db2__:";
 
 fn client_of(identity: Identity) -> Client {
     let mut client = Client::new();
@@ -63,15 +63,12 @@ fn the_source_of_a_copy_needs_only_to_be_readable() {
 }
 
 #[test]
-fn only_admins_see_the_number_of_keys_and_the_connections_of_other_users() {
+fn only_admins_see_the_connections_of_other_users() {
     for (name, is_admin) in [("shop", false), ("ops", true)] {
         let (mut store, mut client) = (Store::new(), user(name));
         let other =
             |id, user| CommandProcessor::new(id, "127.0.0.1:9".into(), Time::ZERO).client_info(Time::ZERO, user);
         client.node.other_clients = vec![other(1002, "shop"), other(1003, "shop2")];
-        client.talk(&mut store, "SET cart/a 1");
-        let info = client.talk(&mut store, "INFO");
-        assert_eq!([info.contains("keys=1"), info.contains("used_memory:")], [is_admin; 2]);
         assert_eq!(client.talk(&mut store, "CLIENT KILL ID 1003"), if is_admin { ":1" } else { ":0" });
         let list = client.talk(&mut store, "CLIENT LIST");
         assert!(list.contains("id=1 ") && list.contains("id=1002 "), "{list}");
@@ -129,4 +126,20 @@ fn only_an_admin_changes_the_notifications_of_all_users() {
     assert_eq!(user("ops").talk(&mut store, "CONFIG SET notify-keyspace-events Kl"), "+OK");
     assert!(shop.talk(&mut store, "CONFIG SET notify-keyspace-events Egx").starts_with("-NOPERM "));
     assert_eq!(store.shared.subscribers.flags.unwrap().to_string(), "lK");
+}
+
+#[test]
+fn info_counts_what_the_user_may_read() {
+    let mut store = Store::new();
+    user("ops").talk(&mut store, "SET cart/a 1 | SELECT 2 | SET b 1");
+    for (name, expected) in [
+        ("ops", [true, true, true, false]),
+        ("monitor", [true, true, true, false]),
+        ("jobs", [false, true, false, true]),
+        ("shop", [false, false, false, true]),
+    ] {
+        let info = user(name).talk(&mut store, "INFO");
+        let shown = ["db0:keys=1", "db2:keys=1", "used_memory:", "synod_hidden:"].map(|part| info.contains(part));
+        assert_eq!(shown, expected, "{name}");
+    }
 }
