@@ -79,6 +79,7 @@ pub struct Config {
     pub redis_bytes: usize,
     pub redis_steps: u64,
     pub redis_scripts: bool,
+    pub redis_flush: bool,
     /// The names of `--http-host`.
     pub http_hosts: Vec<String>,
     /// `None`: the node speaks no TLS.
@@ -150,6 +151,7 @@ impl Config {
             redis_bytes: synod_engine::program::UNIT_BYTES,
             redis_steps: synod_engine::program::UNIT_STEPS,
             redis_scripts: true,
+            redis_flush: true,
             http_hosts: Vec::new(),
             tls: None,
             users: None,

@@ -44,6 +44,7 @@ impl RedisFront {
         self.shared.timeout = Some(config.redis_timeout);
         self.shared.unit_bytes = Some(config.redis_bytes);
         self.shared.refuses_scripts = !config.redis_scripts;
+        self.shared.refuses_flush = !config.redis_flush;
         self.shared.runner.unit_steps = config.redis_steps;
         self.shared.burst_bytes_max = config.buffer_bytes / 2;
         self.shared.requests.buffer_bytes = Some(config.buffer_bytes);

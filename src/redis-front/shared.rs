@@ -36,6 +36,8 @@ pub struct Shared {
     pub scripts: Scripts,
     /// Whether all scripts are refused (`--redis-scripts off`).
     pub refuses_scripts: bool,
+    /// Whether FLUSHALL and FLUSHDB are refused (`--redis-flush off`).
+    pub(crate) refuses_flush: bool,
     /// The largest burst of messages that does not count towards a subscriber's limit, bytes.
     pub(crate) burst_bytes_max: usize,
     /// Runs commands at this node.
@@ -110,6 +112,7 @@ impl Shared {
         let options = Options {
             clocks,
             refuses_scripts: self.refuses_scripts,
+            refuses_flush: self.refuses_flush,
             subscribers: self.subscribers.exchange.totals.clone(),
             slow_log: self.slow_log.clone(),
         };

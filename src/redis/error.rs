@@ -13,6 +13,8 @@ const QUOTED_BYTES_MAX: usize = 128;
 
 /// An option is unknown, stands in conflict with another one, or lacks its value.
 pub const SYNTAX: Error = fixed("ERR syntax error");
+/// The node forbids emptying a database.
+pub const FLUSH_OFF: Error = fixed("ERR FLUSHALL and FLUSHDB are turned off (--redis-flush off)");
 /// A number was expected.
 pub const NOT_AN_INTEGER: Error = fixed("ERR value is not an integer or out of range");
 /// A decimal number was expected.

@@ -12,6 +12,8 @@ pub struct Options {
     pub clocks: Option<Clocks>,
     /// Whether every script fails (`--redis-scripts off`).
     pub refuses_scripts: bool,
+    /// Whether FLUSHALL and FLUSHDB fail (`--redis-flush off`).
+    pub refuses_flush: bool,
     /// The subscribers of all nodes, for the replies of PUBLISH and PUBSUB.
     pub subscribers: SubscriberCounts,
     /// Where slow units are recorded.

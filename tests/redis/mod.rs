@@ -6,6 +6,7 @@
 
 mod applications;
 mod failover;
+mod flush;
 mod programs;
 mod recorded;
 mod sharding;

@@ -32,7 +32,7 @@ impl Arguments {
     pub fn into_config(self) -> Result<Config, UsageError> {
         let own = self.own_entry()?;
         // Without `..` here and in the `Config` below, a new flag does not compile until it reaches the configuration.
-        let Arguments { join, redis_timeout, redis_bytes, history_bytes, started_file, flags } = self;
+        let Arguments { join, redis_timeout, redis_bytes, redis_flush, history_bytes, started_file, flags } = self;
         let (node, own_address) = (own.node, own.address.clone());
         if flags.data_dir.to_string_lossy().contains(char::is_control) && !flags.data_dir.exists() {
             return Err(UsageError::DataDirectory { given: flags.data_dir });
@@ -90,6 +90,7 @@ impl Arguments {
             redis_bytes,
             redis_steps: flags.redis_steps,
             redis_scripts: flags.redis_scripts == "on",
+            redis_flush: redis_flush == "on",
             http_hosts: flags.http_host,
             tls,
             users: flags.users,

@@ -70,6 +70,10 @@ pub struct Arguments {
     #[arg(long, env = "SYNOD_REDIS_BYTES", value_name = "SIZE", default_value = "64MiB", value_parser = redis_bytes)]
     pub redis_bytes: usize,
 
+    /// Whether Redis clients may run FLUSHALL and FLUSHDB, also in transactions and scripts. Keep it equal on all nodes
+    #[arg(long, env = "SYNOD_REDIS_FLUSH", value_name = "on|off", default_value = "on", value_parser = ["on", "off"], hide_possible_values = true)]
+    pub redis_flush: String,
+
     /// Memory for replaced and deleted values, which `synod history` and `--at` show; 0 keeps none [default: 32MiB, at
     /// most 1/32 of the memory]
     #[arg(long, env = "SYNOD_HISTORY_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
@@ -92,6 +96,7 @@ impl Arguments {
             join: None,
             redis_timeout: REDIS_TIMEOUT,
             redis_bytes: UNIT_BYTES,
+            redis_flush: "on".into(),
             history_bytes: None,
             started_file: None,
             flags,

@@ -157,6 +157,9 @@ fn search(cx: &mut CommandContext<'_>, cursor: Cursor, prefix: &[u8], from: &[u8
 }
 
 fn flush(cx: &mut CommandContext<'_>, args: &[Bytes], databases: std::ops::Range<u8>) -> Result<Reply, Error> {
+    if cx.options.refuses_flush {
+        return Err(error::FLUSH_OFF);
+    }
     check_flush(args)?;
     if let Some(user) = &cx.program().user {
         user.may_write(database::prefix(databases.start))?;

@@ -79,6 +79,9 @@ impl CommandProcessor {
         {
             return Some(context.deny(name, &why));
         }
+        if context.shared.refuses_flush && matches!(name, "flushall" | "flushdb") {
+            return Some(error::FLUSH_OFF);
+        }
         // The others have short replies, or must always run, such as EXEC and QUIT.
         if needs != Needs::Nothing && context.unread_bytes() > OUTPUT_BYTES_MAX {
             return Some(error::UNREAD);
