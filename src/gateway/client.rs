@@ -8,6 +8,7 @@ use crate::limits::{CLIENT_OUTPUT_HIGH_BYTES, CLIENT_OUTPUT_LOW_BYTES, LINGER, T
 use crate::port::Port;
 use crate::stalls::StalledInput;
 use crate::timers::Timer;
+use crate::traffic::Tally;
 use std::net::SocketAddr;
 use std::time::Duration;
 use synod_engine::connections::Channel;
@@ -54,6 +55,10 @@ pub struct Client {
     /// towards the limit.
     pub(crate) uncounted_bytes: usize,
     pub(crate) timer: Timer,
+    /// The number of its answered reads and writes, and of its denied requests. A Redis session counts its commands here instead.
+    pub requests: u64,
+    /// Its counters at the start of the [traffic](crate::traffic) window, and of the current period.
+    pub(crate) traffic_marks: [Tally; 2],
 }
 
 /// How far a connection is from its end.
@@ -117,6 +122,8 @@ impl Client {
             counted: Held::default(),
             uncounted_bytes: 0,
             timer: Timer::default(),
+            requests: 0,
+            traffic_marks: Default::default(),
         }
     }
 

@@ -85,7 +85,9 @@ impl Driver<'_> {
     pub(crate) fn reply(&mut self, request: u64, mut reply: Reply) {
         let (id, now) = (self.context.request_id(request), self.context.now);
         let Context { client, shared, .. } = &mut self.context;
+        let mut is_counted = matches!(reply.outcome, Outcome::NotDone { code: Code::Forbidden, .. });
         if let Some(open) = client.in_flight.remove(request) {
+            is_counted |= open.arrival.kind.is_some();
             // `write-that-ran-is-answered`: only a request that has changed nothing can still be refused.
             let (bytes, budget) = (answer_bytes(&reply), &shared.budget);
             let fits = budget.has_room_for_answer(bytes.saturating_sub(open.answer_bytes));
@@ -100,6 +102,7 @@ impl Driver<'_> {
                 shared.monitor.metrics.reads_writes_busy += 1;
             }
         }
+        client.requests += u64::from(is_counted && client.port != Some(Port::Redis));
         shared.monitor.reply(now, id, &reply);
         self.session.on_reply(&mut self.context, request, reply);
     }
@@ -279,8 +282,10 @@ impl Driver<'_> {
     /// Lets the session clean up, and replaces it by one that only lingers.
     #[cold]
     fn end_session(&mut self) {
-        std::mem::replace(self.session, Box::new(Lingering)).on_close(&mut self.context);
+        let mut ended = std::mem::replace(self.session, Box::new(Lingering));
+        ended.on_close(&mut self.context);
         let Context { client, shared, now, .. } = &mut self.context;
+        shared.traffic.on_close(client, &*ended, shared.users.as_ref());
         let connection = client.id;
         if std::mem::take(&mut client.has_watched) {
             shared.inputs.push(Input::ClientGone { connection }.into());

@@ -359,6 +359,9 @@ impl Gateway {
     /// Called after each poll, before connections are read. `unix_us` is the Unix time of `now`.
     pub fn after_poll(&mut self, now: Time, unix_us: u64) {
         self.shared.clock = (now, unix_us);
+        while self.shared.traffic.is_period_over(now) {
+            self.shared.traffic.next_period(self.table.clients_mut(), now);
+        }
         self.front.on_event(Event::Polled);
         if self.shared.budget.can_resume() {
             let resumed = self.shared.budget.resume();

@@ -58,6 +58,7 @@
 //! | [`front`], `local_client` | how `synod-redis-front` adds the Redis ports; retries |
 //! | [`monitor`], `cluster`, [`trace`], [`faults`] | metrics and status; questions to other nodes, and their joined answers; injected faults |
 //! | [`page`], `sizes` | the web UI; the memory of folders and keys |
+//! | `traffic` | the recent requests and bytes of each client |
 //! | [`config`], [`released`], [`first_line`] | the node's settings, and their form in earlier releases; clients on the wrong port |
 //!
 //! Not here: Redis sessions (`synod-redis-front`), sockets, TLS and files (`synod-node`), the handshake of the binary port
@@ -103,6 +104,7 @@ mod table;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod traffic;
 
 pub use budget::{Budget, Held};
 pub use gateway::{Gateway, Handover};

@@ -105,6 +105,11 @@ pub trait ProtocolSession: Any + Debug + Send {
         Some(Duration::ZERO)
     }
 
+    /// The name that the client has given itself.
+    fn client_name(&self) -> Option<&str> {
+        None
+    }
+
     /// Bytes of values and replies in the session itself.
     fn held_bytes(&self) -> usize {
         0

@@ -14,6 +14,7 @@ use crate::monitor::metrics::Gauges;
 use crate::port::Port;
 use crate::stalls::Stalls;
 use crate::timers::Timers;
+use crate::traffic::Traffic;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_engine::input::TurnInput;
@@ -34,6 +35,7 @@ pub struct Shared {
     pub(crate) stalls: Stalls,
     /// Metrics and logs.
     pub monitor: Monitor,
+    pub(crate) traffic: Traffic,
     pub(crate) faults: Faults,
     pub(crate) queries: Queries,
     /// For the next turn of the machine.
@@ -68,6 +70,7 @@ impl Shared {
             timers: Timers::default(),
             stalls: Stalls::new(&config),
             monitor: Monitor::default(),
+            traffic: Traffic::default(),
             faults: Faults::new(config.node, config.acceptor_failures),
             queries: Queries::default(),
             inputs: Vec::new(),

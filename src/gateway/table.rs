@@ -78,6 +78,10 @@ impl Table {
         all
     }
 
+    pub(crate) fn clients_mut(&mut self) -> impl Iterator<Item = &mut Client> {
+        self.connections.iter_mut().flatten().map(|connection| &mut connection.client)
+    }
+
     /// The node has stood still for this long.
     pub(crate) fn on_stall(&mut self, stall: Duration, service_time: Time) {
         for connection in self.connections.iter_mut().flatten() {

@@ -276,6 +276,10 @@ impl ProtocolSession for RedisSession {
         Some(REDIS_READER_PATIENCE)
     }
 
+    fn client_name(&self) -> Option<&str> {
+        self.commands.client_name()
+    }
+
     fn held_bytes(&self) -> usize {
         self.commands.held_bytes() + self.reserved_bytes.unwrap_or(0)
     }
@@ -392,6 +396,7 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
     let Context { now, client, shared, front: port, others, .. } = context;
     let port: &mut RedisFront = port.downcast();
     let mut out = std::mem::take(&mut port.out);
+    let commands_before = port.shared.counts.commands;
     let mut inner = ProcessorContext {
         now: *now,
         node: &NodeView {
@@ -411,6 +416,7 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
         is_memory_full: shared.budget.is_full(),
     };
     let result = step(&mut client.buffers.input, &port.view, &mut inner);
+    client.requests += port.shared.counts.commands - commands_before;
     client.identify_by_certificate(); // after RESET
     let (denial, refusals) = (port.shared.denial.take(), std::mem::take(&mut port.shared.refusals));
     if let Some(denial) = denial {

@@ -5,5 +5,6 @@ mod commands;
 mod debug_port;
 mod du;
 mod http;
+mod load;
 mod prometheus;
 mod trace_collection;

@@ -56,7 +56,11 @@ const REFUSALS: &[Refusal] = &[
         "its deadline passed before it was proposed",
         "Try again, with a later deadline if the cluster is slow.",
     ),
-    refusal("no_space", "it did not fit into the memory quota, or onto the disks of a majority", "`synod doctor` shows what is short."),
+    refusal(
+        "no_space",
+        "it did not fit into the memory quota, or onto the disks of a majority",
+        "`synod doctor` shows what is short.",
+    ),
     refusal("shutting_down", "the node was shutting down", "Try another node."),
     refusal(
         "not_caught_up",
@@ -213,7 +217,8 @@ impl Explainer<'_> {
                 format!("What to do: {}.", usage.advice()),
             ],
             false => [
-                "Nothing was done, because it did not fit into the memory quota, or onto the disks of a majority.".into(),
+                "Nothing was done, because it did not fit into the memory quota, or onto the disks of a majority."
+                    .into(),
                 format!("Now the fullest disk has {} free, and {}.", round_size(free_bytes), usage.text()),
             ],
         })

@@ -3,15 +3,17 @@
 //! One thread asks the nodes, another reads keys, and the main thread draws. So `q` works at once, also while a node does
 //! not answer.
 //!
-//! * `table`: the figures. `screen`: the terminal.
+//! * `table`: the figures of the nodes. `busiest`: clients and keys. `screen`: the terminal.
 //!
 //! Not here: the state of each node in detail ([`super::status`]), and advice ([`super::doctor`]).
 
+mod busiest;
 mod screen;
 mod table;
 
 use super::observe::{Observation, observe};
 use super::{Global, Output, exit};
+use busiest::Busiest;
 use clap::Args;
 use screen::Screen;
 use std::io::{self, IsTerminal, Read};
@@ -23,10 +25,11 @@ use synod_node::console::print;
 use synod_proto::units::parse_positive_duration;
 use table::Table;
 
-/// Show live requests, latencies, queues, lag and free disk space; press `q` to quit
+/// Show the live load of the nodes, and the busiest clients and keys; press `q` to quit
 ///
 /// On a terminal, the table refreshes continuously. In a pipe, with --once or with --output json, it is printed once.
-/// Rates and mean latencies cover the time since the previous refresh.
+/// Rates and mean latencies cover the time since the previous refresh. Clients cover the last 5 to 10 seconds, and keys
+/// are a sample of the latest requests in that time.
 #[derive(Args, Clone, Debug)]
 pub struct TopArgs {
     /// Print one table and exit
@@ -42,7 +45,7 @@ const NO_EVENTS: usize = 0;
 
 /// What the main thread waits for.
 enum Event {
-    Observed(io::Result<Observation>),
+    Observed(io::Result<Box<(Observation, Option<Busiest>)>>),
     Quit,
 }
 
@@ -67,9 +70,16 @@ fn print_once(global: &Global, interval: Duration) -> io::Result<u8> {
         before = Some(std::mem::replace(&mut now, observe(global, NO_EVENTS)?));
     }
     let table = Table::new(before.as_ref(), &now);
+    let busiest = Busiest::ask(global, &now)?;
     let text = match global.output {
-        Output::Json => escape::json(table.to_json()),
-        Output::Text => table.lines().join("\n"),
+        Output::Json => {
+            let mut output = table.to_json();
+            if let Some(busiest) = &busiest {
+                busiest.add_to(&mut output);
+            }
+            escape::json(output)
+        }
+        Output::Text => lines(&table, busiest.as_ref()).join("\n"),
     };
     print(format!("{text}\n").as_bytes())?;
     Ok(code(&now))
@@ -84,8 +94,8 @@ fn show(global: Global, interval: Duration) -> io::Result<u8> {
     thread::Builder::new().name("nodes".into()).spawn(move || observe_often(&global, interval, &sender))?;
     let mut before = None;
     while let Ok(Event::Observed(now)) = events.recv() {
-        let now = now?;
-        let mut lines = Table::new(before.as_ref(), &now).lines();
+        let (now, busiest) = *now?;
+        let mut lines = lines(&Table::new(before.as_ref(), &now), busiest.as_ref());
         lines.extend([String::new(), "q: end".into()]);
         screen.draw(&lines)?;
         before = Some(now);
@@ -93,9 +103,17 @@ fn show(global: Global, interval: Duration) -> io::Result<u8> {
     Ok(before.as_ref().map_or(exit::DONE, code))
 }
 
+fn lines(table: &Table<'_>, busiest: Option<&Busiest>) -> Vec<String> {
+    [table.lines(), busiest.map(Busiest::lines).unwrap_or_default()].concat()
+}
+
 /// Sends observations until the main thread has ended.
 fn observe_often(global: &Global, interval: Duration, events: &Sender<Event>) {
-    while events.send(Event::Observed(observe(global, NO_EVENTS))).is_ok() {
+    let look = || {
+        let now = observe(global, NO_EVENTS)?;
+        Busiest::ask(global, &now).map(|busiest| Box::new((now, busiest)))
+    };
+    while events.send(Event::Observed(look())).is_ok() {
         thread::sleep(interval);
     }
 }

@@ -3,6 +3,7 @@
 //! Not here: the terminal ([`super::screen`]).
 
 use crate::cli::observe::{Facts, Node, Observation};
+use crate::cli::quota::Usage;
 use crate::cli::status;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -94,7 +95,13 @@ impl<'a> Table<'a> {
 
     /// The lines of the table: the cluster, the nodes, and what is unusual.
     pub(super) fn lines(&self) -> Vec<String> {
-        let mut lines = vec![self.cluster(), String::new()];
+        let mut lines = vec![self.cluster()];
+        if let Some(usage) = self.usage() {
+            // A terminal cuts long lines off.
+            lines.extend(usage.text().split_inclusive("; ").map(|part| part.trim_end().to_owned()));
+            lines.extend(usage.is_high().then(|| usage.advice().to_string()));
+        }
+        lines.push(String::new());
         lines.push(row(COLUMNS.map(|(name, _)| name.to_owned())));
         lines.extend(self.nodes.iter().map(|(node, figures)| match &node.answer {
             Ok(facts) => self.node(facts, figures),
@@ -121,13 +128,17 @@ impl<'a> Table<'a> {
         let rates = self.nodes.iter().filter_map(|(_, figures)| figures.requests_per_s);
         let total = rates.reduce(|sum, rate| sum + rate);
         let total = total.map(|total| format!("{total:.0} requests/s   ")).unwrap_or_default();
-        format!(
-            "node {} leads   {total}revision {}   {}, {}",
-            leader.id,
-            leader.revision,
-            counted(leader.keys.unwrap_or(0), "key"),
-            round_size(leader.data_bytes.unwrap_or(0))
-        )
+        let size = match leader.keys.zip(leader.data_bytes) {
+            // The quota counts more than the bytes of keys and values, and a second figure would only confuse.
+            Some((keys, _)) if self.usage().is_some() => counted(keys, "key"),
+            Some((keys, bytes)) => format!("{}, {}", counted(keys, "key"), round_size(bytes)),
+            None => "keys and memory are hidden from this user".into(),
+        };
+        format!("node {} leads   {total}revision {}   {size}", leader.id, leader.revision)
+    }
+
+    fn usage(&self) -> Option<Usage> {
+        Usage::fullest(self.now.nodes.iter().flat_map(|node| &node.answer).map(|facts| &facts.status))
     }
 
     fn node(&self, facts: &Facts, figures: &Figures) -> String {
@@ -160,7 +171,7 @@ impl<'a> Table<'a> {
             notes.extend(status::notes(&facts.status).iter().map(|note| format!("node {id}: {note}")));
         }
         if let Some(problem) = &self.now.problem {
-            notes.push(format!("no rates and times: {problem}"));
+            notes.push(format!("no rates, times, clients or keys: {problem}"));
         }
         notes
     }
@@ -183,7 +194,7 @@ impl<'a> Table<'a> {
             }),
             Err(problem) => json!({ "name": node.name, "error": problem }),
         });
-        json!({ "nodes": nodes.collect::<Vec<Value>>() })
+        json!({ "nodes": nodes.collect::<Vec<Value>>(), "quota": self.usage().map(|usage| usage.text()), "problems": self.now.problem.as_slice() })
     }
 }
 

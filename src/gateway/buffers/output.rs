@@ -27,6 +27,8 @@ pub struct Output {
     bytes: usize,
     /// Written bytes of the first piece, which are still in memory.
     spent: usize,
+    /// Bytes that were ever written.
+    written: u64,
 }
 
 /// How a write ended.
@@ -44,6 +46,11 @@ impl Output {
     /// Number of waiting bytes.
     pub fn len(&self) -> usize {
         self.bytes
+    }
+
+    /// Bytes that were ever queued.
+    pub(crate) fn total(&self) -> u64 {
+        self.written + self.bytes as u64
     }
 
     /// Whether nothing waits.
@@ -159,6 +166,7 @@ impl Output {
 
     fn advance(&mut self, mut count: usize) {
         self.bytes -= count;
+        self.written += count as u64;
         while count > 0 {
             let Some(front) = self.pieces.front_mut() else {
                 return self.seal(count);

@@ -69,6 +69,11 @@ impl Profile {
         self.active_at = now;
     }
 
+    /// The name from CLIENT SETNAME or HELLO.
+    pub(super) fn given_name(&self) -> Option<&str> {
+        Some(self.name.as_str()).filter(|name| !name.is_empty())
+    }
+
     /// The reply to CLIENT GETNAME.
     pub(super) fn name(&self) -> Reply {
         if self.name.is_empty() { Reply::Null } else { Reply::text(self.name.clone()) }

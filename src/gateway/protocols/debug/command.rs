@@ -52,6 +52,7 @@ pub(crate) enum Command {
     Sessions {
         count: usize,
     },
+    Top,
     Timers,
     Config,
     Metrics,
@@ -104,6 +105,7 @@ impl Command {
             | Command::Slots { .. }
             | Command::Digests { .. }
             | Command::Sessions { .. }
+            | Command::Top
             | Command::Timers
             | Command::Config
             | Command::Metrics
@@ -143,7 +145,7 @@ impl Command {
 }
 
 /// The form and description of the node's own commands. `command` has those of data commands and faults.
-const HELP: [(&str, &str); 21] = [
+const HELP: [(&str, &str); 22] = [
     ("help", "this list"),
     ("ping", "replies OK pong"),
     ("auth SECRET", "names your user, on a node with --users"),
@@ -155,6 +157,7 @@ const HELP: [(&str, &str); 21] = [
     ("slots [FROM] [N]", "N slots of the log (20; at most 1000) beginning with FROM, or the newest"),
     ("digests [FROM] [N]", "digests of N applied slots (20; at most 1000) beginning with FROM, or the newest"),
     ("sessions [N]", "N sessions (at most 1000), the one idle for longest first"),
+    ("top", "the busiest clients and keys of the last 5 to 10 seconds"),
     ("timers", "timers of this node, and when they are due"),
     ("config", "flags, addresses and versions"),
     ("metrics", "counters since the start, as NAME VALUE"),
@@ -252,6 +255,7 @@ fn parse_words(words: &[OsString], line: &[u8]) -> Result<Command, ParseError> {
         ("ready", []) => Ok(Command::Ready),
         ("peers", []) => Ok(Command::Peers),
         ("ballots", []) => Ok(Command::Ballots),
+        ("top", []) => Ok(Command::Top),
         ("timers", []) => Ok(Command::Timers),
         ("config", []) => Ok(Command::Config),
         ("metrics", []) => Ok(Command::Metrics),

@@ -3,7 +3,7 @@
 use super::command::{self, Command, Line};
 use super::feed::{self, Follower};
 use super::report::report;
-use super::{relay, reply, views};
+use super::{relay, reply, top, views};
 use crate::access::{Identity, Right, SecretHash};
 use crate::cluster::TOO_MANY_QUESTIONS;
 use crate::cluster::collector::Answer;
@@ -146,6 +146,7 @@ impl Interpreter {
             Command::Slots { from, count } => return Some(views::slots(node, from, count)),
             Command::Digests { from, count } => return Some(views::digests(node, from, count)),
             Command::Sessions { count } => return Some(views::sessions(node, count)),
+            Command::Top => return Some(top::view(context)),
             Command::Timers => return Some(views::timers(context, node)),
             Command::Config => return Some(views::config(context, node)),
             Command::Metrics => return Some(views::metrics(context, node)),

@@ -4,7 +4,7 @@
 //! Each line is a command. The last line of a reply begins with `OK` or `ERR <code>`, and no other line does. One command
 //! runs at a time. `tail -f` and `watch` continue until the next line arrives. All output is bounded.
 //!
-//! * `command`: parses a line. `interpreter`: runs it. `views`, `report`, `feed`: the results. `reply`: their text.
+//! * `command`: parses a line. `interpreter`: runs it. `views`, `report`, `top`, `feed`: the results. `reply`: their text.
 //!   `relay`: commands for other nodes.
 
 mod command;
@@ -13,6 +13,7 @@ mod interpreter;
 mod relay;
 mod reply;
 mod report;
+mod top;
 mod views;
 
 #[cfg(test)]

@@ -164,6 +164,10 @@ impl CommandProcessor {
         self.batch.reply_bytes_max().unwrap_or(0)
     }
 
+    pub(crate) fn client_name(&self) -> Option<&str> {
+        self.profile.given_name()
+    }
+
     /// Whether FLUSHDB or FLUSHALL is running.
     pub(crate) fn is_flushing(&self) -> bool {
         matches!(&self.work, Work::Keyspace(task) if task.has_changed_keys())
