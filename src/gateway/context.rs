@@ -24,8 +24,7 @@ use std::time::Duration;
 use synod_engine::machine::{Input, QUEUE_WAIT_MAX, RequestId, busy_for};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
-use synod_proto::kv::Author;
-use synod_proto::kv::lock;
+use synod_proto::kv::{Author, Range, lock};
 use synod_proto::wire::{Code, Outcome, Request, RequestOp};
 
 /// Output up to this size is copied to the end of the queue, so that many small replies need one write.
@@ -305,7 +304,7 @@ impl Context<'_> {
         view.redis_refusal = monitor.metrics.limit_refusals.last(self.now);
         let mut status = view.to_json();
         if self.authorize(Right::Admin).is_err() {
-            status::hide_private(&mut status);
+            status::hide_private(&mut status, self.authorize(Right::ReadRange(&Range::default())).is_ok());
         }
         status
     }

@@ -222,3 +222,16 @@ mod slow {
         check(&start_cluster(1, &[]), &file, "40s").run().shows(1, "node 1 runs without --users");
     }
 }
+
+#[test]
+fn store_size_needs_the_right_to_read_all_keys() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("users");
+    user(&file, &["add", "--no-secret", "admin", "admin"]);
+    let shop = user(&file, &["add", "shop", "write=shop/"]);
+    let monitor = user(&file, &["add", "monitor", "read"]);
+    let cluster = start_cluster(1, &[TLS, "--users", file.to_str().expect("text"), "--quota", "8MiB"]);
+    let top = |secret: &str| synod_as(&cluster.variables(), secret, &["top", "--interval", "1ms"]).run();
+    top(&monitor).shows(0, " key").shows(0, "of the 8 MiB memory quota");
+    top(&shop).shows(0, "keys and memory are hidden from this user");
+}

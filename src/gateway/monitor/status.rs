@@ -73,17 +73,15 @@ pub(crate) fn view(
     view
 }
 
-/// Fields that only admins get: digests, counts of data, and what names files.
-const PRIVATE: [&str; 14] = [
+/// Fields for users who may read all keys, and so could count them anyway.
+const SIZES: [&str; 4] = ["keys", "data_bytes", "quota_used_bytes", "expiring_keys"];
+/// Fields that only admins get: digests, other counts, and what names files.
+const PRIVATE: [&str; 10] = [
     "digest",
     "content",
-    "keys",
-    "data_bytes",
     "history_used_bytes",
-    "quota_used_bytes",
     "sessions",
     "watches",
-    "expiring_keys",
     "leases",
     "client_records",
     "damage",
@@ -91,10 +89,11 @@ const PRIVATE: [&str; 14] = [
     "redis_refusal",
 ];
 
-/// Removes what only admins may see. These fields are then absent, and not `null`.
-pub(crate) fn hide_private(status: &mut Value) {
+/// Removes what a user who is no admin may not see. These fields are then absent, and not `null`.
+pub(crate) fn hide_private(status: &mut Value, reads_all_keys: bool) {
     if let Value::Object(fields) = status {
-        fields.retain(|name, _| !PRIVATE.contains(&name.as_str()));
+        fields
+            .retain(|name, _| !PRIVATE.contains(&name.as_str()) && (reads_all_keys || !SIZES.contains(&name.as_str())));
     }
 }
 
