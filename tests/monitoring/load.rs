@@ -2,7 +2,7 @@
 
 use crate::support::redis::Redis;
 use crate::support::run::Run;
-use crate::support::{TestCluster, exchange, http_get, start_cluster, wait_for};
+use crate::support::{TestCluster, exchange, start_cluster, wait_for};
 use serde_json::{Value, json};
 use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 
@@ -30,7 +30,7 @@ fn top_lists_clients_of_every_port() {
     // On a slow machine, requests can leave the window before `top` asks.
     wait_for("top shows all three clients", || {
         cluster.synod(["put", "color", "blue"]).run().ok();
-        http_get(cluster.api_address(3), "/v1/keys/page", "localhost");
+        exchange(cluster.api_address(3), "GET /v1/keys/page HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
         (0..10).for_each(|_| drop(redis.ask("INCR hot")));
         let endpoint = &cluster.addresses()[0];
         let top = cluster.synod(["--endpoints", endpoint, "--output", "json", "top", "--interval", "1ms"]).run().json();

@@ -262,9 +262,9 @@ fn keys_of(op: &RequestOp) -> Option<(&[u8], usize)> {
         RequestOp::ReadProgram(_) => Some((&[], 0)),
         RequestOp::Query(query) | RequestOp::QueryStale { query, .. } => match query {
             Query::Keys(keys) => Some((keys.first().map_or(&[][..], |key| key), keys.len())),
-            Query::Range(_) | Query::Changes { .. } | Query::Leases(_) | Query::At { .. } | Query::RevisionAt(_) => {
-                Some((&[], 0))
-            }
+            // The HTTP API reads even a single key as a range.
+            Query::Range(range) => Some((&range.start, usize::from(!range.start.is_empty()))),
+            Query::Changes { .. } | Query::Leases(_) | Query::At { .. } | Query::RevisionAt(_) => Some((&[], 0)),
         },
         RequestOp::Status
         | RequestOp::FinishUpgrade
