@@ -59,9 +59,10 @@ fn users_do_what_they_may_and_a_removed_one_loses_its_watch_under_load() {
     run_as(&shop, &["put", "shop/1", "open"]).ok();
     assert_eq!(run_as(&guest, &["get", "shop/1"]).merged(), (Some(0), "open\n".into()));
     let unknown = "syn_aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
-    let refusals: [(&str, &[&str], &str); 8] = [
+    let refusals: [(&str, &[&str], &str); 9] = [
         (&shop, &["put", "other", "1"], "shop may not write \"other\""),
         (&shop, &["lease", "grant", "10s"], "such as \"shop/\" (--prefix"),
+        (&shop, &["lease", "grant", "10s", "--prefix", "lock/a/b/"], r#""write=lock/a/b" and "write=lock-queue/a/b""#),
         (&shop, &["list"], "shop may not read all keys"),
         (&guest, &["del", "shop/1"], "guest may not write \"shop/1\""),
         (unknown, &["get", "shop/1"], "no user of this node has the client's secret"),
