@@ -299,6 +299,7 @@ impl Context<'_> {
     pub(crate) fn status(&self, node: &Node<'_>) -> serde_json::Value {
         let (Shared { monitor, faults, .. }, usage) = (&*self.shared, node.host.usage());
         let mut view = status::view(node.machine, &monitor.storage, &node.host.security(), self.now, faults);
+        view.recent_elections = Some(monitor.metrics.elections.recent(self.now));
         view.cpu_us = Some(micros(usage.cpu_time));
         view.resident_bytes = usage.resident_bytes;
         view.redis_refusal = monitor.metrics.limit_refusals.last(self.now);
