@@ -28,6 +28,9 @@ use synod_proto::units::{counted, round_size};
 
 pub(super) use summary::Key;
 
+/// Fewer keys than a page of `list` has. The replies are short, so the node gets no rest between two pages.
+const PAGE_KEYS: usize = PAGE_KEYS_MAX / 4;
+
 /// Show which folders and keys use the most memory
 ///
 /// A folder ends at the next `/` or `:` after PREFIX. Sizes are those that the quota counts, including the overhead of
@@ -72,7 +75,7 @@ fn report(global: &Global, args: &DuArgs, progress: &mut Progress) -> Result<Str
     let all_keys = source.statuses().filter_map(|status| status.keys).max().filter(|_| prefix.is_empty());
     let mut summary = Summary { next: Some(Vec::new()), ..Summary::default() };
     while let Some(start) = &summary.next {
-        let page = source.page(prefix, start, PAGE_KEYS_MAX)?;
+        let page = source.page(prefix, start, PAGE_KEYS)?;
         summary.add(page, args.limit.into());
         progress.show(|| {
             let of_all = all_keys.map(|all| format!(" of {}", all.max(summary.total.keys))).unwrap_or_default();
