@@ -67,6 +67,18 @@ fn the_page_shows_the_leader_and_follows_a_write_and_a_dead_node() {
     assert_eq!(browser.eval("[document.title, document.images.length]"), json!(["Synod", 0]));
     assert_eq!(browser.complaints(), [""; 0]);
 
+    // A candidate that hears the leader is not cut off. In a real duel, the page would see that state only by chance.
+    browser.eval(&format!(
+        "window.realJson = Response.prototype.json;
+        Response.prototype.json = async function () {{
+            const trace = await realJson.call(this);
+            Object.assign(trace.nodes.find(({{ id }}) => id === {node}).status, {{ role: 'candidate', has_quorum: false }});
+            return trace;
+        }}; true"
+    ));
+    browser.wait_for(&format!("document.querySelector('[data-node=\"{node}\"] .role').textContent === 'candidate'"));
+    browser.eval("Response.prototype.json = realJson; true");
+
     // The diagram leaves the write for an election, here that of a node which misses the leader.
     assert!(cluster.nodes.ask(node, "fault isolate 60s").is_ok());
     browser.wait_for("document.querySelector('#detail h2') === null");

@@ -125,8 +125,7 @@ async function followKeys(signal) {
 async function followHolders(signal) {
   for (let tick = 0; !signal.aborted; tick += 1) {
     if (!document.hidden && tick % (HOLDERS_MS / REST_MS) === 0) {
-      await guarded(loadQuota);
-      await guarded(loadHolders);
+      await guarded(() => loadHolders().then(loadQuota));
       await guarded(loadKey);
       if (tree.rows.some((row) => row.entry?.expiresAt && row.entry.expiresAt < performance.now() + HOLDERS_MS)) wake();
     }
