@@ -105,6 +105,39 @@ async def test_cancelled_watch_closes_its_connection(cluster):
 
 
 @in_loop
+async def test_follow_is_cancelled_at_any_moment(cluster):
+    async def follow():
+        async for _ in client.follow("quiet/"):
+            copied.set()
+
+    with Link(cluster) as link:
+        async with Client(link.urls) as client:
+            for is_open, iterations in itertools.product([False, True], range(20)):
+                copied = asyncio.Event()
+                task = asyncio.create_task(follow())
+                if is_open:
+                    await copied.wait()
+                for _ in range(iterations):
+                    await asyncio.sleep(0)
+                task.cancel()
+                await asyncio.wait([task], timeout=10)
+                assert task.cancelled()
+            await until(lambda: link.open_connections() == 0)
+
+
+@in_loop
+async def test_long_lock_waits_give_up_their_turns():
+    with scripted({"/v1/txn": done()}) as (url, seen):
+        async with Client(url, timeout=0.5) as client:
+            waiters = [asyncio.create_task(client.lock("k", wait=3600)) for _ in range(64)]
+            await until(lambda: seen)
+            with contextlib.suppress(synod.SynodError):
+                await asyncio.wait_for(client.put("k", ""), 15)
+            assert not any(it.done() for it in waiters)
+            await asyncio.gather(*map(cancel, waiters))
+
+
+@in_loop
 async def test_short_deadline_leaves_a_silent_node(cluster):
     with scripted(None) as (silent, seen):
         async with Client([silent, cluster.urls()], attempt_timeout=PATIENCE) as client:

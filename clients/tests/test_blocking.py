@@ -3,6 +3,7 @@
 import contextlib
 import json
 import socket
+import ssl
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -117,6 +118,7 @@ def test_wrong_arguments(client):
     for cause, call in [
         ("on_retry", lambda: synod.Client(on_retry=log)),
         ("SSLContext", lambda: synod.Client(tls="ca.crt")),
+        ("SSLContext", lambda: synod.Client("https://127.0.0.1", tls=False)),
         ("not a URL", lambda: synod.Client("http://127.0.0.1/a b")),
         ("True or False", lambda: next(client.watch("", prefix="config/"))),
         ("limit", lambda: next(client.list(limit=0))),
@@ -127,6 +129,50 @@ def test_wrong_arguments(client):
     ]:
         with pytest.raises((TypeError, ValueError), match=cause):
             call()
+
+
+def test_loose_arguments_of_released_programs(cluster, monkeypatch):
+    class Seconds(float):
+        def __gt__(self, other):  # as in NumPy, the result is no bool
+            return int(float(self) > other)
+
+    with synod.Client(cluster.urls() + "#first", tls=False, on_retry=False) as client:
+        revision = client.put("loose", "")
+        for key, prefix in [("loose", ""), ("loo", "loo"), ("loo", "yes")]:
+            assert next(client.watch(key, prefix=prefix, after=revision - 1)).revision == revision
+        client.lock("loose", wait=Seconds(PATIENCE)).release()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    monkeypatch.setattr("ssl.SSLContext", type("Patched", (ssl.SSLContext,), {}))
+    synod.Client("https://127.0.0.1", tls=context)
+
+
+@pytest.fixture
+def dead_first_address(monkeypatch):
+    connect = socket.create_connection
+    monkeypatch.setattr("socket.create_connection", lambda address, timeout: time.sleep(timeout) or connect(address))
+
+
+def test_slow_connection_leaves_the_node_its_time(cluster, dead_first_address):
+    with synod.Client(cluster.urls(), attempt_timeout=0.2) as client:
+        assert client.incr("slow") == 1
+
+
+def test_nothing_is_sent_after_the_timeout(dead_first_address):
+    with scripted(done()) as (url, seen), synod.Client(url, timeout=0.1) as client:
+        with pytest.raises(synod.UnavailableError):
+            client.put("k", "")
+        assert not seen
+
+
+def test_responses_of_proxies(monkeypatch):
+    connect, connections = socket.create_connection, []
+    monkeypatch.setattr("socket.create_connection", lambda *it: connections.append(it) or connect(*it))
+    last = done().replace(b"\r\n", b"\r\nConnection: TE, Close\r\n", 1)
+    with (
+        scripted(b"HTTP/1.1 100 Continue\r\n\r\n" + last) as (url, _),
+        synod.Client(url, attempt_timeout=10) as client,
+    ):
+        assert [client.put("k", ""), client.put("k", ""), len(connections)] == [1, 1, 2]
 
 
 def test_malformed_responses_are_retried():
@@ -148,7 +194,8 @@ def test_malformed_responses_are_retried():
 
 def test_chunks_may_pause_at_any_byte():
     with socket.create_server(("127.0.0.1", 0)) as server:
-        connection = _http.Connection(_settings.Node(f"http://127.0.0.1:{server.getsockname()[1]}"), None, PATIENCE)
+        node = _settings.Node(f"http://127.0.0.1:{server.getsockname()[1]}")
+        connection = _http.Connection(node, None, PATIENCE, time.monotonic() + PATIENCE)
         connection.buffer += CHUNKED
         reusable, parts = [], []
         chunks = _http.Response(connection, 0, lambda _, is_reusable: reusable.append(is_reusable))

@@ -23,17 +23,19 @@ CHUNK_LINE = re.compile(r"[0-9a-fA-F]{1,15}\b")
 
 
 class Connection:
-    def __init__(self, node: Node, tls: ssl.SSLContext | None, timeout: float) -> None:
+    def __init__(self, node: Node, tls: ssl.SSLContext | None, patience: float, deadline: float) -> None:
+        def timeout() -> float:
+            return max(min(patience, deadline - time.monotonic()), 0.001)
+
         self.node = node
         self.tls = tls
         self.idle_since = 0.0
         self.buffer = bytearray()
-        until = time.monotonic() + timeout
-        self._socket = socket.create_connection((node.host, node.port), max(timeout, 0.001))
+        self._socket = socket.create_connection((node.host, node.port), timeout())
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if node.has_tls:
             assert tls, "the settings have a context if a node needs one"
-            self._set_timeout(max(until - time.monotonic(), 0.001))
+            self._set_timeout(timeout())
             self._socket = tls.wrap_socket(self._socket, server_hostname=node.host)
 
     def send(self, message: Message, timeout: float) -> None:
@@ -93,13 +95,15 @@ class Response:
         self._connection = connection
         self._on_close = on_close
         self._head = connection.take_until(b"\r\n\r\n", timeout)
+        if self._head.startswith("HTTP/1.1 100"):  # a proxy may send "Continue" unasked
+            self._head = connection.take_until(b"\r\n\r\n", timeout)
         self._lower_head = self._head.lower()
         line = STATUS_LINE.match(self._head)
         length = self.header("content-length")
         if not line or line[2] < "200" or (length is not None and not (length.isdecimal() and len(length) < 19)):
             raise OSError("the response is not HTTP")
         self.status = int(line[2])
-        self._is_last = line[1] == "0" or "\r\nconnection: close" in self._lower_head
+        self._is_last = line[1] == "0" or "close" in (self.header("connection") or "").lower()
         self._has_more_chunks = "\r\ntransfer-encoding:" in self._lower_head
         self._is_in_trailer = False
         # The unread bytes of the body, or of its current chunk. None: the body ends with the connection.

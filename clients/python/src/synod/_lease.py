@@ -114,6 +114,8 @@ async def grant(transport: Transport, prefix: str, ttl: float, deadline: float |
     """The id of a new lease, and a time before its TTL began."""
     # A repeat makes a new lease, so `sent` is right for it. The unused one has no keys, and expires.
     body = {"ttl_ms": milliseconds(ttl), **field("prefix", prefix)}
+    if deadline is not None:  # other calls may be waiting for this request's turn
+        deadline = min(deadline, time.monotonic() + transport.settings.timeout)
     request = Request("POST", "/v1/leases", body, deadline=deadline, attempt_timeout=attempt_timeout(transport, ttl))
     reply = await transport.send(request)
     return text_of(reply.json, "id"), reply.sent
@@ -155,7 +157,7 @@ async def acquire(
     # The last request of a limited wait gets the time of one attempt. Without a wait, the client's timeout applies.
     deadline = until + transport.settings.attempt_timeout if 0 < wait < math.inf else None
     path = "/v1/locks/" + escape(name)
-    options = {"holder": socket.gethostname() if holder is None else holder, "keep_place": wait > 0}
+    options = {"holder": socket.gethostname() if holder is None else holder, "keep_place": bool(wait > 0)}
     lease = None
     try:
         while True:

@@ -60,7 +60,9 @@ class Flag(Protocol):
 class Runtime(Protocol):
     """Every failure of the network is an `OSError`."""
 
-    async def request(self, node: Node, tls: ssl.SSLContext | None, message: Message, timeout: float) -> Response:
+    async def request(
+        self, node: Node, tls: ssl.SSLContext | None, message: Message, patience: float, deadline: float
+    ) -> Response:
         """Returns when the response's head has arrived. It must never repeat a POST by itself."""
 
     def flag(self) -> Flag: ...

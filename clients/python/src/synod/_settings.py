@@ -28,7 +28,7 @@ class Node:
         parts = urlsplit(url.strip().rstrip("/"))
         if parts.username is not None:
             raise ValueError("a node's URL has no user or password: set SYNOD_SECRET")
-        has_extras = parts.query or parts.fragment or re.search(r"[\0- ]", url.strip())
+        has_extras = parts.query or re.search(r"[\0- ]", parts.netloc + parts.path)
         if parts.scheme not in ("http", "https") or not parts.hostname or has_extras or parts.port == 0:
             raise ValueError(f"{url!r} is not a URL such as http://127.0.0.1:7501")
         self.has_tls = parts.scheme == "https"
@@ -57,15 +57,17 @@ class Settings:
     ) -> None:
         if not (0 < timeout <= TIMEOUT_MAX and attempt_timeout > 0):
             raise ValueError(f"timeouts must be positive, and timeout at most {TIMEOUT_MAX:g} s")
-        if on_retry is not None and (not callable(on_retry) or inspect.iscoroutinefunction(on_retry)):
+        if on_retry and (not callable(on_retry) or inspect.iscoroutinefunction(on_retry)):
             raise TypeError("on_retry must be an ordinary function, which is not awaited")
-        if not (tls is None or isinstance(tls, ssl.SSLContext)):
-            raise TypeError("tls must be an ssl.SSLContext; URLs with https:// turn TLS on")
         if urls is None:
             urls = os.environ.get("SYNOD_URLS") or DEFAULT_URLS
         self.nodes = [Node(url) for url in (urls.split(",") if isinstance(urls, str) else urls)]
         if not self.nodes:
             raise ValueError("the list of URLs is empty")
+        has_tls = any(node.has_tls for node in self.nodes)
+        # gevent and truststore replace the class `ssl.SSLContext`, so a context need not be an instance of it.
+        if tls is not None and (tls or has_tls) and not hasattr(tls, "wrap_socket"):
+            raise TypeError("tls must be an ssl.SSLContext; URLs with https:// turn TLS on")
         self.timeout = timeout
         self.attempt_timeout = attempt_timeout
         self.on_retry = on_retry
@@ -73,7 +75,7 @@ class Settings:
         self._secret = (os.environ.get("SYNOD_SECRET") or None) if secret is None else secret
         self._secret_file = file_of("SYNOD_SECRET_FILE") if self._secret is None else None
         self._tls = tls
-        needs_tls = tls is None and any(node.has_tls for node in self.nodes)
+        needs_tls = tls is None and has_tls
         self._tls_files = [file_of(f"SYNOD_TLS_{name}") for name in ("CA", "CERT", "KEY")] if needs_tls else []
         self._contents = self._read_files()
         self.credentials = self._load()

@@ -55,12 +55,15 @@ class ThreadRuntime:
         self._is_closed = False
         self._pid = os.getpid()
 
-    async def request(self, node: Node, tls: ssl.SSLContext | None, message: Message, timeout: float) -> Response:
-        connection = self._take_idle(node, tls)
-        if connection is None:
-            began = time.monotonic()
-            connection = self._connect(node, tls, timeout)
-            timeout -= time.monotonic() - began
+    async def request(
+        self, node: Node, tls: ssl.SSLContext | None, message: Message, patience: float, deadline: float
+    ) -> Response:
+        connection = self._take_idle(node, tls) or self._connect(node, tls, patience, deadline)
+        # The node's time begins only now. A slow lookup of its name, or a dead first address, may have used as much.
+        timeout = min(patience, deadline - time.monotonic())
+        if timeout <= 0:
+            self._give_back(connection, True)
+            raise NotSentError from TimeoutError()
         try:
             connection.send(message, timeout)
             return Response(connection, timeout, self._give_back)
@@ -90,9 +93,9 @@ class ThreadRuntime:
             for connection in list(self._busy):
                 connection.interrupt()
 
-    def _connect(self, node: Node, tls: ssl.SSLContext | None, timeout: float) -> Connection:
+    def _connect(self, node: Node, tls: ssl.SSLContext | None, patience: float, deadline: float) -> Connection:
         try:
-            connection = Connection(node, tls, timeout)
+            connection = Connection(node, tls, patience, deadline)
         except OSError as error:
             raise NotSentError from error
         with self._mutex:

@@ -186,7 +186,7 @@ class Transport:
             message = replace(message, headers=message.headers | credentials.headers)
         sent = time.monotonic()
         try:
-            response = await self.runtime.request(address, credentials.tls, message, min(patience, deadline - sent))
+            response = await self.runtime.request(address, credentials.tls, message, patience, deadline)
             if request.is_stream and response.status == 200:
                 return Reply({}, sent, node, response)
             body = await read_body(response, patience, deadline)

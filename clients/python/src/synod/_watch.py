@@ -96,7 +96,7 @@ class Stream:
 
 class Watch:
     def __init__(self, transport: Transport, key: str | bytes, is_prefix: bool, after: int | None) -> None:
-        if isinstance(is_prefix, str | bytes):
+        if is_prefix and isinstance(is_prefix, str | bytes) and not key:  # it would watch every key
             raise TypeError("prefix is True or False: pass the prefix itself as the key")
         self._closed = transport.closed
         self._stream = Stream(transport, f"{'prefix' if is_prefix else 'key'}={escape(key)}")

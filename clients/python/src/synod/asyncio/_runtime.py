@@ -6,10 +6,10 @@ import asyncio
 import contextlib
 import io
 import ssl
-import sys
-from collections.abc import AsyncIterator, Callable
+import time
+from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
-from typing import Any
+from typing import Any, TypeVar
 
 import aiohttp
 from aiohttp.connector import Connection
@@ -18,24 +18,44 @@ from yarl import URL
 from .._runtime import CLEANUP_SECONDS_MAX, IDLE_SECONDS_MAX, Job, Message, NotSentError
 from .._settings import Node
 
-if sys.version_info >= (3, 11):
-    from asyncio import timeout as time_limit
-else:
-    from async_timeout import timeout as time_limit
-
 # aiohttp warns of a larger body, unless it can send it in parts.
 WHOLE_BODY_BYTES_MAX = 1 << 20
 
-# Whether the task's current request has got a connection. If not, it has certainly not run.
-has_connected: ContextVar[bool] = ContextVar("has_connected")
+# Set when the task's request has got a connection. Until then, it has certainly not run.
+connected: ContextVar[asyncio.Event] = ContextVar("connected")
+
+T = TypeVar("T")
 
 
-@contextlib.asynccontextmanager
-async def network_step(timeout: float) -> AsyncIterator[None]:
-    """Limits the time of a block, and turns its failures into `OSError`."""
+async def within(timeout: float | None, step: Coroutine[Any, Any, T]) -> T:
+    """Runs a step in a task of its own, and raises `TimeoutError` once it has stopped that task.
+
+    `asyncio.timeout` and its backport cancel the caller's task instead. Before Python 3.11.3, they can confuse that
+    with a cancellation by the program.
+    """
+    task = asyncio.create_task(step, name="synod-step")
     try:
-        async with time_limit(timeout):
-            yield
+        await asyncio.wait([task], timeout=timeout)
+        if task.cancel():
+            await asyncio.wait([task])
+    except asyncio.CancelledError:
+        task.cancel()
+        task.add_done_callback(discard_result)
+        raise
+    if task.cancelled():
+        raise TimeoutError("timed out")
+    return task.result()
+
+
+def discard_result(task: asyncio.Task[Any]) -> None:
+    if not task.cancelled() and not task.exception() and isinstance(task.result(), Response):
+        task.result().close()
+
+
+async def network_step(timeout: float, step: Coroutine[Any, Any, T]) -> T:
+    """Limits the time of a step, and turns its failures into `OSError`."""
+    try:
+        return await within(timeout, step)
     except asyncio.TimeoutError:
         raise TimeoutError("timed out") from None
     except aiohttp.ClientConnectorCertificateError as error:
@@ -49,7 +69,7 @@ async def network_step(timeout: float) -> AsyncIterator[None]:
 class Connector(aiohttp.TCPConnector):
     async def connect(self, *arguments: Any, **options: Any) -> Connection:
         connection = await super().connect(*arguments, **options)
-        has_connected.set(True)
+        connected.get().set()
         return connection
 
 
@@ -69,8 +89,7 @@ class Response:
         if timeout <= 0:  # the event loop needs one iteration to poll the socket, and runs this task first in it
             await asyncio.sleep(0)
             await asyncio.sleep(0)
-        async with network_step(timeout):
-            return await content.readany()
+        return await network_step(timeout, content.readany())
 
     def close(self) -> None:
         self._on_close(self._response)
@@ -84,9 +103,8 @@ class TaskFlag:
         self.is_set = self._event.is_set
 
     async def wait(self, timeout: float | None) -> None:
-        with contextlib.suppress(asyncio.TimeoutError):
-            async with time_limit(timeout):
-                await self._event.wait()
+        with contextlib.suppress(TimeoutError):
+            await within(timeout, self._event.wait())
 
 
 class TaskRuntime:
@@ -97,22 +115,28 @@ class TaskRuntime:
         self._renewals: set[asyncio.Task[object]] = set()
         self._cleanups: set[asyncio.Task[object]] = set()
 
-    async def request(self, node: Node, tls: ssl.SSLContext | None, message: Message, timeout: float) -> Response:
+    async def request(
+        self, node: Node, tls: ssl.SSLContext | None, message: Message, patience: float, deadline: float
+    ) -> Response:
         session = self._open()
         url = URL(node.url + message.path, encoded=True)
         body = io.BytesIO(message.body) if message.body and len(message.body) > WHOLE_BODY_BYTES_MAX else message.body
-        has_connected.set(False)
+        has_connected = asyncio.Event()
+
+        async def send() -> Response:
+            connected.set(has_connected)
+            response = await session.request(
+                message.method, url, headers=message.headers, data=body, ssl=tls or True, allow_redirects=False
+            )
+            self._responses.add(response)
+            return Response(response, self._responses.discard)
+
         try:
-            async with network_step(timeout):
-                response = await session.request(
-                    message.method, url, headers=message.headers, data=body, ssl=tls or True, allow_redirects=False
-                )
+            return await network_step(min(patience, deadline - time.monotonic()), send())
         except OSError as error:
-            if has_connected.get():
+            if has_connected.is_set():
                 raise
             raise NotSentError from error
-        self._responses.add(response)
-        return Response(response, self._responses.discard)
 
     def flag(self) -> TaskFlag:
         return TaskFlag()
