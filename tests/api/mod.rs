@@ -8,6 +8,7 @@ mod generated;
 mod history;
 mod locks;
 mod schema;
+mod tickets;
 
 use crate::support::run::Run;
 use crate::support::{TestCluster, http_get, start_cluster};
@@ -37,6 +38,7 @@ fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
     history::times(api, connect);
     lists(api);
     transactions(api);
+    tickets::single_actions(api);
     leases(api);
     watches(api, connect);
     whole_prefixes(api, connect);
