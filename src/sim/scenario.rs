@@ -282,6 +282,11 @@ impl Scenario {
         self.world.cluster.nodes.iter_mut().for_each(|node| node.has_early_heartbeats = false);
     }
 
+    /// From now on, every client reads its watches at once. Otherwise the seed makes some of them slow.
+    pub fn end_slow_readers(&mut self) {
+        self.world.cluster.shared.transcript.faults_ended();
+    }
+
     /// Asks the leader to turn a voter into a read replica.
     pub fn demote(&mut self, node: NodeId) {
         let leader = self.leader().expect("the cluster has a leader");

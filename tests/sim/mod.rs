@@ -7,6 +7,7 @@ mod pubsub;
 mod read_leases;
 mod scripts;
 mod stalls;
+mod wake_ups;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -72,6 +73,8 @@ const EVENTS: &[&str] = &[
     "HTTP keys reused",
     "HTTP outcomes unknown",
     "HTTP searches",
+    "HTTP tickets refused",
+    "HTTP tickets used",
     "HTTP writes settled by a retry",
     "configurations",
     "init requests",
@@ -307,6 +310,7 @@ fn without_faults_every_operation_is_done() {
         assert_eq!((report.counts.unknown, report.counts.undecided), (0, 0), "seed {seed}");
         assert!(report.counts.done > 300, "seed {seed}: {} done", report.counts.done);
         assert!(report.counts.marked("Redis replies") > 300, "seed {seed}");
+        assert!(report.counts.marked("HTTP tickets used") > 0, "seed {seed}");
         assert!(report.counts.marked("HTTP answers repeated") > 0, "seed {seed}");
         assert_eq!(report.counts.marked("Redis rounds undecided"), 0, "seed {seed}");
         assert!(Fault::ALL.into_iter().all(|fault| report.counts.of(fault) == 0), "seed {seed}");
