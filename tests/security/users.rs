@@ -192,6 +192,20 @@ mod slow {
 
     #[test]
     #[ignore = "make test-slow"]
+    fn check_waits_for_the_reload() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join("users");
+        user(&file, &["add", "--no-secret", "admin", "admin"]);
+        let cluster = start_cluster(1, &[TLS, "--users", file.to_str().expect("text")]);
+        user(&file, &["add", "guest", "read"]);
+        let waiting = cluster.synod(["user", "check", "--users"]).arg(&file).env("SYNOD_TIMEOUT", "1ms").start();
+        std::thread::sleep(std::time::Duration::from_secs(1));
+        assert!(cluster.signal(1, Signal::HUP));
+        run::Ran::end_of(waiting).ok();
+    }
+
+    #[test]
+    #[ignore = "make test-slow"]
     fn check_names_each_member_without_the_file() {
         let directory = tempfile::tempdir().expect("a directory");
         let [file, installed] = ["users", "installed"].map(|name| directory.path().join(name));

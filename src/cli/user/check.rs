@@ -16,6 +16,8 @@ use synod_node::users_file::{self, FILE_BYTES_MAX};
 use synod_paxos::NodeId;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The shortest wait without `--timeout`. A node takes up to 10 s to notice a new file.
+const RELOAD_WAIT: Duration = Duration::from_secs(15);
 
 /// How the users of a member compare with the file.
 #[derive(PartialEq, Eq)]
@@ -72,6 +74,7 @@ impl State {
 pub(super) fn run(global: &Global, path: &Path) -> io::Result<u8> {
     let bytes = read(path).map_err(|error| io::Error::other(format!("{}: {error}", text::name(path))))?;
     let (_, hash) = users_file::parse(path, bytes).map_err(io::Error::other)?;
+    let patience = if global.has_timeout_flag { global.timeout } else { global.timeout.max(RELOAD_WAIT) };
     #[expect(clippy::disallowed_methods, reason = "a tool lives in real time")]
     let began = Instant::now();
     loop {
@@ -83,7 +86,7 @@ pub(super) fn run(global: &Global, path: &Path) -> io::Result<u8> {
         let states = Vec::from_iter(members.into_iter().map(|node| (node, state_of_member(node, &statuses, hash))));
         let may_change =
             states.is_empty() || states.iter().any(|(_, state)| !matches!(state, State::Same | State::Off));
-        if may_change && began.elapsed() < global.timeout {
+        if may_change && began.elapsed() < patience {
             thread::sleep(POLL_INTERVAL);
         } else if states.is_empty() {
             print_error(&format!("no member answers: {}; {}", reasons.join("; "), exit::CHECK_ENDPOINTS));

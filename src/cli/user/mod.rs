@@ -83,8 +83,8 @@ enum UserCommand {
     },
     /// Check that every member has this users file in force
     ///
-    /// It waits up to --timeout for the nodes to reload their files. It then names each member that has another file or
-    /// does not answer, and exits with 1. The files must be equal byte for byte. `--users -` reads standard input.
+    /// It waits up to 15 s, or --timeout, for the nodes to reload their files. It then names each member that has another
+    /// file or does not answer, and exits with 1. The files must be equal byte for byte. `--users -` reads standard input.
     Check {
         #[command(flatten)]
         file: UsersFlag,
