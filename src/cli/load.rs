@@ -280,7 +280,10 @@ pub(super) fn run_program(
     if let Some(verdict) = &verdict {
         print_note(check::verdict_text(verdict, flags.check_time).trim_end());
     }
-    Ok(code(&report, expects_results, !unmet.is_empty(), verdict.as_ref()))
+    let code = code(&report, expects_results, !unmet.is_empty(), verdict.as_ref());
+    // An interruption by the other program counts as a success, which an undecided check is not.
+    let failed_check = verdict.as_ref().map(check::exit_code).filter(|code| *code != exit::DONE);
+    Ok(if stop.is_some() && code == exit::INTERRUPTED { failed_check.unwrap_or(code) } else { code })
 }
 
 fn check_program(program: &Program, is_recorded: bool, has_nodes: bool) -> Result<(), ScriptError> {

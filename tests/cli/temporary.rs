@@ -44,10 +44,10 @@ fn exported(welcome: &str, start: &str) -> SocketAddr {
 #[test]
 fn command_gets_only_its_own_cluster() {
     let place = Place::new();
-    let line = r#"synod put k v >&2 && echo "${SYNOD_URLS%%:*} ${REDIS_URL%%:*} $SYNOD_SECRET"; exit 42"#;
+    let line = r#"synod put k v >&2 && echo "${SYNOD_URLS%%:*} ${REDIS_URL%%:*} $SYNOD_SECRET$SYNOD_USERS"; exit 42"#;
     for (flags, printed) in [(&[][..], "http redis \n"), (&["--tls"], "https rediss \n")] {
         let foreign = [("SYNOD_CLUSTER_ID", "00000000000000ab"), ("SYNOD_TLS_CA", "absent"), ("SYNOD_SECRET", "x")];
-        let ran = place.cluster("1", &["--exec", line]).args(flags).envs(foreign).run();
+        let ran = place.cluster("1", &["--exec", line]).args(flags).envs(foreign).env("SYNOD_USERS", "users").run();
         assert_eq!(ran.shows(42, "OK 1").stdout, printed);
         assert!(place.is_empty());
     }
@@ -146,6 +146,20 @@ mod slow {
         let ran = Place::new().run("3", script, line).shows(0, "is the leader itself");
         let killed = BTreeSet::from_iter(ran.stderr.lines().filter(|line| line.starts_with("kill: the leader is")));
         assert_eq!(killed.len(), 2, "{ran:?}");
+    }
+
+    #[test]
+    #[ignore = "make test-slow"]
+    fn undecided_check_is_no_success() {
+        let place = Place::new();
+        fs::write(place.0.path().join("script"), "repeat 200\nincr a\nend\nprint ran-all\nsleep 1h").unwrap();
+        for (line, code) in [("cat", 4), ("cat; exit 9", 9)] {
+            let flags = ["--run", "script", "--check", "--check-time", "1us", "--exec", line];
+            let mut launcher = Process(place.cluster("1", &flags).stdin(Stdio::piped()).start());
+            read_to("ran-all", launcher.0.stderr.as_mut().unwrap());
+            drop(launcher.0.stdin.take());
+            assert_eq!(launcher.0.wait().unwrap().code(), Some(code));
+        }
     }
 
     #[test]

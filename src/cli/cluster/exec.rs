@@ -19,7 +19,7 @@ use synod_workload::script::Program;
 /// Longest wait for log lines before the next check for the command's end.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Inherited values of these variables belong to another cluster, which may be in production.
-const FOREIGN_VARIABLES: [&str; 8] = [
+const FOREIGN_VARIABLES: [&str; 9] = [
     "REDIS_URL",
     "SYNOD_URLS",
     "SYNOD_CLUSTER_ID",
@@ -28,6 +28,7 @@ const FOREIGN_VARIABLES: [&str; 8] = [
     "SYNOD_TLS_CA",
     "SYNOD_TLS_CERT",
     "SYNOD_TLS_KEY",
+    "SYNOD_USERS",
 ];
 
 /// Starts the cluster, runs the shell command `line` and the script, and stops the cluster. Returns the exit code.
@@ -83,6 +84,7 @@ fn run_both(
             code
         })?;
         let script = program.map_or(Ok(exit::DONE), |it| processes.run_script(global, args, it, Some(&stop_script)));
+        let was_script_stopped = stop_script.load(Ordering::SeqCst);
         let has_script_failed = !matches!(script, Ok(exit::DONE | exit::INTERRUPTED));
         stop_command.store(has_script_failed, Ordering::SeqCst);
         while !job.is_finished() {
@@ -95,6 +97,7 @@ fn run_both(
                 print_note("the command has ended, so the rest of the script was skipped");
                 code
             }
+            _ if was_script_stopped && code != exit::DONE => code,
             failure => failure,
         })
     })
