@@ -1,7 +1,7 @@
 //! `synod sync`: a folder becomes the keys of a prefix.
 
 use crate::support::redis::Redis;
-use crate::support::run::{Ran, Run, read_to, with_path};
+use crate::support::run::{Ran, Run, at_terminal, read_to};
 use crate::support::{self, PATIENCE, TestCluster, start_cluster};
 use std::fs;
 use std::io::Write;
@@ -79,8 +79,8 @@ fn bytes_are_unchanged() {
 fn change_after_the_plan_stops_all_writes() {
     let site = Site::with_files(&["a", "b"]);
     let answer_after = |line: &str, answer: &str| {
-        let mut terminal = with_path("script");
-        terminal.args(["-qec", "synod sync . app/ --delete", "/dev/null"]).envs(site.cluster.variables());
+        let mut terminal = at_terminal("synod sync . app/ --delete");
+        terminal.env("SHELL", "/bin/sh").envs(site.cluster.variables());
         let mut child = terminal.current_dir(&site.folder).stdin(Stdio::piped()).start();
         read_to("[y/N]", child.stdout.as_mut().unwrap());
         site.run(line).ok();

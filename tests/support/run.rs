@@ -27,9 +27,9 @@ pub fn with_path(program: impl AsRef<OsStr>) -> Command {
 
 /// A shell line with a terminal, to which `script` passes on its standard input.
 pub fn at_terminal(line: &str) -> Command {
-    let mut command = Command::new("script");
+    let mut command = with_path("script");
     match cfg!(target_os = "linux") {
-        true => command.args(["--quiet", "--command", line, "/dev/null"]),
+        true => command.args(["--quiet", "--return", "--command", line, "/dev/null"]),
         false => command.args(["-q", "/dev/null", "sh", "-c", line]),
     };
     command.env("TERM", "xterm");
