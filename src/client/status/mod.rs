@@ -47,9 +47,9 @@ pub struct StatusView {
     pub digest: Option<String>,
     /// Digest of the stored data alone. Only for admins.
     pub content: Option<String>,
-    /// The number of keys. Only for admins.
+    /// The number of keys. Only for users who may read all keys.
     pub keys: Option<u64>,
-    /// The size of all keys and values. Only for admins.
+    /// The size of all keys and values. Only for users who may read all keys.
     pub data_bytes: Option<u64>,
     /// Open sessions. Only for admins.
     pub sessions: Option<u64>,
@@ -174,7 +174,7 @@ pub struct StatusView {
     pub installing_received: Option<u64>,
     /// The whole size.
     pub installing_bytes: Option<u64>,
-    /// Keys with a TTL or a lease. Only for admins.
+    /// Keys with a TTL or a lease. Only for users who may read all keys.
     pub expiring_keys: Option<u64>,
     /// Leases of clients. Only for admins.
     pub leases: Option<u64>,
@@ -188,7 +188,7 @@ pub struct StatusView {
     pub upgrade_obstacle: Option<String>,
     /// Whether it has accepted a change of the version, and does not know the outcome yet.
     pub upgrade_proposed: bool,
-    /// What counts towards the memory quota. Only for admins.
+    /// What counts towards the memory quota. Only for users who may read all keys.
     pub quota_used_bytes: Option<u64>,
     /// The lowest quota of a voter. `None` before 0.3.0.
     pub quota_bytes: Option<u64>,
