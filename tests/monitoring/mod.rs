@@ -5,6 +5,7 @@ mod commands;
 mod debug_port;
 mod du;
 mod http;
+mod incidents;
 mod load;
 mod prometheus;
 mod trace_collection;
