@@ -53,7 +53,7 @@ fn explain_names_redis_writes() {
         cluster.synod(["explain", key]).run().shows(0, &format!("{command} \"{key}\" reached node 1"));
     }
     cluster.synod(["explain", "other"]).run().shows(1, "only the first key of a Redis pipeline");
-    let trace = cluster.synod(["--output", "json", "trace", "--all"]).run().json();
+    let trace = cluster.synod(["--output", "json", "trace", "--last", "1h"]).run().json();
     assert!(has_row(&trace["requests"], &json!({ "op": "read_program", "command": "HGET" })), "{trace}");
 }
 
