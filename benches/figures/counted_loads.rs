@@ -1,12 +1,13 @@
 //! The loads whose instructions are counted, and the clients that send them to a cluster in lockstep.
 
-use crate::generator::{Clients, KEYS, Operation, SynodClients, key};
+use crate::generator::{Clients, KEYS, Operation, SynodClients, VALUE, key};
 use crate::lockstep::{Batch, Lockstep};
 use crate::redis::ask;
 use crate::redis_server::connect;
 use crate::scaled_loads::Scaled;
+use crate::support::http;
 use std::io::{ErrorKind, Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 use synod_gateway::trace::recorder::SLOWEST_MAX;
 
@@ -49,6 +50,8 @@ const REQUESTS: [Request; 9] = [
 pub(crate) enum Load {
     /// At the leader of three nodes: an operation, and the clients that send one each in a batch.
     Native(Operation, usize),
+    /// The same for 64 clients that send what the Python, Go and JavaScript libraries send.
+    Library(Operation),
     /// At a single node: a request, and how many each client has in flight.
     Redis(Request, usize),
     Scaled(Scaled),
@@ -58,25 +61,28 @@ impl Load {
     pub(crate) fn all() -> impl Iterator<Item = Load> {
         let native = [Operation::Put, Operation::Get].map(|op| [NATIVE_CLIENTS, 1].map(|size| Load::Native(op, size)));
         let redis = REQUESTS.map(|request| [1, 16].map(|depth| Load::Redis(request, depth)));
-        native.into_iter().chain(redis).flatten().chain(Scaled::ALL.map(Load::Scaled))
+        let library = [Operation::Put, Operation::Get].map(Load::Library);
+        native.into_iter().chain([library]).chain(redis).flatten().chain(Scaled::ALL.map(Load::Scaled))
     }
 
     pub(crate) fn name(self) -> String {
         match self {
             Load::Native(operation, clients) => format!("{operation:?}-{clients}").to_lowercase(),
+            Load::Library(operation) => format!("http-{operation:?}-{NATIVE_CLIENTS}").to_lowercase(),
             Load::Redis(request, depth) => format!("{}-{depth}", request.name),
             Load::Scaled(load) => load.name(),
         }
     }
 
     pub(crate) fn nodes(self) -> u16 {
-        if matches!(self, Load::Native(..)) { 3 } else { 1 }
+        if matches!(self, Load::Native(..) | Load::Library(_)) { 3 } else { 1 }
     }
 
     /// The number of batches, and of the operations in each.
     pub(crate) fn size(self) -> (usize, usize) {
         match self {
             Load::Native(_, clients) => (if clients == 1 { 128 } else { 32 }, clients),
+            Load::Library(_) => (16, NATIVE_CLIENTS),
             Load::Redis(_, depth) => (if depth == 1 { 20 } else { 3 }, REDIS_CLIENTS * depth),
             Load::Scaled(load) => load.size(),
         }
@@ -90,10 +96,14 @@ pub(crate) fn prepare(cluster: &mut Lockstep, load: Load) -> Box<dyn Batch> {
         Load::Native(operation, batch) => {
             let pool = SynodClients::new(&[cluster.address().to_string()], NATIVE_CLIENTS);
             let mut clients = NativeBatch { pool, operation: Operation::Put, size: NATIVE_CLIENTS, sent: 0, open: 0 };
-            cluster.repeat(&mut clients, KEYS.div_ceil(NATIVE_CLIENTS) + 1, Duration::ZERO);
-            // A node remembers its slowest requests, at a cost. Slow ones now keep later ones out of that list.
-            cluster.repeat(&mut clients, SLOWEST_MAX.div_ceil(NATIVE_CLIENTS), SLOW_REQUEST);
+            write_keys(cluster, &mut clients);
             Box::new(NativeBatch { operation, size: batch, ..clients })
+        }
+        Load::Library(operation) => {
+            let clients = (0..NATIVE_CLIENTS).map(|_| LibraryClient::connect(cluster.api_address())).collect();
+            let mut clients = LibraryBatch { clients, operation: Operation::Put, sent: 0, open: 0 };
+            write_keys(cluster, &mut clients);
+            Box::new(LibraryBatch { operation, ..clients })
         }
         Load::Redis(request, depth) => {
             let sockets = Vec::from_iter((0..REDIS_CLIENTS).map(|_| connect(cluster.address())));
@@ -110,6 +120,12 @@ pub(crate) fn prepare(cluster: &mut Lockstep, load: Load) -> Box<dyn Batch> {
             Box::new(clients)
         }
     }
+}
+
+fn write_keys(cluster: &mut Lockstep, puts: &mut dyn Batch) {
+    cluster.repeat(puts, KEYS.div_ceil(NATIVE_CLIENTS) + 1, Duration::ZERO);
+    // A node remembers its slowest requests, at a cost. Slow ones now keep later ones out of that list.
+    cluster.repeat(puts, SLOWEST_MAX.div_ceil(NATIVE_CLIENTS), SLOW_REQUEST);
 }
 
 struct NativeBatch {
@@ -135,6 +151,69 @@ impl Batch for NativeBatch {
         let mut ended = Vec::new();
         self.pool.poll(&mut ended);
         self.open -= ended.len();
+        self.open == 0
+    }
+}
+
+struct LibraryBatch {
+    clients: Vec<LibraryClient>,
+    operation: Operation,
+    sent: usize,
+    open: usize,
+}
+
+struct LibraryClient {
+    socket: TcpStream,
+    ticket: Option<String>,
+}
+
+impl LibraryClient {
+    fn connect(address: SocketAddr) -> LibraryClient {
+        let socket = crate::support::connect(address);
+        socket.set_nonblocking(true).expect("the socket is open");
+        LibraryClient { socket, ticket: None }
+    }
+
+    fn put(&mut self, key: &str) -> http::Request {
+        let query = if self.ticket.is_some() { "?valid_ms=60000" } else { "" };
+        http::Request::new(&format!("POST /v1/txn{query}"))
+            .headers(["Content-Type: application/json", &format!("Idempotency-Key: {:032x}", fastrand::u128(..))])
+            .headers(self.ticket.take().map(|ticket| format!("Synod-Ticket: {ticket}")))
+            .body(format!(r#"{{"then":[{{"op":"put","key":"{key}","value":"{}"}}]}}"#, VALUE.escape_ascii()))
+    }
+}
+
+impl Batch for LibraryBatch {
+    fn is_single(&self) -> bool {
+        false
+    }
+
+    fn send(&mut self) {
+        for client in &mut self.clients {
+            let key = key(self.sent % KEYS).escape_ascii().to_string();
+            let request = match self.operation {
+                Operation::Put => client.put(&key),
+                Operation::Get => http::Request::new(&format!("GET /v1/keys/{key}")),
+            };
+            let request = request.host(client.socket.peer_addr().expect("the socket is open"));
+            client.socket.write_all(&request.encode()).expect("the socket takes a request");
+            self.sent += 1;
+        }
+        self.open = self.clients.len();
+    }
+
+    fn is_answered(&mut self) -> bool {
+        let mut buffer = [0; 8192];
+        for client in &mut self.clients {
+            let mut bytes = match client.socket.read(&mut buffer) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => continue,
+                read => &buffer[..read.expect("the node keeps the connection")],
+            };
+            let mut response = http::Response::read(&mut bytes).expect("a short response arrives in one piece");
+            response.ok();
+            client.ticket = response.headers.remove("synod-ticket");
+            self.open -= 1;
+        }
         self.open == 0
     }
 }

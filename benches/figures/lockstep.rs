@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 
 /// Timers rarely fire, and nothing else runs in the background.
 const FLAGS: &str = "--heartbeat 1s --election-timeout 5s --scrub-bytes-per-second 0 --snapshot-bytes 1GiB";
@@ -26,7 +26,7 @@ pub(crate) trait Batch {
     fn is_answered(&mut self) -> bool;
 }
 
-/// Three nodes for native clients, or a single node for Redis clients.
+/// Three nodes for native or HTTP clients, or a single node for Redis clients.
 pub(crate) struct Lockstep {
     nodes: Cluster,
     leader: u16,
@@ -47,9 +47,10 @@ impl Drop for Lockstep {
 
 impl Lockstep {
     /// Starts the nodes, and waits for a leader.
-    pub(crate) fn start(wrapper: Wrapper, count: u16, settings: &Settings) -> Lockstep {
+    pub(crate) fn start(wrapper: Wrapper, count: u16, has_api: bool, settings: &Settings) -> Lockstep {
         let port = if count == 1 { ["--redis-listen", REDIS_ADDRESS] } else { BEHIND_PROXY };
-        let flags: Vec<&str> = FLAGS.split(' ').chain(port).collect();
+        let api = ["--api-listen", API_ADDRESS].into_iter().filter(|_| has_api);
+        let flags: Vec<&str> = FLAGS.split(' ').chain(port).chain(api).collect();
         let nodes = Cluster::launch(wrapper, (count, count), &settings.flags(&flags));
         let listen = |id| {
             let listener = TcpListener::bind(nodes.address(id)).expect("the port is still free");
@@ -95,6 +96,11 @@ impl Lockstep {
     /// Where the leader serves its clients.
     pub(crate) fn address(&self) -> SocketAddr {
         self.nodes.redis_address(self.leader)
+    }
+
+    /// Where the leader serves the HTTP API.
+    pub(crate) fn api_address(&self) -> SocketAddr {
+        self.nodes.api_address(self.leader)
     }
 
     /// Where a single node serves native clients.
