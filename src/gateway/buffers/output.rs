@@ -14,8 +14,8 @@ use synod_proto::wire::{Frame, frame};
 const SLICES_PER_WRITE: usize = 64;
 /// Limit for written bytes that stay in memory because they share a piece with unwritten ones.
 const SPENT_BYTES_MAX: usize = 64 * 1024;
-/// Size of the buffer that an idle connection keeps.
-const TAIL_BYTES_KEPT: usize = 512;
+/// Maximum size of the buffer that an idle connection keeps. An HTTP response with a short value fits, with its head.
+const TAIL_BYTES_KEPT: usize = 1024;
 
 /// Bytes that wait to be written to one connection.
 #[derive(Debug, Default)]
