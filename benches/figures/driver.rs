@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime};
 
 /// Set by Ctrl-C. The benchmark then panics, which ends its servers and removes their directories.
 pub(crate) static INTERRUPT: LazyLock<Arc<AtomicBool>> =
-    LazyLock::new(|| synod_node::console::signals::interrupt_flag().expect("the system takes a signal handler"));
+    LazyLock::new(|| synod_command::console::signals::interrupt_flag().expect("the system takes a signal handler"));
 
 #[derive(Clone, Copy)]
 pub(crate) enum Bound {

@@ -9,9 +9,9 @@ use std::io::{self, IsTerminal};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
+use synod_command::console::{print_all, print_error, print_note, report, signals};
 use synod_engine::storage::snapshot::Header;
 use synod_engine::storage::{Disk, Failure, File, Files, OpenError, backup};
-use synod_node::console::{print_all, print_error, print_note, report, signals};
 use synod_paxos::Slot;
 use synod_proto::wire::transfer::CHUNK_BYTES;
 

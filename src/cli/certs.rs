@@ -9,9 +9,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use synod_client::tls::date;
+use synod_command::console::{print, print_error, print_note, report};
 use synod_node::certs::{CertsError, Folder, Holder, parse_host};
 use synod_node::cluster_list::{ClusterList, split_port};
-use synod_node::console::{print, print_error, print_note, report};
 
 /// Create and renew TLS certificates (see docs/security.md)
 #[derive(Args, Clone, Debug)]

@@ -6,8 +6,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use synod_command::console::{print, print_error};
 use synod_command::text::{self, escape};
-use synod_node::console::{print, print_error};
 use synod_workload::check::{Method, Verdict, check_by, edn, exit_code, verdict_json, verdict_text};
 use synod_workload::history::{History, ReadError};
 

@@ -10,7 +10,7 @@ use std::str::FromStr;
 use std::time::{Duration, Instant};
 use synod_client::probe::{DebugError, DebugPort, NodeStatus, PROBE_TIMEOUT, ReplyEnd, Survey};
 use synod_command::Verb;
-use synod_node::console::{is_output_closed, print_all, print_error};
+use synod_command::console::{is_output_closed, print_all, print_error};
 use synod_paxos::NodeId;
 
 /// Pause before the nodes are asked again which one leads.

@@ -5,8 +5,8 @@ use super::exit;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use std::io;
+use synod_command::console::{print, print_error};
 use synod_lab::playground::lesson::{Played, page};
-use synod_node::console::{print, print_error};
 use synod_sim::lessons::{LESSONS, list};
 
 /// Break a Paxos rule on purpose and see what goes wrong; without a name, list the lessons

@@ -84,7 +84,7 @@ use std::ffi::OsString;
 use std::io;
 use std::process::ExitCode;
 use synod_command::DataCommand;
-use synod_node::console::{print_error, signals};
+use synod_command::console::{print_error, signals};
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {

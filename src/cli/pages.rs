@@ -12,7 +12,7 @@ use clap_mangen::roff::{Roff, roman};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use synod_node::console::{print, print_error};
+use synod_command::console::{print, print_error};
 
 const SECTION: &str = "1";
 

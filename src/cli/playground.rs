@@ -4,8 +4,8 @@ use super::exit;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use std::{io, panic};
+use synod_command::console::{print, print_error};
 use synod_lab::playground::server::Server;
-use synod_node::console::{print, print_error};
 use synod_sim::lessons::LESSONS;
 
 /// Learn Paxos in the browser: deliver, drop or delay each message of a simulated cluster

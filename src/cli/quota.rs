@@ -3,7 +3,7 @@
 use super::Global;
 use std::time::Duration;
 use synod_client::status::StatusView;
-use synod_node::console::print_note;
+use synod_command::console::print_note;
 use synod_proto::units::round_size;
 
 /// From this share of the quota on, operators are warned.

@@ -10,9 +10,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use synod_client::probe::{DebugError, PROBE_TIMEOUT, Survey};
+use synod_command::console::print_note;
 use synod_command::text;
 use synod_gateway::trace::{Report, Trace};
-use synod_node::console::print_note;
 use synod_paxos::NodeId;
 
 /// Number of events of each node. More would keep its event loop busy for long.

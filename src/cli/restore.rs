@@ -15,13 +15,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 use synod_client::tls::date;
+use synod_command::console::{counted, print_error, print_note, report};
 use synod_command::text::escape;
 use synod_engine::kv::REVISION_GAP;
 use synod_engine::kv::item::Summary;
 use synod_engine::storage::restore::{self, Restore, RestoreError};
 use synod_engine::storage::snapshot::Header;
 use synod_engine::storage::{Disk, Failure, OpenError, backup};
-use synod_node::console::{counted, print_error, print_note, report};
 use synod_proto::versions::Capability;
 
 /// An exit code and a message.

@@ -9,13 +9,13 @@ use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 use std::io;
 use std::path::{Path, PathBuf};
+use synod_command::console::{counted, print_error, print_note};
 use synod_command::text::escape;
 use synod_engine::salvage::{
     AfterGap, Coverage, OnDamage, Options, SalvageError, Salvaged, Source, describe_gaps, salvage_with,
 };
 use synod_engine::storage::identity::IDENTITY_NAME;
 use synod_engine::storage::{Disk, Failure, OpenError};
-use synod_node::console::{counted, print_error, print_note};
 use synod_paxos::{NodeId, Slot};
 
 /// Number of damaged places that are listed.

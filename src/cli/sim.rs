@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
-use synod_node::console::{counted, print_error};
+use synod_command::console::{counted, print_error};
 use synod_paxos::rules::{Rules, UnknownRule};
 use synod_proto::units::parse_positive_duration;
 use synod_sim::narrate::RULES;

@@ -9,8 +9,8 @@ use std::io;
 use std::time::Duration;
 use synod_client::probe::{NoStatus, NodeStatus};
 use synod_client::status::StatusView;
+use synod_command::console::{counted, print};
 use synod_command::text::escape;
-use synod_node::console::{counted, print};
 
 /// The columns that fit a terminal of 80 characters; `--output json` has everything.
 const COLUMNS: [&str; 9] = ["id", "address", "role", "leader", "ballot", "applied", "lag", "peers", "note"];

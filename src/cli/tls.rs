@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf, absolute};
 use std::sync::OnceLock;
 use synod_client::tls::Who;
 use synod_client::{ClusterId, Security};
-use synod_node::console::print_note;
+use synod_command::console::print_note;
 use synod_node::own_id;
 
 /// Flags for encrypted connections, and for the cluster that they must lead to.

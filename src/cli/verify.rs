@@ -13,8 +13,8 @@ use std::fmt;
 use std::io;
 use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT};
 use synod_client::status::StatusView;
+use synod_command::console::{print, print_error};
 use synod_command::text::escape;
-use synod_node::console::{print, print_error};
 
 /// Nodes grouped by digest.
 type Groups = Vec<(String, Vec<u16>)>;

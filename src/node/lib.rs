@@ -88,5 +88,3 @@ use synod_client::tls; // for `test_ca`
 
 pub use run::{Node, StartError};
 pub use server::{Server, ServerError};
-
-pub use synod_command::console;

@@ -17,9 +17,9 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
+use synod_command::console::{counted, print_error, print_note, report};
 use synod_command::text::escape;
 use synod_engine::version::VERSION;
-use synod_node::console::{counted, print_error, print_note, report};
 
 /// Save the nodes' recent activity for a bug report; keys and values are redacted
 ///
@@ -86,7 +86,7 @@ pub fn run(global: &Global, args: &BundleArgs) -> io::Result<u8> {
 fn write(args: &BundleArgs, bundle: &Value) -> io::Result<()> {
     let text = escape::json_line(bundle);
     if args.file == Path::new("-") {
-        return synod_node::console::print_all(text.as_bytes());
+        return synod_command::console::print_all(text.as_bytes());
     }
     let mut options = OpenOptions::new();
     options.write(true).mode(0o600).create_new(!args.force);

@@ -1,7 +1,7 @@
 //! Hints for keys that look like prefixes, and for prefixes that look like patterns.
 
+use synod_command::console::print_error;
 use synod_command::{DataCommand, render};
-use synod_node::console::print_error;
 
 /// A hint for a command whose only key looks like a prefix or a pattern.
 pub(in crate::cli) fn prefix_hint(command: &DataCommand) -> Option<String> {

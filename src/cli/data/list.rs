@@ -16,10 +16,10 @@ use synod_client::tasks::Task;
 use synod_client::tasks::count::Count;
 use synod_client::tasks::level::{Child, Folders, Level};
 use synod_client::tasks::sorted::SortedScan;
+use synod_command::console::{print, print_with};
 use synod_command::request::range_of;
 use synod_command::text::escape;
 use synod_command::{DataCommand, render};
-use synod_node::console::{print, print_with};
 use synod_proto::kv::query::Entry;
 use synod_proto::kv::{Range, RangeContent};
 

@@ -14,8 +14,8 @@ use synod_client::tasks::Task;
 use synod_client::tasks::count::Count;
 use synod_client::tasks::removal::KEYS_PER_TXN;
 use synod_client::tasks::removal::Removal;
+use synod_command::console::{counted, print_error, report};
 use synod_command::render::quote;
-use synod_node::console::{counted, print_error, report};
 use synod_proto::kv::{ActionAnswer, Answer, Done, Query, Range, RangeContent};
 use synod_proto::wire::{RequestOp, Served};
 

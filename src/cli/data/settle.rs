@@ -9,8 +9,8 @@ use serde_json::json;
 use std::io;
 use synod_client::blocking::{Client, Error, Settled};
 use synod_client::{NotAWriteId, WriteId};
+use synod_command::console::{print_error, report};
 use synod_command::{Form, ParseError, render};
-use synod_node::console::{print_error, report};
 use synod_proto::kv::{ActionAnswer, Answer};
 use synod_proto::wire::Served;
 

@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use std::io::{self, BufRead, Write};
 use synod_client::blocking::Error;
 use synod_client::{Cause, End, WriteId};
+use synod_command::console::{print, print_error};
 use synod_command::text::escape;
 use synod_command::{ParseError, Reply, render};
-use synod_node::console::{print, print_error};
 use synod_proto::wire::{Code, RefusalCause};
 
 /// The reply for standard output, and the exit code. Everything else goes to standard error.

@@ -1,8 +1,8 @@
 //! Replies as text.
 
 use std::io::{self, IsTerminal};
+use synod_command::console::{counted, print_error};
 use synod_command::{LeaseReply, Reply, Shape, render};
-use synod_node::console::{counted, print_error};
 use synod_proto::kv::{ActionAnswer, Answer, LeaseInfo, Previous, TxnAnswer, TypedValue, Versioned};
 use synod_proto::units::format_time_left;
 use synod_proto::wire::Served;

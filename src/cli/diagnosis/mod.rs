@@ -30,7 +30,7 @@ use std::time::Duration;
 use synod_client::Options;
 use synod_client::probe::{NoStatus, NodeStatus, Survey};
 use synod_client::status::StatusView;
-use synod_node::console::print_note;
+use synod_command::console::print_note;
 use synod_paxos::NodeId;
 use synod_paxos::membership::MEMBERS_MAX;
 

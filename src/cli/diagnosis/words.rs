@@ -3,7 +3,7 @@
 use super::{Cluster, Copies, Diagnosis, Flag};
 use std::collections::BTreeSet;
 use std::fmt::{self, Display};
-use synod_node::console::counted;
+use synod_command::console::counted;
 
 impl Diagnosis {
     /// The name in JSON output.

@@ -18,8 +18,8 @@ use serde_json::{Value, json};
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
+use synod_command::console::print;
 use synod_command::text::escape;
-use synod_node::console::print;
 use synod_proto::units::round_duration;
 
 /// Diagnose performance and reliability problems; exits with 1 if something needs fixing

@@ -12,8 +12,8 @@ use serde_json::json;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
+use synod_command::console::{print, print_error};
 use synod_command::text::escape;
-use synod_node::console::{print, print_error};
 
 /// Explain why the last write of KEY was slow, refused or unknown
 ///

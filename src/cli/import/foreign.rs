@@ -6,8 +6,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde_json::{Map, Value};
+use synod_command::console::counted;
 use synod_engine::storage::snapshot::SNAPSHOT_MAGIC;
-use synod_node::console::counted;
 
 const OF_ETCD: &str = "`etcdctl get '' --prefix -w json`";
 const OF_CONSUL: &str = "`consul kv export`";

@@ -31,9 +31,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use synod_client::End;
+use synod_command::console::{counted, print_error, report, signals};
 use synod_command::render::quote;
 use synod_command::text;
-use synod_node::console::{counted, print_error, report, signals};
 use writer::{Changes, Skipped, Writer};
 
 /// Import a Synod, etcd or Consul export, or a Redis dump; existing keys are overwritten, and others are kept

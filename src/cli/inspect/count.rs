@@ -4,10 +4,10 @@ use crate::cli::restore::{self, Refusal};
 use crate::cli::{Output, exit};
 use std::io;
 use std::path::{Path, PathBuf};
+use synod_command::console::{print, print_error};
 use synod_command::text::escape;
 use synod_engine::storage::backup;
 use synod_engine::storage::snapshot::{Header, SnapshotReader};
-use synod_node::console::{print, print_error};
 
 /// Prints one line for each backup, and returns the exit code. `check`: every byte is verified, not only the header.
 pub(super) fn run(paths: &[PathBuf], check: bool, output: Output) -> io::Result<u8> {

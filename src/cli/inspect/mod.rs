@@ -19,11 +19,11 @@ use printer::{InspectError, Printer};
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use synod_command::console::print_error;
 use synod_command::text::TextFault;
 use synod_engine::storage::inspect::log::LogWalk;
 use synod_engine::storage::inspect::{self, Ended, Kind};
 use synod_engine::storage::restore::MARKER_NAME;
-use synod_node::console::print_error;
 
 /// Size limit for hex on standard input, which is read into memory.
 const HEX_BYTES_MAX: u64 = 256 << 20;

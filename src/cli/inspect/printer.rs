@@ -5,9 +5,9 @@ use crate::cli::Output;
 use crate::cli::restore::{as_words, taken_words};
 use serde_json::{Map, Value, json};
 use std::io::{self, BufWriter, Write};
+use synod_command::console::print_error;
 use synod_command::text::escape;
 use synod_engine::storage::inspect::{Ended, Part};
-use synod_node::console::print_error;
 
 /// Writes parts to standard output and counts damage.
 pub(super) struct Printer {

@@ -9,7 +9,7 @@ use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::{self, Command};
-use synod_node::console::print_error;
+use synod_command::console::print_error;
 use synod_platform as platform;
 
 /// The first argument of the process. The supervisor's id and the words of the command follow.

@@ -31,7 +31,7 @@ use std::os::fd::AsFd;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
-use synod_node::console::signals::{Catcher, Caught};
+use synod_command::console::signals::{Catcher, Caught};
 use synod_platform as platform;
 use synod_platform::{Process, boottime};
 

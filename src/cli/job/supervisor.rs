@@ -10,8 +10,8 @@ use rustix::process::{Pid, Signal, getppid, kill_process};
 use std::ffi::OsString;
 use std::time::Duration;
 use std::{io, mem};
-use synod_node::console::print_error;
-use synod_node::console::signals::Catcher;
+use synod_command::console::print_error;
+use synod_command::console::signals::Catcher;
 use synod_platform as platform;
 use synod_platform::boottime;
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 use synod_client::blocking::{Client, Error, Lock, LockOptions, Once};
 use synod_client::lock::{TTL_MIN, key_of};
 use synod_client::{Cause, End};
-use synod_node::console::{Notes, print_error};
+use synod_command::console::{Notes, print_error};
 use synod_proto::kv::txn::TTL_MS_MAX;
 use synod_proto::units::{format_duration, parse_duration};
 use synod_proto::wire::Code;

@@ -2,8 +2,8 @@
 
 use super::member;
 use crate::cli::status::table;
+use synod_command::console::counted;
 use synod_command::render::{may_fail, role_name};
-use synod_node::console::counted;
 use synod_paxos::{MemberRole, NodeId};
 use synod_proto::wire::members::{MemberView, PROBLEM_ELSEWHERE};
 use synod_proto::wire::{MembersOp, MembersView};

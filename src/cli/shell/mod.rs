@@ -29,11 +29,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use synod_client::Security;
 use synod_client::blocking::Client;
+use synod_command::console::{print, print_error};
 use synod_command::lexer::Token;
 use synod_command::render::quote;
 use synod_command::text::stream::{self, Lines};
 use synod_command::{DataCommand, LeaseCommand, Verb, arguments, check_one_command};
-use synod_node::console::{print, print_error};
 
 /// Words that begin a block of lines in a transaction, a workload, Redis or another shell. If such a line is not a valid
 /// command, the lines of its block must not run unconditionally.

@@ -14,8 +14,8 @@ use std::fs::DirBuilder;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use synod_command::console::{print_error, print_note, signals};
 use synod_command::text::stream::Line;
-use synod_node::console::{print_error, print_note, signals};
 
 const PROMPT: &str = "synod> ";
 /// The prompt for the further lines of a command.

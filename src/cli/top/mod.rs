@@ -20,8 +20,8 @@ use std::io::{self, IsTerminal, Read};
 use std::sync::mpsc::{self, Sender};
 use std::thread;
 use std::time::Duration;
+use synod_command::console::print;
 use synod_command::text::escape;
-use synod_node::console::print;
 use synod_proto::units::parse_positive_duration;
 use table::Table;
 

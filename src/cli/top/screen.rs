@@ -7,7 +7,7 @@ use rustix::process::{Signal, getpid, kill_process};
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use synod_node::console::{print_all, signals};
+use synod_command::console::{print_all, signals};
 
 /// The second screen of the terminal, without a cursor, and without a new line after the last column.
 const ENTER: &[u8] = b"\x1b[?1049h\x1b[?25l\x1b[?7l";

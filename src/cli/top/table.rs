@@ -8,7 +8,7 @@ use crate::cli::status;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use synod_node::console::counted;
+use synod_command::console::counted;
 use synod_proto::units::{round_duration, round_size};
 
 /// The heads of the columns, which are all together narrower than 80 characters.

@@ -23,11 +23,11 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use synod_command::console::{print, print_error, print_note};
 use synod_command::render::quote;
 use synod_command::text::escape;
 use synod_gateway::trace::Trace;
 use synod_gateway::trace::joined::Micros;
-use synod_node::console::{print, print_error, print_note};
 use synod_proto::units::parse_positive_duration;
 
 /// Most events of a picture. No reader of Mermaid or SVG is helped by more.

@@ -8,7 +8,8 @@ use std::io::{self, IsTerminal, Read};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use synod_node::{console, environment};
+use synod_command::console;
+use synod_node::environment;
 use synod_proto::units;
 
 /// Time for the nodes to connect, found the cluster and elect a leader.

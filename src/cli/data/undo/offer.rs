@@ -5,8 +5,8 @@ use crate::cli::Global;
 use crate::cli::global::cluster_flags;
 use std::io::{self, IsTerminal};
 use synod_client::blocking::Client;
+use synod_command::console::{print_error, print_note};
 use synod_command::render::field;
-use synod_node::console::{print_error, print_note};
 use synod_proto::kv::Query;
 use synod_proto::wire::{RequestOp, Served};
 

@@ -18,9 +18,9 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus};
 use std::thread;
 use std::time::Duration;
+use synod_command::console::print_error;
+use synod_command::console::signals::{Catcher, die_by};
 use synod_command::render::{change_name, quote, untagged};
-use synod_node::console::print_error;
-use synod_node::console::signals::{Catcher, die_by};
 use synod_platform::boottime;
 use synod_proto::kv::KeyChange;
 

@@ -22,9 +22,9 @@ use std::io;
 use std::time::Duration;
 use synod_client::Cause;
 use synod_client::blocking::{Client, Error, Watch};
+use synod_command::console::{is_output_closed, print_all, print_error};
 use synod_command::request::watched;
 use synod_command::{DataCommand, ParseError};
-use synod_node::console::{is_output_closed, print_all, print_error};
 use synod_proto::kv::{KeyChange, Range};
 use synod_proto::units::parse_positive_duration;
 

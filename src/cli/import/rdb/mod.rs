@@ -10,8 +10,8 @@ pub(super) use append_only::whole_base;
 
 use super::entry::Entry;
 use std::io::BufRead;
+use synod_command::console::counted;
 use synod_command::render::quote;
-use synod_node::console::counted;
 use synod_proto::kv::Ttl;
 use synod_redis::dump::Content;
 use synod_redis::rdb::{self, Source};

@@ -28,7 +28,7 @@ use std::io::{BufWriter, Write};
 use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
-use synod_node::console;
+use synod_command::console;
 
 /// Longest wait for log lines in one iteration of the driver's loop.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

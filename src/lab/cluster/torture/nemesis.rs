@@ -18,8 +18,8 @@ use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 use synod_client::probe::ReplyEnd;
 use synod_command::FaultCommand;
+use synod_command::console;
 use synod_command::fault::Direction;
-use synod_node::console;
 use synod_paxos::NodeId;
 
 /// Longest delay of a message or a sync. It is well below an election timeout, so that it does not cause elections.
