@@ -274,7 +274,7 @@ fn rights_of(user: &User) -> Vec<String> {
     user.grants.iter().map(Grant::to_string).collect()
 }
 
-/// What `add` and `add-secret` print on standard output.
+/// What `user add` and `user add-secret` print on standard output.
 fn secret_line(output: Output, name: &str, secret: Option<&Secret>) -> String {
     let secret = secret.map(Secret::text);
     match output {
