@@ -29,8 +29,8 @@ impl Site {
 
     fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
         let path = self.folder.path().join(name);
-        fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, bytes).unwrap();
+        fs::create_dir_all(path.parent().expect("a file has a folder")).expect("the folder is writable");
+        fs::write(path, bytes).expect("the folder is writable");
     }
 
     fn run(&self, line: &str) -> Ran {

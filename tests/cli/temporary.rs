@@ -33,7 +33,7 @@ impl Place {
     }
 
     fn is_empty(&self) -> bool {
-        fs::read_dir(&self.0).unwrap().next().is_none()
+        fs::read_dir(&self.0).expect("the folder exists").next().is_none()
     }
 }
 
