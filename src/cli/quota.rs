@@ -24,7 +24,7 @@ pub(super) struct Usage {
 }
 
 impl Usage {
-    /// The fullest among these statuses. `None`: only older builds answered, or the user is no admin.
+    /// The fullest among these statuses. `None`: only older builds answered, or the user may not read all keys.
     pub(super) fn fullest<'a>(statuses: impl Iterator<Item = &'a StatusView>) -> Option<Usage> {
         let usage = |status: &StatusView| {
             Some(Usage {

@@ -29,7 +29,7 @@ use synod_proto::units::{counted, round_size};
 pub(super) use summary::Key;
 
 /// Fewer keys than a page of `list` has. The replies are short, so the node gets no rest between two pages.
-const PAGE_KEYS: usize = PAGE_KEYS_MAX / 4;
+const PAGE_KEYS: usize = PAGE_KEYS_MAX / 10;
 
 /// Show which folders and keys use the most memory
 ///
