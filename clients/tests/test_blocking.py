@@ -164,6 +164,17 @@ def test_nothing_is_sent_after_the_timeout(dead_first_address):
         assert not seen
 
 
+def test_connection_made_too_late_is_closed(dead_first_address):
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        url = f"http://127.0.0.1:{server.getsockname()[1]}"
+        with synod.Client(url, timeout=0.1) as client:
+            with pytest.raises(synod.UnavailableError):
+                client.put("k", "")
+            with server.accept()[0] as accepted:
+                accepted.settimeout(10)
+                assert accepted.recv(1) == b""
+
+
 def test_responses_of_proxies(monkeypatch):
     connect, connections = socket.create_connection, []
     monkeypatch.setattr("socket.create_connection", lambda *it: connections.append(it) or connect(*it))

@@ -62,7 +62,7 @@ class ThreadRuntime:
         # The node's time begins only now. A slow lookup of its name, or a dead first address, may have used as much.
         timeout = min(patience, deadline - time.monotonic())
         if timeout <= 0:
-            self._give_back(connection, True)
+            self._give_back(connection, False)  # a server may wait for the first request on a new connection
             raise NotSentError from TimeoutError()
         try:
             connection.send(message, timeout)
