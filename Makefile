@@ -262,7 +262,7 @@ test-recipes:
 test-libraries: $(CLIENT_TOOLS)/installed
 	$(TEST) --test all --no-run
 	BUILT=$(TESTED) CLIENT_TOOLS=$(CLIENT_TOOLS) $(CLIENT_TOOLS)/python/bin/python -B -m pytest -q -p no:cacheprovider \
-		-n 3 --dist loadfile $(if $(FILTER),-k '$(FILTER)') clients/tests
+		--timeout 600 -n 3 --dist loadfile $(if $(FILTER),-k '$(FILTER)') clients/tests
 
 lint-clients: $(CLIENT_TOOLS)/installed $(CLIENT_TOOLS)/staticcheck
 	clients/tools/lint $(CLIENT_TOOLS)
