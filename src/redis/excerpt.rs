@@ -2,8 +2,7 @@
 //!
 //! A node records every request, and seldom shows one. So it only copies an excerpt, and decodes that when it is asked.
 
-use crate::encoded::{OutcomeRef, Outcomes};
-use crate::program::{FORMAT_WITH_REPLY_LIMIT, UNIT_TRANSACTION};
+use crate::program::{FORMAT, FORMAT_WITH_REPLY_LIMIT, OUTCOME_REPLY, UNIT_TRANSACTION};
 use crate::spec::Spec;
 use crate::{database, table};
 use synod_proto::kv::command::KEY_BYTES_MAX;
@@ -69,8 +68,9 @@ pub fn subject(excerpt: &[u8], is_write: bool) -> Option<Subject> {
 /// Whether the reply of a program says that its first unit was refused at the quota, or for a full disk.
 #[inline]
 pub fn lacks_space(reply: &[u8]) -> bool {
-    let first = Outcomes::of(reply).ok().and_then(|mut outcomes| outcomes.next()?.ok());
-    matches!(first, Some(OutcomeRef::Reply(text)) if text.starts_with(b"-OOM ") || text.starts_with(b"-MISCONF "))
+    // Four bytes of length precede the text.
+    matches!(reply, [FORMAT, OUTCOME_REPLY, _, _, _, _, b'-', error @ ..]
+        if error.starts_with(b"OOM ") || error.starts_with(b"MISCONF "))
 }
 
 fn spec_of(words: &[&[u8]]) -> Option<&'static Spec> {
@@ -143,6 +143,16 @@ mod tests {
 
     fn written_key(program: &[u8]) -> Option<String> {
         String::from_utf8(subject(of(program)?, true)?.key?).ok()
+    }
+
+    #[test]
+    fn refusals_for_space() {
+        let is_refusal = |text: &'static str| {
+            let mut reply = vec![FORMAT];
+            crate::program::Outcome::Reply(text.into()).append_to(&mut reply);
+            lacks_space(&reply)
+        };
+        assert_eq!(["-OOM a", "-MISCONF a", "-ERR a", "+OOM a"].map(is_refusal), [true, true, false, false]);
     }
 
     #[test]

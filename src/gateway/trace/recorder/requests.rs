@@ -30,6 +30,8 @@ pub const OPEN_MAX: usize = 16_384;
 const SLOW_FOR: Duration = Duration::from_secs(3600);
 /// The memory for a longer key is freed with its request.
 const KEY_BYTES_KEPT: usize = 64;
+/// The excerpt of a usual Redis command fits into this.
+const EXCERPT_BYTES_RESERVED: usize = 128;
 
 /// A request.
 #[derive(Debug)]
@@ -129,8 +131,12 @@ impl Requests {
         let rehash = |place: &u32| hash_of(&self.hasher, records, *place);
         let entry = self.places.entry(hash, |place| records[*place as usize].id == id, rehash);
         let Entry::Vacant(entry) = entry else { return };
+        if records.is_empty() {
+            let excerpt = || Vec::with_capacity(EXCERPT_BYTES_RESERVED);
+            records.resize_with(REQUESTS_MAX, || RequestRecord { excerpt: excerpt(), ..RequestRecord::default() });
+            self.unused.extend((0..REQUESTS_MAX as u32).rev());
+        }
         let place = self.unused.pop().unwrap_or_else(|| {
-            records.reserve(REQUESTS_MAX.saturating_sub(records.len()));
             records.push(RequestRecord::default());
             (records.len() - 1) as u32
         });
