@@ -1,5 +1,6 @@
 //! Redis commands that concern all nodes, in simulated clusters: each gives the answer of one server, or an error.
 
+use crate::support::redis::resp;
 use fastrand::Rng;
 use std::time::Duration;
 use synod::paxos::NodeId;
@@ -74,6 +75,30 @@ fn publish_and_pubsub_count_all_nodes_also_in_scripts_and_transactions() {
     cluster.kill(one);
     cluster.run_for(SECOND / 2);
     assert_eq!(ask(&mut cluster, other, "PUBSUB NUMSUB a | PUBLISH a 1"), "*2 $1 a :1 :2");
+}
+
+/// Celery subscribes to a task's result without awaiting the confirmation, behind the commands for earlier tasks.
+#[test]
+fn pipelined_subscriptions_share_round_trips() {
+    let (mut cluster, [leader, one, other]) = healthy(3, 9);
+    for node in [leader, one] {
+        let subscriber = subscribe(&mut cluster, node, "SUBSCRIBE first").unwrap();
+        let mut commands = String::new();
+        let mut confirmations = String::new();
+        for task in 100..200 {
+            commands += &resp(&["SUBSCRIBE", &task.to_string()]);
+            commands += &resp(&["UNSUBSCRIBE", &task.to_string()]);
+            confirmations += &format!("*3 $9 subscribe $3 {task} :2 *3 $11 unsubscribe $3 {task} :1 ");
+        }
+        commands += &resp(&["SUBSCRIBE", "result"]);
+        cluster.send(subscriber, commands.as_bytes());
+        for step in ["LPUSH tasks a", "RPOP tasks", "PUBLISH result 55"] {
+            ask(&mut cluster, other, step);
+        }
+        cluster.run_for(SECOND);
+        let expected = confirmations + "*3 $9 subscribe $6 result :2 *3 $7 message $6 result $2 55";
+        assert_eq!(talk(&mut cluster, subscriber, "").unwrap(), expected, "at {node}");
+    }
 }
 
 #[test]

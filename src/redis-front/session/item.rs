@@ -62,6 +62,12 @@ impl Item<'_> {
         matches!(self, Item::Command(_, Command::Connection(Unsubscribe { .. } | ShardUnsubscribe { .. })))
     }
 
+    pub(super) fn changes_subscriptions(&self) -> bool {
+        use ConnectionCommand::{ShardSubscribe, Subscribe};
+        self.unsubscribes()
+            || matches!(self, Item::Command(_, Command::Connection(Subscribe { .. } | ShardSubscribe { .. })))
+    }
+
     #[inline]
     pub(super) fn name(&self) -> &'static str {
         match self {

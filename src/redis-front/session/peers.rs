@@ -28,6 +28,8 @@ const QUESTIONS_MAX: usize = 64;
 pub(super) struct Prepared {
     /// The end of the log at some moment after the request arrived.
     cluster_position: Option<Position>,
+    /// The input behind the request that had also arrived before that moment.
+    pub(super) arrived_bytes: usize,
     /// Whether the node's totals of subscribers are complete; `None`: it has not found out.
     totals: Option<Verdict>,
     /// `None`: the node had too many open questions, or the answer was a script, which the node keeps.

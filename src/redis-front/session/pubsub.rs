@@ -247,8 +247,16 @@ impl Pubsub {
         let (version, written) = (context.shared.subscribers.exchange.version(), context.out.len());
         change(self, context);
         if context.node.has_programs() && context.shared.subscribers.exchange.version() != version {
-            let held = context.out.split_off(written);
-            self.begin_wait(Wait::Counted(held), context);
+            let wait = self.wait.take().unwrap_or(Wait::Counted(Vec::new()));
+            self.begin_wait(wait, context);
+            self.hold_back(written, context);
+        }
+    }
+
+    /// If confirmations are held back, moves the output from this offset on behind them.
+    pub(super) fn hold_back(&mut self, offset: usize, context: &mut ProcessorContext<'_>) {
+        if let Some(Wait::Counted(held)) = &mut self.wait {
+            held.extend(context.out.drain(offset..));
         }
     }
 

@@ -155,6 +155,10 @@ impl CommandProcessor {
         }
     }
 
+    pub(super) fn is_prepared(&self, item: &Item<'_>, context: &mut ProcessorContext<'_>) -> bool {
+        self.preparation(item, context).is_none()
+    }
+
     /// Whether this node must first apply all that is chosen, for a subscription or to learn the cluster's version.
     #[inline]
     fn must_catch_up(&self, item: &Item<'_>, context: &ProcessorContext<'_>) -> bool {

@@ -3,7 +3,7 @@
 //! A data command that has arrived whole is lent from the input, so that its words are copied only into the batch. A request
 //! owns its words only if it arrives in pieces, concerns the connection, or must wait.
 
-use super::{Ask, CommandProcessor};
+use super::{Ask, CommandProcessor, Work};
 use crate::error;
 use crate::resp::Request;
 use crate::resp::reader::WHOLE_WORDS_MAX;
@@ -23,7 +23,12 @@ impl CommandProcessor {
         while ask.is_none() && !self.has_ended() && !self.is_waiting() {
             // A full batch runs first, so that a connection holds only one large request.
             ask = if let Some(item) = self.ahead.take() {
-                item.lend(|item| self.take(item, context))
+                let is_subscription = matches!(&item, OwnedItem::Other(item) if item.changes_subscriptions());
+                let ask = item.lend(|item| self.take(item, context));
+                if is_subscription && self.ahead.is_none() && !self.transaction.is_open() {
+                    self.take_subscriptions(input, context);
+                }
+                ask
             } else if !self.batch.has_room(0) {
                 self.begin_batch(context)
             } else if let Some(ask) = self.take_whole(input, context) {
@@ -39,8 +44,40 @@ impl CommandProcessor {
                 break;
             };
         }
+        if ask.is_some() && matches!(self.work, Work::CatchUp) {
+            self.prepared.arrived_bytes = input.len();
+        }
         self.count_commands(context.shared);
         ask
+    }
+
+    /// Runs the further changes of subscriptions that had arrived before the last one looked for the end of the log. They
+    /// share its two round trips. Celery sends two such commands for each task without awaiting them, and would miss the
+    /// task's result if its SUBSCRIBE waited behind a backlog.
+    #[cold]
+    fn take_subscriptions(&mut self, input: &mut BytesMut, context: &mut ProcessorContext<'_>) {
+        let Some(position) = self.prepared.cluster_position() else { return };
+        let mut arrived_bytes = self.prepared.arrived_bytes.min(input.len());
+        while !self.has_ended() {
+            let mut rest = &input[..arrived_bytes];
+            let mut words = [&[][..]; WHOLE_WORDS_MAX];
+            let Some(words) = self.reader.whole(&mut rest, &mut words) else { return };
+            let words: Vec<Bytes> = words.iter().copied().map(Bytes::copy_from_slice).collect();
+            let bytes = request_bytes(&words);
+            let OwnedItem::Other(item) = OwnedItem::of(words) else { return };
+            if !item.changes_subscriptions() || !self.is_prepared(&item, context) {
+                return;
+            }
+            let taken = arrived_bytes - rest.len();
+            input.advance(taken);
+            arrived_bytes -= taken;
+
+            self.on_request(item.name(), bytes, context);
+            self.prepared.note_position(position);
+            let written = context.out.len();
+            self.take(item, context);
+            self.pubsub.hold_back(written, context); // a refusal must not overtake the confirmations
+        }
     }
 
     /// For a port that has commands of its own, such as the Sentinel port: the words of the next request. Input that is no
