@@ -78,7 +78,8 @@ class Interface:
         if summary is None or summary["crate_id"] == 0:
             return Item(crate, str(number))
         if summary["path"][0] in self.crates:
-            return self.definitions[(summary["kind"], *summary["path"])]
+            definition = (summary["kind"], *summary["path"])
+            return self.definitions[definition]
         return "::".join(summary["path"])
 
     def walk(self, path: str, item: Item | str) -> Iterator[tuple[str, Item | str]]:
