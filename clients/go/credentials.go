@@ -45,6 +45,10 @@ func (c *Client) loadCredentials() (err error) {
 	previous := c.credentials.Load()
 	files := map[string]string{}
 	for variable, path := range c.paths {
+		if info, err := os.Stat(path); err == nil && previous != nil && !info.Mode().IsRegular() {
+			files[variable] = previous.files[variable] // a second read of a pipe could block for good
+			continue
+		}
 		content, err := os.ReadFile(path)
 		if err != nil {
 			return fmt.Errorf("%s: %w", variable, err)

@@ -1,9 +1,10 @@
 """What each client sends, above all its tickets, and what it makes of rare responses."""
 
+import os
 import shutil
 import signal
 
-from harness import Cluster, Link, failure, unhexed
+from harness import Cluster, Driver, Link, failure, in_background, unhexed
 from scripted import LOST, done, refusal, response, scripted
 
 BAD_REQUEST = refusal(400, "bad_request")
@@ -43,6 +44,14 @@ def test_write_with_a_ticket_runs_once(start, cluster, key):
 def test_last_timeout_does_not_hide_the_cause(start):
     with scripted(refusal(503, "busy"), None) as (url, _):
         assert start(url, timeout_ms=1000)("put", "k")["code"] == "busy"
+
+
+def test_secret_in_a_pipe_is_read_once(command, tmp_path):
+    pipe = tmp_path / "secret"
+    os.mkfifo(pipe)
+    in_background(pipe.write_text, "secret")
+    with scripted(LOST, done()) as (url, _), Driver(command, url, SYNOD_SECRET_FILE=pipe) as call:
+        assert call("put", "k") == 1
 
 
 def test_try_lock_keeps_no_place(start):

@@ -1,5 +1,5 @@
 // The secret and the TLS settings, with the connections that use them.
-import { readFileSync } from 'node:fs';
+import { readFileSync, statSync } from 'node:fs';
 import http from 'node:http';
 import https from 'node:https';
 import { createSecureContext } from 'node:tls';
@@ -41,7 +41,7 @@ export class Credentials {
   reload() {
     const previous = this.current;
     try {
-      const files = this.#read();
+      const files = this.#read(previous.files);
       const isBeingWritten = Object.keys(files).some((name) => previous.files[name] && !files[name]);
       if (isBeingWritten || isDeepStrictEqual(files, previous.files)) return;
       this.current = this.#identityOf(files);
@@ -51,10 +51,15 @@ export class Credentials {
     previous.agents.forEach(closeIdle);
   }
 
-  /** @returns {Record<string, string>} */
-  #read() {
+  /**
+   * @param {Record<string, string>} [previous] The contents at the last read.
+   * @returns {Record<string, string>}
+   */
+  #read(previous) {
     const entries = this.#paths.map(([variable, path]) => {
       try {
+        // A second read of a pipe could block the event loop for good.
+        if (previous && !statSync(path).isFile()) return [variable, previous[variable]];
         return [variable, readFileSync(path, 'utf8')];
       } catch (cause) {
         throw new Error(`cannot read ${variable}=${path}`, { cause });
