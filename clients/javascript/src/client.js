@@ -87,7 +87,7 @@ export class Client {
   async compareAndSet(key, value, options) {
     const { version, ttlMs, lease, signal } = checked(options, 'version', 'ttlMs', 'lease', 'signal');
     // An entry that was read can stand for its version. Its `ttlMs` does not ask for a TTL.
-    const expiry = 'revision' in options ? {} : { ttlMs, lease };
+    const expiry = 'revision' in options ? { lease } : { ttlMs, lease };
     checkType('version', version, 'Number');
     const result = await this.txn({ if: [{ key, version }], then: [{ ...expiry, op: 'put', key, value }] }, { signal });
     if (!result.held) return undefined;

@@ -133,6 +133,8 @@ test('an entry stands only for its version', async (t) => {
   const client = new Client(await node(t, async (request) => (sent = await json(request)) && SUCCESS), PATIENT);
   await client.compareAndSet('a', 'new', { key: 'a', value: 'old', version: 7, ttlMs: 5, revision: 9 });
   assert.deepEqual(sent, { if: [{ key: 'a', version: 7 }], then: [{ op: 'put', key: 'a', value: 'new' }] });
+  await client.compareAndSet('a', 'new', { key: 'a', value: 'old', version: 7, ttlMs: 5, revision: 9, lease: 'mine' });
+  assert.deepEqual(sent.then, [{ op: 'put', key: 'a', value: 'new', lease: 'mine' }]);
 });
 
 test('wrong arguments are refused before a request', async (t) => {
