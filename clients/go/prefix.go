@@ -48,7 +48,7 @@ func (c *Client) ListWith(ctx context.Context, prefix string, options ListOption
 	}
 }
 
-// Count returns the number of keys with a prefix, all at one revision.
+// Count returns the number of keys with a prefix. Unlike [Client.CountAt], it can mix several revisions.
 func (c *Client) Count(ctx context.Context, prefix string) (int64, error) {
 	return c.count(ctx, pager{prefix: prefix})
 }
