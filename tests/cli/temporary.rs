@@ -54,6 +54,14 @@ fn command_gets_only_its_own_cluster() {
 }
 
 #[test]
+fn nodes_ignore_inherited_addresses() {
+    let other_node = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let taken = other_node.local_addr().unwrap().to_string();
+    let variables = ["SYNOD_LISTEN", "SYNOD_HTTP_LISTEN", "SYNOD_JOIN"].map(|name| (name, &taken));
+    Place::new().cluster("1", &["--exec", "synod put k v"]).envs(variables).run().shows(0, "OK 1");
+}
+
+#[test]
 fn printed_variables_reach_the_node() {
     let place = Place::new();
     let mut launcher = Process(place.cluster("1", &[]).start());

@@ -90,7 +90,8 @@ impl NodeControl for Processes {
 
 /// Starts the cluster, runs the script, stops the cluster; returns the exit code of the script.
 pub(super) fn run(global: &Global, args: &ClusterArgs, program: Program, is_temporary: bool) -> io::Result<u8> {
-    let started = options(args).and_then(LocalCluster::start).and_then(|mut cluster| {
+    let start = if is_temporary { LocalCluster::start_fixture } else { LocalCluster::start };
+    let started = options(args).and_then(start).and_then(|mut cluster| {
         wait_quietly(&mut cluster, is_temporary, || false)?;
         Ok(cluster)
     });

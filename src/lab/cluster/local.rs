@@ -35,6 +35,17 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 const LINE_BYTES_MAX: usize = 16 * 1024;
 /// Default timeout for a command at a debug port.
 const DEBUG_TIMEOUT: Duration = Duration::from_millis(500);
+/// These variables describe one particular node, such as that of the container in which a test fixture runs.
+const NODE_VARIABLES: [&str; 8] = [
+    "SYNOD_JOIN",
+    "SYNOD_LISTEN",
+    "SYNOD_ADVERTISE",
+    "SYNOD_DEBUG_LISTEN",
+    "SYNOD_HTTP_LISTEN",
+    "SYNOD_SENTINEL_LISTEN",
+    "SYNOD_REDIS_ADVERTISE",
+    "SYNOD_STARTED_FILE",
+];
 
 /// The settings of a local cluster.
 #[derive(Clone, Debug)]
@@ -122,6 +133,8 @@ pub struct LocalCluster {
     /// The nodes in `--cluster` or `--join`.
     listed: Vec<u16>,
     uses_join: bool,
+    /// Variables that the nodes do not inherit.
+    hidden_variables: &'static [&'static str],
     certificates: Option<Folder>,
     nodes: BTreeMap<u16, NodeProcess>,
     debug_timeout: Duration,
@@ -137,20 +150,32 @@ impl LocalCluster {
         LocalCluster::start_founders(options, all)
     }
 
+    /// Like [`LocalCluster::start`], but the nodes inherit no addresses from the environment.
+    pub fn start_fixture(options: Options) -> Result<LocalCluster, ClusterError> {
+        let all = options.nodes;
+        LocalCluster::launch(options, all, false, &NODE_VARIABLES)
+    }
+
     /// Like [`LocalCluster::start`], but only the first `founders` nodes are listed and started. The others get ports and
     /// certificates, so that they can join later.
     pub fn start_founders(options: Options, founders: u16) -> Result<LocalCluster, ClusterError> {
-        LocalCluster::launch(options, founders, false)
+        LocalCluster::launch(options, founders, false, &[])
     }
 
     /// Like [`LocalCluster::start_founders`], but the nodes have `--join`, and wait for `synod init`.
     pub fn start_joining(options: Options, founders: u16) -> Result<LocalCluster, ClusterError> {
-        LocalCluster::launch(options, founders, true)
+        LocalCluster::launch(options, founders, true, &[])
     }
 
-    fn launch(options: Options, founders: u16, uses_join: bool) -> Result<LocalCluster, ClusterError> {
+    fn launch(
+        options: Options,
+        founders: u16,
+        uses_join: bool,
+        hidden_variables: &'static [&'static str],
+    ) -> Result<LocalCluster, ClusterError> {
         let mut cluster = LocalCluster {
             uses_join,
+            hidden_variables,
             listed: (1..=founders).collect(),
             nodes: BTreeMap::new(),
             certificates: None,
@@ -336,6 +361,9 @@ impl LocalCluster {
     pub fn start_node(&mut self, id: u16) -> Result<(), ClusterError> {
         let cannot_run = |source| ClusterError::CannotRun { program: self.options.synodd.clone(), source };
         let mut command = Command::new(&self.options.synodd);
+        for name in self.hidden_variables {
+            command.env_remove(name);
+        }
         command
             .args(self.flags(id))
             .arg("--exit-with-parent")

@@ -154,10 +154,11 @@ fn let_in_users_only(args: &ClusterArgs, options: &mut Options) -> io::Result<Op
     Ok(Some(files))
 }
 
-fn start(args: &ClusterArgs) -> Result<(LocalCluster, Option<UserFiles>), ClusterError> {
+fn start(args: &ClusterArgs, is_fixture: bool) -> Result<(LocalCluster, Option<UserFiles>), ClusterError> {
     let mut options = options(args)?;
     let users = let_in_users_only(args, &mut options).map_err(ClusterError::Io)?;
-    Ok((LocalCluster::start(options)?, users))
+    let start = if is_fixture { LocalCluster::start_fixture } else { LocalCluster::start };
+    Ok((start(options)?, users))
 }
 
 /// Starts a cluster, and waits until all its nodes are ready. Also returns the leader.
@@ -165,7 +166,7 @@ pub fn start_ready(
     args: &ClusterArgs,
     is_interrupted: impl FnMut() -> bool,
 ) -> Result<(LocalCluster, u16), ClusterError> {
-    let (mut cluster, _) = start(args)?;
+    let (mut cluster, _) = start(args, true)?;
     let leader = wait_quietly(&mut cluster, true, is_interrupted)?;
     Ok((cluster, leader))
 }
@@ -194,7 +195,7 @@ pub fn wait_quietly(
 
 fn run_until_interrupted(args: &ClusterArgs, is_temporary: bool) -> Result<u8, ClusterError> {
     let mut interrupts = Interrupts::listen().map_err(ClusterError::Io)?;
-    let (mut cluster, users) = start(args)?;
+    let (mut cluster, users) = start(args, is_temporary)?;
     let mut log = LogPrinter::default();
     // With old data, a node may never become ready, and the user needs the others to repair it.
     match wait_quietly(&mut cluster, is_temporary, || interrupts.count() > 0) {
