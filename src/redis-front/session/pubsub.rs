@@ -119,7 +119,11 @@ impl Pubsub {
         context: &mut ProcessorContext<'_>,
     ) {
         let topics: Vec<Topic> = match names.is_empty() {
-            true => self.topics.iter().filter(|topic| topic.kind == kind).cloned().collect(),
+            true => {
+                // A turn can run thousands of these commands, so none may visit the topics of other kinds.
+                let from_first = self.topics.range(Topic { kind, name: Bytes::new() }..);
+                from_first.take_while(|topic| topic.kind == kind).cloned().collect()
+            }
             false => names.into_iter().map(|name| Topic { kind, name }).collect(),
         };
         if topics.is_empty() {
