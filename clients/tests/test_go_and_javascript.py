@@ -15,7 +15,7 @@ def test_recipe_module_sends_any_key_or_value(cluster):
     script = """
         import assert from 'node:assert/strict';
         import { send } from './synod.mjs';
-        const values = { 'a b': false, 'grün💀': 0, 'a%2Bb': '', '"<>"': null, none: undefined };
+        const values = { 'a b': false, 'grün💀': 0, 'a%2Bb': '', '"<>"': null, none: undefined, date: new Date(0) };
         for (const [key, value] of Object.entries(values)) await send('PUT', `/v1/keys/sent/${key}`, value);
         await assert.rejects(send('GET', '/v1/keys/absent', null), ({ message }) => JSON.parse(message).revision > 0);
         for (const totalMs of [20_000, 20_000, 600_000]) {
@@ -24,4 +24,5 @@ def test_recipe_module_sends_any_key_or_value(cluster):
     """
     run("node", "--input-type=module", "-e", script, cwd=ROOT / "examples/recipes", SYNOD_URLS=cluster.urls())
     stored = {"a b": "false", "grün💀": "0", "a+b": '""', '"<>"': "null", "none": "", "n": "3"}
+    stored["date"] = '"1970-01-01T00:00:00.000Z"'
     assert cluster.read("sent/") == {f"sent/{key}": value for key, value in stored.items()}

@@ -30,7 +30,7 @@ export async function send(method, path, body, { totalMs = 10_000, attemptMs = 1
   const request = {
     method,
     path: path.replace(/[^!-~]|["<>`]/gu, encodeURIComponent),
-    body: isValue ? { toJSON: () => body } : body, // false, 0, '' and null are values too
+    body: isValue && !body ? { toJSON: () => body } : body, // false, 0, '' and null are values too
     once: method === 'POST',
     read: (it) => read(asResponse(it)),
   };
