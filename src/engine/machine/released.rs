@@ -1,5 +1,5 @@
 //! Methods of earlier releases that the project itself no longer uses. Other programs may still call them, so they keep
-//! working (`tests/released/paths.rs`). Each only forwards to its replacement, which new code should call instead.
+//! working (`make test-interface`). Each only forwards to its replacement, which new code should call instead.
 
 use super::adjustment::Adjustment;
 use super::admission::memory::Memory;
