@@ -111,7 +111,7 @@ struct Terminal {
 impl Terminal {
     fn open(endpoints: &str) -> Terminal {
         let directory = tempfile::tempdir().expect("a directory");
-        let mut child = at_terminal(&format!("{SYNOD} --endpoints {endpoints} --timeout 30s shell"))
+        let mut child = at_terminal(&format!("exec {SYNOD} --endpoints {endpoints} --timeout 30s shell"))
             .env("XDG_STATE_HOME", directory.path())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -80,7 +80,7 @@ fn change_after_the_plan_stops_all_writes() {
     let site = Site::with_files(&["a", "b"]);
     let answer_after = |line: &str, answer: &str| {
         let mut terminal = at_terminal("synod sync . app/ --delete");
-        terminal.env("SHELL", "/bin/sh").envs(site.cluster.variables());
+        terminal.envs(site.cluster.variables());
         let mut child = terminal.current_dir(&site.folder).stdin(Stdio::piped()).start();
         read_to("[y/N]", child.stdout.as_mut().unwrap());
         site.run(line).ok();

@@ -26,13 +26,15 @@ pub fn with_path(program: impl AsRef<OsStr>) -> Command {
 }
 
 /// A shell line with a terminal, to which `script` passes on its standard input.
+///
+/// Ctrl-C also reaches the shell, unless the line begins with `exec`.
 pub fn at_terminal(line: &str) -> Command {
     let mut command = with_path("script");
     match cfg!(target_os = "linux") {
         true => command.args(["--quiet", "--return", "--command", line, "/dev/null"]),
         false => command.args(["-q", "/dev/null", "sh", "-c", line]),
     };
-    command.env("TERM", "xterm");
+    command.env("SHELL", "/bin/sh").env("TERM", "xterm");
     command
 }
 

@@ -61,7 +61,7 @@ fn undo_beside(cluster: &TestCluster, words: &[String], writer: impl FnOnce() + 
 /// Runs a line of the shell on a terminal. Returns its output, and the undo command in it.
 fn on_terminal(cluster: &TestCluster, line: &str) -> (String, Option<String>) {
     let mut script = run::at_terminal(line);
-    script.env("SHELL", "/bin/sh").envs(cluster.variables()).stdin(Stdio::null());
+    script.envs(cluster.variables()).stdin(Stdio::null());
     let said = script.run().ok().stdout;
     let offer = said.lines().find_map(|line| Some(line.split_once("to take it back: ")?.1.to_owned()));
     (said, offer)
