@@ -34,7 +34,7 @@ pub struct ClaimList {
 
 /// This node's claims, and those of its peers.
 #[derive(Debug, Default)]
-pub(super) struct Claims {
+pub(super) struct WaiterClaims {
     /// The ticket of the waiter, and since when it waits.
     own: BTreeMap<Queue, (u64, Time)>,
     /// Those of waiters that were passed over since claims were last added.
@@ -44,7 +44,7 @@ pub(super) struct Claims {
     peers: BTreeMap<NodeId, BTreeMap<Queue, Time>>,
     /// The claims for which an element is left, and until when.
     holds: BTreeMap<(NodeId, Queue), Time>,
-    /// Whether one of them has ended since [`Claims::take_released`].
+    /// Whether one of them has ended since [`WaiterClaims::take_released`].
     is_released: bool,
     /// The holds that have run out. No list renews their claims before the waiters have been tried.
     lapsed: BTreeSet<(NodeId, Queue)>,
@@ -65,7 +65,7 @@ impl ClaimList {
     }
 }
 
-impl Claims {
+impl WaiterClaims {
     /// Sets the time, and drops the claims that were not followed up in time.
     pub(super) fn on_time(&mut self, now: Time) {
         self.now = now;

@@ -7,7 +7,7 @@
 //!
 //! Not here: the attempt and the timeout (`session::blocking`), and the order between nodes (`claims`).
 
-use super::claims::{Claims, Queue};
+use super::claims::{Queue, WaiterClaims};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_engine::kv::State;
@@ -84,7 +84,7 @@ pub(super) struct Waiters {
     /// The changes up to this revision were seen.
     revision: u64,
     tickets: u64,
-    pub(super) claims: Claims,
+    pub(super) claims: WaiterClaims,
     /// The keys of waiters that have left an element to a claim.
     held: BTreeSet<Bytes>,
 }

@@ -160,8 +160,8 @@ impl Conversation {
 
     /// When its first command was sent, if a reply proves that it has changed a key.
     pub fn has_written_since(&self) -> Option<Time> {
-        let claims = super::claims::of(self).ok()?;
-        let has_written = claims.steps.iter().any(|step| step.action.has_written());
+        let evidence = super::evidence::of(self).ok()?;
+        let has_written = evidence.steps.iter().any(|step| step.action.has_written());
         self.requests.first()?.sent.filter(|_| has_written)
     }
 

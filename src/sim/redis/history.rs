@@ -3,7 +3,7 @@
 use super::conversation::{Conversation, Outcome};
 use super::script::{self, Script};
 use super::search::{Problem, Verdict};
-use super::{LINEARIZABLE, WrongReply, claims};
+use super::{LINEARIZABLE, WrongReply, evidence};
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -108,16 +108,16 @@ impl History {
     /// # Errors
     /// One of its replies is wrong. Or it completes a round, and a reply in that round is wrong.
     pub fn end(&mut self, conversation: Conversation, now: Time) -> Result<(), WrongReply> {
-        let claims = claims::of(&conversation)?;
-        for event in claims.events {
+        let evidence = evidence::of(&conversation)?;
+        for event in evidence.events {
             *self.counts.entry(event).or_default() += 1;
         }
         let number = conversation.round;
         let is_complete = conversation.is_audit && conversation.outcome() == Outcome::Served;
         let round = self.rounds.get_mut(&number).expect("it has a running conversation");
         round.running -= 1;
-        round.problem.steps[conversation.client].extend(claims.steps);
-        round.problem.uncertain.extend(claims.uncertain);
+        round.problem.steps[conversation.client].extend(evidence.steps);
+        round.problem.uncertain.extend(evidence.uncertain);
         round.ended.push((now, conversation));
         let steps: usize = round.problem.steps.iter().map(Vec::len).sum();
         if is_complete || steps >= ROUND_STEPS || round.problem.uncertain.len() >= ROUND_UNCERTAIN {

@@ -13,15 +13,15 @@
 //! | `script` | random sequences of commands |
 //! | `conversation` | one script on one connection, cut into chunks at random places |
 //! | `cache` | a client that caches its reads, with CLIENT TRACKING |
-//! | `claims` | what each reply claims, according to `docs/redis.md` |
+//! | `evidence` | what each reply shows, according to `docs/redis.md` |
 //! | `model` | what commands do to keys and watches |
 //! | `search` | an order of all commands in which the model gives the same replies |
 //! | `history` | the rounds of a run |
 
 mod cache;
-mod claims;
 mod command;
 mod conversation;
+mod evidence;
 mod history;
 mod model;
 mod reply;

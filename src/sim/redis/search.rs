@@ -4,8 +4,8 @@
 //! Uncertain writes and expiries may be inserted anywhere. The search is depth-first and skips states that it has seen.
 
 use super::CLIENTS_MAX;
-use super::claims::{Action, Step, UncertainWrite};
 use super::command::KEYS;
+use super::evidence::{Action, Step, UncertainWrite};
 use super::model::Model;
 use std::collections::BTreeSet;
 use synod_paxos::time::Time;
@@ -13,7 +13,7 @@ use synod_paxos::time::Time;
 /// Most states of one search.
 const STATES_MAX: usize = 200_000;
 
-/// The claims of all clients about one round.
+/// The evidence of all clients about one round.
 #[derive(Debug, Default)]
 pub(super) struct Problem {
     pub(super) steps: [Vec<Step>; CLIENTS_MAX],

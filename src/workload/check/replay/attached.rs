@@ -179,12 +179,12 @@ impl Replay<'_> {
     ) -> Result<(), Contradiction> {
         match query {
             LeaseQuery::Range(range) => {
-                let claims = pages::claims(&Query::Range(range.clone()), page, &self.leases);
+                let coverage = pages::coverage(&Query::Range(range.clone()), page, &self.leases);
                 let shown: Option<Vec<_>> = page.entries.iter().map(LeaseInfo::of_entry).collect();
-                let Some(shown) = shown.filter(|_| !claims.is_absurd) else {
+                let Some(shown) = shown.filter(|_| !coverage.is_absurd) else {
                     return Err(self.absurd(ordered));
                 };
-                for step in &claims.steps {
+                for step in &coverage.steps {
                     if let Step::Saw { key: id, shown: None } = step {
                         self.see(ordered, id, Event::Absent, bound)?;
                     }

@@ -247,13 +247,13 @@ impl<'h> Replay<'h> {
         if let Query::Leases(query) = &query {
             return self.read_leases(ordered, query, &page, bound);
         }
-        let claims = pages::claims(&query, &page, &self.keys);
-        if claims.is_absurd {
+        let coverage = pages::coverage(&query, &page, &self.keys);
+        if coverage.is_absurd {
             return Err(self.absurd(ordered));
         }
-        self.reveal_ends(ordered, &claims.steps, bound)?;
-        self.advance(ordered, &claims.steps, bound)?;
-        let Some(counted) = claims.counted else { return Ok(()) };
+        self.reveal_ends(ordered, &coverage.steps, bound)?;
+        self.advance(ordered, &coverage.steps, bound)?;
+        let Some(counted) = coverage.counted else { return Ok(()) };
         let (mut least, mut most) = (0, 0);
         for state in counted.keys.iter().filter_map(|key| self.keys.get(key)) {
             let (present, absent) = state.may_be(&Limits::new(bound, &self.claimed, &self.leases));

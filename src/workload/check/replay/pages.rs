@@ -8,9 +8,9 @@ use std::ops::Bound;
 use synod_proto::kv::query::Entry;
 use synod_proto::kv::{Page, Query, Range, RangeContent};
 
-/// What a page claims.
+/// The keys that a page covers.
 #[derive(Debug, Default)]
-pub(super) struct Claims {
+pub(super) struct Coverage {
     /// One for each key that the page covers.
     pub(super) steps: Vec<Step>,
     /// For a query that only counts: how many of the covered keys are present. With `is_cut`, that is a lower bound.
@@ -28,14 +28,14 @@ pub(super) struct Counted {
     pub(super) is_cut: bool,
 }
 
-/// What `page` claims as the answer to `query`. `known`: all keys of the history.
-pub(super) fn claims<K>(query: &Query, page: &Page, known: &BTreeMap<Bytes, K>) -> Claims {
+/// What `page` covers as the answer to `query`. `known`: all keys of the history.
+pub(super) fn coverage<K>(query: &Query, page: &Page, known: &BTreeMap<Bytes, K>) -> Coverage {
     match query {
         Query::Keys(keys) => of_keys(keys, page),
         Query::Range(range) => of_range(range, page, known, None),
-        Query::Leases(_) => Claims::default(), // see `super::attached`
-        Query::At { .. } | Query::RevisionAt(_) => Claims::default(),
-        Query::Changes { .. } if page.is_compacted => Claims::default(),
+        Query::Leases(_) => Coverage::default(), // see `super::attached`
+        Query::At { .. } | Query::RevisionAt(_) => Coverage::default(),
+        Query::Changes { .. } if page.is_compacted => Coverage::default(),
         Query::Changes { range, after } => {
             let range = Range { limit: 0, reverse: false, ..range.clone() };
             of_range(&range, page, known, Some(*after))
@@ -43,21 +43,21 @@ pub(super) fn claims<K>(query: &Query, page: &Page, known: &BTreeMap<Bytes, K>) 
     }
 }
 
-fn of_keys(keys: &[Bytes], page: &Page) -> Claims {
-    let mut claims = Claims::default();
+fn of_keys(keys: &[Bytes], page: &Page) -> Coverage {
+    let mut coverage = Coverage::default();
     let mut entries = page.entries.iter().peekable();
     for (at, key) in keys.iter().enumerate() {
         if at > 0 && page.next.as_ref() == Some(key) && entries.peek().is_none() {
-            return claims;
+            return coverage;
         }
         let entry = entries.next_if(|entry| entry.key == *key);
-        claims.steps.push(saw(key, entry, RangeContent::Values));
+        coverage.steps.push(saw(key, entry, RangeContent::Values));
     }
-    claims.is_absurd = entries.next().is_some();
-    claims
+    coverage.is_absurd = entries.next().is_some();
+    coverage
 }
 
-fn of_range<K>(range: &Range, page: &Page, known: &BTreeMap<Bytes, K>, after: Option<u64>) -> Claims {
+fn of_range<K>(range: &Range, page: &Page, known: &BTreeMap<Bytes, K>, after: Option<u64>) -> Coverage {
     let (mut start, mut end) = (Bound::Included(range.start.clone()), Bound::Unbounded);
     if !range.end.is_empty() {
         end = Bound::Excluded(range.end.clone());
@@ -84,10 +84,10 @@ fn of_range<K>(range: &Range, page: &Page, known: &BTreeMap<Bytes, K>, after: Op
         if is_empty { Vec::new() } else { known.range((start, end)).map(|(key, _)| key.clone()).collect() };
     if range.content == RangeContent::Count {
         let counted = Counted { keys: covered, count: page.count, is_cut };
-        return Claims {
+        return Coverage {
             // A number of changes says nothing about the keys that are present.
             counted: after.is_none().then_some(counted),
-            ..Claims::default()
+            ..Coverage::default()
         };
     }
     let in_order = |pair: &[Entry]| (pair[0].key < pair[1].key) != range.reverse && pair[0].key != pair[1].key;
@@ -102,7 +102,7 @@ fn of_range<K>(range: &Range, page: &Page, known: &BTreeMap<Bytes, K>, after: Op
         }
     });
     let steps = steps.collect();
-    Claims {
+    Coverage {
         steps,
         counted: None,
         // Any remaining entry has a key that was never written, or that the query did not ask for.

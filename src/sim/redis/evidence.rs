@@ -1,6 +1,6 @@
-//! Turns the replies of one conversation into claims about the keys, and checks what needs no other conversation.
+//! Turns the replies of one conversation into evidence about the keys, and checks what needs no other conversation.
 //!
-//! | reply | claim |
+//! | reply | what it shows |
 //! |---|---|
 //! | `LOADING`, `TRYAGAIN` | the command never runs, and no earlier command of its pipeline has changed a key |
 //! | `NOTDONE`, `MISCONF`, `OOM`, `NOPERM`, `NOAUTH`, `EXECABORT`, a limit | the command never runs |
@@ -13,9 +13,9 @@ use super::reply::Reply;
 use super::{History, LINEARIZABLE, WrongReply};
 use synod_paxos::time::Time;
 
-/// What one conversation claims.
+/// What one conversation shows.
 #[derive(Debug, Default)]
-pub(super) struct Claims {
+pub(super) struct Evidence {
     /// What happened, in order.
     pub(super) steps: Vec<Step>,
     pub(super) uncertain: Vec<UncertainWrite>,
@@ -52,7 +52,7 @@ pub(super) struct UncertainWrite {
 /// The state of a connection, as far as the replies show it.
 #[derive(Default)]
 struct Reader {
-    claims: Claims,
+    evidence: Evidence,
     /// The commands since MULTI; `None`: outside a transaction.
     queued: Option<Vec<DataCommand>>,
     watched: Vec<Key>,
@@ -68,8 +68,8 @@ struct Reader {
     last_write: Option<Command>,
 }
 
-/// The claims of a conversation that has ended.
-pub(super) fn of(conversation: &Conversation) -> Result<Claims, WrongReply> {
+/// The evidence of a conversation that has ended.
+pub(super) fn of(conversation: &Conversation) -> Result<Evidence, WrongReply> {
     let mut reader = Reader::default();
     for request in &conversation.requests {
         let Some(sent) = request.sent else { break };
@@ -85,13 +85,13 @@ pub(super) fn of(conversation: &Conversation) -> Result<Claims, WrongReply> {
         }
         let answered = *answered;
         let step = action.map(|action| Step { sent, answered, action });
-        reader.claims.steps.extend(step);
+        reader.evidence.steps.extend(step);
         if matches!(request.command, Command::Exec | Command::Discard | Command::Unwatch) {
             reader.unwatch();
         }
     }
     reader.unwatch(); // the connection may have broken in the middle of the script
-    Ok(reader.claims)
+    Ok(reader.evidence)
 }
 
 impl Action {
@@ -134,7 +134,7 @@ impl Reader {
             _ if reply.is_not_done() => "Redis other refusals",
             _ => History::REPLIES,
         };
-        self.claims.events.push(event);
+        self.evidence.events.push(event);
         Ok(())
     }
 
@@ -176,14 +176,14 @@ impl Reader {
             _ if self.must_abort => Err("the transaction must not run after a failed WATCH or a refused command"),
             Reply::Null if self.may_abort => Ok(None),
             Reply::Null => {
-                self.claims.events.push(match self.has_rewatched {
+                self.evidence.events.push(match self.has_rewatched {
                     true => "Redis aborts, two WATCHes",
                     false => "Redis aborts",
                 });
                 Ok(Some(Action::Abort))
             }
             Reply::Array(replies) if replies.len() == queued.len() => {
-                self.claims.events.push("Redis transactions");
+                self.evidence.events.push("Redis transactions");
                 // As in Redis, a command whose right was withdrawn after it was queued fails alone.
                 let pairs = queued.into_iter().zip(replies.clone());
                 let ran = pairs.filter(|(_, reply)| reply.code() != Some("NOPERM"));
@@ -198,7 +198,7 @@ impl Reader {
     }
 
     fn on_no_reply(&mut self, command: &Command, sent: Time) {
-        self.claims.events.push("Redis replies missing");
+        self.evidence.events.push("Redis replies missing");
         match (command, &mut self.queued) {
             (Command::Multi, _) => self.queued = Some(Vec::new()),
             (Command::Data(command), Some(queued)) => queued.push(command.clone()),
@@ -216,14 +216,14 @@ impl Reader {
 
     fn add_uncertain(&mut self, commands: Vec<DataCommand>, sent: Time) {
         if commands.iter().any(DataCommand::may_write) {
-            self.claims.uncertain.push(UncertainWrite { sent, commands });
+            self.evidence.uncertain.push(UncertainWrite { sent, commands });
         }
     }
 
     fn unwatch(&mut self) {
-        if let Some(Step { sent, answered, .. }) = self.claims.steps.last().filter(|_| !self.watched.is_empty()) {
+        if let Some(Step { sent, answered, .. }) = self.evidence.steps.last().filter(|_| !self.watched.is_empty()) {
             let (sent, answered, action) = (*sent, *answered, Action::Unwatch);
-            self.claims.steps.push(Step { sent, answered, action });
+            self.evidence.steps.push(Step { sent, answered, action });
         }
         self.watched.clear();
         (self.has_rewatched, self.must_abort, self.may_abort) = (false, false, false);
