@@ -41,10 +41,10 @@ impl Counter {
     fn wrapper(&self, synodd: &Path) -> Wrapper {
         let mut words = match self.tool {
             Tool::Strace => "strace -D -ff -qq -s 0 -e signal=none -o DIR/calls".to_owned(),
-            Tool::Callgrind => {
-                "valgrind -q --tool=callgrind --vgdb=no --dump-before=accept4 --callgrind-out-file=DIR/profile.%p"
-                    .into()
-            }
+            // With compressed strings, only the first dump that has a function would name it.
+            Tool::Callgrind => "valgrind -q --tool=callgrind --vgdb=no --dump-before=accept4 --compress-strings=no \
+                --callgrind-out-file=DIR/profile.%p"
+                .into(),
         };
         if self.tool == Tool::Callgrind && crashes_under_valgrind(synodd) {
             let refuse = "-e trace=prctl -e status=none -e signal=none -e inject=prctl:error=EINVAL:when=1";
