@@ -134,6 +134,7 @@ impl Counters {
         }
     }
 
+    #[inline(never)]
     fn count_other(&mut self, name: &'static str) {
         let same_place = self.0.iter().position(|(known, _)| std::ptr::eq(*known, name));
         let place = same_place.or_else(|| self.0.iter().position(|(known, _)| *known == name));

@@ -335,7 +335,8 @@ impl Clients {
         self.writes.is_empty() && self.reads.queue().len() + self.relays.len() + self.runner.slow.len() == 0
     }
 
-    #[inline]
+    /// Most callers need one field, and once this is inlined, they compute only that.
+    #[inline(always)]
     pub(super) fn waiting(&self) -> Waiting {
         Waiting {
             writes: self.writes.queue().len(),

@@ -30,8 +30,8 @@ pub const OPEN_MAX: usize = 16_384;
 const SLOW_FOR: Duration = Duration::from_secs(3600);
 /// The memory for a longer key is freed with its request.
 const KEY_BYTES_KEPT: usize = 64;
-/// The excerpt of a usual Redis command fits into this.
-const EXCERPT_BYTES_RESERVED: usize = 128;
+/// The excerpt of a Redis command with a key, a field and a short value fits into this.
+const EXCERPT_BYTES_RESERVED: usize = 256;
 
 /// A request.
 #[derive(Debug)]
@@ -133,6 +133,7 @@ impl Requests {
         let Entry::Vacant(entry) = entry else { return };
         if records.is_empty() {
             let excerpt = || Vec::with_capacity(EXCERPT_BYTES_RESERVED);
+            records.reserve(2 * REQUESTS_MAX); // the answered requests, and as many open ones
             records.resize_with(REQUESTS_MAX, || RequestRecord { excerpt: excerpt(), ..RequestRecord::default() });
             self.unused.extend((0..REQUESTS_MAX as u32).rev());
         }
