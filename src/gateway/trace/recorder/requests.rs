@@ -30,8 +30,8 @@ pub const OPEN_MAX: usize = 16_384;
 const SLOW_FOR: Duration = Duration::from_secs(3600);
 /// The memory for a longer key is freed with its request.
 const KEY_BYTES_KEPT: usize = 64;
-/// The excerpt of a Redis command with a key, a field and a short value fits into this.
-const EXCERPT_BYTES_RESERVED: usize = 256;
+/// An excerpt includes values. That of a usual Redis command fits into this, so its buffer never grows.
+const EXCERPT_BYTES_RESERVED: usize = 512;
 
 /// A request.
 #[derive(Debug)]
@@ -96,6 +96,10 @@ impl Default for RequestRecord {
 const NO_ID: RequestId = RequestId { connection: 0, request: 0 };
 
 impl RequestRecord {
+    fn with_space_for_excerpt() -> RequestRecord {
+        RequestRecord { excerpt: Vec::with_capacity(EXCERPT_BYTES_RESERVED), ..RequestRecord::default() }
+    }
+
     fn report(&self) -> report::Request {
         let mut request = report::Request {
             at_us: at_us(self.at),
@@ -132,13 +136,12 @@ impl Requests {
         let entry = self.places.entry(hash, |place| records[*place as usize].id == id, rehash);
         let Entry::Vacant(entry) = entry else { return };
         if records.is_empty() {
-            let excerpt = || Vec::with_capacity(EXCERPT_BYTES_RESERVED);
             records.reserve(2 * REQUESTS_MAX); // the answered requests, and as many open ones
-            records.resize_with(REQUESTS_MAX, || RequestRecord { excerpt: excerpt(), ..RequestRecord::default() });
+            records.resize_with(REQUESTS_MAX, RequestRecord::with_space_for_excerpt);
             self.unused.extend((0..REQUESTS_MAX as u32).rev());
         }
         let place = self.unused.pop().unwrap_or_else(|| {
-            records.push(RequestRecord::default());
+            records.push(RequestRecord::with_space_for_excerpt());
             (records.len() - 1) as u32
         });
         entry.insert(place);
