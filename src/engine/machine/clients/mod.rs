@@ -335,7 +335,7 @@ impl Clients {
         self.writes.is_empty() && self.reads.queue().len() + self.relays.len() + self.runner.slow.len() == 0
     }
 
-    /// Most callers need one field, and once this is inlined, they compute only that.
+    /// Inlined so that the compiler skips the fields that a caller does not use.
     #[inline(always)]
     pub(super) fn waiting(&self) -> Waiting {
         Waiting {

@@ -30,7 +30,7 @@ pub const OPEN_MAX: usize = 16_384;
 const SLOW_FOR: Duration = Duration::from_secs(3600);
 /// The memory for a longer key is freed with its request.
 const KEY_BYTES_KEPT: usize = 64;
-/// An excerpt includes values. That of a usual Redis command fits into this, so its buffer never grows.
+/// The initial capacity of an excerpt. It holds a typical Redis command with its value.
 const EXCERPT_BYTES_RESERVED: usize = 512;
 
 /// A request.
