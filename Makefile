@@ -30,7 +30,7 @@
 ##   make model                                         the model checker: over 20 million states
 ##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
 ##   make test-cost [RECORD=1]                          fail if a command's instructions differ by 5% from the record; needs valgrind
-##   make test-upgrade [UPGRADE_FROM=0.6.0]             upgrade a cluster of each release under load; run the last release's libraries and recipes
+##   make test-upgrade [UPGRADE_FROM=0.7.0]             upgrade a cluster of each release under load; run the last release's libraries and recipes
 ##   make test-clients [REDIS_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real clients and applications; docs/internals/testing.md says what it needs
 ##   make test-async                                    the async client and its example under tokio, across leader kills
 ##   make test-members                                  real nodes change their members under load, also with crashes
@@ -242,9 +242,11 @@ test-slow:
 	$(TEST) --test all -- --ignored slow:: fuzz::boundaries size_limits:: sim::after_every_refusal
 	$(TEST) --doc
 
+# The libraries meet the nodes of the last release, whichever one UPGRADE_FROM selects.
 test-upgrade: $(CLIENT_TOOLS)/installed
+	CARGO="$(CARGO)" UPGRADE_FROM=$$(tail -n 1 tests/upgrade/releases | cut -d ' ' -f 2) tests/upgrade/build-releases
 	CARGO="$(CARGO)" tests/upgrade/build-releases
-	$(TEST) --test upgrade -- --nocapture
+	$(TEST) --test upgrade -- --nocapture $(if $(filter-out 0.3.0,$(UPGRADE_FROM)),--skip _of_0_3)
 	TEST="$(TEST)" tests/upgrade/libraries $(CLIENT_TOOLS) $(TESTED)
 
 .PHONY: test-interface
@@ -275,7 +277,7 @@ $(CLIENT_TOOLS)/installed: clients/tools/requirements.txt clients/tools/package.
 	python3 -m venv $(CLIENT_TOOLS)/python
 	$(CLIENT_TOOLS)/python/bin/pip install --quiet --no-cache-dir --disable-pip-version-check -r clients/tools/requirements.txt
 	cp clients/tools/package.json $(CLIENT_TOOLS)
-	npm install --prefix $(CLIENT_TOOLS) --cache $(CLIENT_TOOLS)/cache --no-audit --no-fund --no-package-lock --ignore-scripts
+	npm install --prefix $(CLIENT_TOOLS) --cache target/npm-cache --prefer-offline --no-audit --no-fund --no-package-lock --ignore-scripts
 	touch $@
 
 $(CLIENT_TOOLS)/staticcheck:
@@ -290,7 +292,7 @@ $(GENERATORS)/installed: tests/api/generated/requirements.txt tests/api/generate
 	python3 -m venv $(GENERATORS)/python
 	$(GENERATORS)/python/bin/pip install --quiet --no-cache-dir --disable-pip-version-check -r tests/api/generated/requirements.txt
 	cp tests/api/generated/package.json $(GENERATORS)
-	npm install --prefix $(GENERATORS) --cache $(GENERATORS)/cache --no-audit --no-fund --no-package-lock --ignore-scripts
+	npm install --prefix $(GENERATORS) --cache target/npm-cache --prefer-offline --no-audit --no-fund --no-package-lock --ignore-scripts
 	touch $@
 
 test-hosts:
@@ -339,7 +341,7 @@ $(REDIS_CLIENTS)/installed: tests/redis/clients/requirements.txt tests/redis/cli
 	python3 -m venv $(REDIS_CLIENTS)/python
 	$(REDIS_CLIENTS)/python/bin/pip install --quiet --no-cache-dir --disable-pip-version-check -r tests/redis/clients/requirements.txt
 	cp tests/redis/clients/package.json $(REDIS_CLIENTS)
-	npm install --prefix $(REDIS_CLIENTS) --cache $(REDIS_CLIENTS)/cache --no-audit --no-fund --no-package-lock --ignore-scripts
+	npm install --prefix $(REDIS_CLIENTS) --cache target/npm-cache --prefer-offline --no-audit --no-fund --no-package-lock --ignore-scripts
 	touch $@
 
 $(REDIS_CLIENTS)/java/Failover.class: tests/redis/clients/java/pom.xml tests/redis/clients/java/Failover.java
@@ -405,7 +407,7 @@ lint-rust:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --document-private-items
 
 lint-scripts: $(LINTERS)/installed
-	$(LINTERS)/bin/shellcheck .ci/run clients/tools/lint clients/tools/package dist/deb/build dist/release/* tests/released/rustdoc tests/redis/clients/lint/install tests/upgrade/build-releases tests/upgrade/libraries
+	$(LINTERS)/bin/shellcheck .ci/* clients/tools/lint clients/tools/package dist/deb/build dist/release/* tests/released/rustdoc tests/redis/clients/lint/install tests/upgrade/build-releases tests/upgrade/libraries
 	$(LINTERS)/bin/actionlint -shellcheck $(LINTERS)/bin/shellcheck .github/workflows/*.yml
 
 $(LINTERS)/installed:

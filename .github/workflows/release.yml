@@ -1,5 +1,5 @@
-# Builds the files of a release and the image from a tag such as v0.6.0, and keeps them as artifacts of the run. It publishes
-# nothing by itself. This workflow passes actionlint, but has never run.
+# Checks a tag such as v0.7.0 in full, builds the files of the release and the image, and keeps them as artifacts of the run.
+# It publishes nothing by itself. This workflow passes actionlint, but has never run.
 name: release
 
 on:
@@ -10,7 +10,32 @@ permissions:
   contents: read
 
 jobs:
+  check:
+    strategy:
+      fail-fast: false
+      matrix:
+        script: [run, release core, release long, release upgrades, release dist, release optimized, release builds]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    # The scripts need root on Debian, and make namespaces. benches/instructions.txt names this compiler.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the earlier releases
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+      - uses: mamba-org/setup-micromamba@v2
+      - run: apt-get update -q && apt-get install -qy python3-venv
+      - run: git config --global --add safe.directory '*' && rustup component add clippy rustfmt
+      - run: .ci/${{ matrix.script }}
+
   build:
+    needs: check
     strategy:
       fail-fast: false
       matrix:

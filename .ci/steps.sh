@@ -1,0 +1,68 @@
+# shellcheck shell=bash
+# What the scripts in .ci share: where the installed programs are, and how steps are run and timed.
+
+PATH=$PWD/target/go/bin:$PWD/target/unpacked/usr/bin:$PWD/target/unpacked/usr/sbin:$PATH:$PWD/target/dist-tools/bin
+LD_LIBRARY_PATH=$PWD/target/unpacked/usr/lib/$(uname -m)-linux-gnu
+export LD_LIBRARY_PATH
+export CONTAINERS_HELPER_BINARY_DIR=$PWD/target/unpacked/usr/lib/podman
+export REDIS_SERVER=$PWD/target/redis-7.2/bin/redis-server
+
+# Call this before the first step. When the script ends, it stops what still runs, and prints the times of all steps.
+begin_steps() {
+  logs=$(mktemp -d)
+  touch "$logs/times"
+  trap end_steps EXIT
+}
+
+end_steps() {
+  for job in $(jobs -pr); do kill -- "-$job" 2>/dev/null || true; done
+  printf '\n%7s %7s  %-6s  %s\n' seconds CPU result step
+  cat "$logs/times"
+  printf '%7d in all\n' "$SECONDS"
+  rm -rf "$logs"
+}
+
+# step COMMAND...: runs and times a command. Its output appears when it ends, so that concurrent steps do not mix theirs.
+step() {
+  local TIMEFORMAT='%0R %0U %0S'
+  local result=ok
+  local log seconds user system
+  log=$(mktemp -p "$logs")
+  echo "== after $SECONDS s: $*"
+  { time "$@" >"$log" 2>&1 </dev/null; } 2>"$log.time" || result=FAILED
+  read -r seconds user system < <(tail -n 1 "$log.time")
+  printf '%7d %7d  %-6s  %s\n' "$seconds" $((user + system)) "$result" "$*" | tee -a "$logs/times" >>"$log"
+  flock "$logs/times" cat "$log"
+  [ "$result" = ok ]
+}
+
+# targets TARGET...: runs each target of the Makefile as a step, also after one has failed.
+targets() {
+  local status=0
+  for target; do step make "$target" || status=1; done
+  return $status
+}
+
+# concurrently FUNCTION...: runs the functions at the same time, and fails if one of them has failed.
+concurrently() {
+  local jobs=()
+  local status=0
+  set -m # a process group for each job, so that it can be ended whole
+  for function; do
+    "$function" &
+    jobs+=($!)
+  done
+  set +m
+  for job in "${jobs[@]}"; do wait "$job" || status=1; done
+  return $status
+}
+
+# Lints and type checks link nothing, so they do not need the C and C++ code of `ring` and Luau.
+without_native_code() {
+  HOST_CC=true HOST_CXX=true HOST_AR=true "$@"
+}
+
+# with_toolchain NAME COMMAND...: runs a command with the Rust toolchain in target/NAME, and a build directory of its own.
+with_toolchain() {
+  PATH=$PWD/target/$1/toolchain/bin:$PATH CARGO_TARGET_DIR=$PWD/target/$1/build "${@:2}"
+}
