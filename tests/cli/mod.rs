@@ -7,6 +7,7 @@ mod history;
 mod install;
 mod lease;
 mod lock;
+mod merge;
 mod ready;
 mod shell;
 mod sync;

@@ -2,31 +2,39 @@
 //!
 //! A regular file is read twice: it is checked whole before the first write. A stream is written as it arrives, up to its
 //! first bad line. To write a line again does no harm, so an import that ended early continues with any line before the
-//! first one that is not written.
+//! first one that is not written. Only a merged list would get its elements twice, so all earlier lines are finished before it.
 //!
 //! In Redis dumps and the JSON documents of etcd and Consul, the number of a key takes the place of a line number.
 //!
 //! * `input`: the entries of a file or stream. `document`: those of a JSON document. `entry`: one of them.
 //! * `foreign`: the formats of other programs. `rdb`: Redis dumps. `writer`: writes in flight.
+//! * `merge`: adding to collections that exist. `advice`: the commands that the import suggests.
 
+mod advice;
 mod document;
 mod entry;
 mod foreign;
 mod input;
+mod merge;
 mod rdb;
 mod writer;
 
-use super::global::cluster_flags;
 use super::progress::Progress;
 use super::{Global, Output, exit};
 use crate::cli::data::show::show_failure;
 use crate::cli::data::undo;
+use advice::Advice;
+use bytes::Bytes;
 use clap::Args;
+use entry::Entry;
 use input::Input;
+use merge::{Conflict, ListEnd, Merged, Merger};
 use serde_json::json;
+use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Seek};
 use std::os::fd::AsFd;
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -34,6 +42,7 @@ use synod_client::End;
 use synod_command::console::{counted, print_error, report, signals};
 use synod_command::render::quote;
 use synod_command::text;
+use synod_proto::kv::command::KEY_BYTES_MAX;
 use writer::{Changes, Skipped, Writer};
 
 /// Import a Synod, etcd or Consul export, or a Redis dump; existing keys are overwritten, and others are kept
@@ -46,12 +55,37 @@ pub struct ImportArgs {
     /// Do not overwrite existing keys
     #[arg(long)]
     if_absent: bool,
+    /// Add what existing hashes, sets and sorted sets lack; remove and overwrite nothing
+    #[arg(long, conflicts_with = "if_absent")]
+    merge: bool,
+    /// With --merge: put all saved elements of a list at this end of the existing one, in their saved order
+    #[arg(long, value_name = "END", requires = "merge", conflicts_with = "if_absent")]
+    list_end: Option<ListEnd>,
+    /// Import only this key, and exit with 1 if the file lacks it
+    #[arg(long, value_name = "KEY")]
+    key: Option<OsString>,
+    /// With --key: import it under this name
+    #[arg(long = "as", value_name = "NEW_KEY", requires = "key")]
+    new_key: Option<OsString>,
     /// Leave out the keys of a Redis dump that Synod cannot store, such as values above 16 MiB, and name them
     #[arg(long)]
     skip_unsupported: bool,
     /// Resume an interrupted import at this line (for Redis, etcd and Consul, at this key number)
     #[arg(long, value_name = "N", default_value_t = 1, hide_default_value = true, value_parser = clap::value_parser!(u64).range(1..))]
     from_line: u64,
+}
+
+impl ImportArgs {
+    /// The entry under its new name. `None`: `--key` leaves it out.
+    fn select(&self, mut entry: Entry) -> Option<Entry> {
+        if self.key.as_ref().is_some_and(|key| key.as_bytes() != entry.key) {
+            return None;
+        }
+        if let Some(key) = &self.new_key {
+            entry.key = Bytes::copy_from_slice(key.as_bytes());
+        }
+        Some(entry)
+    }
 }
 
 const HELP: &str = r#"Each line is an object with a key, a value, and an optional TTL in milliseconds:
@@ -71,6 +105,9 @@ pub fn run(global: &Global, args: &ImportArgs) -> io::Result<u8> {
         print_error(&format!("{}: {why}; nothing was written", text::name(&args.file)));
         Ok(exit::USAGE)
     };
+    if args.new_key.as_ref().is_some_and(|key| !(1..=KEY_BYTES_MAX).contains(&key.len())) {
+        return refuse(&format!("--as takes a key of 1 to {KEY_BYTES_MAX} bytes"));
+    }
     let mut progress = Progress::new(global);
     let mut file = match open(&args.file) {
         Ok(file) => file,
@@ -91,11 +128,11 @@ pub fn run(global: &Global, args: &ImportArgs) -> io::Result<u8> {
         Err(why) => return refuse(&why),
     };
     let unit = input.unit();
-    let mut writer = Writer::new(global, args.if_absent)?;
-    let open_line = on_interrupt(Continuation::new(global, args), args.from_line, progress.eraser())?;
-    let written = write(&mut input, args.from_line, &mut writer, |writer, line| {
+    let mut writer = if args.merge { Writer::for_merge(global)? } else { Writer::new(global, args.if_absent)? };
+    let mut merger = args.merge.then(|| Merger::new(global, args.list_end)).transpose()?;
+    let open_line = on_interrupt(Advice::new(global, args), args.from_line, progress.eraser())?;
+    let written = write(&mut input, args, &mut writer, &mut merger, |done, line| {
         open_line.store(line, Ordering::SeqCst);
-        let done = writer.written() + writer.kept();
         progress.show(|| match total {
             Some(total) => format!("{done} of {total} {unit}s"),
             None => format!("{done} {unit}s"),
@@ -112,8 +149,10 @@ pub fn run(global: &Global, args: &ImportArgs) -> io::Result<u8> {
     if writer.written() > 0 || stopped.is_none() {
         input.warnings(args.file.is_dir()).iter().for_each(|warning| print_error(warning));
     }
-    let code = conclude(global, args, &writer, unit, stopped);
+    let merged = merger.map(Merger::close).unwrap_or_default();
+    let code = conclude(global, args, &writer, &merged, unit, stopped);
     let Changes { revisions, prefix, collections } = writer.close();
+    let collections = collections + merged.collections;
     if let (Some(prefix), Ok(mut client)) = (prefix, global.client())
         && undo::offer(global, &mut client, &prefix, revisions)
         && collections > 0
@@ -136,8 +175,8 @@ fn open(path: &Path) -> io::Result<File> {
 fn check(file: File, args: &ImportArgs, progress: &mut Progress) -> Result<u64, String> {
     let mut input = Input::new(file, args.skip_unsupported)?;
     let mut entries = 0;
-    while let Some((number, _)) = input.next(1)? {
-        entries += u64::from(number >= args.from_line);
+    while let Some((number, entry)) = input.next(1)? {
+        entries += u64::from(number >= args.from_line && args.select(entry).is_some());
         progress.show(|| format!("checked {}", counted(number, input.unit())));
     }
     Ok(entries)
@@ -153,7 +192,7 @@ struct Stopped {
 /// Makes a signal print the command that resumes the import. The caller keeps the returned number at the first line
 /// that may not have been written.
 fn on_interrupt(
-    continuation: Continuation,
+    advice: Advice,
     from_line: u64,
     erase_progress: impl FnOnce() + Send + 'static,
 ) -> io::Result<Arc<AtomicU64>> {
@@ -161,30 +200,36 @@ fn on_interrupt(
     let line = open_line.clone();
     signals::clean_up_with(move || {
         erase_progress();
-        print_error(&format!("interrupted; {}", continuation.at(line.load(Ordering::SeqCst))));
+        print_error(&format!("interrupted; {}", advice.to_continue(line.load(Ordering::SeqCst))));
     })?;
     Ok(open_line)
 }
 
-/// Writes the entries. Returns once all of them are written, or none can follow. `show` receives the first line that may
-/// not be written.
+/// Writes the entries. Returns once all of them are written, or none can follow. `show` receives the number of finished
+/// entries, and the first line that may not be written.
 fn write(
     input: &mut Input,
-    from_line: u64,
+    args: &ImportArgs,
     writer: &mut Writer,
-    mut show: impl FnMut(&Writer, u64),
+    merger: &mut Option<Merger>,
+    mut show: impl FnMut(u64, u64),
 ) -> io::Result<Option<Stopped>> {
-    let mut next = from_line;
+    let mut next = args.from_line;
     let mut bad = None;
     while writer.failure().is_none() {
         if input.would_wait() {
-            writer.finish()?;
+            finish(writer, merger)?;
         }
-        show(writer, writer.first_open_line().unwrap_or(next));
-        match input.next(from_line) {
+        let merged = merger.as_ref().map_or(0, |merger| merger.merged().entries());
+        show(writer.written() + writer.kept() + merged, writer.first_open_line().unwrap_or(next));
+        match input.next(args.from_line) {
             Ok(None) => break,
             Ok(Some((number, entry))) => {
-                writer.add(number, entry)?;
+                match (args.select(entry), merger.as_mut()) {
+                    (Some(entry), Some(merger)) => merger.add(writer, number, entry)?,
+                    (Some(entry), None) => writer.add(number, entry)?,
+                    (None, _) => {}
+                }
                 next = number + 1;
             }
             Err(why) => {
@@ -193,24 +238,45 @@ fn write(
             }
         }
     }
-    writer.finish()?;
+    finish(writer, merger)?;
     let is_complete = bad.is_none() && writer.failure().is_none();
     let line = writer.first_open_line().or((writer.failure().is_some() || !input.is_past_last_key()).then_some(next));
     Ok((!is_complete).then_some(Stopped { line, why: bad }))
 }
 
+fn finish(writer: &mut Writer, merger: &mut Option<Merger>) -> io::Result<()> {
+    writer.finish()?;
+    merger.as_mut().map_or(Ok(()), |merger| merger.merge_existing(writer))
+}
+
 /// Reports what was written, and how to continue. Returns the exit code.
-fn conclude(global: &Global, args: &ImportArgs, writer: &Writer, unit: &str, stopped: Option<Stopped>) -> u8 {
-    let (written, kept) = (writer.written(), writer.kept());
-    let words = match kept {
+fn conclude(
+    global: &Global,
+    args: &ImportArgs,
+    writer: &Writer,
+    merged: &Merged,
+    unit: &str,
+    stopped: Option<Stopped>,
+) -> u8 {
+    let written = writer.written() + merged.collections;
+    let kept = writer.kept() + merged.complete + merged.conflict_count;
+    let mut words = match kept {
         0 => format!("imported {}", counted(written, unit)),
         _ => format!("imported {}, kept {}", counted(written, unit), counted(kept, "existing key")),
     };
+    if args.merge {
+        words += &format!(", merged {}", counted(merged.elements, "element"));
+    }
     warn_of(writer.skipped());
+    warn_of_conflicts(merged, &Advice::new(global, args));
     let Some(Stopped { line, why }) = stopped else {
         let output = match global.output {
             Output::Json => {
-                let object = json!({ "outcome": "done", "answer": "imported", "count": written, "kept": kept });
+                let mut object = json!({ "outcome": "done", "answer": "imported", "count": written, "kept": kept });
+                if args.merge {
+                    object["merged_elements"] = merged.elements.into();
+                    object["not_merged"] = merged.conflict_count.into();
+                }
                 format!("{object}\n")
             }
             Output::Text => format!("{words}\n"),
@@ -220,7 +286,8 @@ fn conclude(global: &Global, args: &ImportArgs, writer: &Writer, unit: &str, sto
             print_error(&format!("{}: no {unit} to import", text::name(&args.file)));
         }
         report(output.as_bytes());
-        return exit::DONE;
+        let lacks_key = args.key.is_some() && written + kept == 0;
+        return if lacks_key || merged.conflict_count > 0 { exit::NO } else { exit::DONE };
     };
     let code = match writer.failure() {
         Some(end) => {
@@ -236,9 +303,15 @@ fn conclude(global: &Global, args: &ImportArgs, writer: &Writer, unit: &str, sto
         let advice = if args.if_absent { "; delete it before you continue" } else { "" };
         print_error(&format!("the collection {} is incomplete{advice}", quote(key)));
     }
-    let is_changed = written + kept > 0 || !writer.incomplete().is_empty();
+    if let Some(key) = &merged.incomplete_list {
+        print_error(&format!(
+            "the list {} may have some of its saved elements, and gets those again if you continue",
+            quote(key)
+        ));
+    }
+    let is_changed = written + kept + merged.elements > 0 || !writer.incomplete().is_empty();
     match (writer.failure().is_some_and(End::is_maybe_done) || is_changed, line) {
-        (true, Some(line)) => print_error(&format!("{words}; {}", Continuation::new(global, args).at(line))),
+        (true, Some(line)) => print_error(&format!("{words}; {}", Advice::new(global, args).to_continue(line))),
         (true, None) => print_error(&format!("{words} from it; delete what was imported before you import a new dump")),
         (false, _) => print_error("nothing was written"),
     }
@@ -253,29 +326,20 @@ fn warn_of(skipped: &Skipped) {
         print_error(&format!("the same holds for {}", counted(skipped.unnamed, "further collection")));
     }
     if !skipped.keys.is_empty() {
-        print_error("to recover those elements, import them under another key: see docs/history.md#a-mistaken-delete");
+        print_error("to add those elements, use --merge: see docs/client.md#merging-collections");
     }
 }
 
-/// The command that continues an import, around its `--from-line`.
-struct Continuation {
-    flags: String,
-    file: String,
-}
-
-impl Continuation {
-    fn new(global: &Global, args: &ImportArgs) -> Continuation {
-        let if_absent = args.if_absent.then(|| "--if-absent".to_owned());
-        let skips = args.skip_unsupported.then(|| "--skip-unsupported".to_owned());
-        let flags = cluster_flags(global).into_iter().chain(if_absent).chain(skips);
-        let name = args.file.to_string_lossy();
-        Continuation {
-            flags: flags.map(|flag| flag + " ").collect(),
-            file: shlex::try_quote(&name).map_or_else(|_| "FILE".into(), String::from),
+fn warn_of_conflicts(merged: &Merged, advice: &Advice) {
+    for (key, conflict) in &merged.conflicts {
+        print_error(&format!("cannot merge {}: {conflict}", quote(key)));
+        if *conflict == Conflict::NoListEnd {
+            print_error(&advice.to_name_list_end(key));
         }
+        print_error(&advice.to_rename(key));
     }
-
-    fn at(&self, line: u64) -> String {
-        format!("to continue: synod import {}--from-line {line} {}", self.flags, self.file)
+    let unnamed = merged.conflict_count - merged.conflicts.len() as u64;
+    if unnamed > 0 {
+        print_error(&format!("cannot merge {} either", counted(unnamed, "further key")));
     }
 }

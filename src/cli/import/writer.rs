@@ -24,6 +24,7 @@ use synod_proto::kv::{Action, Answer, Condition, Op, Query, Ttl, Txn};
 use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, RequestOp, Served};
 use synod_redis::dump::{Content, in_write_order};
+use synod_redis::layout::Kind;
 
 /// Bytes of keys and values in a transaction. A single entry may be larger.
 const BATCH_BYTES: usize = 256 << 10;
@@ -34,7 +35,7 @@ const OVERTAKING_LINES_MAX: u64 = 10_000;
 /// A key that expires within this time may be gone before it is written, also by a cluster's clock that is ahead.
 const EXPIRES_SOON_MS: u64 = 60_000;
 /// Maximum number of skipped collections whose names are remembered.
-const SKIPPED_NAMES_MAX: usize = 10_000;
+pub(super) const SKIPPED_NAMES_MAX: usize = 10_000;
 
 /// The collections that `--if-absent` has left out. One new element creates a key again, so these may be a large loss.
 #[derive(Debug, Default)]
@@ -84,6 +85,8 @@ pub(super) struct Writer {
     written: u64,
     kept: u64,
     skipped: Skipped,
+    /// For `--merge`: the entries whose keys exist, by line, until the caller takes them. `None`: they count as kept.
+    existing: Option<BTreeMap<u64, Entry>>,
     changes: Changes,
     /// The first line that is not written, and why an entry could not be written. Then no other transaction begins.
     failed: Option<(u64, End)>,
@@ -133,6 +136,16 @@ impl Batch {
         match &self.entries.first()?.content {
             Content::Collection(kind, elements) => Some(in_write_order(*kind, elements, 0).len()),
             Content::String(_) => None,
+        }
+    }
+
+    /// Whether the answer says that the key exists, or that another client has changed a collection that can be merged.
+    fn is_left_to_merge(&self, answer: &Answer) -> bool {
+        let is_stream = matches!(self.entries[0].content, Content::Collection(Kind::Stream, _));
+        match answer {
+            Answer::Txn(answer) => !answer.held,
+            Answer::Exists { .. } | Answer::NotFound => self.version.is_none() || !is_stream,
+            _ => false,
         }
     }
 
@@ -196,10 +209,21 @@ impl Writer {
             written: 0,
             kept: 0,
             skipped: Skipped::default(),
+            existing: None,
             changes: Changes::default(),
             failed: None,
             incomplete: Vec::new(),
         })
+    }
+
+    /// A writer that leaves the entries whose keys exist to [`Writer::take_existing`].
+    pub(super) fn for_merge(global: &Global) -> io::Result<Writer> {
+        Ok(Writer { existing: Some(BTreeMap::new()), ..Writer::new(global, true)? })
+    }
+
+    /// An entry that was not written because its key exists, and its line.
+    pub(super) fn take_existing(&mut self) -> Option<(u64, Entry)> {
+        self.existing.as_mut()?.pop_first()
     }
 
     /// The number of entries that were written.
@@ -220,7 +244,8 @@ impl Writer {
     pub(super) fn first_open_line(&self) -> Option<u64> {
         let failed = self.failed.iter().map(|(line, _)| *line);
         let open = self.open.values().chain([&self.next]).filter(|batch| !batch.entries.is_empty());
-        failed.chain(open.map(|batch| batch.line)).min()
+        let existing = self.existing.iter().flat_map(BTreeMap::keys).copied();
+        failed.chain(existing).chain(open.map(|batch| batch.line)).min()
     }
 
     /// Why an entry could not be written.
@@ -361,6 +386,9 @@ impl Writer {
         match end {
             End::Done(Served::Done(done)) => match done.answer {
                 Answer::Never => return self.submit(batch),
+                _ if self.existing.is_some() && batch.is_left_to_merge(&done.answer) => {
+                    self.existing.get_or_insert_default().insert(batch.line, batch.entries[0].clone());
+                }
                 Answer::Txn(answer) if !answer.held => self.kept += batch.entries.len() as u64,
                 Answer::Exists { .. } if batch.version.is_none() => {
                     self.kept += 1;
@@ -408,7 +436,11 @@ impl Writer {
         if is_split && (batch.ranks.start > 0 || end.is_maybe_done()) {
             self.incomplete.push(batch.entries[0].key.clone());
         }
-        let line = batch.line;
+        self.fail_at(batch.line, end);
+    }
+
+    /// Ends the import because the entry of this line could not be written.
+    pub(super) fn fail_at(&mut self, line: u64, end: End) {
         if self.failed.as_ref().is_none_or(|(first, _)| line < *first) {
             self.failed = Some((line, end));
         }
@@ -422,7 +454,6 @@ mod tests {
     use synod_proto::kv::command::VALUE_BYTES_MAX;
     use synod_proto::kv::effect::ELEMENT_BYTES_MAX;
     use synod_redis::dump::{Builder, Element};
-    use synod_redis::layout::Kind;
     use synod_redis::layout::stream::{Group, Id, Pending};
 
     fn built<'a>(kind: Kind, elements: impl Iterator<Item = Element<'a>>) -> Tree {

@@ -1,0 +1,80 @@
+//! The commands that an import suggests: how to continue it, and how to import a key that it has left out.
+
+use super::ImportArgs;
+use crate::cli::Global;
+use crate::cli::global::cluster_flags;
+use std::os::unix::ffi::OsStrExt;
+use synod_proto::kv::command::KEY_BYTES_MAX;
+
+const NEW_KEY_SUFFIX: &[u8] = b":saved";
+
+/// The words of the running command, quoted for a shell.
+pub(super) struct Advice {
+    /// The flags for the cluster and for reading the file, which every suggested command needs.
+    common_flags: Vec<String>,
+    /// The flags that say which keys are written, and how.
+    write_flags: Vec<String>,
+    /// `--key`, which names the key in the file even if `--as` has renamed it.
+    key_flag: Option<String>,
+    file: String,
+}
+
+impl Advice {
+    pub(super) fn new(global: &Global, args: &ImportArgs) -> Advice {
+        let skips = args.skip_unsupported.then(|| "--skip-unsupported".to_owned());
+        let key_flag = args.key.as_ref().map(|key| flag("--key", key.as_bytes()));
+        let write_flags = [
+            args.if_absent.then(|| "--if-absent".to_owned()),
+            args.merge.then(|| "--merge".to_owned()),
+            args.list_end.map(|end| format!("--list-end {}", end.name())),
+            key_flag.clone(),
+            args.new_key.as_ref().map(|key| flag("--as", key.as_bytes())),
+        ];
+        Advice {
+            common_flags: cluster_flags(global).into_iter().chain(skips).collect(),
+            write_flags: write_flags.into_iter().flatten().collect(),
+            key_flag,
+            file: shell_word(args.file.as_os_str().as_bytes()),
+        }
+    }
+
+    pub(super) fn to_continue(&self, line: u64) -> String {
+        let flags = [&self.write_flags[..], &[format!("--from-line {line}")]].concat();
+        format!("to continue: {}", self.command(&flags))
+    }
+
+    /// The command names the key, because another run over the whole file would double the lists that this run has created.
+    pub(super) fn to_name_list_end(&self, key: &[u8]) -> String {
+        let mut flags = self.write_flags.clone();
+        flags.push("--list-end right".into());
+        flags.extend(self.key_flag.is_none().then(|| flag("--key", key)));
+        format!("to merge it at its right end: {}", self.command(&flags))
+    }
+
+    pub(super) fn to_rename(&self, key: &[u8]) -> String {
+        if key.contains(&0) {
+            return "an argument cannot hold its zero byte; to import it under another key, edit the export".into();
+        }
+        let stem = &key[..key.len().min(KEY_BYTES_MAX - NEW_KEY_SUFFIX.len())];
+        let key_flag = self.key_flag.clone().unwrap_or_else(|| flag("--key", key));
+        let flags = ["--if-absent".into(), key_flag, flag("--as", &[stem, NEW_KEY_SUFFIX].concat())];
+        format!("to import it under another key: {}", self.command(&flags))
+    }
+
+    fn command(&self, flags: &[String]) -> String {
+        format!("synod import {} {}", [&self.common_flags, flags].concat().join(" "), self.file)
+    }
+}
+
+fn flag(name: &str, value: &[u8]) -> String {
+    let separator = if value.starts_with(b"-") { '=' } else { ' ' };
+    format!("{name}{separator}{}", shell_word(value))
+}
+
+/// Control characters and binary bytes are escaped, so that they cannot act on the terminal.
+fn shell_word(bytes: &[u8]) -> String {
+    match str::from_utf8(bytes) {
+        Ok(text) if !text.contains(char::is_control) => shlex::try_quote(text).unwrap_or_default().into(),
+        _ => format!("$'{}'", bytes.escape_ascii()),
+    }
+}

@@ -1,0 +1,277 @@
+//! `import --merge`: adds saved elements to collections that are in use.
+//!
+//! Each part is computed from one page of the live collection, and is written on condition that the collection still has
+//! the version of that page. So a merge never overwrites what another client has written. It tries the part again instead.
+//!
+//! Keys that do not exist go through the [`Writer`], which has many writes in flight. Lists never do, because a resumed import
+//! repeats the lines that were in flight.
+//!
+//! Not here: choosing the elements of a part (`part`).
+
+mod part;
+
+pub(super) use part::ListEnd;
+
+use super::entry::Entry;
+use super::writer::{SKIPPED_NAMES_MAX, Writer};
+use crate::cli::Global;
+use bytes::Bytes;
+use part::Saved;
+use std::num::NonZeroU64;
+use std::time::{Duration, Instant};
+use std::{fmt, io, thread};
+use synod_client::blocking::Client;
+use synod_client::{Cause, End};
+use synod_proto::kv::elements::{ElementPage, Load};
+use synod_proto::kv::{Answer, Op, Ttl};
+use synod_proto::wire::{Code, RequestOp, Served};
+use synod_redis::dump::Content;
+use synod_redis::layout::Kind;
+
+/// The longest pause before a part is tried again, microseconds. It is random, so that it does not follow another client's rhythm.
+const RETRY_PAUSE_US_MAX: u64 = 10_000;
+/// A page begins this many elements early, because other clients may remove some before it is read.
+const RANK_MARGIN: u64 = 8;
+
+/// Why a key cannot be merged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Conflict {
+    OtherType,
+    OtherValue,
+    Stream,
+    NoListEnd,
+    /// Other clients have changed the collection before every attempt, after `added` elements were merged.
+    Busy {
+        added: u64,
+    },
+}
+
+impl fmt::Display for Conflict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Conflict::OtherType => f.write_str("the key exists with another type"),
+            Conflict::OtherValue => f.write_str("the key has another value"),
+            Conflict::Stream => f.write_str("the key exists, and streams cannot be merged"),
+            Conflict::NoListEnd => f.write_str("the list exists, so it needs --list-end left or right"),
+            Conflict::Busy { added } => write!(
+                f,
+                "other clients kept changing it for the whole --timeout, so only {added} of its elements were added; \
+                 pause those clients while you merge"
+            ),
+        }
+    }
+}
+
+/// What a merge has done.
+#[derive(Debug, Default)]
+pub(super) struct Merged {
+    /// The number of collections that have got elements, and the number of those elements.
+    pub(super) collections: u64,
+    pub(super) elements: u64,
+    /// The number of keys that lacked nothing.
+    pub(super) complete: u64,
+    /// The number of keys that cannot be merged. `conflicts` names the first [`SKIPPED_NAMES_MAX`].
+    pub(super) conflict_count: u64,
+    pub(super) conflicts: Vec<(Bytes, Conflict)>,
+    /// The list that a failure may have left with only some of its saved elements.
+    pub(super) incomplete_list: Option<Bytes>,
+}
+
+impl Merged {
+    pub(super) fn entries(&self) -> u64 {
+        self.collections + self.complete + self.conflict_count
+    }
+}
+
+/// Why the merge of a key has ended early.
+enum MergeError {
+    Conflict(Conflict),
+    Request(End),
+    Io(io::Error),
+}
+
+/// Merges entries into a cluster, one at a time.
+pub(super) struct Merger {
+    client: Client,
+    timeout: Duration,
+    list_end: Option<ListEnd>,
+    merged: Merged,
+}
+
+impl Merger {
+    pub(super) fn new(global: &Global, list_end: Option<ListEnd>) -> io::Result<Merger> {
+        Ok(Merger { client: global.client()?, timeout: global.timeout, list_end, merged: Merged::default() })
+    }
+
+    pub(super) fn merged(&self) -> &Merged {
+        &self.merged
+    }
+
+    pub(super) fn close(self) -> Merged {
+        // A session that is not closed expires, so failures do not matter.
+        let _ = self.client.close();
+        self.merged
+    }
+
+    /// Imports or merges an entry. A failed request becomes the failure of `writer`.
+    pub(super) fn add(&mut self, writer: &mut Writer, line: u64, entry: Entry) -> io::Result<()> {
+        if !is_list(&entry) {
+            writer.add(line, entry)?;
+            return self.merge_existing(writer);
+        }
+        writer.finish()?;
+        self.merge_existing(writer)?;
+        if writer.failure().is_some() { Ok(()) } else { self.merge(writer, line, &entry) }
+    }
+
+    /// Merges the entries whose keys `writer` has found to exist.
+    pub(super) fn merge_existing(&mut self, writer: &mut Writer) -> io::Result<()> {
+        while writer.failure().is_none()
+            && let Some((line, entry)) = writer.take_existing()
+        {
+            // The writer's requests would time out during a long merge.
+            writer.finish()?;
+            self.merge(writer, line, &entry)?;
+        }
+        Ok(())
+    }
+
+    fn merge(&mut self, writer: &mut Writer, line: u64, entry: &Entry) -> io::Result<()> {
+        let elements_before = self.merged.elements;
+        let result = match &entry.content {
+            Content::String(value) => self.compare_string(&entry.key, value),
+            Content::Collection(Kind::Stream, _) => Err(MergeError::Conflict(Conflict::Stream)),
+            Content::Collection(kind, tree) => {
+                let list_end = self.list_end.unwrap_or(ListEnd::Right);
+                self.merge_collection(entry, Saved { kind: *kind, tree, list_end, done: 0 })
+            }
+        };
+        let has_added = self.merged.elements > elements_before;
+        match result {
+            Ok(()) if has_added => self.merged.collections += 1,
+            Ok(()) => self.merged.complete += 1,
+            Err(MergeError::Conflict(conflict)) => {
+                self.merged.conflict_count += 1;
+                if self.merged.conflicts.len() < SKIPPED_NAMES_MAX {
+                    self.merged.conflicts.push((entry.key.clone(), conflict));
+                }
+            }
+            Err(MergeError::Request(end)) => {
+                if is_list(entry) && (has_added || end.is_maybe_done()) {
+                    self.merged.incomplete_list = Some(entry.key.clone());
+                }
+                writer.fail_at(line, end);
+            }
+            Err(MergeError::Io(error)) => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn compare_string(&mut self, key: &Bytes, saved: &Bytes) -> Result<(), MergeError> {
+        match self.request(RequestOp::Get { key: key.clone() })? {
+            Answer::Found(live) if live.value == saved => Ok(()),
+            _ => Err(MergeError::Conflict(Conflict::OtherValue)),
+        }
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "a command waits in real time")]
+    fn merge_collection(&mut self, entry: &Entry, mut saved: Saved<'_>) -> Result<(), MergeError> {
+        let elements_before = self.merged.elements;
+        let mut rank = 0;
+        let mut advanced_at = Instant::now();
+        while let Some(subkey) = saved.next_subkey() {
+            let page = self.find_page(&entry.key, subkey, &mut rank)?;
+            if let Some(count) = self.write_part(entry, &saved, page)? {
+                saved.done += count;
+                advanced_at = Instant::now();
+            } else if advanced_at.elapsed() < self.timeout {
+                thread::sleep(Duration::from_micros(fastrand::u64(..RETRY_PAUSE_US_MAX)));
+            } else {
+                return Err(MergeError::Conflict(Conflict::Busy { added: self.merged.elements - elements_before }));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the number of saved elements that the part has dealt with. `None`: the key has changed since `live` was read.
+    fn write_part(
+        &mut self,
+        entry: &Entry,
+        saved: &Saved<'_>,
+        live: Option<LivePage>,
+    ) -> Result<Option<usize>, MergeError> {
+        let part = match &live {
+            None => saved.next_part(&[], true),
+            Some(live) if live.page.kind != saved.kind as u8 => return Err(MergeError::Conflict(Conflict::OtherType)),
+            Some(_) if is_list(entry) && saved.done == 0 && self.list_end.is_none() => {
+                return Err(MergeError::Conflict(Conflict::NoListEnd));
+            }
+            Some(live) => saved.next_part(&live.page.elements, live.is_last),
+        };
+        let load = Load {
+            key: entry.key.clone(),
+            kind: saved.kind as u8,
+            continues: live.as_ref().and_then(|live| NonZeroU64::new(live.page.version)),
+            if_absent: true,
+            ttl: if live.is_some() { Ttl::Keep } else { entry.ttl },
+            elements: part.elements,
+        };
+        if part.added > 0
+            && let Answer::Exists { .. } | Answer::NotFound =
+                self.request(RequestOp::Write(Op::Load(Box::new(load))))?
+        {
+            return Ok(None);
+        }
+        self.merged.elements += part.added as u64;
+        Ok(Some(part.added + part.present))
+    }
+
+    /// Finds the page on which `subkey` is or would be. The search begins at `rank`, and leaves it near that place.
+    ///
+    /// `None`: the key is absent, or the node has dropped the version that was being read. A write that expects an absent key
+    /// is safe in both cases.
+    fn find_page(&mut self, key: &Bytes, subkey: &[u8], rank: &mut u64) -> Result<Option<LivePage>, MergeError> {
+        let mut version = 0;
+        let mut step_back = RANK_MARGIN;
+        let mut has_advanced = false;
+        while let Answer::Elements(page) =
+            self.request(RequestOp::Elements { key: key.clone(), version, rank: *rank })?
+        {
+            version = page.version;
+            let length = page.elements.len() as u64;
+            let place = page.elements.partition_point(|(other, _)| other[..] < *subkey) as u64;
+            let is_last = *rank + length >= page.total;
+            if place == 0 && *rank > 0 && !has_advanced {
+                *rank = page.total.min(*rank).saturating_sub(step_back);
+                step_back *= 2;
+            } else if place == length && !is_last {
+                *rank += length;
+                has_advanced = true;
+            } else {
+                *rank = (*rank + place).saturating_sub(RANK_MARGIN);
+                return Ok(Some(LivePage { page, is_last }));
+            }
+        }
+        Ok(None)
+    }
+
+    fn request(&mut self, op: RequestOp) -> Result<Answer, MergeError> {
+        match self.client.run(op).map_err(MergeError::Io)? {
+            End::Done(Served::Done(done)) => Ok(done.answer),
+            End::NotDone(failure) if failure.cause == Cause::Code(Code::WrongType) => {
+                Err(MergeError::Conflict(Conflict::OtherType))
+            }
+            end => Err(MergeError::Request(end)),
+        }
+    }
+}
+
+/// Consecutive elements of the live collection.
+struct LivePage {
+    page: Box<ElementPage>,
+    is_last: bool,
+}
+
+fn is_list(entry: &Entry) -> bool {
+    matches!(entry.content, Content::Collection(Kind::List, _))
+}
