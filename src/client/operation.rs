@@ -70,8 +70,8 @@ pub(super) struct Operation {
     /// The name by which the cluster recognizes a retry of this write. It is set for the first attempt, and never
     /// changed while an attempt may have had an effect (`operation-keeps-session`).
     pub(super) name: Option<WriteName>,
-    /// From this time on, a write whose outcome is in doubt is settled instead of repeated.
-    settle_at: Time,
+    /// From this time on, a write whose outcome is in doubt is settled instead of repeated. `None`: it never is.
+    settle_at: Option<Time>,
     /// The number of attempts. For a watch, only those since its last reply.
     pub(super) tries: u32,
     /// Those of them that were refused during a handover. They lengthen neither backoffs nor timeouts.
@@ -104,7 +104,7 @@ impl Operation {
             deadline,
             wait: Wait::Queue,
             name: None,
-            settle_at: deadline - deadline.since(now) / SETTLED_PART,
+            settle_at: Some(deadline - deadline.since(now) / SETTLED_PART),
             tries: 0,
             handover_tries: 0,
             handover_until: None,
@@ -201,7 +201,7 @@ impl Operation {
         match (&self.op, self.name.and_then(|name| name.valid_until)) {
             (RequestOp::Write(op), Some(valid_until)) => RequestOp::WriteOnce {
                 valid_until,
-                op: if self.fate_open && now >= self.settle_at { Op::Settle } else { op.clone() },
+                op: if self.settles_at().is_some_and(|at| now >= at) { Op::Settle } else { op.clone() },
             },
             (op, _) => op.clone(),
         }
@@ -220,7 +220,7 @@ impl Operation {
 
     /// From when it is settled instead of repeated. `None`: it is not in doubt, or cannot be settled.
     pub(super) fn settles_at(&self) -> Option<Time> {
-        (self.fate_open && self.name.is_some_and(|name| name.valid_until.is_some())).then_some(self.settle_at)
+        self.settle_at.filter(|_| self.fate_open && self.name.is_some_and(|name| name.valid_until.is_some()))
     }
 
     /// The attempts that count for backoffs and timeouts.
@@ -246,8 +246,12 @@ impl Operation {
 
     /// Lets the next attempt settle the write. Returns `false` if it is not in doubt, or cannot be settled.
     pub(super) fn settle_from(&mut self, now: Time) -> bool {
-        self.settle_at = self.settle_at.min(now);
+        self.settle_at = self.settle_at.map(|at| at.min(now));
         self.settles_at().is_some()
+    }
+
+    pub(super) fn never_settle(&mut self) {
+        self.settle_at = None;
     }
 
     /// Whether an attempt that may have had an effect was lost.

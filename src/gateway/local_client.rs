@@ -98,7 +98,7 @@ pub struct LocalClient {
     ends_at: Time,
     /// See [`PAUSED_WRITE_MAX`].
     attempts_until: Time,
-    /// See [`LocalClient::limit_delay`].
+    /// Set only for a write that its sender has named: see [`LocalClient::mark_as_named`].
     latest_end: Option<Time>,
     /// The total time of pauses, which is added to a deadline of the service clock to get real time. If another pause
     /// follows, the timer fires early and is set again.
@@ -191,9 +191,12 @@ impl LocalClient {
         self.step(now, input)
     }
 
-    /// Stops the retries of the write that has just begun once pauses have moved its deadline past `latest_end`, in
-    /// real time. This also bounds how long the write stays valid, which depends on its deadline.
-    pub(crate) fn limit_delay(&mut self, latest_end: Time) {
+    /// Declares that the sender of the write that has just begun may repeat it under the same name. Such a write is never
+    /// settled, because the cluster would answer every repeat with "never".
+    ///
+    /// Its retries stop once pauses have moved its deadline past `latest_end`, in real time. This also bounds how long
+    /// the write stays valid, which depends on its deadline.
+    pub(crate) fn mark_as_named(&mut self, latest_end: Time) {
         self.latest_end = Some(latest_end);
     }
 
@@ -312,6 +315,9 @@ impl LocalClient {
             if let Some(first) = self.first.take() {
                 client.take_over(now.service_time(), first);
             }
+            if self.latest_end.is_some() {
+                client.never_settle();
+            }
             client.step(now.service_time(), input, &mut effects);
         }
         let is_late = now.real > self.attempts_until
@@ -332,9 +338,9 @@ impl LocalClient {
         request
     }
 
-    /// Ends the operation with the refusal that it has just got. A write that is in doubt goes on, to find out its outcome.
+    /// Ends the operation with the refusal that it has just got.
     pub(crate) fn accept_refusal(&mut self) -> LocalStep {
-        if self.is_asking || self.client.as_ref().and_then(ClientMachine::settles_at).is_some() {
+        if self.is_asking {
             return LocalStep::Wait;
         }
         self.give_up().unwrap_or(LocalStep::Wait)

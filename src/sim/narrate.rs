@@ -222,7 +222,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 /// invariants of the store.
 ///
 /// The length grows with every new rule, so do not name the type: use `RULES.as_slice()` or iterate.
-pub const RULES: [(&str, &str); 89] = [
+pub const RULES: [(&str, &str); 90] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -288,6 +288,7 @@ pub const RULES: [(&str, &str); 89] = [
     ("old-read-is-exact", "a read at an old revision shows exactly the keys of that revision"),
     ("expire-by-log-time", "a key is there until log time has reached its end, and is gone in the next entry"),
     ("lease-ends-whole", "a lease is there until it expires or is revoked, and its keys go with it in one revision"),
+    ("repeat-learns-outcome", "a repeated HTTP write gets the response of its only run"),
     ("accepted-data-comes-out", "what the store has accepted can be exported, imported, and popped at a full quota"),
     ("quota-fits-memory", "a node must not report a quota that its real memory cannot hold"),
     ("writes-fit-their-cost", "a write that takes more than its leader has checked can fill a disk or the memory"),

@@ -104,6 +104,14 @@ impl ClientMachine {
         operation.settle_from(now)
     }
 
+    /// Lets the current write be repeated until its deadline, and end as unknown if it is still in doubt then.
+    pub fn never_settle(&mut self) {
+        let serial = self.operations.find(Operation::is_caller).pop();
+        if let Some(operation) = serial.and_then(|serial| self.operations.get_mut(serial)) {
+            operation.never_settle();
+        }
+    }
+
     /// From when a write that is in doubt is settled instead of repeated. `None`: there is no such write.
     pub fn settles_at(&self) -> Option<Time> {
         let serial = self.operations.find(Operation::is_caller).pop()?;

@@ -300,7 +300,7 @@ fn a_write_is_not_repeated_once_its_deadline_is_past_its_latest_end() {
         let mut client = LocalClient::default();
         client.set_cluster(cluster(70_000, at(0)));
         let (id, _) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
-        client.limit_delay(at(latest_end));
+        client.mark_as_named(at(latest_end));
         client.on_reply(unpaused(at(1)), id, refused(Code::Busy));
         match client.on_deadline(unpaused(at(500))) {
             LocalStep::Ask(..) => assert!(is_repeated),

@@ -98,24 +98,40 @@ impl Service<'_> {
 
     /// Sends a request on a new connection.
     fn request(&mut self, line: &str, body: Option<Value>) -> Result<u64, Violation> {
-        let members = self.world.cluster.majority();
-        let connection =
-            connect(&mut self.world.cluster, self.host, members[self.rng.usize(..members.len())], Port::Api);
+        let node = self.any_member();
+        self.request_at(node, line, "", body)
+    }
+
+    /// Sends a request to `node`. Each of the further `headers` ends in a line break.
+    pub(super) fn request_at(
+        &mut self,
+        node: usize,
+        line: &str,
+        headers: &str,
+        body: Option<Value>,
+    ) -> Result<u64, Violation> {
+        let connection = connect(&mut self.world.cluster, self.host, node, Port::Api);
         self.world.run_for(MOMENT)?;
         let body = body.map(|body| body.to_string()).unwrap_or_default();
         let head = format!("Host: localhost\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
-        let bytes = format!("{line} HTTP/1.1\r\n{head}\r\n\r\n{body}");
+        let bytes = format!("{line} HTTP/1.1\r\n{headers}{head}\r\n\r\n{body}");
         self.world.cluster.send(connection, Host::Client(self.host), bytes.into(), self.world.cluster.now);
         Ok(connection)
     }
 
     /// The body of a response, which must be a successful one. The connection closes.
     fn response(&mut self, connection: u64) -> Result<Value, Violation> {
+        let text = self.response_text(connection)?;
+        require(text.starts_with("HTTP/1.1 2"), ORDINARY, || format!("a call gets {text:?}"))?;
+        Ok(serde_json::from_str(text.lines().last().unwrap_or_default()).expect("the body is one line of JSON"))
+    }
+
+    /// A whole response with any status. The connection closes.
+    pub(super) fn response_text(&mut self, connection: u64) -> Result<String, Violation> {
         let text =
             self.read_until(connection, ORDINARY, |text| Dialect::Http.take_reply(&mut text.into()).is_some())?;
         disconnect(&mut self.world.cluster, self.host, connection);
-        require(text.starts_with("HTTP/1.1 2"), ORDINARY, || format!("a call gets {text:?}"))?;
-        Ok(serde_json::from_str(text.lines().last().unwrap_or_default()).expect("the body is one line of JSON"))
+        Ok(text)
     }
 
     /// Waits until the input of a connection is whole. A timeout breaks `rule`.

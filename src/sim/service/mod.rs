@@ -12,6 +12,7 @@
 //! | `refusals`, `resident` | kinds of refusals; a long-lived connection that meets them, and the check of its replies |
 //! | `neighbour` | a client that misbehaves meanwhile |
 //! | `calls` | locks and ranges over HTTP |
+//! | `repeats` | HTTP writes that are repeated after an outage, and at a full quota |
 //! | `kept_replies`, `workers` | clients that fill the reply cache, and slow readers that fill the buffers |
 //! | `subscribers` | their counts and messages |
 //! | `load` | large writes on slow links |
@@ -30,6 +31,7 @@ mod load;
 mod neighbour;
 mod phase;
 mod refusals;
+mod repeats;
 mod resident;
 mod subscribers;
 mod workers;
@@ -71,6 +73,7 @@ pub fn service_events() -> impl Iterator<Item = &'static str> {
         .chain(neighbour::EVENTS)
         .chain([calls::EVENT, kept_replies::EVENT, subscribers::EVENT])
         .chain(workers::EVENTS)
+        .chain(repeats::EVENTS)
         .chain(load::EVENTS)
         .chain(drain::EVENTS)
 }
@@ -127,15 +130,18 @@ impl Service<'_> {
     fn run(&mut self) -> Result<(), Violation> {
         self.meet_refusals()?;
         self.check_calls()?;
+        self.step("a repeat after an outage", Self::repeat_after_outage)?;
         self.step("kept replies", Self::fill_reply_room)?;
         self.step("slow workers", Self::check_slow_workers)?;
         self.step("waiting workers", Self::check_turns)?;
         self.step("subscribers", Self::check_subscribers)?;
         let imported = self.step("export and import", Self::replace_by_import)?;
         self.step("large writes", Self::check_load)?;
-        // One restart serves both checks.
+        let answered = self.step("a write with a ticket", Self::write_with_ticket)?;
+        // One restart serves the remaining checks.
         self.step("a restart at a full quota", |service| service.restart_at_full_quota(&imported))?;
         self.check_replays()?;
+        self.repeat_at_full_quota(&answered)?;
         self.step("the drain", |service| service.drain(&imported))
     }
 

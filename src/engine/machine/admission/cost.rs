@@ -62,11 +62,15 @@ impl Admission<'_> {
     ) -> Result<(), Shortage> {
         let state = self.quota.state;
         // A repeat must get the first reply, even if that write has filled the quota.
-        let adds_data = cost.data_bytes > 0 && !state.clients().is_key_used(command);
-        if !self.disks.can_take(before.log_bytes + cost.log_bytes, adds_data) {
+        let is_repeat = || state.keeps_no_reply_for(command);
+        let adds_data = cost.data_bytes > 0;
+        let fits_disks = |adds_data| self.disks.can_take(before.log_bytes + cost.log_bytes, adds_data);
+        if !(fits_disks(adds_data) || is_repeat() && fits_disks(false)) {
             return Err(Shortage::Disk);
         }
-        if adds_data && let Err(detail) = self.quota.admit(&command.op, (cost.data_bytes, allowance), before.data_bytes)
+        if adds_data
+            && let Err(detail) = self.quota.admit(&command.op, (cost.data_bytes, allowance), before.data_bytes)
+            && !is_repeat()
         {
             self.quota_refusals.set(self.quota_refusals.get() + 1);
             return Err(Shortage::Quota(detail));

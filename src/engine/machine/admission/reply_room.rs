@@ -18,9 +18,9 @@
 use super::quota::Quota;
 use crate::kv::clients::{KEYED_CLIENTS_MAX, REPLIES_BYTES_MAX};
 use crate::kv::{Command, Held, State, Writer};
-use crate::machine::refusals::refuse_for;
+use crate::machine::refusals::{refuse, refuse_for};
 use synod_proto::units::round_size;
-use synod_proto::wire::{Outcome, QuotaLimit, RefusalCause};
+use synod_proto::wire::{Code, Outcome, QuotaLimit, RefusalCause};
 
 /// A cached reply above this size is large.
 pub const SMALL_REPLY_BYTES: u64 = 1024;
@@ -91,9 +91,14 @@ impl ReplyRoom {
         if fits_without(if command.number == command.low { u64::MAX } else { command.low }) {
             return Ok(());
         }
+        // The HTTP API gives up a keyed write at once if cached replies are in its way. Reservations end within moments.
+        let fits_soon = used.saturating_sub(unapplied) + bytes <= limit;
+        if fits_soon && command.is_keyed() {
+            return Err(refuse(Code::Busy, "open writes have reserved the space for cached replies".into()));
+        }
         // A client that is blocked by its own replies gives up its writes with unknown outcomes. So report that cause only
         // if the reply would fit without them, and would not fit anyway once the open writes of others are applied.
-        let is_own = fits_without(u64::MAX) && used.saturating_sub(unapplied) + bytes > limit;
+        let is_own = fits_without(u64::MAX) && !fits_soon;
         let cause = if is_own { RefusalCause::OwnReplies } else { RefusalCause::OtherReplies };
         let [used, limit, bytes] = [used, limit, bytes].map(round_size);
         let words = format!(

@@ -378,3 +378,15 @@ fn a_client_is_blamed_only_if_its_own_replies_are_in_the_way() {
         }
     }
 }
+
+#[test]
+fn reservations_are_no_full_table_for_keyed_writes() {
+    let (mut cluster, leader) = started();
+    for (ids, expected) in [(2_000..2_020, None), (3_000..3_001, Some(RefusalCause::OtherReplies))] {
+        let requests = Vec::from_iter(ids.map(|id| cluster.submit(leader, None, write(&cluster, id, KEYED, fetch()))));
+        cluster.run(SOON);
+        let last = cluster.reply(*requests.last().unwrap()).unwrap();
+        let Outcome::NotDone { code: Code::Busy, detail, .. } = &last.outcome else { panic!("there is no space") };
+        assert_eq!(RefusalCause::of(Code::Busy, detail), expected, "{detail}");
+    }
+}

@@ -481,7 +481,7 @@ impl ApiSession {
         };
         let next = (self.cluster).begin(context.clocks(), Task::Request(op), timeout, || context.shared.random_id());
         if matches!(&self.phase, Phase::Running(running) if running.name.is_some()) {
-            self.cluster.limit_delay(context.now + idempotency::PAUSED_TIMEOUT_MAX);
+            self.cluster.mark_as_named(context.now + idempotency::PAUSED_TIMEOUT_MAX);
         }
         self.follow(context, next);
     }

@@ -91,3 +91,19 @@ fn refused_name_does_not_deny_lost_attempt() {
         assert!(bench.text(id).starts_with("HTTP/1.1 504 "));
     }
 }
+
+#[test]
+fn named_write_is_never_settled() {
+    for request in [keyed_put("", "v"), ticketed(TICKET, "a", 9000, PUT)] {
+        let (mut bench, id) = connected(None);
+        bench.send(id, request.as_bytes());
+        for _ in 0..20 {
+            for (asked, attempt) in bench.whole_requests() {
+                assert_ne!(attempt.op.write(), Some(&Op::Settle));
+                bench.reply(asked, reply(Outcome::Unknown { code: Code::LeaderLost }));
+            }
+            bench.pass(Duration::from_millis(500));
+        }
+        assert!(bench.text(id).starts_with("HTTP/1.1 504 "));
+    }
+}
