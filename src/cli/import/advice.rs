@@ -17,6 +17,8 @@ pub(super) struct Advice {
     /// `--key`, which names the key in the file even if `--as` has renamed it.
     key_flag: Option<String>,
     file: String,
+    /// Whether repeating a line can add the elements of a list twice.
+    pub(super) merges_lists: bool,
 }
 
 impl Advice {
@@ -34,6 +36,7 @@ impl Advice {
             common_flags: cluster_flags(global).into_iter().chain(skips).collect(),
             write_flags: write_flags.into_iter().flatten().collect(),
             key_flag,
+            merges_lists: args.list_end.is_some(),
             file: shell_word(args.file.as_os_str().as_bytes()),
         }
     }

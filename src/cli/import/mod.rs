@@ -200,6 +200,9 @@ fn on_interrupt(
     let line = open_line.clone();
     signals::clean_up_with(move || {
         erase_progress();
+        if advice.merges_lists {
+            print_error("a list that was being merged may have some of its saved elements, and gets those again if you continue");
+        }
         print_error(&format!("interrupted; {}", advice.to_continue(line.load(Ordering::SeqCst))));
     })?;
     Ok(open_line)
@@ -300,7 +303,11 @@ fn conclude(
         }
     };
     for key in writer.incomplete() {
-        let advice = if args.if_absent { "; delete it before you continue" } else { "" };
+        let advice = match (args.if_absent, args.merge) {
+            (true, _) => "; delete it before you continue",
+            (_, true) => "; if it is a stream, delete it before you continue",
+            _ => "",
+        };
         print_error(&format!("the collection {} is incomplete{advice}", quote(key)));
     }
     if let Some(key) = &merged.incomplete_list {
@@ -326,7 +333,7 @@ fn warn_of(skipped: &Skipped) {
         print_error(&format!("the same holds for {}", counted(skipped.unnamed, "further collection")));
     }
     if !skipped.keys.is_empty() {
-        print_error("to add those elements, use --merge: see docs/client.md#merging-collections");
+        print_error("to add those elements, use --merge --key KEY: see docs/client.md#merging-collections");
     }
 }
 

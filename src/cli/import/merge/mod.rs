@@ -23,6 +23,7 @@ use std::{fmt, io, thread};
 use synod_client::blocking::Client;
 use synod_client::{Cause, End};
 use synod_proto::kv::elements::{ElementPage, Load};
+use synod_proto::kv::txn::TTL_MS_MAX;
 use synod_proto::kv::{Answer, Op, Ttl};
 use synod_proto::wire::{Code, RequestOp, Served};
 use synod_redis::dump::Content;
@@ -56,7 +57,7 @@ impl fmt::Display for Conflict {
             Conflict::Busy { added } => write!(
                 f,
                 "other clients kept changing it for the whole --timeout, so only {added} of its elements were added; \
-                 pause those clients while you merge"
+                 pause those clients while you merge, but a list would get those elements again"
             ),
         }
     }
@@ -143,7 +144,7 @@ impl Merger {
             Content::Collection(Kind::Stream, _) => Err(MergeError::Conflict(Conflict::Stream)),
             Content::Collection(kind, tree) => {
                 let list_end = self.list_end.unwrap_or(ListEnd::Right);
-                self.merge_collection(entry, Saved { kind: *kind, tree, list_end, done: 0 })
+                self.merge_collection(entry, Saved { kind: *kind, tree, list_end, ttl: entry.ttl, done: 0 })
             }
         };
         let has_added = self.merged.elements > elements_before;
@@ -181,6 +182,9 @@ impl Merger {
         let mut advanced_at = Instant::now();
         while let Some(subkey) = saved.next_subkey() {
             let page = self.find_page(&entry.key, subkey, &mut rank)?;
+            if let Some(live) = &page {
+                saved.ttl = live.page.ttl_ms.map_or(Ttl::Never, |ms| Ttl::After(ms.clamp(1, TTL_MS_MAX)));
+            }
             if let Some(count) = self.write_part(entry, &saved, page)? {
                 saved.done += count;
                 advanced_at = Instant::now();
@@ -213,7 +217,7 @@ impl Merger {
             kind: saved.kind as u8,
             continues: live.as_ref().and_then(|live| NonZeroU64::new(live.page.version)),
             if_absent: true,
-            ttl: if live.is_some() { Ttl::Keep } else { entry.ttl },
+            ttl: if live.is_some() { Ttl::Keep } else { saved.ttl },
             elements: part.elements,
         };
         if part.added > 0

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use clap::ValueEnum;
 use synod_engine::kv::Tree;
+use synod_proto::kv::Ttl;
 use synod_proto::kv::elements::ELEMENTS_MAX;
 use synod_redis::dump::in_write_order;
 use synod_redis::layout::{Kind, list};
@@ -33,6 +34,8 @@ pub(super) struct Saved<'a> {
     pub(super) kind: Kind,
     pub(super) tree: &'a Tree,
     pub(super) list_end: ListEnd,
+    /// The TTL for a part that finds the key absent. Once the live key was seen, it is that key's, because workers may empty it.
+    pub(super) ttl: Ttl,
     /// The number of elements that were added, or that the live collection already had.
     pub(super) done: usize,
 }
