@@ -16,6 +16,7 @@ begin_steps() {
 
 end_steps() {
   for job in $(jobs -pr); do kill -- "-$job" 2>/dev/null || true; done
+  find "$logs" -name '*.log' -printf '== a step has not ended:\n' -exec cat {} ';'
   printf '\n%7s %7s  %-6s  %s\n' seconds CPU result step
   cat "$logs/times"
   printf '%7d in all\n' "$SECONDS"
@@ -27,12 +28,13 @@ step() {
   local TIMEFORMAT='%0R %0U %0S'
   local result=ok
   local log seconds user system
-  log=$(mktemp -p "$logs")
+  log=$(mktemp -p "$logs" --suffix .log)
   echo "== after $SECONDS s: $*"
   { time "$@" >"$log" 2>&1 </dev/null; } 2>"$log.time" || result=FAILED
   read -r seconds user system < <(tail -n 1 "$log.time")
   printf '%7d %7d  %-6s  %s\n' "$seconds" $((user + system)) "$result" "$*" | tee -a "$logs/times" >>"$log"
   flock "$logs/times" cat "$log"
+  rm "$log"
   [ "$result" = ok ]
 }
 
