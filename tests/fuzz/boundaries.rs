@@ -212,7 +212,7 @@ fn a_cluster_serves_and_restarts_after_boundary_values() {
     client(&cluster.addresses(), TIMEOUT).put("k", "v").expect("a write");
     let status = cluster.status(leader).expect("a status");
     let id = status["cluster_id"].as_str().expect("the cluster's id");
-    let views = ["slots 1 1", "digests 1 1", "sessions 1", "tail 1", "report 1"];
+    let views = ["slots 1 1", "digests 1 1", "entries 1 1", "sessions 1", "tail 1", "report 1"];
     let views: Vec<String> = views.into_iter().flat_map(variants).collect();
     let mut settles = Vec::new();
     for (client, value) in (1_u128..).zip(boundaries()) {

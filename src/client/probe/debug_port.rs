@@ -123,6 +123,11 @@ impl DebugPort {
         self.via = Some(std::mem::replace(&mut self.node, node));
     }
 
+    /// From now on, the connected node runs the commands itself.
+    pub fn end_relay(&mut self) {
+        self.node = self.via.take().unwrap_or(self.node);
+    }
+
     /// The node that runs the commands.
     pub fn node(&self) -> NodeId {
         self.node

@@ -77,6 +77,8 @@ pub struct Metrics {
     pub log_lines_held: u64,
     /// Unix time at which a client last confirmed a backup from this node, in seconds; 0: none since the start.
     pub backup_unix_s: u64,
+    /// Unix time at which an archiver last told this node that it is up to date, in seconds; 0: none since the start.
+    pub(crate) archive_unix_s: u64,
 }
 
 /// The arrival of a request, for the measurement of its latency.

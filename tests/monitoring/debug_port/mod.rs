@@ -200,9 +200,9 @@ fn documented_names_match_the_json_output() {
     let (_cluster, _, mut nc) = at_leader_with_a_key();
     let documented = documented_names();
     wait_for("followers have answered", || nc.json("status")["followers"].as_array().map(Vec::len) == Some(2));
-    for command in ["status", "ready", "peers", "slots", "digests", "sessions", "timers", "config"] {
+    for command in ["status", "ready", "peers", "slots", "digests", "entries 1", "sessions", "timers", "config"] {
         let view = nc.json(command);
-        assert_eq!(names_in(&view), without_rows(&documented[command], &view), "{command}");
+        assert_eq!(names_in(&view), without_rows(&documented[command.trim_end_matches(" 1")], &view), "{command}");
     }
     // Accepted entries are known to be chosen a moment later, so this list is usually empty.
     let ballots = names_in(&nc.json("ballots"));

@@ -343,7 +343,7 @@ impl Identity {
     ///
     /// # Errors
     /// The code with which clients are refused.
-    pub(crate) fn check_belongs(&self) -> Result<(), Code> {
+    pub fn check_belongs(&self) -> Result<(), Code> {
         if !self.is_founded() {
             Err(Code::NotFounded)
         } else if !self.is_member() {

@@ -166,6 +166,8 @@ pub(super) const METRICS: &[Metric] = &[
         "Growth of the log since the newest snapshot."),
     Scraped("synod_backup_timestamp_seconds", |now| now.metrics.backup_unix_s,
         "Unix time of the last backup that was copied from this node, verified and stored; 0: none since its start."),
+    Scraped("synod_archive_timestamp_seconds", |now| now.metrics.archive_unix_s,
+        "Unix time at which an archiver that reads from this node was last up to date; 0: none since its start."),
     // The store.
     DebugPort("lease_reads", |_, now| now.lease_reads),
     DebugPort("positions_asked", |_, now| now.positions.requested),

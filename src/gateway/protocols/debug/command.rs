@@ -12,7 +12,7 @@ use std::ffi::OsString;
 use synod_command as command;
 use synod_command::fault::FAULT_FORMS;
 use synod_command::{DataCommand, FaultCommand, ParseError, Verb, split_line};
-use synod_paxos::NodeId;
+use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::Secret;
 
 /// Default number of rows of `slots`, `digests` and `tail`.
@@ -49,6 +49,12 @@ pub(crate) enum Command {
         from: Option<u64>,
         count: usize,
     },
+    Entries {
+        from: Slot,
+        last: Slot,
+    },
+    /// An archiver confirms that it is up to date.
+    Archived,
     Sessions {
         count: usize,
     },
@@ -104,6 +110,8 @@ impl Command {
             | Command::Ballots
             | Command::Slots { .. }
             | Command::Digests { .. }
+            | Command::Entries { .. }
+            | Command::Archived
             | Command::Sessions { .. }
             | Command::Top
             | Command::Timers
@@ -122,13 +130,14 @@ impl Command {
     }
 
     /// Whether a node runs the command for another node, which has authorized its user. It has one reply, no session,
-    /// and is not relayed again.
+    /// and is not relayed again. The reply of `entries` can be too long for a relay.
     pub(super) fn is_for_nodes(&self) -> bool {
         !matches!(
             self,
             Command::Auth { .. }
                 | Command::Quit
                 | Command::Follow
+                | Command::Entries { .. }
                 | Command::On { .. }
                 | Command::Data(DataCommand::Watch { .. })
         )
@@ -145,7 +154,7 @@ impl Command {
 }
 
 /// The form and description of the node's own commands. `command` has those of data commands and faults.
-const HELP: [(&str, &str); 22] = [
+const HELP: [(&str, &str); 24] = [
     ("help", "this list"),
     ("ping", "replies OK pong"),
     ("auth SECRET", "names your user, on a node with --users"),
@@ -156,6 +165,8 @@ const HELP: [(&str, &str); 22] = [
     ("ballots", "the ballots that this node has promised, used and seen"),
     ("slots [FROM] [N]", "N slots of the log (20; at most 1000) beginning with FROM, or the newest"),
     ("digests [FROM] [N]", "digests of N applied slots (20; at most 1000) beginning with FROM, or the newest"),
+    ("entries FROM [SLOT]", "about 1 MiB of applied entries beginning with FROM, up to SLOT, for `synod archive`"),
+    ("archived", "sets the metric that says when an archive was last up to date"),
     ("sessions [N]", "N sessions (at most 1000), the one idle for longest first"),
     ("top", "the busiest clients and keys of the last 5 to 10 seconds"),
     ("timers", "timers of this node, and when they are due"),
@@ -271,6 +282,11 @@ fn parse_words(words: &[OsString], line: &[u8]) -> Result<Command, ParseError> {
             let (from, count) = range("digests [FROM] [N]", rest)?;
             Ok(Command::Digests { from, count })
         }
+        ("entries", [from] | [from, _]) => {
+            let last = rest.get(1).copied().map_or(Ok(u64::MAX), number)?;
+            Ok(Command::Entries { from: Slot(number(from)?.max(1)), last: Slot(last) })
+        }
+        ("archived", []) => Ok(Command::Archived),
         ("sessions", []) => Ok(Command::Sessions { count: ROWS_MAX }),
         ("sessions", [count]) => Ok(Command::Sessions { count: rows(count)? }),
         ("tail", []) => Ok(Command::Tail { count: ROWS_DEFAULT }),

@@ -3,7 +3,7 @@
 use super::command::{self, Command, Line};
 use super::feed::{self, Follower};
 use super::report::report;
-use super::{relay, reply, top, views};
+use super::{entries, relay, reply, top, views};
 use crate::access::{Identity, Right, SecretHash};
 use crate::cluster::TOO_MANY_QUESTIONS;
 use crate::cluster::collector::Answer;
@@ -145,6 +145,12 @@ impl Interpreter {
             Command::Ballots => return Some(views::ballots(node)),
             Command::Slots { from, count } => return Some(views::slots(node, from, count)),
             Command::Digests { from, count } => return Some(views::digests(node, from, count)),
+            Command::Entries { from, last } => entries::show(&mut self.out, json, context, node, from, last),
+            Command::Archived => {
+                let unix_s = context.unix_us() / 1_000_000;
+                context.shared.monitor.metrics.archive_unix_s = unix_s;
+                return Some(json!({ "unix_s": unix_s }));
+            }
             Command::Sessions { count } => return Some(views::sessions(node, count)),
             Command::Top => return Some(top::view(context)),
             Command::Timers => return Some(views::timers(context, node)),

@@ -5,9 +5,10 @@
 //! runs at a time. `tail -f` and `watch` continue until the next line arrives. All output is bounded.
 //!
 //! * `command`: parses a line. `interpreter`: runs it. `views`, `report`, `top`, `feed`: the results. `reply`: their text.
-//!   `relay`: commands for other nodes.
+//!   `relay`: commands for other nodes. `entries`: the log, for an archiver.
 
 mod command;
+mod entries;
 mod feed;
 mod interpreter;
 mod relay;
