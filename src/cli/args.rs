@@ -9,8 +9,8 @@ use super::data::{self, MoreFlags, history, stat, sync, undo};
 use super::global::Global;
 use super::mistakes::{self, LITERAL};
 use super::{
-    backup, bundle, certs, debug, doctor, du, exit, explain, export, help, import, init, inspect, lesson, load, lock,
-    members, pages, playground, ready, restore, salvage, sim, top, trace, user,
+    archive, backup, bundle, certs, debug, doctor, du, exit, explain, export, help, import, init, inspect, lesson,
+    load, lock, members, pages, playground, ready, restore, salvage, sim, top, trace, user,
 };
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
@@ -30,7 +30,7 @@ fn command_groups() -> [(&'static str, Vec<&'static str>); 5] {
     [
         ("Data", [data, names("stat history undo lock export import sync")].concat()),
         ("Diagnostics", names("status ready top du trace explain doctor verify debug bundle")),
-        ("Administration", [names("init members backup restore salvage inspect certs user"), admin].concat()),
+        ("Administration", [names("init members backup archive restore salvage inspect certs user"), admin].concat()),
         ("Testing and learning", names("cluster run bench check sim lesson playground")),
         ("Shell integration", names("shell completions man")),
     ]
@@ -90,6 +90,7 @@ pub(super) enum Command {
     Members(members::MembersArgs),
     Inspect(inspect::InspectArgs),
     Backup(backup::BackupArgs),
+    Archive(archive::ArchiveArgs),
     Restore(restore::RestoreArgs),
     Salvage(salvage::SalvageArgs),
     Certs(certs::CertsArgs),
@@ -234,7 +235,7 @@ pub(super) fn mistyped_flags(cli: &Cli, words: &[OsString]) -> Vec<String> {
     let time_flags: &[&str] = match &cli.command {
         Command::Data(DataCommand::Watch { .. }) => &["--from"],
         Command::Data(_) => &["--at"],
-        _ => &["--ttl", "--wait", "--keep", "--at", "--from", "--to"],
+        _ => &["--ttl", "--wait", "--keep", "--backup-every", "--at", "--from", "--to"],
     };
     let own = words.iter().take_while(|word| *word != "--");
     let own: Vec<&str> = own.filter_map(|word| word.to_str()).flat_map(|word| word.split('=')).collect();

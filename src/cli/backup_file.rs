@@ -4,6 +4,7 @@
 use super::exit;
 use super::restore::{as_json, as_words, code};
 use serde_json::{Value, json};
+use std::fmt;
 use std::fs::{self, OpenOptions};
 use std::io::{self, IsTerminal};
 use std::os::unix::fs::OpenOptionsExt;
@@ -55,15 +56,19 @@ pub(super) struct Written {
 impl FileError {
     /// Prints the error, and returns the exit code.
     pub(super) fn report(&self) -> u8 {
+        print_error(&self.to_string());
         match self {
-            FileError::Taken(why) => {
-                print_error(why);
-                exit::NOT_DONE
-            }
-            FileError::File(error) => {
-                print_error(&error.finding().to_string());
-                code(error)
-            }
+            FileError::Taken(_) => exit::NOT_DONE,
+            FileError::File(error) => code(error),
+        }
+    }
+}
+
+impl fmt::Display for FileError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            FileError::Taken(why) => f.write_str(why),
+            FileError::File(error) => write!(f, "{}", error.finding()),
         }
     }
 }

@@ -11,6 +11,7 @@
 //!   command of `watch`.
 //! * [`inspect`]: the contents of a node's files. [`backup`] and [`restore`]: a cluster's state in one file, and back.
 //!   [`salvage`]: a backup from data directories. `data_file`, `backup_file`: their input and output, also through pipes.
+//! * `archive`: a continuous copy of the log, from which `salvage` restores any moment.
 //! * [`export`] and [`import`]: keys and values as JSON Lines, and back.
 //! * [`load`]: `run` and `bench`. `cluster`: a local cluster, with a script or a shell command.
 //! * [`members`]: lists and changes the members.
@@ -25,6 +26,7 @@
 //! * [`user`]: the users file of nodes. `secret`: the secret of this program's user.
 //! * Elsewhere: [`synod_lab::cluster`] and [`synod_workload`] bring their own subcommands.
 
+mod archive;
 mod args;
 pub mod backup;
 mod backup_file;
@@ -121,6 +123,7 @@ fn run(cli: &Cli) -> io::Result<u8> {
         Command::Verify => verify::run(&cli.global),
         Command::Inspect(args) => inspect::run(&cli.global, args),
         Command::Backup(args) => backup::run(&cli.global, args),
+        Command::Archive(args) => archive::run(&cli.global, args),
         Command::Restore(args) => restore::run(&cli.global, args),
         Command::Salvage(args) => salvage::run(&cli.global, args),
         Command::Export(args) => export::run(&cli.global, args),

@@ -27,7 +27,14 @@ impl Progress {
     /// Updates the line, at most once in each period.
     pub(super) fn show(&mut self, words: impl FnOnce() -> String) {
         if self.is_shown && self.last.elapsed() >= PERIOD {
-            write(&format!("\r\x1b[K{}", words()));
+            self.show_now(&words());
+        }
+    }
+
+    /// Updates the line before a step that cannot report its progress.
+    pub(super) fn show_now(&mut self, words: &str) {
+        if self.is_shown {
+            write(&format!("\r\x1b[K{words}"));
             (self.last, self.is_on_line) = (now(), true);
         }
     }

@@ -1,27 +1,34 @@
-//! `synod salvage`: writes a backup from the data directories that are left of a cluster.
+//! `synod salvage`: writes a backup from the data directories that are left of a cluster, or from an archive.
 //!
-//! Not here: which entries are taken ([`synod_engine::salvage`]), and the output file (`backup_file`).
+//! Not here: which entries are taken ([`synod_engine::salvage`], `archive`), and the output file (`backup_file`).
 
-use super::backup_file::{self, BackupFile, FileError, Target, Written};
+use super::archive::{self, Catalog, Finding, Restored};
+use super::backup_file::{self, BackupFile, FileError, Written};
 use super::progress::Progress;
 use super::{Global, Output, exit, restore};
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 use synod_command::console::{counted, print_error, print_note};
 use synod_command::text::escape;
+use synod_engine::kv::item::Summary;
 use synod_engine::salvage::{
-    AfterGap, Coverage, OnDamage, Options, SalvageError, Salvaged, Source, describe_gaps, salvage_with,
+    AfterGap, Coverage, OnDamage, Options, RestorePoint, SalvageError, Salvaged, Source, Span, Target, describe_gaps,
+    salvage_span, write_backup,
 };
 use synod_engine::storage::identity::IDENTITY_NAME;
 use synod_engine::storage::{Disk, Failure, OpenError};
 use synod_paxos::{NodeId, Slot};
+use synod_proto::kv::details::format_date;
+use synod_proto::kv::{Moment, Point};
 
 /// Number of damaged places that are listed.
 const DAMAGE_SHOWN_MAX: usize = 5;
 
-/// Save the data after a majority is lost: write a backup from the surviving data directories
+/// Write a backup of any moment from data directories or an archive: after a mistake, or after a majority is lost
 #[derive(Args, Debug)]
 #[command(after_help = HELP)]
 pub struct SalvageArgs {
@@ -30,8 +37,14 @@ pub struct SalvageArgs {
     file: PathBuf,
     /// A data directory of the cluster, or a copy of one. Repeat it for all that survive, including those of
     /// non-voting members
-    #[arg(long = "data-dir", required = true, value_name = "DIR")]
+    #[arg(long = "data-dir", required_unless_present = "archive", value_name = "DIR")]
     data_dirs: Vec<PathBuf>,
+    /// Read the folder of `synod archive` instead of data directories
+    #[arg(long, value_name = "FOLDER", conflicts_with_all = ["data_dirs", "after_gap", "past_damage", "skip"])]
+    archive: Option<PathBuf>,
+    /// Stop at this revision or time instead of the end: 1041, 10m (ago) or 2026-01-31T12:00:00Z
+    #[arg(long, value_name = "REV|TIME")]
+    at: Option<Point>,
     /// What to do with entries after a slot that no directory has
     #[arg(long, value_enum, value_name = "ACTION")]
     after_gap: Option<GapAction>,
@@ -60,7 +73,7 @@ The directories are only read, and no cluster is contacted. No acknowledged writ
   synod salvage saved.snap --data-dir /data/2
   synod restore saved.snap --data-dir /data/new    # on each new node; start it with --join
   synod init --restored 1=db1:7001 2=db2:7001 3=db3:7001
-Keep the old nodes off. See docs/troubleshooting.md, \"A lost majority\".";
+Keep the old nodes off. See docs/troubleshooting.md, \"A lost majority\". For --at and --archive, see docs/archive.md.";
 
 /// Runs the command and returns the exit code.
 ///
@@ -76,30 +89,112 @@ pub fn run(global: &Global, args: &SalvageArgs) -> io::Result<u8> {
         Err(error) => return Ok(error.report()),
     };
     output.remove_on_signal()?;
-    let mut salvaged = match read(global, args) {
-        Ok(salvaged) => salvaged,
-        Err(error) => {
-            print_error(&error.to_string());
-            return Ok(code(&error));
-        }
+    let mut progress = Progress::new(global);
+    let target = args.at.map(target_of);
+    let report = match &args.archive {
+        Some(folder) => from_archive(args, folder, target, &mut output, &mut progress)?,
+        None => from_directories(args, target, &mut output, &mut progress)?,
     };
-    let written = match write(&mut salvaged, &mut output)? {
-        Ok(written) => written,
-        Err(error) => return Ok(error.report()),
+    let Report { text, mut json, reached, warnings } = match report {
+        Ok(report) => report,
+        Err(code) => return Ok(code),
     };
+    json["time"] = (reached.unix_ms > 0).then(|| format_date(reached.unix_ms)).into();
     let words = match global.output {
-        Output::Json => escape::json_line(as_json(args, &salvaged, &written)),
-        Output::Text => as_text(args, &salvaged, &written),
+        Output::Json => escape::json_line(json),
+        Output::Text => text,
     };
     backup_file::report_on(&args.file, &words);
-    for warning in warnings(args, &salvaged) {
-        print_note(format_args!("warning: {warning}"));
-    }
+    warn(&warnings);
     Ok(exit::DONE)
 }
 
+/// What the command prints about a backup that it has written.
+struct Report {
+    text: String,
+    json: Value,
+    reached: RestorePoint,
+    warnings: Vec<String>,
+}
+
+/// The inner error is the exit code of a refusal that was printed.
+type Outcome<T> = io::Result<Result<T, u8>>;
+
+fn from_directories(
+    args: &SalvageArgs,
+    target: Option<Target>,
+    output: &mut BackupFile,
+    progress: &mut Progress,
+) -> Outcome<Report> {
+    let mut salvaged = match read(args, target, progress) {
+        Ok(salvaged) => salvaged,
+        Err(error) => {
+            print_error(&error.to_string());
+            return Ok(Err(code(&error)));
+        }
+    };
+    let summary = salvaged.state.summary();
+    let written = write(output, &summary, progress, |file, path| salvaged.write(file, path))?;
+    Ok(written.map(|written| Report {
+        text: as_text(args, &salvaged, &written),
+        json: as_json(args, &salvaged, &written),
+        reached: RestorePoint::of(&salvaged.state),
+        warnings: warnings(args, &salvaged),
+    }))
+}
+
+fn from_archive(
+    args: &SalvageArgs,
+    folder: &Path,
+    target: Option<Target>,
+    output: &mut BackupFile,
+    progress: &mut Progress,
+) -> Outcome<Report> {
+    let catalog = Catalog::read(folder)?;
+    let mut findings = catalog.findings();
+    let restored = archive::restore(&catalog, target, &mut findings, progress);
+    progress.end();
+    let mut warnings = Vec::from_iter(findings.iter().map(|finding| finding.words.clone()));
+    let Restored { mut state, origin, complete_unix_ms } = match restored {
+        Ok(restored) => restored,
+        Err((code, words)) => {
+            warnings.retain(|warning| !words.contains(warning));
+            warn(&warnings);
+            print_error(&words);
+            return Ok(Err(code));
+        }
+    };
+    let reached = RestorePoint::of(&state);
+    let written =
+        write(output, &state.summary(), progress, |file, path| write_backup(&mut state, &origin, file, path))?;
+    Ok(written.map(|written| {
+        let complete = complete_unix_ms.map(format_date);
+        let mut text = format!("{}reached {reached}\n", written.as_line(&args.file));
+        text.extend(complete.iter().map(|time| format!("the archive ends at {time}: any later writes are missing\n")));
+        let mut json = written.as_json(&args.file);
+        json["archive_end"] = complete.into();
+        json["findings"] = findings.iter().map(Finding::as_json).collect();
+        Report { text, json, reached, warnings }
+    }))
+}
+
+fn warn(warnings: &[String]) {
+    warnings.iter().for_each(|warning| print_note(format_args!("warning: {warning}")));
+}
+
+/// Without a cluster to ask, a time ago counts from this machine's clock.
+pub(super) fn target_of(point: Point) -> Target {
+    match point {
+        Point::Revision(revision) => Target::Revision(revision),
+        Point::Time(Moment::Date(unix_ms)) => Target::Date(unix_ms),
+        Point::Time(Moment::Ago(ms)) => {
+            Target::Date((UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64).saturating_sub(ms))
+        }
+    }
+}
+
 /// Refuses a path that is no data directory, and suggests one inside it.
-fn check_directory(path: &Path) -> Result<(), String> {
+pub(super) fn check_directory(path: &Path) -> Result<(), String> {
     let name = path.display();
     let entries = std::fs::read_dir(path).map_err(|error| format!("cannot read the directory {name}: {error}"))?;
     let mut inside: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
@@ -119,10 +214,12 @@ fn check_directory(path: &Path) -> Result<(), String> {
 
 fn create_output(args: &SalvageArgs) -> Result<BackupFile, FileError> {
     let target = backup_file::target(&args.file, args.force, "salvage")?;
-    if let Target::File(path) = &target {
+    if let backup_file::Target::File(path) = &target {
         let parent = std::path::absolute(path).ok().and_then(|path| path.parent()?.canonicalize().ok());
         let is_parent = |directory: &&PathBuf| parent.is_some() && directory.canonicalize().ok() == parent;
-        if let Some(directory) = args.data_dirs.iter().find(is_parent) {
+        let is_above =
+            |folder: &&PathBuf| parent.iter().zip(folder.canonicalize()).any(|(it, top)| it.starts_with(top));
+        if let Some(directory) = args.data_dirs.iter().find(is_parent).or(args.archive.iter().find(is_above)) {
             let why = format!("{} must not change: write the backup to another directory", directory.display());
             return Err(FileError::Taken(why));
         }
@@ -130,7 +227,7 @@ fn create_output(args: &SalvageArgs) -> Result<BackupFile, FileError> {
     BackupFile::create(target, args.force)
 }
 
-fn read(global: &Global, args: &SalvageArgs) -> Result<Salvaged, SalvageError> {
+fn read(args: &SalvageArgs, target: Option<Target>, progress: &mut Progress) -> Result<Salvaged, SalvageError> {
     let directories: Vec<Disk> = args.data_dirs.iter().map(Disk::read_only).collect();
     let options = Options {
         after_gap: args.after_gap.map(|action| match action {
@@ -140,24 +237,34 @@ fn read(global: &Global, args: &SalvageArgs) -> Result<Salvaged, SalvageError> {
         skip: args.skip.iter().copied().map(Slot).collect(),
     };
     let on_damage = if args.past_damage { OnDamage::ReadPast } else { OnDamage::Refuse };
-    let mut progress = Progress::new(global);
-    let salvaged = salvage_with(&directories, &options, on_damage, &mut |_, state| {
-        progress.show(|| format!("applied slot {}", state.applied()));
+    let span = target.map_or(Span::Newest, Span::UpTo);
+    progress.show_now("reading the data directories");
+    let salvaged = salvage_span(&directories, &options, on_damage, span, &mut |_, replay| {
+        progress.show(|| format!("applied slot {}", replay.state.applied()));
     });
     progress.end();
     salvaged
 }
 
-fn write(salvaged: &mut Salvaged, output: &mut BackupFile) -> io::Result<Result<Written, FileError>> {
+/// Has `fill` write the state with this summary, and completes the backup.
+fn write(
+    output: &mut BackupFile,
+    summary: &Summary,
+    progress: &mut Progress,
+    fill: impl FnOnce(File, &str) -> Result<(), Failure>,
+) -> Outcome<Written> {
+    progress.show_now(&format!("writing and verifying {}", counted(summary.keys, "key")));
     let path = output.path();
     let file = output.file.try_clone().map_err(|source| Failure::new("write to", path.clone(), source));
-    match file.and_then(|file| salvaged.write(file, &path)) {
-        Ok(()) => output.finish(salvaged.state.snapshot_slot(), salvaged.state.content()),
+    let written = match file.and_then(|file| fill(file, &path)) {
+        Ok(()) => output.finish(summary.slot, summary.content),
         Err(failure) => Ok(Err(failure.into())),
-    }
+    };
+    progress.end();
+    Ok(written?.map_err(|error| error.report()))
 }
 
-fn code(error: &SalvageError) -> u8 {
+pub(super) fn code(error: &SalvageError) -> u8 {
     match error {
         SalvageError::Directory(OpenError::NoSnapshot { .. } | OpenError::Missing { .. })
         | SalvageError::MixedClusters { .. }
@@ -171,6 +278,7 @@ fn code(error: &SalvageError) -> u8 {
         | SalvageError::NeverJoined(_)
         | SalvageError::Gap { .. }
         | SalvageError::GapTooLong(_)
+        | SalvageError::OutOfReach { .. }
         | SalvageError::NoData => exit::NOT_DONE,
     }
 }
@@ -184,6 +292,9 @@ fn as_text(args: &SalvageArgs, salvaged: &Salvaged, written: &Written) -> String
     };
     let mut text: String = salvaged.sources.iter().map(line).collect();
     text += &written.as_line(&args.file);
+    if args.at.is_some() {
+        text += &format!("reached {}\n", RestorePoint::of(&salvaged.state));
+    }
     if is_complete(args, salvaged) {
         text += &format!("{}: no acknowledged write is missing\n", voters_read(&salvaged.coverage));
     }
@@ -216,7 +327,7 @@ fn as_json(args: &SalvageArgs, salvaged: &Salvaged, written: &Written) -> Value 
 
 /// Whether the backup has every acknowledged write.
 fn is_complete(args: &SalvageArgs, salvaged: &Salvaged) -> bool {
-    salvaged.coverage.is_complete() && args.skip.is_empty()
+    salvaged.coverage.is_complete() && args.skip.is_empty() && args.at.is_none()
 }
 
 fn voters_read(coverage: &Coverage) -> String {
@@ -261,6 +372,10 @@ fn warnings(args: &SalvageArgs, salvaged: &Salvaged) -> Vec<String> {
     for slot in &args.skip {
         warnings
             .push(format!("slot {slot} was skipped: its writes are missing, and later ones may have other results"));
+    }
+    let is_chosen = |source: &Source| source.chosen_upto >= salvaged.state.applied();
+    if args.at.is_some() && salvaged.damaged_logs.is_empty() && salvaged.sources.iter().any(is_chosen) {
+        return warnings; // the other voters could add only later writes
     }
     let Coverage { voters, missing, .. } = &salvaged.coverage;
     if voters == missing && (voters.is_empty() || !salvaged.damaged_logs.is_empty()) {

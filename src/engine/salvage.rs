@@ -14,19 +14,21 @@
 //! No directory is changed or locked. The result is a backup, from which a new cluster is restored.
 //!
 //! * `directory`: what one directory holds. `damaged_log`: what is left of a damaged log. `error`: the refusals.
+//! * `replay`: applies the entries, and can stop at a revision or a date.
 //!
 //! Not here: the output file and the report (`cli::salvage`), and the new cluster ([`crate::storage::backup`]).
 
 mod damaged_log;
 mod directory;
 mod error;
+mod replay;
 #[cfg(test)]
 mod tests;
 
 pub use error::{SalvageError, describe_gaps};
+pub use replay::{Nearest, Replay, RestorePoint, Target};
 
-use crate::kv::{EntryContent, State};
-use crate::machine::{catch_panic, completed_batch, decode_entry};
+use crate::kv::State;
 use crate::storage::read_only::fingerprint;
 use crate::storage::snapshot::{Header, Loading, SnapshotWriter};
 use crate::storage::unreadable::confirmed;
@@ -34,10 +36,8 @@ use crate::storage::{Damage, Failure, File, Files, OpenError};
 use directory::{Directory, Sighting};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
-use synod_paxos::{Ballot, Entry, Incarnation, LogTime, NodeId, Slot};
-use synod_proto::versions::Capability;
+use synod_paxos::{Entry, Incarnation, LogTime, NodeId, Slot};
 use synod_proto::wire::body;
-use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 
 /// Maximum number of missing slots that [`AfterGap::Keep`] fills. No node votes this far ahead of its log.
 const GAP_SLOTS_MAX: u64 = 1 << 24;
@@ -58,6 +58,17 @@ pub enum OnDamage {
     Refuse,
     /// Read it like a log that was set aside.
     ReadPast,
+}
+
+/// The part of the log that is applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Span {
+    /// From the newest snapshot to the end.
+    Newest,
+    /// From a snapshot before the target, up to the target.
+    UpTo(Target),
+    /// From a snapshot before the target, to the end.
+    Since(Target),
 }
 
 /// The operator's decisions.
@@ -140,6 +151,8 @@ struct Base {
     origin: Option<(String, Header)>,
     /// Newer snapshots, which are damaged.
     damaged: Vec<Damage>,
+    /// Newer snapshots, which have changes from after the target.
+    later: BTreeMap<Slot, RestorePoint>,
 }
 
 /// For each slot, the best sighting and the index of the directory that has it.
@@ -167,10 +180,21 @@ pub fn salvage_with<Fs: Files>(
     on_damage: OnDamage,
     on_applied: &mut dyn FnMut(&Entry, &State),
 ) -> Result<Salvaged, SalvageError> {
+    salvage_span(directories, options, on_damage, Span::Newest, &mut |entry, replay| on_applied(entry, &replay.state))
+}
+
+/// Like [`salvage_with`], for a part of the log.
+pub fn salvage_span<Fs: Files>(
+    directories: &[Fs],
+    options: &Options,
+    on_damage: OnDamage,
+    span: Span,
+    on_applied: &mut dyn FnMut(&Entry, &Replay),
+) -> Result<Salvaged, SalvageError> {
     assert!(!directories.is_empty(), "salvage needs a directory");
     let before = directories.iter().map(fingerprint);
     let before = before.collect::<Result<Vec<u32>, Failure>>().map_err(OpenError::from)?;
-    let salvaged = read_and_apply(directories, options, on_damage, on_applied);
+    let salvaged = read_and_apply(directories, options, on_damage, span, on_applied);
     // Check for changes even if the salvage failed, because a log that is being written can look damaged.
     for (files, before) in directories.iter().zip(before) {
         match fingerprint(files).map_err(OpenError::from) {
@@ -186,24 +210,35 @@ fn read_and_apply<Fs: Files>(
     disks: &[Fs],
     options: &Options,
     on_damage: OnDamage,
-    on_applied: &mut dyn FnMut(&Entry, &State),
+    span: Span,
+    on_applied: &mut dyn FnMut(&Entry, &Replay),
 ) -> Result<Salvaged, SalvageError> {
-    let base = newest_snapshot(disks)?;
+    let (target, stop) = match span {
+        Span::Newest => (None, None),
+        Span::UpTo(target) => (Some(target), Some(target)),
+        Span::Since(target) => (Some(target), None),
+    };
+    let base = newest_snapshot(disks, target)?;
     let covered = base.state.applied();
     let directories = disks.iter().map(|files| Directory::read(files, covered, on_damage));
     let mut directories = directories.collect::<Result<Vec<_>, _>>()?;
     let cluster_id = check_cluster(&directories, &base)?;
     check_reach(&directories, &base)?;
     let picks = pick(&directories, covered)?;
-    let gaps = gaps(&picks, covered);
+    let mut gaps = gaps(&picks, covered);
     let last = last_slot(&picks, &gaps, covered, options)?;
 
     let mut voters = Voters::of(&base.state).unwrap_or_else(|| founders(&directories, &base));
-    let Base { mut state, damaged, .. } = base;
+    let Base { state, damaged, later, .. } = base;
+    let mut replay = Replay::new(state, stop);
+    replay.may_lack_entries = true;
     // `configs` has the number of the configuration after each switch. `short` is the first configuration in which too
     // few voters were read and a slot is undecided.
     let (mut configs, mut short) = (BTreeMap::from([(covered, voters.config)]), None);
     for slot in (covered.0 + 1..=last.0).map(Slot) {
+        if replay.is_done() {
+            break;
+        }
         let pick = picks.get(&slot);
         let is_undecided = !pick.is_some_and(|(sighting, _)| sighting.is_chosen());
         if short.is_none() && is_undecided && !voters.coverage(&directories).is_complete() {
@@ -213,23 +248,29 @@ fn read_and_apply<Fs: Files>(
             Some((sighting, index)) if !options.skip.contains(&slot) => directories[*index].entry(slot, *sighting)?,
             _ => body::noop(LogTime(0)),
         };
-        apply(&mut state, slot, &entry)?;
-        on_applied(&entry, &state);
-        if state.configurations().number() != voters.config
-            && let Some(next) = Voters::of(&state)
+        replay.apply(slot, &entry)?;
+        on_applied(&entry, &replay);
+        if replay.state.configurations().number() != voters.config
+            && let Some(next) = Voters::of(&replay.state)
         {
             configs.insert(slot, next.config);
             voters = next;
         }
     }
 
+    if replay.is_done() {
+        gaps.retain(|gap| *gap.start() <= replay.state.applied());
+    } else if let Some(target) = target {
+        check_end(&replay, target, stop.is_some(), &later)?;
+    }
+    let state = replay.state;
     let counted = short.as_ref().unwrap_or(&voters);
     let coverage = counted.coverage(&directories);
     let entries_after_gap = gaps.first().map_or(0, |gap| picks.range(*gap.end()..).count() as u64);
     if !gaps.is_empty() && options.after_gap.is_none() {
         return Err(SalvageError::Gap { gaps, later_entries: entries_after_gap, is_complete: coverage.is_complete() });
     }
-    if last == Slot::ZERO {
+    if state.applied() == Slot::ZERO {
         return Err(SalvageError::NoData);
     }
     let mut sources: Vec<Source> = directories.iter().map(|one| one.source(counted, &directories)).collect();
@@ -252,26 +293,38 @@ fn read_and_apply<Fs: Files>(
     })
 }
 
-/// Loads the newest undamaged snapshot of any directory.
-fn newest_snapshot<Fs: Files>(disks: &[Fs]) -> Result<Base, OpenError> {
+/// The slot, name and directory of each snapshot, newest first.
+fn all_snapshots<Fs: Files>(disks: &[Fs]) -> Result<Vec<(Slot, String, &Fs)>, OpenError> {
     let mut all = Vec::new();
-    for (index, files) in disks.iter().enumerate() {
-        all.extend(directory::snapshots(files)?.into_iter().map(|(slot, name)| (slot, name, index)));
+    for files in disks {
+        all.extend(directory::snapshots(files)?.into_iter().map(|(slot, name)| (slot, name, files)));
     }
     all.sort_by_key(|(slot, ..)| std::cmp::Reverse(*slot));
+    Ok(all)
+}
+
+/// Loads the newest undamaged snapshot of any directory that has no change from after `target`.
+fn newest_snapshot<Fs: Files>(disks: &[Fs], target: Option<Target>) -> Result<Base, OpenError> {
     let mut damaged = Vec::new();
-    for (_, name, index) in all {
-        let loaded = Loading::begin(&disks[index], &name, State::new()).and_then(Loading::finish);
-        match confirmed(&disks[index], loaded) {
+    let mut later = BTreeMap::new();
+    for (slot, name, files) in all_snapshots(disks)? {
+        if later.contains_key(&slot) {
+            continue;
+        }
+        let loaded = Loading::begin(files, &name, State::new()).and_then(Loading::finish);
+        match confirmed(files, loaded) {
+            Ok((_, state)) if target.is_some_and(|target| target.precedes(RestorePoint::of(&state))) => {
+                later.insert(slot, RestorePoint::of(&state));
+            }
             Ok((header, state)) => {
-                let origin = Some((disks[index].path(&name), header));
-                return Ok(Base { state, origin, damaged });
+                let origin = Some((files.path(&name), header));
+                return Ok(Base { state, origin, damaged, later });
             }
             Err(OpenError::Damage(damage)) => damaged.push(damage),
             Err(error) => return Err(error),
         }
     }
-    Ok(Base { state: State::new(), origin: None, damaged })
+    Ok(Base { state: State::new(), origin: None, damaged, later })
 }
 
 /// Checks that the directories and the snapshot belong to one cluster, and returns its id.
@@ -302,15 +355,31 @@ fn check_cluster<Fs: Files>(directories: &[Directory<Fs>], base: &Base) -> Resul
     Ok(first.cluster_id)
 }
 
-/// Checks that the snapshot reaches the beginning of every log.
+/// Checks that a replay which has run out of entries is at its target, or else at the end of all that is known.
+fn check_end(
+    replay: &Replay,
+    target: Target,
+    stops: bool,
+    later: &BTreeMap<Slot, RestorePoint>,
+) -> Result<(), SalvageError> {
+    let applied = replay.state.applied();
+    let after = later.range(applied.next()..).next().map(|(_, point)| *point);
+    if replay.has_reached_target() && (stops || after.is_none()) {
+        return Ok(());
+    }
+    let before = (applied > Slot::ZERO).then(|| RestorePoint::of(&replay.state));
+    Err(SalvageError::OutOfReach { target, nearest: Nearest { before, after } })
+}
+
+/// Checks that the newest snapshot reaches the beginning of every log.
 fn check_reach<Fs: Files>(directories: &[Directory<Fs>], base: &Base) -> Result<(), OpenError> {
-    let newest = base.state.applied();
+    let newest = base.later.last_key_value().map_or(base.state.applied(), |(slot, _)| *slot);
     match directories.iter().find(|directory| directory.needs() > newest) {
         None => Ok(()),
         Some(directory) => Err(OpenError::NoSnapshot {
             directory: directory.name.clone(),
             needs: directory.needs(),
-            newest: base.origin.as_ref().map(|_| newest),
+            newest: (newest > Slot::ZERO).then_some(newest),
             damaged: base.damaged.clone(),
         }),
     }
@@ -320,7 +389,7 @@ fn check_reach<Fs: Files>(directories: &[Directory<Fs>], base: &Base) -> Result<
 fn pick<Fs: Files>(directories: &[Directory<Fs>], covered: Slot) -> Result<Picks, SalvageError> {
     let mut picks = Picks::new();
     for (index, directory) in directories.iter().enumerate() {
-        for (slot, sighting) in directory.sightings_after(covered) {
+        for (slot, sighting) in directory.sightings_after(covered.max(directory.needs())) {
             let (best, holder) = picks.entry(slot).or_insert((sighting, index));
             if best.is_chosen() && sighting.is_chosen() && best.crc != sighting.crc {
                 let (first, other) = (directories[*holder].name.clone(), directory.name.clone());
@@ -330,6 +399,12 @@ fn pick<Fs: Files>(directories: &[Directory<Fs>], covered: Slot) -> Result<Picks
                 (*best, *holder) = (sighting, index);
             }
         }
+    }
+    // Where one log is truncated, the vote in another may have lost against an entry that is gone.
+    let truncated = directories.iter().map(Directory::needs).max().unwrap_or_default();
+    let is_chosen = |slot: &Slot| picks.get(slot).is_some_and(|(sighting, _)| sighting.is_chosen());
+    if let Some(unknown) = (covered.0 + 1..=truncated.0).map(Slot).find(|slot| !is_chosen(slot)) {
+        picks.split_off(&unknown);
     }
     Ok(picks)
 }
@@ -360,25 +435,6 @@ fn last_slot(
         Some(&slot) if is_decided => Err(SalvageError::CannotSkip { slot, covered, last }),
         _ => Ok(last),
     }
-}
-
-fn apply(state: &mut State, slot: Slot, entry: &Entry) -> Result<(), SalvageError> {
-    let cannot_decode = |reason| SalvageError::CannotDecode { slot, reason };
-    let batch = completed_batch(slot, entry, state).map_err(cannot_decode)?;
-    let entry = batch.as_ref().unwrap_or(entry);
-    let (stamp, content) = decode_entry(slot, entry, PROTOCOL_VERSION_MAX).map_err(cannot_decode)?;
-    // Each entry implies a protocol version. The entry that raised the version may be missing or skipped, and the
-    // snapshot format of an older version could not hold the new data.
-    let needs = match content {
-        EntryContent::Authored { .. } => Capability::Authors,
-        EntryContent::Part(_) => Capability::Chains,
-        _ if stamp.ballot != Ballot::ZERO => Capability::Timeline,
-        EntryContent::Commands { unix_ms: Some(_), .. } => Capability::DatedEntries,
-        _ => Capability::Basics,
-    };
-    state.raise_version(needs.version());
-    state.share(&entry.body);
-    catch_panic(slot, || state.apply_entry(slot, stamp, &content, &mut Vec::new())).map_err(SalvageError::Panic)
 }
 
 /// The voters of the first configuration.
@@ -424,22 +480,39 @@ impl Coverage {
 impl Salvaged {
     /// Writes the state as a backup into an empty file, which errors refer to as `path`. The file is not synced.
     pub fn write<F: File>(&mut self, file: F, path: &str) -> Result<(), Failure> {
-        let header = Header {
-            cluster_id: self.cluster_id,
-            summary: self.state.begin_snapshot(),
-            config: self.last.config,
-            members: self.last.incarnations.keys().copied().collect(),
-            taken_unix_ms: 0,
-        };
-        let mut writer = SnapshotWriter::in_file(file, path.into(), &header, 0)?;
-        loop {
-            let more = self.state.next_of_snapshot(writer.room(), &mut |item| writer.add(item));
-            if !more.map_err(|mismatch| Failure::new("write", path, std::io::Error::other(mismatch.to_string())))? {
-                return writer.finish();
-            }
-            if writer.room() == 0 {
-                writer.write_block()?;
-            }
+        write_state(&mut self.state, self.cluster_id, &self.last, file, path)
+    }
+}
+
+/// As [`Salvaged::write`], for a state that was replayed from the snapshot with the header `origin`.
+pub fn write_backup<F: File>(state: &mut State, origin: &Header, file: F, path: &str) -> Result<(), Failure> {
+    let incarnations = origin.members.iter().map(|node| (*node, None)).collect();
+    let voters = Voters::of(state).unwrap_or(Voters { config: origin.config, incarnations });
+    write_state(state, origin.cluster_id, &voters, file, path)
+}
+
+fn write_state<F: File>(
+    state: &mut State,
+    cluster_id: u64,
+    voters: &Voters,
+    file: F,
+    path: &str,
+) -> Result<(), Failure> {
+    let header = Header {
+        cluster_id,
+        summary: state.begin_snapshot(),
+        config: voters.config,
+        members: voters.incarnations.keys().copied().collect(),
+        taken_unix_ms: 0,
+    };
+    let mut writer = SnapshotWriter::in_file(file, path.into(), &header, 0)?;
+    loop {
+        let more = state.next_of_snapshot(writer.room(), &mut |item| writer.add(item));
+        if !more.map_err(|mismatch| Failure::new("write", path, std::io::Error::other(mismatch.to_string())))? {
+            return writer.finish();
+        }
+        if writer.room() == 0 {
+            writer.write_block()?;
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Clusters of real processes that are really killed. These tests are few and short, and each one verifies a promise of
 //! the README.
 
+mod archive;
 mod backup;
 mod data_across_ports;
 mod directories;

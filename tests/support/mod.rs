@@ -6,6 +6,7 @@
 
 #![allow(dead_code, unreachable_pub, reason = "each file of tests uses its own part")]
 
+pub(crate) mod archiver;
 pub(crate) mod background;
 pub(crate) mod examples;
 pub(crate) mod failover;

@@ -14,6 +14,7 @@ use std::path::Path;
 use std::process::Output;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+use support::archiver::{self, Archiver};
 use support::load::Load;
 use support::redis::Redis;
 use support::{TestCluster, start_cluster_of};
@@ -122,6 +123,8 @@ fn upgrade(from: Release) {
     restart(&mut cluster, 3, &present);
     assert_eq!(versions(&cluster), [from.protocol; 3]);
     check();
+    let archive = directory.path().join("archive");
+    let archiver = (from.protocol >= 2).then(|| Archiver::start(&mut cluster, &archive, &[]));
 
     if is_older {
         stop(&mut cluster, 2);
@@ -136,6 +139,10 @@ fn upgrade(from: Release) {
         assert_eq!(succeed(&output), "value\n");
     }
 
+    if let Some(archiver) = archiver {
+        archiver.stop();
+        archiver::check(&archive).ok();
+    }
     assert_no_unknown_bytes(&cluster);
 
     if is_older {

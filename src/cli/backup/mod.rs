@@ -160,6 +160,22 @@ pub fn run(global: &Global, args: &BackupArgs) -> io::Result<u8> {
     Ok(exit::DONE)
 }
 
+/// Stores a backup of `floor` or a later slot at `path`, and prints nothing.
+pub(super) fn store(global: &Global, floor: Slot, path: PathBuf) -> io::Result<Written> {
+    let failed = |error: FileError| io::Error::other(error.to_string());
+    let mut copy = PartialFile::new(BackupFile::create(backup_file::Target::File(path), true).map_err(failed)?);
+    let (offer, endpoint) = match fetch(global, &mut copy, Wanted { floor, stranded: None })? {
+        Ok(fetched) => fetched,
+        Err(CopyError::Failed(failure)) => return Err(failed(failure.into())),
+        Err(CopyError::Source(reasons) | CopyError::Unable(reasons)) => {
+            return Err(io::Error::other(reasons.trim_end().replace('\n', "; ")));
+        }
+    };
+    let written = copy.finish(offer)?.map_err(failed)?;
+    let _ = send_receipt(global, &endpoint, offer.slot); // only a metric depends on it
+    Ok(written)
+}
+
 /// A slot that is not below any acknowledged write, found by a conditional write that never matches.
 ///
 /// Nodes take no snapshot of an empty log, so in an empty cluster this also adds an entry, which changes nothing.

@@ -4,6 +4,7 @@ use super::changes::Change;
 use super::hints::{pattern_hint, prefix_hint};
 use super::requests::run_pages;
 use super::show::{refuse, show_error, show_reply};
+use super::stored_history::Listing;
 use crate::cli::{Global, exit};
 use bytes::Bytes;
 use clap::Args;
@@ -11,6 +12,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::OsStringExt;
+use std::path::PathBuf;
 use std::time::Duration;
 use synod_client::blocking::{Client, Error, Watch};
 use synod_client::{End, Failure};
@@ -31,10 +33,11 @@ const ATTEMPTS_MAX: u64 = 16;
 ///
 /// A `was` line shows the key just before a change. Pass its revision to --at of get, list or export. Nodes keep the
 /// history in memory, so it does not replace backups. Changes from before protocol version 5 have no time and no user.
+/// --archive and --data-dir read older changes from files, without a cluster and without `was` lines.
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct HistoryArgs {
     /// 1 to 1024 bytes
-    #[arg(required_unless_present_any = ["prefix", "user"], conflicts_with = "prefix")]
+    #[arg(required_unless_present_any = ["prefix", "user", "archive", "data_dirs"], conflicts_with = "prefix")]
     key: Option<OsString>,
     /// Show all keys with this prefix; '' shows every key
     #[arg(long, value_name = "PREFIX", allow_hyphen_values = true)]
@@ -48,6 +51,12 @@ pub(in crate::cli) struct HistoryArgs {
     /// Print the time and user of each change after its revision
     #[arg(long)]
     long: bool,
+    /// Read the changes from the folder of `synod archive`
+    #[arg(long, value_name = "FOLDER")]
+    archive: Option<PathBuf>,
+    /// Read the changes from the data directory of a stopped node. May be repeated
+    #[arg(long = "data-dir", value_name = "DIR", conflicts_with = "archive")]
+    data_dirs: Vec<PathBuf>,
 }
 
 /// Runs the command and returns the exit code.
@@ -61,6 +70,14 @@ pub(in crate::cli) fn run(global: &Global, args: &HistoryArgs) -> io::Result<u8>
         Ok((range, _)) => range,
         Err(error) => return refuse(&error),
     };
+    if args.archive.is_some() || !args.data_dirs.is_empty() {
+        let mut listing = Listing::new(global, range, args.from, args.user.clone(), args.long);
+        let code = match &args.archive {
+            Some(folder) => listing.read_archive(folder)?,
+            None => listing.read_directories(&args.data_dirs),
+        };
+        return listing.finish(code, hint);
+    }
     let mut client = global.client()?;
     let after = args.from.map_or(Ok(0), |from| revision_of(&mut client, from, false));
     let mut history = match after.and_then(|after| Ok((after, client.revision()?))) {

@@ -5,6 +5,7 @@
 //! * `list`: ranges of keys. `spool`: their text, until all of it is exact. `removal`: `del --prefix`. `settle`: writes
 //!   whose outcome is unknown. `watch`: changes as they happen. `lease`: renewals that go on. `stat`: facts of a key.
 //! * `history`: past changes and values. `changes`: how `history` and `watch` show a change. `undo`: takes changes back.
+//! * `stored_history`: the changes in an archive or in data directories.
 //! * `sync`: makes a prefix equal to a folder.
 
 mod changes;
@@ -20,6 +21,7 @@ mod settle;
 pub(super) mod show;
 pub(super) mod spool;
 pub(super) mod stat;
+mod stored_history;
 pub(super) mod sync;
 mod text;
 pub(super) mod undo;

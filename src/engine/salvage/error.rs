@@ -1,5 +1,6 @@
 //! Why a salvage is refused, with the next step for each cause.
 
+use super::{Nearest, Target};
 use crate::storage::segment::segment_of;
 use crate::storage::{Damage, OpenError};
 use std::fmt;
@@ -38,6 +39,8 @@ pub enum SalvageError {
     CannotDecode { slot: Slot, reason: String },
     /// Applying an entry panicked. The text names the slot.
     Panic(String),
+    /// The snapshots and entries do not lead to the target.
+    OutOfReach { target: Target, nearest: Nearest },
 }
 
 /// Names missing slots: `slot 7`, `slots 7 to 9, 12`.
@@ -132,6 +135,7 @@ impl fmt::Display for SalvageError {
                 write!(f, "{reason}; if no build can apply it, --skip {slot} leaves it out")
             }
             SalvageError::Panic(message) => f.write_str(message),
+            SalvageError::OutOfReach { target, nearest } => write!(f, "{target} is out of reach: {nearest}"),
         }
     }
 }

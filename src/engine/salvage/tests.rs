@@ -458,3 +458,53 @@ fn an_outage_of_the_disk_at_any_moment_is_no_damage() {
     }
     assert!(refusals > 10, "{refusals}");
 }
+
+fn run_to(disks: &[&SimDisk], target: Target) -> Result<Salvaged, String> {
+    let disks: Vec<SimDisk> = disks.iter().copied().cloned().collect();
+    let salvaged = salvage_span(&disks, &Options::default(), OnDamage::Refuse, Span::UpTo(target), &mut |_, _| {});
+    salvaged.map_err(|error| error.to_string())
+}
+
+/// A chosen entry with this date, which creates `count` keys in as many revisions.
+fn dated(slot: u64, unix_ms: u64, count: u64) -> Record {
+    let mut batch = body::Batch::new(LogTime(slot), Some(unix_ms), 0);
+    for number in 1..=count {
+        let writer = Writer::Client { id: slot.into(), valid_until: LogTime(1_000) };
+        batch.push(&Command { writer, number, low: 1, op: put_of(format!("{slot}/{number}"), "v") });
+    }
+    Record::Learned { slot: Slot(slot), entry: batch.seal() }
+}
+
+#[test]
+fn a_revision_inside_an_entry_is_reached_despite_a_later_snapshot() {
+    let disk = directory(1, &[dated(1, 10, 3), dated(2, 20, 3)]);
+    add_snapshot(&disk, &disk);
+    for revision in 1..=6 {
+        let mut salvaged = run_to(&[&disk], Target::Revision(revision)).unwrap();
+        let output = SimDisk::new(1);
+        salvaged.write(output.create("backup").unwrap(), "backup").unwrap();
+        let summary = backup::prove(output.open("backup").unwrap(), "backup").unwrap().header.summary;
+        assert_eq!((summary.revision, summary.keys), (revision, revision));
+    }
+    assert!(
+        run_to(&[&disk], Target::Revision(7)).unwrap_err().ends_with("last point that can be restored is revision 6")
+    );
+}
+
+#[test]
+fn a_date_stops_before_the_first_later_entry() {
+    let disk = directory(1, &[dated(1, 10, 1), dated(2, 30, 1), dated(3, 20, 1), dated(4, 40, 1), dated(6, 50, 1)]);
+    let revision = |unix_ms| run_to(&[&disk], Target::Date(unix_ms)).ok().map(|salvaged| salvaged.state.revision());
+    assert_eq!([9, 10, 29, 30, 50].map(revision), [None, Some(1), Some(1), Some(3), None]);
+}
+
+#[test]
+fn a_vote_does_not_stand_in_for_a_truncated_entry() {
+    let whole = directory(1, &[learned(1, "a"), learned(2, "b"), learned(3, "c")]);
+    let truncated = directory(2, &[vote(2, 1, "stale"), Record::Installed { slot: Slot(3) }]);
+    add_snapshot(&truncated, &whole);
+    let behind = directory(3, &[learned(1, "a"), vote(2, 1, "stale")]);
+    assert_eq!(values(&run_to(&[&truncated, &whole], Target::Revision(2)).unwrap()), "a b");
+    let words = run_to(&[&truncated, &behind], Target::Revision(2)).unwrap_err();
+    assert!(words.ends_with("are revision 1 and revision 3"), "{words}");
+}

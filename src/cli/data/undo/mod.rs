@@ -30,6 +30,9 @@ use synod_proto::kv::{Moment, Point, Range};
 use synod_proto::wire::Code;
 use writes::{Tally, Write, Writer, batches};
 
+/// The next step for what the history cannot take back.
+const SALVAGE: &str = "`synod salvage --at` recovers the old data from the log (docs/archive.md)";
+
 /// Take back revisions, or return a key or prefix to an earlier point
 ///
 /// It prints a line for each key, with tabs, and then writes. Keys get their original expiry. Locks of `synod lock`,
@@ -89,14 +92,14 @@ pub(in crate::cli) fn run(global: &Global, args: &UndoArgs) -> io::Result<u8> {
     let mut client = global.client()?;
     let to = match args.to.map(|point| revision_of(&mut client, point, false)).transpose() {
         Ok(to) => to,
-        Err(error) => return show_error(global, error),
+        Err(error) => return show_read_error(global, error),
     };
     let (steps, lost_up_to) = match read_steps(global, &mut client, (args, to), &range) {
         Ok(Ok(read)) => read,
         Ok(Err(words)) => return refuse(&ParseError::usage(words)),
         Err(error) => {
             let is_forbidden = matches!(&error, Error::NotDone(it) if it.cause == Cause::Code(Code::Forbidden));
-            let code = show_error(global, error);
+            let code = show_read_error(global, error);
             if is_forbidden && args.key.is_none() {
                 print_error("name keys that you may read with --prefix or --key");
             }
@@ -135,6 +138,16 @@ pub(in crate::cli) fn run(global: &Global, args: &UndoArgs) -> io::Result<u8> {
         Output::Text => summarize(&tally, args.dry_run),
     }
     Ok(if tally.skipped > 0 || lost_up_to.is_some() { exit::NO } else { exit::DONE })
+}
+
+/// Shows why the history cannot be read, and the next step if it is too short.
+fn show_read_error(global: &Global, error: Error) -> io::Result<u8> {
+    let is_compacted = matches!(&error, Error::NotDone(failure) if failure.cause == Cause::Compacted);
+    let code = show_error(global, error);
+    if is_compacted {
+        print_error(SALVAGE);
+    }
+    code
 }
 
 /// The steps, and the revision up to which the history has lost changes that the user has named.
@@ -202,7 +215,8 @@ fn announce(steps: &[Step], to: Option<u64>, lost_up_to: Option<u64>, transactio
     }
     if let Some(lost) = lost_up_to {
         print_error(&format!(
-            "the history no longer has the changes up to revision {lost}, so this takes back only the later ones"
+            "the history no longer has the changes up to revision {lost}, so this takes back only the later ones; \
+             {SALVAGE}"
         ));
     }
     let split = plan::split_revisions(steps);

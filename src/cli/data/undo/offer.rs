@@ -1,5 +1,6 @@
 //! The `synod undo` command that `del --prefix`, `import` and `sync` print.
 
+use super::SALVAGE;
 use super::revisions::Revisions;
 use crate::cli::Global;
 use crate::cli::global::cluster_flags;
@@ -32,10 +33,10 @@ pub(in crate::cli) fn print_command(
     {
         revisions.retain(|revision| *revision > after);
         let lost = match revisions.is_empty() {
-            true => "it cannot be undone, and only a backup has the old values",
-            false => "undo takes back only its last part, and the rest needs a backup",
+            true => "it cannot be undone",
+            false => "undo takes back only its last part",
         };
-        print_error(&format!("the history (--history-bytes) does not hold this whole change, so {lost}"));
+        print_error(&format!("the history (--history-bytes) does not hold this whole change, so {lost}; {SALVAGE}"));
         if revisions.is_empty() {
             return false;
         }

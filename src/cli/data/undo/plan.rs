@@ -4,6 +4,7 @@
 //! left alone. States are compared, and not versions, because an undo of a later mistake gives the key a new version. Every
 //! write requires the version that the plan has seen. A key that already has its old state needs no write, so a repeat is safe.
 
+use super::SALVAGE;
 use crate::cli::data::changes::Change;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -193,7 +194,7 @@ impl State {
         let value = match self.value {
             TypedValue::String(value) => value,
             TypedValue::Collection(name) => {
-                return Err(format!("it was a {name}, and the history keeps no elements; restore it from a backup"));
+                return Err(format!("it was a {name}, and the history keeps no elements; {SALVAGE}"));
             }
         };
         let shown = if value.len() <= SHOWN_BYTES_MAX { quote(&value) } else { format!("{} bytes", value.len()) };

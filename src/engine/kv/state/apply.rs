@@ -141,6 +141,9 @@ impl State {
         for together in commands.chunks(PREFETCHED_COMMANDS) {
             self.prefetch(together);
             for command in together {
+                if self.store.revision() >= self.revision_max {
+                    return;
+                }
                 let author = authors.get(index).map_or(UserNumber::NOBODY, |author| self.enter_author(author));
                 self.store.calendar.begin_write(author);
                 let (effect, refusal) = self.run((command, author), Position { slot, index }, clock);
@@ -240,6 +243,7 @@ impl State {
         let (mut keys, mut bytes) = (0, 0);
         while keys < EXPIRED_KEYS_MAX
             && bytes < EXPIRED_BYTES_MAX
+            && self.store.revision() < self.revision_max
             && let Some(expired) = self.store.expire_next(now, &mut self.digest)
         {
             (keys, bytes) = (keys + expired.keys.max(1), bytes + expired.bytes);

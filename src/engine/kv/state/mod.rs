@@ -71,6 +71,8 @@ pub struct State {
     chain: Option<Chain>,
     /// Whether this node has run the programs of the next entry, which has loaded their elements into the cache.
     pub(crate) is_prefetched: bool,
+    /// An entry ends early at this revision (`replay-stops-at-target`). In a node, it is `u64::MAX`.
+    pub(crate) revision_max: u64,
 }
 
 impl Default for State {
@@ -104,6 +106,7 @@ impl State {
             notices: Notices::default(),
             chain: None,
             is_prefetched: false,
+            revision_max: u64::MAX,
             snapshot: None,
         }
     }
@@ -159,6 +162,13 @@ impl State {
     /// Frees a small part of the collections that are no longer used. Returns whether any are left.
     pub(crate) fn free_garbage(&mut self) -> bool {
         self.store.garbage.step()
+    }
+
+    /// Frees the recent changes, messages and unused collections at once. A node does that over many turns.
+    pub(crate) fn free_past(&mut self) {
+        self.store.recent.begin_after(self.store.revision());
+        self.notices = Notices::beginning_after(self.applied);
+        while self.free_garbage() {}
     }
 
     /// The lowest revision for which [`State::changes_after`] has an answer.

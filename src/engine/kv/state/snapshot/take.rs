@@ -129,6 +129,7 @@ impl State {
             notices: Notices::beginning_after(summary.slot),
             chain: None,
             is_prefetched: false,
+            revision_max: u64::MAX,
             snapshot: None,
         }
     }

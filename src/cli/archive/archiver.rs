@@ -1,0 +1,278 @@
+//! The archiver's loop. In each *round*, it copies all that one node has applied since the last round.
+//!
+//! `archive-names-every-break`: A folder's log continues only with entries of the same history. In every other case, a new
+//! folder begins, whose name says why.
+
+use super::backups::Backups;
+use super::catalog::Finding;
+use super::feed::{Feed, Head, now};
+use super::layout::Link;
+use super::retention;
+use super::writer::{self, Writer};
+use crate::cli::progress::Progress;
+use crate::cli::{Global, Output, exit};
+use std::io;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use synod_client::ClusterId;
+use synod_command::console::{print_note, report};
+use synod_command::text::escape;
+use synod_paxos::Slot;
+
+/// Time between the beginnings of two rounds. The nodes' caches must hold the entries of this time.
+const ROUND_EVERY: Duration = Duration::from_millis(200);
+/// Pause after a round that has failed.
+const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// A file with entries is finished after this time. With the wait for a silent node, a write is stored within 15 s.
+const FILE_MS: u64 = 10_000;
+/// A file without entries is finished after this time. It proves that nothing was written.
+const EMPTY_FILE_MS: u64 = 60_000;
+/// A file is also finished at this size, because after a crash its entries must still be in the nodes' caches.
+const FILE_BYTES: u64 = 8 << 20;
+/// How long a gap is put off while a member that may have the entries does not answer.
+const GAP_PATIENCE: Duration = Duration::from_secs(3);
+/// Time between two warnings during one stall.
+const WARN_EVERY: Duration = Duration::from_secs(60);
+
+struct Archiver<'a> {
+    global: &'a Global,
+    root: &'a Path,
+    backup_every: Duration,
+    /// `None`: the archive is empty, or must be read again after an error.
+    writer: Option<Writer>,
+    /// The node of the last round, if that has succeeded.
+    feed: Option<Feed>,
+    /// The members' addresses in the last round. They lead to the cluster after all endpoints have been replaced.
+    members: Vec<String>,
+    backups: Backups,
+    /// Since when the nodes that answer have been unable to continue the log.
+    gap_since: Option<Instant>,
+    /// The last warning of the current stall. `None`: there is no stall.
+    warned_at: Option<Instant>,
+    progress: Progress,
+}
+
+/// Why a node has not brought the archive up to date.
+enum RoundError {
+    Node(io::Error),
+    Disk(io::Error),
+    /// The node's log does not continue the archive.
+    Break(Link),
+}
+
+/// Copies the log until `is_stopped` is set, and returns the exit code.
+pub(super) fn run(
+    global: &Global,
+    root: &Path,
+    keep: Duration,
+    backup_every: Duration,
+    is_stopped: &AtomicBool,
+) -> io::Result<u8> {
+    let _lock = writer::lock(root)?;
+    let retention = retention::start(root.into(), keep)?;
+    let mut archiver = Archiver {
+        global,
+        root,
+        backup_every,
+        writer: Writer::resume(root)?,
+        feed: None,
+        members: Vec::new(),
+        backups: Backups::new(root),
+        gap_since: None,
+        warned_at: None,
+        progress: Progress::new(global),
+    };
+    let mut retained_at = 0;
+    loop {
+        if let Some(Writer { stored, .. }) = &archiver.writer
+            && stored.unix_ms != retained_at
+            && retention.try_send(stored.unix_ms).is_ok()
+        {
+            retained_at = stored.unix_ms;
+        }
+        let began = now();
+        // One more round follows the signal, so that the archive has every write from before it.
+        let is_last = is_stopped.load(Ordering::Relaxed);
+        let stepped = archiver.step(is_last);
+        let pause = if stepped.is_ok() { ROUND_EVERY.saturating_sub(began.elapsed()) } else { RETRY_AFTER };
+        archiver.show(stepped);
+        if is_last {
+            archiver.progress.end();
+            return Ok(exit::DONE);
+        }
+        std::thread::sleep(pause);
+    }
+}
+
+impl Archiver<'_> {
+    fn step(&mut self, is_last: bool) -> io::Result<()> {
+        // A backup gets its name after a round that began later, so that the stored log reaches it.
+        let has_new_backup = self.backups.has_ended();
+        let is_urgent = is_last || has_new_backup || self.feed.is_none();
+        let stored = self.catch_up().and_then(|()| self.finish_file_if(|writer| is_urgent || is_file_due(writer)));
+        if has_new_backup {
+            self.finish_backup();
+        }
+        let has_new_file = stored?;
+        let Some(writer) = &self.writer else { return Ok(()) };
+        if !writer.has_backup() && !is_last {
+            self.backups.begin(self.known_cluster(writer)?, writer)?;
+        }
+        // Without a backup before it, the log restores nothing, and the alert must not be told otherwise.
+        if has_new_file && (writer.has_backup() || writer.name.link == Link::Continued) {
+            self.feed = self.feed.take().and_then(|mut feed| feed.confirm().ok().map(|()| feed));
+        }
+        let age = Duration::from_millis(writer.end.unix_ms.abs_diff(writer.began_unix_ms));
+        if age >= self.backup_every && writer.has_backup() && !is_last {
+            self.finish_file_if(|_| true)?;
+            let begin = |old: Writer| Writer::begin(self.root, old.name.cluster_id, Link::Continued, old.end);
+            self.writer = self.writer.take().map(begin).transpose()?;
+        }
+        Ok(())
+    }
+
+    /// Does a round with the node of the last one, or else with any other.
+    fn catch_up(&mut self) -> io::Result<()> {
+        if let Some(mut feed) = self.feed.take().filter(|_| self.writer.is_some()) {
+            match self.round(&mut feed, Link::Continued) {
+                Ok(()) => {
+                    self.feed = Some(feed);
+                    return Ok(());
+                }
+                Err(RoundError::Disk(error)) => return Err(error),
+                // All nodes may be gone, and the search takes time.
+                Err(RoundError::Node(_) | RoundError::Break(_)) => self.finish_file_if(|_| true)?,
+            };
+        }
+        if self.writer.is_none() {
+            self.writer = Writer::resume(self.root)?;
+        }
+        let feed = self.search(self.global).or_else(|error| match &self.writer {
+            Some(writer) if self.members.iter().any(|member| !self.global.endpoints.contains(member)) => {
+                self.search(&self.known_cluster(writer)?).map_err(|_| error)
+            }
+            _ => Err(error),
+        })?;
+        self.feed = Some(feed);
+        self.gap_since = None;
+        Ok(())
+    }
+
+    /// Does a round with the first member that can continue the log. If none can, begins a new folder.
+    fn search(&mut self, global: &Global) -> io::Result<Feed> {
+        let mut reasons = Vec::new();
+        let mut breaks = Vec::new();
+        for feed in Feed::open_all(global)? {
+            let Ok(mut feed) = feed.map_err(|error| reasons.push(error.to_string())) else { continue };
+            match self.round(&mut feed, Link::Gap) {
+                Ok(()) => return Ok(feed),
+                Err(RoundError::Disk(error)) => return Err(error),
+                Err(RoundError::Node(error)) => reasons.push(error.to_string()),
+                Err(RoundError::Break(link)) => breaks.push((link, feed)),
+            }
+        }
+        let mut may_wait = || !reasons.is_empty() && self.gap_since.get_or_insert_with(now).elapsed() < GAP_PATIENCE;
+        let found = breaks.into_iter().min_by_key(|(link, _)| *link == Link::Gap);
+        let Some((link, mut feed)) = found.filter(|(link, _)| *link != Link::Gap || !may_wait()) else {
+            return Err(io::Error::other(reasons.join("; ")));
+        };
+        self.begin_history(link, feed.head(Slot::ZERO)?)?;
+        Ok(feed)
+    }
+
+    /// Copies all that the node has applied. `unproven`: what to assume if it no longer knows the archive's last slot. On
+    /// one connection, the history cannot change.
+    fn round(&mut self, feed: &mut Feed, unproven: Link) -> Result<(), RoundError> {
+        let known = self.writer.as_ref().map_or(Slot::ZERO, |writer| writer.end.slot);
+        let head = feed.head(known).map_err(RoundError::Node)?;
+        let writer = self.writer.as_mut().ok_or(RoundError::Break(Link::New))?;
+        match head.link_to(writer.name.cluster_id, &writer.end).unwrap_or(unproven) {
+            Link::Continued => self.members = head.members,
+            link => return Err(RoundError::Break(link)),
+        }
+        let mut next = known.next();
+        let mut bytes = 0;
+        while next <= head.applied.slot {
+            let frame = feed.frame(next, head.applied.slot).map_err(RoundError::Node)?;
+            let (frame, after) = frame.ok_or(RoundError::Break(Link::Gap))?;
+            if let Err(error) = writer.write(bytes, &frame) {
+                self.writer = None;
+                return Err(RoundError::Disk(error));
+            }
+            bytes += frame.len() as u64;
+            next = after;
+        }
+        writer.advance(bytes, head.applied);
+        Ok(())
+    }
+
+    fn begin_history(&mut self, link: Link, head: Head) -> io::Result<()> {
+        let old = self.writer.take();
+        let new = Writer::begin(self.root, head.cluster_id, link, head.applied)?;
+        if let Some(old) = old {
+            let finding = Finding::of_break(&old.name, old.stored.point(), &new.name, new.stored.point());
+            self.note(&format!("warning: {}", finding.words));
+        }
+        self.writer = Some(new);
+        self.members = head.members;
+        Ok(())
+    }
+
+    /// Returns whether the file was due.
+    fn finish_file_if(&mut self, is_due: impl Fn(&Writer) -> bool) -> io::Result<bool> {
+        let Some(mut writer) = self.writer.take_if(|writer| is_due(writer)) else { return Ok(false) };
+        writer.finish_file()?;
+        self.writer = Some(writer);
+        Ok(true)
+    }
+
+    fn finish_backup(&mut self) {
+        self.progress.end();
+        match (self.backups.finish(), self.global.output) {
+            (Ok((written, path)), Output::Text) => report(written.as_line(&path).as_bytes()),
+            (Ok((written, path)), Output::Json) => report(escape::json_line(written.as_json(&path)).as_bytes()),
+            (Err(error), _) => self.note(&format!("warning: the backup has failed, and will be tried again: {error}")),
+        }
+    }
+
+    /// Flags that lead to all known members of the writer's cluster, and to no other cluster.
+    fn known_cluster(&self, writer: &Writer) -> io::Result<Global> {
+        let mut global = self.global.clone();
+        global.endpoints.extend(self.members.iter().filter(|it| !self.global.endpoints.contains(it)).cloned());
+        if let Some(id) = ClusterId::new(writer.name.cluster_id) {
+            global.tls = self.global.security()?.clone().with_inherited_cluster(id).into();
+        }
+        Ok(global)
+    }
+
+    fn show(&mut self, stepped: io::Result<()>) {
+        match stepped {
+            Err(error) if self.warned_at.is_none_or(|at| at.elapsed() >= WARN_EVERY) => {
+                self.warned_at = Some(now());
+                self.note(&format!("warning: the archiver has stalled, and keeps trying: {error}"));
+            }
+            Err(_) => {}
+            Ok(()) if self.warned_at.take().is_some() => self.note("the archiver is copying again"),
+            Ok(()) => {
+                if let Some(writer) = &self.writer {
+                    let backup = || if writer.has_backup() { "" } else { "; taking a backup" };
+                    self.progress.show(|| format!("stored {}{}", writer.stored.point(), backup()));
+                }
+            }
+        }
+    }
+
+    fn note(&mut self, words: &str) {
+        self.progress.end();
+        print_note(words);
+    }
+}
+
+fn is_file_due(writer: &Writer) -> bool {
+    let age_ms = writer.end.unix_ms.abs_diff(writer.stored.unix_ms);
+    match writer.frame_bytes {
+        0 => age_ms >= EMPTY_FILE_MS,
+        bytes => age_ms >= FILE_MS || bytes >= FILE_BYTES,
+    }
+}

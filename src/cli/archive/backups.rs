@@ -1,0 +1,60 @@
+//! Takes the backup of each folder, on a thread, so that the copying of the log never pauses for it.
+
+use super::feed::now;
+use super::layout::{BACKUP_NAME, UNFINISHED_NAME};
+use super::writer::{Writer, publish};
+use crate::cli::backup_file::Written;
+use crate::cli::{Global, backup};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+/// Pauses after failed backups. They double, because each attempt can cost a node a snapshot.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(300);
+
+pub(super) struct Backups {
+    temporary: PathBuf,
+    /// The backup that is being taken, and the name that it will get.
+    running: Option<(JoinHandle<io::Result<Written>>, PathBuf)>,
+    pause: Duration,
+    not_before: Instant,
+}
+
+impl Backups {
+    pub(super) fn new(root: &Path) -> Backups {
+        let temporary = root.join(UNFINISHED_NAME).join("backup.tmp");
+        Backups { temporary, running: None, pause: PAUSE_MIN, not_before: now() }
+    }
+
+    /// Begins the backup of the writer's folder, unless one is running or has just failed.
+    pub(super) fn begin(&mut self, global: Global, writer: &Writer) -> io::Result<()> {
+        if self.running.is_none() && now() >= self.not_before {
+            let floor = writer.end.slot;
+            let temporary = self.temporary.clone();
+            let thread =
+                thread::Builder::new().name("backup".into()).spawn(move || backup::store(&global, floor, temporary))?;
+            self.running = Some((thread, writer.folder.join(BACKUP_NAME)));
+        }
+        Ok(())
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.running.as_ref().is_some_and(|(thread, _)| thread.is_finished())
+    }
+
+    /// Gives the backup that has ended its name.
+    pub(super) fn finish(&mut self) -> io::Result<(Written, PathBuf)> {
+        let (thread, path) = self.running.take().expect("a backup has ended");
+        let written = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        let published = written.and_then(|written| publish(&self.temporary, &path).map(|()| (written, path)));
+        if published.is_ok() {
+            self.pause = PAUSE_MIN;
+        } else {
+            self.not_before = now() + self.pause;
+            self.pause = (2 * self.pause).min(PAUSE_MAX);
+        }
+        published
+    }
+}

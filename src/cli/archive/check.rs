@@ -1,0 +1,83 @@
+//! `synod archive --check`: reads every file, replays the whole log, and prints what can be restored.
+
+use super::catalog::{Catalog, Finding, History, Kind, LogFile};
+use super::log_file::LogReader;
+use super::replay::walk;
+use crate::cli::progress::Progress;
+use crate::cli::{Global, Output, exit};
+use serde_json::{Value, json};
+use std::io;
+use std::ops::ControlFlow;
+use std::path::Path;
+use synod_command::console::print;
+use synod_command::text::escape;
+use synod_engine::salvage::RestorePoint;
+use synod_proto::kv::details::format_date;
+
+/// Runs the command and returns the exit code.
+pub(super) fn run(global: &Global, root: &Path) -> io::Result<u8> {
+    let catalog = Catalog::read(root)?;
+    let mut findings = catalog.findings();
+    let mut progress = Progress::new(global);
+    let mut text = String::new();
+    let mut ranges = Vec::new();
+    for history in &catalog.histories {
+        read_files(history, &mut findings, &mut progress);
+        let cluster_id = format!("{:016x}", history.name.cluster_id);
+        for [from, to] in replay(history, &mut findings, &mut progress) {
+            text += &format!("cluster {cluster_id}: restores {from} to {to}\n");
+            ranges.push(json!({ "cluster_id": cluster_id, "from": as_json(from), "to": as_json(to) }));
+        }
+    }
+    progress.end();
+    let code = if ranges.is_empty() { exit::DAMAGED } else { Finding::code(&findings) };
+    text.extend(findings.iter().map(|finding| format!("{}\n", finding.words)));
+    if code == exit::DONE {
+        text += "the archive has no gap and no damage\n";
+    }
+    if global.output == Output::Json {
+        text = escape::json_line(
+            json!({ "ranges": ranges, "findings": Value::from_iter(findings.iter().map(Finding::as_json)) }),
+        );
+    }
+    print(text.as_bytes()).map(|()| code)
+}
+
+/// Verifies the checksums of all files. A replay skips some, such as those between damage and the next backup.
+fn read_files(history: &History, findings: &mut Vec<Finding>, progress: &mut Progress) {
+    for (index, backup) in history.backups.iter().enumerate() {
+        progress.show_now(&format!("reading backup {} of {}", index + 1, history.backups.len()));
+        findings.extend(backup.verify().err());
+    }
+    for (index, log) in history.logs.iter().enumerate() {
+        progress.show(|| format!("reading log file {} of {}", index + 1, history.logs.len()));
+        findings.extend(read_log(log).err().map(|error| Finding::of_file(&log.path, &error)));
+    }
+}
+
+fn read_log(log: &LogFile) -> io::Result<()> {
+    let mut reader = LogReader::open(&log.path, &log.name)?;
+    while reader.next_frame()?.is_some() {}
+    Ok(())
+}
+
+/// Replays the log, and compares the state with each backup on the way.
+fn replay(history: &History, findings: &mut Vec<Finding>, progress: &mut Progress) -> Vec<[RestorePoint; 2]> {
+    let mut backups = history.backups.iter().peekable();
+    let mut differing = Vec::new();
+    let stretches = walk(history, None, findings, progress, &mut |replay, _| {
+        while let Some(backup) = backups.next_if(|backup| backup.slot() <= replay.state.applied()) {
+            if backup.slot() == replay.state.applied() && backup.header.summary.digest != replay.state.digest() {
+                let words = format!("{} is not the state that the log leads to", backup.path.display());
+                differing.push(Finding { kind: Kind::Damaged, words });
+            }
+        }
+        ControlFlow::Continue(())
+    });
+    findings.extend(differing);
+    stretches
+}
+
+fn as_json(point: RestorePoint) -> Value {
+    json!({ "revision": point.revision, "time": format_date(point.unix_ms) })
+}

@@ -1,0 +1,184 @@
+//! Gets entries from a node with the debug command `entries`, and decides whether they continue the archive.
+
+use super::layout::{Link, Position};
+use super::log_file::read_frame;
+use crate::cli::Global;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
+use std::io;
+use std::time::{Duration, Instant};
+use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT};
+use synod_client::status::StatusView;
+use synod_paxos::{NodeId, Slot};
+use synod_proto::wire::bytes::COUNT_MAX;
+
+/// A node that is silent for this long is left for another, unless `--timeout` is on the command line.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
+/// Pause before a node that has not applied a read's slot is asked again.
+const ASK_AGAIN: Duration = Duration::from_millis(20);
+/// A cheap linearizable read. Only the slot of its reply matters.
+const READ: &str = "list synod-archive/ --count";
+
+/// A session with one node.
+pub(super) struct Feed {
+    port: DebugPort,
+    timeout: Duration,
+}
+
+/// What a node that is up to date says about its log.
+#[derive(Clone, Debug)]
+pub(super) struct Head {
+    pub(super) cluster_id: u64,
+    /// The addresses of the members.
+    pub(super) members: Vec<String>,
+    pub(super) applied: Position,
+    /// The digest of the slot that it was asked about, and the checksum of its entry. `None`: it is no longer in memory.
+    digest: Option<u64>,
+    crc: Option<u32>,
+}
+
+impl Feed {
+    /// Opens a session with each member. Followers with a quorum come first, to spare the leader.
+    pub(super) fn open_all(global: &Global) -> io::Result<Vec<io::Result<Feed>>> {
+        let given = global.has_timeout_flag.then_some(global.timeout);
+        let timeout = given.unwrap_or(REPLY_TIMEOUT);
+        let mut survey = global.survey(given.unwrap_or(PROBE_TIMEOUT))?;
+        survey.complete()?;
+        let open = |node: NodeId| {
+            let mut port = survey.open(node)?;
+            port.end_relay(); // behind a load balancer, any node will do
+            port.set_timeout(timeout)?;
+            let status = StatusView::from_json(&port.json("status")?);
+            Ok(((!status.has_quorum, status.is_leader()), Feed { port, timeout }))
+        };
+        let mut feeds: Vec<Result<_, DebugError>> = survey.members().into_iter().map(open).collect();
+        if feeds.is_empty() {
+            let reasons = survey.silent_endpoints().into_iter().map(|reason| format!("; {reason}"));
+            return Err(io::Error::other(format!("no member of a cluster answers{}", String::from_iter(reasons))));
+        }
+        feeds.sort_by_key(|feed| feed.as_ref().ok().map(|(rank, _)| *rank));
+        Ok(feeds.into_iter().map(|feed| feed.map(|(_, feed)| feed).map_err(explain)).collect())
+    }
+
+    /// Asks where the log ends, and what the node knows of slot `known` (`archive-time-is-proven`).
+    pub(super) fn head(&mut self, known: Slot) -> io::Result<Head> {
+        let began = now();
+        let read = self.ask(READ)?["slot"].as_u64().ok_or_else(|| self.error("its reply to a read has no slot"))?;
+        loop {
+            let reply = self.ask(&format!("entries {} 0", known.next()))?;
+            let head = Head::parse(&reply, began.elapsed()).ok_or_else(|| self.error("its reply is malformed"))?;
+            if head.applied.slot.0 >= read {
+                return Ok(head);
+            }
+            if began.elapsed() > self.timeout {
+                return Err(self.error("it is behind the other nodes"));
+            }
+            std::thread::sleep(ASK_AGAIN);
+        }
+    }
+
+    /// A verified frame with entries from `first` to at most `last`, and the slot after it. `None`: the node no longer has
+    /// the first in memory.
+    pub(super) fn frame(&mut self, first: Slot, last: Slot) -> io::Result<Option<(Vec<u8>, Slot)>> {
+        let reply = self.ask(&format!("entries {first} {last}"))?;
+        let Some(text) = reply["frame"].as_str() else { return Ok(None) };
+        let mut frame = STANDARD.decode(text).map_err(|error| self.error(&error.to_string()))?;
+        let mut rest = &frame[..];
+        let entries = read_frame(&mut rest, first, last).map_err(|error| self.error(&error.to_string()))?;
+        frame.truncate(frame.len() - rest.len());
+        Ok(Some((frame, Slot(first.0 + entries.len() as u64))))
+    }
+
+    /// Tells the node that the archive is up to date, for its metric.
+    pub(super) fn confirm(&mut self) -> io::Result<()> {
+        self.ask("archived").map(|_| ())
+    }
+
+    fn ask(&mut self, command: &str) -> io::Result<Value> {
+        self.port.json(command).map_err(explain)
+    }
+
+    fn error(&self, words: &str) -> io::Error {
+        io::Error::other(format!("node {}: {words}", self.port.node().0))
+    }
+}
+
+fn explain(error: DebugError) -> io::Error {
+    io::Error::other(match &error {
+        DebugError::Refused { node, reason } if reason.starts_with("unknown_command") => {
+            format!("node {}: an archive needs nodes of release 0.8.0 or later", node.0)
+        }
+        DebugError::Refused { reason, .. } if reason.starts_with("forbidden") => {
+            format!("{error} (an archive contains all keys, so it requires the admin right)")
+        }
+        _ => error.to_string(),
+    })
+}
+
+impl Head {
+    /// `age`: the time since the read was sent. The time is that of the node's clock, like the dates in the log.
+    fn parse(reply: &Value, age: Duration) -> Option<Head> {
+        let hex = |value: &Value| u64::from_str_radix(value.as_str()?, 16).ok();
+        let crc = |value: &Value| u32::try_from(value.as_u64()?).ok();
+        let count = |value: &Value| value.as_u64().filter(|count| *count < COUNT_MAX);
+        Some(Head {
+            cluster_id: hex(&reply["cluster_id"])?,
+            members: reply["members"].as_array()?.iter().filter_map(Value::as_str).map(String::from).collect(),
+            applied: Position {
+                slot: Slot(count(&reply["applied"]["slot"])?),
+                unix_ms: count(&reply["unix_ms"])?.saturating_sub(age.as_millis() as u64 + 1),
+                revision: count(&reply["revision"])?,
+                digest: hex(&reply["applied"]["digest"])?,
+                crc: crc(&reply["applied"]["crc"]).unwrap_or(0),
+            },
+            digest: hex(&reply["before"]["digest"]),
+            crc: crc(&reply["before"]["crc"]),
+        })
+    }
+
+    /// How the node's log relates to an archive that ends at `end`. `None`: the node cannot show it.
+    ///
+    /// Nodes that restart from old copies repeat slots and revisions under the same cluster id. The digest shows that. A
+    /// node keeps entries for longer than digests, and an entry has its ballot and time, so its checksum serves as well.
+    pub(super) fn link_to(&self, cluster_id: u64, end: &Position) -> Option<Link> {
+        if self.cluster_id != cluster_id {
+            return Some(Link::New);
+        }
+        if self.applied.slot < end.slot || self.applied.revision < end.revision {
+            return Some(Link::Rewound);
+        }
+        let is_same_entry = self.crc.filter(|_| end.crc != 0).map(|crc| crc == end.crc);
+        let is_same = self.digest.map(|digest| digest == end.digest).or(is_same_entry)?;
+        Some(if is_same { Link::Continued } else { Link::Rewound })
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "a tool that follows a cluster lives in real time")]
+pub(super) fn now() -> Instant {
+    Instant::now()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_continues_only_with_proof() {
+        let end = Position { slot: Slot(10), unix_ms: 1, revision: 5, digest: 77, crc: 8 };
+        for (cluster_id, slot, revision, digest, crc, link) in [
+            (1, 10, 5, Some(77), None, Some(Link::Continued)),
+            (1, 9000, 6, None, Some(8), Some(Link::Continued)),
+            (1, 9000, 6, None, None, None),
+            (1, 9000, 6, None, Some(9), Some(Link::Rewound)),
+            (1, 9000, 4, None, None, Some(Link::Rewound)),
+            (1, 10, 5, Some(78), Some(8), Some(Link::Rewound)),
+            (1, 9, 5, None, None, Some(Link::Rewound)),
+            (2, 10, 5, Some(77), Some(8), Some(Link::New)),
+        ] {
+            let applied = Position { slot: Slot(slot), revision, ..end };
+            let head = Head { cluster_id, members: Vec::new(), applied, digest, crc };
+            assert_eq!(head.link_to(1, &end), link, "{head:?}");
+        }
+    }
+}

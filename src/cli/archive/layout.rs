@@ -1,0 +1,153 @@
+//! The names in an archive. They are a released format (`docs/internals/file-formats.md`).
+//!
+//! Each *folder* has one backup, and the log from shortly before that backup until the next folder begins.
+
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+use std::{fmt, fs, io};
+use synod_engine::salvage::RestorePoint;
+use synod_paxos::Slot;
+use synod_proto::kv::details::format_date;
+use synod_proto::wire::bytes::COUNT_MAX;
+
+pub(super) const BACKUP_NAME: &str = "backup.snap";
+/// The directory for all that is being written or deleted.
+pub(super) const UNFINISHED_NAME: &str = "unfinished.tmp";
+
+/// How a folder relates to the one before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Link {
+    /// There was none, or it belongs to another cluster.
+    New,
+    /// The log continues.
+    Continued,
+    /// No node had the next entry, or could prove that its log is the same.
+    Gap,
+    /// The cluster no longer has the last archived entry in its history.
+    Rewound,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct FolderName {
+    /// When the folder was begun. It is later than that of the folder before it, whatever the clocks do.
+    pub(super) unix_ms: u64,
+    pub(super) cluster_id: u64,
+    pub(super) link: Link,
+}
+
+/// The state of a node after a slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Position {
+    pub(super) slot: Slot,
+    /// `archive-time-is-proven`: Every write that was acknowledged before this Unix time is in the log up to `slot`.
+    pub(super) unix_ms: u64,
+    pub(super) revision: u64,
+    pub(super) digest: u64,
+    /// The checksum of the slot's entry; 0: it is not known.
+    pub(super) crc: u32,
+}
+
+/// The name of a log file. A file without entries has `first` right after its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LogName {
+    pub(super) first: Slot,
+    pub(super) end: Position,
+}
+
+impl Link {
+    fn name(self) -> &'static str {
+        match self {
+            Link::New => "new",
+            Link::Continued => "continued",
+            Link::Gap => "gap",
+            Link::Rewound => "rewound",
+        }
+    }
+}
+
+impl FolderName {
+    pub(super) fn parse(name: &str) -> Option<FolderName> {
+        let [time, cluster_id, link] = Vec::from_iter(name.split('-'))[..] else { return None };
+        let parsed = FolderName {
+            unix_ms: parse_time(time)?,
+            cluster_id: u64::from_str_radix(cluster_id, 16).ok()?,
+            link: [Link::New, Link::Continued, Link::Gap, Link::Rewound].into_iter().find(|it| it.name() == link)?,
+        };
+        (parsed.to_string() == name).then_some(parsed)
+    }
+
+    pub(super) fn path(&self, root: &Path) -> PathBuf {
+        root.join(self.to_string())
+    }
+}
+
+impl Position {
+    pub(super) fn point(&self) -> RestorePoint {
+        RestorePoint { revision: self.revision, unix_ms: self.unix_ms }
+    }
+}
+
+impl LogName {
+    pub(super) fn parse(name: &str) -> Option<LogName> {
+        let fields = Vec::from_iter(name.strip_suffix(".log")?.split('-'));
+        let [time, first, last, revision, digest, crc] = fields[..] else { return None };
+        let count = |text: &str| text.parse().ok().filter(|count| *count <= COUNT_MAX);
+        let end = Position {
+            slot: Slot(count(last)?),
+            unix_ms: parse_time(time)?,
+            revision: count(revision)?,
+            digest: u64::from_str_radix(digest, 16).ok()?,
+            crc: u32::from_str_radix(crc, 16).ok()?,
+        };
+        let parsed = LogName { first: Slot(count(first)?), end };
+        ((1..=end.slot.0 + 1).contains(&parsed.first.0) && parsed.to_string() == name).then_some(parsed)
+    }
+}
+
+impl fmt::Display for FolderName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{:016x}-{}", format_time(self.unix_ms), self.cluster_id, self.link.name())
+    }
+}
+
+impl fmt::Display for LogName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Position { slot, unix_ms, revision, digest, crc } = self.end;
+        write!(f, "{}-{}-{slot}-{revision}-{digest:016x}-{crc:08x}.log", format_time(unix_ms), self.first)
+    }
+}
+
+/// Such as `20260131T120005.871Z`. Some file systems allow no colon.
+fn format_time(unix_ms: u64) -> String {
+    format_date(unix_ms).replace(['-', ':'], "")
+}
+
+fn parse_time(text: &str) -> Option<u64> {
+    let date = format!(
+        "{}-{}-{}:{}:{}",
+        text.get(..4)?,
+        text.get(4..6)?,
+        text.get(6..11)?,
+        text.get(11..13)?,
+        text.get(13..)?
+    );
+    Some(humantime::parse_rfc3339(&date).ok()?.duration_since(UNIX_EPOCH).ok()?.as_millis() as u64)
+}
+
+/// The names in a directory, in no order.
+pub(super) fn names(directory: &Path) -> io::Result<Vec<String>> {
+    let name = |entry: io::Result<fs::DirEntry>| Ok(entry?.file_name().to_string_lossy().into_owned());
+    fs::read_dir(directory).and_then(|entries| entries.map(name).collect()).map_err(cannot("read", directory))
+}
+
+/// The folders of an archive, oldest first.
+pub(super) fn folders(root: &Path) -> io::Result<Vec<FolderName>> {
+    let mut folders = Vec::from_iter(names(root)?.iter().filter_map(|name| FolderName::parse(name)));
+    folders.sort_by_key(|folder| folder.unix_ms);
+    Ok(folders)
+}
+
+/// Adds the operation and the path to an error.
+pub(super) fn cannot(op: &str, path: &Path) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("cannot {op} {}: {error}", path.display()))
+}

@@ -1,0 +1,82 @@
+//! The contents of a log file: [`MAGIC`], and then CHOSEN frames of the wire protocol, with consecutive slots.
+
+use super::layout::LogName;
+use bytes::BytesMut;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, ErrorKind, Read};
+use std::path::Path;
+use synod_paxos::{Entry, Message, Slot};
+use synod_proto::wire::Frame;
+use synod_proto::wire::frame::{self, FRAME_BYTES_MAX, HEADER_BYTES};
+
+/// The last byte is the version of the format.
+pub(super) const MAGIC: &[u8; 8] = b"SYNODAR1";
+
+/// Reads a log file one frame at a time.
+pub(super) struct LogReader {
+    file: BufReader<File>,
+    next: Slot,
+    last: Slot,
+}
+
+impl LogReader {
+    pub(super) fn open(path: &Path, name: &LogName) -> io::Result<LogReader> {
+        let mut file = BufReader::new(File::open(path)?);
+        let mut magic = [0; MAGIC.len()];
+        fill(&mut file, &mut magic)?;
+        if magic != *MAGIC {
+            return Err(invalid("it does not begin like a log file of this release"));
+        }
+        Ok(LogReader { file, next: name.first, last: name.end.slot })
+    }
+
+    /// The entries of the next frame, with their slots. `None`: the file has ended where its name says.
+    pub(super) fn next_frame(&mut self) -> io::Result<Option<impl Iterator<Item = (Slot, Entry)> + use<>>> {
+        if self.next > self.last {
+            return if self.file.fill_buf()?.is_empty() {
+                Ok(None)
+            } else {
+                Err(invalid("bytes follow its last slot"))
+            };
+        }
+        let first = self.next.0;
+        let entries = read_frame(&mut self.file, self.next, self.last)?;
+        self.next.0 += entries.len() as u64;
+        Ok(Some((first..).map(Slot).zip(entries)))
+    }
+}
+
+/// Reads and verifies one frame, which must begin with slot `next`, and must not go beyond `last`.
+pub(super) fn read_frame(from: &mut impl Read, next: Slot, last: Slot) -> io::Result<Vec<Entry>> {
+    let broken = |error: &dyn std::error::Error| invalid(&format!("the frame of slot {next}: {error}"));
+    let mut buffer = BytesMut::new();
+    let mut missing = HEADER_BYTES;
+    let (header, body) = loop {
+        let length = buffer.len();
+        buffer.resize(length + missing, 0);
+        fill(from, &mut buffer[length..])?;
+        match frame::next_frame(&mut buffer, FRAME_BYTES_MAX).map_err(|error| broken(&error))? {
+            Some(frame) => break frame,
+            None => missing = frame::bytes_missing(&buffer),
+        }
+    };
+    match frame::decode(header, body).map_err(|error| broken(&error))? {
+        Frame::Paxos(Message::Chosen { first, entries, .. })
+            if first == next && (next.0..=last.0).contains(&(next.0 + entries.len() as u64 - 1)) =>
+        {
+            Ok(entries)
+        }
+        _ => Err(invalid(&format!("another frame is in the place of slot {next}"))),
+    }
+}
+
+fn fill(from: &mut impl Read, buffer: &mut [u8]) -> io::Result<()> {
+    from.read_exact(buffer).map_err(|error| match error.kind() {
+        ErrorKind::UnexpectedEof => invalid("its end is cut off"),
+        _ => error,
+    })
+}
+
+fn invalid(words: &str) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, words)
+}

@@ -1,0 +1,73 @@
+//! `synod archive`: copies the log of a running cluster into files that never change, from which any moment can be restored.
+//!
+//! * The format. `layout`: the names of folders and files. `log_file`: the contents of a log file.
+//! * Writing. `feed`: entries from a node. `writer`: entries into files. `backups`: the backup of each folder.
+//!   `retention`: deletes old folders. `archiver`: the loop around them.
+//! * Reading. `catalog`: what the names say. `replay`: applies the files. `point`: the state at a target. `check`: `--check`.
+//!
+//! Not here: the commands `salvage --archive` and `history --archive`, which use the reading half.
+
+mod archiver;
+mod backups;
+mod catalog;
+mod check;
+mod feed;
+mod layout;
+mod log_file;
+mod point;
+mod replay;
+mod retention;
+mod writer;
+
+pub(super) use catalog::{Catalog, Finding};
+pub(super) use point::{Restored, restore};
+pub(super) use replay::walk;
+
+use super::Global;
+use clap::Args;
+use std::io;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use synod_command::console::signals;
+use synod_proto::units::parse_positive_duration;
+
+/// Copy the log into a folder continuously; `salvage` restores any moment from it
+///
+/// Runs until Ctrl-C or SIGTERM, takes its own backups, and waits while the cluster is unavailable. In a cluster with
+/// users, this requires the admin right. See docs/archive.md.
+#[derive(Args, Debug)]
+pub(super) struct ArchiveArgs {
+    /// The archive; it is created if it does not exist
+    #[arg(value_name = "FOLDER")]
+    folder: PathBuf,
+    /// Delete the files that are needed only for moments older than this
+    #[arg(long, value_name = "TIME", default_value = "14d", value_parser = parse_positive_duration)]
+    keep: Duration,
+    /// Time between two backups. A restore replays at most this much of the log
+    #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_positive_duration)]
+    backup_every: Duration,
+    /// Only verify the folder, without a cluster. Exits with 1 if it has a gap, and with 6 if a file is damaged or missing
+    #[arg(long, conflicts_with_all = ["keep", "backup_every"])]
+    check: bool,
+    /// Stop when standard input closes
+    #[arg(long, hide = true)]
+    exit_with_parent: bool,
+}
+
+/// Runs the command and returns the exit code.
+pub(super) fn run(global: &Global, args: &ArchiveArgs) -> io::Result<u8> {
+    if args.check {
+        return check::run(global, &args.folder);
+    }
+    global.security()?;
+    let is_stopped = signals::interrupt_flag()?;
+    if args.exit_with_parent {
+        let is_stopped = is_stopped.clone();
+        std::thread::Builder::new().name("parent".into()).spawn(move || {
+            let _ = io::copy(&mut io::stdin(), &mut io::sink()); // an error also means that the parent is gone
+            is_stopped.store(true, Ordering::Relaxed);
+        })?;
+    }
+    archiver::run(global, &args.folder, args.keep, args.backup_every, &is_stopped)
+}

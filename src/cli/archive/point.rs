@@ -1,0 +1,83 @@
+//! Finds the state at a target in an archive, or the nearest points if the archive does not have it.
+
+use super::catalog::{Catalog, Finding, History, Kind};
+use super::replay::{Halt, load_before, play};
+use crate::cli::exit;
+use crate::cli::progress::Progress;
+use std::ops::ControlFlow;
+use synod_engine::kv::State;
+use synod_engine::salvage::{Nearest, Replay, RestorePoint, Target};
+use synod_engine::storage::snapshot::Header;
+use synod_paxos::Slot;
+
+/// An exit code, and the message for it.
+type Refusal = (u8, String);
+
+pub(in crate::cli) struct Restored {
+    pub(in crate::cli) state: State,
+    /// The header of the backup that the replay began with.
+    pub(in crate::cli) origin: Header,
+    /// Without a target: the state has every write that was acknowledged before this Unix time.
+    pub(in crate::cli) complete_unix_ms: Option<u64>,
+}
+
+/// The state at `target`, or at the end of the archive. Damaged backups are passed over, and added to `findings`.
+pub(in crate::cli) fn restore(
+    catalog: &Catalog,
+    target: Option<Target>,
+    findings: &mut Vec<Finding>,
+    progress: &mut Progress,
+) -> Result<Restored, Refusal> {
+    let index = choose_history(&catalog.histories, target)?;
+    let history = &catalog.histories[index];
+    let loaded = load_before(history, target, findings, progress);
+    // The first backup after the target and after `slot`, or else that of a later history.
+    let next_backup = |slot: Slot| {
+        let own = history.backups.iter().filter(|backup| backup.slot() > slot);
+        let is_later = |point: &RestorePoint| target.is_some_and(|target| target.precedes(*point));
+        let others = catalog.histories[index + 1..].iter().flat_map(|history| &history.backups);
+        own.map(|backup| backup.point).filter(is_later).chain(others.map(|backup| backup.point)).next()
+    };
+    let wanted = target.map_or("the end of the archive".into(), |target| target.to_string());
+    let out_of_reach =
+        |before, slot| format!("{wanted} is out of reach: {}", Nearest { before, after: next_backup(slot) });
+    let Some((backup, state)) = loaded else {
+        let before = catalog.histories[..index].iter().rfind(|history| !history.backups.is_empty()).map(History::end);
+        let is_damaged = history.backups.is_empty() || findings.iter().any(|finding| finding.kind == Kind::Damaged);
+        return Err((if is_damaged { exit::DAMAGED } else { exit::NOT_DONE }, out_of_reach(before, Slot::ZERO)));
+    };
+    let mut replay = Replay::new(state, target);
+    match play(history, &mut replay, progress, &mut |_, _| ControlFlow::Continue(())) {
+        Ok(()) | Err(Halt::Cancelled) => {}
+        Err(Halt::Passed(error)) => return Err((exit::NOT_DONE, error.to_string())),
+        Err(Halt::Damage(finding, good)) => {
+            return Err((exit::DAMAGED, format!("{}; {}", finding.words, out_of_reach(Some(good), backup.slot()))));
+        }
+    }
+    let end = history.end_from(backup);
+    if !replay.has_reached_target() && !matches!(target, Some(Target::Date(unix_ms)) if unix_ms <= end.unix_ms) {
+        return Err((exit::NOT_DONE, out_of_reach(Some(end), replay.state.applied())));
+    }
+    let complete_unix_ms = target.is_none().then_some(end.unix_ms);
+    Ok(Restored { state: replay.state, origin: backup.header.clone(), complete_unix_ms })
+}
+
+/// The index of the history that has the target, or else of the one before the target.
+fn choose_history(histories: &[History], target: Option<Target>) -> Result<usize, Refusal> {
+    if let Some(Target::Revision(revision)) = target {
+        let has_it = |history: &History| (history.beginning().revision..=history.end().revision).contains(&revision);
+        match Vec::from_iter(histories.iter().enumerate().filter(|(_, history)| has_it(history)))[..] {
+            [] => {}
+            [(index, _)] => return Ok(index),
+            ref several => {
+                let flags = several.iter().map(|(_, history)| format!("\n  --archive {}", history.path.display()));
+                let words = format!("several histories have a revision {revision}; give --at a time, or choose one:");
+                return Err((exit::NOT_DONE, words + &String::from_iter(flags)));
+            }
+        }
+    }
+    Ok(histories
+        .iter()
+        .rposition(|history| target.is_none_or(|target| !target.precedes(history.beginning())))
+        .unwrap_or(0))
+}

@@ -1,0 +1,147 @@
+//! Applies the log files of a history to one of its backups, with one frame in memory.
+//!
+//! `replay-matches-digest`: At the end of each file, the state has the digest and the revision that a node had there.
+
+use super::catalog::{Backup, Finding, History, Kind, LogFile};
+use super::layout::BACKUP_NAME;
+use super::log_file::LogReader;
+use crate::cli::progress::Progress;
+use std::ops::ControlFlow;
+use synod_engine::kv::State;
+use synod_engine::salvage::{Replay, RestorePoint, SalvageError, Target};
+use synod_engine::storage::Disk;
+use synod_engine::storage::snapshot::Loading;
+
+/// Sees the state after each entry, and may end the replay.
+type Visitor<'a> = &'a mut dyn FnMut(&Replay, &mut Progress) -> ControlFlow<()>;
+
+/// Why a replay has ended before its target, and before the end of the log.
+pub(super) enum Halt {
+    /// A file cannot be used. The point is the last good one.
+    Damage(Finding, RestorePoint),
+    /// One step of the log passes over the target.
+    Passed(SalvageError),
+    Cancelled,
+}
+
+/// Loads the newest intact backup that has no change from after `target`.
+pub(super) fn load_before<'a>(
+    history: &'a History,
+    target: Option<Target>,
+    findings: &mut Vec<Finding>,
+    progress: &mut Progress,
+) -> Option<(&'a Backup, State)> {
+    let is_later = |point| target.is_some_and(|target| target.precedes(point));
+    for (index, backup) in history.backups.iter().enumerate().rev() {
+        // A header's time is only an upper bound for the last change, so the oldest backup gets a closer look.
+        if index > 0 && is_later(backup.point) {
+            continue;
+        }
+        match load(backup, progress) {
+            Ok(state) if is_later(RestorePoint::of(&state)) => {}
+            Ok(state) => return Some((backup, state)),
+            Err(finding) => finding.add_to(findings),
+        }
+    }
+    None
+}
+
+fn load(backup: &Backup, progress: &mut Progress) -> Result<State, Finding> {
+    let folder = Disk::read_only(backup.path.parent().expect("it is in a folder"));
+    let mut loading = Loading::begin(&folder, BACKUP_NAME, State::new())?;
+    loop {
+        if let Some(state) = loading.step()? {
+            return Ok(state);
+        }
+        progress.show(|| format!("loading a backup: {}%", 100 * loading.reader().at() / loading.reader().length()));
+    }
+}
+
+/// Applies the log until the replay is done, or the log ends.
+pub(super) fn play(
+    history: &History,
+    replay: &mut Replay,
+    progress: &mut Progress,
+    visit: Visitor<'_>,
+) -> Result<(), Halt> {
+    let last = history.end().revision;
+    let visit: Visitor<'_> = &mut |replay, progress| {
+        progress.show(|| format!("replaying: {} of {last}", RestorePoint::of(&replay.state)));
+        visit(replay, progress)
+    };
+    for log in &history.logs {
+        let verified = RestorePoint::of(&replay.state);
+        let end = log.name.end;
+        if !replay.is_done() && end.slot > replay.state.applied() {
+            log.check_follows(replay.state.applied()).map_err(|finding| Halt::Damage(finding, verified))?;
+            play_file(log, replay, progress, visit)?;
+        }
+        if replay.is_done() {
+            break;
+        }
+        let state = &replay.state;
+        if end.slot == state.applied() && (end.digest, end.revision) != (state.digest(), state.revision()) {
+            let words = format!("{} does not lead to the digest and revision in its name", log.path.display());
+            return Err(Halt::Damage(Finding { kind: Kind::Damaged, words }, verified));
+        }
+    }
+    Ok(())
+}
+
+fn play_file(log: &LogFile, replay: &mut Replay, progress: &mut Progress, visit: Visitor<'_>) -> Result<(), Halt> {
+    let damage =
+        |error, replay: &Replay| Halt::Damage(Finding::of_file(&log.path, &error), RestorePoint::of(&replay.state));
+    let mut reader = LogReader::open(&log.path, &log.name).map_err(|error| damage(error, replay))?;
+    let known = replay.state.applied();
+    while let Some(entries) = reader.next_frame().map_err(|error| damage(error, replay))? {
+        for (slot, entry) in entries.filter(|(slot, _)| *slot > known) {
+            let before = RestorePoint::of(&replay.state);
+            replay.apply(slot, &entry).map_err(|error| match error {
+                SalvageError::CannotDecode { reason, .. } | SalvageError::Panic(reason) => {
+                    let words = format!("{}: {reason}", log.path.display());
+                    Halt::Damage(Finding { kind: Kind::Damaged, words }, before)
+                }
+                error => Halt::Passed(error),
+            })?;
+            if replay.is_done() {
+                return Ok(());
+            }
+            if visit(replay, progress).is_break() {
+                return Err(Halt::Cancelled);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Replays a history from a backup before `from`, or else from the first one. After damage, it goes on with the next
+/// backup. Returns the first and the last point of each stretch that can be restored.
+pub(in crate::cli) fn walk(
+    history: &History,
+    from: Option<Target>,
+    findings: &mut Vec<Finding>,
+    progress: &mut Progress,
+    visit: Visitor<'_>,
+) -> Vec<[RestorePoint; 2]> {
+    let first = from.and_then(|from| history.backups.iter().rposition(|backup| !from.precedes(backup.point)));
+    let mut stretches = Vec::new();
+    let mut reached = None;
+    for backup in &history.backups[first.unwrap_or(0)..] {
+        if Some(backup.slot()) <= reached {
+            continue;
+        }
+        let Ok(state) = load(backup, progress).map_err(|finding| finding.add_to(findings)) else { continue };
+        let mut replay = Replay::new(state, None);
+        let end = match play(history, &mut replay, progress, visit) {
+            Ok(()) => history.end_from(backup),
+            Err(Halt::Damage(finding, good)) => {
+                finding.add_to(findings);
+                RestorePoint { unix_ms: good.unix_ms.max(backup.point.unix_ms), ..good }
+            }
+            Err(Halt::Passed(_) | Halt::Cancelled) => break,
+        };
+        stretches.push([backup.point, end]);
+        reached = Some(replay.state.applied());
+    }
+    stretches
+}

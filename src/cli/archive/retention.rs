@@ -1,0 +1,52 @@
+//! Deletes the folders that no moment within `--keep` needs.
+//!
+//! `archive-keeps-a-backup`: A folder is deleted only if a later folder of the same cluster has an intact backup that is
+//! itself older than `--keep`. So a new, empty cluster never pushes out the last folder of the one that it replaces.
+
+use super::catalog::Backup;
+use super::layout::{self, BACKUP_NAME, UNFINISHED_NAME};
+use super::writer::{publish, remove_all};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::thread;
+use std::time::Duration;
+use synod_command::console::print_note;
+
+/// Pause after a failure. Each attempt reads a whole backup.
+const PAUSE: Duration = Duration::from_secs(600);
+
+/// Starts a thread that deletes old folders whenever it is sent the archive's newest Unix time in milliseconds.
+pub(super) fn start(root: PathBuf, keep: Duration) -> io::Result<SyncSender<u64>> {
+    let keep_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
+    let (sender, times) = sync_channel::<u64>(1);
+    thread::Builder::new().name("retention".into()).spawn(move || {
+        for unix_ms in times {
+            if let Err(error) = delete_before(&root, unix_ms.saturating_sub(keep_ms)) {
+                print_note(format_args!("warning: old folders are not deleted: {error}"));
+                thread::sleep(PAUSE);
+            }
+        }
+    })?;
+    Ok(sender)
+}
+
+fn delete_before(root: &Path, unix_ms: u64) -> io::Result<()> {
+    let doomed = root.join(UNFINISHED_NAME).join("old.tmp");
+    let mut folders = layout::folders(root)?;
+    folders.retain(|folder| folder.unix_ms <= unix_ms);
+    while let Some(base) = folders.pop() {
+        let backup = Backup::open(base.path(root).join(BACKUP_NAME), &base).ok();
+        let Some(backup) = backup.filter(|backup| backup.point.unix_ms <= unix_ms) else { continue };
+        let older = Vec::from_iter(folders.extract_if(.., |folder| folder.cluster_id == base.cluster_id));
+        if !older.is_empty() {
+            backup.verify().map_err(|finding| io::Error::other(finding.words))?;
+        }
+        for folder in older {
+            remove_all(&doomed)?;
+            publish(&folder.path(root), &doomed)?; // a crash must not leave half a folder, which would look damaged
+            remove_all(&doomed)?;
+        }
+    }
+    Ok(())
+}

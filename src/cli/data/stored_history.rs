@@ -1,0 +1,170 @@
+//! `history --archive` and `history --data-dir`: replays a stored log, and prints the changes that it makes.
+//!
+//! The entries alone would not do, because they also hold writes that were refused or repeated, and no expiries.
+
+use super::changes::Change;
+use crate::cli::archive::{Catalog, Finding, walk};
+use crate::cli::progress::Progress;
+use crate::cli::{Global, exit, salvage};
+use std::io;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+use synod_command::console::{counted, print_all, print_error, print_note};
+use synod_engine::salvage::{
+    AfterGap, Nearest, OnDamage, Options, Replay, RestorePoint, SalvageError, Span, Target, salvage_span,
+};
+use synod_engine::storage::Disk;
+use synod_proto::kv::{Point, Range};
+
+/// The changes to print, and how far that has come.
+pub(super) struct Listing<'a> {
+    global: &'a Global,
+    range: Range,
+    from: Option<Target>,
+    user: Option<String>,
+    is_long: bool,
+    printed: u64,
+    /// The end of what was read.
+    end: Option<RestorePoint>,
+    /// The first error of standard output.
+    output: io::Result<()>,
+}
+
+impl<'a> Listing<'a> {
+    pub(super) fn new(
+        global: &'a Global,
+        range: Range,
+        from: Option<Point>,
+        user: Option<String>,
+        is_long: bool,
+    ) -> Self {
+        Listing {
+            global,
+            range,
+            from: from.map(salvage::target_of),
+            user,
+            is_long,
+            printed: 0,
+            end: None,
+            output: Ok(()),
+        }
+    }
+
+    /// Prints the changes in an archive, and returns the exit code.
+    pub(super) fn read_archive(&mut self, root: &Path) -> io::Result<u8> {
+        let catalog = Catalog::read(root)?;
+        let mut findings = catalog.findings();
+        let mut progress = Progress::new(self.global);
+        self.note_beginning(catalog.histories[0].beginning());
+        for history in &catalog.histories {
+            self.end = Some(history.end());
+            if self.output.is_ok() && self.is_wanted(history.end()) {
+                let stretches = walk(history, self.from, &mut findings, &mut progress, &mut |replay, progress| {
+                    self.visit(replay, progress)
+                });
+                self.end = stretches.last().map(|[_, end]| *end);
+            }
+        }
+        progress.end();
+        findings.iter().for_each(|finding| warn(&finding.words));
+        let is_damaged = self.end.is_none() || Finding::code(&findings) == exit::DAMAGED;
+        Ok(if is_damaged { exit::DAMAGED } else { exit::DONE })
+    }
+
+    /// Prints the changes in data directories, and returns the exit code.
+    pub(super) fn read_directories(&mut self, paths: &[PathBuf]) -> u8 {
+        if let Some(why) = paths.iter().find_map(|path| salvage::check_directory(path).err()) {
+            print_error(&why);
+            return exit::USAGE;
+        }
+        let disks = Vec::from_iter(paths.iter().map(Disk::read_only));
+        let options = Options { after_gap: Some(AfterGap::Drop), ..Options::default() };
+        let mut progress = Progress::new(self.global);
+        let mut since = self.from.unwrap_or(Target::Revision(0));
+        let salvaged = loop {
+            progress.show_now("reading the data directories");
+            let read = salvage_span(&disks, &options, OnDamage::ReadPast, Span::Since(since), &mut |_, replay| {
+                progress.show(|| format!("replaying: {}", RestorePoint::of(&replay.state)));
+                let _ = self.visit(replay, &mut progress); // a node's log is short enough to read to its end
+            });
+            progress.end();
+            match read {
+                Ok(salvaged) => break salvaged,
+                Err(SalvageError::OutOfReach { nearest: Nearest { before, after: Some(after) }, .. }) => {
+                    match before {
+                        Some(before) => warn(&format!("no directory has the log between {before} and {after}")),
+                        None => self.note_beginning(after),
+                    }
+                    since = Target::Revision(after.revision);
+                }
+                Err(error) => {
+                    print_error(&error.to_string());
+                    return salvage::code(&error);
+                }
+            }
+        };
+        self.end = Some(RestorePoint::of(&salvaged.state));
+        salvaged.damaged_logs.iter().for_each(|directory| warn(&format!("{directory} has a damaged log")));
+        if !salvaged.coverage.is_complete() {
+            warn("the latest changes may be missing, because too few voters were read");
+        }
+        if salvaged.damaged_logs.is_empty() { exit::DONE } else { exit::DAMAGED }
+    }
+
+    /// Prints the summary. `hint`: advice for the case that nothing was found.
+    pub(super) fn finish(self, code: u8, hint: Option<String>) -> io::Result<u8> {
+        match self.output {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(exit::DONE),
+            output => output?,
+        }
+        if let Some(end) = self.end {
+            print_note(format_args!("{} up to {end}", counted(self.printed, "change")));
+            hint.filter(|_| self.printed == 0).inspect(|hint| print_error(hint));
+        }
+        Ok(code)
+    }
+
+    fn is_wanted(&self, point: RestorePoint) -> bool {
+        self.from.is_none_or(|from| from.precedes(point))
+    }
+
+    fn note_beginning(&self, beginning: RestorePoint) {
+        if beginning.revision > 0 && self.is_wanted(beginning) {
+            print_note(format_args!("the log begins after {beginning}"));
+        }
+    }
+
+    fn visit(&mut self, replay: &Replay, progress: &mut Progress) -> ControlFlow<()> {
+        if self.output.is_ok() && self.is_wanted(RestorePoint::of(&replay.state)) {
+            self.output = self.print_entry(replay, progress);
+        }
+        if self.output.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    }
+
+    fn print_entry(&mut self, replay: &Replay, progress: &mut Progress) -> io::Result<()> {
+        let point = RestorePoint::of(&replay.state);
+        let Some(changes) = replay.last_changes(|key| self.range.contains(key)) else {
+            progress.end();
+            warn(&format!("the changes of one entry, up to {point}, are too large to list"));
+            return Ok(());
+        };
+        let mut lines = Vec::new();
+        for change in changes {
+            let is_wanted = self.is_wanted(RestorePoint { revision: change.revision, ..point });
+            let change = Change::decode(&change, false)?;
+            if is_wanted && change.is_by(self.user.as_deref()) {
+                self.printed += 1;
+                lines.extend(change.lines(self.global.output, self.is_long));
+            }
+        }
+        if lines.is_empty() {
+            return Ok(());
+        }
+        progress.end();
+        print_all(&lines)
+    }
+}
+
+fn warn(words: &str) {
+    print_note(format_args!("warning: {words}"));
+}
