@@ -243,15 +243,22 @@ fn torture(args: &ClusterArgs, duration: Duration) -> Result<u8, ClusterError> {
     let mut interrupts = Interrupts::listen().map_err(ClusterError::Io)?;
     let options = Options { data_dir: directory.clone(), ..options(args)? };
     let settings = torture::Settings { seed, duration, directory: directory.clone(), is_verbose: true };
-    let report = torture::run(options, &settings, || interrupts.count() > 0);
-    let code = report.as_ref().map_or(1, torture::Report::code);
+    // Another program that calls this function may have only `synodd` beside it.
+    let synod = Some(options.synodd.with_file_name("synod")).filter(|synod| synod.exists());
+    let minimum = torture::Operations::default();
+    let report = torture::run_with_archiver(options, &settings, minimum, synod.as_deref(), || interrupts.count() > 0);
+    let code = match &report {
+        Ok((report, archive)) if archive.as_ref().is_none_or(|archive| archive.violation.is_none()) => report.code(),
+        _ => 1,
+    };
     if args.data_dir.is_none() && matches!(code, 0 | 130) {
         let _ = std::fs::remove_dir_all(&directory); // a leftover directory is harmless
     } else {
         console::print_note(format_args!("data, logs and the remaining histories are in {}", directory.display()));
     }
-    let report = report?;
-    console::print(report.to_string().as_bytes()).map_err(ClusterError::Io)?;
+    let (report, archive) = report?;
+    let archive = archive.map_or("no archive was checked\n".into(), |archive| archive.to_string());
+    console::print(format!("{archive}{report}").as_bytes()).map_err(ClusterError::Io)?;
     Ok(code)
 }
 

@@ -4,11 +4,12 @@
 //!
 //! * [`schedule`]: the schedule of faults. `nemesis`: injects them. `availability`: which nodes and links were
 //!   available. `load`: the clients and the check of their histories. `redis`: the Redis clients. `report`: the
-//!   result.
+//!   result. `archive`: an archiver, and the moments that are restored from its archive.
 //!
 //! No process outlives the driver, however it ends. Nodes end when a pipe from the driver closes, and a stopped node is
 //! woken by the operating system when its launcher dies (`synodd --exit-with-parent`).
 
+mod archive;
 mod availability;
 mod load;
 mod nemesis;
@@ -21,11 +22,12 @@ pub use redis::RedisResults;
 pub use report::{GAP_MAX, Report};
 
 use super::local::{ClusterError, LocalCluster, Options};
+use archive::{ArchiveReport, ArchiveTest};
 use load::{Load, now};
 use nemesis::Nemesis;
 use std::fs::{self, File};
 use std::io::{BufWriter, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 use synod_command::console;
@@ -69,11 +71,23 @@ pub fn run(
 
 /// Like [`run`], but after the faults the clients continue until they have done `minimum`, for at most two minutes.
 pub fn run_with_minimum(
+    options: Options,
+    settings: &Settings,
+    minimum: Operations,
+    is_interrupted: impl FnMut() -> bool,
+) -> Result<Report, ClusterError> {
+    run_with_archiver(options, settings, minimum, None, is_interrupted).map(|(report, _)| report)
+}
+
+/// Like [`run_with_minimum`]. If the program `synod` is given, it runs as an archiver. A run that is cut short has no
+/// report about the archive.
+pub(super) fn run_with_archiver(
     mut options: Options,
     settings: &Settings,
     minimum: Operations,
+    synod: Option<&Path>,
     mut is_interrupted: impl FnMut() -> bool,
-) -> Result<Report, ClusterError> {
+) -> Result<(Report, Option<ArchiveReport>), ClusterError> {
     fs::create_dir_all(&settings.directory).map_err(ClusterError::Io)?;
     let mut log = Log::create(settings).map_err(ClusterError::Io)?;
     options.serve_redis();
@@ -83,6 +97,8 @@ pub fn run_with_minimum(
     let nodes = cluster.ids();
     let beginning = now();
     let Settings { seed, duration, directory, .. } = settings;
+    let archive = synod.map(|synod| ArchiveTest::start(synod, &cluster, directory, *seed, *duration));
+    let archive = archive.transpose().map_err(ClusterError::Io)?;
     let load = Load::start(&cluster, directory, *seed, beginning, *duration).map_err(ClusterError::Io)?;
     let mut driver = Driver {
         nemesis: Nemesis::new(nodes.clone(), settings.is_verbose),
@@ -106,9 +122,11 @@ pub fn run_with_minimum(
     if agreed.is_err() {
         load.interrupt();
     }
+    let is_healthy = matches!(agreed, Ok(None)) && !driver.is_cut_short(&load, &mut is_interrupted);
     let results = load.finish().map_err(ClusterError::Io)?;
+    let archive = archive.and_then(|archive| archive.finish(is_healthy));
     driver.stop(&mut is_interrupted).map_err(ClusterError::Io)?;
-    Ok(Report {
+    let report = Report {
         cycles: driver.nemesis.cycles().clone(),
         gap: driver.nemesis.availability().longest_gap(&results.writes, end),
         lasted,
@@ -116,7 +134,8 @@ pub fn run_with_minimum(
         disagreement: agreed?,
         died: driver.died,
         is_interrupted: driver.is_interrupted,
-    })
+    };
+    Ok((report, archive))
 }
 
 /// The state of a run.
