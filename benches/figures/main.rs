@@ -4,6 +4,7 @@
 //! Each entry of [`TABLES`] starts its subjects and describes its rows. `driver` measures the rows, prints them and saves
 //! them. Run `make bench TABLES="…"`. Not here: benchmarks of single components (micro.rs).
 
+mod archive;
 mod background;
 mod cluster;
 mod compare;
@@ -58,6 +59,7 @@ const TABLES: &[Table] = &[
     ("three-copies", "writes beside a Redis primary with two replicas; needs redis-benchmark", redis::three_copies),
     ("hot-key", "a Redis transaction and INCR on one key", redis::hot_key),
     ("bullmq", "BullMQ jobs beside Redis; needs Node.js", redis::bullmq),
+    ("archive", "writes beside an archiver, its gaps, and the replay of ten times the log", archive::archive),
     ("memory", "memory of keys and elements, beside Redis", size::memory),
     ("growth", "CPU time of commands on ten times the data; needs redis-benchmark", size::growth),
     ("instructions", "instructions and system calls per operation; needs valgrind, strace", instructions::instructions),

@@ -78,6 +78,9 @@ pub(crate) struct Settings {
     /// redis, three-copies, growth: commands of one measurement; four times as many in pipelines
     #[arg(long, env = "REQUESTS", default_value_t = 50_000)]
     pub(crate) requests: usize,
+    /// archive: duration of the long run, seconds. Its archive takes 0.3 GB of $TMPDIR for each million writes
+    #[arg(long, env = "LONG_SECS", default_value_t = 300)]
+    pub(crate) long_secs: u64,
     /// bullmq: jobs of one measurement
     #[arg(long, env = "JOBS", default_value_t = 10_000)]
     pub(crate) jobs: usize,
