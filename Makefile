@@ -152,7 +152,7 @@ install-files:
 	"$(BUILT)"/synod completions zsh >$(TO)/share/zsh/site-functions/_synod
 	"$(BUILT)"/synod completions fish >$(TO)/share/fish/vendor_completions.d/synod.fish
 	"$(BUILT)"/synod man --dir $(TO)/share/man/man1
-	for unit in synodd@.service synod-backup.service synod-backup.timer; do \
+	for unit in synodd@.service synod-backup.service synod-backup.timer synod-archive.service; do \
 		sed 's|/usr/local/|$(PREFIX)/|' dist/systemd/$$unit >$(TO)/lib/systemd/system/$$unit || exit; done
 	install -m 644 dist/grafana-dashboard.json dist/systemd/*-tls.conf dist/proxies/* $(TO)/share/synod
 	install dist/scheduled-backup dist/restart-node $(TO)/share/synod
@@ -160,7 +160,7 @@ install-files:
 ifneq ($(SYSCONFDIR),)
 	mkdir -p $(DESTDIR)$(SYSCONFDIR)/synod $(DESTDIR)$(SYSCONFDIR)/needrestart/conf.d
 	install -m 644 dist/systemd/needrestart.conf $(DESTDIR)$(SYSCONFDIR)/needrestart/conf.d/synod.conf
-	for file in synodd.env backup.env; do to=$(DESTDIR)$(SYSCONFDIR)/synod/$$file; \
+	for file in synodd.env backup.env archive.env; do to=$(DESTDIR)$(SYSCONFDIR)/synod/$$file; \
 		[ -e $$to ] || install -m 644 dist/systemd/$$file $$to || exit; done
 endif
 

@@ -39,6 +39,7 @@ fn programs_pages_completions_and_the_unit_are_installed_below_the_prefix() {
         ("share/man/man1/synod-put.1", ".SH SYNOPSIS"),
         ("lib/systemd/system/synodd@.service", "\nExecStart=/usr/bin/synodd\n"),
         ("lib/systemd/system/synod-backup.service", "\nExecStart=/usr/share/synod/scheduled-backup "),
+        ("lib/systemd/system/synod-archive.service", "\nExecStart=/usr/bin/synod archive "),
         ("lib/systemd/system/synod-backup.timer", "\nOnCalendar="),
         ("share/synod/scheduled-backup", "synod backup"),
         ("share/synod/restart-node", "synod ready --all"),

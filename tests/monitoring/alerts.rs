@@ -121,3 +121,17 @@ fn a_node_that_waits_for_a_cluster_is_reported() {
     let input = [series("synod_ready", "synod", 1, &format!("{ready}x9"))];
     assert_firing(&input, "30m", &[("SynodNotReady", "synod")]);
 }
+
+#[test]
+#[ignore = "needs promtool: make test-promtool"]
+fn a_stalled_archiver_is_reported_but_not_one_that_has_changed_its_node() {
+    let nodes = [
+        ("synod", 1, "0 300x9"),
+        ("synod", 2, "0 0 600+300x9"),
+        ("synod-stalled", 1, "0 300x9"),
+        ("synod-restarted", 1, "0 300 0x9"),
+        ("synod-without", 1, "0x9"),
+    ];
+    let input = nodes.map(|(job, node, times)| series("synod_archive_timestamp_seconds", job, node, times));
+    assert_firing(&input, "30m", &["synod-stalled", "synod-restarted"].map(|job| ("SynodArchiveStalled", job)));
+}
