@@ -23,8 +23,8 @@ const MOMENTS: u32 = 8;
 const LIFE_MS: std::ops::Range<u64> = 500..14_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const DEBUG_TIMEOUT: Duration = Duration::from_millis(500);
-/// Time after the faults for the archiver to finish a backup.
-const BACKUP_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time before and after the faults for the archiver to finish a backup.
+const BACKUP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What the archive of a run has shown.
 #[derive(Debug, Default)]
@@ -78,9 +78,12 @@ impl ArchiveTest {
             digests: BTreeMap::new(),
             report: ArchiveReport::default(),
         };
+        // Moments can be restored only from the first backup on, which the faults could put off for long.
+        let archiver = run.start_archiver()?;
+        run.wait_for_backup();
         let (finish, finished) = channel();
         let thread = thread::Builder::new().name("archive".into()).spawn(move || {
-            run.report.violation = run.torture(seed, &finished).err().map(|error| error.to_string());
+            run.report.violation = run.torture(archiver, seed, &finished).err().map(|error| error.to_string());
             run.report
         })?;
         Ok(ArchiveTest { finish, thread })
@@ -98,10 +101,9 @@ impl ArchiveTest {
 }
 
 impl Run {
-    fn torture(&mut self, seed: u64, finished: &Receiver<()>) -> io::Result<()> {
+    fn torture(&mut self, mut archiver: Archiver, seed: u64, finished: &Receiver<()>) -> io::Result<()> {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut life = || Duration::from_millis(random.u64(LIFE_MS));
-        let mut archiver = self.start_archiver()?;
         let mut kill_at = now() + life().min(self.duration / 2);
         let mut sample_at = now();
         loop {
@@ -139,6 +141,13 @@ impl Run {
         let every = format!("{}s", (self.duration.as_secs() / 3).max(5));
         let mut command = self.synod(&["archive", "archive", "--backup-every", &every, "--exit-with-parent"]);
         command.stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log).spawn().map(Archiver)
+    }
+
+    fn wait_for_backup(&self) {
+        let until = now() + BACKUP_TIMEOUT;
+        while !self.has_backup() && now() < until {
+            thread::sleep(POLL_INTERVAL);
+        }
     }
 
     /// Whether the newest folder has its backup.
@@ -184,10 +193,7 @@ impl Run {
     fn verify(&mut self, mut archiver: Archiver) -> io::Result<()> {
         self.collect_digests();
         let last = self.digests.last_key_value().map_or(0, |(slot, _)| *slot);
-        let until = now() + BACKUP_TIMEOUT;
-        while !self.has_backup() && now() < until {
-            thread::sleep(POLL_INTERVAL);
-        }
+        self.wait_for_backup();
         archiver.0.wait()?; // this closes its standard input, and so it does a last round
         self.collect_digests();
         let checked = self.synod(&["archive", "archive", "--check", "--output", "json"]).output()?;

@@ -95,10 +95,10 @@ pub(super) fn run_with_archiver(
     cluster.set_debug_timeout(DEBUG_TIMEOUT);
     cluster.wait_for_leader_unless(LEADER_TIMEOUT, &mut is_interrupted, |id, line| log.take(id, line))?;
     let nodes = cluster.ids();
-    let beginning = now();
     let Settings { seed, duration, directory, .. } = settings;
     let archive = synod.map(|synod| ArchiveTest::start(synod, &cluster, directory, *seed, *duration));
     let archive = archive.transpose().map_err(ClusterError::Io)?;
+    let beginning = now();
     let load = Load::start(&cluster, directory, *seed, beginning, *duration).map_err(ClusterError::Io)?;
     let mut driver = Driver {
         nemesis: Nemesis::new(nodes.clone(), settings.is_verbose),
