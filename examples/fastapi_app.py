@@ -1,7 +1,7 @@
 """A web service that follows its settings, and takes a lock in a handler. Beside `make run-cluster`, run:
 
 python3 -m venv target/venv
-target/venv/bin/pip install './clients/python[asyncio]' fastapi uvicorn
+target/venv/bin/pip install ./clients/python fastapi uvicorn
 target/venv/bin/uvicorn --app-dir examples fastapi_app:app
 curl -X POST localhost:8000/customers/7/invoices
 """

@@ -30,6 +30,8 @@ class Client:
         timeout: How long an operation is retried, at most 55.
         attempt_timeout: How long a node may be silent before the next one is tried.
         on_retry: Gets each failure after which the client tries another node. It must not block or raise.
+        calls_max: How many calls run at once. Further ones wait for their turn.
+        turn_timeout: How long a call may wait for its turn. By default, it waits while other calls get answers.
     """
 
     def __init__(
@@ -41,8 +43,11 @@ class Client:
         timeout: float = 10,
         attempt_timeout: float = 2,
         on_retry: Callable[[SynodError], None] | None = None,
+        calls_max: int = 64,
+        turn_timeout: float | None = None,
     ) -> None:
-        self._transport = Transport(Settings(urls, secret, tls, timeout, attempt_timeout, on_retry), ThreadRuntime)
+        settings = Settings(urls, secret, tls, timeout, attempt_timeout, on_retry, calls_max, turn_timeout)
+        self._transport = Transport(settings, ThreadRuntime)
         self._keys = Keys(self._transport)
 
     def get(self, key: str | bytes, *, at: int | None = None) -> Entry | None:
@@ -93,8 +98,8 @@ class Client:
         It reads each page when the loop needs it.
         """
         listing = Listing(self._transport, prefix, limit, at)
-        while entries := run(listing.next()):
-            yield from entries
+        while entry := run(listing.next()):
+            yield entry
 
     def watch(
         self, key: str | bytes, *, prefix: bool = False, after: int | None = None

@@ -25,7 +25,9 @@ def escape(text: str | bytes) -> str:
 
 
 def field(name: str, text: str | bytes) -> Json:
-    data = to_bytes(text)
+    if type(text) is str and text.isascii():
+        return {name: text}
+    data = text if type(text) is bytes else to_bytes(text)
     try:
         return {name: data.decode()}
     except UnicodeDecodeError:
@@ -33,9 +35,10 @@ def field(name: str, text: str | bytes) -> Json:
 
 
 def text_of(fields: Json, name: str) -> str:
-    if encoded := fields.get(name + "_base64"):
-        return base64.b64decode(encoded).decode("utf-8", "surrogateescape")
-    return str(fields.get(name, ""))
+    text: str | None = fields.get(name)
+    if text is None:
+        return base64.b64decode(fields.get(name + "_base64", "")).decode("utf-8", "surrogateescape")
+    return text
 
 
 def milliseconds(ttl: float) -> int:

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from . import _data as data
 from ._data import Answer, Entry, Holder, If, Json, Op, TxnResult, escape
 from ._errors import NotDoneError, UnknownOutcomeError
+from ._lease import holder_name
 from ._transport import Request, Transport
 
 PAGE_KEYS = 1000
@@ -20,7 +21,7 @@ class Keys:
 
     async def get(self, key: str | bytes, *, at: int | None = None) -> Entry | None:
         """Reads a key, now or as it was at the revision `at`. Returns None if it does not exist."""
-        found = await self._find(key, at)
+        found = await find(self._transport, key, at)
         return data.entry_of(found, found["revision"]) if found else None
 
     async def put(
@@ -85,19 +86,8 @@ class Keys:
 
     async def lock_holder(self, name: str) -> Holder | None:
         """Tells who holds a lock. Returns None if it is free."""
-        found = await self._find("lock/" + name, None)
-        return Holder(data.text_of(found, "value").rsplit(",id=", 1)[0], found["created"]) if found else None
-
-    async def _find(self, key: str | bytes, at: int | None) -> Json | None:
-        if not key:
-            raise NotDoneError("bad_request", "a key must not be empty")
-        query = "" if at is None else f"?at={data.whole_number('at', at, 0)}"
-        try:
-            return (await self._transport.send(Request("GET", f"/v1/keys/{escape(key)}{query}"))).json
-        except NotDoneError as error:
-            if error.code == "not_found":
-                return None
-            raise
+        found = await find(self._transport, "lock/" + name)
+        return Holder(holder_name(data.text_of(found, "value")), found["created"]) if found else None
 
     async def _write(self, op: Op, condition: If | None = None) -> Json:
         """Runs a transaction with one action, and raises that action's failure."""
@@ -109,6 +99,20 @@ class Keys:
 
     async def _answer(self, op: Op) -> Answer:
         return data.answer_of((await self._write(op))["answers"][0])
+
+
+async def find(
+    transport: Transport, key: str | bytes, at: int | None = None, replaces: Request | None = None
+) -> Json | None:
+    if not key:
+        raise NotDoneError("bad_request", "a key must not be empty")
+    query = "" if at is None else f"?at={data.whole_number('at', at, 0)}"
+    try:
+        return (await transport.send(Request("GET", f"/v1/keys/{escape(key)}{query}", replaces=replaces))).json
+    except NotDoneError as error:
+        if error.code == "not_found":
+            return None
+        raise
 
 
 class Pages:
@@ -141,11 +145,15 @@ class Listing:
     def __init__(self, transport: Transport, prefix: str | bytes, limit: int | None, at: int | None) -> None:
         self._pages = Pages(transport, prefix, at, is_one_revision=True)
         self._left = math.inf if limit is None else data.whole_number("limit", limit, 1)
+        self._unread: list[Json] = []  # the next entry last
 
-    async def next(self) -> list[Entry]:
-        """The next entries, or none at the end."""
-        while self._left > 0 and (page := await self._pages.next(f"limit={min(self._left, PAGE_KEYS)}")):
-            if entries := [data.entry_of(entry, self._pages.at or 0) for entry in page["entries"]]:
-                self._left -= len(entries)
-                return entries
-        return []
+    async def next(self) -> Entry | None:
+        while not self._unread:
+            if self._left <= 0 or not (page := await self._pages.next(f"limit={min(self._left, PAGE_KEYS)}")):
+                return None
+            self._unread = page["entries"][::-1]
+            self._left -= len(self._unread)
+        return data.entry_of(self._unread.pop(), self._pages.at or 0)
+
+    def close(self) -> None:
+        """A list has no connection between its pages."""

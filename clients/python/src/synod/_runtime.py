@@ -13,8 +13,6 @@ from typing import Any, Protocol
 
 from ._settings import Node
 
-# A node closes an idle connection after 75 s.
-IDLE_SECONDS_MAX = 60.0
 # How long a caller that has given up still waits for its lease to be revoked.
 CLEANUP_SECONDS_MAX = 1.0
 
@@ -27,8 +25,10 @@ class Message:
 
     method: str
     path: str
-    headers: dict[str, str]
+    headers: str
+    """Whole lines."""
     body: bytes | None
+    """JSON."""
 
 
 class NotSentError(OSError):
@@ -37,9 +37,14 @@ class NotSentError(OSError):
 
 class Response(Protocol):
     status: int
+    unread: int | None
+    """The bytes of the body that the node has announced, and `read` has not returned."""
 
     def header(self, name: str) -> str | None:
         """`name` is in lower case."""
+
+    def take_part(self) -> bytes | None:
+        """Like `read`, but returns None instead of waiting."""
 
     async def read(self, timeout: float) -> bytes:
         """The next part of the body, or nothing at its end. It may be called again after a `TimeoutError`."""
@@ -53,8 +58,8 @@ class Flag(Protocol):
 
     def is_set(self) -> bool: ...
 
-    async def wait(self, timeout: float | None) -> None:
-        """Returns when the flag is set, or after the timeout."""
+    async def wait(self, timeout: float) -> None:
+        """Returns when the flag is set, or after the timeout, which may be infinite."""
 
 
 class Runtime(Protocol):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import inspect
+import math
 import os
 import re
 import ssl
@@ -12,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from ._data import whole_number
 from ._errors import SynodError
 
 DEFAULT_URLS = "http://127.0.0.1:7501,http://127.0.0.1:7502,http://127.0.0.1:7503"
@@ -41,7 +43,7 @@ class Node:
 
 @dataclass(frozen=True, repr=False)
 class Credentials:
-    headers: dict[str, str]
+    headers: str
     tls: ssl.SSLContext | None
 
 
@@ -54,8 +56,10 @@ class Settings:
         timeout: float,
         attempt_timeout: float,
         on_retry: Callable[[SynodError], None] | None,
+        calls_max: int,
+        turn_timeout: float | None,
     ) -> None:
-        if not (0 < timeout <= TIMEOUT_MAX and attempt_timeout > 0):
+        if not (0 < timeout <= TIMEOUT_MAX and attempt_timeout > 0 and (turn_timeout is None or turn_timeout > 0)):
             raise ValueError(f"timeouts must be positive, and timeout at most {TIMEOUT_MAX:g} s")
         if on_retry and (not callable(on_retry) or inspect.iscoroutinefunction(on_retry)):
             raise TypeError("on_retry must be an ordinary function, which is not awaited")
@@ -71,6 +75,8 @@ class Settings:
         self.timeout = timeout
         self.attempt_timeout = attempt_timeout
         self.on_retry = on_retry
+        self.calls_max = whole_number("calls_max", calls_max, 1)
+        self.turn_timeout = turn_timeout or math.inf
 
         self._secret = (os.environ.get("SYNOD_SECRET") or None) if secret is None else secret
         self._secret_file = file_of("SYNOD_SECRET_FILE") if self._secret is None else None
@@ -103,7 +109,7 @@ class Settings:
         for node in self.nodes:
             if secret and not node.has_tls and node.host not in ("localhost", "127.0.0.1", "::1"):
                 raise ValueError(f"{node.url} would get the secret unencrypted: use https://")
-        headers = {"Authorization": "Bearer " + secret} if secret else {}
+        headers = f"Authorization: Bearer {secret}\r\n" if secret else ""
         return Credentials(headers, load_tls(*self._tls_files) if self._tls_files else self._tls)
 
 

@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-import os
 import ssl
 import threading
 import time
-from collections import defaultdict, deque
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
 from ._http import Connection, Response
-from ._runtime import IDLE_SECONDS_MAX, Job, Message, NotSentError
+from ._pool import Pool
+from ._runtime import Job, Message, NotSentError
 from ._settings import Node
-from ._turns import CALLS_MAX
-
-# For each node. Renewals and lock requests need connections beside those of the calls.
-IDLE_CONNECTIONS_MAX = 2 * CALLS_MAX
+from ._wire import encode
 
 T = TypeVar("T")
 
@@ -43,34 +39,28 @@ class ThreadFlag:
         self.set = self._event.set
         self.is_set = self._event.is_set
 
-    async def wait(self, timeout: float | None) -> None:
-        self._event.wait(timeout)
+    async def wait(self, timeout: float) -> None:
+        self._event.wait(timeout if timeout < threading.TIMEOUT_MAX else None)
 
 
 class ThreadRuntime:
-    def __init__(self) -> None:
-        self._mutex = threading.RLock()
-        self._idle: dict[Node, deque[Connection]] = defaultdict(deque)  # the newest last
-        self._busy: set[Connection] = set()
-        self._is_closed = False
-        self._pid = os.getpid()
+    def __init__(self, calls_max: int) -> None:
+        self._pool: Pool[Connection] = Pool(calls_max)
 
     async def request(
         self, node: Node, tls: ssl.SSLContext | None, message: Message, patience: float, deadline: float
     ) -> Response:
-        connection = self._take_idle(node, tls) or self._connect(node, tls, patience, deadline)
+        connection = self._pool.take(node, tls) or self._connect(node, tls, patience, deadline)
         # The node's time begins only now. A slow lookup of its name, or a dead first address, may have used as much.
         timeout = min(patience, deadline - time.monotonic())
         if timeout <= 0:
-            self._give_back(connection, False)  # a server may wait for the first request on a new connection
+            self._pool.give_back(connection, False)  # a server may wait for the first request on a new connection
             raise NotSentError from TimeoutError()
         try:
-            connection.send(message, timeout)
-            return Response(connection, timeout, self._give_back)
+            connection.send(encode(node, message), timeout)
+            return Response(connection, timeout, self._pool.give_back)
         except BaseException as error:
-            self._give_back(connection, False)
-            if isinstance(error, OSError):  # the node may have restarted, which has ended its other connections too
-                self._close_idle(node)
+            self._pool.discard(connection, error)
             raise
 
     def flag(self) -> ThreadFlag:
@@ -86,52 +76,12 @@ class ThreadRuntime:
             start(job).join(patience)
 
     async def close(self) -> None:
-        with self._mutex:
-            self._is_closed = True
-            for node in list(self._idle):
-                self._close_idle(node)
-            for connection in list(self._busy):
-                connection.interrupt()
+        self._pool.close()
 
     def _connect(self, node: Node, tls: ssl.SSLContext | None, patience: float, deadline: float) -> Connection:
         try:
             connection = Connection(node, tls, patience, deadline)
+            self._pool.add(connection)
         except OSError as error:
             raise NotSentError from error
-        with self._mutex:
-            self._busy.add(connection)
-            if self._is_closed:
-                self._give_back(connection, False)
-                raise NotSentError from OSError("the client is closed")
         return connection
-
-    def _take_idle(self, node: Node, tls: ssl.SSLContext | None) -> Connection | None:
-        with self._mutex:
-            idle = self._idle[node]
-            while idle and time.monotonic() - idle[0].idle_since > IDLE_SECONDS_MAX:
-                idle.popleft().close()
-            while idle:
-                connection = idle.pop()
-                if connection.tls is tls:
-                    self._busy.add(connection)
-                    return connection
-                connection.close()
-            return None
-
-    def _give_back(self, connection: Connection, is_reusable: bool) -> None:
-        if not is_reusable and self._pid != os.getpid():  # a thread of the parent may have held the mutex at the fork
-            connection.close()
-            return
-        with self._mutex:
-            self._busy.discard(connection)
-            idle = self._idle[connection.node]
-            if is_reusable and not self._is_closed and len(idle) < IDLE_CONNECTIONS_MAX:
-                connection.idle_since = time.monotonic()
-                idle.append(connection)
-            else:
-                connection.close()
-
-    def _close_idle(self, node: Node) -> None:
-        with self._mutex:
-            while self._idle[node]:
-                self._idle[node].pop().close()

@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
+import math
 import os
 import random
 import ssl
 import time
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from ._data import Json
 from ._errors import CompactedError, NotDoneError, SynodError, UnavailableError, UnknownOutcomeError
-from ._runtime import Message, NotSentError, Response, Runtime
+from ._retry import Form, Result, State, next_step, transient
+from ._runtime import Flag, Message, NotSentError, Response, Runtime
 from ._settings import Settings
-from ._turns import CALLS_MAX, Turns
+from ._turns import LockTurns, Turns
 
 TICKET_SECONDS_MAX = 30.0
 NETWORK_ERRORS = (OSError, json.JSONDecodeError, UnicodeDecodeError)
@@ -37,6 +38,19 @@ class Request:
     is_stream: bool = False
     is_long_poll: bool = False
     """The node is expected to be silent for a while."""
+    retries: bool = True
+    bytes_max: float = math.inf
+    """A larger response fails the request, and is not read."""
+    replaces: Request | None = None
+    """A failed request of the same call, whose time counts for this one too."""
+    began: float | None = None
+    """When the client's timeout began to count. `Transport.send` sets it."""
+    waited: float = 0
+    """For a turn. `Transport.send` sets it."""
+
+
+Ticket = tuple[str, float]
+"""Lets a write reuse the record of an earlier one in the cluster's table of replies. The number is `Reply.sent`."""
 
 
 @dataclass(slots=True)
@@ -48,20 +62,27 @@ class Reply:
     response: Response
     """It is still open only for a stream."""
 
+    def ticket(self) -> Ticket | None:
+        text = self.response.header("synod-ticket")
+        return (text, self.sent) if text else None
+
 
 class Transport:
-    def __init__(self, settings: Settings, new_runtime: Callable[[], Runtime], node: int = 0) -> None:
+    def __init__(self, settings: Settings, new_runtime: Callable[[int], Runtime], node: int = 0) -> None:
         self.settings = settings
         self._new_runtime = new_runtime
         self._node = node
         self._answered = 0.0  # when a call that needed a turn last got a node's answer
+        # When each node's first unanswered attempt began. A node that has never answered counts as silent.
+        self._silent_since = dict.fromkeys(range(len(settings.nodes)), -math.inf)
         self._begin_process()
         self.closed = self.runtime.flag()
 
     def _begin_process(self) -> None:
-        self.runtime = self._new_runtime()
-        self._turns = Turns(self.runtime.flag)
-        self._tickets: deque[tuple[str, float]] = deque(maxlen=CALLS_MAX)  # each with its `Reply.sent`, the newest last
+        self.runtime = self._new_runtime(self.settings.calls_max)
+        self._turns = Turns(self.settings.calls_max, self.runtime.flag)
+        self._lock_turns = LockTurns(self.runtime.flag)
+        self._tickets: deque[Ticket] = deque()  # the newest last; each write takes one, and returns at most one
         self._pid = os.getpid()
 
     def _forget_parent(self) -> None:
@@ -73,14 +94,14 @@ class Transport:
         """Sends a request when its turn has come."""
         self._forget_parent()
         turns = self._turns
-        began = time.monotonic()
+        request.began = (request.replaces and request.replaces.began) or time.monotonic()
         try:
             if turn := turns.enter(request):
-                await turn.wait(None if request.deadline is None else request.deadline - began)
+                await self._await_turn(request, turn)
                 # The wait counts only while the queue stands still. So a burst succeeds however long it takes, and in
                 # an outage all its calls fail after one timeout.
-                began = max(began, self._answered)
-            reply = await self._retry(request, request.deadline or began + self.settings.timeout)
+                request.began = max(request.began, self._answered)
+            reply = await self._retry(request, request.deadline or request.began + self.settings.timeout)
             self._answered = time.monotonic()
             return reply
         except NotDoneError as error:
@@ -95,15 +116,16 @@ class Transport:
         self._forget_parent()
         return await self._retry(request, request.deadline or time.monotonic() + self.settings.timeout)
 
+    def lock_turns(self) -> LockTurns:
+        self._forget_parent()
+        return self._lock_turns
+
     def leave(self, node: int, error: SynodError | None = None) -> None:
         """Makes later requests begin at another node."""
         if self._node == node:
             self._node = (node + 1) % len(self.settings.nodes)
         if error and self.settings.on_retry:
-            self.settings.on_retry(error)
-
-    async def pause(self, seconds: float) -> None:
-        await self.closed.wait(seconds * random.uniform(0.5, 1))
+            self.settings.on_retry(transient(error) if isinstance(error, UnknownOutcomeError) else error)
 
     async def close(self) -> None:
         self._forget_parent()
@@ -113,96 +135,91 @@ class Transport:
     def reopened(self) -> Transport:
         return Transport(self.settings, self._new_runtime, self._node)
 
+    async def _await_turn(self, request: Request, turn: Flag) -> None:
+        began = time.monotonic()
+        left = self.settings.turn_timeout - (request.replaces.waited if request.replaces else 0)
+        await turn.wait(min(left, (request.deadline or math.inf) - began))
+        request.waited = time.monotonic() - began
+        if not turn.is_set():
+            raise UnavailableError("timeout", "the call has waited too long for its turn in the client")
+
     async def _retry(self, request: Request, deadline: float) -> Reply:
+        """Carries out the steps of the rule in `_retry.py`."""
         plain = message_of(request)
-        message = self._with_ticket(plain, deadline) if request.once else plain
-        count = len(self.settings.nodes)
-        node = self._node
-        failures = timeouts = 0
-        may_have_run = False
-        refusals: dict[int, SynodError] = {}
-        error: SynodError | None = None
-        while not self.closed.is_set():
-            if time.monotonic() >= deadline:
-                error = next((it for it in refusals.values() if isinstance(it, CompactedError)), error)
+        ticket = self._take_ticket() if request.once else None
+        state = State(len(self.settings.nodes), self._node, request.once, "ticketed" if ticket else "plain")
+        while not self.closed.is_set() and time.monotonic() < deadline:
+            message = in_form(state.form, plain, ticket, deadline)
+            try:
+                reply = await self._attempt(state, request, message, deadline)
+            except BaseException:
+                error = UnknownOutcomeError("canceled", "the call was cancelled")
+                if next_step(state, self._cancelled(state.node, request, error)).leaves:
+                    self.leave(state.node)
+                raise
+            if isinstance(reply, SynodError):
+                result = self._failed(state.node, request, reply, deadline)
+            elif state.form == "fetch":
+                ticket = reply.ticket()
+                result = Result(None, has_ticket=ticket is not None)
+            else:
+                self._node = state.node
+                if request.once and (ticket := reply.ticket()):
+                    self._tickets.append(ticket)
+                return reply
+            step = next_step(state, result)
+            if step.leaves:
+                self.leave(state.node, None if step.is_final else result.error)
+            state = step.state
+            if step.is_final or not request.retries:
                 break
-            # If every node has timed out, the request may just be large or the network slow.
-            patience = (request.attempt_timeout or self.settings.attempt_timeout) * (1 + timeouts // count)
-            result = await self._attempt(node, request, message, patience, deadline)
-            if isinstance(result, Reply):
-                self._node = node
-                return result
-            if isinstance(result, UnknownOutcomeError):
-                may_have_run = request.once
-                result = UnavailableError(result.code, result.message)
-            elif result.code == "bad_request" and message is not plain:  # the ticket or the node is too old
-                # To the cluster, the write without its ticket is another write. So none may be under way with it.
-                if not may_have_run:
-                    message = plain
-                    continue
-                result = UnavailableError(result.code, result.message)
-            # An attempt that the deadline has cut short says less about the cause than the one before it.
-            if not (error and result.code == "timeout" and time.monotonic() >= deadline):
-                error = result
-            if result.code in ("compacted", "tls"):  # another node may do better
-                refusals[node] = result
-                if len(refusals) == count:
-                    break
-            elif not isinstance(result, UnavailableError):
-                break
-            self.leave(node, None if self.closed.is_set() else result)
-            node = (node + 1) % count
-            timeouts += result.code == "timeout"
-            failures += 1
-            if failures % count == 0:
-                await self.pause(min(0.05 * failures / count, 0.5, deadline - time.monotonic()))
-        else:
-            error = NotDoneError("closed", "the client is closed")
-        if error is None:
-            raise UnavailableError("timeout", "no time was left for a request")
-        if may_have_run:
-            raise UnknownOutcomeError(error.code, f"the write may have run: {error.message}")
-        if error.code == "tls" and len(refusals) < count:
-            raise UnavailableError(error.code, error.message)
-        raise error
+            if step.pause:
+                await self.closed.wait(min(jittered(step.pause), deadline - time.monotonic()))
+        if self.closed.is_set():
+            state = state._replace(error=NotDoneError("closed", "the client is closed"))
+        raise state.verdict()
 
-    def _with_ticket(self, message: Message, deadline: float) -> Message:
-        """A ticket lets a write reuse the record of an earlier one in the cluster's table of replies."""
-        with contextlib.suppress(IndexError):
-            ticket, sent = self._tickets.pop()
-            if time.monotonic() - sent < TICKET_SECONDS_MAX:
-                # Every attempt must name the same limit, which counts from when the ticket was issued.
-                path = f"{message.path}?valid_ms={int((deadline - sent + 1) * 1000)}"
-                return Message(message.method, path, {**message.headers, "Synod-Ticket": ticket}, message.body)
-        return message
+    def _failed(self, node: int, request: Request, error: SynodError, deadline: float) -> Result:
+        if self.closed.is_set():
+            return self._cancelled(node, request, error)
+        return Result(error, is_late=time.monotonic() >= deadline)
 
-    async def _attempt(
-        self, node: int, request: Request, message: Message, patience: float, deadline: float
-    ) -> Reply | SynodError:
-        """Asks one node, which may be silent for `patience` at a time."""
+    def _cancelled(self, node: int, request: Request, error: SynodError) -> Result:
+        now = time.monotonic()
+        silence = 0 if request.is_long_poll else now - self._silent_since.get(node, now)
+        return Result(error, is_cancelled=True, silence=silence)
+
+    def _take_ticket(self) -> Ticket | None:
+        try:
+            ticket = self._tickets.pop()
+        except IndexError:
+            return None
+        return ticket if time.monotonic() - ticket[1] < TICKET_SECONDS_MAX else None
+
+    async def _attempt(self, state: State, request: Request, message: Message, deadline: float) -> Reply | SynodError:
+        """Asks one node. The class of the error says whether this copy may have run."""
+        node = state.node
         address = self.settings.nodes[node]
+        patience = (request.attempt_timeout or self.settings.attempt_timeout) * state.patience()
         credentials = self.settings.credentials
         if credentials.headers:
-            message = replace(message, headers=message.headers | credentials.headers)
+            message = Message(message.method, message.path, message.headers + credentials.headers, message.body)
         sent = time.monotonic()
+        if not request.is_long_poll:
+            self._silent_since.setdefault(node, sent)
         try:
             response = await self.runtime.request(address, credentials.tls, message, patience, deadline)
+            self._silent_since.pop(node, None)
             if request.is_stream and response.status == 200:
                 return Reply({}, sent, node, response)
-            body = await read_body(response, patience, deadline)
+            body = await read_body(response, request.bytes_max, patience, deadline)
+            if body is None:
+                return NotDoneError("too_large", f"{address.authority}: the response is too large")
             if response.status < 300:
-                reply = Reply(json.loads(body.decode()), sent, node, response)
-                if request.once and (ticket := response.header("synod-ticket")):
-                    self._tickets.append((ticket, sent))
-                return reply
+                return Reply(json.loads(body.decode()), sent, node, response)
             error = refusal(address.authority, response.status, body)
         except NETWORK_ERRORS as cause:
             error = network_failure(address.authority, cause)
-        except BaseException:
-            # Callers whose own deadline is shorter than `patience` would otherwise never leave a silent node.
-            if not request.is_long_poll:
-                self.leave(node)
-            raise
         if error.code in ("network", "tls", "unauthorized"):
             self.settings.reload()
             if error.code != "network" and self.settings.credentials is not credentials:
@@ -210,21 +227,39 @@ class Transport:
         return error
 
 
+def jittered(seconds: float) -> float:
+    return seconds * random.uniform(0.5, 1)
+
+
 def message_of(request: Request) -> Message:
-    if request.body is None:
-        return Message(request.method, request.path, {}, None)
-    headers = {"Content-Type": "application/json"}
-    if request.once:
-        headers["Idempotency-Key"] = os.urandom(16).hex()
-    return Message(request.method, request.path, headers, encode_json(request.body).encode())
+    headers = f"Idempotency-Key: {os.urandom(16).hex()}\r\n" if request.once else ""
+    body = None if request.body is None else encode_json(request.body).encode()
+    return Message(request.method, request.path, headers, body)
 
 
-async def read_body(response: Response, patience: float, deadline: float) -> bytes:
+def in_form(form: Form, plain: Message, ticket: Ticket | None, deadline: float) -> Message:
+    if form == "fetch":
+        return message_of(Request("POST", "/v1/txn", {}, once=True))
+    if form == "plain" or ticket is None:
+        return plain
+    text, sent = ticket
+    # Every attempt must name the same limit, which counts from when the ticket was issued.
+    path = f"{plain.path}?valid_ms={int((deadline - sent + 1) * 1000)}"
+    return Message(plain.method, path, f"{plain.headers}Synod-Ticket: {text}\r\n", plain.body)
+
+
+async def read_body(response: Response, bytes_max: float, patience: float, deadline: float) -> bytes | None:
+    """None: the body is larger than `bytes_max`."""
     try:
-        parts = []
-        while part := await response.read(min(patience, deadline - time.monotonic())):
+        parts: list[bytes] = []
+        while (response.unread or 0) <= bytes_max:
+            if (part := response.take_part()) is None:
+                part = await response.read(min(patience, deadline - time.monotonic()))
+            if not part:
+                return b"".join(parts)
             parts.append(part)
-        return b"".join(parts)
+            bytes_max -= len(part)
+        return None
     finally:
         response.close()
 

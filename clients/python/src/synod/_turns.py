@@ -2,36 +2,63 @@
 
 from __future__ import annotations
 
+import contextlib
 import threading
 from collections import OrderedDict
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from ._runtime import Flag
 
-CALLS_MAX = 64
+# The callers of one client that wait at the cluster for one lock. Each needs a connection.
+LOCK_WAITERS_MAX = 16
 
 
 class Turns:
-    def __init__(self, new_flag: Callable[[], Flag]) -> None:
+    def __init__(self, places: int, new_flag: Callable[[], Flag]) -> None:
+        self.running: set[object] = set()
+        self._places = places
         self._new_flag = new_flag
         self._mutex = threading.RLock()
-        self._running: set[object] = set()
         self._waiting: OrderedDict[object, Flag] = OrderedDict()
 
     def enter(self, call: object) -> Flag | None:
         """Returns None if the call may run now, or else a flag that is set when it may."""
         with self._mutex:
-            if len(self._running) < CALLS_MAX:
-                self._running.add(call)
+            if len(self.running) < self._places:
+                self.running.add(call)
                 return None
             return self._waiting.setdefault(call, self._new_flag())
 
     def leave(self, call: object) -> None:
         """Ends a call's turn or its wait."""
         with self._mutex:
-            self._running.discard(call)
+            self.running.discard(call)
             self._waiting.pop(call, None)
-            if self._waiting and len(self._running) < CALLS_MAX:
+            if self._waiting and len(self.running) < self._places:
                 first, flag = self._waiting.popitem(last=False)
-                self._running.add(first)
+                self.running.add(first)
                 flag.set()
+
+
+class LockTurns:
+    """The turns of each lock that has waiters."""
+
+    def __init__(self, new_flag: Callable[[], Flag]) -> None:
+        self._new_flag = new_flag
+        self._mutex = threading.RLock()
+        self._by_name: dict[str, Turns] = {}
+
+    @contextlib.contextmanager
+    def entered(self, name: str) -> Iterator[Flag | None]:
+        """Yields the result of `Turns.enter`."""
+        call = object()
+        with self._mutex:
+            turns = self._by_name.setdefault(name, Turns(LOCK_WAITERS_MAX, self._new_flag))
+            turn = turns.enter(call)
+        try:
+            yield turn
+        finally:
+            with self._mutex:
+                turns.leave(call)
+                if not turns.running:
+                    del self._by_name[name]

@@ -8,10 +8,12 @@ import time
 
 from ._data import Event, Json, Snapshot, changes_of, escape
 from ._errors import CompactedError, NotDoneError, UnavailableError
-from ._transport import NETWORK_ERRORS, Reply, Request, Transport
+from ._transport import NETWORK_ERRORS, Reply, Request, Transport, jittered
 
 # A healthy node sends an event at least every 10 s.
 SILENCE_MAX = 15.0
+# The seconds between a failed stream and the next one.
+PAUSE = 0.2
 # `follow` skips copies only once its consumer has been behind for so many seconds, because revisions that arrive
 # together do not make a consumer slow.
 LAG_MAX = 0.1
@@ -30,6 +32,9 @@ class Stream:
         self._pid = 0  # of the process that has last opened the stream
         self._buffer = bytearray()
         self._name = ""
+        # These times outlast a step, because a consumer may cancel each step after a short wait.
+        self._opens_at = 0.0
+        self._silent_since: float | None = None
 
     @property
     def is_open(self) -> bool:
@@ -39,12 +44,13 @@ class Stream:
 
     async def open(self, position: str) -> None:
         """The stream stays closed if no node can serve it now."""
-        if self._pid:
-            await self._transport.pause(0.2)
+        if (pause := self._opens_at - time.monotonic()) > 0:
+            await self._transport.closed.wait(pause)
         self._pid = os.getpid()
         try:
             self._reply = await self._transport.send_now(Request("GET", self._path + position, is_stream=True))
         except NotDoneError as error:
+            self._opens_at = time.monotonic() + jittered(PAUSE)
             if isinstance(error, UnavailableError) or self._transport.closed.is_set():
                 return
             raise
@@ -71,6 +77,7 @@ class Stream:
                 return None
             cause = str(error)
         self.close()
+        self._opens_at = time.monotonic() + jittered(PAUSE)
         if not self._transport.closed.is_set():
             host = self._transport.settings.nodes[reply.node].authority
             self._transport.leave(reply.node, UnavailableError("watch_ended", f"{host}: {cause}"))
@@ -79,6 +86,7 @@ class Stream:
     def close(self) -> None:
         if reply := self._reply:
             self._reply = None
+            self._silent_since = None
             self._buffer.clear()
             reply.response.close()
 
@@ -86,8 +94,11 @@ class Stream:
         searched = 0
         while (end := self._buffer.find(b"\n", searched)) < 0:
             searched = len(self._buffer)
-            if not (part := await reply.response.read(timeout)):
+            now = time.monotonic()
+            self._silent_since = self._silent_since or now
+            if not (part := await reply.response.read(max(timeout - (now - self._silent_since), 0))):
                 raise ConnectionError("the node has closed the watch")
+            self._silent_since = None
             self._buffer += part
         line = self._buffer[:end].decode()
         del self._buffer[: end + 1]
@@ -125,10 +136,14 @@ class Follower:
         self._values: dict[str, str] = {}
         self._revision: int | None = None  # None: the values are incomplete
         self._caught_up = 0.0  # when no event was last left to apply
+        self._has_news = False  # the consumer has not got the current values
 
     async def next(self) -> Snapshot | None:
         """None: the client is closed."""
         while not self._closed.is_set():
+            if self._has_news:
+                self._has_news = False
+                return Snapshot(self._values, self._revision or 0)
             if not self._stream.is_open:
                 await self._open()
                 continue
@@ -136,9 +151,9 @@ class Follower:
                 event = await self._stream.next(SILENCE_MAX)
                 self._caught_up = time.monotonic()
             if event and self._apply(*event):
+                self._has_news = True
                 if time.monotonic() - self._caught_up > LAG_MAX:
                     await self._catch_up()
-                return Snapshot(self._values, self._revision or 0)
         return None
 
     def close(self) -> None:

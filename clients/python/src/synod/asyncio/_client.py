@@ -14,6 +14,8 @@ from .._lease import BaseLease, Keeper, acquire, new_lease
 from .._settings import Settings
 from .._transport import Transport
 from .._watch import Follower, Watch
+from ._gets import Gets
+from ._items import Items
 from ._runtime import TaskRuntime
 
 if TYPE_CHECKING:
@@ -37,31 +39,30 @@ class Client(Keys):
         timeout: float = 10,
         attempt_timeout: float = 2,
         on_retry: Callable[[SynodError], None] | None = None,
+        calls_max: int = 64,
+        turn_timeout: float | None = None,
     ) -> None:
-        super().__init__(Transport(Settings(urls, secret, tls, timeout, attempt_timeout, on_retry), TaskRuntime))
+        settings = Settings(urls, secret, tls, timeout, attempt_timeout, on_retry, calls_max, turn_timeout)
+        super().__init__(Transport(settings, TaskRuntime))
+        self._gets = Gets(self._transport)
 
-    async def list(
+    async def get(self, key: str | bytes, *, at: int | None = None) -> Entry | None:
+        """Reads a key, now or as it was at the revision `at`. Returns None if it does not exist."""
+        return await (self._gets.get(key) if key and at is None else super().get(key, at=at))
+
+    def list(
         self, prefix: str | bytes = "", *, limit: int | None = None, at: int | None = None
     ) -> AsyncGenerator[Entry, None]:
         """Yields the keys with a prefix in order, or the first `limit` of them, at the current revision or at `at`."""
-        listing = Listing(self._transport, prefix, limit, at)
-        while entries := await listing.next():
-            for entry in entries:
-                yield entry
+        return Items(Listing(self._transport, prefix, limit, at))
 
-    async def watch(
-        self, key: str | bytes, *, prefix: bool = False, after: int | None = None
-    ) -> AsyncGenerator[Event, None]:
+    def watch(self, key: str | bytes, *, prefix: bool = False, after: int | None = None) -> AsyncGenerator[Event, None]:
         """Yields every change of a key, or of the keys with that prefix, once and in order, through any outage."""
-        with contextlib.closing(Watch(self._transport, key, prefix, after)) as watch:
-            while event := await watch.next():
-                yield event
+        return Items(Watch(self._transport, key, prefix, after))
 
-    async def follow(self, prefix: str | bytes) -> AsyncGenerator[Snapshot, None]:
+    def follow(self, prefix: str | bytes) -> AsyncGenerator[Snapshot, None]:
         """Yields a copy of the keys with a prefix, now and after each change. A slow loop skips outdated copies."""
-        with contextlib.closing(Follower(self._transport, prefix)) as follower:
-            while (snapshot := await follower.next()) is not None:
-                yield snapshot
+        return Items(Follower(self._transport, prefix))
 
     def lease(self, ttl: float = 10, *, prefix: str = "") -> Pending[Lease]:
         """Creates a lease that renews itself. Use the call with `async with`, or await it."""

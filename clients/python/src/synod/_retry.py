@@ -1,0 +1,104 @@
+"""The rule for retries, without I/O. `clients/tests/retries.json` has its cases, for every language."""
+
+from __future__ import annotations
+
+from typing import Literal, NamedTuple
+
+from ._errors import CompactedError, SynodError, UnavailableError, UnknownOutcomeError
+
+# A cancellation counts against a node that has been silent for so many seconds. Callers with short deadlines must get
+# away from a dead node, but a program also cancels calls that a healthy node is about to answer.
+SILENCE_MIN = 0.25
+
+Form = Literal["plain", "ticketed", "fetch"]
+"""What an attempt sends: the request, the request with a ticket, or an empty transaction that fetches a ticket."""
+
+
+class State(NamedTuple):
+    """What a call knows before an attempt."""
+
+    nodes: int
+    node: int
+    is_write: bool
+    form: Form
+    has_fetched: bool = False
+    may_have_run: bool = False
+    failures: int = 0
+    timeouts: int = 0
+    refused: frozenset[int] = frozenset()
+    """The nodes that lack the revision, or a trusted certificate."""
+    error: SynodError | None = None
+    """The failure that best explains why the call has no result."""
+
+    def patience(self) -> int:
+        """In attempt timeouts. If every node has timed out, the request may just be large or the network slow."""
+        return 1 + self.timeouts // self.nodes
+
+    def verdict(self) -> SynodError:
+        """The error of a call that ends now."""
+        error = self.error or UnavailableError("timeout", "no time was left for a request")
+        if self.may_have_run:
+            return UnknownOutcomeError(error.code, f"the write may have run: {error.message}")
+        return error
+
+
+class Result(NamedTuple):
+    """An attempt that has not completed its call."""
+
+    error: SynodError | None
+    """None: a fetch was answered."""
+    has_ticket: bool = False
+    is_late: bool = False
+    """The call's deadline has passed."""
+    is_cancelled: bool = False
+    silence: float = 0
+    """The seconds since the node's first unanswered attempt began."""
+
+
+class Step(NamedTuple):
+    state: State
+    is_final: bool = False
+    leaves: bool = False
+    """Later calls begin at another node."""
+    pause: float = 0
+
+
+def next_step(state: State, result: Result) -> Step:
+    error = result.error
+    if error is None:
+        return Step(state._replace(form="ticketed" if result.has_ticket else "plain"))
+    if isinstance(error, UnknownOutcomeError):
+        state = state._replace(may_have_run=state.is_write and state.form != "fetch")
+        error = transient(error)
+    if result.is_cancelled:
+        return Step(state._replace(error=error), is_final=True, leaves=result.silence >= SILENCE_MIN)
+
+    # To the cluster, a write in another form is another write. So the form changes only while no copy may have run.
+    if error.code == "bad_request" and state.form == "ticketed":  # the ticket or the node may be too old
+        if not state.may_have_run:
+            return Step(state._replace(form="plain"))
+        error = transient(error)
+    may_fetch = state.is_write and state.form == "plain" and not (state.has_fetched or state.may_have_run)
+    if error.code == "busy" and may_fetch:  # the space for idempotency keys may be full
+        return Step(state._replace(form="fetch", has_fetched=True, error=error))
+
+    if not isinstance(error, UnavailableError):
+        state = state._replace(refused=state.refused | {state.node})
+        if error.code not in ("compacted", "tls") or len(state.refused) == state.nodes:
+            return Step(state._replace(error=error), is_final=True)
+    return move_on(state, transient(error) if error.code == "tls" else error, result.is_late)
+
+
+def move_on(state: State, error: SynodError, is_late: bool) -> Step:
+    is_timeout = error.code == "timeout"
+    # An attempt that the deadline has cut short says less about the cause than the one before it.
+    if state.error and (isinstance(state.error, CompactedError) or (is_timeout and is_late)):
+        error = state.error
+    node = (state.node + 1) % state.nodes
+    state = state._replace(node=node, failures=state.failures + 1, timeouts=state.timeouts + is_timeout, error=error)
+    rounds, rest = divmod(state.failures, state.nodes)
+    return Step(state, leaves=True, pause=0 if rest else min(0.05 * rounds, 0.5))
+
+
+def transient(error: SynodError) -> UnavailableError:
+    return UnavailableError(error.code, error.message)

@@ -1,0 +1,75 @@
+"""The iterators of `list`, `watch` and `follow`."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import types
+from collections.abc import AsyncGenerator
+from typing import Any, Protocol, TypeVar
+
+# How long a watch keeps its connection after a cancellation. A later step connects again, and misses nothing.
+LINGER_SECONDS = 1.0
+
+T_co = TypeVar("T_co", covariant=True)
+
+
+class Source(Protocol[T_co]):
+    async def next(self) -> T_co | None:
+        """None: there are no more items. A cancellation loses no item."""
+
+    def close(self) -> None:
+        """Closes the connection, if there is one. `next` still works."""
+
+
+class Items(AsyncGenerator[T_co, None]):
+    """An async generator that survives the cancellation of a step. A native one would silently end."""
+
+    def __init__(self, source: Source[T_co]) -> None:
+        self._source = source
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._linger: asyncio.TimerHandle | None = None
+        self._is_running = False
+        self._has_ended = False
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        """Programs recognize these iterators with `inspect.isasyncgen`."""
+        return types.AsyncGeneratorType
+
+    async def asend(self, value: None) -> T_co:
+        self._check_idle()
+        self._loop = asyncio.get_running_loop()
+        if self._linger:
+            self._linger.cancel()
+        self._is_running = True
+        try:
+            if self._has_ended or (item := await self._source.next()) is None:
+                raise StopAsyncIteration
+            return item
+        except asyncio.CancelledError:
+            self._linger = self._loop.call_later(LINGER_SECONDS, self._source.close)
+            raise
+        except BaseException:
+            self._end()
+            raise
+        finally:
+            self._is_running = False
+
+    async def athrow(self, kind: Any, value: Any = None, traceback: Any = None) -> T_co:
+        self._check_idle()
+        self._end()
+        raise value if isinstance(value, BaseException) else kind
+
+    def __del__(self) -> None:
+        if self._loop:
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                self._loop.call_soon_threadsafe(self._source.close)
+
+    def _check_idle(self) -> None:
+        if self._is_running:
+            raise RuntimeError("another task is already waiting for this iterator")
+
+    def _end(self) -> None:
+        self._has_ended = True
+        self._source.close()
