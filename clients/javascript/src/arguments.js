@@ -5,6 +5,7 @@ const TYPES = {
   after: ['Number', 'BigInt', 'String'],
   at: ['Number'],
   attemptTimeoutMs: ['Number', 'String'],
+  callsMax: ['Number'],
   holder: ['String'],
   limit: ['Number'],
   onRetry: ['Function', 'AsyncFunction'],
@@ -13,6 +14,7 @@ const TYPES = {
   timeoutMs: ['Number'],
   tls: ['Object'],
   ttlMs: ['Number'],
+  turnTimeoutMs: ['Number'],
   urls: ['String', 'URL', 'Array'],
   version: ['Number'],
 };
@@ -33,7 +35,7 @@ export function checkType(name, value, ...types) {
 
 /**
  * Checks the options with these names. Callers also pass objects that serve other purposes too, such as a lock for its
- * signal. So another name is refused only if it looks misspelled, or if the object has none of these names.
+ * signal. So another name is refused only if it looks misspelled.
  * @template {object} T
  * @param {T} options
  * @param {string[]} names
@@ -41,12 +43,15 @@ export function checkType(name, value, ...types) {
  */
 export function checked(options, ...names) {
   const expected = () => `expected { ${names.join(', ')} }`;
-  const hasOption = !Array.isArray(options) && names.some((name) => name in Object(options));
-  if (!hasOption && typeOf(options) !== 'Object') throw new TypeError(`${expected()}, not ${typeOf(options)}`);
+  // `map` and `forEach` pass an index or a key to their callback. But where a TTL fits, a number is meant as one.
+  const isIndex = ['number', 'string'].includes(typeof options) && !names.includes('ttlMs');
+  if (!options || isIndex) return /** @type {T} */ ({});
+  const isMistaken = typeof options !== 'object' || ['AbortSignal', 'Array'].includes(typeOf(options));
+  if (isMistaken && !('signal' in Object(options))) throw new TypeError(`${expected()}, not ${typeOf(options)}`);
   for (const [name, value] of Object.entries(options)) {
     if (value === undefined || value === null || names.includes(name)) continue;
     const isMisspelled = names.some((known) => !(known in options) && stemOf(known) === stemOf(name));
-    if (isMisspelled || !hasOption) throw new TypeError(`unknown option '${name}': ${expected()}`);
+    if (isMisspelled) throw new TypeError(`unknown option '${name}': ${expected()}`);
   }
   for (const name of names) {
     const value = /** @type {Record<string, any>} */ (options)[name];
@@ -63,6 +68,6 @@ function stemOf(name) {
 }
 
 /** @type {(surplus: unknown[], advice: string) => void} */
-export function refuseSurplus(surplus, advice) {
-  if (surplus.length > 0) throw new TypeError(`too many arguments: ${advice}`);
+export function refuseCallback(surplus, advice) {
+  if (surplus.some((it) => typeof it === 'function')) throw new TypeError(`too many arguments: ${advice}`);
 }

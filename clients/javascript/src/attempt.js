@@ -79,14 +79,23 @@ function open({ url, agent, secret }, { path, body, method = body ? 'POST' : 'GE
 
 /**
  * Listeners cost less CPU time than the async iterator of `node:stream/consumers`.
- * @type {(response: http.IncomingMessage) => Promise<string>}
+ * The text is empty if it has more than `bytesMax`.
+ * @type {(response: http.IncomingMessage, bytesMax?: number) => Promise<string>}
  */
-function readText(response) {
+export function readText(response, bytesMax = Infinity) {
   return new Promise((resolve, reject) => {
     if (response.destroyed) reject(new Error('aborted'));
     /** @type {Buffer[]} */
     const chunks = [];
-    response.on('data', (chunk) => chunks.push(chunk));
+    let bytes = 0;
+    response.on('data', (chunk) => {
+      chunks.push(chunk);
+      bytes += chunk.length;
+      if (bytes > bytesMax || Number(response.headers['content-length']) > bytesMax) {
+        resolve('');
+        response.destroy();
+      }
+    });
     response.on('end', () => resolve(Buffer.concat(chunks).toString()));
     response.on('error', reject);
   });

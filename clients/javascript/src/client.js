@@ -1,8 +1,9 @@
-import { checkType, checked, refuseSurplus, typeOf } from './arguments.js';
-import { answerOf, encode, entryOf, escape, textOf } from './data.js';
+import { checkType, checked, refuseCallback, typeOf } from './arguments.js';
+import { answerOf, encode, entryOf, escape, textOf, toBytes } from './data.js';
 import { NotDoneError, SynodError, UnknownOutcomeError } from './errors.js';
 import { follow } from './follow.js';
-import { Lease, acquire, grant } from './lease.js';
+import { Gets, find } from './gets.js';
+import { Lease, acquire, grant, holderName } from './lease.js';
 import { Transport } from './transport.js';
 import { watch } from './watch.js';
 
@@ -23,6 +24,7 @@ const DELETION_KEYS = 500;
  */
 export class Client {
   #transport;
+  #gets;
 
   /**
    * @param {ClientOptions | Urls} [settings] The options, or only the nodes' URLs.
@@ -33,10 +35,11 @@ export class Client {
       if (typeOf(options) === 'Object') throw new TypeError('the options are given twice');
       this.#transport = new Transport(/** @type {ClientOptions} */ (settings));
     } else {
-      if (options !== undefined) checked(options, 'secret', 'tls', 'timeoutMs', 'attemptTimeoutMs', 'onRetry');
+      if (options && typeof options !== 'object') checkType('options', options, 'Object');
       if (options && 'urls' in options) throw new TypeError('the URLs are given twice');
       this.#transport = new Transport({ ...options, urls: /** @type {Urls} */ (settings) });
     }
+    this.#gets = new Gets(this.#transport);
   }
 
   /**
@@ -45,21 +48,13 @@ export class Client {
    * @param {Abortable & { at?: number }} [options]
    * @returns {Promise<Entry | undefined>}
    */
-  async get(key, options = {}) {
-    const { at, signal } = checked(options, 'at', 'signal');
-    if (escape(key) === '') throw new NotDoneError('bad_request', 'a key must not be empty');
-    const found = await this.#find(`/v1/keys/${escape(key)}${at === undefined ? '' : `?at=${at}`}`, signal);
-    return found && entryOf(found, at ?? found.revision);
-  }
-
-  /** @type {(path: string, signal?: AbortSignal) => Promise<Json | undefined>} */
-  async #find(path, signal) {
-    try {
-      return (await this.#transport.call({ path, signal })).result;
-    } catch (error) {
-      if (error instanceof NotDoneError && error.code === 'not_found') return undefined;
-      throw error;
-    }
+  async get(key, options) {
+    const { at, signal } = options ? checked(options, 'at', 'signal') : {};
+    const { length } = typeof key === 'string' ? key : toBytes(key);
+    if (length === 0) throw new NotDoneError('bad_request', 'a key must not be empty');
+    if (at === undefined || at === null) return this.#gets.get(key, signal);
+    const found = await find(this.#transport, `/v1/keys/${escape(key)}?at=${at}`, signal);
+    return found && entryOf(found, at);
   }
 
   /**
@@ -70,8 +65,8 @@ export class Client {
    * @returns {Promise<number>}
    */
   async put(key, value, options = {}) {
-    checkType('options', options, 'Object');
-    const { signal, ...expiry } = options; // the node refuses fields that it does not know
+    if (options && typeof options !== 'object') checkType('options', options, 'Object');
+    const { signal, ...expiry } = checked(options, 'signal'); // the node refuses fields that it does not know
     const result = await this.txn({ then: [{ ...expiry, op: 'put', key, value }] }, { signal });
     onlyAnswer(result);
     return result.revision;
@@ -240,9 +235,11 @@ export class Client {
    * @returns {AsyncGenerator<WatchEvent, void, void>}
    */
   watch(key, options = {}, ...surplus) {
-    refuseSurplus(surplus, 'loop over the result with `for await`');
+    refuseCallback(surplus, 'loop over the result with `for await`');
     const { prefix, after, signal } = checked(options, 'prefix', 'after', 'signal');
-    checkType('prefix', prefix ?? false, 'Boolean');
+    if (prefix && typeof prefix === 'string' && escape(key) === '') {
+      throw new TypeError('prefix must be true or false: pass the prefix itself as the key'); // or it watches all keys
+    }
     return watch(this.#transport, `/v1/watch?${prefix ? 'prefix' : 'key'}=${escape(key)}`, { after }, signal);
   }
 
@@ -256,7 +253,7 @@ export class Client {
    * @returns {AsyncGenerator<Snapshot, void, void>}
    */
   follow(prefix, options = {}, ...surplus) {
-    refuseSurplus(surplus, 'loop over the result with `for await`');
+    refuseCallback(surplus, 'loop over the result with `for await`');
     return follow(this.#transport, `/v1/watch?prefix=${escape(prefix)}`, checked(options, 'signal').signal);
   }
 
@@ -278,8 +275,7 @@ export class Client {
    * @returns {Promise<Lock>}
    */
   async lock(name, options = {}, ...surplus) {
-    refuseSurplus(surplus, 'only `withLock` takes a function');
-    return /** @type {Lock} */ (await acquire(this.#transport, name, options, true));
+    return /** @type {Lock} */ (await acquire(this.#transport, name, lockOptions(options, surplus), true));
   }
 
   /**
@@ -290,8 +286,7 @@ export class Client {
    * @returns {Promise<Lock | undefined>}
    */
   async tryLock(name, options = {}, ...surplus) {
-    refuseSurplus(surplus, 'only `withLock` takes a function');
-    return acquire(this.#transport, name, options, false);
+    return acquire(this.#transport, name, lockOptions(options, surplus), false);
   }
 
   /**
@@ -328,9 +323,15 @@ export class Client {
    * @returns {Promise<Holder | undefined>}
    */
   async lockHolder(name, options = {}) {
-    const found = await this.#find(`/v1/keys/lock/${escape(name)}`, checked(options, 'signal').signal);
-    return found && { name: textOf(found, 'value').replace(/^(.*),id=.*$/s, '$1'), token: found.created };
+    const found = await find(this.#transport, `/v1/keys/lock/${escape(name)}`, checked(options, 'signal').signal);
+    return found && { name: holderName(textOf(found, 'value')), token: found.created };
   }
+}
+
+/** @type {(options: LockOptions, surplus: unknown[]) => LockOptions} */
+function lockOptions(options, surplus) {
+  refuseCallback(surplus, 'only `withLock` takes a function');
+  return typeof options === 'number' && Array.isArray(surplus[0]) ? {} : options; // as in `names.map(client.lock)`
 }
 
 /** @type {(result: TxnResult) => Answer} */

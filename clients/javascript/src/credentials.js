@@ -2,6 +2,7 @@
 import { readFileSync, statSync } from 'node:fs';
 import http from 'node:http';
 import https from 'node:https';
+import { resolve } from 'node:path';
 import { createSecureContext } from 'node:tls';
 import { isDeepStrictEqual } from 'node:util';
 
@@ -12,28 +13,33 @@ import { isDeepStrictEqual } from 'node:util';
  * @property {http.Agent[]} agents One for each node.
  */
 
-// A node closes an idle connection after 75 s. Idle connections do not keep the process alive. There is space for those
-// of the ordinary calls, and of the renewals and lock requests beside them.
-const POOL = { keepAlive: true, maxFreeSockets: 256, timeout: 60_000 };
+// A node closes an idle connection after 75 s. Idle connections do not keep the process alive.
+const IDLE_MS_MAX = 60_000;
+// Renewals and lock requests need connections beside those of the calls.
+const SPARE_CONNECTIONS = 192;
 
 export class Credentials {
   #urls;
   #secret;
   #tls;
   #paths;
+  #pool;
 
   /**
    * @param {URL[]} urls
-   * @param {string} [secret]
-   * @param {import('node:tls').SecureContextOptions} [tls]
+   * @param {string | undefined} secret
+   * @param {import('node:tls').SecureContextOptions | undefined} tls
+   * @param {number} callsMax
    */
-  constructor(urls, secret, tls) {
+  constructor(urls, secret, tls, callsMax) {
+    this.#pool = { keepAlive: true, maxFreeSockets: callsMax + SPARE_CONNECTIONS, timeout: IDLE_MS_MAX };
     this.#urls = urls;
     this.#secret = secret ?? (process.env.SYNOD_SECRET || undefined);
     this.#tls = tls;
     const variables = this.#secret === undefined ? ['SYNOD_SECRET_FILE'] : [];
     if (!tls && urls.some(isTls)) variables.push('SYNOD_TLS_CA', 'SYNOD_TLS_CERT', 'SYNOD_TLS_KEY');
-    this.#paths = variables.map((variable) => [variable, process.env[variable] ?? '']).filter(([, path]) => path);
+    // The paths are absolute, because the program may change its directory before the files are read again.
+    this.#paths = variables.filter((name) => process.env[name]).map((name) => [name, resolve(process.env[name] ?? '')]);
     this.current = this.#identityOf(this.#read());
   }
 
@@ -79,12 +85,12 @@ export class Credentials {
     const agents = this.#urls.map((url) => {
       if (isTls(url)) {
         const tls = this.#tls ?? { secureContext: createSecureContext({ ca, cert, key }) };
-        return new https.Agent({ ...POOL, ...tls });
+        return new https.Agent({ ...this.#pool, ...tls });
       }
       if (secret && !['localhost', '127.0.0.1', '[::1]'].includes(url.hostname)) {
         throw new TypeError(`${url.origin} would get the secret unencrypted: use https://`);
       }
-      return new http.Agent(POOL);
+      return new http.Agent(this.#pool);
     });
     return { files, secret, agents };
   }

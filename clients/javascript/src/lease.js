@@ -3,6 +3,7 @@ import { hostname } from 'node:os';
 import { checked } from './arguments.js';
 import { encode, escape, textOf } from './data.js';
 import { LockLostError, LostError, SynodError, UnavailableError } from './errors.js';
+import { Semaphore } from './semaphore.js';
 
 /** @typedef {import('./data.js').Condition} Condition */
 /** @typedef {import('./transport.js').Transport} Transport */
@@ -27,6 +28,8 @@ const POLL_MS_MAX = 5000;
 // The time to revoke the lease of a caller that has given up, which is enough to pass a silent node. Going on in the
 // background would keep the process alive.
 const WITHDRAWAL = { timeoutMs: 1000, attemptTimeoutMs: 500 };
+// The callers of one client that wait at the cluster for one lock. Each needs a connection.
+const WAITERS_MAX = 16;
 // A longer timer would fire at once.
 const TTL_MS_MAX = 2 ** 31 - 1;
 
@@ -166,10 +169,33 @@ async function revoke(transport, lease, times) {
   await transport.send({ path: '/v1/txn', body, ...times }).catch(() => {});
 }
 
+function defaultHolder() {
+  return `${hostname()},pid=${process.pid},since=${new Date().toISOString().replace(/\.\d+/, '')}`;
+}
+
+/** The option `holder`, or else the host name, in the value of a lock's key. @type {(value: string) => string} */
+export function holderName(value) {
+  return value.replace(/^(.*),id=.*$/s, '$1').replace(/^([^,=]*),pid=\d+,since=[\dT:-]+Z$/, '$1');
+}
+
 /** @type {(transport: Transport, name: string, options: LockOptions, waits: boolean) => Promise<Lock | undefined>} */
 export async function acquire(transport, name, options, waits) {
-  checked(options, 'ttlMs', 'holder', 'strict', 'signal');
-  const { ttlMs = 10_000, holder = hostname(), strict, signal } = options;
+  options = checked(options, 'ttlMs', 'holder', 'strict', 'signal');
+  if (!waits) return contend(transport, name, options, waits);
+  const turns = transport.lockTurns.get(name) ?? new Semaphore(WAITERS_MAX);
+  const turn = turns.acquire(options.signal);
+  transport.lockTurns.set(name, turns);
+  if (turn) await turn;
+  try {
+    return await contend(transport, name, options, waits);
+  } finally {
+    turns.release();
+    if (turns.isUnused) transport.lockTurns.delete(name);
+  }
+}
+
+/** @type {(transport: Transport, name: string, options: LockOptions, waits: boolean) => Promise<Lock | undefined>} */
+async function contend(transport, name, { ttlMs = 10_000, holder, strict, signal }, waits) {
   const path = `/v1/locks/${escape(name)}`;
   const poll = waits ? Math.ceil(Math.min(RENEW_AFTER * ttlMs, POLL_MS_MAX)) : 0;
   const times = { timeoutMs: poll + transport.timeoutMs, attemptTimeoutMs: poll + attemptMs(transport, ttlMs) };
@@ -179,7 +205,7 @@ export async function acquire(transport, name, options, waits) {
       try {
         id ??= (await grant(transport, `lock/${name}/`, ttlMs, signal)).id;
         // Each request renews the lease, which keeps the place in the queue.
-        const body = encode({ lease: id, holder, wait_ms: poll, keep_place: waits });
+        const body = encode({ lease: id, holder: holder ?? defaultHolder(), wait_ms: poll, keep_place: waits });
         const { result, sent } = await transport.send({ path, body, signal, waits, ...times });
         if (result.held) lock = new Lock(transport, { id, ttlMs, sent, strict }, name, result.token);
       } catch (error) {

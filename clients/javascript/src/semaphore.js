@@ -1,7 +1,12 @@
 import { onAbort } from './abort.js';
+import { UnavailableError } from './errors.js';
+
+// A longer timer would fire at once.
+const TIMER_MS_MAX = 2 ** 31 - 1;
 
 /** Admits a fixed number of callers at once, and further ones in the order of their arrival. */
 export class Semaphore {
+  #places;
   #free;
   /** @type {Set<() => void>} */
   #waiting = new Set();
@@ -10,29 +15,45 @@ export class Semaphore {
 
   /** @param {number} places */
   constructor(places) {
+    this.#places = places;
     this.#free = places;
   }
 
+  get isUnused() {
+    return this.#free === this.#places;
+  }
+
   /**
-   * Takes a place. If the signal aborts first, it rejects, and has taken none.
+   * Takes a place, and returns a promise if it has to wait for one. After a rejection, it has taken none.
    * @param {AbortSignal} [signal]
-   * @returns {Promise<void>}
+   * @param {number} [timeoutMs]
+   * @returns {Promise<void> | undefined}
    */
-  async acquire(signal) {
+  acquire(signal, timeoutMs = Infinity) {
     signal?.throwIfAborted();
     if (this.#free > 0) {
       this.#free--;
-      return;
+      return undefined;
     }
     return new Promise((resolve, reject) => {
-      const admit = () => {
+      const endWait = () => {
+        this.#waiting.delete(admit);
+        clearTimeout(timer);
         detach();
+      };
+      const admit = () => {
+        endWait();
         resolve();
       };
+      const expire = () => {
+        endWait();
+        reject(new UnavailableError('timeout', 'the call has waited too long for its turn in the client'));
+      };
       const detach = onAbort(signal, () => {
-        this.#waiting.delete(admit);
+        endWait();
         reject(signal?.reason);
       });
+      const timer = timeoutMs > TIMER_MS_MAX ? undefined : setTimeout(expire, Math.max(timeoutMs, 0));
       this.#waiting.add(admit);
     });
   }
@@ -43,7 +64,6 @@ export class Semaphore {
       return;
     }
     const admit = /** @type {() => void} */ (this.#oldest.next().value);
-    this.#waiting.delete(admit);
     admit();
   }
 }

@@ -4,11 +4,14 @@ import { pause } from './abort.js';
 import { checked } from './arguments.js';
 import { attempt } from './attempt.js';
 import { Credentials, closeIdle } from './credentials.js';
-import { NotDoneError, SynodError, UnavailableError, UnknownOutcomeError, isOutage } from './errors.js';
+import { NotDoneError, SynodError, UnknownOutcomeError, isOutage } from './errors.js';
+import { firstState, nextStep, patience, transient, verdict } from './retry.js';
 import { Semaphore } from './semaphore.js';
 
 /** @import { IncomingMessage } from 'node:http' */
 /** @import { Message, Reply } from './attempt.js' */
+/** @import { Form, Result } from './retry.js' */
+/** @typedef {{ text: string, sent: number }} Ticket */
 /** @typedef {string | URL | (string | URL)[]} Urls */
 /** @typedef {import('./data.js').Json} Json */
 
@@ -20,6 +23,8 @@ import { Semaphore } from './semaphore.js';
  * @property {number} [timeoutMs] How long an operation is retried: 10 s by default, and at most 55 s.
  * @property {number} [attemptTimeoutMs] How long a node may take before the next one is tried: 2 s by default.
  * @property {(error: SynodError) => void} [onRetry] Gets each failure after which the client tries another node.
+ * @property {number} [callsMax] How many calls run at once: 64 by default. Further ones wait for their turn.
+ * @property {number} [turnTimeoutMs] How long a call may wait for its turn: by default, while other calls get answers.
  */
 
 /**
@@ -28,6 +33,7 @@ import { Semaphore } from './semaphore.js';
  * @property {Json} [body]
  * @property {string} [method] By default, POST with a body and GET without.
  * @property {boolean} [once] The request is a write that must not run twice.
+ * @property {boolean} [retries] True by default.
  * @property {boolean} [waits] A healthy node may take long to answer.
  * @property {(response: IncomingMessage) => unknown} [read] Reads a successful response, as JSON by default.
  * @property {number} [timeoutMs]
@@ -35,11 +41,15 @@ import { Semaphore } from './semaphore.js';
  * @property {AbortSignal} [signal]
  */
 
+/**
+ * @typedef {object} Timing The time that a call has used, which carries over to its next request.
+ * @property {number} [began] When its timeout began to count.
+ * @property {number} waitedMs For turns.
+ */
+
 const DEFAULT_URLS = 'http://127.0.0.1:7501,http://127.0.0.1:7502,http://127.0.0.1:7503';
 // The cluster remembers an idempotency key for 60 s. A later retry could run the write again.
 const TIMEOUT_MS_MAX = 55_000;
-// The ordinary calls that a client runs at once. Further ones wait for their turn.
-const CALLS_MAX = 64;
 // The cluster's clock and this one may drift apart, so a time limit is counted only from a recent ticket.
 const TICKET_AGE_MS_MAX = 30_000;
 
@@ -47,28 +57,41 @@ export class Transport {
   #credentials;
   #onRetry;
   #node = 0;
-  #calls = new Semaphore(CALLS_MAX);
+  /**
+   * When each node's first unanswered attempt began. A node that has never answered counts as silent.
+   * @type {(number | undefined)[]}
+   */
+  #silentSince;
+  #calls;
+  #turnTimeoutMs;
+  /** The turns of each lock that has waiters. @type {Map<string, Semaphore>} */
+  lockTurns = new Map();
   /** When an ordinary call last got an answer. */
   #answered = 0;
   /**
    * A ticket comes with the response to a write. It lets one later write reuse that write's record in the cluster,
    * whereas a write with only an idempotency key occupies a new record for more than a minute. Each write takes one
    * from this stack and returns at most one, which bounds its size.
-   * @type {{ text: string, sent: number }[]}
+   * @type {Ticket[]}
    */
   #tickets = [];
 
   /** @param {ClientOptions} [options] */
   constructor(options = {}) {
-    checked(options, 'urls', 'secret', 'tls', 'timeoutMs', 'attemptTimeoutMs', 'onRetry');
+    checked(options, 'urls', 'secret', 'tls', 'timeoutMs', 'attemptTimeoutMs', 'onRetry', 'callsMax', 'turnTimeoutMs');
     const { secret, tls, timeoutMs = 10_000, attemptTimeoutMs = 2000, onRetry } = options;
-    if (!(timeoutMs > 0 && timeoutMs <= TIMEOUT_MS_MAX && attemptTimeoutMs > 0)) {
+    const callsMax = options.callsMax ?? 64;
+    this.#turnTimeoutMs = options.turnTimeoutMs ?? Infinity;
+    if (!(timeoutMs > 0 && timeoutMs <= TIMEOUT_MS_MAX && attemptTimeoutMs > 0 && this.#turnTimeoutMs > 0)) {
       throw new RangeError(`timeouts must be positive, and timeoutMs at most ${TIMEOUT_MS_MAX}`);
     }
+    if (!(Number.isInteger(callsMax) && callsMax > 0)) throw new RangeError('callsMax must be a positive whole number');
     const urls = options.urls ?? (process.env.SYNOD_URLS || DEFAULT_URLS);
     this.urls = (Array.isArray(urls) ? urls.map(String) : String(urls).split(',')).map(parseUrl);
     if (this.urls.length === 0) throw new TypeError('the list of URLs is empty');
-    this.#credentials = new Credentials(this.urls, secret, tls);
+    this.#credentials = new Credentials(this.urls, secret, tls, callsMax);
+    this.#silentSince = this.urls.map(() => -Infinity);
+    this.#calls = new Semaphore(callsMax);
     this.#onRetry = onRetry;
     this.timeoutMs = timeoutMs;
     this.attemptTimeoutMs = attemptTimeoutMs;
@@ -78,16 +101,20 @@ export class Transport {
    * Sends an ordinary request when its turn has come. Renewals, releases, lock requests and watches use `send` instead,
    * so that they neither wait behind a burst nor hold it up.
    * @param {Request} request
+   * @param {Timing} [timing] This method updates it.
    * @returns {Promise<Reply>}
    */
-  async call(request) {
-    const began = performance.now();
-    await this.#calls.acquire(request.signal);
-    try {
+  async call(request, timing = { waitedMs: 0 }) {
+    const now = performance.now();
+    timing.began ??= now;
+    const turn = this.#calls.acquire(request.signal, this.#turnTimeoutMs - timing.waitedMs);
+    if (turn) {
+      await turn.finally(() => (timing.waitedMs += performance.now() - now));
       // Waiting counts only while no call is answered. So any burst gets through, but fails together in an outage.
-      const timeoutMs = Math.max(began, this.#answered) + this.timeoutMs - performance.now();
-      if (timeoutMs <= 0) throw new UnavailableError('timeout', 'no node has served the calls ahead of this one');
-      const reply = await this.send({ ...request, timeoutMs });
+      timing.began = Math.max(timing.began, this.#answered);
+    }
+    try {
+      const reply = await this.send(request, timing.began);
       this.#answered = performance.now();
       return reply;
     } catch (error) {
@@ -99,77 +126,47 @@ export class Transport {
   }
 
   /**
+   * Carries out the steps of the rule in `retry.js`.
    * @param {Request} request
+   * @param {number} [began] When the timeout began to count.
    * @returns {Promise<Reply>}
    */
-  async send(request) {
+  async send(request, began = performance.now()) {
     const { signal, once = false, timeoutMs = this.timeoutMs, attemptTimeoutMs = this.attemptTimeoutMs } = request;
-    const deadline = performance.now() + timeoutMs;
+    const deadline = began + timeoutMs;
     const usesTickets = once && request.path === '/v1/txn' && timeoutMs <= TIMEOUT_MS_MAX;
-    /** @type {Message} */
-    const message = {
-      ...request,
-      body: request.body ? JSON.stringify(request.body) : undefined,
-      key: once ? randomUUID() : undefined,
-      ticket: usesTickets ? this.#takeTicket(deadline) : undefined,
-    };
-    const count = this.urls.length;
-    const first = this.#node;
-    const refused = new Set();
-    let timeouts = 0;
-    let mayHaveRun = false;
-    /** @type {SynodError | undefined} */
-    let error;
-    let compacted;
-    for (let failures = 0; !signal?.aborted; ) {
-      const left = deadline - performance.now();
-      if (left <= 0) {
-        error = compacted ?? error;
-        break;
-      }
-      const node = (first + failures) % count;
-      // If every node has timed out, the request may just be large or the network slow.
-      const patience = attemptTimeoutMs * (1 + Math.floor(timeouts / count));
-      const reply = await this.#attempt(node, message, Math.min(patience, left));
-      if (!(reply instanceof SynodError)) {
-        if (failures > 0) this.#node = node;
-        if (usesTickets && reply.ticket) this.#tickets.push({ text: reply.ticket, sent: reply.sent });
+    const plain = messageOf(request);
+    let ticket = usesTickets ? this.#takeTicket() : undefined;
+    const form = ticket ? 'ticketed' : 'plain';
+    let state = firstState({ nodes: this.urls.length, node: this.#node, isWrite: once, form, mayFetch: usesTickets });
+    while (!signal?.aborted) {
+      const { node } = state;
+      const sent = performance.now();
+      if (sent >= deadline) break;
+      const patienceMs = attemptTimeoutMs * patience(state);
+      const message = inForm(state.form, plain, ticket, deadline);
+      if (!request.waits) this.#silentSince[node] ??= sent;
+      const reply = await this.#attempt(node, message, Math.min(patienceMs, deadline - sent));
+      /** @type {Result} */
+      let result;
+      if (reply instanceof SynodError) {
+        const silenceMs = request.waits ? 0 : performance.now() - (this.#silentSince[node] ?? Infinity);
+        result = { error: reply, isLate: deadline - sent < patienceMs, isCancelled: signal?.aborted, silenceMs };
+      } else if (state.form === 'fetch') {
+        ticket = reply.ticket ? { text: reply.ticket, sent } : undefined;
+        result = { hasTicket: Boolean(ticket) };
+      } else {
+        if (state.failures > 0) this.#node = node;
+        if (usesTickets && reply.ticket) this.#tickets.push({ text: reply.ticket, sent });
         return reply;
       }
-      if (reply.code === 'timeout') timeouts++;
-      // An attempt that was cut short says less about the cause than the previous one.
-      error = reply.code === 'timeout' && left < patience ? transient(error ?? reply) : reply;
-      if (reply instanceof UnknownOutcomeError) {
-        mayHaveRun = once;
-        error = transient(error);
-      } else if (error.code === 'bad_request' && message.ticket) {
-        // The ticket or the node may be too old. Without its ticket, the write is another one to the cluster. That is
-        // safe only if no copy can have run.
-        error = transient(error);
-        if (!mayHaveRun) {
-          message.ticket = undefined;
-          error = undefined;
-          continue;
-        }
-      } else if (!isOutage(error)) {
-        // After these two refusals, another node may do better.
-        if (error.code === 'compacted') compacted = error;
-        else if (error.code !== 'tls') break;
-        if (refused.add(node).size === count) break;
-      }
-      // Callers whose deadline is shorter than an attempt must get away from a silent node too.
-      if (!signal?.aborted) this.leave(node, error);
-      else if (!request.waits) this.leave(node);
-      const rounds = ++failures / count;
-      if (Number.isInteger(rounds)) await pause(Math.min(50 * rounds, 500, deadline - performance.now()), signal);
+      const step = nextStep(state, result);
+      if (step.leaves) this.leave(node, step.isFinal ? undefined : result.error);
+      state = step.state;
+      if (step.isFinal || request.retries === false) break;
+      if (step.pauseMs) await pause(Math.min(step.pauseMs, deadline - performance.now()), signal);
     }
-    error ??= new UnavailableError('timeout', 'no time was left for a request');
-    if (mayHaveRun) {
-      const cause = signal?.aborted ? signal.reason : error;
-      throw new UnknownOutcomeError(error.code, `the write may have run: ${error.message}`, { cause });
-    }
-    signal?.throwIfAborted();
-    throw error.code === 'tls' && refused.size < count ? transient(error) : error;
+    throw verdict(state, signal);
   }
 
   /**
@@ -179,15 +176,12 @@ export class Transport {
    */
   leave(node, error) {
     if (this.#node === node) this.#node = (node + 1) % this.urls.length;
-    if (error) this.#onRetry?.(error);
+    if (error) this.#onRetry?.(error instanceof UnknownOutcomeError ? transient(error) : error);
   }
 
-  /** @param {number} deadline */
-  #takeTicket(deadline) {
+  #takeTicket() {
     const newest = this.#tickets.pop();
-    if (newest && performance.now() - newest.sent < TICKET_AGE_MS_MAX) {
-      return { text: newest.text, validMs: Math.ceil(deadline - newest.sent + 1000) };
-    }
+    if (newest && performance.now() - newest.sent < TICKET_AGE_MS_MAX) return newest;
     this.#tickets = [];
     return undefined;
   }
@@ -197,6 +191,7 @@ export class Transport {
     const used = this.#credentials.current;
     const agent = used.agents[node];
     const reply = await attempt({ node, url: this.urls[node], agent, secret: used.secret }, message, timeoutMs);
+    if (!(reply instanceof SynodError) || reply.status) this.#silentSince[node] = undefined;
     if (!(reply instanceof SynodError) || message.signal?.aborted) return reply;
     // A machine that has lost its power closes no connection.
     if (['timeout', 'network'].includes(reply.code)) closeIdle(agent);
@@ -206,9 +201,18 @@ export class Transport {
   }
 }
 
-/** @type {(error: SynodError) => UnavailableError} */
-function transient({ code, message, status }) {
-  return new UnavailableError(code, message, { status });
+/** @type {(request: Request) => Message} */
+function messageOf({ path, method, body, once, read, signal }) {
+  const key = once ? randomUUID() : undefined;
+  return { path, method, body: body ? JSON.stringify(body) : undefined, key, ticket: undefined, read, signal };
+}
+
+/** @type {(form: Form, plain: Message, ticket: Ticket | undefined, deadline: number) => Message} */
+function inForm(form, plain, ticket, deadline) {
+  if (form === 'fetch') return messageOf({ path: '/v1/txn', body: {}, once: true, signal: plain.signal });
+  if (form === 'plain' || !ticket) return plain;
+  // Every attempt must name the same limit, which counts from when the ticket was issued.
+  return { ...plain, ticket: { text: ticket.text, validMs: Math.ceil(deadline - ticket.sent + 1000) } };
 }
 
 /** @type {(text: string) => URL} */
