@@ -15,8 +15,9 @@ import (
 
 type response struct {
 	reply
-	sent time.Time // when the successful attempt began
-	node int
+	sent   time.Time // when the successful attempt began
+	node   int
+	ticket ticket
 
 	// The response to a watch has these fields instead of a reply. The receiver closes the connection.
 	conn    *connection
@@ -49,6 +50,9 @@ func (c *Client) roundTrip(
 	pool := c.pools[node]
 	result := &response{sent: time.Now(), node: node}
 	deadline := result.sent.Add(timeout)
+	if !r.waits {
+		pool.silentSince.CompareAndSwap(nil, &result.sent)
+	}
 	conn, err := pool.take(ctx, used.tls, deadline)
 	if err != nil {
 		return nil, broken(ErrUnavailable, pool.url, deadline, err)
@@ -57,6 +61,9 @@ func (c *Client) roundTrip(
 	detach := conn.closeWith(ctx)
 	r.write(&conn.buffer, pool.url, used.secret)
 	answer, err := conn.exchange()
+	if err == nil {
+		pool.silentSince.Store(nil)
+	}
 	if err == nil && r.isStream && answer.status == http.StatusOK {
 		detach()
 		result.conn = conn
@@ -82,9 +89,7 @@ func (c *Client) roundTrip(
 	if err != nil {
 		return nil, broken(ErrUnknownOutcome, pool.url, deadline, err)
 	}
-	if answer.ticket != "" && r.once {
-		c.tickets.push(ticket{answer.ticket, result.sent})
-	}
+	result.ticket = ticket{answer.ticket, result.sent}
 	return result, nil
 }
 

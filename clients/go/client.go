@@ -19,7 +19,8 @@ type Client struct {
 	paths       map[string]string // the files of the credentials, by the name of the variable
 	credentials atomic.Pointer[credentials]
 	tickets     tickets
-	calls       chan struct{} // one element for each ordinary call that is running
+	calls       turns // of the ordinary calls
+	lockTurns   lockTurns
 	created     time.Time
 	answered    atomic.Int64 // when an ordinary call last got an answer, in nanoseconds since created
 }

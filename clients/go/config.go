@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	defaultURLs = "http://127.0.0.1:7501,http://127.0.0.1:7502,http://127.0.0.1:7503"
+	defaultURLs     = "http://127.0.0.1:7501,http://127.0.0.1:7502,http://127.0.0.1:7503"
+	defaultCallsMax = 64
 	// The cluster remembers an idempotency key for 60 s. A later retry could run the write again.
 	timeoutMax = 55 * time.Second
 )
@@ -32,26 +33,34 @@ type Config struct {
 	AttemptTimeout time.Duration
 	// OnRetry gets each failure after which the client tries another node. It must not block.
 	OnRetry func(error)
+	// CallsMax is how many calls run at once: 64 by default. Further ones wait for their turn.
+	CallsMax int
+	// TurnTimeout is how long a call may wait for its turn. By default, it waits while other calls get answers.
+	TurnTimeout time.Duration
 }
 
 // New returns a client, which connects at its first request.
 func New(config Config) (*Client, error) {
 	config.Timeout = cmp.Or(config.Timeout, 10*time.Second)
 	config.AttemptTimeout = cmp.Or(config.AttemptTimeout, 2*time.Second)
-	if config.Timeout < 0 || config.Timeout > timeoutMax || config.AttemptTimeout < 0 {
+	if config.Timeout < 0 || config.Timeout > timeoutMax || config.AttemptTimeout < 0 || config.TurnTimeout < 0 {
 		return nil, fmt.Errorf("synod: timeouts must be positive, and Timeout at most %v", timeoutMax)
+	}
+	if config.CallsMax = cmp.Or(config.CallsMax, defaultCallsMax); config.CallsMax < 0 {
+		return nil, errors.New("synod: CallsMax must be positive")
 	}
 	config.Secret = cmp.Or(config.Secret, os.Getenv("SYNOD_SECRET"))
 	if len(config.URLs) == 0 {
 		config.URLs = strings.Split(cmp.Or(os.Getenv("SYNOD_URLS"), defaultURLs), ",")
 	}
-	c := &Client{config: config, created: time.Now(), calls: make(chan struct{}, callsMax)}
+	c := &Client{config: config, created: time.Now(), calls: make(turns, config.CallsMax)}
+	c.lockTurns.byName = map[string]*lockWaiters{}
 	for _, text := range config.URLs {
 		address, err := parseURL(text)
 		if err != nil {
 			return nil, fmt.Errorf("synod: %w", err)
 		}
-		c.pools = append(c.pools, &pool{url: address})
+		c.pools = append(c.pools, newPool(address, config.CallsMax))
 	}
 	c.paths = c.credentialPaths()
 	if err := c.loadCredentials(); err != nil {

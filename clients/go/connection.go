@@ -7,20 +7,23 @@ import (
 	"context"
 	"crypto/tls"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 const (
 	// A node closes an idle connection after 75 s.
 	idleTimeMax = time.Minute
-	// Enough for the ordinary calls, and for the renewals and lock requests beside them.
-	idleConnectionsMax = 4 * callsMax
+	// Renewals and lock requests need connections beside those of the calls.
+	spareConnections = 192
 	// A connection does not keep the memory of a larger message.
 	keptBufferBytesMax = 64 << 10
 )
@@ -80,8 +83,8 @@ func readHead(reader *bufio.Reader) (head, error) {
 	}
 }
 
-// readUsualHead is a shortcut for a node's own successful response that has arrived whole. It saves building a map of
-// the headers, and reads nothing of any other response.
+// readUsualHead is a shortcut for a successful response that has arrived whole, and reads nothing of any other.
+// It saves building a map of the headers, which takes several times as long in BenchmarkHead.
 func readUsualHead(reader *bufio.Reader) (head, bool) {
 	arrived, _ := reader.Peek(reader.Buffered())
 	rest, ok := bytes.CutPrefix(arrived, []byte("HTTP/1.1 200 OK\r\n"))
@@ -91,14 +94,14 @@ func readUsualHead(reader *bufio.Reader) (head, bool) {
 		if line, rest, ok = bytes.Cut(rest, []byte("\r\n")); len(line) == 0 {
 			break
 		}
-		switch name, value, _ := bytes.Cut(line, []byte(": ")); string(name) {
-		case "Content-Length":
-			length = value
-		case "Synod-Ticket":
-			usual.ticket = string(value)
-		case "Date", "ETag", "Content-Type", "Cache-Control":
-		case "Cross-Origin-Resource-Policy", "Content-Security-Policy", "X-Content-Type-Options":
-		default:
+		name, value, _ := bytes.Cut(line, []byte(":"))
+		is := func(known string) bool { return len(name) == len(known) && strings.EqualFold(string(name), known) }
+		switch {
+		case is("Content-Length"):
+			length = bytes.TrimSpace(value)
+		case is("Synod-Ticket"):
+			usual.ticket = string(bytes.TrimSpace(value))
+		case is("Transfer-Encoding"), is("Connection"), is("Synod-Cluster"):
 			ok = false
 		}
 	}
@@ -112,9 +115,18 @@ func readUsualHead(reader *bufio.Reader) (head, bool) {
 
 // pool has the idle connections to one node.
 type pool struct {
-	url   *url.URL
-	mutex sync.Mutex
-	idle  []*connection // the most recently used one last
+	url     *url.URL
+	mutex   sync.Mutex
+	idle    []*connection // the most recently used one last
+	idleMax int
+
+	silentSince atomic.Pointer[time.Time] // when the node's first unanswered attempt began; nil if there is none
+}
+
+func newPool(address *url.URL, callsMax int) *pool {
+	p := &pool{url: address, idleMax: min(callsMax, math.MaxInt-spareConnections) + spareConnections}
+	p.silentSince.Store(new(time.Time)) // a node that has never answered counts as silent
+	return p
 }
 
 // take returns an idle connection that is still open, or a new one.
@@ -175,7 +187,7 @@ func (p *pool) put(conn *connection) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 	p.idle = append(p.idle, conn)
-	if oldest := p.idle[0]; len(p.idle) > idleConnectionsMax || conn.used.Sub(oldest.used) > idleTimeMax {
+	if oldest := p.idle[0]; len(p.idle) > p.idleMax || conn.used.Sub(oldest.used) > idleTimeMax {
 		oldest.socket.Close()
 		p.idle = slices.Delete(p.idle, 0, 1)
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 )
@@ -34,7 +35,9 @@ func (c *Client) credentialPaths() map[string]string {
 	paths := map[string]string{}
 	for _, variable := range variables {
 		if path := os.Getenv(variable); path != "" {
-			paths[variable] = path
+			// The program may change its directory before the file is read again.
+			absolute, _ := filepath.Abs(path)
+			paths[variable] = cmp.Or(absolute, path)
 		}
 	}
 	return paths

@@ -64,3 +64,7 @@ func IsOutage(err error) bool {
 func newError(kind error, code, message string) *Error {
 	return &Error{Code: code, Message: message, kind: kind}
 }
+
+func (e *Error) withKind(kind error) *Error {
+	return &Error{Code: e.Code, Message: e.Message, kind: kind, cause: e.cause}
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -116,6 +117,12 @@ func (c *Client) Lease(ctx context.Context, prefix string, ttl time.Duration) (*
 
 // Lock waits in a lock's queue, through any outage, until it has the lock or ctx ends. The lock outlives ctx.
 func (c *Client) Lock(ctx context.Context, name string, options LockOptions) (*Lock, error) {
+	waiters, done := c.lockTurns.of(name)
+	defer done()
+	if err := waiters.enter(ctx, 0); err != nil {
+		return nil, err
+	}
+	defer waiters.leave()
 	return c.acquire(ctx, name, options, true)
 }
 
@@ -155,11 +162,17 @@ func (c *Client) LockHolder(ctx context.Context, name string) (Holder, error) {
 	if end := strings.LastIndex(holder, ",id="); end >= 0 {
 		holder = holder[:end]
 	}
-	return Holder{holder, found.Created}, nil
+	return Holder{defaultHolderPattern.ReplaceAllString(holder, "$1"), found.Created}, nil
+}
+
+var defaultHolderPattern = regexp.MustCompile(`^([^,=]*),pid=\d+,since=[\dT:-]+Z$`)
+
+func defaultHolder() string {
+	host, _ := os.Hostname() // it may be empty
+	return fmt.Sprintf("%s,pid=%d,since=%s", host, os.Getpid(), time.Now().UTC().Format(time.RFC3339))
 }
 
 func (c *Client) acquire(ctx context.Context, name string, options LockOptions, waits bool) (lock *Lock, err error) {
-	host, _ := os.Hostname() // the holder may be empty
 	ttl, id, poll := cmp.Or(options.TTL, 10*time.Second), "", time.Duration(0)
 	if waits {
 		poll = min(ttl/100*renewAfter, pollMax)
@@ -175,7 +188,8 @@ func (c *Client) acquire(ctx context.Context, name string, options LockOptions, 
 		}
 		var claim *response
 		if err == nil {
-			body := object{"holder": cmp.Or(options.Holder, host), "wait_ms": milliseconds(poll), "keep_place": waits}
+			holder := cmp.Or(options.Holder, defaultHolder())
+			body := object{"holder": holder, "wait_ms": milliseconds(poll), "keep_place": waits}
 			// Each request renews the lease, which keeps the place in the queue.
 			claim, err = c.send(ctx, request{
 				path:           "/v1/locks/" + url.PathEscape(name),

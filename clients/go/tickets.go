@@ -27,16 +27,16 @@ func (t *tickets) push(next ticket) {
 	t.unused = append(t.unused, next)
 }
 
-// pop returns a ticket, which is empty if there is none, and the parameter valid_ms for a write with this deadline.
-func (t *tickets) pop(deadline time.Time) (text string, validMs int64) {
+// pop returns a ticket, which is empty if there is none.
+func (t *tickets) pop() ticket {
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
 	last := len(t.unused) - 1
 	if last < 0 || time.Since(t.unused[last].sent) > ticketAgeMax {
 		t.unused = nil
-		return "", 0
+		return ticket{}
 	}
 	newest := t.unused[last]
 	t.unused = t.unused[:last]
-	return newest.text, milliseconds(deadline.Sub(newest.sent) + time.Second)
+	return newest
 }

@@ -10,9 +10,6 @@ import (
 	"time"
 )
 
-// The ordinary calls that a client runs at once. Further ones wait for their turn.
-const callsMax = 64
-
 type request struct {
 	path                    string
 	body                    []byte // nil: the method is GET
@@ -30,12 +27,10 @@ type request struct {
 // instead, so that they neither wait behind a burst nor hold it up.
 func (c *Client) call(ctx context.Context, r request) (*response, error) {
 	began := time.Since(c.created)
-	select {
-	case c.calls <- struct{}{}:
-		defer func() { <-c.calls }()
-	case <-ctx.Done():
-		return nil, canceled(ctx)
+	if err := c.calls.enter(ctx, c.config.TurnTimeout); err != nil {
+		return nil, err
 	}
+	defer c.calls.leave()
 	// Waiting counts only while no call is answered. So any burst gets through, but fails together in an outage.
 	stalled := time.Since(c.created) - max(began, time.Duration(c.answered.Load()))
 	if r.timeout = c.config.Timeout - stalled; r.timeout <= 0 {
@@ -54,87 +49,73 @@ func isRefusal(err error) bool {
 	return errors.As(err, &failure) && failure.cause == nil && !IsOutage(err)
 }
 
-// send tries one node after another, until it has a result or its time is over.
+// send carries out the steps of the rule in retry.go, until it has a result or its time is over.
 func (c *Client) send(ctx context.Context, r request) (*response, error) {
 	deadline := time.Now().Add(cmp.Or(r.timeout, c.config.Timeout))
+	state := retryState{nodes: len(c.pools), node: int(c.node.Load()), isWrite: r.once, form: formPlain}
+	var held ticket
 	if r.once {
 		r.key = randomKey()
-		r.ticket, r.validMs = c.tickets.pop(deadline)
+		if held = c.tickets.pop(); held.text != "" {
+			state.form = formTicketed
+		}
 	}
-	count := len(c.pools)
-	first := int(c.node.Load())
-	timeouts := 0
-	mayHaveRun := false
-	refused := map[int]bool{}
-	var err, compacted *Error
-	for failures := 0; ctx.Err() == nil; {
-		left := time.Until(deadline)
-		if left <= 0 {
-			err = cmp.Or(compacted, err, newError(ErrUnavailable, "timeout", "no time was left for a request"))
+	for ctx.Err() == nil && time.Now().Before(deadline) {
+		message := r.inForm(state.form, held, deadline)
+		patience := cmp.Or(r.attemptTimeout, c.config.AttemptTimeout) * time.Duration(state.patience())
+		reply, err := c.attempt(ctx, state.node, &message, min(patience, time.Until(deadline)))
+		var result attemptResult
+		switch {
+		case err != nil:
+			result = attemptResult{err: err, isLate: time.Until(deadline) <= 0, isCanceled: ctx.Err() != nil}
+			if since := c.pools[state.node].silentSince.Load(); since != nil && !r.waits {
+				result.silence = time.Since(*since)
+			}
+		case state.form == formFetch:
+			held = reply.ticket
+			result.hasTicket = held.text != ""
+		default:
+			if state.failures > 0 {
+				c.node.Store(int32(state.node))
+			}
+			if r.once && reply.ticket.text != "" {
+				c.tickets.push(reply.ticket)
+			}
+			return reply, nil
+		}
+		next := nextStep(state, result)
+		if next.leaves {
+			c.leave(ctx, state.node, *err)
+		}
+		if state = next.state; next.isFinal {
 			break
 		}
-		node := (first + failures) % count
-		// If every node has timed out, the request may just be large or the network slow.
-		patience := cmp.Or(r.attemptTimeout, c.config.AttemptTimeout) * time.Duration(1+timeouts/count)
-		previous := err
-		var result *response
-		if result, err = c.attempt(ctx, node, &r, min(patience, left)); err == nil {
-			if failures > 0 {
-				c.node.Store(int32(node))
-			}
-			return result, nil
-		}
-		if err.Code == "bad_request" && r.ticket != "" { // the ticket or the node may be too old
-			// Without its ticket, the write is another one to the cluster. That is safe only if no copy can have run.
-			if err.kind = ErrUnavailable; !mayHaveRun {
-				r.ticket = ""
-				err = previous
-				continue
-			}
-		}
-		if err.Code == "timeout" {
-			timeouts++
-			if left < patience && previous != nil { // an attempt that was cut short says less about the cause
-				err = newError(err.kind, previous.Code, previous.Message)
-			}
-		}
-		if err.kind == ErrUnknownOutcome {
-			mayHaveRun = r.once
-			err.kind = ErrUnavailable
-		} else if err.kind == ErrCompacted || (err.kind == ErrNotDone && err.Code == "tls") {
-			// Another node may do better.
-			if refused[node] = true; err.kind == ErrCompacted {
-				compacted = err
-			}
-			if len(refused) == count {
-				break
-			}
-		} else if err.kind != ErrUnavailable {
-			break
-		}
-		// Callers whose deadline is shorter than an attempt must get away from a silent node too.
-		if ctx.Err() == nil || !r.waits {
-			c.leave(ctx, node, *err)
-		}
-		if failures++; failures%count == 0 {
-			pause(ctx, min(50*time.Millisecond*time.Duration(failures/count), time.Second/2, time.Until(deadline)))
-		}
+		pause(ctx, min(next.pause, time.Until(deadline)))
 	}
-	switch {
-	case ctx.Err() != nil:
-		err = canceled(ctx)
-	case err.Code == "tls" && len(refused) < count:
-		err.kind = ErrUnavailable
+	if ctx.Err() != nil {
+		state.err = canceled(ctx)
 	}
-	if mayHaveRun {
-		err.kind = ErrUnknownOutcome
+	return nil, state.verdict()
+}
+
+func (r request) inForm(f form, held ticket, deadline time.Time) request {
+	switch f {
+	case formFetch:
+		return request{path: "/v1/txn", body: []byte("{}"), once: true, key: randomKey()}
+	case formTicketed:
+		r.ticket = held.text
+		// Every attempt must name the same limit, which counts from when the ticket was issued.
+		r.validMs = milliseconds(deadline.Sub(held.sent) + time.Second)
 	}
-	return nil, err
+	return r
 }
 
 // leave makes later requests begin at the next node.
 func (c *Client) leave(ctx context.Context, node int, err Error) {
 	c.node.CompareAndSwap(int32(node), int32((node+1)%len(c.pools)))
+	if err.kind == ErrUnknownOutcome { // the call goes on
+		err.kind = ErrUnavailable
+	}
 	if c.config.OnRetry != nil && ctx.Err() == nil {
 		c.config.OnRetry(&err)
 	}

@@ -7,6 +7,8 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -60,6 +62,90 @@ func TestEndedContextLeavesSilentNode(t *testing.T) {
 	})
 	client := clientOf(t, silent, node(t, healthy))
 	expect(t, errorOf(client.Get(ctx, "a")), context.Canceled)
+	expect(t, errorOf(client.Get(background, "a")), nil)
+}
+
+func TestEndedContextKeepsHealthyNode(t *testing.T) {
+	ctx, cancel := context.WithCancel(background)
+	defer cancel()
+	first := node(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/keys/b" {
+			cancel()
+			<-r.Context().Done()
+		}
+		healthy(w, r)
+	})
+	client := clientOf(t, first, node(t, healthy))
+	expect(t, errorOf(client.Get(background, "a")), nil)
+	began := time.Now()
+	expect(t, errorOf(client.Get(ctx, "b")), context.Canceled)
+	if client.node.Load() != 0 && time.Since(began) < silenceMin {
+		t.Error("the client has left its node")
+	}
+}
+
+func TestLimitsOfTurns(t *testing.T) {
+	var client *Client
+	second := make(chan error, 1)
+	server := node(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/keys/first" {
+			second <- errorOf(client.Get(background, "second"))
+		}
+		healthy(w, r)
+	})
+	client, err := New(Config{URLs: []string{server.URL}, CallsMax: 1, TurnTimeout: time.Millisecond})
+	expect(t, err, nil)
+	expect(t, errorOf(client.Get(background, "first")), nil)
+	expect(t, <-second, ErrUnavailable)
+	expect(t, errorOf(client.Get(background, "third")), nil)
+}
+
+func TestSurplusLockWaitersStayInClient(t *testing.T) {
+	var waiters atomic.Int32
+	opened := make(chan struct{})
+	client := clientOf(t, node(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/locks/a" && waiters.Add(1) <= lockWaitersMax {
+			<-opened
+		}
+		healthy(w, r)
+	}))
+	job := func(ctx context.Context) error {
+		return client.WithLock(ctx, "a", LockOptions{TTL: time.Hour}, func(context.Context, *Lock) error { return nil })
+	}
+	results := make(chan error, 2*lockWaitersMax)
+	for range cap(results) {
+		go func() { results <- job(background) }()
+	}
+	for waiters.Load() < lockWaitersMax {
+		time.Sleep(time.Millisecond)
+	}
+	ctx, cancel := context.WithTimeout(background, 100*time.Millisecond)
+	defer cancel()
+	expect(t, job(ctx), context.DeadlineExceeded)
+	close(opened)
+	for range cap(results) {
+		expect(t, <-results, nil)
+	}
+	if len(client.lockTurns.byName) != 0 {
+		t.Error("the client remembers a lock without waiters")
+	}
+}
+
+func TestSecretFileAfterChdir(t *testing.T) {
+	server := node(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "Bearer new" {
+			http.Error(w, `{"error":"unauthorized","outcome":"not_done"}`, http.StatusUnauthorized)
+			return
+		}
+		healthy(w, r)
+	})
+	home, _ := filepath.Abs(".")
+	t.Setenv("SYNOD_SECRET_FILE", "secret")
+	expect(t, os.Chdir(t.TempDir()), nil)
+	expect(t, os.WriteFile("secret", []byte("old"), 0o600), nil)
+	client := clientOf(t, server)
+	expect(t, os.WriteFile("secret", []byte("new"), 0o600), nil)
+	expect(t, os.Chdir(home), nil)
 	expect(t, errorOf(client.Get(background, "a")), nil)
 }
 
@@ -158,7 +244,7 @@ func TestRenewalPassesBurst(t *testing.T) {
 		if r.Method == http.MethodGet {
 			gets.Add(1)
 			<-renewed.Done()
-		} else if gets.Load() == callsMax {
+		} else if gets.Load() == defaultCallsMax {
 			signal()
 		}
 		healthy(w, r)
@@ -166,7 +252,7 @@ func TestRenewalPassesBurst(t *testing.T) {
 	lease, err := client.Lease(background, "", 4*time.Second)
 	expect(t, err, nil)
 	defer lease.Release()
-	results := make(chan error, 3*callsMax)
+	results := make(chan error, 3*defaultCallsMax)
 	for range cap(results) {
 		go func() { results <- errorOf(client.Get(lease.Context(), "a")) }()
 	}
