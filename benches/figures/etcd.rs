@@ -90,6 +90,11 @@ impl Etcd {
         panic!("{} is missing, or elects no leader", program.display());
     }
 
+    pub(crate) fn follower(&self) -> SocketAddr {
+        let follows = |&address: &SocketAddr| Client::connect(address).is_some_and(|mut client| !client.leads());
+        self.addresses.into_iter().find(follows).expect("etcd has a follower")
+    }
+
     /// A client of a node that has this role.
     pub(crate) fn client(&self, role: Role) -> Option<Client> {
         let mut clients = self.addresses.into_iter().filter_map(Client::connect);

@@ -12,6 +12,7 @@ mod conditions;
 mod counted_loads;
 mod driver;
 mod etcd;
+mod event_loops;
 mod failover;
 mod figure;
 mod generator;
@@ -50,6 +51,7 @@ const TABLES: &[Table] = &[
         "puts, gets, watches and locks in the Go libraries of Synod and etcd; needs Go",
         libraries::libraries,
     ),
+    ("event-loops", "puts and gets in asyncio and Node.js, beside etcd; needs Python, npm", event_loops::event_loops),
     ("links", "Synod and etcd with long links between their nodes", compare::links),
     ("slow-leader", "the put rate after the leader's disk has become slow", compare::slow_leader),
     ("failover", "time without writes when a node is killed or stopped", failover::failover),
