@@ -12,11 +12,12 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import ANY
 
 import pytest
 import synod
 from harness import ENVIRONMENT, PATIENCE, ROOT, Link, run, wait_for
-from scripted import done, response, scripted
+from scripted import LOST, done, response, scripted
 from synod.asyncio import Client
 from synod.asyncio._client import Pending
 
@@ -102,6 +103,33 @@ async def test_cancelled_watch_closes_its_connection(cluster):
             with pytest.raises(asyncio.TimeoutError):
                 await asyncio.wait_for(anext(copies), 0.05)
             await until(lambda: link.open_connections() == 0)
+            cluster.write({"op": "put", "key": "quiet/late", "value": ""})
+            assert await anext(copies) == {"quiet/late": ""}
+
+
+@in_loop
+async def test_watch_survives_timeouts(cluster):
+    async with Client(cluster.urls()) as client:
+        events = client.watch("polled", after=await client.put("polled", ""))
+        for _ in range(3):
+            with pytest.raises(asyncio.TimeoutError):
+                await asyncio.wait_for(anext(events), 0.02)
+            assert await client.put("polled", "") == (await anext(events)).revision
+        await events.aclose()
+        assert await anext(events, None) is None
+
+
+@in_loop
+async def test_polled_watch_leaves_a_silent_node(monkeypatch):
+    monkeypatch.setattr("synod._watch.SILENCE_MAX", 0.3)
+    retries = []
+    with scripted(b"HTTP/1.1 200 OK\r\n\r\n") as (url, _):
+        async with Client(url, on_retry=retries.append) as client:
+            events = client.watch("k")
+            while not retries:
+                with pytest.raises(asyncio.TimeoutError):
+                    await asyncio.wait_for(anext(events), 0.05)
+    assert retries[0].code == "watch_ended"
 
 
 @in_loop
@@ -196,6 +224,122 @@ async def test_release_after_close(cluster):
     assert cluster.read("lock/closed") == {}
 
 
+@in_loop
+async def test_cancellation_keeps_a_healthy_node(monkeypatch):
+    monkeypatch.setattr("synod._retry.SILENCE_MIN", PATIENCE)
+    with scripted(done(), None, done()) as (url, seen), scripted(done()) as (other, strayed):
+        async with Client([url, other]) as client:
+            await client.put("k", "")
+            call = asyncio.create_task(client.put("k", ""))
+            await until(lambda: seen[1:])
+            await cancel(call)
+            await client.put("k", "")
+    assert not strayed
+
+
+@in_loop
+async def test_dead_connection_discards_idle_ones():
+    with scripted(*[done()] * 5, LOST, done()) as (url, _):
+        async with Client(url) as client:
+            await asyncio.gather(*(client.put("k", "") for _ in range(5)))
+            await client.put("k", "")
+            assert [len(idle) for idle in client._transport.runtime._pool._idle.values()] == [1]
+
+
+@in_loop
+async def test_lookup_needs_no_default_executor(monkeypatch):
+    def getaddrinfo(*_, **__):
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (address, 0)) for address in ("127.0.0.2", "127.0.0.1")]
+
+    await asyncio.get_running_loop().shutdown_default_executor()
+    with scripted(done()) as (url, _):
+        monkeypatch.setattr("socket.getaddrinfo", getaddrinfo)  # the first address refuses connections
+        async with Client(url.replace("127.0.0.1", "localhost")) as client:
+            assert await client.put("k", "") == 1
+
+
+@in_loop
+async def test_limits_of_turns():
+    with scripted(None, done()) as (url, seen):
+        async with Client(url, attempt_timeout=55, calls_max=1, turn_timeout=0.05) as client:
+            first = asyncio.create_task(client.put("k", ""))
+            await until(lambda: seen)
+            for error in await asyncio.gather(client.incr("k"), *map(client.get, "ab"), return_exceptions=True):
+                assert isinstance(error, synod.UnavailableError) and "its turn" in error.message
+            await cancel(first)
+            assert await client.put("k", "") == 1
+
+
+@in_loop
+async def test_surplus_lock_waiters_stay_in_the_client(cluster):
+    async def job():
+        async with client.lock("crowded"):
+            pass
+
+    async with Client(cluster.urls()) as client:
+        async with client.lock("crowded"):
+            jobs = asyncio.gather(*(job() for _ in range(20)))
+            await until(lambda: len(cluster.read("lock-queue/crowded")) >= 16)
+            with pytest.raises(synod.LockHeldError):
+                await client.lock("crowded", wait=0.1)
+            assert len(cluster.read("lock-queue/crowded")) == 16
+        await jobs
+
+
+@in_loop
+async def test_cancelled_close_frees_locks_and_places(cluster):
+    async def job():
+        async with client, client.lock("closing", ttl=600):
+            await asyncio.sleep(PATIENCE)
+
+    client = Client(cluster.urls())
+    holder = asyncio.create_task(job())
+    cluster.write({"op": "put", "key": "lock/standby", "value": ""})
+    waiter = asyncio.create_task(client.lock("standby", ttl=600))
+    await until(lambda: cluster.read("lock/closing") and cluster.read("lock-queue/standby"))
+    await cancel(holder)
+    assert holder.cancelled() and cluster.read("lock/closing") == cluster.read("lock-queue/standby") == {}
+    with pytest.raises(synod.NotDoneError, match="closed"):
+        await waiter
+
+
+@in_loop
+async def test_close_ends_a_stuck_write():
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.setblocking(False)
+        loop = asyncio.get_running_loop()
+        client = Client(f"http://127.0.0.1:{server.getsockname()[1]}", timeout=55, attempt_timeout=55)
+        write = asyncio.create_task(client.put("k", "x" * 15_000_000))
+        with (await loop.sock_accept(server))[0] as node:
+            await loop.sock_recv(node, 1)
+            await asyncio.wait_for(client.close(), 20)
+            with pytest.raises(synod.UnknownOutcomeError, match="closed"):
+                await write
+
+
+@in_loop
+async def test_cancelled_get_spares_the_others(cluster):
+    async with Client(cluster.urls()) as client:
+        for iterations in range(6):
+            version = await client.put("spared", "")
+            first, *others = (asyncio.create_task(client.get("spared")) for _ in range(3))
+            for _ in range(iterations):
+                await asyncio.sleep(0)
+            await cancel(first)
+            assert await asyncio.gather(*others) == [synod.Entry("spared", "", version, None, ANY)] * 2
+
+
+@in_loop
+async def test_later_get_joins_no_request_under_way():
+    with scripted(None, response({"version": 2, "revision": 2})) as (url, seen):
+        async with Client(url, timeout=55, attempt_timeout=55) as client:
+            earlier = [asyncio.create_task(client.get("k")) for _ in range(2)]
+            await until(lambda: seen)
+            assert (await client.get("k")).version == 2
+            await asyncio.gather(*map(cancel, earlier))
+            await until(lambda: not any(task.get_name() == "synod" for task in asyncio.all_tasks()))
+
+
 def test_second_event_loop_is_refused(cluster):
     client = Client(cluster.urls())
     with contextlib.closing(asyncio.new_event_loop()) as loop:
@@ -205,9 +349,8 @@ def test_second_event_loop_is_refused(cluster):
         loop.run_until_complete(client.close())
 
 
-def test_missing_extra_is_named():
-    program = "try: import synod.asyncio\nexcept ImportError as error: print(error)"
-    assert "[asyncio]" in run(sys.executable, "-BSc", program, PYTHONPATH=LIBRARY)
+def test_no_dependency():
+    run(sys.executable, "-BSc", "import synod.asyncio", PYTHONPATH=LIBRARY)
 
 
 def test_program_of_the_manual(cluster):

@@ -85,7 +85,8 @@ def test_lock_wait_ends_in_an_outage():
         assert time.monotonic() - began < 25
 
 
-def test_dead_connections_cost_one_retry(cluster):
+def test_dead_connections_cost_one_retry(cluster, monkeypatch):
+    monkeypatch.setattr("synod._pool.UNCHECKED_SECONDS", PATIENCE)
     retries = []
     with Link(cluster) as link, synod.Client(link.urls, attempt_timeout=10, on_retry=retries.append) as client:
         with ThreadPoolExecutor(8) as threads:
@@ -94,6 +95,17 @@ def test_dead_connections_cost_one_retry(cluster):
         link.is_cut = False
         assert client.get("none") is None
     assert len(retries) == 1
+
+
+def test_closed_idle_connection_is_no_attempt(cluster, monkeypatch):
+    monkeypatch.setattr("synod._pool.UNCHECKED_SECONDS", 0)
+    with Link(cluster) as link, synod.Client(link.urls) as client:
+        client.put("idle", "")
+        link.cut()
+        wait_for("the connection is closed", lambda: not link.open_connections())
+        link.is_cut = False
+        with pytest.raises(synod.NotDoneError):
+            client.put("k" * 2000, "")
 
 
 def test_old_ticket_is_dropped(monkeypatch):
@@ -119,6 +131,8 @@ def test_wrong_arguments(client):
         ("on_retry", lambda: synod.Client(on_retry=log)),
         ("SSLContext", lambda: synod.Client(tls="ca.crt")),
         ("SSLContext", lambda: synod.Client("https://127.0.0.1", tls=False)),
+        ("calls_max", lambda: synod.Client(calls_max=0)),
+        ("positive", lambda: synod.Client(turn_timeout=0)),
         ("not a URL", lambda: synod.Client("http://127.0.0.1/a b")),
         ("True or False", lambda: next(client.watch("", prefix="config/"))),
         ("limit", lambda: next(client.list(limit=0))),

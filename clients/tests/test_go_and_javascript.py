@@ -4,11 +4,12 @@ from harness import ROOT, run
 
 
 def test_go():
-    run("go", "test", "-vet=off", "-count=1", "-timeout=3m", cwd=ROOT / "clients/go")
+    run("go", "test", "-tags=table", "-vet=off", "-count=1", "-timeout=3m", cwd=ROOT / "clients/go")
 
 
 def test_javascript():
     run("node", ROOT / "clients/tests/javascript/library.test.mjs")
+    run("node", ROOT / "clients/tests/javascript/retries.test.mjs")
 
 
 def test_recipe_module_sends_any_key_or_value(cluster):

@@ -33,6 +33,13 @@ def test_write_in_doubt_keeps_its_ticket(start):
     assert seen[1].ticket == "A" and seen[1:] == [seen[1]] * 3
 
 
+def test_busy_write_fetches_a_ticket(start):
+    with scripted(refusal(503, "busy"), done("A"), done()) as (url, seen):
+        assert start(url)("put", "k") == 1
+    assert [(it.ticket, it.body) for it in seen[1:]] == [(None, {}), ("A", seen[0].body)]
+    assert seen[1].key
+
+
 def test_write_with_a_ticket_runs_once(start, cluster, key):
     with Link(cluster) as link:
         call = start(link.urls)

@@ -33,10 +33,10 @@ BUGS = {
     ("Counter", "ran twice"): {  # a new idempotency key for each retry
         "python": (
             "src/synod/_transport.py",
-            "self._attempt(node, request, message,",
-            "self._attempt(node, request, message_of(request),",
+            "self._attempt(state, request, message,",
+            "self._attempt(state, request, message_of(request),",
         ),
-        "go": ("transport.go", "previous := err", 'previous := err\nr.key, r.ticket = randomKey(), ""'),
+        "go": ("transport.go", "r.inForm(state.form, held, deadline)", "r\nmessage.key = randomKey()"),
         "javascript": (
             "src/transport.js",
             "this.#attempt(node, message,",
@@ -44,9 +44,9 @@ BUGS = {
         ),
     },
     ("Counter", "ran although it was not done"): {  # a lost reply is forgotten
-        "python": ("src/synod/_transport.py", "may_have_run = request.once", "pass"),
-        "go": ("transport.go", "mayHaveRun = r.once", ""),
-        "javascript": ("src/transport.js", "mayHaveRun = once;", ""),
+        "python": ("src/synod/_retry.py", "may_have_run=state.is_write", "may_have_run=False"),
+        "go": ("retry.go", "s.mayHaveRun = s.isWrite", "s.mayHaveRun = false"),
+        "javascript": ("src/retry.js", "mayHaveRun: state.isWrite", "mayHaveRun: false"),
     },
     ("Watcher", "gap or duplicate"): {  # a watch resumes where it began
         "python": ("src/synod/_watch.py", 'self._after = fields.get("revision", self._after)', ""),

@@ -25,6 +25,11 @@ def blocking(value):
     return Blocking(value) if isinstance(value, synod.asyncio.Client | synod.asyncio.Lease) else value
 
 
+class Client(synod.asyncio.Client):
+    async def get_together(self, keys):
+        return await asyncio.gather(*map(self.get, keys), return_exceptions=True)
+
+
 class Blocking:
     def __init__(self, target):
         self._target = target
@@ -40,5 +45,5 @@ class Blocking:
 
 
 threading.Thread(target=loop.run_forever, daemon=True).start()
-with Blocking(synod.asyncio.Client(timeout=int(sys.argv[1]) / 1000)) as client:
+with Blocking(Client(timeout=int(sys.argv[1]) / 1000)) as client:
     driver.serve(client)

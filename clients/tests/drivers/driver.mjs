@@ -8,6 +8,7 @@ const hexed = (text) => (text === undefined ? null : synod.toBytes(text).toStrin
 const hexedPairs = (pairs) => Object.fromEntries([...pairs].map((pair) => pair.map(hexed)));
 const say = (reply) => console.log(JSON.stringify(reply ?? null));
 const isReasonOf = (signal, promise) => promise.then(Boolean, (error) => error === signal.reason);
+const failure = (error) => ({ error: KINDS[error.name], code: error.code });
 let kept;
 
 async function list(prefix, options) {
@@ -21,6 +22,10 @@ const ops = {
   async get_at(key, _, at) {
     const entry = await client.get(key, { at });
     return entry && [hexed(entry.value), entry.version, entry.ttlMs !== undefined];
+  },
+  gets(keys) {
+    const names = keys.toString('latin1').split(' ');
+    return Promise.all(names.map((name) => ops.get(Buffer.from(name, 'latin1')).catch(failure)));
   },
   put: (key, value, n) => client.put(key, value, { ttlMs: n || undefined }),
   cas: (key, value, version) => client.compareAndSet(key, value, { version }),
@@ -84,7 +89,7 @@ const ops = {
   attach: (key, value) => client.put(key, value, { lease: kept.id }),
   lock: async (key, value, ttlMs) => (kept = await client.lock(String(key), { ttlMs, holder: String(value) })).token,
   async try_lock(key, value, ttlMs) {
-    kept = await client.tryLock(String(key), { ttlMs, holder: String(value) });
+    kept = await client.tryLock(String(key), { ttlMs, holder: String(value) || undefined });
     return kept?.token;
   },
   holder: (key) => client.lockHolder(String(key)).then((holder) => holder && [holder.name, holder.token]),
@@ -111,6 +116,6 @@ for await (const line of createInterface({ input: process.stdin })) {
     say(await ops[op](Buffer.from(key, 'hex'), Buffer.from(value, 'hex'), Number(n)));
   } catch (error) {
     if (!(error instanceof synod.SynodError)) throw error;
-    say({ error: KINDS[error.name], code: error.code });
+    say(failure(error));
   }
 }

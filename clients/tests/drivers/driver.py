@@ -21,12 +21,19 @@ def say(reply):
     print(json.dumps(reply), flush=True)
 
 
+def shown(result):
+    if isinstance(result, synod.SynodError):
+        return {"error": KINDS[type(result)], "code": result.code}
+    return result and [hexed(result.value), result.version, result.ttl is not None]
+
+
 def run(client, op, key, value, n):
     global kept
     match op:
         case "get" | "get_at":
-            entry = client.get(key, at=n or None)
-            return entry and [hexed(entry.value), entry.version, entry.ttl is not None]
+            return shown(client.get(key, at=n or None))
+        case "gets":
+            return [shown(result) for result in client.get_together(key.split(b" "))]
         case "put":
             return client.put(key, value, ttl=n / 1000 if n else None)
         case "cas":
@@ -90,7 +97,7 @@ def run(client, op, key, value, n):
         case "attach":
             return client.put(key, value, lease=kept.id)
         case "lock" | "try_lock":
-            kept = getattr(client, op)(key.decode(), ttl=n / 1000, holder=value.decode())
+            kept = getattr(client, op)(key.decode(), ttl=n / 1000, holder=value.decode() or None)
             return kept and kept.token
         case "strict":
             with client.lock(key.decode(), ttl=n / 1000, strict=True):
@@ -130,7 +137,7 @@ def serve(client):
         try:
             say(run(client, op, bytes.fromhex(key), bytes.fromhex(value), int(n)))
         except synod.SynodError as error:
-            say({"error": KINDS[type(error)], "code": error.code})
+            say(shown(error))
 
 
 if __name__ == "__main__":

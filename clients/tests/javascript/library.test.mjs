@@ -1,7 +1,9 @@
 // What is special to the JavaScript library, against scripted nodes.
 import assert from 'node:assert/strict';
 import { getEventListeners, once } from 'node:events';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
+import { tmpdir } from 'node:os';
 import { json } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { setImmediate as nextIteration, setTimeout as sleep } from 'node:timers/promises';
@@ -29,12 +31,97 @@ test('an aborted call leaves a silent node', async (t) => {
   assert.equal((await client.get('a')).value, 'blue');
 });
 
+test('an aborted call keeps a healthy node', async (t) => {
+  t.mock.method(performance, 'now', () => 0);
+  const stop = new AbortController();
+  const healthy = await node(t, ({ url }) => (url === '/v1/keys/b' ? stop.abort() : SUCCESS));
+  const client = new Client([healthy, await node(t, () => ({ value: 'strayed' }))], PATIENT);
+  await client.get('a');
+  await assert.rejects(client.get('b', stop), { name: 'AbortError' });
+  assert.equal((await client.get('a')).value, 'blue');
+});
+
+test('an aborted get spares the others', async (t) => {
+  const stop = new AbortController();
+  const answers = times(2, (version) => ({ answer: 'found', value: 'blue', version }));
+  const client = new Client(await node(t, () => stop.abort() ?? { answers, revision: 7 }), PATIENT);
+  const [first, second] = await Promise.allSettled([client.get('a', stop), client.get('b')]);
+  assert.equal(first.reason, stop.signal.reason);
+  assert.deepEqual(second.value, { key: 'b', value: 'blue', version: 1, ttlMs: undefined, revision: 7 });
+});
+
+test('a later get joins no request under way', { timeout: 30_000 }, async (t) => {
+  const stop = new AbortController();
+  let closed;
+  const url = await node(t, ({ method, socket }) => {
+    if (method === 'GET') return SUCCESS;
+    closed = once(socket, 'close');
+  });
+  const client = new Client(url, PATIENT);
+  const earlier = Promise.allSettled(times(2, () => client.get('a', stop)));
+  while (!closed) await sleep(1);
+  assert.equal((await client.get('a')).value, 'blue');
+  stop.abort();
+  await Promise.all([earlier, closed]);
+});
+
+test('turns have limits', async (t) => {
+  const stop = new AbortController();
+  const url = await node(t, ({ method }) => method === 'POST' && SUCCESS);
+  const client = new Client(url, { ...PATIENT, callsMax: 1, turnTimeoutMs: 20 });
+  const first = client.count('a', stop);
+  const calls = [client.incr('a'), client.get('a'), client.get('b')];
+  await Promise.all(calls.map((call) => assert.rejects(call, { name: 'UnavailableError', message: /its turn/ })));
+  stop.abort();
+  await assert.rejects(first, { name: 'AbortError' });
+  assert.equal(await client.put('a', ''), 1);
+  assert.throws(() => new Client(url, { callsMax: 0 }), RangeError);
+});
+
+test('surplus lock waiters stay in the client', async (t) => {
+  const paths = [];
+  const count = (path) => paths.filter((it) => it === path).length;
+  const opened = new AbortController();
+  const isOpen = once(opened.signal, 'abort');
+  const url = await node(t, async ({ url }) => {
+    paths.push(url);
+    if (url === '/v1/locks/a') await isOpen;
+    return SUCCESS;
+  });
+  const client = new Client(url, PATIENT);
+  const jobs = Promise.all(times(40, () => client.withLock('a', { ttlMs: 600_000 }, () => {})));
+  while (count('/v1/locks/a') < 16) await sleep(1);
+  const leases = count('/v1/leases');
+  opened.abort();
+  await jobs;
+  assert.equal(leases, 16);
+});
+
+test('a secret file is found after chdir', async (t) => {
+  const url = await node(t, ({ headers }, response) => {
+    if (headers.authorization === 'Bearer new') return SUCCESS;
+    response.statusCode = 401;
+    return { error: 'unauthorized', outcome: 'not_done' };
+  });
+  const home = process.cwd();
+  const folder = mkdtempSync(`${tmpdir()}/synod-`);
+  t.after(() => rmSync(folder, { recursive: true }));
+  process.chdir(folder);
+  process.env.SYNOD_SECRET_FILE = 'secret';
+  writeFileSync('secret', 'old');
+  const client = new Client(url);
+  writeFileSync('secret', 'new');
+  delete process.env.SYNOD_SECRET_FILE;
+  process.chdir(home);
+  assert.equal((await client.get('a')).value, 'blue');
+});
+
 test('one dead connection discards the idle ones', async (t) => {
   const used = new Set();
   let retries = 0;
   const url = await node(t, ({ socket }) => (used.has(socket) ? void socket.destroy() : used.add(socket) && SUCCESS));
   const client = new Client(url, { ...PATIENT, onRetry: () => retries++ });
-  await Promise.all(times(5, () => client.get('a')));
+  await Promise.all(times(5, () => client.put('a', '')));
   await client.get('a');
   assert.equal(retries, 1);
 });
@@ -65,7 +152,7 @@ test('a renewal passes a burst', async (t) => {
 });
 
 test('calls share one listener on a signal', async (t) => {
-  const client = new Client(await node(t, ({ url }) => url === '/v1/keys/b' && SUCCESS), PATIENT);
+  const client = new Client(await node(t, ({ url }) => ['/v1/keys/b', '/v1/txn'].includes(url) && SUCCESS), PATIENT);
   const stop = new AbortController();
   const options = { signal: stop.signal };
   await client.get('b', options);
@@ -128,6 +215,19 @@ test('options can be part of a larger object', async (t) => {
   assert.throws(() => new Client(Object.create({ urls: 'inherited' })), /'inherited' is not a URL/);
 });
 
+test('what is no misspelled option is ignored', async (t) => {
+  const client = new Client(await node(t), { logLevel: 'info' });
+  await client.get('a', { requestId: 7 });
+  await client.put('a', '', false);
+  await Promise.all([...['a', 'b'].map(client.get, client), ...Array.from('ab', client.delete, client)]);
+  for (const lock of await Promise.all(['a', 'b'].map(client.lock, client))) await lock.release();
+  const watcher = new Client(await node(t, backlog));
+  for (const items of [watcher.follow('a', { prefix: true }), watcher.watch('a', { prefix: 'a' })]) {
+    assert.equal((await items.next()).done, false);
+    await items.return();
+  }
+});
+
 test('an entry stands only for its version', async (t) => {
   let sent;
   const client = new Client(await node(t, async (request) => (sent = await json(request)) && SUCCESS), PATIENT);
@@ -152,11 +252,9 @@ test('wrong arguments are refused before a request', async (t) => {
     [/not Number/, () => client.put('a', 'b', 5000)],
     [/unknown option 'ttl'/, () => client.compareAndSet('a', 'b', { version: 0, ttl: 5 })],
     [/version must be/, () => client.compareAndSet('a', 'b', {})],
-    [/unknown option 'prefix'/, () => client.delete('a', { prefix: true })],
     [/not undefined/, () => client.deletePrefix()],
     [/ttlMs must be/, () => client.expire('a')],
     [/not Array/, () => client.txn([])],
-    [/unknown option 'reverse'/, () => client.list('a', { reverse: true }).next()],
     [/prefix must be/, () => client.watch('', { prefix: 'a' })],
     [/not Function/, () => client.watch('a', () => {})],
     [/for await/, () => client.follow('a', {}, () => {})],
