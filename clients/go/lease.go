@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/url"
 	"os"
-	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -162,17 +161,11 @@ func (c *Client) LockHolder(ctx context.Context, name string) (Holder, error) {
 	if end := strings.LastIndex(holder, ",id="); end >= 0 {
 		holder = holder[:end]
 	}
-	return Holder{defaultHolderPattern.ReplaceAllString(holder, "$1"), found.Created}, nil
-}
-
-var defaultHolderPattern = regexp.MustCompile(`^([^,=]*),pid=\d+,since=[\dT:-]+Z$`)
-
-func defaultHolder() string {
-	host, _ := os.Hostname() // it may be empty
-	return fmt.Sprintf("%s,pid=%d,since=%s", host, os.Getpid(), time.Now().UTC().Format(time.RFC3339))
+	return Holder{holder, found.Created}, nil
 }
 
 func (c *Client) acquire(ctx context.Context, name string, options LockOptions, waits bool) (lock *Lock, err error) {
+	host, _ := os.Hostname() // the holder may be empty
 	ttl, id, poll := cmp.Or(options.TTL, 10*time.Second), "", time.Duration(0)
 	if waits {
 		poll = min(ttl/100*renewAfter, pollMax)
@@ -188,8 +181,7 @@ func (c *Client) acquire(ctx context.Context, name string, options LockOptions, 
 		}
 		var claim *response
 		if err == nil {
-			holder := cmp.Or(options.Holder, defaultHolder())
-			body := object{"holder": holder, "wait_ms": milliseconds(poll), "keep_place": waits}
+			body := object{"holder": cmp.Or(options.Holder, host), "wait_ms": milliseconds(poll), "keep_place": waits}
 			// Each request renews the lease, which keeps the place in the queue.
 			claim, err = c.send(ctx, request{
 				path:           "/v1/locks/" + url.PathEscape(name),

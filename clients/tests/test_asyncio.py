@@ -120,6 +120,29 @@ async def test_watch_survives_timeouts(cluster):
 
 
 @in_loop
+async def test_watch_opens_between_polls(cluster):
+    async with Client(cluster.urls()) as client:
+        revision = await client.put("opened", "")
+        events = client.watch("opened", after=revision - 1)
+        while True:
+            poll = asyncio.ensure_future(anext(events))
+            await asyncio.sleep(0)
+            await cancel(poll)
+            if not poll.cancelled():
+                break
+            await asyncio.sleep(0.01)
+    assert poll.result().revision == revision
+
+
+@in_loop
+async def test_surplus_lock_waiters_report_an_outage():
+    with scripted(None) as (url, _):
+        async with Client(url, attempt_timeout=0.1) as client:
+            errors = await asyncio.gather(*(client.lock("k", wait=0.1) for _ in range(17)), return_exceptions=True)
+    assert {type(error) for error in errors} == {synod.UnavailableError}
+
+
+@in_loop
 async def test_polled_watch_leaves_a_silent_node(monkeypatch):
     monkeypatch.setattr("synod._watch.SILENCE_MAX", 0.3)
     retries = []

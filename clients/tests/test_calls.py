@@ -212,13 +212,6 @@ def test_lock_holder(start, cluster, key):
     assert call("holder", key + "-plain") == ["someone", token]
 
 
-def test_default_holder(start, cluster, key):
-    call, host = start(), socket.gethostname()
-    token = call("try_lock", key, "", 60_000)
-    assert cluster.read(f"lock/{key}")[f"lock/{key}"].startswith(f"{host},pid={call.process.pid},since=2")
-    assert call("holder", key) == [host, token]
-
-
 def test_strict_block(start, cluster, key):
     call = start()
     assert call("strict", key, "none", 60_000) is True

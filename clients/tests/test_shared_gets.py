@@ -78,6 +78,20 @@ def test_large_value_shares_only_once(start):
         assert [call("gets", "k x")[0] for _ in range(3)] == [SHARED, ALONE, SHARED], "it shares again once it is small"
 
 
+def test_medium_value_goes_on_sharing(start):
+    with scripted({"/v1/txn": answers(2), "/v1/keys/k": entry("x" * 10_000)}) as (url, _):
+        call = start(url)
+        call("get", "k")
+        assert call("gets", "k k") == [SHARED] * 2
+
+
+def test_refusal_by_a_proxy_suspends_sharing(start):
+    with scripted({"/v1/txn": response("", 405), "/v1/keys/k": entry()}) as (url, seen):
+        call = start(url)
+        assert call("gets", "k k") == call("gets", "k k") == [ALONE] * 2
+    assert len(seen) == 5
+
+
 def test_gets_leave_a_failed_node(start):
     with scripted(refusal(503, "no_leader")) as (failed, seen), scripted(entry()) as (url, _):
         assert start(f"{failed},{url}")("gets", "a b") == [ALONE] * 2

@@ -3,7 +3,7 @@ import { answerOf, encode, entryOf, escape, textOf, toBytes } from './data.js';
 import { NotDoneError, SynodError, UnknownOutcomeError } from './errors.js';
 import { follow } from './follow.js';
 import { Gets, find } from './gets.js';
-import { Lease, acquire, grant, holderName } from './lease.js';
+import { Lease, acquire, grant } from './lease.js';
 import { Transport } from './transport.js';
 import { watch } from './watch.js';
 
@@ -81,9 +81,9 @@ export class Client {
    */
   async compareAndSet(key, value, options) {
     const { version, ttlMs, lease, signal } = checked(options, 'version', 'ttlMs', 'lease', 'signal');
+    checkType('version', version, 'Number');
     // An entry that was read can stand for its version. Its `ttlMs` does not ask for a TTL.
     const expiry = 'revision' in options ? { lease } : { ttlMs, lease };
-    checkType('version', version, 'Number');
     const result = await this.txn({ if: [{ key, version }], then: [{ ...expiry, op: 'put', key, value }] }, { signal });
     if (!result.held) return undefined;
     onlyAnswer(result);
@@ -324,7 +324,7 @@ export class Client {
    */
   async lockHolder(name, options = {}) {
     const found = await find(this.#transport, `/v1/keys/lock/${escape(name)}`, checked(options, 'signal').signal);
-    return found && { name: holderName(textOf(found, 'value')), token: found.created };
+    return found && { name: textOf(found, 'value').replace(/^(.*),id=.*$/s, '$1'), token: found.created };
   }
 }
 

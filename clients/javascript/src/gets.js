@@ -6,7 +6,7 @@ import timers from 'node:timers';
 import { onAbort } from './abort.js';
 import { readText } from './attempt.js';
 import { encode, entryOf, escape, textOf } from './data.js';
-import { NotDoneError } from './errors.js';
+import { NotDoneError, isOutage } from './errors.js';
 
 /** @import { IncomingMessage } from 'node:http' */
 /** @import { Bytes, Entry, Json } from './data.js' */
@@ -31,6 +31,8 @@ const { setImmediate } = timers;
 class Batch {
   isOpen = true;
   revision = 0;
+  /** The code of a failure that is no outage. @type {string | undefined} */
+  refusal;
   /** @type {Timing} */
   timing = { waitedMs: 0 };
   /** @type {{ action: Json, resolve: (answer?: Json) => void }[]} */
@@ -72,7 +74,11 @@ class Batch {
       const body = { then: this.#gets.map(({ action }) => action) };
       const request = { path: '/v1/txn', body, retries: false, read: readIfSmall, signal: this.#stop.signal };
       // Each get meets the failure again, if it concerns that get.
-      reply = await transport.call(request, this.timing).catch(() => undefined);
+      reply = await transport.call(request, this.timing).catch((error) => {
+        if (error instanceof NotDoneError && !isOutage(error)) this.refusal = error.code;
+        return undefined;
+      });
+      if (reply?.result === null) this.refusal = 'too_large';
     }
     this.revision = reply?.result?.revision;
     for (const [index, { resolve }] of this.#gets.entries()) resolve(reply?.result?.answers?.[index]);
@@ -110,19 +116,21 @@ export class Gets {
     const batch = this.#batch;
     const answer = await batch.join(action, signal);
     if (answer?.answer === 'not_found') return undefined;
-    if (answer?.answer !== 'found') return this.#getAlone(key, signal, { ...batch.timing });
+    if (answer?.answer !== 'found') return this.#getAlone(key, signal, batch);
     answer.key = key;
     const entry = entryOf(answer, batch.revision);
     if (entry.value.length > SHARED_VALUE_LENGTH_MAX) this.#exclude(key);
     return entry;
   }
 
-  /** @type {(key: string, signal?: AbortSignal, timing?: Timing) => Promise<Entry | undefined>} */
-  async #getAlone(key, signal, timing) {
+  /** @type {(key: string, signal?: AbortSignal, batch?: Batch) => Promise<Entry | undefined>} */
+  async #getAlone(key, signal, batch) {
+    if (batch?.refusal === 'http') this.#suspend(); // a proxy may allow only GET
+    const isSuspect = batch?.refusal === 'too_large' || this.#unshared.has(key);
     try {
-      const found = await find(this.#transport, `/v1/keys/${escape(key)}`, signal, timing);
+      const found = await find(this.#transport, `/v1/keys/${escape(key)}`, signal, batch && { ...batch.timing });
       const entry = found && entryOf(found, found.revision);
-      if (entry && entry.value.length > VALUE_LENGTH_MAX) this.#exclude(key);
+      if (entry && entry.value.length > (isSuspect ? VALUE_LENGTH_MAX : SHARED_VALUE_LENGTH_MAX)) this.#exclude(key);
       else this.#unshared.delete(key);
       return entry;
     } catch (error) {
@@ -133,7 +141,10 @@ export class Gets {
 
   /** @param {string} key */
   #exclude(key) {
-    if (this.#unshared.add(key).size <= UNSHARED_KEYS_MAX) return;
+    if (this.#unshared.add(key).size > UNSHARED_KEYS_MAX) this.#suspend();
+  }
+
+  #suspend() {
     this.#unshared.clear();
     this.#suspendedUntil = performance.now() + SUSPENSION_MS;
   }

@@ -169,15 +169,6 @@ async function revoke(transport, lease, times) {
   await transport.send({ path: '/v1/txn', body, ...times }).catch(() => {});
 }
 
-function defaultHolder() {
-  return `${hostname()},pid=${process.pid},since=${new Date().toISOString().replace(/\.\d+/, '')}`;
-}
-
-/** The option `holder`, or else the host name, in the value of a lock's key. @type {(value: string) => string} */
-export function holderName(value) {
-  return value.replace(/^(.*),id=.*$/s, '$1').replace(/^([^,=]*),pid=\d+,since=[\dT:-]+Z$/, '$1');
-}
-
 /** @type {(transport: Transport, name: string, options: LockOptions, waits: boolean) => Promise<Lock | undefined>} */
 export async function acquire(transport, name, options, waits) {
   options = checked(options, 'ttlMs', 'holder', 'strict', 'signal');
@@ -195,7 +186,7 @@ export async function acquire(transport, name, options, waits) {
 }
 
 /** @type {(transport: Transport, name: string, options: LockOptions, waits: boolean) => Promise<Lock | undefined>} */
-async function contend(transport, name, { ttlMs = 10_000, holder, strict, signal }, waits) {
+async function contend(transport, name, { ttlMs = 10_000, holder = hostname(), strict, signal }, waits) {
   const path = `/v1/locks/${escape(name)}`;
   const poll = waits ? Math.ceil(Math.min(RENEW_AFTER * ttlMs, POLL_MS_MAX)) : 0;
   const times = { timeoutMs: poll + transport.timeoutMs, attemptTimeoutMs: poll + attemptMs(transport, ttlMs) };
@@ -205,7 +196,7 @@ async function contend(transport, name, { ttlMs = 10_000, holder, strict, signal
       try {
         id ??= (await grant(transport, `lock/${name}/`, ttlMs, signal)).id;
         // Each request renews the lease, which keeps the place in the queue.
-        const body = encode({ lease: id, holder: holder ?? defaultHolder(), wait_ms: poll, keep_place: waits });
+        const body = encode({ lease: id, holder, wait_ms: poll, keep_place: waits });
         const { result, sent } = await transport.send({ path, body, signal, waits, ...times });
         if (result.held) lock = new Lock(transport, { id, ttlMs, sent, strict }, name, result.token);
       } catch (error) {

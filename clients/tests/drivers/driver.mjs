@@ -89,7 +89,7 @@ const ops = {
   attach: (key, value) => client.put(key, value, { lease: kept.id }),
   lock: async (key, value, ttlMs) => (kept = await client.lock(String(key), { ttlMs, holder: String(value) })).token,
   async try_lock(key, value, ttlMs) {
-    kept = await client.tryLock(String(key), { ttlMs, holder: String(value) || undefined });
+    kept = await client.tryLock(String(key), { ttlMs, holder: String(value) });
     return kept?.token;
   },
   holder: (key) => client.lockHolder(String(key)).then((holder) => holder && [holder.name, holder.token]),

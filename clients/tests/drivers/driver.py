@@ -97,7 +97,7 @@ def run(client, op, key, value, n):
         case "attach":
             return client.put(key, value, lease=kept.id)
         case "lock" | "try_lock":
-            kept = getattr(client, op)(key.decode(), ttl=n / 1000, holder=value.decode() or None)
+            kept = getattr(client, op)(key.decode(), ttl=n / 1000, holder=value.decode())
             return kept and kept.token
         case "strict":
             with client.lock(key.decode(), ttl=n / 1000, strict=True):

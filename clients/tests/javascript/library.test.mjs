@@ -252,6 +252,7 @@ test('wrong arguments are refused before a request', async (t) => {
     [/not Number/, () => client.put('a', 'b', 5000)],
     [/unknown option 'ttl'/, () => client.compareAndSet('a', 'b', { version: 0, ttl: 5 })],
     [/version must be/, () => client.compareAndSet('a', 'b', {})],
+    [/version must be/, () => client.compareAndSet('a', 'b', 0)],
     [/not undefined/, () => client.deletePrefix()],
     [/ttlMs must be/, () => client.expire('a')],
     [/not Array/, () => client.txn([])],

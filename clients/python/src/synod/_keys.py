@@ -8,7 +8,6 @@ from collections.abc import Iterable
 from . import _data as data
 from ._data import Answer, Entry, Holder, If, Json, Op, TxnResult, escape
 from ._errors import NotDoneError, UnknownOutcomeError
-from ._lease import holder_name
 from ._transport import Request, Transport
 
 PAGE_KEYS = 1000
@@ -87,7 +86,7 @@ class Keys:
     async def lock_holder(self, name: str) -> Holder | None:
         """Tells who holds a lock. Returns None if it is free."""
         found = await find(self._transport, "lock/" + name)
-        return Holder(holder_name(data.text_of(found, "value")), found["created"]) if found else None
+        return Holder(data.text_of(found, "value").rsplit(",id=", 1)[0], found["created"]) if found else None
 
     async def _write(self, op: Op, condition: If | None = None) -> Json:
         """Runs a transaction with one action, and raises that action's failure."""
@@ -154,6 +153,9 @@ class Listing:
             self._unread = page["entries"][::-1]
             self._left -= len(self._unread)
         return data.entry_of(self._unread.pop(), self._pages.at or 0)
+
+    def must_open(self) -> bool:
+        return False
 
     def close(self) -> None:
         """A list has no connection between its pages."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import os
-import re
 import socket
 import threading
 import time
@@ -20,7 +19,6 @@ ATTEMPT = 0.2
 LOST_AFTER = 0.7
 # The longest wait of one lock request, in seconds. A paused node is noticed only after it.
 POLL_MAX = 5.0
-DEFAULT_HOLDER = re.compile(r"^([^,=]*),pid=\d+,since=[\dT:-]+Z$")
 
 
 class Keeper:
@@ -148,15 +146,6 @@ async def new_lease(transport: Transport, prefix: str, ttl: float) -> Keeper:
     return Keeper(transport, lease, ttl, sent, If(field("lease", lease)))
 
 
-def default_holder() -> str:
-    return f"{socket.gethostname()},pid={os.getpid()},since={time.strftime('%Y-%m-%dT%H:%M:%SZ', time.gmtime())}"
-
-
-def holder_name(value: str) -> str:
-    """The option `holder`, or else the host name, in the value of a lock's key."""
-    return DEFAULT_HOLDER.sub(r"\1", value.rsplit(",id=", 1)[0])
-
-
 async def acquire(
     transport: Transport, name: str, ttl: float, holder: str | None, wait: float | None, is_strict: bool
 ) -> tuple[Keeper, int]:
@@ -170,8 +159,7 @@ async def acquire(
     with transport.lock_turns().entered(name) as turn:
         if turn:
             await turn.wait(wait)
-            if not turn.is_set():
-                raise LockHeldError("lock_held", f"other callers of this client are waiting for the lock {name!r}")
+        # Without a turn, one last request tells a taken lock from an outage.
         return await contend(transport, name, ttl, holder, until, is_strict)
 
 
@@ -179,7 +167,7 @@ async def contend(
     transport: Transport, name: str, ttl: float, holder: str | None, until: float | None, is_strict: bool
 ) -> tuple[Keeper, int]:
     """Waits in the cluster's queue. If `until` is None, it tries once."""
-    waits = until is not None
+    options = {"holder": socket.gethostname() if holder is None else holder, "keep_place": until is not None}
     until = until or -math.inf
     # The last request of a limited wait gets the time of one attempt. Without a wait, the client's timeout applies.
     deadline = until + transport.settings.attempt_timeout if math.isfinite(until) else None
@@ -192,8 +180,7 @@ async def contend(
                 lease = lease or (await grant(transport, f"lock/{name}/", ttl, deadline))[0]
                 # Each request renews the lease, which keeps the place in the queue.
                 poll = max(0, min(RENEW_AFTER * ttl, POLL_MAX, until - time.monotonic()))
-                body = {**field("lease", lease), "keep_place": waits, "wait_ms": math.ceil(poll * 1000)}
-                body["holder"] = default_holder() if holder is None else holder
+                body = {**field("lease", lease), **options, "wait_ms": math.ceil(poll * 1000)}
                 request = Request("POST", path, body, is_long_poll=poll > 0)
                 request.deadline = min(time.monotonic() + poll + transport.settings.timeout, deadline or math.inf)
                 request.attempt_timeout = poll + attempt_timeout(transport, ttl)

@@ -125,6 +125,9 @@ class Watch:
                     return Event(fields["revision"], changes_of(fields))
         return None
 
+    def must_open(self) -> bool:
+        return not self._stream.is_open
+
     def close(self) -> None:
         self._stream.close()
 
@@ -155,6 +158,9 @@ class Follower:
                 if time.monotonic() - self._caught_up > LAG_MAX:
                     await self._catch_up()
         return None
+
+    def must_open(self) -> bool:
+        return not self._stream.is_open
 
     def close(self) -> None:
         self._stream.close()

@@ -7,11 +7,10 @@ then sends a request of its own, and so has its own retries and errors.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import time
 
 from .._data import Entry, Json, entry_of, field
-from .._errors import NotDoneError
+from .._errors import NotDoneError, UnavailableError
 from .._keys import find
 from .._transport import Request, Transport
 
@@ -37,6 +36,7 @@ class Batch:
         self.loop = asyncio.get_running_loop()
         self.is_open = True
         self.revision = 0
+        self.refusal: str | None = None  # the code of a failure that is no outage
         self._transport = transport
         self._actions: list[Json] = []
         self._answers: list[asyncio.Future[Json | None]] = []
@@ -66,15 +66,17 @@ class Batch:
         self._task.add_done_callback(self._on_done)
 
     async def _send(self) -> None:
-        with contextlib.suppress(Exception):  # each get meets the failure again, if it concerns that get
-            reply = (await self._transport.send(self.request)).json
-            self.revision = reply["revision"]
-            for answer, fields in zip(self._answers, reply["answers"], strict=True):
-                if not answer.done():
-                    answer.set_result(fields)
+        reply = (await self._transport.send(self.request)).json
+        self.revision = reply["revision"]
+        for answer, fields in zip(self._answers, reply["answers"], strict=True):
+            if not answer.done():
+                answer.set_result(fields)
 
     def _on_done(self, task: asyncio.Task[None]) -> None:
         running.remove(task)
+        error = None if task.cancelled() else task.exception()  # each get meets it again, if it concerns that get
+        if isinstance(error, NotDoneError) and not isinstance(error, UnavailableError):
+            self.refusal = error.code
         self._dismiss()
 
     def _dismiss(self) -> None:
@@ -111,17 +113,20 @@ class Gets:
             return entry
         if answer and answer["answer"] == "not_found":
             return None
-        return await self._get_alone(key, batch.request)
+        return await self._get_alone(key, batch)
 
-    async def _get_alone(self, key: str | bytes, shared: Request | None) -> Entry | None:
+    async def _get_alone(self, key: str | bytes, batch: Batch | None) -> Entry | None:
+        if batch and batch.refusal == "http":  # a proxy may allow only GET
+            self._suspend()
+        is_suspect = (batch and batch.refusal == "too_large") or key in self._unshared
         try:
-            found = await find(self._transport, key, replaces=shared)
+            found = await find(self._transport, key, replaces=batch.request if batch else None)
         except NotDoneError as error:
             if error.code == "forbidden":
                 self._exclude(key)
             raise
         entry = entry_of(found, found["revision"]) if found else None
-        if entry and len(entry.value) > VALUE_LENGTH_MAX:
+        if entry and len(entry.value) > (VALUE_LENGTH_MAX if is_suspect else SHARED_VALUE_LENGTH_MAX):
             self._exclude(key)
         else:
             self._unshared.discard(key)
@@ -130,5 +135,8 @@ class Gets:
     def _exclude(self, key: str | bytes) -> None:
         self._unshared.add(key)
         if len(self._unshared) > UNSHARED_KEYS_MAX:
-            self._unshared.clear()
-            self._suspended_until = time.monotonic() + SUSPENSION_SECONDS
+            self._suspend()
+
+    def _suspend(self) -> None:
+        self._unshared.clear()
+        self._suspended_until = time.monotonic() + SUSPENSION_SECONDS

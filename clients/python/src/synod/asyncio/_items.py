@@ -18,6 +18,9 @@ class Source(Protocol[T_co]):
     async def next(self) -> T_co | None:
         """None: there are no more items. A cancellation loses no item."""
 
+    def must_open(self) -> bool:
+        """Whether `next` first opens a stream, which a cancellation would undo."""
+
     def close(self) -> None:
         """Closes the connection, if there is one. `next` still works."""
 
@@ -29,6 +32,7 @@ class Items(AsyncGenerator[T_co, None]):
         self._source = source
         self._loop: asyncio.AbstractEventLoop | None = None
         self._linger: asyncio.TimerHandle | None = None
+        self._opening: asyncio.Task[T_co | None] | None = None
         self._is_running = False
         self._has_ended = False
 
@@ -44,11 +48,11 @@ class Items(AsyncGenerator[T_co, None]):
             self._linger.cancel()
         self._is_running = True
         try:
-            if self._has_ended or (item := await self._source.next()) is None:
+            if self._has_ended or (item := await self._next()) is None:
                 raise StopAsyncIteration
             return item
         except asyncio.CancelledError:
-            self._linger = self._loop.call_later(LINGER_SECONDS, self._source.close)
+            self._linger = self._loop.call_later(LINGER_SECONDS, self._disconnect)
             raise
         except BaseException:
             self._end()
@@ -66,10 +70,28 @@ class Items(AsyncGenerator[T_co, None]):
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._loop.call_soon_threadsafe(self._source.close)
 
+    async def _next(self) -> T_co | None:
+        """A step that opens the stream runs in a task, so that it completes even if every wait for it is too short."""
+        while self._opening or self._source.must_open():
+            if not (step := self._opening):
+                step = self._opening = asyncio.create_task(self._source.next(), name="synod")
+                step.add_done_callback(lambda it: it.cancelled() or it.exception())  # or the loop logs an unread error
+            if not step.done():
+                await asyncio.wait([step])
+            self._opening = None
+            if not step.cancelled():
+                return step.result()
+        return await self._source.next()
+
     def _check_idle(self) -> None:
         if self._is_running:
             raise RuntimeError("another task is already waiting for this iterator")
 
     def _end(self) -> None:
         self._has_ended = True
+        self._disconnect()
+
+    def _disconnect(self) -> None:
+        if self._opening:
+            self._opening.cancel()
         self._source.close()

@@ -40,9 +40,6 @@ class Lookup:
             raise self._error.with_traceback(None)
         return self._addresses
 
-    def prefer(self, address: str) -> None:
-        self._addresses = sorted(self._addresses, key=lambda other: other != address)
-
     def interrupt(self) -> None:
         self._ended.set()
 

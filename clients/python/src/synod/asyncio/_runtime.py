@@ -22,6 +22,7 @@ class TaskRuntime:
         self._pool: Pool[Connection] = Pool(calls_max)
         self._scratch = memoryview(bytearray(READ_BYTES))
         self._lookups: dict[Node, Lookup] = {}
+        self._last_address: dict[Node, str] = {}  # that has accepted a connection
         self._loop: asyncio.AbstractEventLoop | None = None
         self._jobs: set[asyncio.Task[object]] = set()
         self._cleanups: set[asyncio.Task[object]] = set()
@@ -98,13 +99,13 @@ class TaskRuntime:
             lookup = self._lookups[node] = Lookup(node.host)
         addresses = await lookup.addresses(until - time.monotonic())
         errors = []
-        for tried, address in enumerate(addresses):
+        for tried, address in enumerate(sorted(addresses, key=lambda it: it != self._last_address.get(node))):
             try:
                 connection = await self._open(node, tls, address, (until - time.monotonic()) / (len(addresses) - tried))
             except OSError as error:
                 errors.append(error)
             else:
-                lookup.prefer(address)
+                self._last_address[node] = address
                 return connection
         lookup.expires = 0  # the node may have moved
         raise next((it for it in errors if isinstance(it, ssl.SSLError)), errors[-1])
