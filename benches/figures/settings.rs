@@ -60,7 +60,7 @@ pub(crate) struct Settings {
     /// disks, links: the stores beside Synod. `synod` alone: none
     #[arg(long, env = "STORES", value_delimiter = ' ', default_value = "etcd redis")]
     pub(crate) stores: Vec<Store>,
-    /// disks, links, libraries, instructions: only these loads, such as `w64`, `HSET-16`, or `r1+w8` for a reader beside eight writers
+    /// disks, links, libraries, event-loops, instructions: only these loads, such as `w64`, `HSET-16`, or `r1+w8` for a reader beside eight writers
     #[arg(long, env = "LOADS", value_delimiter = ' ')]
     pub(crate) loads: Vec<String>,
     /// disks: milliseconds added to every sync

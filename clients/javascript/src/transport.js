@@ -112,6 +112,8 @@ export class Transport {
       await turn.finally(() => (timing.waitedMs += performance.now() - now));
       // Waiting counts only while no call is answered. So any burst gets through, but fails together in an outage.
       timing.began = Math.max(timing.began, this.#answered);
+    } else {
+      await undefined; // the node's time must not run while the caller is still starting a burst
     }
     try {
       const reply = await this.send(request, timing.began);
