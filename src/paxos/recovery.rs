@@ -7,7 +7,7 @@
 //! * `recovery-counts-fresh-answers`: Only complete answers to this recovery's nonce count, and only from incarnations
 //!   that no other answer calls outdated.
 //! * `recover-before-votes`: The node votes again after it has stored the highest promise and the highest votes of the
-//!   answers, and has learned all that they know as chosen.
+//!   answers, and has stored as chosen every entry that they know to be chosen.
 //!
 //! Not here: how the loss is noticed and the incarnation chosen (`machine`), what peers answer (`replica`).
 

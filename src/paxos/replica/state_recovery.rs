@@ -197,9 +197,26 @@ impl Replica {
         let stage = self.recovery.as_ref().map(|recovery| recovery.stage);
         if let Some(Stage::Learning { upto }) = stage
             && self.learner.chosen_upto() >= upto
+            && self.record_all_chosen(out)
         {
             self.close_recovery(out);
         }
+    }
+
+    /// Writes down which entries are chosen. False if the disk has no space for that yet.
+    ///
+    /// The log may hold a chosen entry only as a vote or copy at a lower ballot than the vote that this node has lost.
+    /// After a restart, a promise would report that ballot, and another entry could win phase 1.
+    fn record_all_chosen(&mut self, out: &mut Outbox) -> bool {
+        if !self.space.fits(self.learner.chosen_after_gap(Slot::ZERO).map(|(_, entry)| entry)) {
+            return false;
+        }
+        self.record_chosen_upto(out);
+        for (slot, entry) in self.learner.chosen_after_gap(Slot::ZERO) {
+            self.space.take_unchecked(entry);
+            out.write(Write::Learned { slot, entry: entry.clone() });
+        }
+        true
     }
 
     fn close_recovery(&mut self, out: &mut Outbox) {
