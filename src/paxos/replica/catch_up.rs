@@ -23,7 +23,7 @@ pub(super) struct CatchUp {
     empty_answers: usize,
     is_logged: bool,
     /// A snapshot is being fetched. No request is open then.
-    is_installing: bool,
+    pub(super) is_installing: bool,
 }
 
 /// An open request.
