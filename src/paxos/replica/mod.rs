@@ -409,7 +409,9 @@ impl Replica {
         (next != Time(u64::MAX)).then_some(next)
     }
 
-    /// If this event loop woke much later than planned, it was blocked itself. Deadlines for other nodes are extended.
+    /// If the event loop woke much later than planned, this node was blocked, and its peers got nothing to answer. The
+    /// deadlines for their answers move by that delay. The earliest timer still fires: a follower that finds no
+    /// message of its leader after the block starts its pre-vote.
     fn allow_for_own_delay(&mut self, now: Time) {
         let Some(due) = self.deadline() else { return };
         let late = now.since(due);
