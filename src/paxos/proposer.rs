@@ -32,7 +32,7 @@ pub(crate) struct Phase1 {
     pub from_slot: Slot,
     /// Whether the record that marks the ballot as used has been synced. PREPARE is not sent before that.
     pub is_durable: bool,
-    /// When to send PREPARE again to nodes whose promise is incomplete.
+    /// When to send PREPARE again to nodes whose promise is incomplete. `Time(u64::MAX)` before the first PREPARE.
     pub resend_at: Time,
     promises: Promises,
 }

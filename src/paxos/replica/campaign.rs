@@ -359,12 +359,10 @@ impl Replica {
             return false; // a late message of an older leader, while this node's acceptor is down and cannot refuse it
         }
         match &self.proposer {
-            Proposer::Leader(leader) if leader.phase2.ballot < ballot => {
-                self.step_down(now, format!("{} leads at {ballot}", ballot.node), out);
-            }
+            // A leader follows its own ballot, so this one is higher.
+            Proposer::Leader(_) => self.step_down(now, format!("{} leads at {ballot}", ballot.node), out),
             // The leader is older than this candidate. This node's acceptor is down, or it would have refused above.
             Proposer::Candidate { phase1, .. } if phase1.ballot > ballot => return false,
-            Proposer::Leader(_) => return false,
             Proposer::Candidate { .. } | Proposer::PreCandidate(_) | Proposer::Follower => {
                 self.proposer = Proposer::Follower
             }

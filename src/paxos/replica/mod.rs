@@ -401,7 +401,7 @@ impl Replica {
         let mut next = self.election.deadline();
         match &self.proposer {
             Proposer::Leader(leader) => next = next.min(leader.deadline(&self.config)),
-            Proposer::Candidate { phase1, .. } if phase1.is_durable => next = next.min(phase1.resend_at),
+            Proposer::Candidate { phase1, .. } => next = next.min(phase1.resend_at),
             _ => {}
         }
         let others = [self.catch_up.deadline(), self.recovery_deadline(), self.duel_at];
@@ -512,8 +512,8 @@ impl Replica {
     pub fn timers(&self) -> Vec<(&'static str, Time)> {
         let mut timers = match &self.proposer {
             Proposer::Leader(leader) => leader.timers(&self.config),
-            Proposer::Candidate { phase1, .. } if phase1.is_durable => vec![("resend_prepare", phase1.resend_at)],
-            Proposer::Candidate { .. } | Proposer::PreCandidate(_) | Proposer::Follower => Vec::new(),
+            Proposer::Candidate { phase1, .. } => vec![("resend_prepare", phase1.resend_at)],
+            Proposer::PreCandidate(_) | Proposer::Follower => Vec::new(),
         };
         let election = match &self.proposer {
             Proposer::Follower if self.election.following().is_some() => "leader_lost",
