@@ -285,4 +285,13 @@ mod tests {
         let _ = acceptor.accept(ballot(1, 1), Slot(1), &entry(b"a"));
         let _ = acceptor.accept(ballot(1, 1), Slot(1), &entry(b"b"));
     }
+
+    #[test]
+    #[should_panic(expected = "accepting-raises-promise")]
+    fn vote_above_the_promise_panics() {
+        let mut acceptor = Acceptor::default();
+        acceptor.recover_accepted(Slot(1), ballot(2, 1), entry(b"a"));
+        acceptor.promised = ballot(1, 1);
+        acceptor.check();
+    }
 }

@@ -56,4 +56,9 @@ mod tests {
         let ascending = [Ballot::ZERO, b(1, 1), b(1, 2), b(2, 1), b(2, 3), b(10, 1), b(u64::MAX, 1)];
         assert!(ascending.windows(2).all(|pair| pair[0] < pair[1]));
     }
+
+    #[test]
+    fn last_configuration_ends_at_the_counter_limit() {
+        assert_eq!(Ballot::floor(CONFIG_MAX + 1).round, 1 << 62);
+    }
 }

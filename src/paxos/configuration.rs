@@ -250,4 +250,27 @@ mod tests {
         assert!(load(&[(5, 11), (6, 12)]) && load(&[(2, 12)]));
         assert!(!load(&[(5, 3), (6, 9)]) && !load(&[(5, 3), (7, 12)]) && !load(&[(2, 12), (1, 3)]));
     }
+
+    #[test]
+    fn change_cannot_begin_in_the_next_slot() {
+        assert!(!Configurations::default().apply(Slot(5), &numbered(2, 6)));
+    }
+
+    #[test]
+    fn read_replica_is_a_permanent_learner() {
+        use MemberRole::{Learner, Voter};
+        for (role, target, expected) in [(Learner, Learner, true), (Learner, Voter, false), (Voter, Voter, false)] {
+            let member = Member { target: Some(target), ..Member::new(NodeId(1), String::new(), role) };
+            assert_eq!(member.is_read_replica(), expected, "{member:?}");
+        }
+    }
+
+    #[test]
+    fn announcement_lists_all_members() {
+        let announcement = Announcement { learners: vec![NodeId(1)], ..Announcement::founding(vec![NodeId(2)]) };
+        assert_eq!(Vec::from_iter(announcement.members()), [NodeId(2), NodeId(1)]);
+        assert_eq!([1, 2, 3].map(|id| announcement.lists(NodeId(id))), [true, true, false]);
+        assert_eq!(announcement.to_string(), "configuration 1 from slot 0: voters n2, learners n1");
+        assert_eq!(MemberRole::Learner.name(), "learner");
+    }
 }

@@ -327,4 +327,53 @@ mod tests {
         digests.evaluate(&Membership::founding([N1]), N1);
         assert_eq!(digests.health(), Health::Sound);
     }
+
+    #[test]
+    fn repeated_slot_keeps_older_digests() {
+        let mut digests = applied();
+        digests.note(Slot(10), 110);
+        assert_eq!(digests.first(), Slot(1));
+    }
+
+    #[test]
+    fn snapshot_discards_waiting_digests() {
+        let mut digests = applied();
+        digests.on_peer_digest(N2, Slot(12), 112);
+        digests.note(Slot(20), 120);
+        digests.on_peer_digest(N2, Slot(21), 0);
+        digests.note(Slot(21), 121);
+        assert_eq!(digests.health(), Health::Suspect { slot: Slot(21), peer: N2 });
+    }
+
+    #[test]
+    fn earlier_match_does_not_clear_a_mismatch() {
+        for (slot, is_sound) in [(7, false), (8, true)] {
+            for source in [Source::Peer(N2), Source::Quorum] {
+                let mut digests = applied();
+                digests.on_peer_digest(N2, Slot(8), 0);
+                digests.on_digest(source, Slot(slot), 100 + slot);
+                assert_eq!(digests.health() == Health::Sound, is_sound, "{source:?} matches at slot {slot}");
+            }
+        }
+    }
+
+    #[test]
+    fn quorum_digest_is_compared_once() {
+        let mut digests = applied();
+        for is_news in [true, false] {
+            digests.on_quorum_digest(Slot(9), 109);
+            assert_eq!(digests.take_news(), is_news);
+        }
+    }
+
+    #[test]
+    fn new_configuration_keeps_only_the_quorum_digest() {
+        let mut digests = applied();
+        digests.on_peer_digest(N2, Slot(8), 0);
+        digests.on_quorum_digest(Slot(11), 0);
+        digests.forget_peers();
+        assert_eq!(digests.health(), Health::Sound);
+        digests.note(Slot(11), 111);
+        assert!(digests.is_diverged());
+    }
 }

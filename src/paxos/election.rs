@@ -293,4 +293,15 @@ mod tests {
             assert!(at >= Time::from_millis(300) && at <= Time::from_millis(600), "{at}");
         }
     }
+
+    #[test]
+    fn early_campaigns_are_spread_over_half_a_heartbeat() {
+        let mut election = Election::new(timing(), Rules::KEPT, 7);
+        for _ in 0..20 {
+            election.campaign_after(Time::ZERO, Duration::from_millis(100));
+            assert!((Time::from_millis(100)..=Time::from_millis(125)).contains(&election.deadline()));
+            election.campaign_soon(Time::ZERO);
+            assert!(election.deadline() <= Time::from_millis(25));
+        }
+    }
 }

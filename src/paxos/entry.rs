@@ -69,3 +69,17 @@ impl fmt::Display for Entry {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn equal_checksums_do_not_make_entries_equal() {
+        let entry = crate::testing::entry(b"abc");
+        let with_body = |body| Entry { body, ..entry.clone() };
+        assert_eq!(entry, with_body(Bytes::copy_from_slice(b"abc")));
+        assert_ne!(entry, with_body(Bytes::copy_from_slice(b"abd")));
+        assert_ne!(entry, with_body(entry.body.slice(..2)), "a prefix at the same address");
+    }
+}

@@ -269,4 +269,24 @@ mod tests {
         assert_eq!(learner.highest(), Slot(9));
         learner.check();
     }
+
+    #[test]
+    fn cache_size_excludes_unapplied_entries() {
+        let mut learner = Learner::new(Slot::ZERO, 12, Rules::KEPT);
+        (1..=4).for_each(|slot| _ = learner.learn(Slot(slot), &entry(b"abc")));
+        learner.next_to_apply();
+        assert_eq!((learner.recent_bytes(), learner.cached_bytes()), (12, 3));
+        learner.skip_to(Slot(2), LogTime(0));
+        assert_eq!((learner.recent_bytes(), learner.cached_bytes()), (6, 0));
+    }
+
+    #[test]
+    #[should_panic(expected = "apply-without-holes")]
+    fn applying_past_a_hole_panics() {
+        let mut learner = Learner::new(Slot::ZERO, 0, Rules { apply_without_holes: false, ..Rules::KEPT });
+        learner.learn(Slot(2), &entry(b"b"));
+        assert_eq!(applied(&mut learner), [2]);
+        learner.rules = Rules::KEPT;
+        learner.check();
+    }
 }

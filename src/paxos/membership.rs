@@ -191,4 +191,16 @@ mod tests {
         membership.remove(&mut votes, NodeId(2));
         assert!(votes.is_empty());
     }
+
+    #[test]
+    fn half_of_the_voters_are_no_majority() {
+        assert!(!Membership::founding((1..=4).map(NodeId)).is_majority(VoterSet(0b11)));
+    }
+
+    #[test]
+    fn broken_rules_change_the_quorum() {
+        let without = |rule| Membership::founding((1..=5).map(NodeId)).under(Rules::KEPT.without(rule).unwrap());
+        assert_eq!(without("majority").quorum(), 2);
+        assert!(!without("more-than-majority").suffice(4));
+    }
 }

@@ -380,3 +380,17 @@ impl fmt::Display for Note {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn drain_empties_the_outbox() {
+        let mut out = Outbox::default();
+        out.note(Note::AcceptorFailed);
+        assert_eq!((out.len(), out.is_empty()), (1, false));
+        out.drain();
+        assert_eq!((out.len(), out.is_empty()), (0, true));
+    }
+}

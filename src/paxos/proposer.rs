@@ -350,7 +350,8 @@ mod tests {
         phase1.next_attempt();
         phase1.add(&members, NodeId(2), of(1, part(1, 3, false, vec![])));
         assert!(!phase1.add(&members, NodeId(2), of(2, part(4, 9, true, vec![]))), "two moments");
-        assert!(phase1.add(&members, NodeId(2), of(1, part(4, 9, true, vec![]))), "one moment, told late");
+        assert!(phase1.add(&members, NodeId(2), of(1, part(4, 9, true, vec![]))), "the first attempt is complete");
+        assert!(phase1.add(&members, NodeId(3), of(2, part(1, 9, true, vec![]))), "the second attempt counts, too");
     }
 
     #[test]
@@ -391,5 +392,44 @@ mod tests {
         assert_eq!(phase2.vote(&members, Slot(1), NodeId(3)), Some(entry(b"a")), "its own vote is not needed");
         assert_eq!(phase2.vote(&members, Slot(1), NodeId(1)), None, "more votes than needed change nothing");
         assert_eq!(phase2.open_size(), (0, 0));
+    }
+
+    #[test]
+    fn report_does_not_depend_on_node_order() {
+        for (newer, older) in [(1, 2), (2, 1)] {
+            let mut phase1 = Phase1::new(ballot(5, 1), Slot(1), Time::ZERO);
+            phase1.add(&members(), NodeId(newer), part(1, 1, true, vec![at(1, 4, false, b"new")]));
+            phase1.add(&members(), NodeId(older), part(1, 1, true, vec![at(1, 2, false, b"old")]));
+            let report = phase1.report(&members(), Rules::KEPT);
+            assert_eq!((&report.accepted[&Slot(1)].1, report.chosen_upto_at), (&entry(b"new"), None));
+        }
+    }
+
+    #[test]
+    fn repeated_part_keeps_a_complete_promise() {
+        let mut phase1 = Phase1::new(ballot(5, 1), Slot(1), Time::ZERO);
+        let first = part(1, 1, false, vec![]);
+        for part in [first.clone(), part(2, 2, true, vec![at(2, 4, false, b"a")]), first] {
+            phase1.add(&members(), NodeId(2), part);
+        }
+        assert_eq!(phase1.report(&members(), Rules::KEPT).highest(), Slot(2));
+    }
+
+    #[test]
+    fn promise_accounts_for_earlier_votes() {
+        let mut phase1 = Phase1::new(ballot(5, 1), Slot(2), Time::ZERO);
+        let votes = vec![at(3, 3, false, b"same"), at(4, 2, false, b"older"), at(5, 0, true, b"chosen")];
+        phase1.add(&members(), NodeId(2), Promise { chosen_upto: Slot(2), ..part(2, 5, true, votes) });
+        let remembered = (1..=6).filter(|slot| phase1.remembers(NodeId(2), ballot(3, 2), Slot(*slot)));
+        assert_eq!(Vec::from_iter(remembered), [1, 2, 3, 5]);
+    }
+
+    #[test]
+    fn broken_rule_counts_a_vote_twice() {
+        let rules = Rules { count_votes_once: false, ..Rules::KEPT };
+        let mut phase2 = Phase2::new(ballot(5, 1), &QuorumReport::default(), Slot::ZERO, Time::ZERO).under(rules);
+        phase2.open(Slot(1), entry(b"a"), Time::ZERO);
+        assert_eq!(phase2.vote(&members(), Slot(1), NodeId(2)), None);
+        assert_eq!(phase2.vote(&members(), Slot(1), NodeId(2)), Some(entry(b"a")));
     }
 }

@@ -185,6 +185,7 @@ mod tests {
         grants.tick(at(1_800)); // a clock does not go back
         grants.tick(at(2_000));
         assert_eq!(grants.blocking(NodeId(2)), None);
+        assert!(grants.grant(ballot(1, 1)), "the expired grant is forgotten");
     }
 
     #[test]
@@ -222,5 +223,13 @@ mod tests {
             let term = term(LENGTH, ppm).as_secs_f64();
             assert!(term / (1.0 - rate) <= LENGTH.as_secs_f64() / (1.0 + rate), "{ppm} ppm");
         }
+    }
+
+    #[test]
+    fn broken_rule_skips_the_restart_wait() {
+        let mut grants = Grants::under(Rules { wait_for_leases: false, ..Rules::KEPT });
+        grants.set_length(LENGTH);
+        grants.tick(at(1_000));
+        assert_eq!(grants.blocking(NodeId(1)), None);
     }
 }

@@ -352,6 +352,8 @@ mod tests {
         rounds.propose(Slot(4));
         rounds.voted(&members, NodeId(3), Slot(5));
         assert_eq!(rounds.confirmed(), second);
+        rounds.propose(Slot(6));
+        assert_eq!(rounds.carried, [(Slot(4), second)], "memory does not grow with slots or confirmed rounds");
     }
 
     #[test]
@@ -379,5 +381,14 @@ mod tests {
         fresh.heartbeat(ms(10), Duration::from_millis(4), Slot(7), Slot(5));
         assert_eq!(fresh.age(ms(20), Slot(6)), None, "slot 7 is not applied yet");
         assert_eq!(fresh.age(ms(20), Slot(7)), Some(Duration::from_millis(14)));
+    }
+
+    #[test]
+    fn lagging_follower_still_learns_its_age() {
+        let ms = Time::from_millis;
+        let mut fresh = Freshness::default();
+        fresh.heartbeat(ms(10), Duration::ZERO, Slot(7), Slot(5));
+        fresh.heartbeat(ms(20), Duration::ZERO, Slot(9), Slot(6));
+        assert_eq!(fresh.age(ms(30), Slot(7)), Some(Duration::from_millis(20)));
     }
 }

@@ -145,4 +145,20 @@ mod tests {
         assert_eq!(suspends.age(at(5_260), at(5_210)), Duration::from_millis(50), "since the resume");
         assert_eq!(suspends.with_suspends(at(5_210)).since(at(5_190)), age);
     }
+
+    #[test]
+    fn suspend_adds_its_length_plus_the_clock_error() {
+        let mut suspends = SuspendDetector::default();
+        let now = Time::from_millis(1_000);
+        suspends.read(Time::ZERO, Boottime(0));
+        assert!(suspends.read(now, Boottime(now.0) + Duration::from_millis(500)));
+        assert_eq!(suspends.with_suspends(now), Time::from_millis(1_500) + SUSPEND_ERROR);
+        assert_eq!(suspends.age(now, now), Duration::ZERO);
+    }
+
+    #[test]
+    fn earliest_skips_missing_deadlines() {
+        assert_eq!(earliest([Some(Time(5)), Some(Time(3)), None]), Some(Time(3)));
+        assert_eq!(earliest([None]), None);
+    }
 }

@@ -334,3 +334,16 @@ impl Replica {
         self.after_learning(now, out);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_sources_in_later_configurations_are_kept() {
+        let mut catch_up = CatchUp::default();
+        (2..=4).for_each(|config| catch_up.add_source(NodeId(config), config.into()));
+        catch_up.forget_sources_upto(3);
+        assert_eq!(catch_up.ahead, [(NodeId(4), 4)].into());
+    }
+}

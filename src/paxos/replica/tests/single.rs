@@ -1,40 +1,15 @@
 //! Tests of single replicas with hand-made messages: the age of state, limits, and faults of peers.
 
 use super::*;
-use crate::LogTime;
-use crate::election::Timing;
-use crate::message::{AcceptedEntry, Heartbeat, HeartbeatAck, Promise};
-use crate::outbox::Output;
-use crate::rules::Rules;
-use crate::testing::{ballot, entry};
-use crate::time::Boottime;
+use crate::message::{AcceptedEntry, Heartbeat, HeartbeatAck, Promise, RecoverAnswer};
 
 const MS: fn(u64) -> Time = Time::from_millis;
 
 fn replica(node: u16) -> Replica {
-    let incarnation = Incarnation::default();
-    let mut replica = Replica::new(Config {
-        node: NodeId(node),
-        membership: Membership::founding([1, 2, 3].map(NodeId)),
-        alpha: crate::configuration::ALPHA,
-        incarnation,
-        base: Slot::ZERO,
-        timing: Timing {
-            heartbeat: Duration::from_millis(50),
-            election_timeout: Duration::from_millis(300),
-            backoff_base: Duration::from_millis(30),
-            backoff_max: Duration::from_millis(1000),
-        },
-        rules: Rules { pre_vote: false, ..Rules::KEPT },
-        read_lease_ppm: None,
-        cache_bytes: 1 << 20,
-        part_bytes: PART_BYTES,
-        backlog_bytes: usize::MAX,
-        seed: 1,
-        noop: || entry(b"noop"),
-    });
+    let rules = Rules { pre_vote: false, ..Rules::KEPT };
+    let mut replica = Replica::new(Config { node: NodeId(node), rules, backlog_bytes: usize::MAX, ..config(3) });
     for peer in [1, 2, 3] {
-        replica.know(NodeId(peer), incarnation);
+        replica.know(NodeId(peer), FIRST_INCARNATION);
     }
     replica.set_may_vote(true);
     replica.start(MS(1));
@@ -489,4 +464,44 @@ fn after_a_suspend_no_lease_counts_that_was_granted_or_held_before() {
     assert_eq!(bound, Some(Duration::from_millis(500)), "bound for a full length again");
     n1.begin_round(MS(5_620), &mut out);
     assert!(n1.lease_left().is_some(), "a round that began after the suspend counts");
+}
+
+#[test]
+fn promise_may_report_the_last_slot_in_reach() {
+    let mut out = Outbox::default();
+    let mut n2 = replica(2);
+    for slot in [65_536, 65_537] {
+        n2.on_message(MS(100), NodeId(1), accept(ballot(1, 1), slot, b"a"), &mut out);
+    }
+    let promise = n2.promise_parts(ballot(1, 1), 1, Slot(1)).remove(0);
+    assert_eq!(promise.last, Slot(65_536));
+    replica(1).on_message(MS(100), NodeId(2), Message::Promise(promise), &mut out);
+    assert_eq!(faults(&mut out), []);
+}
+
+#[test]
+fn messages_report_their_slot_range() {
+    let mut n2 = replica(2);
+    n2.on_message(MS(100), NodeId(1), accept(ballot(1, 1), 3, b"a"), &mut Outbox::default());
+    let promise = n2.promise_parts(ballot(1, 1), 1, Slot(3)).remove(0);
+    assert_eq!(
+        promise.to_string(),
+        "ballot=1.1 attempt=1 slots=3..3 chosen_upto=0 [slot=3 at 1.1 batch(1 B crc=01610000)]"
+    );
+    let answer = RecoverAnswer { nonce: 1, highest: ballot(1, 1), lives: Vec::new(), promise: promise.clone() };
+    for message in [Message::Promise(promise), Message::RecoverAnswer(answer), chosen(3, b"a")] {
+        assert_eq!((message.slot(), message.last_slot()), (Some(Slot(3)), Some(Slot(3))), "{message}");
+    }
+}
+
+#[test]
+#[should_panic(expected = "learner-never-counts")]
+fn vote_of_a_nonvoter_panics() {
+    replica(4).accept(ballot(1, 1), Slot(1), &entry(b"a"), &mut Outbox::default());
+}
+
+#[test]
+#[should_panic(expected = "watermarks-never-fall")]
+fn watermark_below_the_recorded_one_panics() {
+    Replica { recorded_upto: Slot(1), ..replica(1) }.check();
 }

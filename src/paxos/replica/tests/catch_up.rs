@@ -1,0 +1,153 @@
+//! Nodes that fetch missing entries or a snapshot.
+
+use super::*;
+
+/// A cluster in which n3 has missed three chosen entries, and does not know it yet.
+fn n3_behind(config: Config) -> Cluster {
+    let mut cluster = Cluster::led(config);
+    cluster.cut_off = vec![3];
+    [b"abc", b"def", b"ghi"].into_iter().for_each(|body| cluster.commit(1, body));
+    cluster.cut_off.clear();
+    cluster
+}
+
+/// A cluster in which n3 has just asked n1 for the three entries that it has missed.
+fn n3_fetching(config: Config) -> Cluster {
+    let mut cluster = n3_behind(config);
+    cluster.step(1, Replica::begin_round);
+    cluster.deliver(&[1, 3]);
+    cluster
+}
+
+#[test]
+fn entries_are_fetched_from_memory_or_disk() {
+    for (cache_bytes, in_first_answer) in [(100, 2), (0, 3)] {
+        let mut cluster = n3_fetching(Config { cache_bytes, part_bytes: 6, ..config(3) });
+        assert_eq!(cluster.logged(3, "catches up from n1, slots=1..3"), 1);
+        cluster.deliver(&[3, 1, 3]);
+        assert_eq!(cluster.applied(3), in_first_answer);
+        cluster.settle();
+        cluster.restart(3);
+        assert_eq!(cluster.applied(3), 3);
+    }
+}
+
+#[test]
+fn fetch_of_unknown_slots_gets_an_empty_answer() {
+    let mut cluster = n3_behind(config(3));
+    for from in [Slot(0), Slot(4)] {
+        let mut out = Outbox::default();
+        cluster[1].on_fetch(NodeId(3), from, Slot(9), &mut out);
+        let message = Message::Chosen { first: from, entries: Vec::new(), chosen_upto: Slot(3) };
+        assert_eq!(Vec::from_iter(out.drain()), [Output::Send { to: NodeId(3), message }]);
+    }
+}
+
+#[test]
+fn fetch_rotates_through_silent_peers() {
+    let mut cluster = n3_fetching(config(4));
+    assert_eq!(cluster.timer(3, "catch_up"), Some(ms(300)));
+    cluster.run_alone(3, ms(900));
+    assert_eq!(cluster.receivers("FETCH"), [1, 2, 4, 1]);
+    cluster.link_up(3, 1);
+    assert_eq!(cluster.receivers("FETCH"), [1], "the answer may have been lost with the old link");
+}
+
+#[test]
+fn answer_reveals_further_chosen_slots() {
+    let mut cluster = n3_behind(config(3));
+    cluster.inject(3, 1, Message::Fetch { from: Slot(1), to: Slot(1) });
+    cluster.settle();
+    assert_eq!(cluster.applied(3), 3);
+}
+
+#[test]
+fn new_leader_fetches_the_chosen_prefix() {
+    let mut cluster = n3_behind(config(3));
+    cluster.cut_off = vec![1];
+    cluster.elect(3);
+    assert_eq!((cluster.applied(3), cluster.logged(3, "recovered=0")), (3, 1));
+    assert_eq!(cluster.timer(1, "fetch_mark"), None);
+    cluster.run(ms(400));
+    assert_eq!(cluster[3].role(), Role::Leader(ballot(2, 3)));
+}
+
+#[test]
+fn leader_repeats_phase_1_if_its_fetch_fails() {
+    let mut cluster = n3_behind(config(3));
+    cluster.campaign(3);
+    cluster.deliver(&[3, 2, 3]);
+    cluster.take("FETCH");
+    cluster.run(ms(290));
+    assert_eq!(cluster[3].used(), ballot(2, 3));
+    cluster.run(ms(10));
+    assert_eq!(cluster[3].used(), ballot(3, 3));
+}
+
+#[test]
+fn entry_chosen_by_a_rival_deposes_the_leader() {
+    for (slot, body, leads) in [(1, b"a", true), (1, b"b", false), (2, b"b", false)] {
+        let mut cluster = Cluster::led(config(3));
+        cluster.propose(1, entry(b"a"));
+        cluster.inject(2, 1, chosen(slot, body));
+        assert_eq!(cluster.leaders() == [1], leads);
+        assert!(!cluster[1].learner().knows(Slot(slot)));
+    }
+}
+
+#[test]
+fn node_does_not_campaign_while_installing() {
+    let mut cluster = n3_fetching(config(3));
+    assert!(!cluster.step(3, |replica, now, out| replica.begin_install(now, NodeId(2), out)), "n2 was not asked");
+    assert!(cluster.step(3, |replica, now, out| replica.begin_install(now, NodeId(1), out)));
+    cluster.network.clear();
+    cluster.inject(1, 3, Message::HandOver { ballot: ballot(1, 1) });
+    cluster.step(3, |replica, now, out| replica.set_duel(now, true, out));
+    cluster.run_alone(3, ms(700));
+    assert!(cluster.network.is_empty());
+    cluster.step(3, |replica, now, _| replica.end_install(now, Some(NodeId(1))));
+    cluster.tick(3);
+    assert_eq!(cluster.receivers("FETCH"), [2]);
+}
+
+#[test]
+#[should_panic(expected = "no-leader-while-installing")]
+fn leading_while_installing_panics() {
+    let mut cluster = n3_fetching(config(3));
+    cluster.step(3, |replica, now, out| replica.begin_install(now, NodeId(1), out));
+    cluster.elect(3);
+}
+
+#[test]
+fn watermark_proves_all_votes_after_a_gap() {
+    let mut cluster = n3_behind(config(3));
+    cluster.propose(1, entry(b"a"));
+    cluster.propose(1, entry(b"b"));
+    cluster.deliver(&[1, 2, 1]);
+    cluster.step(1, Replica::begin_round);
+    cluster.deliver(&[1, 3]);
+    assert_eq!(cluster[3].learner().chosen_after_gap(Slot(1)).count(), 2);
+    assert_eq!(cluster.take("FETCH")[0].message.last_slot(), Some(Slot(3)));
+}
+
+#[test]
+fn leader_does_not_fetch_its_open_slots() {
+    let mut cluster = Cluster::led(config(3));
+    cluster.propose(1, entry(b"lost"));
+    cluster.network.clear();
+    cluster.propose(1, entry(b"b"));
+    cluster.deliver(&[1, 2, 1]);
+    assert_eq!((cluster[1].learner().highest(), cluster.receivers("FETCH")), (Slot(2), vec![]));
+}
+
+#[test]
+fn snapshot_closes_a_gap() {
+    let mut cluster = Cluster::led(config(3));
+    cluster.inject(1, 2, chosen(4, b"a"));
+    cluster[2].skip_to(Slot(3), LogTime(0));
+    assert!(cluster[2].has_to_apply());
+    assert_eq!(
+        cluster[2].hard_state(),
+        Some(HardState { promised: ballot(1, 1), used: Ballot::ZERO, chosen_upto: Slot(4) })
+    );
+}
