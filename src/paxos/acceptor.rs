@@ -221,7 +221,7 @@ mod tests {
     use crate::testing::{ballot, entry};
 
     #[test]
-    fn a_promise_never_goes_down_and_equal_ballots_are_granted_again() {
+    fn promised_ballot_never_falls() {
         let mut acceptor = Acceptor::default();
         // ballot of PREPARE, is it granted?, promised afterwards
         let table = [((1, 1), true, (1, 1)), ((1, 1), true, (1, 1)), ((2, 3), true, (2, 3)), ((2, 2), false, (2, 3))];
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acceptance_is_tested_against_the_promise_and_raises_it() {
+    fn accept_below_the_promise_is_refused() {
         let mut acceptor = Acceptor::default();
         acceptor.accept(ballot(3, 1), Slot(1), &entry(b"a")).expect("nothing is promised");
         assert_eq!(acceptor.promised(), ballot(3, 1), "accepting promises, too");
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_from_the_log_raises_the_promise() {
+    fn replayed_vote_raises_the_promise() {
         let mut acceptor = Acceptor::default();
         acceptor.recover_promised(ballot(2, 1));
         acceptor.recover_accepted(Slot(1), ballot(3, 1), entry(b"a"));
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_accept_is_known_and_a_higher_ballot_replaces_the_vote() {
+    fn only_a_higher_ballot_replaces_a_vote() {
         let mut acceptor = Acceptor::default();
         assert_eq!(acceptor.accept(ballot(1, 1), Slot(7), &entry(b"a")), Ok(Change::New));
         assert_eq!(acceptor.accept(ballot(1, 1), Slot(7), &entry(b"a")), Ok(Change::Known));
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_is_shown_and_becomes_a_vote_only_by_an_accept_of_its_own() {
+    fn copy_becomes_a_vote_only_by_accept() {
         let mut acceptor = Acceptor::default();
         assert!(acceptor.copy(Slot(1), ballot(2, 2), &entry(b"a")));
         assert!(!acceptor.copy(Slot(1), ballot(1, 1), &entry(b"b")), "an older ballot's");

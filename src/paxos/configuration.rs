@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_next_number_takes_effect_and_only_while_no_switch_is_pending() {
+    fn changes_take_effect_one_at_a_time() {
         let mut configurations = Configurations::default();
         assert!(!configurations.apply(Slot(4), &numbered(3, 7)));
         assert!(configurations.apply(Slot(5), &numbered(2, 8)));
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_holds_the_current_configuration_before_the_pending_one() {
+    fn snapshot_configurations_must_be_in_order() {
         let load = |all: &[(u64, u64)]| {
             let mut configurations = Configurations::default();
             let mut all = all.iter().map(|(number, first)| numbered(*number, *first));

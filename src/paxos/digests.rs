@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_ahead_is_compared_once_its_slot_is_applied_and_an_old_one_is_not_missed() {
+    fn peer_digest_waits_for_its_slot() {
         let mut digests = applied();
         digests.on_peer_digest(N2, Slot(12), 112);
         digests.on_peer_digest(N2, Slot(15), 0); // newer; the lower slot is kept
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn only_recent_slots_are_kept_and_a_state_that_comes_as_a_whole_begins_anew() {
+    fn only_recent_consecutive_digests_are_kept() {
         let mut digests = Digests::default();
         (1..=DIGESTS_KEPT as u64 + 5).for_each(|slot| digests.note(Slot(slot), slot));
         assert_eq!((digests.first(), digests.digest_at(Slot(5)), digests.digest_at(Slot(6))), (Slot(6), None, Some(6)));
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_with_a_quorum_behind_it_is_sound_and_the_other_one_is_told() {
+    fn quorum_digest_identifies_a_diverged_follower() {
         let mut leader = applied();
         leader.on_peer_digest(N3, Slot(8), 0);
         leader.evaluate(&three(), N1);
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_differs_from_a_quorum_is_the_wrong_one_and_its_followers_come_to_know_it() {
+    fn leader_contradicted_by_a_quorum_is_diverged() {
         let mut leader = applied();
         leader.on_peer_digest(N2, Slot(6), 0);
         leader.on_peer_digest(N3, Slot(8), 0);
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_is_equal_again_has_built_its_state_anew() {
+    fn later_match_clears_a_mismatch() {
         let mut digests = applied();
         digests.on_peer_digest(N2, Slot(4), 0);
         digests.on_peer_digest(N2, Slot(9), 109);
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_of_one_has_nobody_to_differ_from() {
+    fn single_voter_never_diverges() {
         let mut digests = applied();
         digests.evaluate(&Membership::founding([N1]), N1);
         assert_eq!(digests.health(), Health::Sound);

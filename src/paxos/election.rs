@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn backoff_grows_with_full_jitter_up_to_its_cap_and_a_live_leader_resets_it() {
+    fn backoff_grows_until_a_leader_is_heard() {
         let mut election = Election::new(timing(), Rules::KEPT, 7);
         let mut longest = Duration::ZERO;
         for tries in 1..=40_u32 {

@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_vote_counts_only_from_the_life_that_is_on_disk_here_and_is_the_newest() {
+    fn only_the_newest_stored_incarnation_counts() {
         let (a, b, c) = (NodeId(1), NodeId(2), NodeId(3));
         let life = |generation, token| Incarnation { generation, token };
         let vote = |incarnation, list: &[(NodeId, u32)]| Voter { incarnation, generations: list.into() };
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_forgotten_life_voted_is_nothing_that_the_next_must_show() {
+    fn new_incarnation_clears_the_highest_vote() {
         let (a, b) = (NodeId(1), NodeId(2));
         let life = |generation| Incarnation { generation, token: 7 };
         let mut lives = Incarnations::new(a, life(1));

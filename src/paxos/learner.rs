@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn old_entries_leave_memory_and_unapplied_ones_never_do() {
+    fn cache_evicts_only_applied_entries() {
         let mut learner = Learner::new(Slot::ZERO, 40, Rules::KEPT);
         for slot in 1..=10 {
             learner.learn(Slot(slot), &entry(b"0123456789"));
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_takes_the_place_of_entries_and_joins_what_is_known_behind_it() {
+    fn snapshot_extends_the_chosen_prefix() {
         let mut learner = Learner::new(Slot::ZERO, 1 << 20, Rules::KEPT);
         for slot in [1, 2, 5, 6, 9] {
             learner.learn(Slot(slot), &entry(b"e"));

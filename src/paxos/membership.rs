@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn witnesses_meet_every_quorum_beside_the_node_that_forgot() {
+    fn witnesses_intersect_every_quorum() {
         for members in 1..=9_usize {
             let membership = Membership::founding((1..=members as u16).map(NodeId));
             let (quorum, witnesses) = (membership.quorum(), membership.witnesses());
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_do_not_vote_and_forgotten_lives_are_taken_out() {
+    fn voter_set_holds_only_voters() {
         let membership = Membership::founding([NodeId(3), NodeId(1), NodeId(2)]);
         let mut votes = VoterSet::EMPTY;
         assert!(!membership.add(&mut votes, NodeId(9)));

@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn the_entry_of_the_highest_ballot_wins_and_a_chosen_one_wins_over_all() {
+    fn report_prefers_chosen_then_highest_ballot() {
         let members = members();
         let mut phase1 = Phase1::new(ballot(5, 1), Slot(1), Time::ZERO);
         assert!(!phase1.add(
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_counts_once_it_is_whole_and_a_repeated_one_once() {
+    fn only_complete_promises_count() {
         let members = members();
         let mut phase1 = Phase1::new(ballot(5, 1), Slot(1), Time::ZERO);
         assert!(!phase1.add(&members, NodeId(1), part(1, 3, true, vec![])));
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_two_attempts_are_not_mixed_and_any_one_attempt_will_do() {
+    fn promise_parts_must_share_an_attempt() {
         let members = members();
         let mut phase1 = Phase1::new(ballot(5, 1), Slot(1), Time::ZERO);
         let of = |attempt, mut part: Promise| {
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_behind_all_that_was_voted_for_is_on_its_way_and_what_was_passed_over_is_lost() {
+    fn skipped_slots_are_resent_first() {
         let at = Time::from_millis;
         let slots = |overdue: Vec<(Slot, Open)>| overdue.into_iter().map(|(slot, _)| slot.0).collect::<Vec<u64>>();
         let mut phase2 = Phase2::new(ballot(5, 1), &QuorumReport::default(), Slot::ZERO, at(0));
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_from_before_a_loss_of_state_chooses_nothing() {
+    fn vote_of_a_lost_incarnation_is_dropped() {
         let members = Membership::founding((1..=5).map(NodeId));
         let mut phase2 = Phase2::new(ballot(1, 1), &QuorumReport::default(), Slot::ZERO, Time::ZERO);
         phase2.open(Slot(1), entry(b"a"), Time::ZERO);
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_is_chosen_by_distinct_voters_at_least_a_majority() {
+    fn choosing_needs_a_majority_of_distinct_voters() {
         let members = members();
         let mut phase2 = Phase2::new(ballot(5, 1), &QuorumReport::default(), Slot::ZERO, Time::ZERO);
         phase2.open(Slot(1), entry(b"a"), Time::ZERO);

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_grant_binds_against_all_but_its_holder_until_its_length_has_passed() {
+    fn grant_blocks_other_nodes_until_expiry() {
         let mut grants = granting();
         assert_eq!(grants.blocking(NodeId(2)), None, "the wait of the start is over");
         assert!(grants.grant(ballot(1, 1)));
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_given_up_at_an_older_ballot_does_not_end_a_newer_grant() {
+    fn old_release_keeps_a_newer_grant() {
         let mut grants = granting();
         grants.grant(ballot(3, 1));
         grants.release(ballot(2, 1));
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_binds_against_everybody_for_the_length() {
+    fn restart_blocks_prepare_for_one_lease() {
         let mut grants = Grants::default();
         grants.set_length(LENGTH);
         assert!(grants.blocking(NodeId(1)).is_some(), "before the clock was read");
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn the_holders_term_ends_before_any_grant_whatever_the_clocks_do_within_the_bound() {
+    fn lease_term_allows_for_clock_drift() {
         for ppm in [0_u32, 200, 10_000, 100_000] {
             let rate = f64::from(ppm) / 1e6;
             let term = term(LENGTH, ppm).as_secs_f64();

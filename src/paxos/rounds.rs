@@ -292,7 +292,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_round_is_confirmed_by_a_quorum_of_answers_to_it_or_to_a_later_one() {
+    fn quorum_of_answers_confirms_a_round() {
         let members = Membership::founding([NodeId(1), NodeId(2), NodeId(3)]);
         let mut rounds = Rounds::default();
         let first = rounds.begin(Time::from_millis(1), None);
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_one_of_two_overlapping_pauses_does_not_end_the_other() {
+    fn overlapping_pauses_end_independently() {
         let (ms, second) = (Time::from_millis, Duration::from_secs(1));
         for (long, short) in [(Pauser::Peer, Pauser::Own), (Pauser::Own, Pauser::Peer)] {
             let mut heard = Heard::new(ms(100));
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_from_before_a_loss_of_state_confirms_no_round() {
+    fn answer_of_a_lost_incarnation_is_dropped() {
         let members = Membership::founding((1..=5).map(NodeId));
         let mut rounds = Rounds::default();
         let round = rounds.begin(Time::from_millis(1), None);
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_confirms_the_rounds_that_were_begun_before_its_slot_was_proposed() {
+    fn vote_confirms_only_earlier_rounds() {
         let members = Membership::founding([NodeId(1), NodeId(2), NodeId(3)]);
         let mut rounds = Rounds::default();
         rounds.propose(Slot(1)); // before any round: it carries none
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quorum_is_lost_a_timeout_after_the_sign_of_the_quorum_th_newest() {
+    fn quorum_times_out_with_its_oldest_answer() {
         let (ms, timeout) = (Time::from_millis, Duration::from_millis(100));
         let members = Membership::founding((1..=5).map(NodeId));
         let mut heard = LastHeard::all(&members, ms(10));
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_read_is_never_told_younger_than_it_is() {
+    fn stale_read_age_is_an_upper_bound() {
         let ms = Time::from_millis;
         let mut fresh = Freshness::default();
         assert_eq!(fresh.age(ms(5), Slot(0)), None);

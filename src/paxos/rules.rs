@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_rule_has_a_name_and_a_switch_of_its_own() {
+    fn each_rule_has_its_own_switch() {
         assert!(Rules::KEPT.broken().is_empty());
         for name in Rules::names() {
             let rules = Rules::KEPT.without(name).expect("it is a rule's name");

@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_counts_what_was_proposed_before_its_round() {
+    fn marks_record_the_bytes_proposed_before_a_round() {
         let mut proposed = Proposed::default();
         let mut mark = |rounds: std::ops::Range<u64>, answered: [u64; 4]| {
             for round in rounds.step_by(2) {

@@ -70,7 +70,7 @@ fn heartbeat(n1: &mut Replica, now: Time, out: &mut Outbox) -> Heartbeat {
 }
 
 #[test]
-fn votes_behind_a_gap_are_learned_once_each_and_a_late_vote_closes_the_gap() {
+fn watermark_scan_stops_at_a_known_slot() {
     let (mut n2, mut out) = (replica(2), Outbox::default());
     let mut accept = |n2: &mut Replica, slot, chosen_upto| {
         let message = Message::Accept {
@@ -95,7 +95,7 @@ fn votes_behind_a_gap_are_learned_once_each_and_a_late_vote_closes_the_gap() {
 /// If choosing were enough, the proposer could miss a change of members in that slot, and propose past the last slot of
 /// its configuration.
 #[test]
-fn a_chosen_slot_opens_the_window_only_once_it_is_applied() {
+fn alpha_window_advances_on_apply() {
     let mut out = Outbox::default();
     let mut n1 = leader(&mut out);
     n1.config.alpha = 1;
@@ -119,7 +119,7 @@ fn a_chosen_slot_opens_the_window_only_once_it_is_applied() {
 /// A slow sync or a suspended process keeps a leader from sending heartbeats. The lack of answers then does not mean
 /// that its peers are down.
 #[test]
-fn a_leader_that_was_blocked_itself_does_not_take_the_others_for_silent() {
+fn blocked_leader_extends_its_quorum_timeout() {
     for (until, leads) in [(MS(1550), true), (MS(1650), false)] {
         let mut out = Outbox::default();
         let mut n1 = leader(&mut out);
@@ -130,7 +130,7 @@ fn a_leader_that_was_blocked_itself_does_not_take_the_others_for_silent() {
 }
 
 #[test]
-fn a_leader_does_not_echo_the_clock_of_a_process_that_is_gone() {
+fn new_link_resets_the_clock_echo() {
     let mut out = Outbox::default();
     let mut n1 = leader(&mut out);
     ack(&mut n1, MS(1010), 3_600_000, &mut out);
@@ -143,7 +143,7 @@ fn a_leader_does_not_echo_the_clock_of_a_process_that_is_gone() {
 }
 
 #[test]
-fn a_new_leader_confirms_no_mark_before_it_knows_all_that_phase_1_showed() {
+fn heartbeat_is_unconfirmed_until_recovered_slots_are_chosen() {
     let mut out = Outbox::default();
     let mut n1 = leader(&mut out);
     ack(&mut n1, MS(1010), 1, &mut out);
@@ -158,7 +158,7 @@ fn a_new_leader_confirms_no_mark_before_it_knows_all_that_phase_1_showed() {
 }
 
 #[test]
-fn an_echo_of_a_moment_that_is_still_to_come_tells_no_age() {
+fn clock_echo_from_the_future_is_ignored() {
     let mut out = Outbox::default();
     let mut n2 = replica(2);
     // A reading of an earlier process, and the highest value that a frame can carry.
@@ -181,7 +181,7 @@ fn an_echo_of_a_moment_that_is_still_to_come_tells_no_age() {
 }
 
 #[test]
-fn a_node_that_misses_a_slot_heaps_up_a_bounded_part_of_what_follows() {
+fn votes_after_a_gap_are_bounded() {
     const LARGE: &[u8] = &[b'v'; 1 << 20];
     let mut out = Outbox::default();
     let mut n2 = replica(2);
@@ -239,7 +239,7 @@ fn faults(out: &mut Outbox) -> Vec<(NodeId, PeerFault)> {
 }
 
 #[test]
-fn a_second_entry_at_one_ballot_is_refused_and_the_first_keeps_the_vote() {
+fn second_entry_at_one_ballot_is_refused() {
     let mut out = Outbox::default();
     let mut n2 = replica(2);
     let accept = |body: &'static [u8]| Message::Accept {
@@ -261,7 +261,7 @@ fn a_second_entry_at_one_ballot_is_refused_and_the_first_keeps_the_vote() {
 }
 
 #[test]
-fn a_slot_near_the_end_of_all_numbers_makes_nobody_count_up_to_it() {
+fn slot_out_of_reach_is_refused() {
     const FAR: Slot = Slot((1 << 62) - 1);
     let mut out = Outbox::default();
     // An acceptor does not take it, and so reports none.
@@ -298,7 +298,7 @@ fn a_slot_near_the_end_of_all_numbers_makes_nobody_count_up_to_it() {
 /// A leader does not know the age of its state before it has applied what its phase 1 reported: the leader before it
 /// may have acknowledged that.
 #[test]
-fn a_new_leader_reports_no_age_before_it_has_applied_what_phase_1_reported() {
+fn age_is_unknown_until_recovered_slots_are_applied() {
     let mut out = Outbox::default();
     let mut n1 = leader(&mut out);
     ack(&mut n1, MS(1010), 1, &mut out);
@@ -325,7 +325,7 @@ fn a_promise_reports_chosen_entries_beyond_a_gap() {
 }
 
 #[test]
-fn only_the_present_leader_can_hand_over() {
+fn only_the_current_leader_can_hand_over() {
     let mut out = Outbox::default();
     let mut n2 = replica(2);
     let accept =
@@ -345,7 +345,7 @@ fn only_the_present_leader_can_hand_over() {
 
 /// Otherwise two copies of one answer would start two series of questions, and so on.
 #[test]
-fn a_second_copy_of_an_answer_starts_no_new_question() {
+fn duplicate_answer_causes_no_fetch() {
     let mut out = Outbox::default();
     let mut n2 = replica(2);
     let accept =
@@ -364,7 +364,7 @@ fn a_second_copy_of_an_answer_starts_no_new_question() {
 }
 
 #[test]
-fn questions_that_nobody_can_answer_go_round_with_a_pause() {
+fn empty_answers_slow_down_fetches() {
     let mut out = Outbox::default();
     let mut n2 = replica(2);
     let accept =
@@ -393,7 +393,7 @@ fn questions_that_nobody_can_answer_go_round_with_a_pause() {
 }
 
 #[test]
-fn without_room_nothing_is_accepted_or_learned_and_nothing_that_is_chosen_is_proposed_over() {
+fn full_disk_prevents_storing_entries() {
     let mut out = Outbox::default();
     let mut n2 = replica(2);
     n2.set_free_bytes(100);
@@ -447,7 +447,7 @@ fn alone() -> (Replica, Outbox) {
 }
 
 #[test]
-fn after_a_suspend_no_lease_counts_that_was_granted_or_held_before() {
+fn suspend_invalidates_all_leases() {
     let (mut n1, mut out) = alone();
     n1.config.read_lease_ppm = Some(200);
     n1.set_read_lease_length(Duration::from_millis(500));

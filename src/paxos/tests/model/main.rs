@@ -81,7 +81,7 @@ fn small_worlds() -> Vec<World> {
 }
 
 #[test]
-fn no_state_of_a_small_world_breaks_a_rule() {
+fn invariants_hold_in_every_reachable_state() {
     let (mut worlds, mut least) = (small_worlds(), 1_000_000);
     match std::env::var("MODEL").as_deref() {
         Err(_) => {}
@@ -189,7 +189,7 @@ fn lesson(rule: &'static str, steps: usize, states_max: usize, make: impl FnOnce
 }
 
 #[test]
-fn each_broken_rule_that_a_small_world_can_show_is_found_by_a_shortest_path() {
+fn broken_rules_yield_shortest_counterexamples() {
     let comes_back = |world| World { ballots: [2, 1, 0], ..world };
     let acceptor_crashes = |world: World| world.with_crashes([0, 0, 1], 1);
     let leader_crashes = |world: World| world.with_crashes([1, 0, 0], 1);
