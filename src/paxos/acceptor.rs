@@ -269,12 +269,12 @@ mod tests {
     fn copy_becomes_a_vote_only_by_accept() {
         let mut acceptor = Acceptor::default();
         assert!(acceptor.copy(Slot(1), ballot(2, 2), &entry(b"a")));
-        assert!(!acceptor.copy(Slot(1), ballot(1, 1), &entry(b"b")), "an older ballot's");
+        assert!(!acceptor.copy(Slot(1), ballot(1, 1), &entry(b"b")), "a lower ballot does not replace the copy");
         assert_eq!((acceptor.promised(), acceptor.votes_from(Slot(1)).count()), (ballot(2, 2), 1));
         assert!(acceptor.accept(ballot(1, 1), Slot(1), &entry(b"b")).is_err());
         assert_eq!(acceptor.accept(ballot(2, 2), Slot(1), &entry(b"a")), Ok(Change::New));
         assert_eq!(acceptor.accept(ballot(2, 2), Slot(1), &entry(b"a")), Ok(Change::Known));
-        assert!(!acceptor.copy(Slot(1), ballot(2, 2), &entry(b"a")), "a vote stays one");
+        assert!(!acceptor.copy(Slot(1), ballot(2, 2), &entry(b"a")), "a copy does not replace a vote");
         acceptor.check();
     }
 

@@ -30,11 +30,11 @@ pub enum MemberRole {
 /// One member of a configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its id.
+    /// The member's id.
     pub node: NodeId,
     /// Where peers and clients reach it, `host:port`.
     pub address: String,
-    /// Its role in this configuration.
+    /// The member's role in this configuration.
     pub role: MemberRole,
     /// The role that the change in progress will give it; `None`: it will be removed.
     pub target: Option<MemberRole>,
@@ -70,7 +70,7 @@ pub struct Configurations {
 pub struct Announcement {
     /// The number of the configuration.
     pub number: u64,
-    /// Its first slot. All earlier slots are chosen.
+    /// The first slot of the configuration. All earlier slots are chosen.
     pub first: Slot,
     /// In ascending order.
     pub voters: Vec<NodeId>,
@@ -112,7 +112,7 @@ impl Configuration {
         members.map(|member| member.node).collect()
     }
 
-    /// What peers are told about it.
+    /// The summary of this configuration that is sent to peers.
     pub fn announcement(&self) -> Announcement {
         Announcement {
             number: self.number,

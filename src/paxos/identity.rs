@@ -197,42 +197,42 @@ mod tests {
     #[test]
     fn only_the_newest_stored_incarnation_counts() {
         let (a, b, c) = (NodeId(1), NodeId(2), NodeId(3));
-        let life = |generation, token| Incarnation { generation, token };
+        let incarnation = |generation, token| Incarnation { generation, token };
         let vote = |incarnation, list: &[(NodeId, u32)]| Voter { incarnation, generations: list.into() };
-        let mut lives = Incarnations::new(a, life(1, 10));
-        lives.set_voters(&[a, b, c]);
+        let mut known = Incarnations::new(a, incarnation(1, 10));
+        known.set_voters(&[a, b, c]);
         let mut outdated = Vec::new();
-        assert!(!lives.counts(b, &vote(life(1, 20), &[]), &mut outdated), "not known here");
-        lives.know(b, life(1, 20));
-        assert!(lives.counts(b, &vote(life(1, 20), &[]), &mut outdated));
-        assert!(!lives.counts(b, &vote(life(1, 21), &[]), &mut outdated), "another directory under its id");
+        assert!(!known.counts(b, &vote(incarnation(1, 20), &[]), &mut outdated), "not known here");
+        known.know(b, incarnation(1, 20));
+        assert!(known.counts(b, &vote(incarnation(1, 20), &[]), &mut outdated));
+        assert!(!known.counts(b, &vote(incarnation(1, 21), &[]), &mut outdated), "another directory under its id");
         // c reports that b has a second incarnation. Votes of the first no longer count.
-        lives.know(c, life(1, 30));
-        assert!(lives.counts(c, &vote(life(1, 30), &[(b, 2)]), &mut outdated));
+        known.know(c, incarnation(1, 30));
+        assert!(known.counts(c, &vote(incarnation(1, 30), &[(b, 2)]), &mut outdated));
         assert_eq!(outdated, [b]);
-        assert!(!lives.counts(b, &vote(life(1, 20), &[]), &mut outdated));
-        assert!(lives.know(b, life(2, 22)), "its old votes are to be forgotten");
-        assert!(lives.counts(b, &vote(life(2, 22), &[]), &mut outdated));
+        assert!(!known.counts(b, &vote(incarnation(1, 20), &[]), &mut outdated));
+        assert!(known.know(b, incarnation(2, 22)), "the old votes must be dropped");
+        assert!(known.counts(b, &vote(incarnation(2, 22), &[]), &mut outdated));
         // b starts again. Until that is durable here, its votes do not count.
-        assert!(!lives.expect(b, 2), "no newer life");
-        assert!(!lives.counts(b, &vote(life(2, 22), &[]), &mut outdated));
-        assert!(!lives.know(b, life(2, 22)));
-        assert!(lives.counts(b, &vote(life(2, 22), &[]), &mut outdated));
+        assert!(!known.expect(b, 2), "the incarnation is unchanged");
+        assert!(!known.counts(b, &vote(incarnation(2, 22), &[]), &mut outdated));
+        assert!(!known.know(b, incarnation(2, 22)));
+        assert!(known.counts(b, &vote(incarnation(2, 22), &[]), &mut outdated));
         // b has a third incarnation. This node's own votes name it before it is durable.
-        assert!(lives.expect(b, 3));
-        assert!(lives.voter().generations.contains(&(b, 3)));
-        assert!(!lives.counts(b, &vote(life(2, 22), &[]), &mut outdated));
+        assert!(known.expect(b, 3));
+        assert!(known.voter().generations.contains(&(b, 3)));
+        assert!(!known.counts(b, &vote(incarnation(2, 22), &[]), &mut outdated));
     }
 
     #[test]
     fn new_incarnation_clears_the_highest_vote() {
         let (a, b) = (NodeId(1), NodeId(2));
-        let life = |generation| Incarnation { generation, token: 7 };
-        let mut lives = Incarnations::new(a, life(1));
-        lives.know(b, life(1));
-        lives.note_vote(b, Ballot { round: 3, node: a }, Slot(9));
-        assert_eq!(lives.note_forgetful(b), Some(life(1)));
-        lives.know(b, life(2));
-        assert_eq!(lives.highest_vote(b), None);
+        let incarnation = |generation| Incarnation { generation, token: 7 };
+        let mut known = Incarnations::new(a, incarnation(1));
+        known.know(b, incarnation(1));
+        known.note_vote(b, Ballot { round: 3, node: a }, Slot(9));
+        assert_eq!(known.note_forgetful(b), Some(incarnation(1)));
+        known.know(b, incarnation(2));
+        assert_eq!(known.highest_vote(b), None);
     }
 }

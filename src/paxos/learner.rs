@@ -249,7 +249,7 @@ mod tests {
         assert!(learner.entry(Slot(1)).is_some(), "not applied yet");
         assert_eq!(applied(&mut learner).len(), 10);
         assert!(learner.entry(Slot(1)).is_none() && learner.entry(Slot(10)).is_some());
-        assert!(learner.knows(Slot(1)), "the disk can hand it out");
+        assert!(learner.knows(Slot(1)), "the entry is still on disk");
         assert!(!learner.learn(Slot(1), &entry(b"0123456789")));
     }
 
@@ -265,7 +265,7 @@ mod tests {
         assert!(learner.knows(Slot(3)) && learner.entry(Slot(3)).is_none() && learner.entry(Slot(2)).is_none());
         assert_eq!(applied(&mut learner), [5, 6]);
         learner.skip_to(Slot(3), LogTime(1));
-        assert_eq!((learner.chosen_upto(), learner.log_time()), (Slot(6), LogTime(7)), "no mark goes down");
+        assert_eq!((learner.chosen_upto(), learner.log_time()), (Slot(6), LogTime(7)), "nothing moves back");
         assert_eq!(learner.highest(), Slot(9));
         learner.check();
     }

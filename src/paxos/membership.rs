@@ -46,7 +46,7 @@ impl Membership {
         }
     }
 
-    /// The same members, with quorums according to `rules`.
+    /// Computes quorums according to `rules`.
     #[must_use]
     pub fn under(self, rules: Rules) -> Membership {
         Membership { rules, ..self }

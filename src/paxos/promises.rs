@@ -55,7 +55,7 @@ impl Promises {
             (before.attempt, before.last.next()) == (part.attempt, part.first)
         });
         if !follows {
-            return false; // a part before it was lost: the next attempt brings all again
+            return false; // an earlier part was lost, and the next attempt resends all parts
         }
         let (is_last, attempt) = (part.is_last, part.attempt);
         parts.push(part);

@@ -142,7 +142,7 @@ impl Phase2 {
         }
     }
 
-    /// The same, counting votes according to `rules`.
+    /// Counts votes according to `rules`.
     #[must_use]
     pub(crate) fn under(self, rules: Rules) -> Phase2 {
         Phase2 { rules, ..self }
@@ -332,7 +332,7 @@ mod tests {
         let mut phase1 = Phase1::new(ballot(5, 1), Slot(1), Time::ZERO);
         assert!(!phase1.add(&members, NodeId(1), part(1, 3, true, vec![])));
         assert!(!phase1.add(&members, NodeId(1), part(1, 3, true, vec![])), "the same voter again is no quorum");
-        assert!(!phase1.add(&members, NodeId(2), part(1, 3, false, vec![])), "not whole yet");
+        assert!(!phase1.add(&members, NodeId(2), part(1, 3, false, vec![])), "the promise is incomplete");
         assert!(!phase1.add(&members, NodeId(2), part(6, 9, true, vec![])), "slots 4 and 5 are missing");
         assert!(phase1.add(&members, NodeId(2), part(4, 9, true, vec![])));
     }
@@ -346,10 +346,10 @@ mod tests {
             part
         };
         phase1.add(&members, NodeId(1), of(1, part(1, 9, true, vec![])));
-        assert!(!phase1.add(&members, NodeId(2), of(2, part(1, 9, true, vec![]))), "never asked");
+        assert!(!phase1.add(&members, NodeId(2), of(2, part(1, 9, true, vec![]))), "attempt 2 has not begun");
         phase1.next_attempt();
         phase1.add(&members, NodeId(2), of(1, part(1, 3, false, vec![])));
-        assert!(!phase1.add(&members, NodeId(2), of(2, part(4, 9, true, vec![]))), "two moments");
+        assert!(!phase1.add(&members, NodeId(2), of(2, part(4, 9, true, vec![]))), "parts of two attempts");
         assert!(phase1.add(&members, NodeId(2), of(1, part(4, 9, true, vec![]))), "the first attempt is complete");
         assert!(phase1.add(&members, NodeId(3), of(2, part(1, 9, true, vec![]))), "the second attempt counts, too");
     }
@@ -364,10 +364,10 @@ mod tests {
             phase2.next_to_send(Slot(slot), usize::MAX, at(0));
         }
         phase2.note_voted(Slot(2), at(90));
-        assert_eq!(phase2.oldest_sent(), Some(at(0)), "slot 1 was passed over");
+        assert_eq!(phase2.oldest_sent(), Some(at(0)), "the peer skipped slot 1");
         assert_eq!(slots(phase2.overdue(at(0), at(100))), [1, 2]);
         assert_eq!(phase2.oldest_sent(), Some(at(90)));
-        assert_eq!(slots(phase2.overdue(at(90), at(190))), [3, 4], "no vote came for long");
+        assert_eq!(slots(phase2.overdue(at(90), at(190))), [3, 4], "no further vote arrived");
     }
 
     #[test]

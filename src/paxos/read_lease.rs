@@ -174,7 +174,7 @@ mod tests {
     #[test]
     fn grant_blocks_other_nodes_until_expiry() {
         let mut grants = granting();
-        assert_eq!(grants.blocking(NodeId(2)), None, "the wait of the start is over");
+        assert_eq!(grants.blocking(NodeId(2)), None, "the wait after startup is over");
         assert!(grants.grant(ballot(1, 1)));
         assert!(!grants.grant(ballot(1, 1)), "renewed");
         assert_eq!(grants.blocking(NodeId(1)), None);
@@ -209,7 +209,7 @@ mod tests {
         grants.tick(at(7_200));
         grants.restart();
         grants.tick(at(7_600));
-        let bound = grants.blocking(NodeId(1)).expect("also against peer it had granted");
+        let bound = grants.blocking(NodeId(1)).expect("the former holder is blocked, too");
         assert_eq!((bound.holder, bound.left), (None, Duration::from_millis(100)));
         grants.tick(at(7_700));
         assert_eq!(grants.blocking(NodeId(2)), None);

@@ -26,7 +26,7 @@ pub enum Stage {
         /// The highest `chosen_upto` of the answers.
         upto: Slot,
     },
-    /// All is stored. The record that ends the recovery is being synced.
+    /// The answers are stored. The record that ends the recovery is being synced.
     Closing,
 }
 

@@ -89,7 +89,7 @@ impl Rounds {
         self.confirmed_begun.map(|begun| begun.at)
     }
 
-    /// The same on the clock that counts suspension: the leases that its answers granted count from then on.
+    /// When the last confirmed round began, on the clock that counts suspension. The leader's lease counts from then.
     pub(crate) fn confirmed_clock(&self) -> Option<Boottime> {
         self.confirmed_begun.and_then(|begun| begun.clock)
     }
@@ -252,7 +252,7 @@ fn reached_by_quorum<T: Copy + Default + Ord>(members: &Membership, of: impl Fn(
 pub(crate) struct Freshness {
     /// The applied state includes all that the leader had chosen at this time.
     fresh_at: Option<Time>,
-    /// The same will hold for this time once this slot is applied.
+    /// A slot, and the value that `fresh_at` takes once that slot is applied.
     pending: Option<(Slot, Time)>,
 }
 
@@ -364,7 +364,7 @@ mod tests {
         assert_eq!(heard.quorum_until(&members, timeout), ms(110));
         heard.hear(NodeId(4), ms(30));
         heard.hear(NodeId(2), ms(20));
-        assert_eq!(heard.quorum_until(&members, timeout), ms(110), "two of five are none");
+        assert_eq!(heard.quorum_until(&members, timeout), ms(110), "two of five are not a quorum");
         heard.hear(NodeId(1), ms(40));
         assert_eq!(heard.quorum_until(&members, timeout), ms(120));
         let most = Membership::founding((1..=64).map(NodeId));

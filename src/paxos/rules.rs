@@ -216,7 +216,7 @@ impl Rules {
         SWITCHES.iter().map(|(name, _)| *name)
     }
 
-    /// The same rules, with this one broken.
+    /// Breaks the rule with this name.
     ///
     /// # Errors
     /// There is no rule of this name.

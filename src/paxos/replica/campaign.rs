@@ -245,7 +245,7 @@ impl Replica {
         }
     }
 
-    /// The answer to phase 1.
+    /// Handles one part of a peer's promise.
     pub(super) fn on_promise(&mut self, now: Time, from: NodeId, promise: Promise, out: &mut Outbox) {
         self.observe(promise.ballot);
         let far = promise.accepted.iter().find(|accepted| {

@@ -89,7 +89,7 @@ impl Replica {
         self.digests.on_quorum_digest(agreed, agreed_digest);
         let (sent_after, confirmed) = (Time::from_millis(echo_ms), Duration::from_millis(confirmed_ms.into()));
         let clock = self.suspends.with_suspends(now);
-        // An echo from the future is a reading of an earlier process, whose clock was another one.
+        // An echo from the future comes from before a restart, when this node's clock had a different origin.
         if confirmed_ms != u32::MAX && echo_ms != 0 && sent_after <= clock {
             self.freshness.heartbeat(sent_after, confirmed, chosen_upto, self.learner.applied());
         }
@@ -286,7 +286,7 @@ impl Replica {
         out.send(to, Message::Chosen { first, entries, chosen_upto });
     }
 
-    /// Chosen entries of a peer.
+    /// Learns the chosen entries that a peer has sent.
     pub(super) fn on_chosen(
         &mut self,
         now: Time,

@@ -98,7 +98,7 @@ pub enum Role {
     Follower,
     /// Runs a pre-vote or phase 1.
     Candidate {
-        /// It led just before, and moves to a higher ballot: its clients wait.
+        /// Whether the node has just led and is moving to a higher ballot, so that its clients keep waiting.
         keeps_clients: bool,
     },
     /// Leads at this ballot.

@@ -127,7 +127,7 @@ impl Replica {
         }
     }
 
-    /// The answer of a peer.
+    /// Handles one part of a peer's answer to RECOVER.
     pub(super) fn on_recover_answer(&mut self, now: Time, from: NodeId, answer: RecoverAnswer, out: &mut Outbox) {
         self.observe(answer.highest.max(answer.promise.ballot));
         if !self.counts(from, &answer.promise.voter) {

@@ -60,7 +60,7 @@ impl Replica {
             Proposer::Candidate { phase1, .. } if phase1.ballot < ballot => {
                 self.lose_election(now, format!("{} prepares {ballot}", ballot.node), out);
             }
-            // Its pre-vote may still be under way, but another node is about to lead.
+            // This node's pre-vote may still be under way, but another node is about to lead.
             Proposer::PreCandidate(_) => {
                 self.proposer = Proposer::Follower;
                 self.election.wait_for_leader(now);

@@ -86,7 +86,7 @@ fn watermark_scan_stops_at_a_known_slot() {
     accept(&mut n2, 3, 2);
     accept(&mut n2, 7, 6);
     let known = Vec::from_iter((1..=7).filter(|slot| n2.learner.knows(Slot(*slot))));
-    assert_eq!(known, [2, 4, 5, 6], "no watermark looks again below a slot that is known");
+    assert_eq!(known, [2, 4, 5, 6], "slot 3 lies below a known slot, so the scan skips it");
     accept(&mut n2, 1, 0);
     accept(&mut n2, 8, 7);
     assert_eq!(n2.learner.chosen_upto(), Slot(7));
@@ -199,13 +199,13 @@ fn votes_after_a_gap_are_bounded() {
     };
     // Slot 1 is lost. The other slots are chosen without n2.
     let held: usize = (2..=200).map(|slot| accept(&mut n2, slot, slot - 1, LARGE)).sum();
-    assert_eq!(held, 20, "a window is held, and no more");
+    assert_eq!(held, 20, "the acceptor holds at most 20 MiB");
     let small: usize = (201..=9000).map(|slot| accept(&mut n2, slot, slot - 1, b"s")).sum();
     assert_eq!(small, 0);
     // The missing slot always fits. With it, all later votes are chosen and dropped.
     assert_eq!(accept(&mut n2, 1, 21, b"a"), 1);
     assert_eq!(n2.learner().chosen_upto(), Slot(21));
-    assert_eq!(accept(&mut n2, 22, 21, LARGE), 1, "there is room again");
+    assert_eq!(accept(&mut n2, 22, 21, LARGE), 1, "the acceptor has space again");
 }
 
 #[test]
@@ -255,7 +255,7 @@ fn second_entry_at_one_ballot_is_refused() {
     n2.on_message(MS(110), NodeId(1), accept(b"b"), &mut out);
     sync(&mut n2, MS(110), &mut out);
     let second = PeerFault::TwoEntries { ballot: ballot(1, 1), slot: Slot(1) };
-    assert_eq!(faults(&mut out), [(NodeId(1), second)], "and no vote");
+    assert_eq!(faults(&mut out), [(NodeId(1), second)]);
     let vote = n2.acceptor().and_then(|acceptor| acceptor.vote(Slot(1)));
     assert_eq!(vote.map(|vote| vote.entry.clone()), Some(entry(b"a")));
 }
@@ -264,7 +264,7 @@ fn second_entry_at_one_ballot_is_refused() {
 fn slot_out_of_reach_is_refused() {
     const FAR: Slot = Slot((1 << 62) - 1);
     let mut out = Outbox::default();
-    // An acceptor does not take it, and so reports none.
+    // An acceptor ignores the slot, so its promises never report it.
     let mut n2 = replica(2);
     let accept =
         Message::Accept { ballot: ballot(1, 3), config: 1, slot: FAR, chosen_upto: Slot::ZERO, entry: entry(b"far") };
@@ -343,7 +343,7 @@ fn only_the_current_leader_can_hand_over() {
     }
 }
 
-/// Otherwise two copies of one answer would start two series of questions, and so on.
+/// Otherwise two copies of one answer would start two series of fetches, and so on.
 #[test]
 fn duplicate_answer_causes_no_fetch() {
     let mut out = Outbox::default();
@@ -351,16 +351,16 @@ fn duplicate_answer_causes_no_fetch() {
     let accept =
         Message::Accept { ballot: ballot(1, 1), config: 1, slot: Slot(9), chosen_upto: Slot(8), entry: entry(b"a") };
     n2.on_message(MS(100), NodeId(1), accept, &mut out);
-    let questions = |out: &mut Outbox| {
-        let fetches = |output: &Output| matches!(output, Output::Send { message: Message::Fetch { .. }, .. });
-        out.drain().filter(fetches).count()
+    let fetches = |out: &mut Outbox| {
+        let is_fetch = |output: &Output| matches!(output, Output::Send { message: Message::Fetch { .. }, .. });
+        out.drain().filter(is_fetch).count()
     };
-    assert_eq!(questions(&mut out), 1);
+    assert_eq!(fetches(&mut out), 1);
     let answer = Message::Chosen { first: Slot(1), entries: vec![entry(b"b"), entry(b"c")], chosen_upto: Slot(8) };
     n2.on_message(MS(101), NodeId(1), answer.clone(), &mut out);
-    assert_eq!(questions(&mut out), 1, "for the slots from 3 on");
+    assert_eq!(fetches(&mut out), 1, "for the slots from 3 on");
     n2.on_message(MS(102), NodeId(1), answer, &mut out);
-    assert_eq!(questions(&mut out), 0);
+    assert_eq!(fetches(&mut out), 0);
 }
 
 #[test]
@@ -389,7 +389,7 @@ fn empty_answers_slow_down_fetches() {
         n2.tick_catch_up(now, &mut out);
         peer = asked(&mut out);
     }
-    assert!((6..=14).contains(&rounds), "{rounds} questions in a quarter of a second");
+    assert!((6..=14).contains(&rounds), "{rounds} fetches in a quarter of a second");
 }
 
 #[test]
@@ -410,7 +410,7 @@ fn full_disk_prevents_storing_entries() {
     n2.on_message(MS(101), NodeId(1), accept(1), &mut out);
     n2.set_free_bytes(1000);
     n2.on_message(MS(102), NodeId(1), accept(2), &mut out);
-    assert_eq!(n2.acceptor().map(Acceptor::len), Some(2), "room came back");
+    assert_eq!(n2.acceptor().map(Acceptor::len), Some(2), "the disk has space again");
     // A candidate does not become leader if it cannot store a chosen entry that a promise reports. It would treat that
     // slot as free.
     let mut n1 = replica(1);

@@ -105,7 +105,7 @@ pub(crate) struct Votes {
 /// The part of a node that the checks over all nodes need.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Facts {
-    /// Its votes on disk, one bit each.
+    /// The node's votes on disk, one bit each.
     votes: u64,
     /// Every value that it ever considered chosen, one bit each.
     taken: u64,

@@ -37,7 +37,7 @@ pub(crate) struct Envelope {
 /// A step of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Its election timeout has passed: it campaigns with a new ballot.
+    /// The node's election timeout has passed: it campaigns with a new ballot.
     Campaign,
     /// A leader receives a write of a client.
     Propose,
@@ -45,13 +45,13 @@ pub(crate) enum Step {
     ProposeChange,
     /// A peer announces that the new configuration begins at this slot.
     Announced(NodeId, Slot),
-    /// Its disk is lost, and it starts again with the next incarnation.
+    /// The node's disk is lost, and it starts again with the next incarnation.
     Erase,
     /// A leader sends its watermark.
     Heartbeat,
     /// The turn ends: its records are durable, and the messages that waited for them are sent.
     Sync,
-    /// Its process crashes and restarts from its disk, without the unsynced records. (If they survived, that is a sync
+    /// The node's process crashes and restarts from its disk, without the unsynced records. (If they survived, that is a sync
     /// whose messages are lost, and then a crash.)
     Crash,
     /// A message arrives, by its index among all envelopes.
@@ -70,7 +70,7 @@ pub(crate) struct Node {
     configurations: Configurations,
     /// The first slot of the new configuration, if it has ever switched. Announcements stay in transit, too.
     pub(crate) announced: Option<Slot>,
-    /// It stores a new incarnation of a peer at once.
+    /// The node stores a new incarnation of a peer at once.
     generations: Generations,
     /// The acceptances that were ever on its disk, by slot and ballot.
     pub(crate) votes: Vec<(Slot, Ballot, Entry)>,
@@ -130,12 +130,12 @@ impl Node {
         node
     }
 
-    /// Its index.
+    /// The node's index.
     pub(crate) fn index(&self) -> usize {
         usize::from(self.id.0) - 1
     }
 
-    /// Its own generation.
+    /// The node's own generation.
     pub(crate) fn generation(&self) -> u32 {
         self.generations[self.index()]
     }
@@ -150,7 +150,7 @@ impl Node {
         self.inputs >= world.turn
     }
 
-    /// Its possible steps except [`Step::Deliver`], within the bounds of `world`.
+    /// The node's possible steps except [`Step::Deliver`], within the bounds of `world`.
     pub(crate) fn own_steps(&self, world: &World) -> Vec<Step> {
         let leads = matches!(self.replica.role(), Role::Leader(_));
         let is_open = !self.is_turn_full(world);

@@ -317,7 +317,7 @@ impl Space {
         number
     }
 
-    /// The same state without messages that have no effect.
+    /// Removes from a state the messages that have no effect.
     fn clean(&mut self, mut state: State) -> State {
         if !self.world.forgets {
             return state;

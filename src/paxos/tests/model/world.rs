@@ -61,7 +61,7 @@ impl World {
         World { change: Some(Change { from, to, alpha }), leads: true, ..World::new(name, alpha + 2) }
     }
 
-    /// The same with these numbers of crashes.
+    /// Sets how often each node may crash, and the limit for all nodes together.
     pub(crate) fn with_crashes(self, crashes: [u8; 3], crashes_all: u8) -> World {
         World { crashes, crashes_all, ..self }
     }
