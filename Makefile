@@ -45,6 +45,7 @@
 ##   make test-prometheus [PROMETHEUS=prometheus]       evaluate the dashboard and alert queries
 ##
 ## Other checks
+##   make mutants [SAMPLE=n] [SEED=n] [SINCE=commit]    plant bugs in src/paxos, and fail if its unit tests miss one
 ##   make test-interface                                compare the public Rust interface with that of the last release; needs Python
 ##   make test-unit PACKAGES="gateway node" [FILTER=word]   the unit tests of these packages of src/
 ##   make lint-apps                                     Ruff, ESLint and RuboCop on the job applications of test-clients
@@ -373,6 +374,10 @@ sim: build-lab
 model:
 	MODEL=all $(TEST) --test model -- --nocapture
 
+.PHONY: mutants
+mutants:
+	CARGO="$(CARGO)" SAMPLE="$(SAMPLE)" SEED="$(SEED)" SINCE="$(SINCE)" tests/mutants/run
+
 lesson: build-lab
 	@$(LAB) lesson $(LESSON)
 
@@ -407,7 +412,7 @@ lint-rust:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --document-private-items
 
 lint-scripts: $(LINTERS)/installed
-	$(LINTERS)/bin/shellcheck .ci/* clients/tools/lint clients/tools/package dist/deb/build dist/release/* tests/released/rustdoc tests/redis/clients/lint/install tests/upgrade/build-releases tests/upgrade/libraries
+	$(LINTERS)/bin/shellcheck .ci/* clients/tools/lint clients/tools/package dist/deb/build dist/release/* tests/mutants/* tests/released/rustdoc tests/redis/clients/lint/install tests/upgrade/build-releases tests/upgrade/libraries
 	$(LINTERS)/bin/actionlint -shellcheck $(LINTERS)/bin/shellcheck .github/workflows/*.yml
 
 $(LINTERS)/installed:
