@@ -51,7 +51,7 @@ pub(crate) enum Step {
     Heartbeat,
     /// The turn ends: its records are durable, and the messages that waited for them are sent.
     Sync,
-    /// The node's process crashes and restarts from its disk, without the unsynced records. (If they survived, that is a sync
+    /// The node crashes and restarts from its disk, without the unsynced records. (If they survived, that is a sync
     /// whose messages are lost, and then a crash.)
     Crash,
     /// A message arrives, by its index among all envelopes.
