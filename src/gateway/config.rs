@@ -7,6 +7,7 @@
 
 pub use synod_proto::wire::members::split_port;
 
+use crate::access::Password;
 use clap::ValueEnum;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -80,6 +81,9 @@ pub struct Config {
     pub redis_steps: u64,
     pub redis_scripts: bool,
     pub redis_flush: bool,
+    pub redis_plaintext: bool,
+    /// `None`: Redis clients sign in only with secrets and certificates.
+    pub redis_password: Option<Password>,
     /// The names of `--http-host`.
     pub http_hosts: Vec<String>,
     /// `None`: the node speaks no TLS.
@@ -152,6 +156,8 @@ impl Config {
             redis_steps: synod_engine::program::UNIT_STEPS,
             redis_scripts: true,
             redis_flush: true,
+            redis_plaintext: false,
+            redis_password: None,
             http_hosts: Vec::new(),
             tls: None,
             users: None,

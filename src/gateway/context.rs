@@ -15,12 +15,14 @@ use crate::local_client::Now;
 use crate::monitor::metrics::{Arrival, RequestKind};
 use crate::monitor::status;
 use crate::monitor::unit_limits::Refusal;
+use crate::port::Port;
 use crate::rights;
 use crate::shared::Shared;
 use crate::table::Table;
 use crate::trace::report::micros;
 use bytes::Bytes;
 use std::time::Duration;
+use synod_engine::connections::Channel;
 use synod_engine::machine::{Input, QUEUE_WAIT_MAX, RequestId, busy_for};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
@@ -242,6 +244,15 @@ impl Context<'_> {
         self.shared.config.security().check_client(&self.client.channel)
     }
 
+    /// The same check for the Redis and Sentinel ports, where `--redis-plaintext` lets a client sign in without TLS.
+    #[inline]
+    pub fn check_redis_channel(&self) -> Result<(), String> {
+        match self.client.channel {
+            Channel::Plain if self.shared.config.redis_plaintext => Ok(()),
+            _ => self.check_channel(),
+        }
+    }
+
     /// Logs that the client lacks a right.
     pub fn log_denial(&mut self, denial: &str) {
         let line = format!("{}: {denial}", self.client.address());
@@ -303,6 +314,8 @@ impl Context<'_> {
         view.cpu_us = Some(micros(usage.cpu_time));
         view.resident_bytes = usage.resident_bytes;
         view.redis_refusal = monitor.metrics.limit_refusals.last(self.now);
+        view.plain_ports = Port::plaintext(&self.shared.config);
+        view.redis_password_problem = self.shared.password_problem();
         let mut status = view.to_json();
         if self.authorize(Right::Admin).is_err() {
             status::hide_private(&mut status, self.authorize(Right::ReadRange(&Range::default())).is_ok());

@@ -102,6 +102,7 @@ impl Gateway {
     /// Puts a users file in force, and ends what it no longer permits (`permit-by-present-file`): the connections of users
     /// who were removed, and watches of keys that their users may not read any more.
     pub fn set_users(&mut self, users: Users, machine: &Machine, now: Time) {
+        let users = users.with_password(self.shared.config.redis_password);
         let is_denied = |Connection { client, session }: &&Connection| {
             let before = self.shared.users.as_ref();
             before.is_some_and(|before| users.have_lost(before, &client.identity))

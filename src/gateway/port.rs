@@ -47,6 +47,13 @@ impl Port {
         Port::ALL.into_iter().filter_map(move |port| Some((port, address(port)?.as_str())))
     }
 
+    /// The ports that `--redis-plaintext` exempts from TLS, each as `ADDRESS (KIND)`.
+    pub fn plaintext(config: &Config) -> Vec<String> {
+        let is_plain = |port| config.redis_plaintext && matches!(port, Port::Redis | Port::Sentinel);
+        let plain = Port::configured(config).filter(|(port, _)| is_plain(*port));
+        plain.map(|(port, address)| format!("{address} ({port})")).collect()
+    }
+
     /// Whether TLS 1.2 is accepted, which some third-party clients need.
     pub fn accepts_tls_1_2(self) -> bool {
         matches!(self, Port::Api | Port::Redis | Port::Sentinel)

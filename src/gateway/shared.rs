@@ -1,7 +1,7 @@
 //! The state that all sessions of a node share.
 
-use crate::access::Users;
 use crate::access::users::sha256;
+use crate::access::{Password, Users};
 use crate::budget::Budget;
 use crate::cluster::Queries;
 use crate::config::Config;
@@ -65,7 +65,7 @@ pub struct Shared {
 impl Shared {
     pub(crate) fn new(config: Config, users: Option<Users>, seed: [u8; 32], unix_us: u64) -> Shared {
         Shared {
-            users,
+            users: users.map(|users| users.with_password(config.redis_password)),
             budget: Budget::new(config.buffer_bytes),
             timers: Timers::default(),
             stalls: Stalls::new(&config),
@@ -87,6 +87,12 @@ impl Shared {
             ids: 0,
             config,
         }
+    }
+
+    /// What an operator must know about the Redis password.
+    pub(crate) fn password_problem(&self) -> Option<String> {
+        let password = self.config.redis_password?;
+        Password::check_user(self.users.as_ref()?).err().or_else(|| password.weakness())
     }
 
     /// A new id, which cannot be guessed from earlier ones. Never 0.

@@ -75,12 +75,16 @@ fn describe_ports(config: &Config, server: &Server) -> String {
         Some(TlsMode::Allow) => "optional",
         Some(TlsMode::Require) => "required",
     };
+    let exceptions = match &Port::plaintext(config)[..] {
+        [] => String::new(),
+        plain => format!(", except on {}", plain.join(" and ")),
+    };
     let users = match &config.users {
         None => "off".into(),
         Some(file) => format!("from {file:?}"),
     };
     format!(
-        "listening on {}; advertised as {}; TLS {tls}; users {users}",
+        "listening on {}; advertised as {}; TLS {tls}{exceptions}; users {users}",
         ports.collect::<Vec<_>>().join(", "),
         config.advertise
     )
@@ -109,6 +113,9 @@ impl Node {
         turn.set_executor(server.executor());
         log_quota(turn.machine());
         log::info!("{}", describe_ports(&config, &server));
+        if let Some(weakness) = config.redis_password.and_then(|password| password.weakness()) {
+            log::warn!("{weakness}");
+        }
         if config.allow_faults {
             let who = if config.users.is_some() { "admin" } else { "client" };
             log::warn!(

@@ -364,7 +364,7 @@ fn refusal(detail: &str) -> Bytes {
 
 /// Returns whether there are commands to run, and the client may run any.
 fn prepare(commands: &CommandProcessor, context: &mut Context<'_>, node: &Node<'_>) -> bool {
-    if let Err(why) = context.check_channel() {
+    if let Err(why) = context.check_redis_channel() {
         context.finish(format!("-NOAUTH {why}; for redis-cli: --tls, --cacert, --cert and --key\r\n"));
         return false;
     }

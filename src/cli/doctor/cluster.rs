@@ -163,6 +163,13 @@ fn state(node: &Facts) -> Vec<Finding> {
         let advice = "correct the file; the old one remains in effect until then";
         findings.push(Finding::change("users_problem", format!("users problem: {problem}"), advice));
     }
+    if !status.plain_ports.is_empty() {
+        let text = format!("it accepts passwords and data without TLS on {}", status.plain_ports.join(" and "));
+        findings.push(Finding::hint("redis_plaintext", text, "keep that traffic on a private network"));
+    }
+    if let Some(problem) = &status.redis_password_problem {
+        findings.push(Finding::hint("redis_password", problem, ""));
+    }
     if let Some(refusal) = status.redis_refusal.as_deref() {
         let advice =
             "if it keeps failing, split its work or raise the flag on all nodes; SLOWLOG GET lists slow commands";

@@ -218,6 +218,10 @@ pub struct StatusView {
     pub plain_clients: u64,
     /// The time since a peer or a client last connected without TLS.
     pub plain_seen_ms: Option<u64>,
+    /// The ports that `--redis-plaintext` exempts from TLS, such as `0.0.0.0:7201 (Redis)`.
+    pub plain_ports: Vec<String>,
+    /// A warning if the Redis password is short, or has no user. Only for admins.
+    pub redis_password_problem: Option<String>,
     /// The last Redis command or script that it refused at a limit. Only for admins.
     pub redis_refusal: Option<String>,
     /// The beginning of the SHA-256 of the users file in force, or `off`. `None` in 0.1.0.

@@ -2,6 +2,7 @@
 //!
 //! * [`right`]: what an operation needs, and what a user was granted.
 //! * [`users`]: the users file, and the judgement of an operation by it. [`edit`]: changes to its text.
+//! * [`password`]: the Redis password, which is not in that file.
 //!
 //! Invariants:
 //! * `permit-every-key`: An operation runs only if its user has the right to every key that it names.
@@ -12,8 +13,10 @@
 //! (`node::users_file`).
 
 pub mod edit;
+pub mod password;
 pub mod right;
 pub mod users;
 
+pub use password::Password;
 pub use right::{Grant, Right};
 pub use users::{Denied, Identity, SecretHash, User, UserLine, Users, UsersError};

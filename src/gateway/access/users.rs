@@ -4,6 +4,7 @@
 //! and the rights. During a rotation, a comma and the hash of the new secret follow the first hash. Words are split as in
 //! a shell, and `#` begins a comment. `docs/reference/security.md` has more.
 
+use super::password::{DEFAULT_USER, Password};
 use super::right::{Grant, Right};
 use ring::digest;
 use std::borrow::Cow;
@@ -62,6 +63,7 @@ pub struct UserLine {
 pub struct Users {
     users: BTreeMap<String, UserLine>,
     names: BTreeMap<SecretHash, String>,
+    password: Option<Password>,
 }
 
 /// Why a text is no users file.
@@ -92,10 +94,30 @@ impl Users {
     pub fn user(&self, identity: &Identity) -> Option<&User> {
         let name = match identity {
             Identity::Nobody => return None,
-            Identity::Secret(hash) => self.names.get(hash)?,
+            Identity::Secret(hash) => match self.names.get(hash) {
+                Some(name) => name.as_str(),
+                None if self.is_password(*hash) => DEFAULT_USER,
+                None => return None,
+            },
             Identity::Certificate(name) => name,
         };
         self.users.get(name).map(|line| &line.user)
+    }
+
+    /// Lets the node's Redis password identify the user `default`, with the rights that the file gives.
+    pub(crate) fn with_password(self, password: Option<Password>) -> Users {
+        Users { password, ..self }
+    }
+
+    /// The identity that a Redis client claims with AUTH. `None`: this is neither the Redis password nor a [`Secret`].
+    pub fn identity_of_password(&self, password: &[u8]) -> Option<Identity> {
+        let hash = SecretHash::of_bytes(password);
+        let is_secret = str::from_utf8(password).is_ok_and(|text| text.parse::<Secret>().is_ok());
+        (is_secret || self.is_password(hash)).then_some(Identity::Secret(hash))
+    }
+
+    fn is_password(&self, hash: SecretHash) -> bool {
+        self.password.is_some_and(|password| password.hash == hash)
     }
 
     /// Whether the user with this identity was there before, and is gone.
@@ -143,7 +165,7 @@ impl FromStr for Users {
     type Err = UsersError;
 
     fn from_str(text: &str) -> Result<Users, UsersError> {
-        let mut users = Users { users: BTreeMap::new(), names: BTreeMap::new() };
+        let mut users = Users { users: BTreeMap::new(), names: BTreeMap::new(), password: None };
         for (line, text) in (1..).zip(text.lines()) {
             let user = user_of_line(text).and_then(|user| user.map_or(Ok(()), |user| users.add(user)));
             user.map_err(|what| UsersError { line, what })?;
@@ -261,7 +283,11 @@ fn quoted(word: &str) -> Cow<'_, str> {
 impl SecretHash {
     /// The hash of a secret.
     pub fn of(secret: &Secret) -> SecretHash {
-        SecretHash(sha256(secret.text().as_bytes()))
+        SecretHash::of_bytes(secret.text().as_bytes())
+    }
+
+    pub(super) fn of_bytes(bytes: &[u8]) -> SecretHash {
+        SecretHash(sha256(bytes))
     }
 
     fn from_hex(text: &str) -> Option<SecretHash> {

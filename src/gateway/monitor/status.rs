@@ -76,7 +76,7 @@ pub(crate) fn view(
 /// Fields for users who may read all keys, and so could count them anyway.
 const SIZES: [&str; 4] = ["keys", "data_bytes", "quota_used_bytes", "expiring_keys"];
 /// Fields that only admins get: digests, other counts, and what names files.
-const PRIVATE: [&str; 10] = [
+const PRIVATE: [&str; 11] = [
     "digest",
     "content",
     "history_used_bytes",
@@ -87,6 +87,7 @@ const PRIVATE: [&str; 10] = [
     "damage",
     "users_problem",
     "redis_refusal",
+    "redis_password_problem",
 ];
 
 /// Removes what a user who is no admin may not see. These fields are then absent, and not `null`.

@@ -1,6 +1,10 @@
 //! Checks the combinations of flags, and fills in the defaults that depend on other flags or on the machine.
+//!
+//! Invariant:
+//! * `password-guards-every-port`: A node with a Redis password or a plaintext Redis port has users, and requires TLS on
+//!   its other ports. Otherwise a stranger could reach the data through one of them, as a client or as a node.
 
-use super::{Arguments, Flags, UsageError};
+use super::{Arguments, Flags, UsageError, password};
 use crate::memory::{self, BUFFER_BYTES_MIN, QUEUE_BYTES_MIN};
 use crate::own_id;
 use std::path::PathBuf;
@@ -32,7 +36,17 @@ impl Arguments {
     pub fn into_config(self) -> Result<Config, UsageError> {
         let own = self.own_entry()?;
         // Without `..` here and in the `Config` below, a new flag does not compile until it reaches the configuration.
-        let Arguments { join, redis_timeout, redis_bytes, redis_flush, history_bytes, started_file, flags } = self;
+        let Arguments {
+            join,
+            redis_timeout,
+            redis_bytes,
+            redis_flush,
+            redis_plaintext,
+            redis_password_file,
+            history_bytes,
+            started_file,
+            flags,
+        } = self;
         let (node, own_address) = (own.node, own.address.clone());
         if flags.data_dir.to_string_lossy().contains(char::is_control) && !flags.data_dir.exists() {
             return Err(UsageError::DataDirectory { given: flags.data_dir });
@@ -63,6 +77,11 @@ impl Arguments {
         if flags.users.is_some() && tls.as_ref().is_none_or(|tls| tls.mode != TlsMode::Require) {
             return Err(UsageError::Users { has_tls: tls.is_some() });
         }
+        let redis_password = password::read(std::env::var_os(password::VARIABLE), redis_password_file.as_deref())?;
+        if flags.users.is_none() && (redis_plaintext || redis_password.is_some()) {
+            let given = if redis_plaintext { "--redis-plaintext" } else { "a Redis password" };
+            return Err(UsageError::OtherPortsOpen { given });
+        }
         let given = memory::Given {
             buffer: flags.buffer_bytes,
             queue: flags.queue_bytes,
@@ -91,6 +110,8 @@ impl Arguments {
             redis_steps: flags.redis_steps,
             redis_scripts: flags.redis_scripts == "on",
             redis_flush: redis_flush == "on",
+            redis_plaintext,
+            redis_password,
             http_hosts: flags.http_host,
             tls,
             users: flags.users,

@@ -59,6 +59,18 @@ pub enum UsageError {
     /// `--join` does not say where this node is, and no other flag does.
     #[error("--join needs this node's own address: give --advertise HOST:PORT, or --listen")]
     NoOwnAddress,
+    /// A Redis password or `--redis-plaintext` without `--users`.
+    #[error(
+        "{given} needs --users, --tls-cert, --tls-key and --tls-ca, or the other ports stay open to anybody \
+         (docs/security.md, \"A Redis password without TLS\")"
+    )]
+    OtherPortsOpen { given: &'static str },
+    /// The Redis password is given both as a variable and as a file.
+    #[error("SYNOD_REDIS_PASSWORD and --redis-password-file exclude each other: remove one")]
+    TwoPasswords,
+    /// The file has no usable password.
+    #[error("--redis-password-file {file:?}: {cause}")]
+    PasswordFile { file: PathBuf, cause: String },
 }
 
 /// Formats an error of clap as a single line, without usage and hints.

@@ -5,6 +5,7 @@
 
 mod check;
 mod error;
+mod password;
 #[cfg(test)]
 mod tests;
 mod variables;
@@ -74,6 +75,16 @@ pub struct Arguments {
     #[arg(long, env = "SYNOD_REDIS_FLUSH", value_name = "on|off", default_value = "on", value_parser = ["on", "off"], hide_possible_values = true)]
     pub redis_flush: String,
 
+    /// Let Redis and Sentinel clients sign in without TLS. Anyone who can watch the network then sees their passwords and
+    /// data. Needs --users, and all other ports still require TLS
+    #[arg(long, env = "SYNOD_REDIS_PLAINTEXT", value_parser = BoolishValueParser::new())]
+    pub redis_plaintext: bool,
+
+    /// File with a password of your choice, which signs Redis clients in as the user `default` of --users. The variable
+    /// SYNOD_REDIS_PASSWORD can hold the password itself instead
+    #[arg(long, env = "SYNOD_REDIS_PASSWORD_FILE", value_name = "FILE")]
+    pub redis_password_file: Option<PathBuf>,
+
     /// Memory for replaced and deleted values, which `synod history` and `--at` show; 0 keeps none [default: 32MiB, at
     /// most 1/32 of the memory]
     #[arg(long, env = "SYNOD_HISTORY_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
@@ -97,6 +108,8 @@ impl Arguments {
             redis_timeout: REDIS_TIMEOUT,
             redis_bytes: UNIT_BYTES,
             redis_flush: "on".into(),
+            redis_plaintext: false,
+            redis_password_file: None,
             history_bytes: None,
             started_file: None,
             flags,

@@ -3,7 +3,7 @@
 //! A misspelled flag stops the node. A misspelled variable cannot do that, because the environment is shared with other
 //! programs and with newer versions. So it gets a warning, which never contains the value: that may be a secret.
 
-use super::Arguments;
+use super::{Arguments, password};
 use clap::{Arg, CommandFactory};
 use std::ffi::OsStr;
 
@@ -26,7 +26,8 @@ const OTHER_WORDS: [(&str, &str); 5] =
 /// A warning for each unknown variable among these pairs of name and value, in the order of the names.
 pub fn unknown_variables<T: AsRef<OsStr>>(environment: impl IntoIterator<Item = (T, T)>) -> Vec<String> {
     let definition = Arguments::command();
-    let settings = Vec::from_iter(definition.get_arguments().filter_map(setting_of));
+    let mut settings = Vec::from_iter(definition.get_arguments().filter_map(setting_of));
+    settings.extend(password::VARIABLE.strip_prefix(PREFIX).map(String::from));
     let is_known = |name: &str| {
         let others = OF_OTHER_PROGRAMS.iter().flat_map(|names| names.split(' '));
         settings.iter().map(String::as_str).chain(others).any(|known| name.strip_prefix(PREFIX) == Some(known))
@@ -107,6 +108,7 @@ mod tests {
             ("SYNOD_METRICS_LISTEN", "SYNOD_HTTP_LISTEN?"),
             ("SYNOD_QUOTA_BYTES", "SYNOD_QUOTA?"),
             ("SYNOD_START_FILE", "SYNOD_STARTED_FILE?"),
+            ("SYNOD_PASSWORD", "SYNOD_REDIS_PASSWORD?"),
             ("SYNOD_NODE_NAME", "--help"),
             ("SYNOD_ADMIN_LISTEN", "--help"),
             ("SYNOD_PORT", "--help"),

@@ -53,6 +53,7 @@ use std::time::{Duration, Instant};
 use synod_engine::connections::{ANYONE, Connections};
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{Input, Machine};
+use synod_gateway::access::Password;
 use synod_gateway::config::Config;
 use synod_gateway::timers::Timers;
 use synod_gateway::{Action, Gateway, NotLoopback, Port};
@@ -173,6 +174,9 @@ impl Server {
         let certificates = Certificates::open(config, Time::ZERO).map_err(ServerError::Certificates)?;
         let users = config.users.as_deref().map(|path| UsersFile::open(path, Time::ZERO));
         let (users_file, users) = users.transpose().map_err(ServerError::Users)?.unzip();
+        if let (Some(users), Some(_)) = (&users, config.redis_password) {
+            Password::check_user(users).map_err(ServerError::Users)?;
+        }
         let poll = Poll::new().map_err(ServerError::System)?;
         let waker = Arc::new(Waker::new(poll.registry(), HELPERS).map_err(ServerError::System)?);
         let syncer = Syncer::start(waker.clone()).map_err(ServerError::System)?;

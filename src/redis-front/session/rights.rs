@@ -12,12 +12,10 @@ use crate::keyspace;
 use crate::questions::Question;
 use crate::run::{CommandRef, Route};
 use std::borrow::Cow;
-use synod_gateway::access::{Denied, Grant, Identity, Right, SecretHash};
+use synod_gateway::access::password::DEFAULT_USER;
+use synod_gateway::access::{Denied, Grant, Identity, Right};
 use synod_redis::database;
 use synod_redis::rights::User;
-
-/// The user that Redis has without any configuration.
-const DEFAULT_USER: &str = "default";
 
 const NO_PASSWORD: Error = error::fixed(
     "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is \
@@ -72,6 +70,12 @@ fn judge_data(command: &CommandRef<'_>, db: u8, context: &ProcessorContext<'_>) 
 impl ProcessorContext<'_> {
     /// AUTH. Without users, only the default user exists, and it needs no password.
     pub(super) fn log_in(&mut self, login: &Login) -> Result<(), Error> {
+        if self.node.users().is_none() && !std::mem::replace(&mut self.shared.has_warned_of_password, true) {
+            log::warn!(
+                "a Redis client has sent a password, but this node checks none, because it has no --users: whoever can \
+                 connect may read and write all keys (docs/security.md, \"A Redis password without TLS\")"
+            );
+        }
         match self.identity_of(login) {
             Some(identity) => *self.identity = identity,
             None if self.node.users().is_none() && login.user.is_none() => return Err(NO_PASSWORD),
@@ -90,14 +94,13 @@ impl ProcessorContext<'_> {
         login.map_or(!self.needs_login(), |login| self.identity_of(login).is_some())
     }
 
-    /// Who the client is after a login; `None`: the login is refused. The password is a user's secret, and the name must
-    /// be that user's own or the default.
+    /// Who the client is after a login; `None`: the login is refused. The password is a user's secret or the node's Redis
+    /// password, and the name must be that user's own or the default.
     fn identity_of(&self, login: &Login) -> Option<Identity> {
         let Some(users) = self.node.users() else {
             return login.user.as_ref().filter(|name| *name == DEFAULT_USER).map(|_| self.identity.clone());
         };
-        let secret = str::from_utf8(&login.password).ok()?.parse().ok()?;
-        let identity = Identity::Secret(SecretHash::of(&secret));
+        let identity = users.identity_of_password(&login.password)?;
         let user = users.user(&identity)?;
         login.user.as_ref().is_none_or(|name| name == DEFAULT_USER || *name == user.name).then_some(identity)
     }

@@ -1,0 +1,74 @@
+//! A password of the operator's choice, with which Redis clients sign in as the user `default`.
+//!
+//! Such a password may be guessed from its hash. So the hash exists only in memory: the users file is readable by
+//! everyone, and a status ends up in bug reports.
+
+use super::users::{SecretHash, Users};
+use std::fmt;
+
+/// The user that Redis has without any configuration.
+pub const DEFAULT_USER: &str = "default";
+/// A shorter password gets a warning, because nothing limits the rate of guesses.
+const SAFE_CHARACTERS_MIN: usize = 16;
+
+/// What a node keeps of its Redis password.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Password {
+    pub(super) hash: SecretHash,
+    is_short: bool,
+}
+
+impl Password {
+    /// Every byte counts, including quotes and white space.
+    pub fn new(password: &[u8]) -> Password {
+        let characters = String::from_utf8_lossy(password).chars().count();
+        Password { hash: SecretHash::of_bytes(password), is_short: characters < SAFE_CHARACTERS_MIN }
+    }
+
+    /// Checks that the password has a user to sign in as.
+    pub fn check_user(users: &Users) -> Result<(), String> {
+        if users.iter().any(|user| user.name == DEFAULT_USER) {
+            return Ok(());
+        }
+        Err(format!(
+            "the Redis password is for the user {DEFAULT_USER}, who is not in the users file: run `synod user add \
+             {DEFAULT_USER} write --no-secret`"
+        ))
+    }
+
+    /// A warning if the password is easy to guess.
+    pub fn weakness(&self) -> Option<String> {
+        self.is_short.then(|| {
+            format!(
+                "the Redis password has fewer than {SAFE_CHARACTERS_MIN} characters, and a client can try thousands per \
+                 second: choose a longer one"
+            )
+        })
+    }
+}
+
+impl fmt::Debug for Password {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Password(…)")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn length_is_counted_in_characters() {
+        let is_weak = |characters| Password::new("ä".repeat(characters).as_bytes()).weakness().is_some();
+        assert!(is_weak(15) && !is_weak(16));
+    }
+
+    #[test]
+    fn hash_in_the_users_file_admits_only_a_generated_secret() {
+        let file = format!("default no-secret read\nroot {} admin\n", SecretHash::of_bytes(b""));
+        let users = file.parse::<Users>().unwrap().with_password(Some(Password::new(b"chosen")));
+        let name = |password: &[u8]| Some(users.user(&users.identity_of_password(password)?)?.name.as_str());
+        assert_eq!(name(b"chosen"), Some("default"));
+        assert_eq!(name(b""), None);
+    }
+}
