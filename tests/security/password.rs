@@ -144,6 +144,22 @@ fn open_node_warns_once_of_a_password() {
     assert_eq!(cluster.count_lines(&["hunter"]), 0);
 }
 
+#[test]
+fn joining_node_is_told_that_it_lacks_tls() {
+    let cluster = start_cluster(1, &[TLS]);
+    let ports = Ports::reserve();
+    for flag in ["--join", "--cluster"] {
+        let directory = support::directory();
+        let flags = format!("--id=2 {flag}=1={},2={}", cluster.address(1), ports.address(2));
+        let _node = run_until(synodd(directory.path(), &flags), "listening on");
+        support::wait_for("the node names the cause", || {
+            let status = synod(["--endpoints", &ports.address(2), "debug", "2", "status"]).run().stdout;
+            assert!(!status.contains("members add"), "{status}");
+            status.contains("Restart it with the TLS and users flags")
+        });
+    }
+}
+
 /// Starts a node, and waits for a line of its log.
 fn run_until(mut node: Command, part: &str) -> Process {
     let mut node = Process(node.start());

@@ -111,6 +111,7 @@ impl Identity {
         if !peer.founded || self.is_stranger(hello, peer) {
             return;
         }
+        self.weakness = self.weakness.or(self.own_weakness(hello, peer));
         match self.founding.has_founded() {
             true => self.members.hear_of(&members::config_of(peer)),
             false => self.excluded_by = Some(peer.node),

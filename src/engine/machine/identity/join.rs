@@ -104,11 +104,13 @@ impl Identity {
         let (own, is_founded) = (self.info.node, self.founding.has_founded());
         let mut found: BTreeMap<NodeId, Vec<&str>> = BTreeMap::new();
         let (mut invited, mut hints) = (BTreeSet::new(), Vec::new());
+        self.weakness = None;
         self.excluded_by = None;
         for (probe, answer, peer) in survey.answers() {
             if peer.node == own || self.is_stranger(&answer.hello, peer) {
                 continue;
             }
+            self.weakness = self.weakness.or(self.own_weakness(&answer.hello, peer));
             let addresses = found.entry(peer.node).or_default();
             addresses.extend([peer.advertise.as_str(), probe.address.as_str()]);
             // A founded node takes second-hand addresses only from founded peers, because only those have shown that
@@ -266,8 +268,11 @@ impl Identity {
         self.join.as_ref().is_some_and(|join| join.has_surveyed)
     }
 
-    /// What a node with `--join` waits for until it has a cluster.
+    /// What a node with `--join` waits for until it has a cluster, or why a cluster refuses any new node as insecure.
     pub(in crate::machine) fn why_waiting(&self) -> Option<String> {
+        if let Some(weakness) = self.weakness.filter(|_| !self.founding.has_founded()) {
+            return Some(format!("it {}", weakness.problem()));
+        }
         let join = self.join.as_ref().filter(|_| !self.founding.has_founded())?;
         let silent = join.silent.as_ref();
         let silent = silent.map_or(String::new(), |silent| format!("; {silent}"));

@@ -76,6 +76,8 @@ pub struct Identity {
     pub(super) links: Links,
     /// A founded peer that has refused this unfounded node, because it is no member.
     excluded_by: Option<NodeId>,
+    /// What this unfounded node lacks beside a founded peer, which refuses it for that.
+    weakness: Option<Weakness>,
     synced: u64,
 }
 
@@ -103,6 +105,7 @@ impl Identity {
             candidates: Candidates::default(),
             links: Links::new(settings),
             excluded_by: None,
+            weakness: None,
             synced: 0,
         }
     }

@@ -51,13 +51,18 @@ impl Weakness {
 impl Identity {
     /// `new-node-is-as-secure`. The new node checks too: it would otherwise take the roster from a HELLO that refuses it.
     pub(super) fn check_protection(&self, hello: &Hello, peer: &NodeHello) -> Result<(), String> {
-        let is_own_roster = || is_founder(&peer.roster, (self.info.node, self.info.incarnation));
-        let is_new = peer.founded && !self.founding.has_founded() && !is_own_roster();
-        let own = Weakness::of(self.info.features, hello.features).filter(|_| is_new);
+        let own = self.own_weakness(hello, peer);
         match own.map(|weakness| (self.info.node, weakness)).or(self.weakness_of(hello)) {
             Some((node, weakness)) => Err(format!("{node} {}", weakness.problem())),
             None => Ok(()),
         }
+    }
+
+    /// What this node lacks, if it is new to the cluster of a HELLO's sender and less protected.
+    pub(super) fn own_weakness(&self, hello: &Hello, peer: &NodeHello) -> Option<Weakness> {
+        let is_own_roster = || is_founder(&peer.roster, (self.info.node, self.info.incarnation));
+        let is_new = peer.founded && !self.founding.has_founded() && !is_own_roster();
+        Weakness::of(self.info.features, hello.features).filter(|_| is_new)
     }
 
     /// The sender of a HELLO and what it lacks, if it is new to this node's cluster and less protected.
