@@ -28,6 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 use synod_client::Options;
+use synod_client::options::ENDPOINTS_DEFAULT;
 use synod_client::probe::{NoStatus, NodeStatus, Survey};
 use synod_client::status::StatusView;
 use synod_command::console::print_note;
@@ -168,7 +169,9 @@ pub(super) fn of(global: &Global, rows: &[NodeStatus]) -> io::Result<Option<Diag
             node.set_occupant(&StatusView::from_json(&status));
         }
     }
-    Ok(rules::diagnose(&nodes))
+    // The default endpoints only guess that there are three nodes, so the user has nothing to take out of them.
+    let are_given = global.endpoints.join(",") != ENDPOINTS_DEFAULT;
+    Ok(rules::diagnose(&nodes).filter(|found| are_given || !matches!(found, Diagnosis::UnusedEndpoint { .. })))
 }
 
 /// Further nodes to ask, which the survey cannot find because nodes without a cluster report no members. They are the
