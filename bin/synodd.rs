@@ -1,6 +1,7 @@
 //! The `synodd` server: one node.
 
 use clap::FromArgMatches;
+use clap::error::ErrorKind;
 use std::process::ExitCode;
 use synod_node::flags::{self, Arguments};
 use synod_node::signals::Signals;
@@ -10,12 +11,19 @@ const EXIT_FATAL: u8 = 1;
 const EXIT_USAGE: u8 = 2;
 const EXIT_SYSTEM: u8 = 4;
 
+/// For someone who has started the image without any settings.
+const SINGLE_NODE: &str = "for a cluster of one node, set SYNOD_ID=1 and SYNOD_CLUSTER=1=localhost:7001; SYNOD_REDIS_LISTEN \
+                           adds a Redis port (docs/deployment.md, \"A single container\")";
+
 fn main() -> ExitCode {
     let arguments = match help::definition().try_get_matches().and_then(|matches| Arguments::from_arg_matches(&matches))
     {
         Ok(arguments) => arguments,
         // `--help` and `--version` are not errors, and go to standard output.
         Err(asked) if !asked.use_stderr() => asked.exit(),
+        Err(error) if error.kind() == ErrorKind::MissingRequiredArgument && std::env::args_os().len() == 1 => {
+            return fail_usage(&format!("{}; {SINGLE_NODE}", flags::one_line(&error)));
+        }
         Err(error) => return fail_usage(&flags::one_line(&error)),
     };
     let config = match arguments.into_config() {
