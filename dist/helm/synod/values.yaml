@@ -62,7 +62,7 @@ tls:
   mode: require
 
 # The text of a users file, as in --set-file users=FILE. It needs TLS, and must give the user `admin` the admin right.
-# `false` turns authorization off again.
+# `false` turns authorization off again, unless there is a redis.passwordSecret.
 users: null
 
 api:
@@ -72,6 +72,14 @@ api:
 redis:
   # Accept Redis clients on port 7201, and Sentinel clients on port 7301.
   enabled: false
+  # The name of a Secret with a password, with which Redis and Sentinel clients sign in WITHOUT TLS, as the user `default`.
+  # All other ports still need tls.secret. Unless you give `users`, that user may read and write all keys.
+  passwordSecret: ""
+  # The key of the password in that Secret.
+  passwordKey: password
+
+# The keys that are a cache, and may be deleted when memory runs short: prefixes or Redis databases, as in ["cache:", db=1].
+evict: []
 
 backup:
   # A cron schedule, such as "0 3 * * *", enables backups.
@@ -81,6 +89,17 @@ backup:
   existingClaim: ""
   size: 20Gi
   # The default is the default class. Backups must survive the loss of machines, so do not use a local class.
+  className: ""
+
+archive:
+  # Run `synod archive`, which copies the log continuously, so that any moment can be restored.
+  enabled: false
+  # How far back the archive reaches, in days (14d) or hours (36h).
+  keep: 14d
+  # The chart creates a volume claim, which `helm uninstall` does not delete, unless you name an existing one.
+  existingClaim: ""
+  size: 50Gi
+  # The default is the default class. The archive must survive the loss of machines, so do not use a local class.
   className: ""
 
 # Further flags of synodd, as variables: {SYNOD_ELECTION_TIMEOUT: 1s, SYNOD_REDIS_TIMEOUT: 10s}.

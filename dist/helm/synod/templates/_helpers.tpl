@@ -53,6 +53,16 @@ argocd.argoproj.io/compare-options: IgnoreExtraneous
 {{- ternary . (toJson .) (kindIs "string" .) | replace "$" "$$" | toJson -}}
 {{- end }}
 
+{{/* The text of the users file. Empty if authorization is off. */}}
+{{- define "synod.users" -}}
+{{- if .Values.users -}}
+{{- .Values.users -}}
+{{- else if .Values.redis.passwordSecret -}}
+admin no-secret admin
+default no-secret write
+{{ end -}}
+{{- end }}
+
 {{/* The variables that let `synod` reach the cluster as an admin. */}}
 {{- define "synod.clientEnv" -}}
 - { name: SYNOD_ENDPOINTS, valueFrom: { configMapKeyRef: { name: {{ include "synod.name" . }}-nodes, key: endpoints } } }

@@ -74,7 +74,7 @@ containers:
       - { name: SYNOD_REDIS_LISTEN, value: "{{ .Values.listenHost }}:7201" }
       - { name: SYNOD_SENTINEL_LISTEN, value: "{{ .Values.listenHost }}:7301" }
       {{- end }}
-      {{- if .Values.users }}
+      {{- if include "synod.users" . }}
       - { name: SYNOD_USERS, value: /etc/synod/users/users }
       {{- end }}
       {{- include "synod.clientEnv" . | nindent 6 }}
@@ -85,6 +85,13 @@ containers:
       {{- $hosts := list $service $qualified (printf "%s.svc" $qualified) (printf "%s.svc.%s" $qualified .Values.clusterDomain) }}
       {{- $_ := set $env "SYNOD_HTTP_HOST" (append $hosts $env.SYNOD_HTTP_HOST | compact | join ",") }}
       {{- $_ := set $env "SYNOD_API_LISTEN" (printf "%s:7501" .Values.listenHost) }}
+      {{- end }}
+      {{- if .Values.redis.passwordSecret }}
+      {{- $_ := set $env "SYNOD_REDIS_PASSWORD_FILE" "/etc/synod/redis/password" }}
+      {{- $_ := set $env "SYNOD_REDIS_PLAINTEXT" (dig "SYNOD_REDIS_PLAINTEXT" true $env) }}
+      {{- end }}
+      {{- with join "," .Values.evict }}
+      {{- $_ := set $env "SYNOD_EVICT" . }}
       {{- end }}
       {{- range $name, $value := $env }}
       - { name: {{ $name | quote }}, value: {{ include "synod.literal" $value }} }
@@ -100,15 +107,25 @@ containers:
       {{- if .Values.tls.secret }}
       - { name: tls, mountPath: /etc/synod/tls, readOnly: true }
       {{- end }}
-      {{- if .Values.users }}
+      {{- if include "synod.users" . }}
       - { name: users, mountPath: /etc/synod/users, readOnly: true }
+      {{- end }}
+      {{- if .Values.redis.passwordSecret }}
+      - { name: redis-password, mountPath: /etc/synod/redis, readOnly: true }
       {{- end }}
 volumes:
   - { name: tmp, emptyDir: {} }
   {{- with .Values.tls.secret }}
   - { name: tls, secret: { secretName: {{ . | quote }}, defaultMode: 288 } } # 0440
   {{- end }}
-  {{- if .Values.users }}
+  {{- if include "synod.users" . }}
   - { name: users, configMap: { name: {{ include "synod.name" . }}-users } }
+  {{- end }}
+  {{- if .Values.redis.passwordSecret }}
+  - name: redis-password
+    secret:
+      secretName: {{ .Values.redis.passwordSecret | quote }}
+      defaultMode: 288 # 0440
+      items: [{ key: {{ .Values.redis.passwordKey | default "password" | quote }}, path: password }]
   {{- end }}
 {{- end }}

@@ -1,3 +1,15 @@
+{{- $users := include "synod.users" . }}
+{{- if .Values.redis.passwordSecret }}
+{{- if not .Values.redis.enabled }}
+{{- fail "redis.passwordSecret needs redis.enabled=true" }}
+{{- end }}
+{{- if not (and .Values.tls.secret (eq .Values.tls.mode "require")) }}
+{{- fail "redis.passwordSecret needs tls.secret and tls.mode=require, or the other ports would stay open" }}
+{{- end }}
+{{- if not (regexMatch `(^|[\r\n])[^#\w]*default['"]?\s` $users) }}
+{{- fail "redis.passwordSecret needs the user default in the users file: run `synod user add default write --no-secret`" }}
+{{- end }}
+{{- end }}
 {{- if kindIs "string" .Values.users }}
 {{- if not (trim .Values.users) }}
 {{- fail "the users file is empty: add a user, or turn authorization off with --set users=false" }}
@@ -9,6 +21,8 @@
 {{- if ne .Values.users (list .Values.users | toJson | fromJsonArray | first) }}
 {{- fail "users is not UTF-8: save the users file as UTF-8" }}
 {{- end }}
+{{- end }}
+{{- if $users }}
 # The file holds only hashes of secrets. Nodes reload it without a restart.
 apiVersion: v1
 kind: ConfigMap
@@ -16,5 +30,5 @@ metadata:
   name: {{ include "synod.name" . }}-users
   labels: {{- include "synod.labels" . | nindent 4 }}
 data:
-  users: {{ toJson .Values.users }}
+  users: {{ toJson $users }}
 {{- end }}
