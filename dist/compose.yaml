@@ -5,6 +5,7 @@
 #   docker compose -f dist/compose.yaml exec synod-1 synod status
 #
 # The web UI is then at http://127.0.0.1:7101/. There are no users and no TLS, so the ports are published on loopback only.
+# compose.password.yaml runs the same nodes with a Redis password.
 name: synod
 
 x-environment: &environment
@@ -14,7 +15,10 @@ x-environment: &environment
   # other containers no new access: port 7001 takes the same commands.
   SYNOD_DEBUG_LISTEN: 0.0.0.0:7101
   SYNOD_DEBUG_ALLOW_REMOTE: "true"
-  SYNOD_API_LISTEN: 127.0.0.1:7501 # turns on the key browser of the web UI
+  SYNOD_API_LISTEN: 0.0.0.0:7501 # for the client libraries, and the key browser of the web UI
+  # An empty variable counts as unset.
+  SYNOD_EVICT: ${SYNOD_EVICT:-}
+  SYNOD_REDIS_TIMEOUT: ${SYNOD_REDIS_TIMEOUT:-}
   SYNOD_ENDPOINTS: synod-1:7001,synod-2:7001,synod-3:7001 # for `synod` inside a container
   TMPDIR: /var/lib/synod # on disk: a copy of a backup in a tmpfs would count towards the memory limit
 
@@ -43,19 +47,19 @@ services:
     <<: *node
     hostname: synod-1
     environment: { <<: *environment, SYNOD_ID: 1 }
-    ports: ["127.0.0.1:7001:7001", "127.0.0.1:7101:7101", "127.0.0.1:7201:7201", "127.0.0.1:7401:7401"]
+    ports: ["127.0.0.1:7001:7001", "127.0.0.1:7101:7101", "127.0.0.1:7201:7201", "127.0.0.1:7401:7401", "127.0.0.1:7501:7501"]
     volumes: ["data-1:/var/lib/synod"]
   synod-2:
     <<: *node
     hostname: synod-2
     environment: { <<: *environment, SYNOD_ID: 2 }
-    ports: ["127.0.0.1:7002:7001", "127.0.0.1:7102:7101", "127.0.0.1:7202:7201", "127.0.0.1:7402:7401"]
+    ports: ["127.0.0.1:7002:7001", "127.0.0.1:7102:7101", "127.0.0.1:7202:7201", "127.0.0.1:7402:7401", "127.0.0.1:7502:7501"]
     volumes: ["data-2:/var/lib/synod"]
   synod-3:
     <<: *node
     hostname: synod-3
     environment: { <<: *environment, SYNOD_ID: 3 }
-    ports: ["127.0.0.1:7003:7001", "127.0.0.1:7103:7101", "127.0.0.1:7203:7201", "127.0.0.1:7403:7401"]
+    ports: ["127.0.0.1:7003:7001", "127.0.0.1:7103:7101", "127.0.0.1:7203:7201", "127.0.0.1:7403:7401", "127.0.0.1:7503:7501"]
     volumes: ["data-3:/var/lib/synod"]
 
   # Runs at every `up`, but initializes a cluster only once: it records the cluster's id in its own volume.
@@ -75,8 +79,18 @@ services:
     depends_on:
       init: { condition: service_completed_successfully }
 
+  # Copies the log continuously, so that any moment can be restored. COMPOSE_PROFILES=archive turns it on.
+  archive:
+    <<: *command
+    profiles: [archive]
+    entrypoint: [synod]
+    command: [archive, /var/lib/synod/archive, "--keep=${ARCHIVE_KEEP:-14d}"]
+    restart: unless-stopped
+    volumes: ["${ARCHIVE_DIR:-archive}:/var/lib/synod"]
+
 volumes:
   data-1:
   data-2:
   data-3:
   founding:
+  archive:

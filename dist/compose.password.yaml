@@ -1,0 +1,106 @@
+# The nodes of compose.yaml, with a Redis password. Use this file instead of that one, and keep both in one directory:
+#
+#   export COMPOSE_FILE=dist/compose.password.yaml REDIS_PASSWORD=…
+#   docker compose up --wait
+#   docker compose run --rm --no-deps client status
+#
+# Redis clients need only the password. All other access to the data needs TLS and a user.
+#
+# The project and its data volumes have names of their own, so that compose.yaml cannot start this data without the
+# password, not even under the same project name.
+name: synod-password
+
+x-tls: &tls
+  SYNOD_TLS_CA: /etc/synod/ca.crt
+  SYNOD_TLS_CERT: /etc/synod/tls.crt
+  SYNOD_TLS_KEY: /etc/synod/tls.key
+
+x-node: &node
+  environment:
+    <<: *tls
+    SYNOD_USERS: /etc/synod/users
+    SYNOD_REDIS_PLAINTEXT: "true"
+    SYNOD_REDIS_PASSWORD: ${REDIS_PASSWORD:?set REDIS_PASSWORD}
+  depends_on: &credentials
+    credentials: { condition: service_completed_successfully }
+
+x-admin: &admin
+  environment: *tls
+  volumes: ["tls-admin:/etc/synod:ro"]
+
+services:
+  synod-1:
+    <<: *node
+    extends: { file: compose.yaml, service: synod-1 }
+    volumes: ["secured-data-1:/var/lib/synod", "tls-1:/etc/synod:ro"]
+  synod-2:
+    <<: *node
+    extends: { file: compose.yaml, service: synod-2 }
+    volumes: ["secured-data-2:/var/lib/synod", "tls-2:/etc/synod:ro"]
+  synod-3:
+    <<: *node
+    extends: { file: compose.yaml, service: synod-3 }
+    volumes: ["secured-data-3:/var/lib/synod", "tls-3:/etc/synod:ro"]
+  init:
+    <<: *admin
+    extends: { file: compose.yaml, service: init }
+  client:
+    <<: *admin
+    extends: { file: compose.yaml, service: client }
+  archive:
+    <<: *admin
+    extends: { file: compose.yaml, service: archive }
+    depends_on: *credentials
+
+  # Runs at every `up`. It creates the certificates and users that are missing, and gives each volume under /out its own
+  # key. Any arguments are a `synod` command that changes them first, as in `run --rm credentials certs renew`.
+  credentials:
+    image: ${SYNOD_IMAGE:-synod}
+    network_mode: none
+    read_only: true
+    user: "0" # a new volume belongs to root, unless the image has a directory at its mount point
+    cap_drop: [ALL]
+    cap_add: [CHOWN]
+    healthcheck: { disable: true }
+    environment: { SYNOD_USERS: users }
+    volumes:
+      - ca:/ca
+      - tls-admin:/out/user-admin
+      - tls-1:/out/node-1
+      - tls-2:/out/node-2
+      - tls-3:/out/node-3
+    working_dir: /ca
+    entrypoint:
+      - sh
+      - -ec
+      - |
+        [ -e certs ] || synod certs init --nodes 1=synod-1:7001,2=synod-2:7001,3=synod-3:7001 >/dev/null
+        [ -s users ] || printf '%s\n' 'admin no-secret admin' 'default no-secret write' >users
+        chmod 644 users
+        [ $$# = 0 ] || synod "$$@"
+        for volume in /out/*; do
+          holder=certs/$${volume#/out/}
+          id=$${volume#/out/node-}
+          [ -e $$holder ] || synod certs node $$id=synod-$$id:7001
+          for file in $$holder/ca.crt $$holder/tls.crt $$holder/tls.key users; do
+            copy=$$volume/$${file##*/}
+            cp -f $$file $$copy.new
+            sync $$copy.new
+            chown 65532:65532 $$copy.new
+            mv -f $$copy.new $$copy
+          done
+        done
+        echo 'The certificates and users are in all volumes. Running nodes load them within 10 s.' >&2
+      - credentials
+
+volumes:
+  secured-data-1:
+  secured-data-2:
+  secured-data-3:
+  founding:
+  archive:
+  ca:
+  tls-admin:
+  tls-1:
+  tls-2:
+  tls-3:
