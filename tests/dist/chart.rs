@@ -6,11 +6,13 @@ mod release;
 mod values;
 mod writer;
 
+use crate::archive;
 use crate::control_plane::{ControlPlane, NAMESPACE};
 use crate::hosts::Network;
 use crate::image::Image;
 use crate::kubelet::{IMAGE, Kubelet};
-use crate::tools::{items, run, wait_until};
+use crate::server::{check_password, redis};
+use crate::tools::{items, run, wait_until, write};
 use release::{NODES, Release, UPGRADE, documented};
 use serde_json::json;
 use std::fs;
@@ -161,6 +163,37 @@ fn a_release_with_tls_and_users_restarts_scales_and_is_restored_and_salvaged() {
         release.shell(&documented("salvage"));
         restore(release, 3);
         turn_users_off(release);
+    });
+}
+
+/// Turns the archiver on, and salvages the moment before a mistake, in maintenance mode.
+fn archive_and_salvage(release: &mut Release<'_>) {
+    let before = release.ids(&[0, 1, 2]);
+    release.shell(&format!("{UPGRADE} --set archive.enabled=true; kubectl rollout status deploy/synod-archive"));
+    assert_eq!(release.ids(&[0, 1, 2]), before, "no node restarts");
+    let (name, pod) = release.kubelet.pods.iter().find(|(name, _)| name.starts_with("synod-archive")).unwrap();
+    let moment = archive::make_a_mistake(&pod.container, "/archive");
+    let salvage = documented("salvage a moment from the archive").replace("deploy/synod-archive", name);
+    release.shell(&documented("stop the nodes"));
+    release.shell(&format!("moment={moment}\n{salvage}"));
+    archive::assert_precedes_the_mistake(&release.plane.directory().join("backup.snap"));
+}
+
+#[test]
+fn release_with_a_redis_password_is_archived() {
+    with_release(|release, _| {
+        let password = "a \"long\" $(POD_NAME) pässword";
+        write(&release.plane.directory().join("password"), format!("{password}\n"));
+        release.shell(&documented("certificates and users"));
+        release.shell(&documented("create or update the Secret"));
+        release.shell(&documented("install with a Redis password").replace("registry.example/synod", IMAGE));
+        release.roll_out(3);
+        release.wait_for_jobs();
+        let node = &release.kubelet.pods["synod-1"].host;
+        check_password(&release.plane.host, node, password);
+        assert_eq!(redis(&release.plane.host, node, 7301, &[&["AUTH", password], &["PING"]]), ["+OK", "+PONG"]);
+        release.refused(&format!("synod --endpoints {}:7001 get color", node.ip()), "need TLS");
+        archive_and_salvage(release);
     });
 }
 

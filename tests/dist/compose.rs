@@ -1,34 +1,37 @@
-//! `dist/compose.yaml` and its documented procedures. Not here: what stands in for Docker (`engine.rs`).
+//! `dist/compose.yaml` and the documented procedures. Not here: what stands in for Docker (`engine.rs`).
 
+mod password;
+
+use crate::archive;
 use crate::container::Container;
-use crate::engine::Engine;
+use crate::engine::{Engine, OPEN_FILE};
 use crate::hosts::{Host, Network};
 use crate::http::Request;
 use crate::image::Image;
 use crate::procedure::{documented, fails, succeeds};
 use crate::server::Server;
-use crate::tools::{REPOSITORY, items, released_files, run, wait_until, write};
+use crate::tools::{REPOSITORY, items, released_files, run, wait_until};
 use serde_json::Value;
-use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-const COMPOSE: &str = "docker compose -f dist/compose.yaml";
-
-fn file_in(repository: &Path) -> String {
-    fs::read_to_string(repository.join("dist/compose.yaml")).unwrap()
-}
+const CLIENT: &str = "docker compose run --rm --no-deps -T client --timeout 60s";
 
 fn synod(engine: &mut Engine<'_>, words: &str) -> String {
-    succeeds(engine.run(&format!("{COMPOSE} exec -T synod-1 synod --timeout 60s {words}")))
+    succeeds(engine.run(&format!("{CLIENT} {words}")))
+}
+
+/// Starts the cluster of the file that this block of the manual chooses.
+fn start(engine: &mut Engine<'_>, choice: &str) {
+    succeeds(engine.run(&[documented(choice), documented("start with Compose")].concat()));
 }
 
 /// Removes the data volumes. `up` must then fail, and leave the nodes waiting.
 fn lose_all_data(engine: &mut Engine<'_>) {
-    succeeds(engine.run(&format!("{COMPOSE} down")));
-    (1..=3).for_each(|id| engine.remove_volume(&format!("data-{id}")));
-    fails(engine.run(&format!("{COMPOSE} up --wait")), "synod init --restored");
-    fails(engine.run(&format!("{COMPOSE} exec -T synod-1 synod ready")), "not ready");
+    succeeds(engine.run("docker compose down"));
+    engine.remove_volumes("data-");
+    fails(engine.run("docker compose up --wait"), "synod init --restored");
+    fails(engine.run("docker compose exec -T synod-1 synod ready"), "not ready");
 }
 
 /// A client outside reaches the published ports, but cannot resolve the names that the nodes advertise.
@@ -80,44 +83,73 @@ fn the_web_ui_opens_but_not_for_other_sites(engine: &Engine<'_>, machine: &Host)
     }
 }
 
-#[test]
-fn the_cluster_is_founded_once_is_restored_and_grows() {
-    let Some(network) = Network::create() else { return };
-    let (image, file) = (Image::get(), file_in(Path::new(REPOSITORY)));
-    let mut engine = Engine::new(&network, &image, &file);
-    let start = documented("start with Compose");
-    succeeds(engine.run(start));
-    synod(&mut engine, "put color blue");
-    succeeds(engine.run(&format!("{COMPOSE} down\n{start}")));
-    let machine = network.add_host(99);
-    the_published_ports_serve(&engine, &machine, &image);
-    the_web_ui_opens_but_not_for_other_sites(&engine, &machine);
-
+/// The cluster must have two keys.
+fn back_up_and_restore(engine: &mut Engine<'_>) {
     // A backup takes none of a node's memory: it runs in another container, and temporary files are on disk.
     assert!(engine.running.values().all(|node| node.service["tmpfs"].is_null()));
-    succeeds(engine.run(&format!("{COMPOSE} stop synod-1")));
+    succeeds(engine.run("docker compose stop synod-1"));
     succeeds(engine.run(&format!("backup=monday.snap\n{}", documented("back up with Compose"))));
 
     let restore = documented("restore with Compose");
     fails(engine.run(&format!("backup=mnday.snap\n{restore}")), "mnday.snap");
     assert_eq!(engine.running.len(), 2, "the procedure went on after an error");
-    lose_all_data(&mut engine);
+    lose_all_data(engine);
     assert!(succeeds(engine.run(&format!("backup=monday.snap\n{restore}"))).contains("2 of 2 keys"));
+}
 
-    let service = documented("under services, with data-4 under volumes");
-    let grown = file.replace("\nservices:\n", &format!("\nservices:\n{service}")) + "  data-4:\n";
-    write(&engine.file(), &grown);
+/// Adds a documented service and its volumes to a file.
+fn add_service(engine: &Engine<'_>, file: &str, volumes: &[&str]) {
+    let service = documented(&format!("under services, with {} under volumes", volumes.join(" and ")));
+    engine.edit(file, "\nservices:\n", &format!("\nservices:\n{service}"));
+    for volume in volumes {
+        engine.edit(file, "\nvolumes:\n", &format!("\nvolumes:\n  {volume}:\n"));
+    }
+}
+
+fn add_a_node(engine: &mut Engine<'_>) {
+    add_service(engine, OPEN_FILE, &["data-4"]);
     let starts = engine.starts;
     succeeds(engine.run(documented("add a node with Compose")));
-    succeeds(engine.run(start));
+    succeeds(engine.run(documented("start with Compose")));
     assert_eq!(engine.starts, starts + 1);
-    assert!(synod(&mut engine, "members").contains("4 voters"));
+    assert!(synod(engine, "members").contains("4 voters"));
+}
 
-    let listed = grown.replace("3=synod-3:7001", "3=synod-3:7001,4=synod-4:7001");
-    write(&engine.file(), listed.replace("--timeout=10m", "--timeout=1m"));
-    let restore = restore.replace("1 2 3", "1 2 3 4");
+/// Turns the archiver on, and salvages the moment before a mistake, after all nodes have stopped.
+fn archive_and_salvage(engine: &mut Engine<'_>) {
+    let starts = engine.starts;
+    succeeds(engine.run(documented("archive with Compose")));
+    assert_eq!(engine.starts, starts + 1, "only the archiver starts");
+    let moment = archive::make_a_mistake(&engine.running["archive"].container, "/var/lib/synod/archive");
+    let salvage = documented("salvage a moment with Compose");
+    succeeds(engine.run(&format!("docker compose stop; moment={moment} backup=good.snap\n{salvage}")));
+    archive::assert_precedes_the_mistake(&engine.path("good.snap"));
+}
+
+#[test]
+fn the_cluster_is_founded_once_is_restored_and_grows() {
+    let Some(network) = Network::create() else { return };
+    let image = Image::get();
+    let mut engine = Engine::new(&network, &image);
+    start(&mut engine, "choose the file without a password");
+    synod(&mut engine, "put color blue");
+    succeeds(engine.run("docker compose down && docker compose up --wait"));
+    let machine = network.add_host(99);
+    the_published_ports_serve(&engine, &machine, &image);
+    the_web_ui_opens_but_not_for_other_sites(&engine, &machine);
+    for port in ["7501", "7502", "7503"] {
+        let request = Request::new("GET /v1/keys/color").version_1_0().host(format!("127.0.0.1:{port}"));
+        assert!(browse(&engine, &machine, port, &request).1.contains("blue"), "the libraries' default address");
+    }
+    back_up_and_restore(&mut engine);
+    add_a_node(&mut engine);
+
+    engine.edit(OPEN_FILE, "3=synod-3:7001", "3=synod-3:7001,4=synod-4:7001");
+    engine.edit(OPEN_FILE, "--timeout=10m", "--timeout=1m");
+    let restore = documented("restore with Compose").replace("1 2 3", "1 2 3 4");
     assert!(succeeds(engine.run(&format!("backup=monday.snap\n{restore}"))).contains("2 of 2 keys"));
     assert!(synod(&mut engine, "members").contains("4 voters"));
+    archive_and_salvage(&mut engine);
 }
 
 #[test]
@@ -125,16 +157,17 @@ fn a_released_installation_is_upgraded_and_never_founded_again() {
     let Some(network) = Network::create() else { return };
     let Some(released) = released_files() else { return };
     let image = Image::get();
-    let mut engine = Engine::new(&network, &image, &file_in(released.path()));
-    succeeds(engine.run(&format!("{COMPOSE} up --wait")));
+    let mut engine = Engine::new(&network, &image);
+    engine.copy(released.path(), OPEN_FILE);
+    succeeds(engine.run(&format!("export COMPOSE_FILE={OPEN_FILE}; docker compose up --wait")));
+    engine.copy(Path::new(REPOSITORY), OPEN_FILE);
     synod(&mut engine, "put color blue");
-    write(&engine.file(), file_in(Path::new(REPOSITORY)));
     let upgrade = documented("upgrade with Compose");
 
     let impatient = upgrade.replace("--timeout 5m", "--timeout 1s");
-    fails(engine.run(&format!("{COMPOSE} stop synod-3\n{impatient}")), "not ready: node ");
+    fails(engine.run(&format!("docker compose stop synod-3\n{impatient}")), "not ready: node ");
     assert_eq!(engine.starts, 3);
-    succeeds(engine.run(&format!("{COMPOSE} up --wait synod-3\n{upgrade}")));
+    succeeds(engine.run(&format!("docker compose up --wait synod-3\n{upgrade}")));
     assert_eq!(engine.starts, 6);
     assert_eq!(synod(&mut engine, "get color"), "blue\n");
     lose_all_data(&mut engine);

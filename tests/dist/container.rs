@@ -75,10 +75,12 @@ impl Container {
         container
     }
 
-    /// The last step of the setup changes the user.
+    /// The last step of the setup changes the root directory and the user.
     fn is_set_up(&self) -> bool {
-        let status = self.init().and_then(|pid| fs::read_to_string(format!("/proc/{pid}/status")).ok());
-        status.is_some_and(|status| status.contains(&format!("\nUid:\t{}\t", self.spec.user)))
+        let Some(pid) = self.init() else { return false };
+        let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+        let has_own_root = fs::read_link(format!("/proc/{pid}/root")).is_ok_and(|root| root != Path::new("/"));
+        has_own_root && status.contains(&format!("\nUid:\t{}\t", self.spec.user))
     }
 
     pub(crate) fn spec(&self) -> &Spec {

@@ -27,7 +27,7 @@ const SERVERS: [&str; 3] = [
      --service-account-issuer=https://kubernetes.default.svc --service-account-key-file=signing/ca/ca.crt \
      --service-account-signing-key-file=signing/ca/ca.key",
     "kube-controller-manager --kubeconfig=manager-kubeconfig --secure-port=0 --leader-elect=false \
-     --controllers=statefulset,disruption,job,serviceaccount,garbagecollector,pvc-protection",
+     --controllers=statefulset,deployment,replicaset,disruption,job,serviceaccount,garbagecollector,pvc-protection",
 ];
 /// The real `kubectl exec` needs a real kubelet. This one runs [`ControlPlane::exec_script`].
 const KUBECTL: &str = r#"#!/bin/sh

@@ -1,8 +1,10 @@
 //! `dist/Dockerfile`, built by buildah on two local images: a minimal base, and a builder whose `cargo` copies the
 //! programs that are already built.
 
-use crate::container::{Container, PATH, Spec, volume};
+use crate::container::{Container, Names, PATH, Spec, volume};
 use crate::hosts::Network;
+use crate::procedure::documented;
+use crate::server::redis;
 use crate::tools::{REPOSITORY, attempt, make_root, poll, programs, run, strings, text, wait_until, write};
 use serde_json::Value;
 use std::fs;
@@ -57,7 +59,7 @@ impl Image {
         write(&path.join("policy.json"), r#"{"default": [{"type": "insecureAcceptAnything"}]}"#);
         let policy = "--signature-policy policy.json";
 
-        make_root(&path.join("base"), "sh cat date ls mv rm sleep sync tar");
+        make_root(&path.join("base"), "sh cat chmod chown cp date env ls mv rm setpriv sleep sync tar");
         make_root(&path.join("builder"), "sh install ln");
         write(&path.join("builder/bin/cargo"), CARGO);
         fs::set_permissions(path.join("builder/bin/cargo"), fs::Permissions::from_mode(0o755)).unwrap();
@@ -98,9 +100,9 @@ impl Image {
         }
     }
 
-    /// A new volume has the owner of its mount point in the image.
+    /// A new volume has the owner of its mount point in the image, or else belongs to root.
     pub(crate) fn owner(&self, path: &str) -> u32 {
-        fs::metadata(self.root.join(&path[1..])).unwrap().uid()
+        fs::metadata(self.root.join(&path[1..])).map_or(0, |found| found.uid())
     }
 }
 
@@ -161,6 +163,33 @@ fn the_image_runs_a_node_without_root_and_adds_little_to_its_base() {
     let mut stranger = Container::start(&host, spec);
     assert_eq!(stranger.wait(), 2);
     assert!(stranger.log().contains("\"db2\" matches no entry"));
+}
+
+#[test]
+fn single_container_needs_only_variables() {
+    let Some(network) = Network::create() else { return };
+    let image = Image::get();
+    let host = network.add_host(1);
+    let directory = tempfile::tempdir().unwrap();
+    let mut spec = image.spec("0123456789ab");
+    spec.mounts.push((volume(directory.path().join("volume"), spec.user), "/var/lib/synod".into(), "rw"));
+    let mut names = Names::new(directory.path());
+    names.set("localhost", Some(&host));
+    spec.mounts.push(names.mount());
+    let mut bare = Container::start(&host, spec.clone());
+    assert_eq!(bare.wait(), 2);
+
+    for option in documented("run a single container").split(" -e ").skip(1) {
+        let (name, value) = option.split(' ').next().unwrap().split_once('=').unwrap();
+        assert!(bare.log().contains(name), "the error does not name {name}");
+        spec.env.insert(name.into(), value.into());
+    }
+    let node = Container::start(&host, spec);
+    wait_until("the node is ready", || attempt(&mut node.synod("ready")).0 == 0);
+    assert_eq!(redis(&network.add_host(2), &host, 6379, &[&["SET", "color", "blue"]]), ["+OK"]);
+    assert_eq!(run(&mut node.synod("get color")), "blue");
+    let (_, findings) = attempt(&mut node.synod("doctor"));
+    assert!(findings.contains("all nodes answer") && !findings.contains("7002"), "{findings}");
 }
 
 #[test]

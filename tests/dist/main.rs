@@ -6,6 +6,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed step panics with its location")]
 
+mod archive;
 mod chart;
 mod compose;
 mod container;

@@ -12,6 +12,7 @@ const DOCUMENT: &str = concat!(
     include_str!("../../docs/systemd.md"),
     include_str!("../../docs/kubernetes.md"),
     include_str!("../../docs/reference/kubernetes.md"),
+    include_str!("../../docs/redis.md"),
 );
 
 /// Passes its command line to the test, and runs the shell code that the test replies.

@@ -1,9 +1,9 @@
-//! Plain HTTP requests from a host. The kubelet makes thousands, and a `curl` for each would keep a core busy.
+//! Plain HTTP and Redis requests from a host. The kubelet makes thousands, and a `curl` for each would keep a core busy.
 
 use crate::hosts::Host;
 use crate::http::{Request, Response};
 use serde_json::Value;
-use std::io;
+use std::io::{self, BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -29,4 +29,24 @@ impl Server<'_> {
         stream.set_read_timeout(Some(self.timeout))?;
         request.send(stream)
     }
+}
+
+/// Sends commands on one connection. Each reply must be a single line.
+pub(crate) fn redis(from: &Host, to: &Host, port: u16, commands: &[&[&str]]) -> Vec<String> {
+    let timeout = Duration::from_secs(60);
+    let mut stream = from.connect(format!("{}:{port}", to.ip()).parse().unwrap(), timeout).unwrap();
+    stream.set_read_timeout(Some(timeout)).unwrap();
+    for words in commands {
+        write!(stream, "*{}\r\n", words.len()).unwrap();
+        words.iter().for_each(|word| write!(stream, "${}\r\n{word}\r\n", word.len()).unwrap());
+    }
+    BufReader::new(stream).lines().take(commands.len()).map(Result::unwrap).collect()
+}
+
+/// Asserts that a Redis client without TLS can set the key `color` with this password, and only with it.
+pub(crate) fn check_password(from: &Host, to: &Host, password: &str) {
+    let set = ["SET", "color", "blue"];
+    let replies = redis(from, to, 7201, &[&["AUTH", "default", "wrong"], &set, &["AUTH", password], &set]);
+    let codes = Vec::from_iter(replies.iter().filter_map(|reply| reply.split(' ').next()));
+    assert_eq!(codes, ["-WRONGPASS", "-NOAUTH", "+OK", "+OK"], "{replies:?}");
 }

@@ -8,6 +8,7 @@ use std::process::Command;
 
 /// The commit of release 0.3.0, whose chart starts the nodes with `--cluster`.
 const RELEASED: &str = "0aa015b";
+const PASSWORD: &str = "image=i,tls.secret=s,redis.enabled=true,redis.passwordSecret=p";
 
 /// Writes the released chart to `directory/released`. In a shallow clone, which may lack that commit, it prints a
 /// message and returns false.
@@ -47,6 +48,11 @@ fn mistakes_in_the_values_are_named() {
         ("image=i,tls.secret=s,users=", "users file is empty"),
         ("image=i,users=ops", "users needs tls.secret"),
         ("image=i,users=ops,tls.secret=s,tls.mode=allow", "users needs tls.secret"),
+        ("image=i,redis.passwordSecret=p,tls.secret=s", "needs redis.enabled"),
+        ("image=i,redis.passwordSecret=p,redis.enabled=true", "needs tls.secret"),
+        (&format!("{PASSWORD},tls.mode=allow"), "tls.mode=require"),
+        (&format!("{PASSWORD},users=ops no-secret admin\n# default no-secret"), "needs the user default"),
+        ("image=i,archive.keep=14", "keep"),
     ] {
         let (code, output) = template(&["--set", values]);
         assert!(code != 0 && output.contains(named), "{values}: {output}");
@@ -56,6 +62,26 @@ fn mistakes_in_the_values_are_named() {
     let users = format!("users={}", file.path().display());
     let (code, output) = template(&["--set", "image=i,tls.secret=s", "--set-file", &users]);
     assert!(code != 0 && output.contains("not UTF-8"), "{output}");
+}
+
+#[test]
+fn redis_values_reach_the_nodes() {
+    let render = |values: &str| {
+        let (code, output) = template(&["--set", PASSWORD, "--set", values]);
+        assert_eq!(code, 0, "{output}");
+        output
+    };
+    for (values, part) in [
+        ("evict={cache:,db=1}", r#""SYNOD_EVICT", value: "cache:,db=1""#),
+        ("evict=db=1", r#""SYNOD_EVICT", value: "db=1""#),
+        ("env.SYNOD_REDIS_PLAINTEXT=false", r#""SYNOD_REDIS_PLAINTEXT", value: "false""#),
+        ("redis.passwordKey=redis-password", r#"key: "redis-password""#),
+        ("users=admin no-secret admin\ndefault no-secret write=app:", "write=app:"),
+        ("users=false", "default no-secret write"),
+    ] {
+        assert!(render(values).contains(part), "{values}");
+    }
+    assert!(!render("evict=").contains("SYNOD_EVICT"));
 }
 
 #[test]
@@ -86,10 +112,10 @@ fn a_pod_waits_for_its_peers_when_it_starts_and_for_the_service_when_it_stops() 
 
 #[test]
 fn neither_helm_nor_argo_cd_deletes_a_claim() {
-    let (_, objects) = template(&["--set", "image=i,backup.schedule=@daily"]);
+    let (_, objects) = template(&["--set", "image=i,backup.schedule=@daily,archive.enabled=true"]);
     let claims = objects.split("\n---\n").filter(|object| object.contains("\nkind: PersistentVolumeClaim\n"));
     let is_kept = |claim: &str| claim.contains("resource-policy: keep") && claim.contains("Prune=false,Delete=false");
-    assert_eq!(claims.map(is_kept).collect::<Vec<_>>(), [true, true]);
+    assert_eq!(claims.map(is_kept).collect::<Vec<_>>(), [true, true, true]);
 }
 
 #[test]
@@ -113,8 +139,8 @@ fn the_released_defaults_render_what_the_current_ones_do() {
         return;
     }
     let render = |change: &str| {
-        let script =
-            format!("{change}; helm template synod synod --set image=i,backup.schedule=@daily,minReadySeconds=5");
+        let helm = "helm template synod synod --set image=i,backup.schedule=@daily,minReadySeconds=5";
+        let script = format!("{change}; {helm}; {helm},{PASSWORD},archive.enabled=true");
         run(Command::new("sh").args(["-ec", &script, REPOSITORY]).current_dir(&directory))
     };
     let current = render(r#"cp -r "$0/dist/helm/synod" ."#);
@@ -132,6 +158,7 @@ pub(super) fn check_other_values(plane: &ControlPlane) {
         "env": {"SYNOD_QUOTA": 500_000_000, "SYNOD_COUNT_DOWNTIME": false, "SYNOD_HTTP_HOST": "kv.example"},
         "podLabels": {"team": "7", "app.kubernetes.io/name": "other"}, "userId": 1_000_660_000,
         "api": {"enabled": true}, "admissionPolicy": true, "updateStrategy": "OnDelete",
+        "archive": {"enabled": true, "existingClaim": "7", "keep": "36h"},
     });
     write(&plane.directory().join("values.json"), values.to_string());
     let accept = "kubectl create --dry-run=server --validate=strict --warnings-as-errors -o json -f -";
