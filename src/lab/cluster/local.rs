@@ -373,6 +373,9 @@ impl LocalCluster {
             .env_remove("SYNOD_TLS_KEY")
             .env_remove("SYNOD_TLS_MODE")
             .env_remove("SYNOD_USERS")
+            .env_remove("SYNOD_REDIS_PASSWORD")
+            .env_remove("SYNOD_REDIS_PASSWORD_FILE")
+            .env_remove("SYNOD_REDIS_PLAINTEXT")
             // The node ends when this pipe closes, even if the launcher is killed.
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
