@@ -51,6 +51,8 @@ services:
     <<: *admin
     extends: { file: compose.yaml, service: archive }
     depends_on: *credentials
+  archive-reader:
+    extends: { file: compose.yaml, service: archive-reader }
 
   # Runs at every `up`. It creates the certificates and users that are missing, and gives each volume under /out its own
   # key. Any arguments are a `synod` command that changes them first, as in `run --rm credentials certs renew`.
@@ -62,6 +64,7 @@ services:
     cap_drop: [ALL]
     cap_add: [CHOWN]
     healthcheck: { disable: true }
+    logging: { driver: none } # its output may be a secret; `run --rm credentials` shows any error
     environment: { SYNOD_USERS: users }
     volumes:
       - ca:/ca

@@ -86,7 +86,16 @@ services:
     entrypoint: [synod]
     command: [archive, /var/lib/synod/archive, "--keep=${ARCHIVE_KEEP:-14d}"]
     restart: unless-stopped
-    volumes: ["${ARCHIVE_DIR:-archive}:/var/lib/synod"]
+    volumes: &archive ["${ARCHIVE_DIR:-archive}:/var/lib/synod"]
+
+  # For `run --rm archive-reader salvage …`. `up` does not start this service.
+  archive-reader:
+    <<: *command
+    profiles: [archive]
+    entrypoint: [synod]
+    logging: { driver: none } # its output may be a whole backup
+    scale: 0
+    volumes: *archive
 
 volumes:
   data-1:

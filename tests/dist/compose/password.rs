@@ -113,7 +113,7 @@ fn other_file_never_opens_the_data() {
 
     fails(engine.run(&format!("docker compose -f {OPEN_FILE} up --wait")), "records that cluster");
     assert!(engine.running.values().all(|node| node.container.log().contains("0 keys up to slot 0")));
-    succeeds(engine.run(&format!("export COMPOSE_FILE={PASSWORD_FILE}; docker compose up --wait")));
+    succeeds(engine.run("docker compose up --wait"));
     assert_eq!(synod(&mut engine, "get color"), "blue\n");
 }
 
@@ -126,7 +126,7 @@ fn application_includes_the_cluster() {
     write(&engine.path("compose.yaml"), documented("your application's compose.yaml"));
     write(&engine.path(".env"), format!("REDIS_PASSWORD='{password}'\n"));
     let variables = succeeds(engine.run("mkdir synod && mv dist synod && docker compose run --rm app env"));
-    assert!(variables.contains(&format!("{password}@synod-1:7201")), "{variables}");
+    assert!(variables.contains(&format!("REDIS_PASSWORD={password}\n")), "{variables}");
     check_password(&network.add_host(99), &engine.hosts["synod-1"], password);
     assert_eq!(synod(&mut engine, "get color"), "blue\n");
 }
