@@ -194,6 +194,9 @@ impl Run {
         self.collect_digests();
         let last = self.digests.last_key_value().map_or(0, |(slot, _)| *slot);
         self.wait_for_backup();
+        // A third of the moments during the faults must be equal, and one more, which even the shortest run has.
+        let required = self.moments.len() / 3 + 1;
+        self.sample();
         archiver.0.wait()?; // this closes its standard input, and so it does a last round
         self.collect_digests();
         let checked = self.synod(&["archive", "archive", "--check", "--output", "json"]).output()?;
@@ -206,23 +209,27 @@ impl Run {
             }
         }
         for time in self.moments.clone().into_iter().map(format_date) {
-            self.restore(&["--at", &time])?;
+            let has_it = |range: &Value| {
+                (range["from"]["time"].as_str()..=range["to"]["time"].as_str()).contains(&Some(time.as_str()))
+            };
+            let is_in_gap = self.report.gaps > 0 && !report["ranges"].as_array().into_iter().flatten().any(has_it);
+            self.restore(&["--at", &time], is_in_gap)?;
         }
-        if self.report.gaps == 0 && (self.report.equal as usize) < self.moments.len() / 3 {
-            return Err(io::Error::other("most restored moments are far from the slots that the nodes had then"));
+        if (self.report.equal as usize) < required {
+            return Err(io::Error::other("most moments are in gaps, or far from the slots that the nodes had then"));
         }
-        match self.restore(&[])? {
+        match self.restore(&[], false)? {
             Some(slot) if slot >= last => Ok(()),
             _ => Err(io::Error::other(format!("it does not end with the nodes' state of slot {last}"))),
         }
     }
 
     /// Restores a moment, and returns its slot. `None`: it lies in a gap, or no node has reported its digest.
-    fn restore(&mut self, at: &[&str]) -> io::Result<Option<u64>> {
+    fn restore(&mut self, at: &[&str], is_in_gap: bool) -> io::Result<Option<u64>> {
         let salvaged = self.synod(&["salvage", "moment.snap", "--force", "--archive", "archive"]).args(at).output()?;
         match salvaged.status.code() {
             Some(0) => {}
-            Some(3 | 6) if self.report.gaps > 0 => return Ok(None),
+            Some(3 | 6) if is_in_gap => return Ok(None),
             _ => return Err(failure("salvage", &salvaged)),
         }
         let reader = SnapshotReader::over(File::open(self.directory.join("moment.snap"))?, "moment.snap");
