@@ -47,7 +47,10 @@ fn the_moment_before_a_mistake_is_restored_from_either_source() {
     archiver.stop();
     let (_, metrics) = http_get(cluster.debug_address(1), "/metrics", "localhost");
     assert_ne!(metrics.lines().find_map(|line| line.strip_prefix("synod_archive_timestamp_seconds ")).unwrap(), "0");
+    let mut late = cluster.synod(["archive", "--exit-with-parent"]);
     cluster.kill_all();
+    let late = late.arg(&root).stdin(std::process::Stdio::null()).run();
+    late.reports(3, "the archive ends at revision 7 (").reports(3, "may not be archived");
 
     check(&root).ok();
     for file in [files(&root, "log"), files(&root, "snap")].concat() {
@@ -100,7 +103,7 @@ mod slow {
         wait_for_revision(&mut operator.cluster, root.path());
         operator.cluster.set_listed(vec![4, 5, 6]);
         for id in 1..=3 {
-            operator.cluster.synod(["members", "remove", &id.to_string()]).run().ok();
+            operator.run(&format!("synod members remove {id}"));
             operator.cluster.kill_node(id);
         }
         wait_for_revision(&mut operator.cluster, root.path());

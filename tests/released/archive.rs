@@ -99,9 +99,21 @@ fn an_earlier_backup_replaces_a_damaged_one() {
     fs::write(&backups[1], &bytes[..bytes.len() - 1]).unwrap();
     check(&archive.root).shows(6, "backup.snap is damaged");
     archive.salvage(&[]).reports(0, "backup.snap is damaged").shows(0, "reached revision 13 (");
+    archive.synod(&["history", "--archive=archive", "--from=12"]).shows(6, "13\tput");
     fs::remove_file(&backups[0]).unwrap();
     check(&archive.root).shows(6, "backup.snap is missing");
     archive.salvage(&[]).reports(6, "no point can be restored");
+}
+
+#[test]
+fn a_backup_is_pending_for_only_a_day() {
+    let archive = Archive::new();
+    fs::remove_file(&files(&archive.root, "snap")[1]).unwrap();
+    check(&archive.root).shows(0, "\"pending\"");
+    let file = files(&archive.root, "log").pop().unwrap();
+    let next_day = file.file_name().unwrap().to_str().unwrap().replace("20261231T", "20270101T");
+    fs::rename(&file, file.with_file_name(next_day)).unwrap();
+    check(&archive.root).shows(6, "has failed for a day");
 }
 
 #[test]

@@ -96,34 +96,33 @@ pub(super) fn run(
         let is_last = is_stopped.load(Ordering::Relaxed);
         let stepped = archiver.step(is_last);
         let pause = if stepped.is_ok() { ROUND_EVERY.saturating_sub(began.elapsed()) } else { RETRY_AFTER };
-        archiver.show(stepped);
         if is_last {
-            archiver.progress.end();
-            return Ok(exit::DONE);
+            return archiver.end(stepped);
         }
+        archiver.show(stepped);
         std::thread::sleep(pause);
     }
 }
 
 impl Archiver<'_> {
     fn step(&mut self, is_last: bool) -> io::Result<()> {
-        // A backup gets its name after a round that began later, so that the stored log reaches it.
+        // A backup gets its name after a successful round that began later, so that the stored log reaches it.
         let has_new_backup = self.backups.has_ended();
         let is_urgent = is_last || has_new_backup || self.feed.is_none();
-        let stored = self.catch_up().and_then(|()| self.finish_file_if(|writer| is_urgent || is_file_due(writer)));
+        self.catch_up()?;
+        let has_new_file = self.finish_file_if(|writer| is_urgent || is_file_due(writer))?;
         if has_new_backup {
             self.finish_backup();
         }
-        let has_new_file = stored?;
         let Some(writer) = &self.writer else { return Ok(()) };
         if !writer.has_backup() && !is_last {
             self.backups.begin(self.known_cluster(writer)?, writer)?;
         }
-        // Without a backup before it, the log restores nothing, and the alert must not be told otherwise.
-        if has_new_file && (writer.has_backup() || writer.name.link == Link::Continued) {
+        let age = Duration::from_millis(writer.end.unix_ms.abs_diff(writer.began_unix_ms));
+        // The alert must fire if the log has no backup before it, or if backups keep failing.
+        if has_new_file && (writer.has_backup() || (writer.name.link == Link::Continued && age < self.backup_every)) {
             self.feed = self.feed.take().and_then(|mut feed| feed.confirm().ok().map(|()| feed));
         }
-        let age = Duration::from_millis(writer.end.unix_ms.abs_diff(writer.began_unix_ms));
         if age >= self.backup_every && writer.has_backup() && !is_last {
             self.finish_file_if(|_| true)?;
             let begin = |old: Writer| Writer::begin(self.root, old.name.cluster_id, Link::Continued, old.end);
@@ -229,7 +228,7 @@ impl Archiver<'_> {
 
     fn finish_backup(&mut self) {
         self.progress.end();
-        match (self.backups.finish(), self.global.output) {
+        match (self.backups.finish(self.writer.as_ref()), self.global.output) {
             (Ok((written, path)), Output::Text) => report(written.as_line(&path).as_bytes()),
             (Ok((written, path)), Output::Json) => report(escape::json_line(written.as_json(&path)).as_bytes()),
             (Err(error), _) => self.note(&format!("warning: the backup has failed, and will be tried again: {error}")),
@@ -263,6 +262,18 @@ impl Archiver<'_> {
         }
     }
 
+    /// Says where the archive ends. Fails unless it restores every write from before the last round.
+    fn end(&mut self, stepped: io::Result<()>) -> io::Result<u8> {
+        self.progress.end();
+        let writer = Writer::resume(self.root)?.filter(|it| it.has_backup() || it.name.link == Link::Continued);
+        match &writer {
+            Some(writer) => print_note(format_args!("the archive ends at {}", writer.stored.point())),
+            None => print_note("the archive has no backup that leads to the latest writes"),
+        }
+        stepped.map_err(|error| io::Error::other(format!("the latest writes may not be archived: {error}")))?;
+        Ok(if writer.is_some() { exit::DONE } else { exit::NOT_DONE })
+    }
+
     fn note(&mut self, words: &str) {
         self.progress.end();
         print_note(words);
@@ -274,5 +285,23 @@ fn is_file_due(writer: &Writer) -> bool {
     match writer.frame_bytes {
         0 => age_ms >= EMPTY_FILE_MS,
         bytes => age_ms >= FILE_MS || bytes >= FILE_BYTES,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::feed::REPLY_TIMEOUT;
+    use super::super::layout::Position;
+    use super::*;
+
+    #[test]
+    fn a_write_is_stored_within_15_seconds_despite_a_silent_node() {
+        let root = tempfile::tempdir().unwrap();
+        let at = Position { slot: Slot(1), unix_ms: 0, revision: 0, digest: 0, crc: 0 };
+        let mut writer = Writer::begin(root.path(), 1, Link::New, at).unwrap();
+        writer.advance(1, Position { unix_ms: 1000, ..at });
+        assert!(!is_file_due(&writer));
+        writer.advance(0, Position { unix_ms: 15_000 - (REPLY_TIMEOUT + ROUND_EVERY).as_millis() as u64, ..at });
+        assert!(is_file_due(&writer));
     }
 }

@@ -44,10 +44,14 @@ impl Backups {
         self.running.as_ref().is_some_and(|(thread, _)| thread.is_finished())
     }
 
-    /// Gives the backup that has ended its name.
-    pub(super) fn finish(&mut self) -> io::Result<(Written, PathBuf)> {
+    /// Gives the backup that has ended its name, if the log still continues in its folder. Otherwise it may be of another
+    /// history.
+    pub(super) fn finish(&mut self, writer: Option<&Writer>) -> io::Result<(Written, PathBuf)> {
         let (thread, path) = self.running.take().expect("a backup has ended");
         let written = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        if writer.is_none_or(|writer| !path.starts_with(&writer.folder)) {
+            return Err(io::Error::other("the log has broken off meanwhile"));
+        }
         let published = written.and_then(|written| publish(&self.temporary, &path).map(|()| (written, path)));
         if published.is_ok() {
             self.pause = PAUSE_MIN;
@@ -56,5 +60,24 @@ impl Backups {
             self.pause = (2 * self.pause).min(PAUSE_MAX);
         }
         published
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::layout::{Link, Position};
+    use super::*;
+
+    #[test]
+    fn a_backup_is_discarded_after_a_break() {
+        let root = tempfile::tempdir().unwrap();
+        let at = Position { slot: synod_paxos::Slot(1), unix_ms: 1, revision: 0, digest: 0, crc: 0 };
+        let [old, new] = [Link::New, Link::Rewound].map(|link| Writer::begin(root.path(), 1, link, at).unwrap());
+        for (writer, words) in [(&old, "its own result"), (&new, "the log has broken off meanwhile")] {
+            let thread = thread::spawn(|| Err(io::Error::other("its own result")));
+            let running = Some((thread, old.folder.join(BACKUP_NAME)));
+            let finished = Backups { running, ..Backups::new(root.path()) }.finish(Some(writer));
+            assert_eq!(finished.err().unwrap().to_string(), words);
+        }
     }
 }

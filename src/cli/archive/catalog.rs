@@ -11,6 +11,9 @@ use synod_engine::storage::snapshot::{Header, SnapshotReader};
 use synod_engine::storage::{OpenError, backup};
 use synod_paxos::Slot;
 
+/// A backup counts as missing once the log of its folder spans this time.
+const OVERDUE_MS: u64 = 24 * 60 * 60 * 1000;
+
 /// The histories of an archive, oldest first. There is at least one.
 pub(in crate::cli) struct Catalog {
     pub(in crate::cli) histories: Vec<History>,
@@ -96,8 +99,8 @@ impl History {
         let mut history =
             History { name, path: name.path(root), backups: Vec::new(), logs: Vec::new(), unusable: Vec::new() };
         for folder in folders {
-            history.add_backup(root, folder, Some(folder) == folders.last());
             history.add_logs(&folder.path(root))?;
+            history.add_backup(root, folder, Some(folder) == folders.last());
         }
         history.logs.sort_by_key(|log| log.name);
         Ok(history)
@@ -111,10 +114,14 @@ impl History {
                 Err(finding) => self.unusable.push(finding),
             };
         }
+        let is_overdue = self.log_end().is_some_and(|end| end.unix_ms >= folder.unix_ms + OVERDUE_MS);
         // The archiver continues a folder only once it has its backup.
         let (kind, rest) = match (is_last, self.backups.is_empty()) {
             (false, _) => (Kind::Missing, ""),
             (true, true) => (Kind::Gap, " or was not finished, so the log of its folder restores nothing"),
+            (true, false) if is_overdue => {
+                (Kind::Missing, " or has failed for a day; an earlier backup serves instead")
+            }
             (true, false) => (Kind::Pending, " or was not finished; an earlier backup serves instead"),
         };
         self.unusable.push(Finding { kind, words: format!("{} is missing{rest}", path.display()) });
@@ -250,7 +257,11 @@ impl Finding {
     }
 
     pub(super) fn of_file(path: &Path, error: &io::Error) -> Finding {
-        let what = if error.kind() == ErrorKind::InvalidData { "is damaged" } else { "cannot be read" };
+        let what = match error.kind() {
+            ErrorKind::InvalidData => "is damaged",
+            ErrorKind::NotFound => "has vanished (if it was older than --keep, run the command again)",
+            _ => "cannot be read",
+        };
         Finding { kind: Kind::Damaged, words: format!("{} {what}: {error}", path.display()) }
     }
 

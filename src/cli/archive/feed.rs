@@ -7,14 +7,14 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT};
 use synod_client::status::StatusView;
 use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::bytes::COUNT_MAX;
 
 /// A node that is silent for this long is left for another, unless `--timeout` is on the command line.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause before a node that has not applied a read's slot is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 /// A cheap linearizable read. Only the slot of its reply matters.
@@ -117,8 +117,10 @@ fn explain(error: DebugError) -> io::Error {
 }
 
 impl Head {
-    /// `age`: the time since the read was sent. The time is that of the node's clock, like the dates in the log.
+    /// `age`: the time since the read was sent. The time is that of the node's clock, like the dates in the log, but never
+    /// later than this machine's. Otherwise one wrong clock could make all folders look old enough to be deleted.
     fn parse(reply: &Value, age: Duration) -> Option<Head> {
+        let own_unix_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
         let hex = |value: &Value| u64::from_str_radix(value.as_str()?, 16).ok();
         let crc = |value: &Value| u32::try_from(value.as_u64()?).ok();
         let count = |value: &Value| value.as_u64().filter(|count| *count < COUNT_MAX);
@@ -127,7 +129,7 @@ impl Head {
             members: reply["members"].as_array()?.iter().filter_map(Value::as_str).map(String::from).collect(),
             applied: Position {
                 slot: Slot(count(&reply["applied"]["slot"])?),
-                unix_ms: count(&reply["unix_ms"])?.saturating_sub(age.as_millis() as u64 + 1),
+                unix_ms: count(&reply["unix_ms"])?.min(own_unix_ms).saturating_sub(age.as_millis() as u64 + 1),
                 revision: count(&reply["revision"])?,
                 digest: hex(&reply["applied"]["digest"])?,
                 crc: crc(&reply["applied"]["crc"]).unwrap_or(0),
@@ -162,6 +164,20 @@ pub(super) fn now() -> Instant {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_earlier_of_two_clocks_counts() {
+        let time = |unix_ms: u64| {
+            let applied = serde_json::json!({ "slot": 1, "digest": "1" });
+            let reply = serde_json::json!({
+                "cluster_id": "1", "members": [], "revision": 0, "applied": applied, "unix_ms": unix_ms,
+            });
+            Head::parse(&reply, Duration::from_millis(9)).unwrap().applied.unix_ms
+        };
+        let own = || UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
+        assert_eq!(time(1000), 990);
+        assert!(time(own() + 86_400_000) < own());
+    }
 
     #[test]
     fn a_log_continues_only_with_proof() {

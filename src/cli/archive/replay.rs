@@ -11,6 +11,7 @@ use synod_engine::kv::State;
 use synod_engine::salvage::{Replay, RestorePoint, SalvageError, Target};
 use synod_engine::storage::Disk;
 use synod_engine::storage::snapshot::Loading;
+use synod_paxos::Slot;
 
 /// Sees the state after each entry, and may end the replay.
 type Visitor<'a> = &'a mut dyn FnMut(&Replay, &mut Progress) -> ControlFlow<()>;
@@ -44,6 +45,17 @@ pub(super) fn load_before<'a>(
         }
     }
     None
+}
+
+/// Loads the oldest intact backup of a slot after `reached`.
+fn load_after<'a>(
+    history: &'a History,
+    reached: Option<Slot>,
+    findings: &mut Vec<Finding>,
+    progress: &mut Progress,
+) -> Option<(&'a Backup, State)> {
+    let mut later = history.backups.iter().filter(|backup| Some(backup.slot()) > reached);
+    later.find_map(|backup| Some((backup, load(backup, progress).map_err(|finding| finding.add_to(findings)).ok()?)))
 }
 
 fn load(backup: &Backup, progress: &mut Progress) -> Result<State, Finding> {
@@ -123,14 +135,10 @@ pub(in crate::cli) fn walk(
     progress: &mut Progress,
     visit: Visitor<'_>,
 ) -> Vec<[RestorePoint; 2]> {
-    let first = from.and_then(|from| history.backups.iter().rposition(|backup| !from.precedes(backup.point)));
+    let mut first = from.and_then(|from| load_before(history, Some(from), findings, progress));
     let mut stretches = Vec::new();
     let mut reached = None;
-    for backup in &history.backups[first.unwrap_or(0)..] {
-        if Some(backup.slot()) <= reached {
-            continue;
-        }
-        let Ok(state) = load(backup, progress).map_err(|finding| finding.add_to(findings)) else { continue };
+    while let Some((backup, state)) = first.take().or_else(|| load_after(history, reached, findings, progress)) {
         let mut replay = Replay::new(state, None);
         let end = match play(history, &mut replay, progress, visit) {
             Ok(()) => history.end_from(backup),

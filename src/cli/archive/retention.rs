@@ -18,11 +18,10 @@ const PAUSE: Duration = Duration::from_secs(600);
 
 /// Starts a thread that deletes old folders whenever it is sent the archive's newest Unix time in milliseconds.
 pub(super) fn start(root: PathBuf, keep: Duration) -> io::Result<SyncSender<u64>> {
-    let keep_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
     let (sender, times) = sync_channel::<u64>(1);
     thread::Builder::new().name("retention".into()).spawn(move || {
         for unix_ms in times {
-            if let Err(error) = delete_before(&root, unix_ms.saturating_sub(keep_ms)) {
+            if let Err(error) = delete_old(&root, unix_ms, keep) {
                 print_note(format_args!("warning: old folders are not deleted: {error}"));
                 thread::sleep(PAUSE);
             }
@@ -31,7 +30,8 @@ pub(super) fn start(root: PathBuf, keep: Duration) -> io::Result<SyncSender<u64>
     Ok(sender)
 }
 
-fn delete_before(root: &Path, unix_ms: u64) -> io::Result<()> {
+fn delete_old(root: &Path, newest_unix_ms: u64, keep: Duration) -> io::Result<()> {
+    let unix_ms = newest_unix_ms.saturating_sub(u64::try_from(keep.as_millis()).unwrap_or(u64::MAX));
     let doomed = root.join(UNFINISHED_NAME).join("old.tmp");
     let mut folders = layout::folders(root)?;
     folders.retain(|folder| folder.unix_ms <= unix_ms);
@@ -49,4 +49,30 @@ fn delete_before(root: &Path, unix_ms: u64) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/fixtures/archive-0.8.0");
+
+    #[test]
+    fn a_folder_is_deleted_only_if_the_next_backup_is_old_and_intact() {
+        let folders = layout::folders(FIXTURE.as_ref()).unwrap();
+        let backup = Backup::open(folders[1].path(FIXTURE.as_ref()).join(BACKUP_NAME), &folders[1]).unwrap();
+        let bytes = fs::read(&backup.path).unwrap();
+        for (age_ms, lost_bytes, deleted) in [(999, 0, 0), (1000, 0, 1), (1000, 1, 0)] {
+            let place = tempfile::tempdir().unwrap();
+            let root = place.path();
+            for path in [root.join(UNFINISHED_NAME), folders[0].path(root), folders[1].path(root)] {
+                fs::create_dir(path).unwrap();
+            }
+            fs::write(folders[1].path(root).join(BACKUP_NAME), &bytes[..bytes.len() - lost_bytes]).unwrap();
+            let result = delete_old(root, backup.point.unix_ms + age_ms, Duration::from_secs(1));
+            assert_eq!(result.is_err(), lost_bytes > 0, "{result:?}");
+            assert_eq!(layout::folders(root).unwrap(), folders[deleted..]);
+        }
+    }
 }
