@@ -35,7 +35,7 @@ use crate::env::StorageStatus;
 use crate::event::Event;
 use crate::kv::item::Summary;
 use crate::limits::{FREE_PAUSE, FREE_TIME, MEMORY_EVERY};
-use crate::machine::{Adjustment, DamageFinding, Directive, Input, Machine};
+use crate::machine::{Adjustment, CachePrefix, DamageFinding, Directive, Input, Machine};
 use crate::storage::scrub::Pace;
 use crate::storage::{Damage, Files, Storage, StorageError};
 use arrivals::is_pipelined;
@@ -185,6 +185,11 @@ impl<F: Files> Turn<F> {
     /// See [`Adjustment::UnitBytes`].
     pub fn set_unit_bytes(&mut self, bytes: usize) {
         self.machine.adjust(Adjustment::UnitBytes(bytes));
+    }
+
+    /// See [`Adjustment::Evict`].
+    pub fn set_cache(&mut self, prefixes: Vec<CachePrefix>) {
+        self.machine.adjust(Adjustment::Evict(prefixes));
     }
 
     /// See [`Adjustment::EntryBytes`].

@@ -40,6 +40,7 @@ pub mod testing;
 mod tests;
 
 pub(crate) use clients::holdings::Held;
+pub(crate) use clients::replies::{ACTION_OVERHEAD_BYTES, REPLY_OVERHEAD_BYTES};
 pub use clients::session;
 pub use collection::tree::{Garbage, Range as TreeRange, Tree};
 pub use collection::{Collection, HoldsCollection};

@@ -1,5 +1,6 @@
 //! The settings of a machine that are not in [`Settings`](super::Settings), and may be changed after it is built.
 
+use super::eviction::CachePrefix;
 use crate::program::Executor;
 use synod_paxos::rules::Basics;
 
@@ -12,6 +13,8 @@ pub enum Adjustment {
     UnitBytes(usize),
     /// `--history-bytes`.
     HistoryBytes(usize),
+    /// `--evict`. It must be set before the node proposes writes.
+    Evict(Vec<CachePrefix>),
     /// Every batch above this size is cut into a chain, once the version in force allows that. For tests.
     EntryBytes(usize),
     /// Caps the space for cached replies, below what any quota would allow. For tests.

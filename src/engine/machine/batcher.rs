@@ -1,4 +1,4 @@
-//! When a leader proposes a batch for the writes that wait.
+//! When a leader proposes a batch for the writes that wait, or an eviction.
 //!
 //! Not here: which writes a batch takes (`clients`), how long a partial one waits (`batch_wait`), and how a large one is cut
 //! (`chains`).
@@ -88,17 +88,69 @@ impl Batcher {
         if waiting.writes + waiting.slow_writes == 0 {
             return None;
         }
-        let agreement = consensus.agreement();
+        if !clients.writes.can_propose(&clients.runner, &consensus.agreement()) || self.next_batch_at(clients).is_some()
+        {
+            return None;
+        }
+        self.stamps(state, consensus, clients, leadership)
+    }
+
+    /// The stamps for the next entry, unless the leader must hold back all writes.
+    #[inline]
+    pub(super) fn stamps(
+        &self,
+        state: &State,
+        consensus: &Consensus,
+        clients: &Clients,
+        leadership: &Leadership,
+    ) -> Option<Stamps> {
         // `changes-name-their-author`: a batch after the upgrade must have the format of the new version.
         let is_upgrading = clients.writes.awaits(EntryKind::Version) && Capability::Details.is_in(self.version_max);
-        let is_held = is_upgrading
-            || self.next_batch_at(clients).is_some()
-            || leadership.holds_writes()
-            || !consensus.replica.has_window();
-        if !clients.writes.can_propose(&clients.runner, &agreement) || is_held {
+        if is_upgrading || leadership.holds_writes() || !consensus.replica.has_window() {
             return None;
         }
         consensus.time.next_stamps(state)
+    }
+
+    #[inline]
+    fn admission<'a>(
+        &'a mut self,
+        terms: &BatchTerms,
+        state: &'a State,
+        replica: &'a Replica,
+        clients: &Clients,
+    ) -> Admission<'a> {
+        Admission {
+            disks: Disks::of(replica, self.disk_reserve),
+            quota: QuotaCheck { state, limit: terms.quota },
+            quota_refusals: Cell::from_mut(&mut self.quota_refusals),
+            relief: clients.writes.evictor.relief(),
+            reply_room: terms.reply_room,
+            spare_memory: clients.spare_memory,
+            held: None,
+            free_large_reply_bytes: 0, // both are set while the batch is formed
+        }
+    }
+
+    /// Proposes one eviction. Returns `false` if none is needed or possible.
+    pub(super) fn evict(
+        &mut self,
+        now: Time,
+        terms: BatchTerms,
+        state: &State,
+        consensus: &mut Consensus,
+        clients: &mut Clients,
+    ) -> bool {
+        let admission = self.admission(&terms, state, &consensus.replica, clients);
+        let first = consensus.replica.first_open();
+        let Some(mut batch) = clients.writes.next_eviction(now, first, terms.stamps, &admission) else {
+            return false;
+        };
+        let slot =
+            chains::propose(now, terms.stamps.0.ballot, &mut batch, terms.entry_bytes, state, consensus, clients);
+        consensus.time.on_write_proposed(now, slot, state);
+        clients.writes.on_proposed(slot, batch);
+        true
     }
 
     /// Proposes one batch. Returns `false` if no write was admitted.
@@ -111,17 +163,9 @@ impl Batcher {
         clients: &mut Clients,
         directives: &mut Vec<Directive>,
     ) -> bool {
-        let BatchTerms { stamps, quota, reply_room, rebuilt_bytes_max, entry_bytes } = terms;
+        let BatchTerms { stamps, rebuilt_bytes_max, entry_bytes, .. } = terms;
         let times = consensus.time.unit_times(stamps);
-        let admission = Admission {
-            disks: Disks::of(&consensus.replica, self.disk_reserve),
-            quota: QuotaCheck { state, limit: quota },
-            quota_refusals: Cell::from_mut(&mut self.quota_refusals),
-            reply_room,
-            spare_memory: clients.spare_memory,
-            held: None,
-            free_large_reply_bytes: 0, // both are set while the batch is formed
-        };
+        let admission = self.admission(&terms, state, &consensus.replica, clients);
         let slot = consensus.replica.first_open();
         let next = NextEntry { slot, stamps, times: &times, state, admission, rebuilt_bytes_max };
         let Clients { writes, runner, .. } = clients;

@@ -9,6 +9,7 @@ use super::batcher::Batcher;
 use super::bounds::Bounded;
 use super::clients::Clients;
 use super::consensus::Consensus;
+use super::eviction::Evictor;
 use super::identity::Identity;
 use super::init::Init;
 use super::io::{RequestId, Settings};
@@ -28,7 +29,7 @@ use super::watches::Watches;
 use super::{bounds, views};
 use crate::kv::{HISTORY_BYTES, Overlay, Range, Run, State};
 use synod_paxos::time::{Time, earliest};
-use synod_paxos::{EntryKind, LogTime, Replica, Slot};
+use synod_paxos::{EntryKind, LogTime, Replica, Role, Slot};
 use synod_proto::voter_code::VoterCode;
 use synod_proto::wire::nodes::NodeList;
 use synod_proto::wire::{Code, Outcome, Progress};
@@ -208,6 +209,12 @@ impl Machine {
         self.batcher.quota_refusals
     }
 
+    /// What this node evicts while it leads.
+    #[inline]
+    pub fn evictor(&self) -> &Evictor {
+        &self.clients.writes.evictor
+    }
+
     /// This node's estimate of the leader's log clock.
     pub fn log_time(&self, now: Time) -> LogTime {
         self.consensus.time.estimate(now, &self.state)
@@ -258,10 +265,11 @@ impl Machine {
         self.applier.has_to_apply(&self.consensus.replica)
     }
 
-    /// Whether queued writes can be proposed without further input, as when the window has opened since the last turn
-    /// proposed.
+    /// Whether queued writes or evictions can be proposed without further input, as when the window has opened since the
+    /// last turn proposed.
     pub(crate) fn has_writes_to_propose(&self) -> bool {
         self.batcher.next_stamps(&self.state, &self.consensus, &self.clients, &self.leadership).is_some()
+            || self.evictor().is_due(&self.state) && matches!(self.replica().role(), Role::Leader(_))
     }
 
     /// Whether work is left to the next turn, which should follow at once: entries to apply, pages to answer, programs to

@@ -12,7 +12,7 @@ use super::clients::{Requester, reply};
 use super::consensus::Consensus;
 use super::identity::{Origin, Weakness};
 use super::io::{Directive, Input};
-use super::log_time::Demand;
+use super::log_time::{Demand, Stamps};
 use super::machine::Machine;
 use super::members::Decision;
 use super::refusals::not_done;
@@ -33,6 +33,7 @@ impl Machine {
         match adjustment {
             Adjustment::Executor(executor) => self.clients.runner.set_executor(executor),
             Adjustment::UnitBytes(bytes) => self.clients.set_unit_bytes(bytes),
+            Adjustment::Evict(prefixes) => self.clients.writes.evictor.set_prefixes(prefixes),
             Adjustment::HistoryBytes(bytes) => {
                 self.capacity.set_history_limit(bytes);
                 self.fit_memory();
@@ -419,22 +420,54 @@ impl Machine {
         if let Some(version) = self.upgrade_view().automatic_version() {
             upgrade::propose(now, version, &self.state, &mut self.consensus, &mut self.clients.writes);
         }
-        let Machine { consensus, state, clients, batcher, capacity, .. } = self;
-        batcher.update_wait(now, &consensus.replica, clients);
+        self.batcher.update_wait(now, &self.consensus.replica, &self.clients);
         // One batch for each slot, as long as writes wait and the window has space.
-        while let Some(stamps) = batcher.next_stamps(state, consensus, clients, &self.leadership) {
-            let limits = capacity.limits(state, consensus, &self.reports);
-            clients.limit_units(limits.unit_memories(), state.has(Capability::Chains));
-            let terms = BatchTerms {
-                stamps,
-                quota: limits.quota_limit(),
-                reply_room: limits.reply_room(),
-                rebuilt_bytes_max: self.applier.work.batch_bytes(),
-                entry_bytes: capacity.entry_bytes(),
+        loop {
+            if self.evictor().is_on() {
+                self.evict(now);
+            }
+            let Some(stamps) = self.batcher.next_stamps(&self.state, &self.consensus, &self.clients, &self.leadership)
+            else {
+                return;
             };
-            if !batcher.propose(now, terms, state, consensus, clients, directives) {
+            let terms = self.batch_terms(stamps);
+            let Machine { consensus, state, clients, batcher, .. } = self;
+            if !batcher.propose(now, terms, state, consensus, clients, directives) && !self.evictor().holds_writes() {
                 return;
             }
+        }
+    }
+
+    /// Proposes the evictions that the quota calls for. They go before the writes, which could otherwise fill the window.
+    #[inline(never)]
+    fn evict(&mut self, now: Time) {
+        let Role::Leader(ballot) = self.consensus.replica.role() else { return };
+        self.clients.writes.evictor.refresh(ballot, &self.state);
+        // A node that shuts down still serves the writes in its queue.
+        let is_ending = self.is_ending() && !self.evictor().holds_writes();
+        if Availability::of(&self.consensus, &self.state, is_ending).refusal().is_some() {
+            return;
+        }
+        while self.clients.writes.has_window(&self.consensus.agreement())
+            && let Some(stamps) = self.batcher.stamps(&self.state, &self.consensus, &self.clients, &self.leadership)
+        {
+            let terms = self.batch_terms(stamps);
+            if !self.batcher.evict(now, terms, &self.state, &mut self.consensus, &mut self.clients) {
+                return;
+            }
+        }
+    }
+
+    #[inline]
+    fn batch_terms(&mut self, stamps: Stamps) -> BatchTerms {
+        let limits = self.capacity.limits(&self.state, &self.consensus, &self.reports);
+        self.clients.limit_units(limits.unit_memories(), self.state.has(Capability::Chains));
+        BatchTerms {
+            stamps,
+            quota: limits.quota_limit(),
+            reply_room: limits.reply_room(),
+            rebuilt_bytes_max: self.applier.work.batch_bytes(),
+            entry_bytes: self.capacity.entry_bytes(),
         }
     }
 

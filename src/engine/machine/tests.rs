@@ -2,6 +2,7 @@
 
 mod chains;
 mod cluster;
+mod eviction;
 mod history;
 mod log_time;
 mod programs;

@@ -22,7 +22,7 @@ pub const KEPT_BYTES_MAX: usize = 4 << 20;
 /// Size of a cached reply without the values that it contains.
 pub(crate) const REPLY_OVERHEAD_BYTES: usize = 128;
 /// Size of one answer in the reply to a transaction, without its value.
-pub(in crate::kv) const ACTION_OVERHEAD_BYTES: usize = 64;
+pub(crate) const ACTION_OVERHEAD_BYTES: usize = 64;
 
 /// Bounds on the cached replies of one client.
 #[derive(Clone, Copy, Debug)]

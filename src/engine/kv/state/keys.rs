@@ -20,6 +20,11 @@ impl State {
         self.store.range((Bound::Included(start), Bound::Unbounded))
     }
 
+    /// The key that a random number selects, even if it is due.
+    pub(crate) fn draw(&self, random: u64) -> Option<(&[u8], &Stored)> {
+        self.store.draw(random)
+    }
+
     /// The value of `key`, which is empty for a collection.
     pub fn get(&self, key: &[u8]) -> Option<Versioned> {
         self.visible(key).map(Stored::to_versioned)

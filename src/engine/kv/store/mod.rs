@@ -106,9 +106,10 @@ impl Store {
     }
 
     /// The key that a random number selects; `None`: the store is empty. Nodes with the same keys may select different ones.
-    pub(super) fn draw_key(&self, random: u64) -> Option<&[u8]> {
+    pub(super) fn draw(&self, random: u64) -> Option<(&[u8], &Stored)> {
         let place = random.checked_rem(self.map.len() as u64)?;
-        Some(self.map.at(place as Place).0)
+        let (key, stored) = self.map.at(place as Place);
+        Some((key, stored))
     }
 
     pub(super) fn leases(&self) -> &Leases {

@@ -22,6 +22,7 @@ pub(in crate::machine) struct Admission<'a> {
     pub(in crate::machine) quota: QuotaCheck<'a>,
     /// Counts the refusals of `quota`. Those of programs show nowhere else, because they are part of a reply.
     pub(in crate::machine) quota_refusals: &'a Cell<u64>,
+    pub(in crate::machine) relief: Relief,
     pub(in crate::machine) reply_room: ReplyRoom,
     /// The memory that a native write may use. A program is not checked against it, but is stopped while it runs.
     pub(in crate::machine) spare_memory: UnitMemory,
@@ -29,6 +30,17 @@ pub(in crate::machine) struct Admission<'a> {
     pub(in crate::machine) held: Option<Held>,
     /// The memory that is left for replies that are too large to be cached, bytes.
     pub(in crate::machine) free_large_reply_bytes: usize,
+}
+
+/// What evictions can do for a write that exceeds the quota.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::machine) enum Relief {
+    /// This leader does not evict.
+    Off,
+    /// They may make space for a write that adds less than this many bytes.
+    Below(u64),
+    /// There are keys to evict, but the eviction itself was not admitted.
+    Blocked,
 }
 
 /// The free space of a quorum, after the open entries.
@@ -47,6 +59,8 @@ pub(in crate::machine) enum Shortage {
     Disk,
     /// The quota is full. Holds the message for the client.
     Quota(String),
+    /// The quota is full, but the write waits for evictions. Holds the bytes that it may add.
+    Eviction(u64),
     /// The space for cached replies is full. Holds the refusal for the client.
     Replies(Outcome),
 }
@@ -72,11 +86,25 @@ impl Admission<'_> {
             && let Err(detail) = self.quota.admit(&command.op, (cost.data_bytes, allowance), before.data_bytes)
             && !is_repeat()
         {
-            self.quota_refusals.set(self.quota_refusals.get() + 1);
-            return Err(Shortage::Quota(detail));
+            return Err(self.over_quota(cost.data_bytes, before.data_bytes, detail));
         }
         let kept_bytes = state.kept_reply_bytes() + before.reply_bytes;
         self.reply_room.check(state, (command, cost.reply_bytes), (kept_bytes, self.held)).map_err(Shortage::Replies)
+    }
+
+    /// `cache-yields-first`. The `pending` bytes of earlier writes may be keys of the cache, which can go once they are applied.
+    #[cold]
+    fn over_quota(&self, growth: u64, pending: u64, detail: String) -> Shortage {
+        match self.relief {
+            Relief::Below(bytes) if growth < bytes || pending > 0 => Shortage::Eviction(growth),
+            Relief::Blocked => {
+                Shortage::Replies(refuse(Code::Busy, "evictions wait for cached replies to be freed".into()))
+            }
+            Relief::Below(_) | Relief::Off => {
+                self.quota_refusals.set(self.quota_refusals.get() + 1);
+                Shortage::Quota(detail)
+            }
+        }
     }
 
     /// Decides whether a program may end with a reply that is too large to be cached. One reply may exceed the whole
@@ -111,6 +139,7 @@ impl From<Shortage> for Outcome {
         match shortage {
             Shortage::Disk => not_done(Code::NoSpace),
             Shortage::Quota(detail) => refuse(Code::NoSpace, detail),
+            Shortage::Eviction(_) => not_done(Code::Busy),
             Shortage::Replies(refusal) => refusal,
         }
     }
@@ -121,6 +150,7 @@ impl From<Shortage> for Stop {
         match shortage {
             Shortage::Disk => Stop::DiskFull,
             Shortage::Quota(detail) => Stop::OverQuota(detail),
+            Shortage::Eviction(_) => Stop::Later,
             Shortage::Replies(_) => Stop::Later, // an error reply could not be cached either
         }
     }

@@ -18,6 +18,7 @@
 //! | | a voter cannot spare the memory to apply it | `memory`, `capacity` |
 //! | | the disks, the quota or the space for its reply cannot take its cost | `cost`, `quota`, `reply_room` |
 //!
+//! With `--evict`, a write that exceeds the quota first waits for space (`machine::eviction`).
 //! A write that arrives in parts meets `memory` and `queues` with its first part. A program is stopped while it runs
 //! (`kv::programs::room`). `chosen` has the messages for writes that the state machine refuses after they were chosen.
 //! Reads, watches and changes of members meet only `validity`, `availability`, `queues`, `delays` and `places`.
@@ -35,6 +36,6 @@ pub(super) mod reply_room;
 mod validity;
 
 pub(super) use chosen::refused;
-pub(super) use cost::{Admission, Disks};
+pub(super) use cost::{Admission, Disks, Relief, Shortage};
 pub(super) use queues::QueueLimits;
 pub(super) use validity::{check, check_valid_until};

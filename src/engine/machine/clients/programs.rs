@@ -22,7 +22,7 @@ use crate::kv::effect::{EFFECTS_BYTES_MAX, Effects};
 use crate::kv::{
     COMMAND_HEAD_BYTES, Command, EntryRoom, Op, Overlay, State, Terms, UNIT_BYTES_MAX, UnitTimes, WriteCost, Writer,
 };
-use crate::machine::admission::{Admission, places};
+use crate::machine::admission::{Admission, Shortage, places};
 use crate::machine::log_time::Stamps;
 use crate::machine::refusals::refuse;
 use bytes::Bytes;
@@ -91,6 +91,8 @@ pub(super) enum Prepared {
     Decided,
     /// It stays first in the queue, and the batch ends.
     Wait,
+    /// It stays first in the queue until evictions have made space for this many bytes.
+    NeedsSpace(u64),
     /// It was undone, and needs this larger attempt.
     Slow(Attempt),
     Refuse(Outcome),
@@ -243,7 +245,11 @@ impl Programs {
                 return Prepared::Slow(Attempt::Chain);
             }
             End::Later if ran.waits_for > state.applied() => return self.wait_for(ran.waits_for),
-            End::Later => return shortage.take().map_or(Prepared::Wait, |shortage| Prepared::Refuse(shortage.into())),
+            End::Later => match shortage.take() {
+                None => return Prepared::Wait,
+                Some(Shortage::Eviction(bytes)) => return Prepared::NeedsSpace(bytes),
+                Some(shortage) => return Prepared::Refuse(shortage.into()),
+            },
             End::Slow(attempt) => return Prepared::Slow(attempt),
             End::Failed(refusal) => return Prepared::Refuse(refusal),
         }

@@ -129,6 +129,11 @@ impl WriteQueue {
         (first.program().is_some() || first.attempt.is_full()).then_some(first.attempt)
     }
 
+    /// Whether the first write is a program that has waited for a slot.
+    pub(super) fn has_first_waited(&self) -> bool {
+        self.queue.front().is_some_and(|first| first.has_waited)
+    }
+
     /// The next write, if it fits into `free_bytes` or `is_first` in its batch: one command always fits.
     pub(super) fn pop_fitting(&mut self, free_bytes: usize, is_first: bool) -> Option<QueuedWrite> {
         let next = self.queue.front()?;

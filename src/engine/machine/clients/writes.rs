@@ -13,9 +13,11 @@ use super::slow_queue::{Job, Kind};
 use super::write_queue::{QueuedWrite, WriteQueue};
 use crate::kv::{Answer, Applied, Author, Command, Done, Held, Op, OpenLength, OpenValues, State, WriteCost};
 use crate::machine::admission::availability::not_yet;
-use crate::machine::admission::{check_valid_until, delays, memory, places, refused};
+use crate::machine::admission::{Admission, Shortage, check_valid_until, delays, memory, places, refused};
 use crate::machine::agreement::Agreement;
+use crate::machine::eviction::{Backlog, Evictor};
 use crate::machine::io::{Directive, Settings};
+use crate::machine::log_time::Stamps;
 use crate::machine::refusals::refuse;
 use crate::memory_shares::Share;
 use crate::program::Allowance;
@@ -42,6 +44,7 @@ pub(in crate::machine) struct Writes {
     queue: WriteQueue,
     proposed: BTreeMap<Slot, ProposedBatch>,
     pub(super) programs: Programs,
+    pub(in crate::machine) evictor: Evictor,
     pub(in crate::machine) large_replies: LargeReplies,
     /// No batch is proposed while the programs of the open ones have copied this many bytes into the overlay.
     copied_bytes_max: usize,
@@ -90,6 +93,8 @@ enum Offered {
     Added,
     /// It must wait for a later batch.
     Later,
+    /// It must wait until evictions have made space for this many bytes.
+    NeedsSpace(u64),
     /// It is a program that needs this larger attempt.
     Slow(Attempt),
 }
@@ -100,7 +105,7 @@ type Results<'a> = ((&'a Entry, &'a [Command<&'a [u8]>]), Vec<Applied>);
 /// The requester of one command of a batch.
 #[derive(Debug)]
 pub(super) struct Waiter {
-    /// `None` once its deadline has passed, and it was told that the outcome is unknown.
+    /// `None` once its deadline has passed, and it was told that the outcome is unknown. An eviction has none.
     pub(super) requester: Option<Requester>,
     pub(super) deadline: Time,
 }
@@ -111,6 +116,7 @@ impl Writes {
             queue: WriteQueue::default(),
             proposed: BTreeMap::new(),
             programs: Programs::new(settings.seed, settings.overlay_bytes),
+            evictor: Evictor::new(settings.seed, settings.batch_bytes),
             large_replies: LargeReplies::default(),
             copied_bytes_max: Share::OpenCopies.bytes(None),
             window_slots: settings.window_slots,
@@ -160,7 +166,10 @@ impl Writes {
             Some(attempt) => attempt != Attempt::First || runner.has_time(Kind::Write),
             None => !self.queue.is_empty() || !self.programs.is_waiting() && runner.slow.due(Kind::Write).is_some(),
         };
-        matches!(agreement.role, Role::Leader(_)) && has_next && self.has_window(agreement)
+        matches!(agreement.role, Role::Leader(_))
+            && has_next
+            && !self.evictor.holds_writes()
+            && self.has_window(agreement)
     }
 
     /// Whether writes are queued, and a batch has space for more.
@@ -168,7 +177,7 @@ impl Writes {
         !self.queue.is_empty() && self.queue.bytes() < self.batch_bytes
     }
 
-    fn has_window(&self, agreement: &Agreement<'_>) -> bool {
+    pub(in crate::machine) fn has_window(&self, agreement: &Agreement<'_>) -> bool {
         let slots = agreement.open_slots.max(self.proposed.len());
         (slots as u64) < self.window_slots
             && agreement.open_bytes < self.window_bytes
@@ -194,7 +203,6 @@ impl Writes {
         let (stamp, unix_ms) = next.stamps;
         let held = self.proposed.values().flat_map(|open| open.large_replies.values());
         let held_bytes = held.map(Bytes::len).sum::<usize>() + self.large_replies.bytes();
-        let open_cost = self.proposed.values().fold(WriteCost::default(), |sum, open| sum + open.cost);
         let mut forming = Forming {
             next: *next,
             batch: Batch::new(stamp, unix_ms, self.queue.bytes().min(self.batch_bytes)),
@@ -202,7 +210,7 @@ impl Writes {
             bytes: 0,
             rebuilt_bytes: 0,
             copied_bytes: 0,
-            open_cost: WriteCost { log_bytes: 0, ..open_cost },
+            open_cost: self.open_cost(),
             cost: WriteCost::default(),
             open_writes: self.proposed.values().map(ProposedBatch::writes).sum(),
             values: OpenValues::default(),
@@ -224,6 +232,39 @@ impl Writes {
             values: forming.values,
             large_replies: forming.large_replies,
         })
+    }
+
+    /// The batch of the next eviction, if one is needed.
+    pub(in crate::machine) fn next_eviction(
+        &mut self,
+        now: Time,
+        slot: Slot,
+        (stamp, unix_ms): Stamps,
+        admission: &Admission<'_>,
+    ) -> Option<ProposedBatch> {
+        let backlog = Backlog { open_cost: self.open_cost(), has_delayed_program: self.queue.has_first_waited() };
+        let (command, cost) = self.evictor.next(slot, stamp, admission, backlog)?;
+        let mut batch = Batch::new(stamp, unix_ms, cost.log_bytes as usize);
+        self.programs.begin_batch(stamp.ballot);
+        self.programs.on_native_write(batch.bytes(), slot);
+        batch.try_push(&command).expect("entries-decode: an eviction names stored keys");
+        let entry = batch.seal();
+        self.programs.end_batch(slot, &entry);
+        Some(ProposedBatch {
+            entry,
+            waiters: vec![Waiter { requester: None, deadline: now }],
+            cost,
+            copied_bytes: 0,
+            values: OpenValues::default(),
+            large_replies: BTreeMap::new(),
+        })
+    }
+
+    /// The cost of the open entries without their log bytes, which the replica counts.
+    #[inline]
+    fn open_cost(&self) -> WriteCost {
+        let cost = self.proposed.values().fold(WriteCost::default(), |sum, open| sum + open.cost);
+        WriteCost { log_bytes: 0, ..cost }
     }
 
     /// Offers writes to the batch until it is full, or one must wait.
@@ -254,7 +295,19 @@ impl Writes {
                 Ok(Offered::Later)
             };
             let refusal = match offered {
-                Ok(Offered::Added) => None,
+                Ok(Offered::Added) => {
+                    if self.evictor.is_on()
+                        && let Op::Txn(txn) = &write.command.op
+                    {
+                        self.evictor.on_txn(txn);
+                    }
+                    None
+                }
+                Ok(Offered::NeedsSpace(bytes)) => {
+                    self.evictor.await_space(bytes);
+                    self.queue.push_front(write);
+                    break;
+                }
                 Ok(Offered::Later) => {
                     write.has_waited |= self.programs.is_waiting();
                     self.queue.push_front(write);
@@ -309,6 +362,7 @@ impl Writes {
 
     /// `batch` was proposed in `slot`.
     pub(in crate::machine) fn on_proposed(&mut self, slot: Slot, batch: ProposedBatch) {
+        self.evictor.on_proposed(slot);
         let before = self.proposed.insert(slot, batch);
         assert!(before.is_none(), "done-after-apply: clients of two batches wait for slot {slot}");
     }
@@ -341,7 +395,10 @@ impl Writes {
         }
         assert_eq!(batch.waiters.len(), applied.len(), "done-after-apply: one outcome for each command of a batch");
         for (index, (waiter, applied)) in batch.waiters.into_iter().zip(applied).enumerate() {
-            let Some(requester) = waiter.requester else { continue };
+            let Some(requester) = waiter.requester else {
+                self.evictor.on_result(commands[index].writer, &applied);
+                continue;
+            };
             let outcome = match applied {
                 Applied::Done(done @ Done { answer: Answer::ReplyLost, .. }) => {
                     // If another copy ran, in an earlier slot, this reply is not the true one.
@@ -451,6 +508,7 @@ impl Forming<'_> {
                     Prepared::Propose { op, cost, large_reply } => (op, cost, large_reply),
                     Prepared::Decided => (Op::Settle, admit(&Command { op: Op::Settle, ..*command })?, None),
                     Prepared::Wait => return Ok(Offered::Later),
+                    Prepared::NeedsSpace(bytes) => return Ok(Offered::NeedsSpace(bytes)),
                     Prepared::Slow(attempt) => return Ok(Offered::Slow(attempt)),
                     Prepared::Refuse(refusal) => return Err(refusal),
                 };
@@ -477,7 +535,10 @@ impl Forming<'_> {
                     return Err(memory::refusal_unless(is_repeat && command.is_keyed(), refusal));
                 }
             }
-            let cost = admit(command)?;
+            let cost = match admit(command) {
+                Err(Shortage::Eviction(bytes)) => return Ok(Offered::NeedsSpace(bytes)),
+                cost => cost?,
+            };
             let batch_bytes = self.batch.bytes();
             self.batch.try_push(command).map_err(undecodable)?;
             self.values.note(&command.op);

@@ -242,7 +242,7 @@ impl View for Run<'_> {
 
     fn draw_key(&mut self) -> Result<Option<&[u8]>, Stop> {
         self.meter.spend(LOOKUP_COST)?;
-        Ok(self.keys.state.store().draw_key(self.random.u64(..)))
+        Ok(self.keys.state.draw(self.random.u64(..)).map(|(key, _)| key))
     }
 
     fn any_changed(&mut self, keys: &[(Bytes, u64)]) -> Result<bool, Stop> {

@@ -1,0 +1,248 @@
+//! `--evict`: near the quota, a leader deletes keys that an operator has marked as a cache.
+//!
+//! An eviction is an entry with one ordinary transaction of deletes. So followers need neither the flag nor a build that
+//! knows it. Invariants:
+//! * `evicts-only-the-cache`: An eviction names only keys below its leader's prefixes, and none that has a lease at the
+//!   eviction's place in the log. After its barrier, a leader knows all entries that can take effect before that place.
+//! * `cache-yields-first`: A write that does not fit the quota waits for evictions. It is refused only if no key is left
+//!   to evict, or if it exceeds the whole quota.
+//!
+//! Not here: which keys go (`victims`), the flag's values (`prefix`), and when a leader may propose (`batcher`).
+
+mod prefix;
+mod victims;
+
+pub use prefix::CachePrefix;
+
+use super::admission::reply_room::SMALL_REPLY_BYTES;
+use super::admission::{Admission, Relief, places};
+use crate::kv::txn::ACTIONS_MAX;
+use crate::kv::{ACTION_OVERHEAD_BYTES, REPLY_OVERHEAD_BYTES};
+use crate::kv::{
+    Action, ActionAnswer, Answer, Applied, Command, Done, Op, OpenLength, Stamp, State, Txn, WriteCost, Writer,
+};
+use crate::program::Allowance;
+use std::collections::VecDeque;
+use synod_paxos::{Ballot, LogTime, Slot};
+use synod_proto::versions::Capability;
+use victims::{Cache, Goal, Victims};
+
+/// Evictions that may be open, unless it takes more to keep up with the open writes. This bounds the work of a turn.
+const EVICTIONS_OPEN_MAX: usize = 8;
+/// An eviction takes no further key once it frees this much.
+const FREED_BYTES_MAX: u64 = 16 << 20;
+/// An eviction frees this fraction of the quota in advance, at most [`ADVANCE_BYTES_MAX`], so that most batches need none.
+const QUOTA_PER_ADVANCE: u64 = 256;
+const ADVANCE_BYTES_MAX: u64 = 128 << 10;
+/// An eviction of this many keys has a small reply, which fits even if large ones have filled their space.
+const FEW_KEYS: usize = (SMALL_REPLY_BYTES as usize - REPLY_OVERHEAD_BYTES) / ACTION_OVERHEAD_BYTES;
+/// An eviction is never repeated, so this only decides how long its client record stays.
+const VALID_MS: u64 = 1_000;
+
+/// The evictions of one node.
+#[derive(Debug)]
+pub struct Evictor {
+    cache: Cache,
+    /// The client id of its evictions.
+    client: u128,
+    /// Limit for the names of the keys in one eviction.
+    key_bytes_max: usize,
+    evicted_keys: u64,
+    /// The ballot and the applied slot to which the following fields belong.
+    ballot: Ballot,
+    applied: Slot,
+    /// The keys that open entries evict, or may attach to a lease. The latter free nothing.
+    open: VecDeque<(Slot, Victims)>,
+    /// The same for the entry that is being formed.
+    forming: Option<Victims>,
+    /// What the first write of the queue may add, if it waits for space.
+    awaited_bytes: Option<u64>,
+    /// Whether a search has found no key.
+    is_exhausted: bool,
+    relief: Relief,
+}
+
+/// The writes of a leader that are not applied.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Backlog {
+    /// See [`Admission::check`].
+    pub(super) open_cost: WriteCost,
+    /// Whether the next write is a program that has had to wait for a slot.
+    pub(super) has_delayed_program: bool,
+}
+
+impl Evictor {
+    pub(super) fn new(seed: u64, key_bytes_max: usize) -> Evictor {
+        // Other components draw from `seed` itself.
+        let mut random = fastrand::Rng::with_seed(seed ^ u64::from_be_bytes(*b"eviction"));
+        Evictor {
+            client: random.u128(..),
+            cache: Cache::new(random),
+            key_bytes_max,
+            evicted_keys: 0,
+            ballot: Ballot::ZERO,
+            applied: Slot::ZERO,
+            open: VecDeque::new(),
+            forming: None,
+            awaited_bytes: None,
+            is_exhausted: false,
+            relief: Relief::Off,
+        }
+    }
+
+    /// The values of `--evict` in order, without those that another one covers.
+    pub fn prefixes(&self) -> &[CachePrefix] {
+        &self.cache.prefixes
+    }
+
+    /// The number of keys that this node has evicted as the leader since its start.
+    pub fn evicted_keys(&self) -> u64 {
+        self.evicted_keys
+    }
+
+    pub(super) fn set_prefixes(&mut self, mut prefixes: Vec<CachePrefix>) {
+        prefixes.sort();
+        prefixes.dedup_by(|longer, shorter| shorter.covers(longer.as_bytes()));
+        self.cache.prefixes = prefixes;
+    }
+
+    pub(super) fn is_on(&self) -> bool {
+        !self.cache.prefixes.is_empty()
+    }
+
+    pub(super) fn relief(&self) -> Relief {
+        self.relief
+    }
+
+    /// The first write of the queue does not fit. It is tried again when a slot is applied, or nothing can be evicted.
+    pub(super) fn await_space(&mut self, bytes: u64) {
+        self.awaited_bytes = Some(bytes);
+    }
+
+    pub(super) fn holds_writes(&self) -> bool {
+        self.awaited_bytes.is_some()
+    }
+
+    /// Whether it has waited for a slot that is applied now.
+    pub(super) fn is_due(&self, state: &State) -> bool {
+        self.is_on()
+            && self.applied != state.applied()
+            && (self.holds_writes() || self.is_exhausted || !self.open.is_empty())
+    }
+
+    /// Forgets what is outdated. A leader calls it before each batch.
+    pub(super) fn refresh(&mut self, ballot: Ballot, state: &State) {
+        let is_same_ballot = std::mem::replace(&mut self.ballot, ballot) == ballot;
+        let is_same_state = std::mem::replace(&mut self.applied, state.applied()) == state.applied();
+        if !is_same_ballot || !is_same_state {
+            self.open.retain(|(slot, _)| is_same_ballot && *slot > state.applied());
+            self.awaited_bytes = None;
+            self.is_exhausted = false;
+        } else if self.relief != Relief::Blocked {
+            return;
+        }
+        // Without a timeline, an entry of an earlier leader may take effect after the barrier.
+        self.relief = if state.has(Capability::Timeline) { Relief::Below(u64::MAX) } else { Relief::Off };
+    }
+
+    /// The eviction that `slot` must take, if any.
+    pub(super) fn next(
+        &mut self,
+        slot: Slot,
+        stamp: Stamp,
+        admission: &Admission<'_>,
+        backlog: Backlog,
+    ) -> Option<(Command, WriteCost)> {
+        let state = admission.quota.state;
+        let freed_bytes = self.wanted_bytes(admission, backlog);
+        for keys in [ACTIONS_MAX, FEW_KEYS] {
+            let Some(victims) = self.choose(Goal { freed_bytes, keys, key_bytes: self.key_bytes_max }, state) else {
+                // Open writes may add keys to the cache, or take less than their bound.
+                let is_final = self.open.is_empty() && backlog.open_cost.data_bytes == 0;
+                if let Some(bytes) = self.awaited_bytes.take_if(|_| is_final) {
+                    self.relief = Relief::Below(if self.is_exhausted { 0 } else { bytes });
+                }
+                return None;
+            };
+            let command = self.command(&victims, slot, stamp.time);
+            let cost = WriteCost::of(&command, state, |_| OpenLength::default());
+            if places::check_client_record(state, self.client).is_ok()
+                && admission.check(&command, (cost, Allowance::Quota), backlog.open_cost).is_ok()
+            {
+                self.forming = Some(victims);
+                return Some((command, cost));
+            }
+        }
+        if self.open.is_empty() {
+            // The writes behind the waiting one may be those that release cached replies.
+            self.awaited_bytes = None;
+            self.relief = Relief::Blocked;
+        }
+        None
+    }
+
+    /// What the next eviction should free; 0: there should be none.
+    fn wanted_bytes(&self, admission: &Admission<'_>, backlog: Backlog) -> u64 {
+        let growth = backlog.open_cost.data_bytes;
+        let evictions = self.open.iter().map(|(_, victims)| victims.freed_bytes).filter(|bytes| *bytes > 0);
+        let freed: u64 = evictions.clone().sum();
+        // `programs-make-progress`: each eviction may mark a key that the program needs.
+        let must_yield = backlog.has_delayed_program && !self.holds_writes();
+        if self.relief == Relief::Off || freed >= growth && (must_yield || evictions.count() >= EVICTIONS_OPEN_MAX) {
+            return 0;
+        }
+        let quota = admission.quota.limit.0.bytes();
+        let awaited = self.awaited_bytes.filter(|bytes| *bytes <= quota).unwrap_or(0);
+        // The alerts begin at 80% of the quota, and count the cached replies too.
+        let level = quota - awaited.max(quota / 4);
+        match (admission.quota.state.usage() + growth).saturating_sub(freed).saturating_sub(level) {
+            0 => 0,
+            excess => FREED_BYTES_MAX.min(excess + ADVANCE_BYTES_MAX.min(quota / QUOTA_PER_ADVANCE)),
+        }
+    }
+
+    fn choose(&mut self, goal: Goal, state: &State) -> Option<Victims> {
+        if goal.freed_bytes == 0 || self.is_exhausted {
+            return None;
+        }
+        let victims = self.cache.choose(goal, state, |key| self.open.iter().any(|(_, open)| open.keys.contains(key)));
+        self.is_exhausted = victims.keys.is_empty();
+        (!self.is_exhausted).then_some(victims)
+    }
+
+    fn command(&self, victims: &Victims, slot: Slot, now: LogTime) -> Command {
+        let deletes = victims.keys.iter().map(|key| Action::Del { key: key.clone() });
+        Command {
+            writer: Writer::Client { id: self.client, valid_until: LogTime(now.0 + VALID_MS) },
+            // Slots only rise, so they can number the evictions. Each one releases the cached reply of the one before.
+            number: slot.0,
+            low: slot.0,
+            op: Op::Txn(Box::new(Txn::default().then(deletes))),
+        }
+    }
+
+    /// A client's transaction has joined the batch. No other kind of write attaches a key to a lease.
+    pub(super) fn on_txn(&mut self, txn: &Txn) {
+        for action in txn.actions().filter(|action| action.lease().is_some() && self.cache.covers(action.key())) {
+            self.forming.get_or_insert_default().keys.insert(action.key().clone());
+        }
+    }
+
+    /// The entry that was being formed will take effect in `slot`.
+    #[inline]
+    pub(super) fn on_proposed(&mut self, slot: Slot) {
+        if let Some(keys) = self.forming.take() {
+            self.open.push_back((slot, keys));
+        }
+    }
+
+    /// A command for which no client waits was applied.
+    #[cold]
+    pub(super) fn on_result(&mut self, writer: Writer, applied: &Applied) {
+        if let Applied::Done(Done { answer: Answer::Txn(txn), .. }) = applied
+            && writer.id() == self.client
+        {
+            self.evicted_keys += txn.answers.iter().filter(|answer| **answer == ActionAnswer::Done).count() as u64;
+        }
+    }
+}

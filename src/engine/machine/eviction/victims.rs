@@ -1,0 +1,124 @@
+//! Which keys of the cache go next.
+//!
+//! A victim is the oldest write among a few random keys of the cache. The store cannot draw by prefix, so if the cache is a
+//! tiny part of all keys, a sweep in key order takes over. Reads are not tracked: a leader sees only some of them, and
+//! every read would pay for it.
+
+use super::prefix::CachePrefix;
+use crate::kv::{Lifetime, State, Stored, key_usage};
+use bytes::Bytes;
+use std::collections::BTreeSet;
+
+/// A victim is the oldest write among this many random keys of the cache.
+const SAMPLES: usize = 5;
+/// The most draws from all keys for one victim.
+const DRAWS_MAX: usize = 64;
+/// One sweep passes at most this many keys that have a lease.
+const LEASED_KEYS_MAX: usize = 4096;
+
+/// The keys that may be evicted.
+#[derive(Debug)]
+pub(super) struct Cache {
+    /// In order. Empty: nothing is evicted.
+    pub(super) prefixes: Vec<CachePrefix>,
+    /// The key at which the next sweep begins.
+    cursor: Bytes,
+    random: fastrand::Rng,
+}
+
+/// An eviction is complete when it has reached one of these.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Goal {
+    pub(super) freed_bytes: u64,
+    pub(super) keys: usize,
+    pub(super) key_bytes: usize,
+}
+
+/// The keys of one eviction.
+#[derive(Debug, Default)]
+pub(super) struct Victims {
+    pub(super) keys: BTreeSet<Bytes>,
+    /// Their usage, as the quota counts it.
+    pub(super) freed_bytes: u64,
+    key_bytes: usize,
+}
+
+impl Cache {
+    pub(super) fn new(random: fastrand::Rng) -> Cache {
+        Cache { prefixes: Vec::new(), cursor: Bytes::new(), random }
+    }
+
+    pub(super) fn covers(&self, key: &[u8]) -> bool {
+        self.prefixes.iter().any(|prefix| prefix.covers(key))
+    }
+
+    /// Chooses keys up to `goal`, or as many as it finds.
+    pub(super) fn choose(&mut self, goal: Goal, state: &State, is_spared: impl Fn(&[u8]) -> bool) -> Victims {
+        let mut victims = Victims::default();
+        // A draw may repeat a key, or meet one of an open eviction.
+        let mut misses = 0;
+        while !victims.reach(goal) && misses < SAMPLES {
+            let drawn = self.draw(state).filter(|(key, _)| !is_spared(key));
+            let is_new = drawn.is_some_and(|(key, stored)| victims.add(key, stored));
+            misses = if is_new { 0 } else { misses + 1 };
+        }
+        if !victims.reach(goal) {
+            self.sweep(&mut victims, goal, state, is_spared);
+        }
+        victims
+    }
+
+    fn draw<'s>(&mut self, state: &'s State) -> Option<(&'s [u8], &'s Stored)> {
+        let mut random = self.random.fork();
+        let drawn = (0..DRAWS_MAX).filter_map(|_| state.draw(random.u64(..)));
+        let candidates = drawn.filter(|(key, stored)| self.covers(key) && !has_lease(stored));
+        candidates.take(SAMPLES).min_by_key(|(_, stored)| stored.version())
+    }
+
+    /// Goes round the cache at most once. It continues where the last sweep has ended, so that all keys stay equally long.
+    fn sweep(&mut self, victims: &mut Victims, goal: Goal, state: &State, is_spared: impl Fn(&[u8]) -> bool) {
+        let cursor = self.cursor.clone();
+        let before_cursor = keys_from(b"", &self.prefixes, state).take_while(|(key, _)| *key < &cursor[..]);
+        let mut leased_keys = 0;
+        for (key, stored) in keys_from(&cursor, &self.prefixes, state).chain(before_cursor) {
+            if victims.reach(goal) || leased_keys == LEASED_KEYS_MAX {
+                self.cursor = Bytes::copy_from_slice(key);
+                return;
+            } else if has_lease(stored) {
+                leased_keys += 1;
+            } else if !is_spared(key) {
+                victims.add(key, stored);
+            }
+        }
+    }
+}
+
+impl Victims {
+    /// Returns whether the key is new.
+    fn add(&mut self, key: &[u8], stored: &Stored) -> bool {
+        let is_new = self.keys.insert(Bytes::copy_from_slice(key));
+        if is_new {
+            self.freed_bytes += key_usage(key, stored.content());
+            self.key_bytes += key.len();
+        }
+        is_new
+    }
+
+    fn reach(&self, goal: Goal) -> bool {
+        self.freed_bytes >= goal.freed_bytes || self.keys.len() >= goal.keys || self.key_bytes >= goal.key_bytes
+    }
+}
+
+fn keys_from<'a>(
+    start: &'a [u8],
+    prefixes: &'a [CachePrefix],
+    state: &'a State,
+) -> impl Iterator<Item = (&'a [u8], &'a Stored)> {
+    prefixes.iter().flat_map(move |prefix| {
+        state.stored_from(start.max(prefix.as_bytes())).take_while(|(key, _)| prefix.covers(key))
+    })
+}
+
+fn has_lease(stored: &Stored) -> bool {
+    stored.lifetime().and_then(Lifetime::lease).is_some()
+}
