@@ -31,6 +31,7 @@ mod args;
 pub mod backup;
 mod backup_file;
 pub mod bundle;
+mod cache;
 pub mod certs;
 pub mod check;
 mod cluster;

@@ -1,5 +1,6 @@
 //! `synod status`: one row for each endpoint, and one for each member that is not among them. Below is the diagnosis.
 
+use super::cache::Eviction;
 use super::diagnosis::{self, STATUS_TIMEOUT};
 use super::quota::Usage;
 use super::{Global, Output, exit};
@@ -36,6 +37,7 @@ pub fn run(global: &Global) -> io::Result<u8> {
                 upgrade(&answers),
                 tls(&answers),
                 users(&answers),
+                Eviction::of(answers.iter().flatten()).map(Eviction::lines),
                 quota(&answers),
             ];
             table(&rows(&nodes))

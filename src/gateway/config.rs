@@ -14,6 +14,7 @@ use std::time::Duration;
 use synod_client::tls::Files;
 use synod_command::AcceptorFailures;
 use synod_engine::connections::Security;
+use synod_engine::machine::CachePrefix;
 use synod_engine::machine::{Quota, Settings};
 use synod_engine::memory_shares::Share;
 use synod_paxos::NodeId;
@@ -108,6 +109,7 @@ pub struct Config {
     pub buffer_bytes: usize,
     pub cache_bytes: usize,
     pub history_bytes: usize,
+    pub evict: Vec<CachePrefix>,
     pub ignore_sighup: bool,
     pub started_file: Option<PathBuf>,
     pub allow_faults: bool,
@@ -177,6 +179,7 @@ impl Config {
             buffer_bytes: 8 << 20,
             cache_bytes: 64 << 20,
             history_bytes: Share::History.bytes(None),
+            evict: Vec::new(),
             ignore_sighup: false,
             started_file: None,
             allow_faults: false,

@@ -14,7 +14,7 @@ use crate::kept_replies::RELEASE_ID;
 use crate::limits::{CLIENT_OUTPUT_LOW_BYTES, NO_DESCRIPTORS, USER_TIMEOUT};
 use crate::monitor::Monitor;
 use crate::monitor::metrics::Gauges;
-use crate::monitor::quota_log::QuotaLog;
+use crate::monitor::quota_log::{self, QuotaLog};
 use crate::port::Port;
 use crate::protocols::{self, Requester, binary};
 use crate::session::ProtocolSession;
@@ -388,6 +388,7 @@ impl Gateway {
         self.shared.queries.commands_in_turn = 0;
         self.shared.monitor.metrics.elections.on_turn(node.machine.replica().promised(), now);
         self.quota_log.on_turn(node.machine, now);
+        quota_log::count_evictions(node.machine, &mut self.shared.monitor.metrics.evicted_keys);
         for (port, is_open) in self.front.open_ports(&self.shared, node.machine, now) {
             self.keep_port(port, is_open, now);
         }

@@ -22,7 +22,7 @@ const GROUPS: [(&str, &str); 8] = [
     ("Security", "tls-* users ignore-sighup"),
     ("Timing", "heartbeat election-timeout request-timeout read-lease clock-rate-bound count-downtime"),
     ("Disk", "segment-bytes snapshot-bytes disk-reserve scrub-*"),
-    ("Memory and connections", "quota *-bytes max-connections"),
+    ("Memory and connections", "quota evict *-bytes max-connections"),
     ("Testing", "allow-faults acceptor-failures"),
 ];
 

@@ -67,6 +67,16 @@ fn log_quota(machine: &Machine) {
     }
 }
 
+/// Shows what each value of `--evict` covers, before this node can lead.
+fn log_cache(machine: &Machine) {
+    let state = machine.state();
+    for prefix in machine.evictor().prefixes() {
+        let start = prefix.as_bytes();
+        let keys = state.stored_from(start).take_while(|(key, _)| key.starts_with(start)).count();
+        log::info!("--evict {prefix} covers {keys} of {} keys, which may be deleted near the quota", state.keys());
+    }
+}
+
 /// One line with the node's addresses, and whether TLS and users are on.
 fn describe_ports(config: &Config, server: &Server) -> String {
     let ports = server.listening().map(|(port, address)| format!("{address} ({port})"));
@@ -110,7 +120,9 @@ impl Node {
         let seed = getrandom::u64().map_err(StartError::Randomness)?;
         let mut turn = open_directory(&config, seed)?;
         turn.set_unit_bytes(config.redis_bytes);
+        turn.set_cache(config.evict.clone());
         turn.set_executor(server.executor());
+        log_cache(turn.machine());
         log_quota(turn.machine());
         log::info!("{}", describe_ports(&config, &server));
         if let Some(weakness) = config.redis_password.and_then(|password| password.weakness()) {

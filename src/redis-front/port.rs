@@ -59,6 +59,7 @@ impl RedisFront {
         facts.clients = (gateway.redis_connections(), config.max_connections);
         facts.memory_bytes = (state.usage(), state.usage().max(facts.memory_bytes.1));
         self.shared.key_counts = *state.key_counts();
+        self.shared.evicted_keys = machine.evictor().evicted_keys();
         facts.expired_keys = machine.applier().expired_keys(machine.state());
         facts.has_leader = machine.consensus().leader_hint().is_some();
         facts.has_had_leader |= facts.has_leader;

@@ -61,6 +61,7 @@ pub struct Shared {
     pub(super) tracking: BTreeSet<u64>,
     /// For INFO, as of the last command.
     pub(super) key_counts: KeyCounts,
+    pub(super) evicted_keys: u64,
     /// The connections that have a blocked command.
     pub(super) blocked: BTreeSet<u64>,
     /// What connections must learn at their next notice.

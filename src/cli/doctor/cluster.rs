@@ -3,6 +3,7 @@
 //! Not here: a machine before its first start ([`super::machine`]), and what to do about symptoms (`diagnosis`).
 
 use super::Finding;
+use crate::cli::cache::{self, Eviction};
 use crate::cli::diagnosis::disk_reserve;
 use crate::cli::observe::{Facts, Node, Observation};
 use crate::cli::quota::Usage;
@@ -38,6 +39,7 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
         findings.extend(lag(&members));
         findings.extend(facts.iter().flat_map(|node| [sync(node), free_space(node)]).flatten());
         findings.extend(memory(&members));
+        findings.extend(eviction(&facts));
         findings.extend(differences(nodes, &facts));
         findings.extend(now.problem.as_ref().map(|problem| {
             let text = format!("sync times, round trips and clocks are missing: {problem}");
@@ -250,6 +252,13 @@ fn memory(facts: &[&Facts]) -> Option<Finding> {
     Some(match usage.is_high() {
         true => Finding::change("quota", usage.text(), usage.advice()).at(usage.node.into()),
         false => Finding::fine("quota", usage.text()),
+    })
+}
+
+fn eviction(facts: &[&Facts]) -> Option<Finding> {
+    Some(match Eviction::of(facts.iter().map(|node| &node.status))? {
+        Eviction::Agreed(line) => Finding::fine("evict", line),
+        Eviction::Differs(line) => Finding::change("evict", line, cache::ADVICE),
     })
 }
 

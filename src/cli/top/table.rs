@@ -34,6 +34,7 @@ struct Figures {
     requests_per_s: Option<f64>,
     /// Replies other than `done`, by code.
     refused_per_s: BTreeMap<String, f64>,
+    evicted_per_s: Option<f64>,
     /// Mean times.
     read: Option<Duration>,
     write: Option<Duration>,
@@ -60,8 +61,10 @@ impl Figures {
         let outcomes = outcomes.filter_map(|name| Some((name.strip_prefix("requests_")?, more(name)?)));
         let per_s: BTreeMap<String, f64> =
             outcomes.map(|(outcome, count)| (outcome.to_owned(), count as f64 / seconds)).collect();
+        let evicted = before.status.evicted_keys.zip(after.status.evicted_keys);
         Figures {
             requests_per_s: counters.map(|_| sum(per_s.values().copied())),
+            evicted_per_s: evicted.map(|(before, after)| after.saturating_sub(before) as f64 / seconds),
             read: mean("reads", "read_us"),
             write: mean("writes", "write_us"),
             sync: mean("syncs", "sync_us"),
@@ -101,6 +104,7 @@ impl<'a> Table<'a> {
             lines.extend(usage.text().split_inclusive("; ").map(|part| part.trim_end().to_owned()));
             lines.extend(usage.is_high().then(|| usage.advice().to_string()));
         }
+        lines.extend(self.evictions());
         lines.push(String::new());
         lines.push(row(COLUMNS.map(|(name, _)| name.to_owned())));
         lines.extend(self.nodes.iter().map(|(node, figures)| match &node.answer {
@@ -139,6 +143,14 @@ impl<'a> Table<'a> {
 
     fn usage(&self) -> Option<Usage> {
         Usage::fullest(self.now.nodes.iter().flat_map(|node| &node.answer).map(|facts| &facts.status))
+    }
+
+    fn evictions(&self) -> Option<String> {
+        let statuses = self.now.nodes.iter().flat_map(|node| &node.answer).map(|facts| &facts.status);
+        let counts = statuses.filter(|status| !status.evict.is_empty()).filter_map(|status| status.evicted_keys);
+        let keys = counted(counts.reduce(u64::saturating_add)?, "key");
+        let rate = self.nodes.iter().filter_map(|(_, figures)| figures.evicted_per_s).reduce(|sum, rate| sum + rate);
+        Some(format!("{keys} evicted{}", rate.map(|rate| format!(", now {rate:.0}/s")).unwrap_or_default()))
     }
 
     fn node(&self, facts: &Facts, figures: &Figures) -> String {
@@ -184,6 +196,7 @@ impl<'a> Table<'a> {
                 "role": facts.status.role,
                 "requests_per_s": figures.requests_per_s.map(f64::round),
                 "refused_per_s": figures.refused_per_s,
+                "evicted_per_s": figures.evicted_per_s.map(f64::round),
                 "read_us": micros(figures.read),
                 "write_us": micros(figures.write),
                 "sync_us": micros(figures.sync),
@@ -265,6 +278,20 @@ node 1: 20 requests/s end as busy";
         assert_eq!(object["nodes"][0]["sync_us"], 2_000);
         assert_eq!(object["nodes"][0]["refused_per_s"]["busy"], 20.0);
         assert_eq!(object["nodes"][2]["error"], "refused");
+    }
+
+    #[test]
+    fn evictions_have_a_count_and_a_rate() {
+        let [before, now] = [(1_000, 100), (3_000, 700)].map(|(uptime_ms, keys)| {
+            let mut node = node(1, uptime_ms, Value::Null);
+            let status = &mut node.answer.as_mut().unwrap().status;
+            status.evict = vec!["db=1".into()];
+            status.evicted_keys = Some(keys);
+            observation([node])
+        });
+        let table = Table::new(Some(&before), &now);
+        assert_eq!(table.lines()[1], "700 keys evicted, now 300/s");
+        assert_eq!(table.to_json()["nodes"][0]["evicted_per_s"], 300.0);
     }
 
     #[test]

@@ -200,6 +200,10 @@ pub struct StatusView {
     pub quota_enforced: bool,
     /// This node's configured quota. `None` before 0.3.0.
     pub own_quota_bytes: Option<u64>,
+    /// The values of its `--evict`. Only for users who may read all keys.
+    pub evict: Vec<String>,
+    /// Keys that it has evicted as the leader since its start. Only for users who may read all keys.
+    pub evicted_keys: Option<u64>,
     /// What counts against the memory limit, if the system reports it.
     pub memory_used_bytes: Option<u64>,
     /// The memory limit that its process is closest to.

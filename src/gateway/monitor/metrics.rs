@@ -79,6 +79,8 @@ pub struct Metrics {
     pub backup_unix_s: u64,
     /// Unix time at which an archiver last told this node that it is up to date, in seconds; 0: none since the start.
     pub(crate) archive_unix_s: u64,
+    /// Keys that this node has evicted as the leader.
+    pub(crate) evicted_keys: u64,
 }
 
 /// The arrival of a request, for the measurement of its latency.

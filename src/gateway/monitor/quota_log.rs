@@ -1,4 +1,4 @@
-//! One log line when a leader begins to refuse writes at the quota, and one when that has ended.
+//! One log line when a leader begins to refuse writes at the quota, one when that has ended, and one at its first eviction.
 
 use log::Level;
 use std::time::Duration;
@@ -50,6 +50,25 @@ impl QuotaLog {
         self.last.take_if(|(at, free_then)| now.since(*at) >= QUIET && (free > *free_then || is_ample))?;
         Some((Level::Info, format!("no longer refuses writes at the quota: {}", figure())))
     }
+}
+
+/// Brings the metric `counted` up to date.
+#[inline]
+pub(crate) fn count_evictions(machine: &Machine, counted: &mut u64) {
+    let keys = machine.evictor().evicted_keys();
+    if keys > 0 && std::mem::replace(counted, keys) == 0 {
+        log_first_eviction(machine);
+    }
+}
+
+#[cold]
+fn log_first_eviction(machine: &Machine) {
+    let prefixes = Vec::from_iter(machine.evictor().prefixes().iter().map(ToString::to_string)).join(",");
+    let (limit, node) = machine.limits().quota().lowest;
+    log::info!(
+        "begins to evict keys (--evict {prefixes}), to stay at 75% of the {} memory quota of {node}",
+        round_size(limit)
+    );
 }
 
 #[cfg(test)]

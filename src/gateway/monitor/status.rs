@@ -74,7 +74,7 @@ pub(crate) fn view(
 }
 
 /// Fields for users who may read all keys, and so could count them anyway.
-const SIZES: [&str; 4] = ["keys", "data_bytes", "quota_used_bytes", "expiring_keys"];
+const SIZES: [&str; 6] = ["keys", "data_bytes", "quota_used_bytes", "expiring_keys", "evict", "evicted_keys"];
 /// Fields that only admins get: digests, other counts, and what names files.
 const PRIVATE: [&str; 11] = [
     "digest",
@@ -180,6 +180,8 @@ fn add_store(view: &mut StatusView, status: &Status, machine: &Machine) {
     view.quota_lowered = quota.lowest_limit().is_lowered();
     view.quota_enforced = quota.is_enforced;
     view.own_quota_bytes = Some(quota.own);
+    view.evict = machine.evictor().prefixes().iter().map(ToString::to_string).collect();
+    view.evicted_keys = Some(machine.evictor().evicted_keys());
     view.memory_used_bytes = memory.map(|memory| memory.used);
     view.memory_limit_bytes = memory.map(|memory| memory.limit);
 }

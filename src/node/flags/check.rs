@@ -44,6 +44,7 @@ impl Arguments {
             redis_plaintext,
             redis_password_file,
             history_bytes,
+            evict,
             started_file,
             flags,
         } = self;
@@ -131,6 +132,7 @@ impl Arguments {
             buffer_bytes: usize::try_from(sizes.buffer).unwrap_or(usize::MAX),
             cache_bytes: usize::try_from(sizes.cache).unwrap_or(usize::MAX),
             history_bytes: memory::history_bytes(history_bytes, memory_limit),
+            evict,
             ignore_sighup: flags.ignore_sighup,
             started_file,
             allow_faults: flags.allow_faults,

@@ -26,6 +26,7 @@ use clap::builder::BoolishValueParser;
 use std::path::PathBuf;
 use std::time::Duration;
 use synod_command::AcceptorFailures;
+use synod_engine::machine::CachePrefix;
 use synod_engine::machine::io::CLOCK_RATE_BOUND_PPM;
 use synod_engine::program::{UNIT_BYTES, UNIT_STEPS};
 use synod_engine::version::VERSION;
@@ -90,6 +91,11 @@ pub struct Arguments {
     #[arg(long, env = "SYNOD_HISTORY_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
     pub history_bytes: Option<u64>,
 
+    /// Treat the keys with this prefix, or those of the Redis database db=N, as a cache: the leader deletes some of them
+    /// whenever three quarters of the quota are used. Can be repeated. Keep it equal on all nodes [default: nothing is evicted]
+    #[arg(long, env = "SYNOD_EVICT", value_name = "PREFIX|db=N", value_delimiter = ',')]
+    pub evict: Vec<CachePrefix>,
+
     /// A file to create once the node has opened its ports and its data directory, with or without a majority. The
     /// systemd unit waits for it
     #[arg(long, env = "SYNOD_STARTED_FILE", value_name = "FILE")]
@@ -111,6 +117,7 @@ impl Arguments {
             redis_plaintext: false,
             redis_password_file: None,
             history_bytes: None,
+            evict: Vec::new(),
             started_file: None,
             flags,
         }

@@ -113,7 +113,7 @@ pub(super) fn client_reply(words: Words<'_>) -> Parsed {
     Ok(ConnectionCommand::ClientReply(mode).into())
 }
 
-/// CLIENT NO-EVICT and NO-TOUCH: this store evicts nothing, and keeps no time of the last access.
+/// CLIENT NO-EVICT and NO-TOUCH: this store has no `maxmemory` for clients, and keeps no time of the last access.
 pub(super) fn client_switch(words: Words<'_>) -> Parsed {
     match is(&words[0], "ON") || is(&words[0], "OFF") {
         true => Ok(ConnectionCommand::Accepted.into()),

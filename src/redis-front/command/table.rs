@@ -109,7 +109,7 @@ pub static TABLE: &[Spec] = &[
     spec("client|info", 2, User, "connection", |_| Ok(ClientInfo.into()), "Describes the connection"),
     spec("client|kill", -3, User, "connection", clients::client_kill, "Closes connections of this node, or one of any node by its ID or ADDR"),
     spec("client|list", -2, User, "connection", clients::client_list, "Describes the connections of all nodes"),
-    spec("client|no-evict", 3, Nothing, "connection", clients::client_switch, "Has no effect: nothing is evicted"),
+    spec("client|no-evict", 3, Nothing, "connection", clients::client_switch, "Has no effect"),
     spec("client|no-touch", 3, Nothing, "connection", clients::client_switch, "Has no effect: no access is recorded"),
     spec("client|reply", 3, Nothing, "connection", clients::client_reply, "Turns replies on or off, or skips one"),
     spec("client|setinfo", 4, Nothing, "connection", clients::client_setinfo, "Names the client's library"),

@@ -126,7 +126,7 @@ fn stats(facts: &Facts, context: &ProcessorContext<'_>) -> String {
         ("instantaneous_ops_per_sec", facts.commands_per_second),
         ("rejected_connections", counts.rejected_connections),
         ("expired_keys", facts.expired_keys),
-        ("evicted_keys", 0),
+        ("evicted_keys", context.shared.evicted_keys),
         ("pubsub_channels", subscribers.names(Kind::Channel).len() as u64),
         ("pubsub_patterns", subscribers.names(Kind::Pattern).len() as u64),
         ("pubsubshard_channels", subscribers.names(Kind::Shard).len() as u64),

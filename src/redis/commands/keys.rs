@@ -22,8 +22,7 @@ const INTSET_ELEMENTS_MAX: usize = 512;
 
 const SAME_KEY: Error = error::fixed("ERR source and destination objects are the same");
 
-const NO_ACCESS_RECORDS: Error =
-    error::fixed("ERR Synod evicts no keys, so it does not track their idle time or access frequency");
+const NO_ACCESS_RECORDS: Error = error::fixed("ERR Synod does not track the idle time or access frequency of keys");
 
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[

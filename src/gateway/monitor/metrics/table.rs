@@ -181,6 +181,8 @@ pub(super) const METRICS: &[Metric] = &[
     Both("leases", "synod_leases", |_, now| now.leases as u64,
         "Leases that clients have granted, and that have not ended."),
     Both("expired_keys", "synod_expired_keys_total", |_, now| now.expired_keys, "Keys that expired."),
+    Both("evicted_keys", "synod_evicted_keys_total", |all, _| all.evicted_keys,
+        "Keys of the cache that this node has evicted as the leader."),
     Scraped("synod_revision", |now| now.status.revision, "Revision of the store."),
     Scraped("synod_keys", |now| now.status.keys as u64, "Keys in the store."),
     Scraped("synod_data_bytes", |now| now.status.bytes, "Bytes of all keys and values."),

@@ -248,6 +248,7 @@ pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
         "buffer_bytes": config.buffer_bytes,
         "cache_bytes": config.cache_bytes,
         "history_bytes": node.machine.limits().history_limit(),
+        "evict": Vec::from_iter(config.evict.iter().map(ToString::to_string)),
         "allow_faults": config.allow_faults,
         "acceptor_failures": config.acceptor_failures.map(|spec| spec.to_string()),
     })

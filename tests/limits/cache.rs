@@ -1,0 +1,48 @@
+//! `--evict` on real nodes, and what the tools say about it.
+
+use crate::support::redis::Redis;
+use crate::support::run::Run;
+use crate::support::{exchange, http_get, start_cluster};
+use synod_lab::cluster::local::REDIS_ADDRESS;
+
+const FLAGS: [&str; 6] = ["--quota", "256KiB", "--redis-listen", REDIS_ADDRESS, "--evict", "db=1,cache:,cache:a"];
+
+#[test]
+fn a_full_cache_is_counted_without_an_alarm() {
+    let mut cluster = start_cluster(1, &FLAGS);
+    let mut redis = Redis::connect(cluster.redis_address(1));
+    redis.ask("SET session alice");
+    redis.ask("SELECT 1");
+    for key in 0..20 {
+        assert_eq!(redis.call(&["SET", &key.to_string(), &"x".repeat(40_000)]), "+OK");
+    }
+    cluster.wait_for_status(1, |status| status["evicted_keys"] == 16);
+    cluster.synod(["get", "session"]).run().shows(0, "alice");
+    assert!(exchange(cluster.redis_address(1), "INFO stats\r\nQUIT\r\n").contains("evicted_keys:16\r"));
+    assert!(http_get(cluster.debug_address(1), "/metrics", "localhost").1.contains("\nsynod_evicted_keys_total 16\n"));
+    let status = cluster.synod(["status"]).run().shows(0, "the cache is \"db=1\", \"cache:\"; 16 keys evicted").stdout;
+    assert!(!status.contains("quota"), "{status}");
+    cluster.wait_for_line(&["begins to evict keys (--evict db=1,cache:)"]);
+    assert_eq!(cluster.count_lines(&["begins to evict"]), 1);
+    assert_eq!(cluster.count_lines(&["refuses writes"]), 0);
+}
+
+#[test]
+fn a_wrong_prefix_is_reported_before_its_node_leads() {
+    let mut cluster = start_cluster(3, &FLAGS);
+    let follower = cluster.wait_for_leader() % 3 + 1;
+    cluster.kill_node(follower);
+    cluster.set_flags(
+        ["--evict=c", "--election-timeout=2s"]
+            .iter()
+            .chain(&crate::support::SMALL)
+            .map(|flag| flag.to_string())
+            .collect(),
+    );
+    cluster.start_node(follower).expect("it starts again");
+    cluster.wait_for_line(&["--evict c covers 0 of 0 keys"]);
+    cluster.wait_for_quorum(follower);
+    let wrong = format!("n{follower} evicts \"c\"");
+    cluster.synod(["status"]).run().shows(0, &wrong);
+    cluster.synod(["doctor"]).run().shows(1, &wrong);
+}
