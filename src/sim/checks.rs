@@ -18,6 +18,7 @@
 //! | `time` | expiry and uncertain writes, against real time |
 //! | `costs` | what each entry takes against what its leader has admitted |
 //! | `quota` | the data against the memory quota |
+//! | `evictions` | the writes that no client has sent |
 //! | `reply_room` | the cached replies against the size of the cache, and each user's against its share |
 //! | `salvage` | the result of a salvage against what was acknowledged |
 //! | `upgrades` | the change to another version of the protocol |
@@ -31,6 +32,7 @@ mod chains;
 mod configurations;
 mod costs;
 mod elections;
+mod evictions;
 mod expected;
 mod log_growth;
 mod messages;
@@ -113,6 +115,7 @@ pub(super) struct Checks {
     programs: Programs,
     builds: Builds,
     quota: QuotaCheck,
+    pub evictions: evictions::Evictions,
     pub reply_room: ReplyRoomCheck,
     costs: Costs,
     elections: Elections,
@@ -275,6 +278,7 @@ impl Checks {
             programs: Programs::default(),
             builds: Builds::new(nodes),
             quota: QuotaCheck::default(),
+            evictions: evictions::Evictions::default(),
             reply_room: ReplyRoomCheck::new(),
             costs: Costs::default(),
             elections: Elections::new(nodes),
@@ -373,6 +377,7 @@ impl Checks {
     pub(super) fn count(&self, counts: &mut Counts) {
         counts.marks("authors checked", self.expected.provenances.authors_checked);
         counts.marks("keys expired", self.reference.expired_keys());
+        self.evictions.count(counts);
         let leases = &self.expected.lease_events;
         counts.marks("loads continued", self.expected.continued_loads);
         counts.marks("loads overtaken", self.expected.overtaken_loads);

@@ -5,7 +5,7 @@ use super::cluster::Cluster;
 use super::library::{Library, Program, submit_later};
 use super::network::Host;
 use super::report::Violation;
-use super::{leases, loads, narrate};
+use super::{cache, leases, loads, narrate};
 use std::time::Duration;
 use synod_client::{Cause, End};
 use synod_proto::kv::Op;
@@ -77,6 +77,9 @@ impl Program for Lanes {
                 _ => leases::redis_command(&mut rng),
             };
             cluster.send_redis_command(node, commands)?;
+        }
+        if leases == Leases::Served && patience.is_none() {
+            cache::use_cache(cluster, id)?;
         }
         library.input(cluster, client, input, self)
     }

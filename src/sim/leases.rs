@@ -116,7 +116,7 @@ fn grant(lease: String, rng: &mut Rng) -> Action {
     Action::Grant { lease: lease.into(), ttl_ms: rng.u64(TTL_MS) }
 }
 
-fn prefix() -> String {
+pub(super) fn prefix() -> String {
     format!("{KEY_PREFIX}l")
 }
 

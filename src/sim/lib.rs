@@ -36,6 +36,7 @@
 //! | `lanes`, `watchers`, `lockers` | those that run operations, watch a range, or take turns at a lock |
 //! | `caller` | one whose operations the service phase chooses |
 //! | `leases`, `loads` | operations on leases, and imports of lists |
+//! | [`cache`] | runs with `--evict` |
 //! | `redis_clients`, `http_clients` | clients on the Redis port, and of the HTTP API |
 //! | [`redis`] | what Redis clients send, and the checker of their replies; torture uses them, too |
 //! | `gap` | a fault that loses the entry before the effects of a program |
@@ -62,6 +63,7 @@
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone
 
 mod bad_hello;
+pub mod cache;
 mod caller;
 mod checks;
 pub mod client;

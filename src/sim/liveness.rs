@@ -148,11 +148,12 @@ fn applied(cluster: &Cluster, node: usize) -> Option<Slot> {
 
 /// Restarts all nodes without a quota, if any had one. Until it restarts, a node keeps the quota of an absent voter.
 fn lift_quotas(cluster: &mut Cluster) {
-    if cluster.shared.counts.borrow().of(Fault::SmallQuota) == 0 {
+    if cluster.shared.counts.borrow().of(Fault::SmallQuota) == 0 && !super::cache::is_drawn(&cluster.options) {
         return;
     }
     for node in 0..cluster.nodes.len() {
         cluster.nodes[node].set_quota(Quota::NONE);
+        cluster.nodes[node].evict.clear();
         if cluster.nodes[node].is_up() {
             cluster.stop_process(node, StopCause::Killed);
         }

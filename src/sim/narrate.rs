@@ -293,6 +293,7 @@ pub const RULES: [(&str, &str); 90] = [
     ("quota-fits-memory", "a node must not report a quota that its real memory cannot hold"),
     ("writes-fit-their-cost", "a write that takes more than its leader has checked can fill a disk or the memory"),
     ("data-fits-quota", "every voter holds all data, so no write may take it beyond the lowest quota"),
+    ("evicts-only-the-cache", "queues, sessions and locks rely on their keys, however full the cache is"),
     ("upgrade-with-all", "a build that does not know the version in force cannot apply the log any more"),
     ("expire-without-writes", "a key must go soon after its time, also while nobody writes"),
     ("done-after-apply", "\"done\" means: the write is in the log, in the slot that the reply names"),

@@ -24,7 +24,7 @@ use super::sockets::address_of;
 use super::syncs::DiskSpeed;
 use builds::BUILDS;
 use std::time::Duration;
-use synod_engine::machine::{Machine, Quota, Settings};
+use synod_engine::machine::{CachePrefix, Machine, Quota, Settings};
 use synod_engine::recover::{self, Progress};
 use synod_engine::storage::identity::IDENTITY_NAME;
 use synod_engine::storage::scrub::Pace;
@@ -61,6 +61,8 @@ pub(super) struct SimNode {
     pub never_blocks: bool,
     /// Its `--redis-timeout`.
     pub redis_timeout: Duration,
+    /// Its `--evict`, which only the newest build has.
+    pub evict: Vec<CachePrefix>,
     /// As a leader, it cuts a longer batch into a chain.
     pub entry_bytes: usize,
     /// As a leader, it sends a heartbeat soon after a chosen entry.
@@ -153,6 +155,7 @@ impl SimNode {
             byte_scale: 1,
             may_pause: false,
             redis_timeout: synod_redis_front::session::TIMEOUT,
+            evict: Vec::new(),
             process: None,
             has_power: true,
             is_full: false,
@@ -323,6 +326,9 @@ impl SimNode {
         }
         if !self.has_early_heartbeats {
             process.turn.omit_early_heartbeats();
+        }
+        if self.build() == BUILDS[0] {
+            process.turn.set_cache(self.evict.clone());
         }
         process.turn.set_entry_bytes(self.entry_bytes);
         process.turn.limit_reply_room(shared.checks.borrow().reply_room.bytes);

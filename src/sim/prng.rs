@@ -41,6 +41,8 @@ pub enum Stream {
     Operator,
     /// The lists of `--join`, and `synod init`.
     Joining,
+    /// `--evict`, and the commands on the cache.
+    Cache,
 }
 
 impl Prng {

@@ -49,6 +49,7 @@ impl World {
         cluster.nodes.iter_mut().for_each(|node| node.entry_bytes = entry_bytes);
         cluster.shared.checks.borrow_mut().reply_room.bytes = super::setup::reply_room_bytes(options, cluster.prng);
         world.clients.begin(cluster, kinds);
+        super::cache::begin(cluster);
         cluster.users = ChangingUsers::draw(options, cluster.clients.len(), cluster.prng);
         if cluster.users.is_some() {
             cluster.queue.push(cluster.now, Event::UsersChange);

@@ -1,5 +1,6 @@
 //! Simulated clusters under all faults, with a few fixed seeds and a new one in each run. `make sim` runs more.
 
+mod cache;
 mod lessons;
 mod liveness;
 mod playground;
@@ -54,6 +55,10 @@ const EVENTS: &[&str] = &[
     "counts downtime",
     "needs a newer build",
     "refused by the quota",
+    "evictions",
+    "evictions beside leases",
+    "evictions by a later leader",
+    "reads after an eviction",
     "is short of memory",
     "has enough memory again",
     "refused for kept replies",

@@ -160,7 +160,11 @@ impl Checks {
                     return Ok(());
                 }
                 self.programs.check(slot, command, &self.expected)?;
-                if let Some(mistake) = self.expected.provenances.begin_write(index, command) {
+                let wrong_author = self.expected.provenances.begin_write(index, command);
+                if self.evictions.is_eviction(command) {
+                    let version = self.reference.version();
+                    self.evictions.check(slot, stamp.ballot.node, version, &command.op, &self.expected)?;
+                } else if let Some(mistake) = wrong_author {
                     return fail("changes-name-their-author", format!("command {index} of slot {slot}: {mistake}"));
                 }
                 let expected = self.expected.run(&command.op);

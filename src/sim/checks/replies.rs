@@ -93,6 +93,7 @@ impl Checks {
     pub(crate) fn on_request(&mut self, request: &Request, now: Time, read_at: Time) -> Option<ExpectedReply> {
         self.time.on_request(request, read_at);
         self.programs.on_request(request);
+        self.evictions.on_request(request);
         if let Err(violation) = self.operations.on_request(request) {
             self.found(violation);
         }

@@ -1,0 +1,81 @@
+//! `evicts-only-the-cache`: a write that no client has sent only deletes keys below its leader's prefix, and none that has
+//! a lease.
+//!
+//! The plain store then runs it like any other write. So a key that vanishes in another way, or a read that shows an
+//! evicted value, breaks `answers-fit-slot` or `reads-see-done-writes`.
+
+use super::expected::Expected;
+use super::verdict::{CheckResult, fail};
+use crate::narrate;
+use crate::report::Counts;
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use synod_paxos::{NodeId, Slot};
+use synod_proto::kv::{Action, Command, Op};
+use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
+use synod_proto::wire::{Request, RequestOp};
+
+const RULE: &str = "evicts-only-the-cache";
+
+#[derive(Debug, Default)]
+pub(crate) struct Evictions {
+    /// The `--evict` of each node. Empty in most runs.
+    prefixes: BTreeMap<NodeId, String>,
+    /// The ids under which clients have sent writes.
+    clients: BTreeSet<u128>,
+    /// The keys that were ever evicted, and the leaders that did it.
+    evicted: BTreeSet<Bytes>,
+    leaders: BTreeSet<NodeId>,
+    counts: Counts,
+}
+
+impl Evictions {
+    pub(crate) fn allow(&mut self, node: NodeId, prefix: String) {
+        self.prefixes.insert(node, prefix);
+    }
+
+    pub(super) fn on_request(&mut self, request: &Request) {
+        self.clients.extend(request.writer().map(|writer| writer.id()));
+        if matches!(&request.op, RequestOp::Get { key } if self.evicted.contains(key)) {
+            self.counts.mark("reads after an eviction");
+        }
+    }
+
+    pub(super) fn is_eviction(&self, command: &Command) -> bool {
+        !self.prefixes.is_empty() && !self.clients.contains(&command.writer.id())
+    }
+
+    /// An eviction by `leader` is about to change `before`, with this version of the protocol in force.
+    pub(super) fn check(
+        &mut self,
+        slot: Slot,
+        leader: NodeId,
+        version: u16,
+        op: &Op,
+        before: &Expected,
+    ) -> CheckResult {
+        let deletes = match op {
+            Op::Txn(txn) if txn.actions().all(|action| matches!(action, Action::Del { .. })) => txn.actions(),
+            _ => return fail(RULE, format!("slot {slot} holds {}, which no client has sent", narrate::op(op))),
+        };
+        for key in deletes.map(Action::key) {
+            if !self.prefixes.get(&leader).is_some_and(|prefix| key.starts_with(prefix.as_bytes())) {
+                return fail(RULE, format!("slot {slot} evicts {key:?}, which is not in the cache of {leader}"));
+            }
+            if let Some((_, lease)) = before.lease_of(key) {
+                return fail(RULE, format!("slot {slot} evicts {key:?}, which has the lease {lease:?}"));
+            }
+            self.evicted.insert(key.clone());
+        }
+        self.leaders.insert(leader);
+        self.counts.mark("evictions");
+        self.counts.marks("evictions beside leases", u64::from(before.lease_count() > 0));
+        self.counts.marks("evictions by a later leader", u64::from(self.leaders.len() > 1));
+        self.counts.marks("evictions before an upgrade", u64::from(version < PROTOCOL_VERSION_MAX));
+        Ok(())
+    }
+
+    pub(super) fn count(&self, counts: &mut Counts) {
+        *counts += &self.counts;
+    }
+}
