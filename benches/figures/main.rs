@@ -6,6 +6,7 @@
 
 mod archive;
 mod background;
+mod cache;
 mod cluster;
 mod compare;
 mod conditions;
@@ -62,6 +63,7 @@ const TABLES: &[Table] = &[
     ("hot-key", "a Redis transaction and INCR on one key", redis::hot_key),
     ("bullmq", "BullMQ jobs beside Redis; needs Node.js", redis::bullmq),
     ("archive", "writes beside an archiver, its gaps, and the replay of ten times the log", archive::archive),
+    ("cache", "hit rate with --evict beside Redis, and the write rate; needs redis-benchmark", cache::cache),
     ("memory", "memory of keys and elements, beside Redis", size::memory),
     ("growth", "CPU time of commands on ten times the data; needs redis-benchmark", size::growth),
     ("instructions", "instructions and system calls per operation; needs valgrind, strace", instructions::instructions),
