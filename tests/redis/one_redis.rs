@@ -11,11 +11,11 @@ use std::time::Duration;
 
 const APP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/redis/clients/apps/one_redis_app.py");
 const PASSWORD: &str = "correct-horse-battery";
-const QUOTA: &str = "8000000";
+const QUOTA: &str = "2000000";
 /// The application's node, which is never killed: Celery loses the job that it is fetching when its connection breaks.
 const OWN_NODE: u16 = 1;
 /// Each leader evicts this many pages, which is twice the quota.
-const PAGES_PER_LEADER: u64 = 800;
+const PAGES_PER_LEADER: u64 = 200;
 const TIME_MAX: Duration = Duration::from_secs(300);
 
 fn other_leader(cluster: &mut TestCluster) -> u16 {

@@ -53,6 +53,7 @@ def main() -> None:
         with ThreadPoolExecutor(WRITERS) as pool:
             writers = [pool.submit(fill_cache, writer) for writer in range(WRITERS)]
             while not all(writer.done() for writer in writers):
+                wait_until("the queue alone cannot fill the quota", lambda: redis.llen("celery") < 100)
                 job.delay(jobs)
                 jobs += 1
         pages = sum(writer.result() for writer in writers)
