@@ -20,7 +20,7 @@ const VALUE_BYTES_MAX: usize = 3_000;
 
 /// Whether the nodes of this run evict.
 pub fn is_drawn(options: &Options) -> bool {
-    let drawn = Prng::new(options.seed).stream(Stream::Cache, 0, 0).u8(0..RUNS_WITH_A_CACHE) == 0;
+    let drawn = Prng::new(options.seed).stream(Stream::Cache, 0, 2).u8(0..RUNS_WITH_A_CACHE) == 0;
     drawn && options.has_leases() && options.faults.has(Fault::SmallQuota) && options.rules == Rules::KEPT
 }
 
