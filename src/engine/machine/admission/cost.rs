@@ -39,7 +39,7 @@ pub(in crate::machine) enum Relief {
     Off,
     /// They may make space for a write that adds less than this many bytes.
     Below(u64),
-    /// There are keys to evict, but the eviction itself was not admitted.
+    /// There are keys to evict, but that cannot make space soon.
     Blocked,
 }
 
@@ -97,9 +97,7 @@ impl Admission<'_> {
     fn over_quota(&self, growth: u64, pending: u64, detail: String) -> Shortage {
         match self.relief {
             Relief::Below(bytes) if growth < bytes || pending > 0 => Shortage::Eviction(growth),
-            Relief::Blocked => {
-                Shortage::Replies(refuse(Code::Busy, "evictions wait for cached replies to be freed".into()))
-            }
+            Relief::Blocked => Shortage::Replies(refuse(Code::Busy, "evictions have not made enough space yet".into())),
             Relief::Below(_) | Relief::Off => {
                 self.quota_refusals.set(self.quota_refusals.get() + 1);
                 Shortage::Quota(detail)

@@ -4,7 +4,7 @@
 //! knows it. Invariants:
 //! * `evicts-only-the-cache`: An eviction names only keys below its leader's prefixes, and none that has a lease at the
 //!   eviction's place in the log. After its barrier, a leader knows all entries that can take effect before that place.
-//! * `cache-yields-first`: A write that does not fit the quota waits for evictions. It is refused only if no key is left
+//! * `cache-yields-first`: A write that does not fit the quota waits for evictions. It gets `no_space` only if no key is left
 //!   to evict, or if it exceeds the whole quota.
 //!
 //! Not here: which keys go (`victims`), the flag's values (`prefix`), and when a leader may propose (`batcher`).
@@ -155,6 +155,10 @@ impl Evictor {
     ) -> Option<(Command, WriteCost)> {
         let state = admission.quota.state;
         let freed_bytes = self.wanted_bytes(admission, backlog);
+        if freed_bytes == 0 && self.holds_writes() && self.is_far_behind(admission) {
+            self.block();
+            return None;
+        }
         for keys in [ACTIONS_MAX, FEW_KEYS] {
             let Some(victims) = self.choose(Goal { freed_bytes, keys, key_bytes: self.key_bytes_max }, state) else {
                 // Open writes may add keys to the cache, or take less than their bound.
@@ -174,11 +178,21 @@ impl Evictor {
             }
         }
         if self.open.is_empty() {
-            // The writes behind the waiting one may be those that release cached replies.
-            self.awaited_bytes = None;
-            self.relief = Relief::Blocked;
+            self.block();
         }
         None
+    }
+
+    /// Whether the data exceeds the quota even after the open evictions, as when the quota has fallen.
+    fn is_far_behind(&self, admission: &Admission<'_>) -> bool {
+        let freed: u64 = self.open.iter().map(|(_, victims)| victims.freed_bytes).sum();
+        freed > 0 && admission.quota.state.data_usage().saturating_sub(freed) > admission.quota.limit.0.bytes()
+    }
+
+    /// Ends a wait that would be long with `busy`. The writes behind it may renew leases, or release cached replies.
+    fn block(&mut self) {
+        self.awaited_bytes = None;
+        self.relief = Relief::Blocked;
     }
 
     /// What the next eviction should free; 0: there should be none.

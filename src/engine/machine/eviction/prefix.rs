@@ -24,7 +24,7 @@ impl FromStr for CachePrefix {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<CachePrefix, Self::Err> {
-        if let Some(db) = text.strip_prefix("db=") {
+        if let Some(db) = text.to_ascii_lowercase().strip_prefix("db=") {
             let db = db.parse().ok().filter(|db| (1..databases::COUNT).contains(db));
             let db = db.ok_or("the database must be 1 to 15; in database 0, name a prefix such as cache:")?;
             return Ok(CachePrefix(String::from_utf8_lossy(databases::prefix(db)).into()));
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn refusals_name_their_cause() {
         for (texts, cause) in [
-            (&["db=0", "db=16", "db=", "db=1 db=2"][..], "1 to 15"),
+            (&["db=0", "DB=16", "db=", "db=1 db=2"][..], "1 to 15"),
             (&[""], "all keys"),
             (&[&"x".repeat(1025)], "long"),
             (&[" db=1", "a: b:", "a\u{1b}"], "spaces"),

@@ -4,7 +4,7 @@ use super::cluster::Cluster;
 use super::programs::{answer, hold_votes, program, reply};
 use crate::kv::testing::put_of;
 use crate::kv::{Action, Op, State, Txn};
-use crate::machine::{Adjustment, Quota};
+use crate::machine::{Adjustment, Memory, Quota};
 use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_proto::wire::Code;
@@ -22,7 +22,10 @@ impl Store {
     fn start(version: u16) -> Store {
         let mut cluster = Cluster::start(&[version; 3]);
         cluster.leader();
-        cluster.adjust = |settings| settings.quota = Quota { bytes: QUOTA, is_explicit: true };
+        cluster.adjust = |settings| {
+            settings.quota = Quota { bytes: QUOTA, is_explicit: true };
+            settings.batch_bytes = 8_000;
+        };
         for node in [1, 2, 3].map(NodeId) {
             cluster.stop_node(node);
             cluster.start_node(node, version);
@@ -155,4 +158,17 @@ fn nothing_is_evicted_before_protocol_version_3() {
     store.fill("cache:", 90);
     assert_eq!(store.write(put_of("large", vec![0; 200_000])), Err(Code::NoSpace));
     assert_eq!(store.count("cache:"), 90);
+}
+
+#[test]
+fn a_fallen_quota_does_not_hold_the_queue() {
+    let mut store = Store::start(5);
+    store.write(txn((0..500).map(|key| Action::put(format!("cache:{key:01000}"), "")))).unwrap();
+    hold_votes(&mut store.cluster);
+    store.cluster.measure_memory(store.leader, Memory { limit: 200_000, used: 0 });
+    assert_eq!(store.write(put_of("cache:new", "value")), Err(Code::Busy));
+    assert!(!store.cluster.machine(store.leader).evictor().holds_writes());
+    store.cluster.release();
+    store.cluster.run(40 * SOON);
+    assert_eq!(store.write(put_of("cache:new", "value")), Ok(()));
 }
