@@ -23,7 +23,8 @@ impl Eviction {
         let first = nodes.iter().find(|status| !status.evict.is_empty())?;
         if nodes.iter().all(|status| status.evict == first.evict) {
             let keys = counted(nodes.iter().filter_map(|status| status.evicted_keys).sum::<u64>(), "key");
-            let line = format!("the cache is {}; {keys} evicted since the nodes started", prefixes(first));
+            let names = Vec::from_iter(nodes.iter().map(|status| format!("n{}", status.id))).join(" ");
+            let line = format!("the cache is {}; {keys} evicted since the start of {names}", prefixes(first));
             return Some(Eviction::Agreed(line));
         }
         let each = Vec::from_iter(nodes.iter().map(|status| format!("n{} evicts {}", status.id, prefixes(status))));
