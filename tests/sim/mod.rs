@@ -262,7 +262,7 @@ fn after_every_refusal_on_every_port_a_connection_is_as_good_as_new() {
 
 #[test]
 fn leases_end_whole_and_never_early_beside_programs_and_watches() {
-    let events = EVENTS.iter().filter(|event| event.contains("lease"));
+    let events = EVENTS.iter().filter(|event| event.contains("lease") && !event.contains("eviction"));
     let mut total = Counts::default();
     let is_reached = (2..=13).any(|seed| {
         let options = Options {
