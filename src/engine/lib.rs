@@ -79,6 +79,7 @@ pub mod salvage;
 pub mod scrub;
 pub mod snapshots;
 pub mod storage;
+pub mod thresholds;
 mod timer;
 pub mod turn;
 pub mod version;

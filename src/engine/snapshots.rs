@@ -47,15 +47,14 @@ pub use info::{Offer, SnapshotInfo, SnapshotView};
 
 use super::damage::DamageLog;
 use super::fatal::Fatal;
-use super::limits::{
-    FILE_CUT_BYTES, PEER_LOG_CHECK_EVERY, SEND_TIMEOUT, SNAPSHOT_RETRY_AFTER, SNAPSHOT_SLICE_MAX_BYTES,
-};
+use super::limits::{PEER_LOG_CHECK_EVERY, SEND_TIMEOUT, SNAPSHOT_RETRY_AFTER};
 use crate::kv::State;
 use crate::kv::item::{Mismatch, Summary};
 use crate::machine::{Directive, Machine, Note, TURN_COPIED_BYTES};
 use crate::storage::snapshot::{Header, SnapshotWriter, publish};
 use crate::storage::unit::Position;
 use crate::storage::{Failure, Files, Storage, StorageError, unless_missing};
+use crate::thresholds::Thresholds;
 use from_memory::MemoryBackup;
 use repair::Repair;
 use retired::RetiredFiles;
@@ -80,6 +79,7 @@ const COPIED_PER_LOG_BYTE: u64 = 4;
 pub(super) struct Snapshots<Fs: Files> {
     /// `--snapshot-bytes`.
     snapshot_bytes: u64,
+    thresholds: Thresholds,
     /// The newest first.
     kept: Vec<SnapshotInfo>,
     /// The end of the log when the newest was begun.
@@ -176,6 +176,7 @@ impl<Fs: Files> Snapshots<Fs> {
         let unusable = kept.split_off(usable);
         Ok(Snapshots {
             snapshot_bytes,
+            thresholds: Thresholds::REAL,
             kept,
             since: storage.wal().place_of(base),
             is_requested: false,
@@ -195,6 +196,15 @@ impl<Fs: Files> Snapshots<Fs> {
             copied_at_begin: 0,
             copied_and_paid: 0,
         })
+    }
+
+    pub(super) fn thresholds(&self) -> &Thresholds {
+        &self.thresholds
+    }
+
+    pub(super) fn set_thresholds(&mut self, thresholds: Thresholds) {
+        self.thresholds = thresholds;
+        self.transfer.thresholds = thresholds;
     }
 
     /// Takes a snapshot as soon as possible, if anything was applied since the newest.
@@ -382,7 +392,8 @@ impl<Fs: Files> Snapshots<Fs> {
         // up.
         let for_copies = (context.copied() - self.copied_and_paid).min(TURN_COPIED_BYTES / COPIED_PER_LOG_BYTE);
         self.copied_and_paid += for_copies;
-        let written = write.step(self.owed_bytes.min(SNAPSHOT_SLICE_MAX_BYTES).max(for_copies), context.machine);
+        let bytes = self.owed_bytes.min(self.thresholds.snapshot_slice_bytes).max(for_copies);
+        let written = write.step(bytes, &self.thresholds, context.machine);
         self.owed_bytes = self.owed_bytes.saturating_sub(write.written_bytes() - before);
         match written {
             Ok(()) => {}
@@ -465,11 +476,12 @@ impl<Fs: Files> Snapshots<Fs> {
 
     /// Does one step of removing a retired snapshot, or else a segment that is no longer part of the log.
     fn remove_next(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
+        let cut_bytes = self.thresholds.file_cut_bytes;
         if !self.retired.is_empty() {
-            return unless_missing(self.retired.step(context.storage.files())).map(drop).map_err(failed);
+            return unless_missing(self.retired.step(context.storage.files(), cut_bytes)).map(drop).map_err(failed);
         }
         if context.storage.wal().has_spares_to_drop() {
-            return context.storage.wal_mut().drop_spare(FILE_CUT_BYTES).map_err(Fatal::Storage);
+            return context.storage.wal_mut().drop_spare(cut_bytes).map_err(Fatal::Storage);
         }
         if context.storage.wal_mut().remove_next().map_err(Fatal::Storage)? == Some(true) {
             let segment = context.storage.wal().first_segment();

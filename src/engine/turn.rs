@@ -38,6 +38,7 @@ use crate::limits::{FREE_PAUSE, FREE_TIME, MEMORY_EVERY};
 use crate::machine::{Adjustment, CachePrefix, DamageFinding, Directive, Input, Machine};
 use crate::storage::scrub::Pace;
 use crate::storage::{Damage, Files, Storage, StorageError};
+use crate::thresholds::Thresholds;
 use arrivals::is_pipelined;
 use file_work::{Read, Reads};
 use std::time::Duration;
@@ -170,6 +171,13 @@ impl<F: Files> Turn<F> {
     /// Makes every sync run in the background, however fast the disk is. For simulations.
     pub fn never_block(&mut self) {
         self.never_blocks = true;
+    }
+
+    /// Replaces the thresholds, before [`Turn::start`]. For simulations.
+    pub fn set_thresholds(&mut self, thresholds: Thresholds) {
+        self.machine.adjust(Adjustment::Thresholds(thresholds.paxos));
+        self.storage.wal_mut().set_ahead_slice_bytes(thresholds.ahead_slice_bytes);
+        self.snapshots.set_thresholds(thresholds);
     }
 
     /// Whether the next sync is part of its turn.

@@ -83,7 +83,11 @@ impl Acceptor {
     /// Whether a vote for `slot` fits. At the limit, only slots below the highest one fit. A node that misses slots
     /// fetches the later ones when it catches up, and a gap that needs this node's vote can always be filled.
     pub fn has_room_for(&self, slot: Slot) -> bool {
-        let is_full = self.bytes >= AHEAD_BYTES_MAX || self.accepted.len() >= AHEAD_SLOTS_MAX;
+        self.has_room_within(slot, AHEAD_SLOTS_MAX, AHEAD_BYTES_MAX)
+    }
+
+    pub(crate) fn has_room_within(&self, slot: Slot, slots_max: usize, bytes_max: usize) -> bool {
+        let is_full = self.bytes >= bytes_max || self.accepted.len() >= slots_max;
         !is_full || self.accepted.last_key_value().is_none_or(|(last, _)| slot <= *last)
     }
 

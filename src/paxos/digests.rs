@@ -57,6 +57,8 @@ enum Source {
 pub struct Digests {
     /// The digests of the slots up to `last`.
     recent: VecDeque<u64>,
+    /// The bound of `recent`; `None`: [`DIGESTS_KEPT`].
+    recent_max: Option<usize>,
     last: Slot,
     /// Digests of slots that are not applied here yet; one from each source.
     waiting: BTreeMap<Source, (Slot, u64)>,
@@ -71,6 +73,10 @@ pub struct Digests {
 }
 
 impl Digests {
+    pub(crate) fn keep(&mut self, digests: usize) {
+        self.recent_max = Some(digests);
+    }
+
     /// This node has applied `slot`.
     pub fn note(&mut self, slot: Slot, digest: u64) {
         if slot == self.last && !self.recent.is_empty() {
@@ -81,7 +87,7 @@ impl Digests {
         }
         self.recent.push_back(digest);
         self.last = slot;
-        if self.recent.len() > DIGESTS_KEPT {
+        while self.recent.len() > self.recent_max.unwrap_or(DIGESTS_KEPT) {
             self.recent.pop_front();
         }
         self.settle();

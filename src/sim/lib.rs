@@ -28,6 +28,7 @@
 //! | `world`, `ending` | the event loop, and a run to its end |
 //! | `cluster`, `node_events`, `connections` | the nodes and their network, on which everything else acts |
 //! | `setup`, `shared` | what a seed draws of them; the checker, counters and transcript that all parts write to |
+//! | `thresholds` | the sizes that a seed lowers, so that small data takes the paths of large data |
 //! | `node`, `env`, `clock` | one node with its disk, environment and clock |
 //! | `heap` | its real memory |
 //! | `sockets`, `gateway` | its connections with peers, and with clients |
@@ -114,6 +115,7 @@ pub mod shrink;
 mod sockets;
 mod syncs;
 pub mod text;
+mod thresholds;
 mod transcript;
 mod users;
 mod watchers;

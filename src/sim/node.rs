@@ -30,6 +30,7 @@ use synod_engine::storage::identity::IDENTITY_NAME;
 use synod_engine::storage::scrub::Pace;
 use synod_engine::storage::sim::{Op as DiskOp, SimDisk};
 use synod_engine::storage::{DamageKind, Options};
+use synod_engine::thresholds::Thresholds;
 use synod_engine::turn::{Flow, Turn};
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Start};
@@ -115,6 +116,8 @@ pub(super) struct SimNode {
     pub segment_bytes: u32,
     /// Log growth between two snapshots, bytes.
     pub snapshot_bytes: u64,
+    /// The thresholds of its next processes.
+    pub thresholds: Thresholds,
     pace: Pace,
     /// Failed syncs and writes of the disk before this start.
     failed_before: (u64, u64),
@@ -177,6 +180,7 @@ impl SimNode {
             settings,
             segment_bytes,
             snapshot_bytes,
+            thresholds: Thresholds::REAL,
             pace,
             failed_before: (0, 0),
         }
@@ -320,6 +324,7 @@ impl SimNode {
         shared.checks.borrow_mut().on_start(self.id, self.settings.version, now);
         // In one turn a node reads much less than a segment from a connection.
         process.env.read_bytes = self.segment_bytes as usize / 4;
+        process.turn.set_thresholds(self.thresholds);
         process.turn.gather_again_after(1);
         if self.never_blocks {
             process.turn.never_block();

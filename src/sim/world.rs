@@ -45,6 +45,7 @@ impl World {
         let (hosts, kinds) = clients::hosts(options);
         let mut world = World::with_clients(options, transcript, hosts);
         let cluster = &mut world.cluster;
+        super::thresholds::lower(cluster);
         let entry_bytes = super::setup::entry_bytes(options, cluster.clients[0].mix.padding, cluster.prng);
         cluster.nodes.iter_mut().for_each(|node| node.entry_bytes = entry_bytes);
         cluster.shared.checks.borrow_mut().reply_room.bytes = super::setup::reply_room_bytes(options, cluster.prng);

@@ -90,6 +90,7 @@ const EVENTS: &[&str] = &[
     "leads with a slow disk",
     "files deleted",
     "log zeroed",
+    "low thresholds",
 ];
 
 /// The limits that every ordinary run must reach.

@@ -2,6 +2,7 @@
 
 use super::eviction::CachePrefix;
 use crate::program::Executor;
+use synod_paxos::replica::Thresholds;
 use synod_paxos::rules::Basics;
 
 /// A change to one setting.
@@ -29,4 +30,6 @@ pub enum Adjustment {
     Basics(Basics),
     /// See [`synod_paxos::Replica::omit_early_heartbeats`].
     NoEarlyHeartbeats,
+    /// See [`synod_paxos::Replica::set_thresholds`].
+    Thresholds(Thresholds),
 }

@@ -50,6 +50,7 @@ impl Machine {
             }
             Adjustment::Basics(basics) => self.consensus.replica.set_basics(basics),
             Adjustment::NoEarlyHeartbeats => self.consensus.replica.omit_early_heartbeats(),
+            Adjustment::Thresholds(thresholds) => self.consensus.replica.set_thresholds(thresholds),
         }
     }
 

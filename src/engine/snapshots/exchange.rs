@@ -9,7 +9,6 @@ use super::info::{Offer, SnapshotInfo};
 use super::transfer::{FetchView, Remote};
 use super::{Snapshots, TurnContext, failed};
 use crate::fatal::Fatal;
-use crate::limits::SNAPSHOT_FREE_ITEMS;
 use crate::storage::snapshot::{publish, temporary_name};
 use crate::storage::{Damage, Failure, Files};
 use std::io::ErrorKind;
@@ -178,7 +177,7 @@ impl<Fs: Files> Snapshots<Fs> {
     /// Frees a part of a replaced state: to free a large one at once takes long. Returns whether any is left.
     pub(crate) fn free_replaced(&mut self) -> bool {
         if let Some(mut state) = self.replaced.pop()
-            && state.discard(SNAPSHOT_FREE_ITEMS)
+            && state.discard(self.thresholds.snapshot_free_items)
         {
             self.replaced.push(state);
         }

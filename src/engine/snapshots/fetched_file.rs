@@ -4,7 +4,7 @@
 use super::info::Offer;
 use crate::kv::State;
 use crate::kv::snapshot::Checker;
-use crate::limits::{SNAPSHOT_LOAD_BLOCKS, SNAPSHOT_SYNC_BYTES};
+use crate::limits::SNAPSHOT_LOAD_BLOCKS;
 use crate::machine::Machine;
 use crate::storage::snapshot::{BLOCK_BYTES_MAX, Header, Loading, SnapshotReader, temporary_name};
 use crate::storage::unreadable::Retry;
@@ -88,9 +88,10 @@ impl<F: File> FetchedFile<F> {
     pub(super) fn step<Fs: Files<File = F>>(
         &mut self,
         files: &Fs,
+        sync_bytes: u64,
         machine: &Machine,
     ) -> Result<Option<Proven>, Defect> {
-        self.sync(files)?;
+        self.sync(files, sync_bytes)?;
         match std::mem::replace(&mut self.stage, Stage::Receiving) {
             Stage::Receiving => {}
             Stage::Syncing => {
@@ -109,10 +110,10 @@ impl<F: File> FetchedFile<F> {
         Ok(None)
     }
 
-    /// Syncs the file whenever enough of it is not synced, and when all pieces are here.
-    fn sync<Fs: Files<File = F>>(&mut self, files: &Fs) -> Result<(), Defect> {
+    /// Syncs the file whenever `sync_bytes` of it are not synced, and when all pieces are here.
+    fn sync<Fs: Files<File = F>>(&mut self, files: &Fs, sync_bytes: u64) -> Result<(), Defect> {
         let is_complete = matches!(self.stage, Stage::Syncing) && self.unsynced_bytes > 0;
-        if self.unsynced_bytes >= SNAPSHOT_SYNC_BYTES || is_complete {
+        if self.unsynced_bytes >= sync_bytes || is_complete {
             let synced = self.file.sync();
             synced.map_err(|source| Defect::Failed(Failure::new("sync", self.path(files), source)))?;
             self.unsynced_bytes = 0;

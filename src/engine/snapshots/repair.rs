@@ -23,7 +23,7 @@ use super::transfer::Remote;
 use super::{Snapshots, TurnContext};
 use crate::damage::{DamageLog, UNWRITABLE};
 use crate::fatal::Fatal;
-use crate::limits::{REPAIR_RETRY_AFTER, REPAIR_TURN_BYTES, SNAPSHOT_RETRY_AFTER};
+use crate::limits::{REPAIR_RETRY_AFTER, SNAPSHOT_RETRY_AFTER};
 use crate::machine::{DamageFinding, Note};
 use crate::storage::scrub::{Finding, Place};
 use crate::storage::segment::segment_of;
@@ -271,7 +271,11 @@ impl<Fs: Files> Snapshots<Fs> {
         if slots.is_empty() {
             self.repair.slot = Some(applied);
         } else {
-            context.machine.snapshot_access().write_again(&slots, REPAIR_TURN_BYTES, context.directives);
+            context.machine.snapshot_access().write_again(
+                &slots,
+                self.thresholds.repair_turn_bytes,
+                context.directives,
+            );
         }
     }
 

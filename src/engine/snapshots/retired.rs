@@ -3,7 +3,6 @@
 //! A file system with a journal records each block that a file gets or returns, so a file that is written over costs
 //! less than a new one. Removal goes in steps, because returning much space at once blocks the process for long.
 
-use crate::limits::FILE_CUT_BYTES;
 use crate::storage::snapshot::{temporary_name, withdraw};
 use crate::storage::{Failure, File, Files};
 use std::collections::VecDeque;
@@ -94,7 +93,7 @@ impl<F: File> RetiredFiles<F> {
 
     /// Does the next step of removing the first file: gives it a temporary name, truncates it, or removes it. After a
     /// failure, the file is forgotten.
-    pub(super) fn step<Fs: Files<File = F>>(&mut self, files: &Fs) -> Result<(), Failure> {
+    pub(super) fn step<Fs: Files<File = F>>(&mut self, files: &Fs, cut_bytes: u64) -> Result<(), Failure> {
         let Some(mut file) = self.queue.pop_front() else {
             return Ok(());
         };
@@ -105,7 +104,7 @@ impl<F: File> RetiredFiles<F> {
                 self.spare = Some(file);
                 return Ok(());
             }
-        } else if file.cut(files)? {
+        } else if file.cut(files, cut_bytes)? {
             return Ok(());
         }
         self.queue.push_front(file);
@@ -134,13 +133,13 @@ impl<F: File> RetiredFile<F> {
     }
 
     /// Cuts the file shorter, or removes it when it is short. True once it is removed.
-    fn cut<Fs: Files<File = F>>(&mut self, files: &Fs) -> Result<bool, Failure> {
+    fn cut<Fs: Files<File = F>>(&mut self, files: &Fs, cut_bytes: u64) -> Result<bool, Failure> {
         let name = temporary_name(self.slot);
         let path = files.path(&name);
         if let Some((file, length)) = &mut self.withdrawn
-            && *length > FILE_CUT_BYTES
+            && *length > cut_bytes
         {
-            *length -= FILE_CUT_BYTES;
+            *length -= cut_bytes;
             match file.truncate(*length).map_err(|source| Failure::new("cut", &path, source)) {
                 Err(failure) if failure.is_no_space() => {} // a copy-on-write disk can still remove the whole file
                 cut => return cut.map(|()| false),

@@ -22,11 +22,12 @@ use super::info::{Offer, SnapshotInfo};
 use super::pieces::Pieces;
 use crate::fatal::Fatal;
 use crate::kv::State;
-use crate::limits::{CHUNKS_WAITING_MAX, SERVE_TURN_BYTES};
+use crate::limits::CHUNKS_WAITING_MAX;
 use crate::machine::{Directive, Machine, Note};
 use crate::storage::snapshot::{publish, snapshot_name};
 use crate::storage::unreadable::{self, RETRY_AFTER, Retry};
 use crate::storage::{Damage, Failure, File, Files, unless_missing};
+use crate::thresholds::Thresholds;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -84,6 +85,7 @@ pub struct TransferContext<'a, Fs: Files> {
 /// The transfers of one node: any number that it serves, and at most one that it fetches.
 #[derive(Debug)]
 pub struct SnapshotTransfer<F> {
+    pub(super) thresholds: Thresholds,
     /// Requests for pieces, oldest first. Bound for each sender: [`CHUNKS_WAITING_MAX`].
     requests: VecDeque<Request>,
     /// Requests of clients that wait for an unreadable block, oldest first. They count towards that bound.
@@ -137,6 +139,7 @@ impl<Fs: Files> TransferContext<'_, Fs> {
 impl<F> Default for SnapshotTransfer<F> {
     fn default() -> SnapshotTransfer<F> {
         SnapshotTransfer {
+            thresholds: Thresholds::REAL,
             requests: VecDeque::new(),
             held: Vec::new(),
             retry_at: None,
@@ -177,12 +180,12 @@ impl<F: File> SnapshotTransfer<F> {
     pub fn request(&mut self, from: Remote, slot: Slot, offset: u64, length: u32) {
         let all = self.requests.iter().chain(&self.held);
         let waiting = all.filter(|request| request.from == from).count();
-        if waiting < CHUNKS_WAITING_MAX {
+        if waiting < self.thresholds.chunks_waiting {
             self.requests.push_back(Request { from, slot, offset, length, held_since: None });
         }
     }
 
-    /// Answers requests for pieces, about [`SERVE_TURN_BYTES`] in one call. `kept` are the snapshots that exist, the
+    /// Answers requests for pieces, about `SERVE_TURN_BYTES` in one call. `kept` are the snapshots that exist, the
     /// newest first; if the requested one is gone, the newest is offered. Returns the slots that clients asked for and
     /// that no snapshot covers yet.
     ///
@@ -194,7 +197,7 @@ impl<F: File> SnapshotTransfer<F> {
         context: &mut TransferContext<'_, Fs>,
     ) -> Result<Vec<Slot>, Fatal> {
         let (mut bytes, mut wanted) = (0, Vec::new());
-        while bytes < SERVE_TURN_BYTES
+        while bytes < self.thresholds.serve_turn_bytes
             && let Some(request) = self.requests.pop_front()
         {
             bytes += u64::from(request.length);
@@ -364,7 +367,7 @@ impl<F: File> SnapshotTransfer<F> {
     ) -> Result<Option<(Slot, State)>, Fatal> {
         let Some(fetch) = &mut self.fetch else { return Ok(None) };
         let slot = fetch.offer.slot;
-        match fetch.file.step(context.files, context.machine) {
+        match fetch.file.step(context.files, self.thresholds.snapshot_sync_bytes, context.machine) {
             Ok(None) => {}
             Ok(Some(Proven::Checked)) => match publish(context.files, slot) {
                 Ok(()) => return Err(Fatal::NeedsRestart),

@@ -1,11 +1,11 @@
 //! A snapshot that is being written, a bounded part in each turn.
 
 use crate::kv::item::Mismatch;
-use crate::limits::{FILE_CUT_BYTES, SNAPSHOT_SYNC_BYTES};
 use crate::machine::Machine;
-use crate::storage::snapshot::{BLOCK_BYTES, SnapshotWriter};
+use crate::storage::snapshot::SnapshotWriter;
 use crate::storage::unit::Position;
 use crate::storage::{Failure, File};
+use crate::thresholds::Thresholds;
 use synod_paxos::Slot;
 use synod_paxos::time::Time;
 
@@ -87,11 +87,16 @@ impl<F: File> SnapshotWrite<F> {
     }
 
     /// Does the next part: writes blocks, about `bytes` in all, or cuts, or syncs.
-    pub(super) fn step(&mut self, bytes: u64, machine: &mut Machine) -> Result<(), WriteError> {
+    pub(super) fn step(
+        &mut self,
+        bytes: u64,
+        thresholds: &Thresholds,
+        machine: &mut Machine,
+    ) -> Result<(), WriteError> {
         match self.stage {
-            Stage::Writing => self.write_blocks(bytes, machine)?,
+            Stage::Writing => self.write_blocks(bytes, thresholds, machine)?,
             Stage::Cutting => {
-                if self.writer.cut(FILE_CUT_BYTES)? {
+                if self.writer.cut(thresholds.file_cut_bytes)? {
                     self.stage = Stage::Syncing;
                 }
             }
@@ -104,22 +109,23 @@ impl<F: File> SnapshotWrite<F> {
         Ok(())
     }
 
-    fn write_blocks(&mut self, bytes: u64, machine: &mut Machine) -> Result<(), WriteError> {
+    fn write_blocks(&mut self, bytes: u64, thresholds: &Thresholds, machine: &mut Machine) -> Result<(), WriteError> {
         let writer = &mut self.writer;
-        let until = writer.written() + bytes.max(BLOCK_BYTES as u64);
+        let block_bytes = thresholds.snapshot_block_bytes;
+        let until = writer.written() + bytes.max(block_bytes as u64);
         while writer.written() < until {
-            let room = writer.room();
+            let room = writer.room_within(block_bytes);
             let more = machine.snapshot_access().next_items(room, &mut |item| writer.add(item));
             let more = more.map_err(WriteError::State)?;
             if !more {
                 self.stage = Stage::Cutting;
                 writer.finish()?;
-            } else if writer.room() == 0 {
+            } else if writer.room_within(block_bytes) == 0 {
                 writer.write_block()?;
             } else {
                 break; // many keys were skipped, since they are newer than the snapshot
             }
-            if writer.unsynced() >= SNAPSHOT_SYNC_BYTES {
+            if writer.unsynced() >= thresholds.snapshot_sync_bytes {
                 writer.sync()?;
             }
             if !more {

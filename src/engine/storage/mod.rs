@@ -64,6 +64,7 @@ pub use files::{Disk, File, Files};
 pub use format::{DISK_FORMAT, DISK_FORMAT_OF_VERSION_1, DISK_FORMAT_OF_VERSION_2};
 pub use identity::Identity;
 pub use snapshot::Restart;
+pub(crate) use wal::AHEAD_SLICE_BYTES;
 pub use wal::Wal;
 
 use directory::{names, rename, sync_directory, take_directory};

@@ -173,7 +173,7 @@ impl<Fs: Files> Wal<Fs> {
         }
         Ok(Wal {
             reader: LogReader::new(files.clone(), slice_bytes(segment_bytes)),
-            ahead: Ahead::new(files.clone(), identity, segment_bytes),
+            ahead: Ahead::new(files.clone(), identity, segment_bytes, AHEAD_SLICE_BYTES),
             files,
             log_id,
             segment_bytes,
@@ -192,6 +192,11 @@ impl<Fs: Files> Wal<Fs> {
     /// Sets the format of segments that are begun from now on.
     pub(super) fn set_format(&mut self, format: u32) {
         self.ahead.set_format(format);
+    }
+
+    /// Replaces [`AHEAD_SLICE_BYTES`].
+    pub(crate) fn set_ahead_slice_bytes(&mut self, bytes: u32) {
+        self.ahead.slice_bytes = bytes;
     }
 
     /// Appends `records` in as many units as they need, with syncs in between; [`Wal::sync`] makes the last one durable.
@@ -424,7 +429,7 @@ impl<Fs: Files> Wal<Fs> {
         if self.ahead.is_paused() {
             return Ok(());
         }
-        match self.ahead_due()?.min(AHEAD_SLICE_BYTES) {
+        match self.ahead_due()?.min(self.ahead.slice_bytes) {
             0 => Ok(()),
             bytes => self.advance_ahead(bytes).map(|_| ()),
         }

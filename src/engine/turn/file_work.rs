@@ -20,8 +20,6 @@ use synod_paxos::time::{Time, earliest};
 use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::Transfer;
 
-/// Maximum number of offers and pieces of snapshots that wait for the end of a sync. A node requests fewer pieces at once.
-const TRANSFERS_WAITING_MAX: usize = 32;
 /// Interval between two searches for missing files.
 pub(super) const PRESENCE_EVERY: Duration = Duration::from_secs(1);
 
@@ -144,7 +142,7 @@ impl<F: Files> Turn<F> {
                 let (snapshots, mut context) = turn.snapshots_at(now);
                 snapshots.on_transfer(from, transfer, &mut context)
             })?;
-        } else if self.after_sync.len() < TRANSFERS_WAITING_MAX {
+        } else if self.after_sync.len() < self.snapshots.thresholds().transfers_waiting {
             self.after_sync.push(TurnInput::Transfer { from, transfer });
         }
         Ok(())

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// The maximum number of marks kept. A follower that lags by more rounds is treated as if it had answered the oldest
 /// marked round.
-const MARKS_MAX: usize = 1024;
+pub(super) const MARKS_MAX: usize = 1024;
 
 /// The reports that a leader has received at its ballot.
 #[derive(Clone, Debug, Default)]
@@ -47,6 +47,8 @@ struct Proposed {
     bytes: u64,
     /// Oldest first.
     marks: VecDeque<Mark>,
+    /// The bound of `marks`; `None`: [`MARKS_MAX`].
+    marks_max: Option<usize>,
 }
 
 /// The bytes that had been proposed when a round to all peers began. Connections preserve order, so the free space in
@@ -59,7 +61,7 @@ struct Mark {
 
 impl Proposed {
     fn mark(&mut self, round: u64) {
-        if self.marks.len() == MARKS_MAX {
+        if self.marks.len() == self.marks_max.unwrap_or(MARKS_MAX) {
             self.marks.pop_front();
         }
         self.marks.push_back(Mark { round, bytes: self.bytes });
@@ -68,13 +70,19 @@ impl Proposed {
     /// The newest mark that was made at or before `round`.
     fn mark_of(&self, round: u64) -> Mark {
         match self.marks.partition_point(|mark| mark.round <= round) {
-            0 if self.marks.len() < MARKS_MAX => Mark::default(),
+            0 if self.marks.len() < self.marks_max.unwrap_or(MARKS_MAX) => Mark::default(),
             later => self.marks[later.saturating_sub(1)],
         }
     }
 }
 
 impl Followers {
+    pub(super) fn with_marks(marks_max: usize) -> Followers {
+        let mut followers = Followers::default();
+        followers.proposed.marks_max = Some(marks_max);
+        followers
+    }
+
     /// The leader has proposed an entry that takes `bytes` on each disk.
     pub(super) fn on_proposed(&mut self, bytes: u64) {
         self.proposed.bytes += bytes;

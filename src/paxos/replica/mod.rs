@@ -15,6 +15,7 @@
 //! * `read_leases`: read leases, granted and held. `catch_up`: watermarks and missing entries. `state_recovery`: lost
 //!   durable state. `reconfiguration`: the α window, and the switch to other members.
 //! * `claims`: what waits for a sync. `slow_disk`: what happens if that takes long. `disk_space`: which entries fit.
+//! * `thresholds`: the limits that a simulation lowers.
 
 mod campaign;
 mod catch_up;
@@ -34,6 +35,7 @@ mod state_recovery;
 mod step_down;
 #[cfg(test)]
 mod tests;
+mod thresholds;
 mod votes;
 
 pub use config::{BACKLOG_BYTES, Config, PART_BYTES};
@@ -41,6 +43,7 @@ pub use followers::PeerProgress;
 pub use pauses::PAUSE_MAX;
 pub use replay::HardState;
 pub use slow_disk::SlowLeader;
+pub use thresholds::Thresholds;
 
 use super::acceptor::{AHEAD_SLOTS_MAX, Acceptor};
 use super::digests::{Digests, Health};
@@ -127,6 +130,7 @@ enum AcceptorState {
 pub struct Replica {
     config: Config,
     basics: Basics,
+    thresholds: Thresholds,
     /// Whether a chosen entry that no proposal follows brings the next heartbeat forward.
     has_early_heartbeats: bool,
     acceptor: AcceptorState,
@@ -176,6 +180,7 @@ impl Replica {
         incarnations.set_voters(config.membership.voters());
         Replica {
             basics: Basics::default(),
+            thresholds: Thresholds::REAL,
             has_early_heartbeats: true,
             acceptor: AcceptorState::Up(Acceptor::default()),
             grants: Grants::under(config.rules),
@@ -241,7 +246,7 @@ impl Replica {
 
     /// Whether this node may accept or learn in `slot` already ([`REACH_SLOTS`]).
     fn is_in_reach(&self, slot: Slot) -> bool {
-        slot.0 <= self.learner.chosen_upto().0.saturating_add(REACH_SLOTS)
+        slot.0 <= self.learner.chosen_upto().0.saturating_add(self.thresholds.reach_slots)
     }
 
     /// A peer did something that no crash or network failure can explain. The fault is logged and reported to the peer,

@@ -1,7 +1,7 @@
 //! The replica as an acceptor: promises, votes and refusals, and the failure and restart of the acceptor.
 
 use super::slow_disk::VoteLag;
-use super::{AcceptorState, DiskClaim, Proposer, Replica};
+use super::{AcceptorState, DiskClaim, Proposer, Replica, Thresholds};
 use crate::acceptor::{Acceptor, Change};
 use crate::message::{AcceptedEntry, Promise};
 use crate::outbox::{Note, Outbox, Output, PeerFault, Write};
@@ -107,7 +107,7 @@ impl Replica {
 
     /// The entries that a promise lists, in slot order (`promise-lists-votes`): votes, and chosen entries after a gap,
     /// marked as chosen.
-    fn reported_from(&self, from: Slot) -> Vec<AcceptedEntry> {
+    pub fn reported_from(&self, from: Slot) -> Vec<AcceptedEntry> {
         let votes = self.acceptor().into_iter().flat_map(|acceptor| acceptor.votes_from(from));
         let mut reported: std::collections::BTreeMap<Slot, AcceptedEntry> = votes
             .map(|(slot, vote)| {
@@ -188,7 +188,9 @@ impl Replica {
         if self.keeps_first_vote(slot, entry) {
             return false;
         }
-        if !self.is_in_reach(slot) || self.acceptor().is_some_and(|acceptor| !acceptor.has_room_for(slot)) {
+        let Thresholds { ahead_slots, ahead_bytes, .. } = self.thresholds;
+        let is_full = |acceptor: &Acceptor| !acceptor.has_room_within(slot, ahead_slots, ahead_bytes);
+        if !self.is_in_reach(slot) || self.acceptor().is_some_and(is_full) {
             return false;
         }
         let is_held =

@@ -2,6 +2,7 @@
 
 use crate::node::SimNode;
 use synod_engine::machine::Settings;
+use synod_engine::thresholds::Thresholds;
 use synod_proto::wire::body::BODY_BYTES_MAX;
 
 /// The real size of a large value or job.
@@ -42,6 +43,7 @@ impl Scale {
         settings.alpha = real.alpha;
         node.entry_bytes = self.bytes(BODY_BYTES_MAX);
         node.snapshot_bytes = self.bytes(SNAPSHOT_BYTES) as u64;
+        node.thresholds = Thresholds::REAL;
         node.byte_scale = self.0 as u64;
     }
 }

@@ -114,7 +114,12 @@ impl<F: File> SnapshotWriter<F> {
 
     /// Bytes of items that fit the current block; 0: write the block.
     pub fn room(&self) -> usize {
-        (BLOCK_HEAD_BYTES + BLOCK_BYTES).saturating_sub(self.block.len())
+        self.room_within(BLOCK_BYTES)
+    }
+
+    /// [`SnapshotWriter::room`] for blocks of `block_bytes`, which is at most [`BLOCK_BYTES`].
+    pub(crate) fn room_within(&self, block_bytes: usize) -> usize {
+        (BLOCK_HEAD_BYTES + block_bytes).saturating_sub(self.block.len())
     }
 
     /// Adds an item to the current block and returns its size in bytes.

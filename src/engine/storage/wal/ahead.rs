@@ -24,6 +24,8 @@ pub(super) struct Ahead<Fs: Files> {
     format: u32,
     /// Size of new segments.
     segment_bytes: u32,
+    /// Maximum number of bytes that one turn writes.
+    pub(super) slice_bytes: u32,
     progress: Progress<Fs::File>,
     /// Whether the warning about the full disk was logged. It is logged once.
     is_full_logged: bool,
@@ -40,12 +42,13 @@ enum Progress<F> {
 }
 
 impl<Fs: Files> Ahead<Fs> {
-    pub(super) fn new(files: Fs, identity: &Identity, segment_bytes: u32) -> Ahead<Fs> {
+    pub(super) fn new(files: Fs, identity: &Identity, segment_bytes: u32, slice_bytes: u32) -> Ahead<Fs> {
         Ahead {
             files,
             log_id: identity.log_id,
             format: identity.format,
             segment_bytes,
+            slice_bytes,
             progress: Progress::Idle,
             is_full_logged: false,
         }
@@ -69,7 +72,8 @@ impl<Fs: Files> Ahead<Fs> {
 
     fn missing(&self, due: u64) -> u32 {
         let size = self.segment_bytes.into();
-        let due = due.next_multiple_of(AHEAD_SLICE_BYTES_MIN.into()).min(size) as u32; // the size is a `u32`
+        let slice_min = AHEAD_SLICE_BYTES_MIN.min(self.slice_bytes);
+        let due = due.next_multiple_of(slice_min.into()).min(size) as u32; // the size is a `u32`
         due.saturating_sub(self.written() as u32)
     }
 

@@ -1,0 +1,75 @@
+//! The lowered thresholds that a seed draws, like the knobs of FoundationDB's simulation.
+//!
+//! Each threshold is lowered by itself, because a low one can hide the path behind another. The service phase has the
+//! real ones, because it also checks how long requests take.
+
+use super::cluster::Cluster;
+use super::faults::FaultSet;
+use super::node::SimNode;
+use super::prng::Stream;
+use fastrand::Rng;
+use std::ops::{RangeInclusive, Shl};
+use synod_engine::machine::Settings;
+use synod_engine::storage::{Options, Storage};
+use synod_engine::thresholds::Thresholds;
+use synod_paxos::rules::Rules;
+
+/// The smallest segment that holds every entry of a run.
+const FIRST_SEGMENT_BYTES: u32 = 16 << 10;
+
+/// Lowers the thresholds in half of the runs that have all kinds of faults and keep all rules. No node has started yet.
+pub(super) fn lower(cluster: &mut Cluster) {
+    let mut rng = cluster.prng.stream(Stream::Settings, 40, 0);
+    if cluster.options.faults != FaultSet::ALL || cluster.options.rules != Rules::KEPT || rng.bool() {
+        return;
+    }
+    let thresholds = draw(&cluster.nodes[0].settings, &mut rng);
+    cluster.shared.counts.borrow_mut().mark("low thresholds");
+    for node in &mut cluster.nodes {
+        node.thresholds = thresholds;
+        if rng.bool() {
+            create_small_first_segment(node, rng.u64(..));
+        }
+    }
+}
+
+fn draw(settings: &Settings, rng: &mut Rng) -> Thresholds {
+    let mut drawn = Thresholds::REAL;
+    shrink(&mut drawn.ahead_slice_bytes, 10..=14, rng);
+    shrink(&mut drawn.snapshot_block_bytes, 7..=12, rng);
+    shrink(&mut drawn.snapshot_slice_bytes, 8..=13, rng);
+    shrink(&mut drawn.snapshot_sync_bytes, 8..=13, rng);
+    shrink(&mut drawn.snapshot_free_items, 0..=3, rng);
+    shrink(&mut drawn.file_cut_bytes, 8..=13, rng);
+    shrink(&mut drawn.serve_turn_bytes, 9..=12, rng);
+    shrink(&mut drawn.repair_turn_bytes, 0..=8, rng);
+    // A node requests four pieces at once. With a shorter queue, even a healthy fetch would wait for timeouts.
+    shrink(&mut drawn.chunks_waiting, 2..=2, rng);
+    shrink(&mut drawn.transfers_waiting, 2..=2, rng);
+
+    // As in a real node, an acceptor has space for a leader's window.
+    let slots = settings.window_slots.ilog2().max(4);
+    let bytes = settings.window_bytes.ilog2();
+    shrink(&mut drawn.paxos.ahead_slots, slots..=slots + 1, rng);
+    shrink(&mut drawn.paxos.ahead_bytes, bytes + 1..=bytes + 2, rng);
+    shrink(&mut drawn.paxos.reach_slots, slots + 1..=slots + 2, rng);
+    shrink(&mut drawn.paxos.resend_bytes, 9..=bytes, rng);
+    shrink(&mut drawn.paxos.digests, 1..=6, rng);
+    shrink(&mut drawn.paxos.marks, 0..=4, rng);
+    drawn
+}
+
+/// In three of four cases, sets `threshold` to a power of two with one of these exponents.
+fn shrink<T: From<u8> + Shl<u32, Output = T>>(threshold: &mut T, exponents: RangeInclusive<u32>, rng: &mut Rng) {
+    if rng.u8(..4) > 0 {
+        *threshold = T::from(1) << rng.u32(exponents);
+    }
+}
+
+/// A real log begins with a smaller segment, which cannot be reused. Simulated segments are below that size, so the node
+/// gets its first one from a start with another segment size.
+fn create_small_first_segment(node: &SimNode, seed: u64) {
+    let usual = Options::new(node.id, node.settings.cluster_name.clone(), seed);
+    let options = Options { segment_bytes: FIRST_SEGMENT_BYTES, ..usual };
+    Storage::open(node.disk.clone(), &options).expect("the disk is empty, and has no fault yet");
+}
