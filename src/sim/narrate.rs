@@ -228,6 +228,7 @@ pub const RULES: [(&str, &str); 90] = [
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
     ),
     ("changes-name-their-author", "an audit relies on the time and the user of each change"),
+    ("sync-before-name", "after a power failure, a start would take the unfinished file for a damaged one"),
     ("promise-lists-votes", "a new leader must find every entry that may have been chosen"),
     ("promise-survives-restart", "others rely on a promise across every restart"),
     (

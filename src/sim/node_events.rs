@@ -82,6 +82,10 @@ impl Cluster {
 
     pub(super) fn after_turn(&mut self, node: usize, ending: Option<Exit>) -> Result<(), Violation> {
         self.send_output(node);
+        if let Some(name) = self.nodes[node].disk.take_early_name() {
+            let text = format!("{} gives {name} its name while a part of it is not synced", self.nodes[node].id);
+            self.shared.checks.borrow().unless_ignored(Err(Violation { rule: "sync-before-name", text }))?;
+        }
         if let Some(ending) = ending {
             return self.on_exit(node, ending);
         }

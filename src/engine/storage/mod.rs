@@ -4,6 +4,7 @@
 //! `snap-….snap`, and unfinished files (`*.tmp`). `docs/internals/file-formats.md` describes every byte. Invariants:
 //! * `synced-records-survive`: Every later [`Storage::recover`] reads back what [`Wal::sync`] confirmed, or refuses the
 //!   start with the file, the offset and the next step. What was not confirmed is read back whole or not at all.
+//! * `sync-before-name`: A segment, a snapshot or `IDENTITY` gets its final name only when all of it is synced.
 //! * `one-process-per-directory`: An advisory lock on `LOCK` admits one process at a time.
 //! * `failed-sync-is-final`: After a failed write or sync nothing more is written. Only a write that found no space is
 //!   repeated.

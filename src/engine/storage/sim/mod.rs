@@ -22,6 +22,7 @@ mod tests;
 
 pub use inode::SECTOR_BYTES;
 
+use super::file_names::{DAMAGED_SUFFIX, Place, TEMPORARY_SUFFIX};
 use super::files::{File, Files, LockError};
 use fastrand::Rng;
 use inode::Inode;
@@ -97,6 +98,8 @@ struct Inner {
     names_durable: BTreeMap<String, usize>,
     /// Changes of names since the last sync of the directory, in order.
     renames: Vec<NameChange>,
+    /// See [`SimDisk::take_early_name`].
+    early_name: Option<String>,
     capacity: u64,
     copies_on_write: bool,
     /// Number of further reads that fail, in any file.
@@ -134,6 +137,7 @@ impl SimDisk {
             names: BTreeMap::new(),
             names_durable: BTreeMap::new(),
             renames: Vec::new(),
+            early_name: None,
             capacity: u64::MAX,
             copies_on_write: false,
             failing_reads: 0,
@@ -256,6 +260,11 @@ impl SimDisk {
         let inner = self.inner.borrow();
         let mut named = inner.names.iter().filter(|(name, _)| name.ends_with(suffix));
         named.all(|(name, inode)| inner.names_durable.get(name) == Some(inode) && inner.inodes[*inode].is_synced())
+    }
+
+    /// Takes the last final name that a file got before all of it was synced, which `sync-before-name` forbids.
+    pub fn take_early_name(&self) -> Option<String> {
+        self.inner.borrow_mut().early_name.take()
     }
 
     /// Bytes in all files.
@@ -383,6 +392,9 @@ impl Files for SimDisk {
         let inode = {
             let mut inner = self.inner.borrow_mut();
             inner.begin(Op::Create)?;
+            if Place::of(name).is_some() {
+                inner.early_name = Some(name.into());
+            }
             match inner.names.get(name).copied() {
                 Some(inode) => {
                     inner.inodes[inode].truncate(0);
@@ -404,6 +416,10 @@ impl Files for SimDisk {
         let mut inner = self.inner.borrow_mut();
         inner.begin(Op::Rename)?;
         let inode = *inner.names.get(from).ok_or(io::ErrorKind::NotFound)?;
+        let is_final = !to.ends_with(TEMPORARY_SUFFIX) && !to.ends_with(DAMAGED_SUFFIX);
+        if is_final && !inner.inodes[inode].is_synced() {
+            inner.early_name = Some(to.into());
+        }
         inner.change_name(Some(from.into()), Some((to.into(), inode)));
         inner.check_power()
     }

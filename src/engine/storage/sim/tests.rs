@@ -7,6 +7,22 @@ fn write(file: &mut SimFile, bytes: &[u8], offset: u64) -> io::Result<()> {
 }
 
 #[test]
+fn final_name_before_the_sync_is_noted() {
+    let disk = SimDisk::new(1);
+    let rename = |from, to| disk.rename(from, to).map(|()| disk.take_early_name()).unwrap();
+    let mut file = disk.create("a.tmp").unwrap();
+    write(&mut file, b"unsynced", 0).unwrap();
+    assert_eq!(rename("a.tmp", "b.tmp"), None);
+    assert_eq!(rename("b.tmp", "b").as_deref(), Some("b"));
+    file.sync().unwrap();
+    assert_eq!(rename("b", "c"), None);
+    file.truncate(1).unwrap();
+    assert_eq!(rename("c", "d").as_deref(), Some("d"));
+    disk.create("IDENTITY").unwrap();
+    assert_eq!(disk.take_early_name().as_deref(), Some("IDENTITY"));
+}
+
+#[test]
 fn a_crash_keeps_what_was_synced_and_any_sectors_of_the_rest() {
     let mut lengths_seen = std::collections::BTreeSet::new();
     for seed in 0..50 {
