@@ -8,6 +8,7 @@
 //! | module | checks |
 //! |---|---|
 //! | `messages`, `elections` | messages between nodes |
+//! | `acceptors` | the promises and votes in memory against those on disk |
 //! | `chains` | which chains take effect, and that no snapshot ends inside one |
 //! | `configurations` | who votes in which slot |
 //! | `replies`, `reads`, `outcomes` | replies to clients, and what clients conclude from them |
@@ -28,6 +29,7 @@
 //!
 //! Not here: linearizability of all replies, and liveness (`liveness`).
 
+mod acceptors;
 mod chains;
 mod configurations;
 mod costs;
@@ -136,6 +138,8 @@ pub(super) struct Checks {
     /// Nodes that lost their durable state and have not recovered, with their incarnations until then. A record that
     /// one of those has recovered may still be on the disk, and proves nothing about the new loss.
     lost_state: BTreeMap<NodeId, BTreeSet<Incarnation>>,
+    /// Each incarnation that has recovered, with the configuration in which it did.
+    recoveries: BTreeSet<(Incarnation, u64)>,
     overlooked: BTreeSet<String>,
     /// Set when directories come from outside the run. The records then prove nothing, so nothing is a violation.
     pub is_off: bool,
@@ -156,6 +160,10 @@ struct DiskState {
     /// The last record of each slot: the ballot at which it was accepted (zero: learned), and the checksum of the
     /// entry.
     held: BTreeMap<Slot, (Ballot, u32)>,
+    /// Whether the acceptor was compared with `held` since its last start and the last sync.
+    is_compared: bool,
+    /// See [`Checks::take_recovery`].
+    has_just_recovered: bool,
     founded: bool,
     /// The slot of the snapshot that it started from. The log need not hold entries up to there.
     base: Slot,
@@ -293,6 +301,7 @@ impl Checks {
             created: BTreeMap::new(),
             incarnations: BTreeMap::new(),
             lost_state: BTreeMap::new(),
+            recoveries: BTreeSet::new(),
             overlooked: BTreeSet::new(),
             is_off: false,
             found: None,
@@ -460,6 +469,7 @@ impl Checks {
     /// # Errors
     /// A record breaks a rule.
     pub(crate) fn on_sync(&mut self, node: NodeId) -> CheckResult {
+        self.disk_mut(node).is_compared = false;
         for record in std::mem::take(&mut self.disk_mut(node).appended) {
             if let Record::Accepted { slot, ballot, entry } = &record {
                 let disk = self.disk_mut(node);
@@ -479,7 +489,10 @@ impl Checks {
                     self.report("use-ballots-once", format!("{node} uses ballot {ballot} a second time"))?;
                 }
             }
-            if let Record::Recovered { .. } = record {
+            if let Record::Recovered { config } = record {
+                let recovery = (self.incarnation_of(node), config);
+                // Each checkpoint repeats the record.
+                self.disk_mut(node).has_just_recovered |= self.recoveries.insert(recovery);
                 self.recovered(node);
             }
             self.on_durable(node, &record)?;

@@ -1,12 +1,14 @@
 //! One node of a simulated cluster. Its disk and clocks outlive its process.
 //!
-//! Not here: its build (`builds`), damage to its files (`damage`), and why its process ends (`exits`).
+//! Not here: its build (`builds`), damage to its files (`damage`), why its process ends (`exits`), and a restart on a
+//! copy of its directory (`trial_restart`).
 
 mod builds;
 mod damage;
 mod exits;
 #[cfg(test)]
 mod tests;
+mod trial_restart;
 
 pub(super) use builds::Build;
 pub(super) use damage::{DirectoryCopy, FlippedBit};
@@ -244,17 +246,21 @@ impl SimNode {
         self.ends_in_install = None;
     }
 
+    fn storage_options(&self, seed: u64) -> Options {
+        Options {
+            segment_bytes: self.segment_bytes,
+            snapshot_bytes: self.snapshot_bytes,
+            scrub: self.pace,
+            ..Options::new(self.id, self.settings.cluster_name.clone(), seed)
+        }
+    }
+
     /// Starts the process from its disk.
     ///
     /// # Errors
     /// Durable state is missing, or the node refuses an intact disk.
     pub(super) fn start(&mut self, now: Time, seed: u64, shared: &Shared) -> Result<Option<Exit>, Violation> {
-        let options = Options {
-            segment_bytes: self.segment_bytes,
-            snapshot_bytes: self.snapshot_bytes,
-            scrub: self.pace,
-            ..Options::new(self.id, self.settings.cluster_name.clone(), seed)
-        };
+        let options = self.storage_options(seed);
         let mut settings = Settings { seed, read_lease: self.read_lease(seed), ..self.settings.clone() };
         let joins = self.may_join && self.build() == BUILDS[0];
         if joins {

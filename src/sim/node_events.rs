@@ -103,6 +103,7 @@ impl Cluster {
                 self.nodes[node].forget_repaired_bit();
                 self.nodes[node].check_scrub()?;
             }
+            self.nodes[node].check_restart_after_recovery(&self.shared)?;
             self.check_quorum(node)?;
             let checked = check_read_leases(&self.nodes, self.now);
             self.shared.checks.borrow().unless_ignored(checked)?;

@@ -90,6 +90,7 @@ const EVENTS: &[&str] = &[
     "leads with a slow disk",
     "files deleted",
     "log zeroed",
+    "restarts with copies",
     "low thresholds",
 ];
 

@@ -1,4 +1,6 @@
 //! A replica and the records in its log: replaying them at startup, and producing them again for a checkpoint.
+//! Invariant:
+//! * `votes-survive-restart`: After a restart, promises still list what the acceptor has voted for or copied.
 //!
 //! Not here: a node that has lost its records (`state_recovery`).
 

@@ -135,16 +135,18 @@ impl Checks {
         }
     }
 
-    /// A promise must list everything that its node has accepted in the range that it covers.
+    /// A promise must list everything that its node has accepted in the range that it covers. The range of its last
+    /// part has no end.
     fn check_promise(&self, node: NodeId, promise: &paxos::message::Promise) -> CheckResult {
         let disk = &self.disks[usize::from(node.0) - 1];
         let first = promise.first.max(promise.chosen_upto.next());
-        if first > promise.last {
+        let last = if promise.is_last { Slot(u64::MAX) } else { promise.last };
+        if first > last {
             return Ok(());
         }
         // Entries accepted at this same ballot were written after the promise. Learned entries are not votes.
         let voted = |ballot: &Ballot| Ballot::ZERO < *ballot && *ballot < promise.ballot;
-        let held = disk.held.range(first..=promise.last);
+        let held = disk.held.range(first..=last);
         for (slot, (ballot, _)) in held.filter(|(_, (ballot, _))| voted(ballot)) {
             let is_listed = promise
                 .accepted

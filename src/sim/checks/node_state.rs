@@ -21,13 +21,9 @@ impl Checks {
     /// # Errors
     /// It considers an entry chosen that is not, has applied something else than its peers, or has lost progress.
     pub(crate) fn check_node(&mut self, node: NodeId, machine: &Machine) -> CheckResult {
-        let replica = machine.replica();
+        self.check_acceptor(node, machine)?;
         let disk = &self.disks[usize::from(node.0) - 1];
-        if replica.acceptor().is_some() && replica.promised() < disk.promised {
-            let (has, had) = (replica.promised(), disk.promised);
-            self.report("promise-survives-restart", format!("{node} has promised {has}, on its disk {had}"))?;
-        }
-        let learner = replica.learner();
+        let learner = machine.replica().learner();
         let (from, upto) = (disk.chosen_upto, learner.chosen_upto());
         if upto < from {
             return fail("watermarks-never-fall", format!("{node} knew all up to {from} as chosen, now up to {upto}"));

@@ -73,7 +73,7 @@ impl SimNode {
     }
 
     /// Whether the node runs an older build, and `reason` says that it needs a newer one.
-    fn is_told_to_upgrade(&self, reason: &str) -> bool {
+    pub(super) fn is_told_to_upgrade(&self, reason: &str) -> bool {
         self.build().version < PROTOCOL_VERSION_MAX && reason.contains(NEEDS_NEWER)
     }
 

@@ -93,12 +93,12 @@ impl Consensus {
     }
 
     /// Number of the last record that the machine has requested.
-    pub(crate) fn last_record(&self) -> u64 {
+    pub fn last_record(&self) -> u64 {
         self.out.written()
     }
 
     /// Whether the records up to this number are durable.
-    pub(crate) fn is_synced(&self, record: u64) -> bool {
+    pub fn is_synced(&self, record: u64) -> bool {
         record <= self.out.synced()
     }
 
