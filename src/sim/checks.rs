@@ -109,6 +109,8 @@ pub(super) struct Checks {
     /// content after each slot.
     reference: State,
     digests: Vec<(u64, u64)>,
+    /// Each slot that `reference` has applied, with the bytes of all entries up to it.
+    log_bytes: Vec<(Slot, usize)>,
     /// The first result of each write, by session and number.
     done: FirstResults,
     /// What the reference state must answer.
@@ -280,6 +282,7 @@ impl Checks {
             proposed: BTreeMap::new(),
             reference: State::new(),
             digests: Vec::new(),
+            log_bytes: Vec::new(),
             done: BTreeMap::new(),
             expected: Expected::default(),
             operations: Operations::default(),

@@ -56,11 +56,28 @@ impl Checks {
         looked.log_growth.on_apply(applied, looked.written);
         if std::mem::replace(&mut looked.applied, applied) != applied {
             self.check_applied(node, applied, digests)?;
+            self.check_cache(node, machine)?;
             if let Some(events) = &mut self.events {
                 events.push((Some(node), format!("has applied all up to slot {applied}")));
             }
         }
         Ok(())
+    }
+
+    /// Measures the applied entries that a node has in memory, with the sizes in the checker's own log.
+    fn check_cache(&self, node: NodeId, machine: &Machine) -> CheckResult {
+        let learner = machine.replica().learner();
+        let applied = &self.log_bytes[..machine.state().applied().0 as usize];
+        let dropped = &applied[..applied.partition_point(|(slot, _)| learner.entry(*slot).is_none())];
+        let held = total_bytes(applied) - total_bytes(dropped);
+        let counted = learner.cached_bytes();
+        let most = machine.settings().cache_bytes;
+        if held <= most && held == counted {
+            return Ok(());
+        }
+        let text =
+            format!("{node} holds {held} bytes of applied entries and counts {counted}, at most {most} are allowed");
+        fail("queues-are-bounded", text)
     }
 
     /// Checks a round that a leader considers confirmed.
@@ -142,6 +159,7 @@ impl Checks {
             }
             self.reference.apply_entry(slot, *stamp, content, &mut outcomes);
             self.digests.push((self.reference.digest(), self.reference.content()));
+            self.log_bytes.push((slot, total_bytes(&self.log_bytes) + entry.body.len()));
             self.void_entries += u64::from(is_void && !content.commands().is_empty());
             if is_void && !outcomes.is_empty() {
                 let text =
@@ -243,6 +261,10 @@ impl Checks {
             _ => 4 * disk.written + 4 * segment_bytes + 2 * kept.first().map_or(0, |only| only.bytes),
         }
     }
+}
+
+fn total_bytes(log_bytes: &[(Slot, usize)]) -> usize {
+    log_bytes.last().map_or(0, |(_, bytes)| *bytes)
 }
 
 /// By how many bytes the spare snapshot file exceeds the larger of the two kept snapshots. The spare file is the
