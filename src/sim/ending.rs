@@ -9,7 +9,7 @@ use super::prng::Stream;
 use super::report::{Report, Violation};
 use super::transcript::LineKind;
 use super::world::World;
-use super::{liveness, operator, service, watchers};
+use super::{dead_minority, liveness, operator, service, watchers};
 use std::ops::Range;
 use std::time::Duration;
 use synod_paxos::Role;
@@ -60,18 +60,23 @@ impl World {
         self.clients.lockers = Lockers::default(); // nobody writes any more
         let checked = self.check_quiet_expiry().and_then(|()| self.clients.redis.check_caches(&self.cluster));
         self.cluster.shared.checks.borrow().unless_ignored(checked)?;
-        match self.cluster.options.has_service_phase() {
-            true => service::check(self),
-            false => Ok(()),
+        if !self.cluster.options.has_service_phase() {
+            return self.check_directories();
         }
+        service::check(self)?;
+        self.check_directories()?;
+        dead_minority::check(self)
+    }
+
+    fn check_directories(&self) -> Result<(), Violation> {
+        let checks = self.cluster.shared.checks.borrow();
+        self.cluster.nodes.iter().try_for_each(|node| checks.check_directory(node))
     }
 
     fn finish(&mut self, is_served: bool) -> Result<Report, Violation> {
         std::mem::replace(&mut self.clients.library, Library::new()).check_history(&self.cluster)?;
         if is_served {
             self.clients.redis.finish(&self.cluster)?;
-            let checks = self.cluster.shared.checks.borrow();
-            self.cluster.nodes.iter().try_for_each(|node| checks.check_directory(node))?;
         }
         let mut counts = self.cluster.shared.counts.borrow().clone();
         let short_writes = self.cluster.nodes.iter().map(SimNode::short_writes).sum();

@@ -49,6 +49,7 @@
 //! | `faults`, `plan`, `nemesis`, `disk_loss` | the kinds of faults, their schedule and their effects |
 //! | `liveness` | the end of a run: faults end, and every request must be served |
 //! | `service` | after that: a healthy cluster meets refusals and scaled-down limits, and must serve ordinary requests |
+//! | `dead_minority` | last: the members change while a minority stays dead |
 //! | `checks` | what must hold after each step |
 //! | [`report`], `transcript`, [`narrate`], `mermaid` | the result of a run, and its story |
 //! | [`text`], [`diagram`] | requests and replies as text, and Mermaid's syntax; other tools use them, too |
@@ -72,6 +73,7 @@ mod clients;
 mod clock;
 mod cluster;
 mod connections;
+mod dead_minority;
 pub mod diagram;
 mod disk_loss;
 mod ending;

@@ -222,7 +222,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 /// invariants of the store.
 ///
 /// The length grows with every new rule, so do not name the type: use `RULES.as_slice()` or iterate.
-pub const RULES: [(&str, &str); 91] = [
+pub const RULES: [(&str, &str); 92] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -230,6 +230,7 @@ pub const RULES: [(&str, &str); 91] = [
     ("changes-name-their-author", "an audit relies on the time and the user of each change"),
     ("sync-before-name", "after a power failure, a start would take the unfinished file for a damaged one"),
     ("votes-survive-restart", "a vote or its copy may be the only trace of a chosen entry that the next leader finds"),
+    ("change-needs-only-majority", "members are changed to replace dead machines, so a change must not wait for them"),
     ("promise-lists-votes", "a new leader must find every entry that may have been chosen"),
     ("promise-survives-restart", "others rely on a promise across every restart"),
     (

@@ -82,6 +82,7 @@ const EVENTS: &[&str] = &[
     "HTTP tickets used",
     "HTTP writes settled by a retry",
     "configurations",
+    "removes a dead minority",
     "init requests",
     "replica of another cluster",
     "is no member",
