@@ -156,6 +156,41 @@ mod slow {
         assert_eq!(killed.len(), 2, "{ran:?}");
     }
 
+    /// The table in `docs/testing-applications.md`, with each way in which the other side can end.
+    #[test]
+    #[ignore = "make test-slow"]
+    fn exit_code_for_every_order_and_outcome() {
+        let outlasts =
+            |code| format!("until synod get done; do sleep 0.1; done; sleep 0.5; echo outlasted; exit {code}");
+        let traps = |code| format!("trap 'exit {code}' TERM; for _ in $(seq 600); do sleep 0.1; done; echo outlasted");
+        let exits = |code| format!("exit {code}");
+        // The script, the command, the exit code, and which of the two is cut short.
+        let table = [
+            ("put done 1", outlasts(0), 0, ""),
+            ("put done 1", outlasts(9), 9, ""),
+            ("put done 1\nexpect ok", outlasts(0), 0, ""),
+            ("put done 1\nexpect ok", outlasts(9), 9, ""),
+            ("sleep 500ms\nget k\nexpect found", traps(0), 1, "command"),
+            ("sleep 500ms\nget k\nexpect found", traps(9), 1, "command"),
+            ("sleep 500ms\nstart leader", traps(0), 3, "command"),
+            ("sleep 500ms\nstart leader", traps(9), 3, "command"),
+            ("sleep 60s", exits(9), 9, "script"),
+            ("sleep 60s\nget k\nexpect found", exits(9), 9, "script"),
+            ("sleep 60s\nstart leader", exits(0), 0, "script"),
+            ("sleep 500ms\nput k v\nexpect ok", exits(0), 0, ""),
+            ("sleep 500ms\nget k\nexpect found", exits(0), 1, ""),
+            ("sleep 500ms\nput k v\nexpect ops > 1", exits(0), 1, ""),
+            ("sleep 500ms\nput k v\nexpect ok\nstart leader", exits(0), 3, ""),
+        ];
+        for (script, line, code, stopped) in table {
+            println!("{script:?} beside {line:?}");
+            let ran = Place::new().run("1", script, &line).shows(code, "");
+            assert_eq!(ran.stdout.contains("outlasted"), line.contains("outlasted") && stopped != "command", "{ran:?}");
+            // On a slow machine, a script may still be printing its results when the command ends.
+            assert!(line.contains("until") || ran.stderr.contains("skipped") == (stopped == "script"), "{ran:?}");
+        }
+    }
+
     #[test]
     #[ignore = "make test-slow"]
     fn undecided_check_is_no_success() {

@@ -101,6 +101,32 @@ fn pipelined_subscriptions_share_round_trips() {
     }
 }
 
+/// The leader has told the first commands the end of the log before the messages are published. Commands that arrive
+/// after the messages must ask again, or they would lose one, and deliver the other to a later subscription.
+#[test]
+fn late_subscriptions_do_not_share_an_earlier_round_trip() {
+    let (mut cluster, [leader, follower, _]) = healthy(3, 9);
+    cluster.set_latency(SECOND / 1_000, SECOND / 1_000);
+    // The late input also begins in the middle of a command.
+    for early_bytes in [0, 10] {
+        let subscriber = subscribe(&mut cluster, follower, "SUBSCRIBE old").unwrap();
+        let early = resp(&["SUBSCRIBE", "a"]) + &resp(&["SUBSCRIBE", "b"]);
+        let late = resp(&["UNSUBSCRIBE", "old"]) + &resp(&["SUBSCRIBE", "new"]);
+        cluster.send(subscriber, (early + &late[..early_bytes]).as_bytes());
+        cluster.run_for(SECOND / 2_000);
+        cluster.pause(follower, SECOND / 10);
+        cluster.run_for(SECOND / 100);
+        ask(&mut cluster, leader, "PUBLISH old 1 | PUBLISH new 2");
+        cluster.send(subscriber, &late.as_bytes()[early_bytes..]);
+
+        let output = talk(&mut cluster, subscriber, "").unwrap();
+        let (before, after) = output.split_once("*3 $7 message $3 old $1 1 ").expect(&output);
+        let last = "*3 $11 unsubscribe $3 old :2 *3 $9 subscribe $3 new :3";
+        assert!(after.ends_with(last), "{output}");
+        assert_eq!([before, after].concat(), format!("*3 $9 subscribe $1 a :2 *3 $9 subscribe $1 b :3 {last}"));
+    }
+}
+
 #[test]
 fn the_subscribers_of_a_paused_node_count_until_it_must_close_them() {
     let (mut cluster, [leader, paused, other]) = healthy(3, 2);

@@ -96,6 +96,33 @@ fn waiting_clients_wake_within_two_milliseconds() {
     }
 }
 
+/// A heartbeat wakes the client, so the rest before the next write is that write's phase in the heartbeat interval.
+#[test]
+fn waiting_clients_wake_at_every_heartbeat_phase() {
+    let seed = 1;
+    println!("seed {seed}");
+    let mut cluster = Scenario::new(3, seed);
+    let leader = start(&mut cluster, SYNC);
+    let heartbeat = cluster.machine(leader).expect("it runs").settings().heartbeat;
+    let writer = cluster.connect(leader, Port::Redis);
+    for (kind, next) in [("watch", 0), ("subscriber", 1)] {
+        let (port, requests, command) = waiter(kind, kind, cluster.status(leader).revision);
+        let waiting = cluster.connect(NodeId((leader.0 + next) % 3 + 1), port);
+        requests.iter().for_each(|request| cluster.send(waiting, request));
+        cluster.run_for(20 * MILLISECOND);
+
+        let rests = (0..).map(|steps| 4 * steps * STEP).take_while(|rest| *rest <= heartbeat + 2 * MILLISECOND);
+        for (number, rest) in rests.enumerate() {
+            let value = format!("{kind}-{number}");
+            cluster.send(writer, format!("{command} {kind} {value}\r\n").as_bytes());
+            time_until(&mut cluster, writer, "\r\n");
+            let delay = time_until(&mut cluster, waiting, &value);
+            assert!(delay <= 2 * MILLISECOND, "{kind}: {delay:?} after the reply, at a phase of about {rest:?}");
+            cluster.run_for(rest);
+        }
+    }
+}
+
 /// The quartiles of the latency of `writers` who each wait for `pause` after a reply. A mean would depend on where the
 /// simulator's frequent snapshots fall.
 fn write_latencies(mut cluster: Scenario, sync: Duration, writers: usize, pause: Duration) -> [Duration; 3] {
