@@ -74,6 +74,8 @@ impl Phase<'_> {
         self.emptied = Some(node);
         self.world.cluster.stop_process(place(node), StopCause::PowerLost);
         disk_loss::lose(&mut self.world.cluster, place(node));
+        // No old copy can bring a lost block back any more.
+        self.world.cluster.nodes[place(node)].has_lost_block = false;
         let deadline = self.world.cluster.now + PATIENCE;
         while !is_voting(&self.world.cluster, node) {
             if self.world.cluster.now > deadline {

@@ -9,7 +9,7 @@ use super::prng::Stream;
 use super::report::{Report, Violation};
 use super::transcript::LineKind;
 use super::world::World;
-use super::{dead_minority, liveness, operator, service, watchers};
+use super::{dead_minority, liveness, operator, service, thresholds, watchers};
 use std::ops::Range;
 use std::time::Duration;
 use synod_paxos::Role;
@@ -56,6 +56,7 @@ impl World {
         while !liveness::is_over(&self.cluster, &self.clients)? {
             self.step()?;
         }
+        thresholds::count_small_blocks(&self.cluster);
         self.finish_watches()?;
         self.clients.lockers = Lockers::default(); // nobody writes any more
         let checked = self.check_quiet_expiry().and_then(|()| self.clients.redis.check_caches(&self.cluster));

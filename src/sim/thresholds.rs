@@ -10,6 +10,7 @@ use super::prng::Stream;
 use fastrand::Rng;
 use std::ops::{RangeInclusive, Shl};
 use synod_engine::machine::Settings;
+use synod_engine::storage::snapshot::{self, BLOCK_BYTES, SnapshotReader, snapshot_name};
 use synod_engine::storage::{Options, Storage};
 use synod_engine::thresholds::Thresholds;
 use synod_paxos::rules::Rules;
@@ -24,11 +25,23 @@ pub(super) fn lower(cluster: &mut Cluster) {
         return;
     }
     let thresholds = draw(&cluster.nodes[0].settings, &mut rng);
-    cluster.shared.counts.borrow_mut().mark("low thresholds");
     for node in &mut cluster.nodes {
         node.thresholds = thresholds;
         if rng.bool() {
             create_small_first_segment(node, rng.u64(..));
+        }
+    }
+}
+
+/// Counts the first node's snapshots that have two blocks within the size of a real one. They show that the lowered
+/// thresholds have reached the nodes.
+pub(super) fn count_small_blocks(cluster: &Cluster) {
+    let disk = cluster.nodes[0].disk.fork();
+    for slot in snapshot::list(&disk).unwrap_or_default() {
+        let Ok(mut reader) = SnapshotReader::open(&disk, &snapshot_name(slot)) else { continue };
+        let has_two_blocks = (0..2).all(|_| matches!(reader.next_block(), Ok(Some(_))));
+        if has_two_blocks && reader.at() < BLOCK_BYTES as u64 {
+            cluster.shared.counts.borrow_mut().mark("small snapshot blocks");
         }
     }
 }

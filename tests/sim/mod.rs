@@ -92,7 +92,7 @@ const EVENTS: &[&str] = &[
     "files deleted",
     "log zeroed",
     "restarts with copies",
-    "low thresholds",
+    "small snapshot blocks",
 ];
 
 /// The limits that every ordinary run must reach.

@@ -1,7 +1,7 @@
 //! `promise-survives-restart`, `votes-survive-restart`: what an acceptor would report, against its durable records.
 //!
-//! The two are compared in both directions. So a record that is never written fails the run without a crash, and one
-//! that a start ignores fails it without an election.
+//! After each start and sync, the acceptor must have what the disk has. If no further record waits, the disk must also
+//! have what the acceptor has. Neither comparison needs an election to show a loss.
 
 use super::Checks;
 use super::verdict::CheckResult;

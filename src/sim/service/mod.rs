@@ -104,6 +104,8 @@ impl Service<'_> {
     fn begin(world: &mut World) -> Result<Service<'_>, Violation> {
         let mut rng = world.cluster.prng.stream(Stream::LivenessPhase, 0, 2);
         let host = replace_clients(world, &mut rng)?;
+        // If the founding outlasted the faults, the lists are still too short for a later change of members.
+        world.cluster.extend_lists();
         let machines = world.cluster.nodes.iter().filter_map(|node| node.machine());
         let data = machines.map(|machine: &Machine| data_bytes(machine.state())).max();
         let scale = Scale::of(&world.cluster.nodes[0]);
