@@ -298,4 +298,12 @@ mod tests {
         acceptor.promised = ballot(1, 1);
         acceptor.check();
     }
+
+    #[test]
+    fn full_acceptor_takes_only_lower_slots() {
+        let mut acceptor = Acceptor::default();
+        (2..2 + AHEAD_SLOTS_MAX as u64)
+            .for_each(|slot| acceptor.recover_accepted(Slot(slot), ballot(1, 1), entry(b"a")));
+        assert!(acceptor.has_room_for(Slot(1)) && !acceptor.has_room_for(Slot(9000)));
+    }
 }

@@ -167,4 +167,11 @@ mod tests {
         assert_eq!(mark(2..6, [1, 2, 3, 9]), [0, 20, 20, 40]);
         assert_eq!(mark(6..2 * MARKS_MAX as u64 + 6, [1, 6, 7, 8]), [60, 60, 60, 80], "the oldest marks are gone");
     }
+
+    #[test]
+    fn lowered_threshold_keeps_fewer_marks() {
+        let mut followers = Followers::with_marks(2);
+        (1..=3).for_each(|round| followers.on_full_round(round));
+        assert_eq!(followers.proposed.marks.len(), 2);
+    }
 }

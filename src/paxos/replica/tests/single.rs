@@ -505,3 +505,11 @@ fn vote_of_a_nonvoter_panics() {
 fn watermark_below_the_recorded_one_panics() {
     Replica { recorded_upto: Slot(1), ..replica(1) }.check();
 }
+
+#[test]
+fn lowered_threshold_keeps_fewer_digests() {
+    let mut n1 = replica(1);
+    n1.set_thresholds(Thresholds { digests: 2, ..Thresholds::REAL });
+    (1..=3).for_each(|slot| n1.note_digest(Slot(slot), 0));
+    assert_eq!(n1.digests().first(), Slot(2));
+}
