@@ -8,6 +8,7 @@ export CONTAINERS_HELPER_BINARY_DIR=$PWD/target/unpacked/usr/lib/podman
 export REDIS_SERVER=$PWD/target/redis-7.2/bin/redis-server
 
 # Call this before the first step. When the script ends, it stops what still runs, and prints the times of all steps.
+# It fails if any step has failed.
 begin_steps() {
   logs=$(mktemp -d)
   touch "$logs/times"
@@ -15,15 +16,19 @@ begin_steps() {
 }
 
 end_steps() {
+  local status=$?
   for job in $(jobs -pr); do kill -- "-$job" 2>/dev/null || true; done
   find "$logs" -name '*.log' -printf '== a step has not ended:\n' -exec cat {} ';'
   printf '\n%7s %7s  %-6s  %s\n' seconds CPU result step
   cat "$logs/times"
   printf '%7d in all\n' "$SECONDS"
+  ! grep -q " FAILED " "$logs/times" || status=1
   rm -rf "$logs"
+  exit "$status"
 }
 
 # step COMMAND...: runs and times a command. Its output appears when it ends, so that concurrent steps do not mix theirs.
+# The script goes on after a failure, so that one run shows all of them.
 step() {
   local TIMEFORMAT='%0R %0U %0S'
   local result=ok
@@ -35,28 +40,23 @@ step() {
   printf '%7d %7d  %-6s  %s\n' "$seconds" $((user + system)) "$result" "$*" | tee -a "$logs/times" >>"$log"
   flock "$logs/times" cat "$log"
   rm "$log"
-  [ "$result" = ok ]
 }
 
-# targets TARGET...: runs each target of the Makefile as a step, also after one has failed.
+# targets TARGET...: runs each target of the Makefile as a step.
 targets() {
-  local status=0
-  for target; do step make "$target" || status=1; done
-  return $status
+  for target; do step make "$target"; done
 }
 
-# concurrently FUNCTION...: runs the functions at the same time, and fails if one of them has failed.
+# concurrently FUNCTION...: runs the functions at the same time.
 concurrently() {
   local jobs=()
-  local status=0
   set -m # a process group for each job, so that it can be ended whole
   for function; do
     "$function" &
     jobs+=($!)
   done
   set +m
-  for job in "${jobs[@]}"; do wait "$job" || status=1; done
-  return $status
+  for job in "${jobs[@]}"; do wait "$job"; done
 }
 
 # Lints and type checks link nothing, so they do not need the C and C++ code of `ring` and Luau.
