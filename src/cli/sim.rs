@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use synod_command::console::{counted, print_error};
 use synod_paxos::rules::{Rules, UnknownRule};
 use synod_proto::units::parse_positive_duration;
-use synod_sim::narrate::RULES;
+use synod_sim::narrate;
 use synod_sim::options::{OpId, Options, parse_list};
 use synod_sim::report::Counts;
 use synod_sim::shrink::{Budget, SmallestRun, shrink};
@@ -365,12 +365,12 @@ const CHECK_GROUPS: [(&str, &[&str]); 21] = [
 ];
 
 fn parse_check(name: &str) -> Result<String, String> {
-    let mut names = RULES.iter().map(|(name, _)| *name);
+    let mut names = narrate::rules().map(|(name, _)| *name);
     let mut groups = CHECK_GROUPS.iter().map(|(group, _)| *group);
     if names.any(|known| known == name) || groups.any(|known| known == name) {
         return Ok(name.into());
     }
-    let names: Vec<&str> = RULES.iter().map(|(name, _)| *name).collect();
+    let names: Vec<&str> = narrate::rules().map(|(name, _)| *name).collect();
     Err(format!("there is no such check; the checks are: {}", names.join(", ")))
 }
 
@@ -485,7 +485,7 @@ mod tests {
 
     #[test]
     fn a_group_names_known_checks_and_has_a_name_of_its_own() {
-        let is_check = |name: &str| RULES.iter().any(|(known, _)| *known == name);
+        let is_check = |name: &str| narrate::rules().any(|(known, _)| *known == name);
         for (group, checks) in CHECK_GROUPS {
             assert!(checks.iter().all(|name| is_check(name)) && !is_check(group), "{group}");
         }

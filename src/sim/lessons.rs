@@ -122,7 +122,7 @@ pub fn list() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::narrate::RULES;
+    use crate::narrate;
 
     #[test]
     fn every_rule_has_one_lesson_unless_a_script_shows_it() {
@@ -135,7 +135,7 @@ mod tests {
         for lesson in &LESSONS {
             let judged = lesson.overlook.iter().chain([&lesson.shows]);
             for rule in judged {
-                assert!(RULES.iter().any(|(name, _)| name == rule), "{}: {rule}", lesson.name);
+                assert!(narrate::rules().any(|(name, _)| name == rule), "{}: {rule}", lesson.name);
             }
             assert_eq!(lesson.options(1).rules.broken(), [lesson.name]);
             assert_eq!(lesson.kept(1).rules, Rules::KEPT);

@@ -220,17 +220,25 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 
 /// The invariants that the checker knows (`docs/internals/invariants.md`), and the reason for each. The last two are no
 /// invariants of the store.
-///
-/// The length grows with every new rule, so do not name the type: use `RULES.as_slice()` or iterate.
-pub const RULES: [(&str, &str); 92] = [
+pub fn rules() -> impl Iterator<Item = &'static (&'static str, &'static str)> + Clone {
+    NEWER_RULES.iter().chain(&RULES)
+}
+
+const NEWER_RULES: &[(&str, &str)] = &[
+    ("sync-before-name", "after a power failure, a start would take the unfinished file for a damaged one"),
+    ("votes-survive-restart", "a vote or its copy may be the only trace of a chosen entry that the next leader finds"),
+    ("change-needs-only-majority", "members are changed to replace dead machines, so a change must not wait for them"),
+    ("repeat-learns-outcome", "a repeated HTTP write gets the response of its only run"),
+    ("evicts-only-the-cache", "queues, sessions and locks rely on their keys, however full the cache is"),
+];
+
+/// The rules of release 0.7.0. The length is part of a released type, so a new rule goes into `NEWER_RULES`.
+pub const RULES: [(&str, &str); 89] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
     ),
     ("changes-name-their-author", "an audit relies on the time and the user of each change"),
-    ("sync-before-name", "after a power failure, a start would take the unfinished file for a damaged one"),
-    ("votes-survive-restart", "a vote or its copy may be the only trace of a chosen entry that the next leader finds"),
-    ("change-needs-only-majority", "members are changed to replace dead machines, so a change must not wait for them"),
     ("promise-lists-votes", "a new leader must find every entry that may have been chosen"),
     ("promise-survives-restart", "others rely on a promise across every restart"),
     (
@@ -291,12 +299,10 @@ pub const RULES: [(&str, &str); 92] = [
     ("old-read-is-exact", "a read at an old revision shows exactly the keys of that revision"),
     ("expire-by-log-time", "a key is there until log time has reached its end, and is gone in the next entry"),
     ("lease-ends-whole", "a lease is there until it expires or is revoked, and its keys go with it in one revision"),
-    ("repeat-learns-outcome", "a repeated HTTP write gets the response of its only run"),
     ("accepted-data-comes-out", "what the store has accepted can be exported, imported, and popped at a full quota"),
     ("quota-fits-memory", "a node must not report a quota that its real memory cannot hold"),
     ("writes-fit-their-cost", "a write that takes more than its leader has checked can fill a disk or the memory"),
     ("data-fits-quota", "every voter holds all data, so no write may take it beyond the lowest quota"),
-    ("evicts-only-the-cache", "queues, sessions and locks rely on their keys, however full the cache is"),
     ("upgrade-with-all", "a build that does not know the version in force cannot apply the log any more"),
     ("expire-without-writes", "a key must go soon after its time, also while nobody writes"),
     ("done-after-apply", "\"done\" means: the write is in the log, in the slot that the reply names"),
@@ -381,6 +387,6 @@ pub const RULES: [(&str, &str); 92] = [
 
 /// The reason for a rule of the checker.
 pub fn why(rule: &str) -> &'static str {
-    let found = RULES.iter().find(|(name, _)| *name == rule);
+    let found = rules().find(|(name, _)| *name == rule);
     found.map_or("the simulator allows no such thing", |(_, why)| why)
 }

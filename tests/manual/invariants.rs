@@ -117,7 +117,7 @@ fn names_in_code() -> BTreeMap<String, PathBuf> {
 
 /// The names that the checker of the simulator reports. Its last two are about the simulator itself.
 fn checks() -> BTreeSet<&'static str> {
-    let names = narrate::RULES.iter().map(|(name, _)| *name);
+    let names = narrate::rules().map(|(name, _)| *name);
     names.filter(|name| !["panic", "history"].contains(name)).collect()
 }
 

@@ -201,7 +201,9 @@ fn on_interrupt(
     signals::clean_up_with(move || {
         erase_progress();
         if advice.merges_lists {
-            print_error("a list that was being merged may have some of its saved elements, and gets those again if you continue");
+            print_error(
+                "a list that was being merged may have some of its saved elements, and gets those again if you continue",
+            );
         }
         print_error(&format!("interrupted; {}", advice.to_continue(line.load(Ordering::SeqCst))));
     })?;
