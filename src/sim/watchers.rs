@@ -142,7 +142,8 @@ impl Program for Watchers {
         }
         let submitted =
             ClientInput::Submit { token, op: RequestOp::Watch { range, after }, deadline: cluster.now + FOREVER };
-        if is_restless {
+        // After the faults, a watch gets the time to ask every node for its history, including those that stay cut off.
+        if is_restless && cluster.liveness_phase.is_none() {
             self.watch_within(cluster, client, RESTLESS_US);
         }
         library.input(cluster, client, submitted, self)
