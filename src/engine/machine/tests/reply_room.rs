@@ -77,6 +77,7 @@ fn count_done(cluster: &mut Cluster, (at, user): (NodeId, Option<u64>), writes: 
     let is_done = |request: &&u64| match &cluster.reply(**request).expect("it is answered").outcome {
         Outcome::Done(_) => true,
         Outcome::NotDone { code: Code::Busy, detail, .. } if RefusalCause::of(Code::Busy, detail).is_some() => false,
+        Outcome::NotDone { code: Code::Busy, detail, .. } if detail.starts_with("open writes have reserved") => false,
         other => panic!("{other:?}"),
     };
     requests.iter().filter(is_done).count()
