@@ -381,14 +381,19 @@ fn commands_with_a_common_node_need_no_join_list() {
 }
 
 #[test]
-fn commands_with_a_common_node_do_not_block_each_other_through_their_surveys() {
-    for commands in [[&[0, 1][..], &[1, 2]], [&[0, 1], &[0, 1, 2]]] {
-        Race { commands, has_full_lists: true, faults: Faults::None }.explore();
-    }
-}
-
-#[test]
 fn a_node_may_lose_its_power_or_its_directory_at_any_moment() {
     Race { commands: [&[0], &[0, 1]], has_full_lists: true, faults: Faults::OneCrash }.explore();
     Race { commands: [&[0, 1], &[0, 1]], has_full_lists: false, faults: Faults::OneCrash }.explore();
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "make test-slow"]
+    fn commands_with_a_common_node_do_not_block_each_other_through_their_surveys() {
+        for commands in [[&[0, 1][..], &[1, 2]], [&[0, 1], &[0, 1, 2]]] {
+            Race { commands, has_full_lists: true, faults: Faults::None }.explore();
+        }
+    }
 }
