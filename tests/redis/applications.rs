@@ -97,5 +97,6 @@ fn socket_io() {
 #[test]
 #[ignore = "needs BullMQ: make test-clients"]
 fn bullmq() {
-    run("bullmq_app.mjs");
+    // On a busy machine, an unoptimized leader compiles its large scripts for longer than the default election timeout.
+    run_on(crate::support::start_cluster(3, &REDIS_FLAGS), "bullmq_app.mjs");
 }
