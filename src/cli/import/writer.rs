@@ -414,17 +414,17 @@ impl Writer {
                     self.changes.add(&batch, done.revision);
                 }
             },
-            End::Unknown(_)
-                if !batch.is_unknown
-                    && let Some(write) = self.pool.unknown_write(self.client, token) =>
-            {
-                self.token += 1;
-                let now = self.pool.now();
-                self.pool.settle(now, self.client, self.token, write, self.timeout);
-                batch.is_unknown = true;
-                self.open.insert(self.token, batch);
-                return;
-            }
+            End::Unknown(failure) if !batch.is_unknown => match self.pool.unknown_write(self.client, token) {
+                Some(write) => {
+                    self.token += 1;
+                    let now = self.pool.now();
+                    self.pool.settle(now, self.client, self.token, write, self.timeout);
+                    batch.is_unknown = true;
+                    self.open.insert(self.token, batch);
+                    return;
+                }
+                None => self.fail(&batch, End::Unknown(failure)),
+            },
             End::NotDone(failure) if batch.is_unknown => self.fail(&batch, End::Unknown(failure)),
             end => self.fail(&batch, end),
         }
