@@ -1,7 +1,7 @@
 //! Runs in which the nodes have `--evict` and a small quota, while a cache gets many times that quota.
 //!
 //! The cache includes the keys of `leases`, so evictions race with attachments, programs and loads. Some nodes have a
-//! narrower prefix, and older builds have none. `checks::evictions` judges each eviction.
+//! narrower prefix, and older builds have none. `checks::evictions` verifies each eviction.
 
 use super::cluster::Cluster;
 use super::faults::Fault;
