@@ -100,11 +100,9 @@ def test_go_with_a_replace_line(packages, cluster, tmp_path):
     assert_works(build_driver("go", tmp_path, tmp_path / f"synod-go-{VERSION}"), cluster, "go")
 
 
-@pytest.mark.parametrize(
-    ("page", "language"), [("README.md", "python"), *(("docs/libraries.md", it) for it in ("python", "go", "js"))]
-)
-def test_the_first_program_of_the_manual(page, language, cluster, tmp_path):
-    code = (ROOT / page).read_text().split(f"```{language}\n")[1].split("```")[0]
+@pytest.mark.parametrize("language", ["python", "go", "js"])
+def test_the_first_program_of_the_manual(language, cluster, tmp_path):
+    code = (ROOT / "docs/libraries.md").read_text().split(f"```{language}\n")[1].split("```")[0]
     if language == "python":
         command = [sys.executable, "-Bu", "-c", code]
     elif language == "js":

@@ -8,5 +8,6 @@ mod help;
 mod invariants;
 mod procedures;
 mod protocol_md;
+mod readme;
 mod recipes;
 mod tour;

@@ -1,0 +1,59 @@
+//! Types the README's sessions into a shell, and compares what they print with the page.
+
+use crate::support::run::{self, Run};
+use crate::support::{TestCluster, start_cluster};
+
+const PAGE: &str = include_str!("../../README.md");
+
+/// Stands in for netcat, which `make test` does not require. It takes no flags, because the variants of netcat disagree
+/// about them. Like some variants, it keeps the connection open after its input has ended, so a session must send `quit`.
+const NETCAT: &str = r#"nc() (
+    [ $# = 2 ] && exec 2>&- 3<>"/dev/tcp/$1/${debug_ports[$2]}" && cat >&3 || exit
+    while IFS= read -r -t 40 line <&3 || exit $(($? > 128)); do printf '%s\n' "$line"; done
+)"#;
+
+/// The commands of the page, each with the output that the page shows.
+fn steps() -> Vec<(&'static str, &'static str)> {
+    let sessions = PAGE.split("```console").skip(1).filter_map(|rest| rest.split("\n```").next());
+    let steps = sessions.flat_map(|session| session.split("\n$ ").skip(1));
+    Vec::from_iter(steps.map(|step| {
+        let end = if step.contains("<<'END'") { "\nEND\n" } else { "\n" };
+        step.split_at(step.find(end).expect("the page shows each command's output") + end.len())
+    }))
+}
+
+/// Runs a command that must succeed, and returns both of its outputs in the order in which a terminal shows them.
+fn type_in(cluster: &TestCluster, command: &str) -> String {
+    let ports = [1, 2, 3].map(|id| format!("[{}]={}", 7100 + id, cluster.debug_address(id).port()));
+    let script = format!("exec 2>&1\ndebug_ports=({})\n{NETCAT}\n{command}", ports.join(" "));
+    let mut shell = run::with_path("bash");
+    shell.args(["-uc", &script]).envs(cluster.variables()).env("SYNOD_TIMEOUT", "30s").run().ok().stdout
+}
+
+/// Whether `shown` is the printed text. One line `...` may stand for omitted lines.
+fn matches(shown: &str, printed: &str) -> bool {
+    match shown.split_once("...\n") {
+        Some((first, last)) => printed.starts_with(first) && format!("\n{printed}").ends_with(&format!("\n{last}")),
+        None => printed == shown,
+    }
+}
+
+#[test]
+fn sessions_print_what_the_readme_shows() {
+    let mut cluster = start_cluster(3, &["--allow-faults"]);
+    let leader = cluster.wait_for_leader();
+    let steps = steps();
+    assert_eq!(steps.len(), 4, "a put, a crash, a get and a workload");
+    for (command, shown) in steps {
+        let shown = shown.replace("node 3", &format!("node {leader}"));
+        let printed = type_in(&cluster, command);
+        assert!(matches(&shown, printed.trim_end()), "{command}printed:\n{printed}but the README shows:\n{shown}");
+        if command.contains("fault crash") {
+            cluster.wait_for_end(leader);
+            cluster.wait_for_leader(); // a person takes longer to type the next command
+        }
+    }
+    cluster.wait_for("the script has failed an acceptor twice", |cluster| {
+        cluster.count_lines(&["injected: fault acceptor down"]) == 2
+    });
+}
