@@ -12,6 +12,32 @@
 //! * `counts-are-complete`: PUBSUB first hears from all voters and all peers with subscribers, or from a majority of
 //!   which none has a newer copy of a silent node's table, or may have lost one in a restart. Otherwise it fails.
 //!
+//! # What commands wait for
+//!
+//! * `SUBSCRIBE`, `UNSUBSCRIBE` and their variants wait until the leader and a majority have the new count. Any other
+//!   voter gets 500 ms, unless it has already missed that time. If no majority answers, the connection is closed.
+//! * `PUBLISH` never waits, and counts the subscribers that the leader knows of. So does `PUBSUB` in a script, except
+//!   that under `EVAL_RO` it counts those that the client's node knows of.
+//! * Any other `PUBSUB` counts at the client's node. It waits for all voters, and for each read replica that has
+//!   subscribers. After 500 ms, a majority is enough.
+//!
+//! # Nodes that do not answer
+//!
+//! A node may keep its subscribers only while the leader and a majority answer it. If they have not answered for a whole
+//! *lease*, it closes the subscribers' connections, also when it wakes from a pause. The lease is seven seconds plus
+//! `--redis-timeout`, and at least ten seconds.
+//!
+//! The other nodes count a silent node's subscribers for an eighth longer than the lease, so that a count is too
+//! high rather than too low. They stop counting at once if the node's port refuses connections, because its process has
+//! then usually ended. `PUBSUB` fails for as long as another node still counts those subscribers.
+//!
+//! A node that starts asks the others for their counts. Until another node has answered or has refused the connection, the
+//! new node does not know that node's subscribers. This lasts for at most the lease plus an eighth. Meanwhile,
+//! `PUBSUB` fails in the new node's scripts. Outside scripts, it fails only if no majority knows the silent node's
+//! subscribers.
+//!
+//! `docs/reference/redis.md`, "Subscriber counts", lists the cases in which a count can be wrong.
+//!
 //! Not here: the tables (`count_table`), and the commands that wait (`session::pubsub`, `session::peers`).
 
 use super::channels::Topic;
