@@ -1,6 +1,6 @@
 //! Which keys of the cache go next.
 //!
-//! A victim is the oldest write among a few random keys of the cache. The store cannot draw by prefix, so if the cache is a
+//! The victims are the oldest writes in a random sample of the cache. The store cannot draw by prefix, so if the cache is a
 //! tiny part of all keys, a sweep in key order takes over. Reads are not tracked: a leader sees only some of them, and
 //! every read would pay for it.
 
@@ -9,10 +9,12 @@ use crate::kv::{Lifetime, State, Stored, key_usage};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
-/// A victim is the oldest write among this many random keys of the cache.
-const SAMPLES: usize = 5;
-/// The most draws from all keys for one victim.
-const DRAWS_MAX: usize = 64;
+/// The keys in a full sample.
+const SAMPLE_KEYS: usize = 48;
+/// The oldest third of a sample is evicted.
+const SAMPLED_PER_VICTIM: usize = 3;
+/// The most draws from all keys for one sample.
+const DRAWS_MAX: usize = 256;
 /// One sweep passes at most this many keys that have a lease.
 const LEASED_KEYS_MAX: usize = 4096;
 
@@ -55,24 +57,31 @@ impl Cache {
     /// Chooses keys up to `goal`, or as many as it finds.
     pub(super) fn choose(&mut self, goal: Goal, state: &State, is_spared: impl Fn(&[u8]) -> bool) -> Victims {
         let mut victims = Victims::default();
-        // A draw may repeat a key, or meet one of an open eviction.
-        let mut misses = 0;
-        while !victims.reach(goal) && misses < SAMPLES {
-            let drawn = self.draw(state).filter(|(key, _)| !is_spared(key));
-            let is_new = drawn.is_some_and(|(key, stored)| victims.add(key, stored));
-            misses = if is_new { 0 } else { misses + 1 };
-        }
-        if !victims.reach(goal) {
-            self.sweep(&mut victims, goal, state, is_spared);
+        while !victims.reach(goal) {
+            let sample = self.sample(state);
+            let before = victims.keys.len();
+            let share = Goal { keys: goal.keys.min(before + sample.len() / SAMPLED_PER_VICTIM), ..goal };
+            for (key, stored) in sample {
+                if !victims.reach(share) && !has_lease(stored) && !is_spared(key) {
+                    victims.add(key, stored);
+                }
+            }
+            if victims.keys.len() == before {
+                self.sweep(&mut victims, goal, state, is_spared);
+                break;
+            }
         }
         victims
     }
 
-    fn draw<'s>(&mut self, state: &'s State) -> Option<(&'s [u8], &'s Stored)> {
+    /// Random keys of the cache, oldest write first. A key may repeat. All keys are read before all versions, so that the
+    /// processor can wait for many cache misses at once.
+    fn sample<'s>(&mut self, state: &'s State) -> Vec<(&'s [u8], &'s Stored)> {
         let mut random = self.random.fork();
         let drawn = (0..DRAWS_MAX).filter_map(|_| state.draw(random.u64(..)));
-        let candidates = drawn.filter(|(key, stored)| self.covers(key) && !has_lease(stored));
-        candidates.take(SAMPLES).min_by_key(|(_, stored)| stored.version())
+        let mut sample = Vec::from_iter(drawn.filter(|(key, _)| self.covers(key)).take(SAMPLE_KEYS));
+        sample.sort_by_cached_key(|(_, stored)| stored.version());
+        sample
     }
 
     /// Goes round the cache at most once. It continues where the last sweep has ended, so that all keys stay equally long.
@@ -94,14 +103,11 @@ impl Cache {
 }
 
 impl Victims {
-    /// Returns whether the key is new.
-    fn add(&mut self, key: &[u8], stored: &Stored) -> bool {
-        let is_new = self.keys.insert(Bytes::copy_from_slice(key));
-        if is_new {
+    fn add(&mut self, key: &[u8], stored: &Stored) {
+        if self.keys.insert(Bytes::copy_from_slice(key)) {
             self.freed_bytes += key_usage(key, stored.content());
             self.key_bytes += key.len();
         }
-        is_new
     }
 
     fn reach(&self, goal: Goal) -> bool {
