@@ -19,7 +19,7 @@ use super::admission::{Admission, Relief, places};
 use crate::kv::txn::ACTIONS_MAX;
 use crate::kv::{ACTION_OVERHEAD_BYTES, REPLY_OVERHEAD_BYTES};
 use crate::kv::{
-    Action, ActionAnswer, Answer, Applied, Command, Done, Op, OpenLength, Stamp, State, Txn, WriteCost, Writer,
+    Action, ActionAnswer, Answer, Applied, Command, Done, Key, Op, OpenLength, Stamp, State, Txn, WriteCost, Writer,
 };
 use crate::program::Allowance;
 use std::collections::VecDeque;
@@ -219,13 +219,16 @@ impl Evictor {
         if goal.freed_bytes == 0 || self.is_exhausted {
             return None;
         }
-        let victims = self.cache.choose(goal, state, |key| self.open.iter().any(|(_, open)| open.keys.contains(key)));
+        let victims = self.cache.choose(goal, state, |key| {
+            let key = Key::from(key); // short keys then compare as numbers
+            self.open.iter().any(|(_, open)| open.keys.contains(&key))
+        });
         self.is_exhausted = victims.keys.is_empty();
         (!self.is_exhausted).then_some(victims)
     }
 
     fn command(&self, victims: &Victims, slot: Slot, now: LogTime) -> Command {
-        let deletes = victims.keys.iter().map(|key| Action::Del { key: key.clone() });
+        let deletes = victims.names().map(|key| Action::Del { key });
         Command {
             writer: Writer::Client { id: self.client, valid_until: LogTime(now.0 + VALID_MS) },
             // Slots only rise, so they can number the evictions. Each one releases the cached reply of the one before.
@@ -238,7 +241,7 @@ impl Evictor {
     /// A client's transaction has joined the batch. No other kind of write attaches a key to a lease.
     pub(super) fn on_txn(&mut self, txn: &Txn) {
         for action in txn.actions().filter(|action| action.lease().is_some() && self.cache.covers(action.key())) {
-            self.forming.get_or_insert_default().keys.insert(action.key().clone());
+            self.forming.get_or_insert_default().keys.insert(action.key()[..].into());
         }
     }
 

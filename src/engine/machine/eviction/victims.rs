@@ -5,7 +5,7 @@
 //! every read would pay for it.
 
 use super::prefix::CachePrefix;
-use crate::kv::{Lifetime, State, Stored, key_usage};
+use crate::kv::{Key, Lifetime, State, Stored, key_usage};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
@@ -39,7 +39,7 @@ pub(super) struct Goal {
 /// The keys of one eviction.
 #[derive(Debug, Default)]
 pub(super) struct Victims {
-    pub(super) keys: BTreeSet<Bytes>,
+    pub(super) keys: BTreeSet<Key>,
     /// Their usage, as the quota counts it.
     pub(super) freed_bytes: u64,
     key_bytes: usize,
@@ -103,8 +103,16 @@ impl Cache {
 }
 
 impl Victims {
+    /// The keys in order, as slices of one allocation.
+    pub(super) fn names(&self) -> impl Iterator<Item = Bytes> {
+        let mut joined = Vec::with_capacity(self.key_bytes);
+        self.keys.iter().for_each(|key| joined.extend_from_slice(key));
+        let mut joined = Bytes::from(joined);
+        self.keys.iter().map(move |key| joined.split_to(key.len()))
+    }
+
     fn add(&mut self, key: &[u8], stored: &Stored) {
-        if self.keys.insert(Bytes::copy_from_slice(key)) {
+        if self.keys.insert(key.into()) {
             self.freed_bytes += key_usage(key, stored.content());
             self.key_bytes += key.len();
         }
