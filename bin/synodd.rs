@@ -34,7 +34,7 @@ fn main() -> ExitCode {
         match Signals::install(config.survives_sighup()).and_then(|signals| logging::start().map(|()| signals)) {
             Ok(signals) => signals,
             Err(error) => {
-                return fail(EXIT_SYSTEM, &format!("the system gives no thread or descriptor: {error}"));
+                return fail(EXIT_SYSTEM, &format!("cannot create a thread or file descriptor: {error}"));
             }
         };
     flags::unknown_variables(std::env::vars_os()).iter().for_each(|warning| log::warn!("{warning}"));

@@ -225,7 +225,7 @@ impl Drop for BackupFile {
             && !self.is_published
             && let Err(error) = self.disk.remove(&self.temporary)
         {
-            print_error(&format!("{} is left: {error}", self.path()));
+            print_error(&format!("{} could not be removed: {error}", self.path()));
         }
     }
 }

@@ -79,7 +79,7 @@ enum Action {
 fn parse_name(name: &str) -> Result<String, &'static str> {
     match name.len() {
         1..=255 => Ok(name.into()),
-        _ => Err("a name has 1 to 255 bytes"),
+        _ => Err("a name must have 1 to 255 bytes"),
     }
 }
 

@@ -64,7 +64,7 @@ pub struct ExportArgs {
 pub fn run(global: &Global, args: &ExportArgs) -> io::Result<u8> {
     let prefix = args.prefix.clone().unwrap_or_default().into_vec();
     if prefix.len() > KEY_BYTES_MAX {
-        print_error(&format!("the prefix has {} bytes, no key has more than {KEY_BYTES_MAX}", prefix.len()));
+        print_error(&format!("the prefix has {} bytes, and the maximum is {KEY_BYTES_MAX}", prefix.len()));
         return Ok(exit::USAGE);
     }
     if let Some(file) = &args.backup {

@@ -131,7 +131,7 @@ pub(super) fn parse_endpoint(text: &str) -> Result<String, String> {
         return wrong("an endpoint has no path");
     }
     if text.contains(char::is_whitespace) {
-        return wrong("several endpoints are separated by commas, without spaces in them");
+        return wrong("separate endpoints with commas, not spaces");
     }
     let Some((host, port)) = text.rsplit_once(':') else {
         return wrong(if text.is_empty() { "it is empty" } else { "the port is missing" });
@@ -144,7 +144,7 @@ pub(super) fn parse_endpoint(text: &str) -> Result<String, String> {
     }
     match port.parse::<u16>() {
         Ok(1..) => Ok(text.to_string()),
-        Ok(0) | Err(_) => wrong("the port is a number from 1 to 65535"),
+        Ok(0) | Err(_) => wrong("the port must be a number from 1 to 65535"),
     }
 }
 

@@ -46,7 +46,7 @@ pub fn run(global: &Global, args: &RestoreArgs) -> io::Result<u8> {
     for directory in &args.data_dirs {
         // Any other error comes again when the directories are marked.
         if let Err(error @ RestoreError::Occupied { .. }) = restore::check(&Disk::new(directory)) {
-            print_error(&format!("{error}; nothing was made"));
+            print_error(&format!("{error}; nothing was created"));
             return Ok(exit::NOT_DONE);
         }
     }

@@ -149,7 +149,9 @@ pub fn run(args: &SimArgs) -> io::Result<u8> {
     let begun = Instant::now();
     let first = match args.seed.or(args.from) {
         Some(seed) => seed,
-        None => u64::from(getrandom::u32().map_err(|error| io::Error::other(format!("no randomness: {error}")))?),
+        None => u64::from(
+            getrandom::u32().map_err(|error| io::Error::other(format!("cannot get random numbers: {error}")))?,
+        ),
     };
     let has_many_seeds = args.seed.is_none();
     let runs = SeedRuns {

@@ -294,9 +294,9 @@ mod tests {
     #[test]
     fn damage_is_reported_with_file_offset_and_kind() {
         let status = json!({ "damage": [
-            { "file": "d/snap-7.snap", "offset": 300, "kind": "snapshot", "what": "block 2 has crc 1, stated is 2" }
+            { "file": "d/snap-7.snap", "offset": 300, "kind": "snapshot", "what": "block 2 has crc 1, expected 2" }
         ] });
-        let expected = ["d/snap-7.snap, offset 300, snapshot: block 2 has crc 1, stated is 2"];
+        let expected = ["d/snap-7.snap, offset 300, snapshot: block 2 has crc 1, expected 2"];
         assert_eq!(damage(&StatusView::from_json(&status)), expected);
         assert!(damage(&StatusView::default()).is_empty());
     }

@@ -226,5 +226,5 @@ pub(crate) fn watch_failure(end: End) -> Failure {
 /// A node that answers a write with the answer to another request does not speak the protocol. The effect of the write is
 /// unknown.
 pub(crate) fn protocol_error() -> Failure {
-    Failure::new(Cause::Protocol, "the answer to another kind of request")
+    Failure::new(Cause::Protocol, "the reply does not match the request")
 }

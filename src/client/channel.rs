@@ -124,7 +124,7 @@ impl Channel<TcpStream> {
                     let _ = session.flush(&mut self.socket); // an alert, which says why
                     return Err(error);
                 }
-                Ok(_) => return Err(io::Error::new(io::ErrorKind::InvalidData, "the node spoke first")),
+                Ok(_) => return Err(io::Error::new(io::ErrorKind::InvalidData, "unexpected data from the node")),
             }
         }
         session.flush(&mut self.socket)

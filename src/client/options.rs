@@ -113,7 +113,7 @@ impl Options {
 
     /// The defaults, with a random seed and session id from the system.
     pub fn random() -> io::Result<Options> {
-        let no_randomness = |error| io::Error::other(format!("the system gives no randomness: {error}"));
+        let no_randomness = |error| io::Error::other(format!("cannot get random numbers: {error}"));
         let mut session_id = [0; 16];
         getrandom::fill(&mut session_id).map_err(no_randomness)?;
         let seed = getrandom::u64().map_err(no_randomness)?;
@@ -137,14 +137,14 @@ impl FromStr for ReadsFrom {
         match text {
             "leader" => Ok(ReadsFrom::Leader),
             "any" => Ok(ReadsFrom::Any),
-            _ => Err("reads are from leader, or from any".into()),
+            _ => Err("expected `leader` or `any`".into()),
         }
     }
 }
 
 pub(crate) fn endpoint_list<E: AsRef<str>>(endpoints: &[E]) -> io::Result<Vec<String>> {
     if endpoints.is_empty() {
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, "no endpoint is named"));
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "no endpoints were given"));
     }
     Ok(endpoints.iter().map(|endpoint| endpoint.as_ref().to_string()).collect())
 }

@@ -249,7 +249,7 @@ const TXN_HELP: &str = "\
 Each line is a condition or a command:
   if KEY absent            if KEY exists
   if KEY = VALUE           if KEY version N         (version 0: absent)
-  if KEY > N               also <, <=, >= and !=    (absent: 0; false if it is no integer)
+  if KEY > N               also <, <=, >= and !=    (absent: 0; false if it is not an integer)
   if ID alive              the lease exists
   put KEY VALUE [--ttl TIME | --lease ID | --keep-ttl]
   get KEY…

@@ -137,13 +137,13 @@ fn parse_drop(peer: &str, rest: &[&str]) -> Result<FaultCommand, ParseError> {
         None => (peer, Direction::Both),
         Some((peer, "in")) => (peer, Direction::In),
         Some((peer, "out")) => (peer, Direction::Out),
-        Some(_) => return Err(wrong("the direction is `:in` or `:out`")),
+        Some(_) => return Err(wrong("the direction must be `:in` or `:out`")),
     };
     let (percent, rest) = match rest {
         [first, rest @ ..] if first.ends_with('%') => {
             let percent = first.trim_end_matches('%').parse().ok();
             let percent = percent.filter(|percent| (1..=100).contains(percent));
-            (percent.ok_or_else(|| wrong("the share is 1% to 100%"))?, rest)
+            (percent.ok_or_else(|| wrong("the percentage must be 1% to 100%"))?, rest)
         }
         _ => (100, rest),
     };
@@ -232,12 +232,12 @@ impl FromStr for AcceptorFailures {
                 "mttr" => mttr.replace(parse_positive_duration(value).map_err(|e| e.to_string())?).is_some(),
                 "seed" => {
                     let value = value.trim().parse::<u64>();
-                    seed.replace(value.map_err(|_| "seed is a whole number".to_string())?).is_some()
+                    seed.replace(value.map_err(|_| "seed must be a whole number".to_string())?).is_some()
                 }
                 other => return Err(format!("`{other}` is not one of mtbf, mttr, seed")),
             };
             if twice {
-                return Err(format!("`{}` is said twice", name.trim()));
+                return Err(format!("`{}` is given twice", name.trim()));
             }
         }
         Ok(AcceptorFailures {

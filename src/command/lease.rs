@@ -43,7 +43,7 @@ pub enum LeaseCommand {
         /// The id that `lease grant` printed
         #[arg(value_parser = word(), allow_hyphen_values = true)]
         id: Bytes,
-        /// Loses its TTL, or its previous lease
+        /// The key; it loses its TTL or its previous lease
         #[arg(value_parser = word(), allow_hyphen_values = true)]
         key: Bytes,
     },

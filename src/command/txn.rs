@@ -88,7 +88,7 @@ impl TxnLines {
                     Ok(())
                 }
                 (None, _) => Err(ParseError::usage("`else` must be on its own, with its commands after it")),
-                (Some(_), _) => Err(ParseError::usage("a transaction has one `else`")),
+                (Some(_), _) => Err(ParseError::usage("a transaction can have only one `else`")),
             };
         }
         let command = DataCommand::parse(words).map_err(|error| match error {

@@ -7,13 +7,13 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 pub enum Fatal {
     /// The disk failed. A turn ends with this only if a start can read the files back (`exit-keeps-data`).
-    #[error("the log cannot go on: {0}")]
+    #[error("the write-ahead log failed: {0}")]
     Storage(#[source] StorageError),
     /// The poll failed.
-    #[error("the system's poll failed: {0}")]
+    #[error("poll failed: {0}")]
     Poll(#[source] io::Error),
     /// The machine cannot go on.
-    #[error("stopped rather than be wrong: {0}")]
+    #[error("stopped because it is unsafe to continue: {0}")]
     Halt(String),
     /// A fetched snapshot does not fit into memory beside the old state. It is stored, and the next start loads it alone.
     #[error(

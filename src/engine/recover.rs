@@ -75,8 +75,8 @@ pub fn recover_with_history<F: Files>(
     }
     log::error!("{}", error.finding());
     log::error!(
-        "what this node promised is lost with its log, which is kept as *{DAMAGED_SUFFIX}: it votes again when its peers \
-         have shown it what that may have been (docs/troubleshooting.md, \"Damage\")"
+        "this node's promises are lost with its log, which is kept as *{DAMAGED_SUFFIX}: it votes again once \
+         it has recovered them from its peers (docs/troubleshooting.md, \"Damage\")"
     );
     watch(Progress::LogLost);
     recover_once(files, options, settings, history_bytes, &findings(error), &mut watch)

@@ -167,7 +167,7 @@ impl<Fs: Files> Scrubber<Fs> {
         match unreadable::probe(storage.files(), damage) {
             Probe::Readable => {
                 let Damage { file, offset, .. } = damage;
-                log::warn!("a read of {file} at offset {offset} failed, and the error has passed: check the disk");
+                log::warn!("a read of {file} at offset {offset} failed with a transient error: check the disk");
                 if let Some(pass) = self.pass.as_mut().filter(|_| suspect.is_from_pass) {
                     pass.scrub.return_to(*place);
                 }

@@ -449,7 +449,7 @@ impl<Fs: Files> Snapshots<Fs> {
         if !failure.may_pass() {
             return Err(failed(failure));
         }
-        log::warn!("the snapshot of slot {slot} is put off: {failure}");
+        log::warn!("the snapshot of slot {slot} is postponed: {failure}");
         self.abandon(slot, context);
         if failure.is_missing() {
             self.request();

@@ -231,7 +231,7 @@ impl Faults {
             names.push(format!("pause {}, about to begin", format_duration(duration)));
         }
         if let Some(failures) = self.failures.as_ref().filter(|failures| failures.is_down) {
-            names.push(format!("acceptor down by chance, {} left", left(failures.next)));
+            names.push(format!("acceptor down at random, {} left", left(failures.next)));
         }
         names
     }
@@ -450,6 +450,6 @@ mod tests {
         faults.inject(fails, manual).unwrap();
         faults.end_due(fails + Duration::from_millis(1), &mut inputs);
         assert_eq!(inputs, [Input::AcceptorDown]);
-        assert!(faults.names(fails + Duration::from_millis(1))[0].starts_with("acceptor down by chance"));
+        assert!(faults.names(fails + Duration::from_millis(1))[0].starts_with("acceptor down at random"));
     }
 }

@@ -523,7 +523,7 @@ impl Gateway {
         self.step(id, now, |driver| {
             if driver.context.shared.budget.is_full() {
                 // End the connection, because the protocol has no way to make a client ask for a single chunk again.
-                let detail = "no room for a piece of a snapshot: other connections hold all of --buffer-bytes";
+                let detail = "no memory for a snapshot chunk: other connections hold all of --buffer-bytes";
                 driver.refuse(ErrorCode::SlowReader, detail);
             } else if driver.context.client.port == Some(Port::Binary) {
                 binary::send(&mut driver.context, 0, &Frame::Transfer(transfer));

@@ -99,7 +99,7 @@ impl Address {
         look_up.pending_since = None;
         match found {
             Err(error) => look_up.failed(now, error.to_string()),
-            Ok(found) if found.is_empty() => look_up.failed(now, "the name stands for no address".into()),
+            Ok(found) if found.is_empty() => look_up.failed(now, "the name resolves to no address".into()),
             Ok(found) => {
                 *look_up = LookUp { not_before: now + RESOLVE_EVERY, found_at: now, ..LookUp::default() };
                 let before = std::mem::replace(&mut self.known, found.clone());

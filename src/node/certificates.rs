@@ -215,7 +215,7 @@ fn rounded(span: Duration) -> String {
 fn warn_of_exposed_keys(files: &Files) {
     let Some((certificate, key)) = &files.own else { return };
     if fs::metadata(key).is_ok_and(|found| found.permissions().mode() & READABLE_BY_OTHERS != 0) {
-        log::warn!("every user of this machine can read the key {}: chmod 600 helps", key.display());
+        log::warn!("every user of this machine can read the key {}: restrict it with chmod 600", key.display());
     }
     let directory = certificate.parent().filter(|directory| !directory.as_os_str().is_empty());
     for found in fs::read_dir(directory.unwrap_or(Path::new("."))).into_iter().flatten().flatten() {

@@ -75,10 +75,10 @@ impl FromStr for ClusterList {
         for item in list.split(',') {
             let member = parse_member(item.trim())?;
             if members.iter().any(|other| other.node == member.node) {
-                return Err(format!("id {} stands twice", member.node.0));
+                return Err(format!("duplicate node id {}", member.node.0));
             }
             if members.iter().any(|other| other.address == member.address) {
-                return Err(format!("address {} stands twice", member.address));
+                return Err(format!("duplicate address {}", member.address));
             }
             members.push(member);
         }
@@ -94,7 +94,7 @@ fn parse_member(item: &str) -> Result<Member, String> {
     let (id, address) = item.split_once('=').ok_or_else(|| format!("'{item}' is not ID=HOST:PORT"))?;
     let node = match id.parse::<u16>() {
         Ok(id) if id > 0 => NodeId(id),
-        _ => return Err(format!("'{id}' is no node id (1..=65535)")),
+        _ => return Err(format!("'{id}' is not a node id (1 to 65535)")),
     };
     if split_port(address).is_none() {
         return Err(format!("'{address}' is not HOST:PORT"));

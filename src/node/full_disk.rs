@@ -34,7 +34,7 @@ impl Node {
         loop {
             match Node::open(config.clone()) {
                 Err(StartError::Directory(error)) if error.is_no_space() => log::error!(
-                    "{error}; waiting for disk space, and starting by itself then: free up to {} outside the data \
+                    "{error}; waiting for disk space, and will then start automatically: free up to {} outside the data \
                      directory, or enlarge the disk or its quota",
                     round_size(2 * config.segment_bytes + MORE_BYTES)
                 ),

@@ -44,7 +44,7 @@ pub enum StartError {
     #[error("{0}")]
     Server(#[source] ServerError),
     /// The system provides no random numbers, which identities need.
-    #[error("the system gives no random numbers: {0}")]
+    #[error("cannot get random numbers: {0}")]
     Randomness(getrandom::Error),
     /// The log is complete, but contains a chosen entry that this build cannot apply.
     #[error("the log cannot be applied: {0}")]

@@ -134,7 +134,7 @@ pub fn parse(path: &Path, bytes: Vec<u8>) -> Result<(Users, u64), String> {
 fn read_safe(path: &Path) -> io::Result<Vec<u8>> {
     // Opening a pipe would wait for somebody who writes to it.
     if !fs::metadata(path)?.is_file() {
-        return Err(io::Error::other("this is no file"));
+        return Err(io::Error::other("this is not a file"));
     }
     let mut file = File::open(path)?;
     let status = file.metadata()?;
@@ -172,7 +172,7 @@ mod tests {
         fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
         assert!(UsersFile::open(&path, Time::ZERO).is_ok());
         let error = UsersFile::open(directory.path(), Time::ZERO).unwrap_err();
-        assert!(error.contains("this is no file"), "{error}");
+        assert!(error.contains("this is not a file"), "{error}");
     }
 
     #[test]

@@ -387,7 +387,7 @@ pub(super) fn parse(value: Value) -> Result<Option<Timed>, LineError> {
     if process == "nemesis" {
         return Ok(None);
     }
-    let process = whole(&process).ok_or_else(|| field("process", "a number from 0", &process))?;
+    let process = whole(&process).ok_or_else(|| field("process", "a non-negative number", &process))?;
     let kind = take("type").ok_or(LineError::Missing("type"))?;
     let kind =
         kind.as_str().and_then(EventKind::named).ok_or_else(|| field("type", "invoke, ok, fail or info", &kind))?;
@@ -403,7 +403,7 @@ pub(super) fn parse(value: Value) -> Result<Option<Timed>, LineError> {
     };
     let value = take("value").unwrap_or(Value::Null);
     let nanoseconds =
-        |time: Value| whole(&time).ok_or_else(|| field("time", "nanoseconds from 0, a whole number", &time));
+        |time: Value| whole(&time).ok_or_else(|| field("time", "a non-negative whole number of nanoseconds", &time));
     let time = take("time").map(nanoseconds).transpose()?;
     // Histories of other programs may use these names for something else, so anything but numbers is ignored.
     let mut number = |name| take(name).as_ref().and_then(whole);
@@ -512,7 +512,7 @@ mod tests {
             (r#"{"process":1,"type":"ok","f":"get","time":3}"#, LineError::Missing("key")),
             (
                 r#"{"process":-1,"type":"ok","f":"get","key":"k","time":3}"#,
-                field("process", "a number from 0", &json!(-1)),
+                field("process", "a non-negative number", &json!(-1)),
             ),
             (
                 r#"{"process":1,"type":"okay","f":"get","key":"k","time":3}"#,
@@ -528,7 +528,7 @@ mod tests {
             ),
             (
                 r#"{"process":1,"type":"ok","f":"get","key":"k","time":1.5}"#,
-                field("time", "nanoseconds from 0, a whole number", &json!(1.5)),
+                field("time", "a non-negative whole number of nanoseconds", &json!(1.5)),
             ),
             (r#"{"process":1,"type":"ok","f":"get","key":"k","time":3}"#, LineError::NotOpen),
             (invoke, LineError::StillOpen { since: 1 }),

@@ -107,7 +107,7 @@ impl Meter {
 }
 
 fn join_statuses(thread: JoinHandle<io::Result<Vec<Result<Value, String>>>>) -> io::Result<Vec<Value>> {
-    let answers = thread.join().map_err(|_| io::Error::other("the thread that asks nodes failed"))?;
+    let answers = thread.join().map_err(|_| io::Error::other("the thread that polls the nodes failed"))?;
     Ok(answers?.into_iter().map(Result::unwrap_or_default).collect())
 }
 

@@ -261,7 +261,7 @@ impl Summary {
                     Metric::Max | Metric::Quantile(_) => format_us(found),
                     _ => rounded(found).to_string(),
                 };
-                unmet.push(format!("{at}: expected {}, and it was {found}", expectation.text));
+                unmet.push(format!("{at}: expected {}, but it was {found}", expectation.text));
             }
         }
         unmet
@@ -488,11 +488,11 @@ mod tests {
         assert_eq!(
             unmet,
             [
-                "line 1, column 1: expected unknown < 1, and it was 1",
-                "line 3, column 1: expected p99 < 50ms, and it was 990ms",
-                "line 5, column 1: expected ops_per_s >= 501, and it was 500",
-                "line 7, column 1: expected no > 1000, and it was 1000",
-                "line 8, column 1: expected del p99 < 1s, and it was nothing, because no operation completed",
+                "line 1, column 1: expected unknown < 1, but it was 1",
+                "line 3, column 1: expected p99 < 50ms, but it was 990ms",
+                "line 5, column 1: expected ops_per_s >= 501, but it was 500",
+                "line 7, column 1: expected no > 1000, but it was 1000",
+                "line 8, column 1: expected del p99 < 1s, but it was nothing, because no operation completed",
             ]
         );
     }

@@ -127,7 +127,7 @@ fn a_failed_expectation_is_named_and_is_exit_code_1(cluster: &mut TestCluster) {
     run_script(cluster, "put a 1\nget a\n  expect value 2\n", &[])
         .shows(1, "line 3, column 3: main: expected value = \"2\"");
     run_script(cluster, "get a\nexpect ops > 1\nexpect p50 < 10s\n", &[])
-        .shows(1, "line 2, column 1: expected ops > 1, and it was 1");
+        .shows(1, "line 2, column 1: expected ops > 1, but it was 1");
 }
 
 fn an_invalid_script_is_exit_code_2(cluster: &mut TestCluster) {

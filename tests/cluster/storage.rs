@@ -118,7 +118,7 @@ fn snapshots_truncate_the_log_and_are_sent_to_lagging_nodes() {
         let status = cluster.status(id).expect("it runs");
         assert!(status["snapshot_slot"].is_u64(), "{status}");
     }
-    cluster.wait_for_line(&["goes on from the snapshot that it fetched"]);
+    cluster.wait_for_line(&["continues from the snapshot that it fetched"]);
     cluster.wait_for_line(&["the snapshot of slot"]);
     for key in 0..LARGE_KEYS {
         let found = client.get(format!("large-{key}")).expect("reads are served").expect("it was written");

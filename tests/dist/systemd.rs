@@ -121,7 +121,7 @@ fn rotate_the_ca(site: &Site) {
         assert_eq!(succeeds(site.run(2, "synod get a")), "1\n");
     }
     let old = "SYNOD_TLS_CERT=old-admin/tls.crt SYNOD_TLS_KEY=old-admin/tls.key synod get a";
-    fails(site.run(1, old), "signed by no CA");
+    fails(site.run(1, old), "not signed by any CA");
 }
 
 fn restore(site: &mut Site) {

@@ -99,8 +99,8 @@ fn check_mistakes(cluster: &TestCluster, directory: &Path) {
     check(&[], &["certs", "init", dir, "--nodes", "1=a:1"], "", (0, ""));
     let ca = format!("{dir}/ca/ca.crt");
     let stranger = only(&["ENDPOINTS"]);
-    check(&stranger, &["get", "a", "--tls-ca", &ca], "", (6, "was signed by no CA in"));
-    check(&stranger, &["--tls-ca", &ca, "debug", "1", "status"], "", (5, "was signed by no CA in"));
+    check(&stranger, &["get", "a", "--tls-ca", &ca], "", (6, "was not signed by any CA in"));
+    check(&stranger, &["--tls-ca", &ca, "debug", "1", "status"], "", (5, "was not signed by any CA in"));
 }
 
 #[test]

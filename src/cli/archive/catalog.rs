@@ -135,7 +135,7 @@ impl History {
             match LogName::parse(file) {
                 Some(name) => self.logs.push(LogFile { path, name }),
                 None if file.contains(".log") && !file.ends_with(".partial") => {
-                    let words = format!("{} is not read: no log file has such a name", path.display());
+                    let words = format!("{} is ignored: that is not a valid log file name", path.display());
                     self.unusable.push(Finding { kind: Kind::Damaged, words });
                 }
                 None => {}

@@ -68,7 +68,7 @@ fn replay(history: &History, findings: &mut Vec<Finding>, progress: &mut Progres
     let stretches = walk(history, None, findings, progress, &mut |replay, _| {
         while let Some(backup) = backups.next_if(|backup| backup.slot() <= replay.state.applied()) {
             if backup.slot() == replay.state.applied() && backup.header.summary.digest != replay.state.digest() {
-                let words = format!("{} is not the state that the log leads to", backup.path.display());
+                let words = format!("{} does not match the replayed log", backup.path.display());
                 differing.push(Finding { kind: Kind::Damaged, words });
             }
         }

@@ -36,7 +36,7 @@ impl LogReader {
             return if self.file.fill_buf()?.is_empty() {
                 Ok(None)
             } else {
-                Err(invalid("bytes follow its last slot"))
+                Err(invalid("unexpected bytes follow its last slot"))
             };
         }
         let first = self.next.0;
@@ -66,7 +66,7 @@ pub(super) fn read_frame(from: &mut impl Read, next: Slot, last: Slot) -> io::Re
         {
             Ok(entries)
         }
-        _ => Err(invalid(&format!("another frame is in the place of slot {next}"))),
+        _ => Err(invalid(&format!("found another frame where slot {next} was expected"))),
     }
 }
 

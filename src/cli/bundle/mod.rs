@@ -74,7 +74,7 @@ pub fn run(global: &Global, args: &BundleArgs) -> io::Result<u8> {
             Output::Json => escape::json(json!({ "file": file, "reports": count, "keys": names.len() })),
             Output::Text => {
                 let (reports, keys) = (counted(count, "report"), counted(names.len(), "key"));
-                format!("{file}: {reports}, and other names for {keys}")
+                format!("{file}: {reports}, with anonymized names for {keys}")
             }
         };
         report(format!("{text}\n").as_bytes());

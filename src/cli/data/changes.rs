@@ -26,7 +26,7 @@ pub(super) struct Before {
 }
 
 pub(super) fn malformed() -> io::Error {
-    io::Error::other("the node has sent a key or change without its details")
+    io::Error::other("the node sent a key or change without its details")
 }
 
 impl Change {

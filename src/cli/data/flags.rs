@@ -43,7 +43,7 @@ impl MoreFlags {
             "list" => command.arg(at()).arg(
                 flag(
                     "delimiter",
-                    "List one level: keys with TEXT after the prefix are shown once, up to and with TEXT",
+                    "List one level: keys with TEXT after the prefix are shown once, up to and including TEXT",
                 )
                 .value_name("TEXT")
                 .value_parser(value_parser!(OsString))

@@ -210,7 +210,7 @@ pub(in crate::cli) fn revision_of(client: &mut Client, point: Point, is_stale: b
             match client.call(RequestOp::QueryStale { query: Query::RevisionAt(moment), at_least: Slot::ZERO })? {
                 Served::StaleDone { done, .. } => Ok(done.revision),
                 Served::Compacted { after } => Err(Error::NotDone(Failure::compacted(after))),
-                _ => Err(Error::Io(io::Error::other("the answer to a query is not a page"))),
+                _ => Err(Error::Io(io::Error::other("unexpected reply to a range query"))),
             }
         }
     }

@@ -38,7 +38,7 @@ pub(super) fn run(global: &Global, client: &mut Client, token: &[u8]) -> io::Res
             (shown, exit::UNKNOWN)
         }
         Err(error) => {
-            let words = format!("the write is still unknown, and the same command can be tried again: {error}");
+            let words = format!("the outcome is still unknown, and the same command can be tried again: {error}");
             (show_undone(global, "unknown", "undecided", &words), exit::UNKNOWN)
         }
     };

@@ -68,7 +68,7 @@ fn read(client: &mut Client, query: Query) -> Result<(Done, Option<Entry>), Erro
         }
         _ => Err(Error::NotDone(synod_client::Failure {
             cause: Cause::Protocol,
-            detail: "the answer to a query is not a page".into(),
+            detail: "unexpected reply to a range query".into(),
             tries: 1,
         })),
     }

@@ -29,15 +29,19 @@ struct Refusal {
 }
 
 const REFUSALS: &[Refusal] = &[
-    refusal("not_leader", "the node to which it was forwarded no longer led", "Try again: a leader is found by then."),
+    refusal(
+        "not_leader",
+        "the node to which it was forwarded was no longer the leader",
+        "Try again once a new leader is elected.",
+    ),
     refusal(
         "no_leader",
         "the node knew no leader",
-        "Try again. If it stays so, less than a majority of the nodes is up or connected.",
+        "Try again. If this persists, fewer than a majority of the nodes is up or connected.",
     ),
     refusal(
         "no_quorum",
-        "the node reached no majority of the nodes",
+        "the node could not reach a majority of the nodes",
         "Try another node, start the missing ones, or repair the network.",
     ),
     refusal("wrong_type", "its key holds a Redis collection, not a string", "Read it with a Redis client."),
@@ -48,9 +52,13 @@ const REFUSALS: &[Refusal] = &[
         "Wait a moment and try again, or use fewer clients.",
     ),
     refusal("too_large", "a key, a value or the request is above its limit", "Send less at once."),
-    refusal("bad_request", "the request makes no sense", "Correct it."),
-    refusal("session_expired", "the session of the client had ended", "Try again with a new session."),
-    refusal("number_forgotten", "its number is below what the client still waits for", "Try again under a new number."),
+    refusal("bad_request", "the request is invalid", "Correct it."),
+    refusal("session_expired", "the client's session had ended", "Try again with a new session."),
+    refusal(
+        "number_forgotten",
+        "its request number is below the lowest one that the client still waits for",
+        "Try again under a new number.",
+    ),
     refusal(
         "expired",
         "its deadline passed before it was proposed",
@@ -59,7 +67,7 @@ const REFUSALS: &[Refusal] = &[
     refusal(
         "no_space",
         "it did not fit into the memory quota, or onto the disks of a majority",
-        "`synod doctor` shows what is short.",
+        "`synod doctor` shows which of the two is full.",
     ),
     refusal("shutting_down", "the node was shutting down", "Try another node."),
     refusal(
@@ -72,16 +80,12 @@ const REFUSALS: &[Refusal] = &[
         "the data of the node differs from that of others",
         "Try another node, and see `synod verify`.",
     ),
-    refusal(
-        "not_supported",
-        "the cluster does not use the version of the protocol that has this request",
-        "Finish the upgrade.",
-    ),
-    refusal("too_late", "the time until which it could run had passed", "Try again: it has not run, and never will."),
+    refusal("not_supported", "the cluster's protocol version does not support this request", "Finish the upgrade."),
+    refusal("too_late", "its time limit had passed", "Try again: it has not run, and never will."),
     refusal("number_reused", "the client has used its number for another write", "Use a new number for each write."),
     refusal(
         "too_early",
-        "the time until which it could run is too far from the leader's clock",
+        "its time limit is too far from the leader's clock",
         "Let the client read the time of the cluster again.",
     ),
     refusal("forbidden", "the user may not do that", "Ask an admin for the right to the key."),
@@ -320,7 +324,7 @@ impl Explainer<'_> {
         let wait = |took| match leader == *node {
             true => format!("It waited {took} until node {} proposed it.", node.0),
             false => format!(
-                "It took {took} from node {} to the leader, node {}, and until that proposed it.",
+                "It took {took} to get from node {} to the leader, node {}, and be proposed there.",
                 node.0, leader.0
             ),
         };
@@ -378,9 +382,9 @@ impl Explainer<'_> {
     }
 
     fn way(&self, kind: &str, from: NodeId, to: NodeId, took: &str) -> String {
-        let usual = self.round_trip_us(from, to).map_or(String::new(), |usual| {
-            format!("; the fastest messages between them need {} there and back", short_time(usual))
-        });
+        let usual = self
+            .round_trip_us(from, to)
+            .map_or(String::new(), |usual| format!("; their fastest round trip takes {}", short_time(usual)));
         format!("{kind} took {took} from node {} to node {}{usual}.", from.0, to.0)
     }
 

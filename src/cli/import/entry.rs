@@ -75,7 +75,7 @@ impl Entry {
             Some(_) => return Err("the previous line has `more`, and this one does not continue its key".into()),
             None if is_continued => return Err("this line continues a collection whose first line is missing".into()),
             None => {
-                let builder = Builder::new(kind.ok_or("`type` is none of hash, list, set, zset and stream")?);
+                let builder = Builder::new(kind.ok_or("`type` must be one of hash, list, set, zset and stream")?);
                 Unfinished { key, builder, ttl }
             }
         };
@@ -153,7 +153,7 @@ impl Entry {
 }
 
 fn no_object(line: &str) -> String {
-    format!("no JSON object such as {EXAMPLE}; {}", foreign::text_file(line.trim_start()))
+    format!("not a JSON object such as {EXAMPLE}; {}", foreign::text_file(line.trim_start()))
 }
 
 /// Why a line is not JSON.
@@ -197,7 +197,7 @@ fn take_bytes(object: &mut Map<String, Value>, name: &str) -> Result<Bytes, Stri
         (Some(Value::String(text)), None) => Ok(text.into()),
         (None, Some(Value::String(text))) => base64(&encoded_name, &text),
         (Some(_), Some(_)) => Err(format!("both `{name}` and `{encoded_name}`")),
-        (None, None) => Err(format!("neither `{name}` nor `{encoded_name}`; a line is like {EXAMPLE}")),
+        (None, None) => Err(format!("neither `{name}` nor `{encoded_name}`; a line looks like {EXAMPLE}")),
         (Some(Value::Number(number)), None) => Err(format!("`{name}` is a number, not a string; write \"{number}\"")),
         (Some(_), None) => Err(format!("`{name}` is not a string")),
         (None, Some(_)) => Err(format!("`{encoded_name}` is not a string")),
@@ -273,8 +273,8 @@ mod tests {
             (r#"{"key":"k","value":"v"},"#, "not JSON: trailing characters at column 24"),
             (r#"{"key":"k","val"#, "does not end on its line"),
             ("{", "does not end on its line"),
-            ("color,blue", "no JSON object such as"),
-            ("17", "no JSON object such as"),
+            ("color,blue", "not a JSON object such as"),
+            ("17", "not a JSON object such as"),
             (r#"{"key":"\ud800","value":"v"}"#, "not JSON: "),
         ] {
             let said = Entry::parse_line(line, &mut Foreign::default(), &mut None).unwrap_err();

@@ -49,7 +49,7 @@ use writer::{Changes, Skipped, Writer};
 #[derive(Args, Debug)]
 #[command(after_help = HELP)]
 pub struct ImportArgs {
-    /// The export file, or an append-only directory of Redis; `-` reads standard input
+    /// The export file, or a Redis append-only directory; `-` reads standard input
     #[arg(value_name = "FILE|-")]
     file: PathBuf,
     /// Do not overwrite existing keys

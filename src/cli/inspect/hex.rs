@@ -122,7 +122,7 @@ fn parse(hex: &str) -> Result<Vec<u8>, String> {
         let digits: Vec<u8> =
             line.split("  ").next().unwrap_or_default().bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
         if !digits.len().is_multiple_of(2) {
-            return Err(format!("line {number}: half a byte"));
+            return Err(format!("line {number}: odd number of hex digits"));
         }
         for pair in digits.chunks_exact(2) {
             let digit = |byte: u8| char::from(byte).to_digit(16);

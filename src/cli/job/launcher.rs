@@ -25,7 +25,7 @@ pub(super) fn command(words: Vec<OsString>) -> io::Result<Command> {
 /// Replaces this process by the command, with the arguments after [`FLAG`]. Returns an exit code if that fails.
 pub(super) fn main(arguments: &[OsString]) -> u8 {
     let [supervisor, program, arguments @ ..] = arguments else {
-        print_error(&format!("{FLAG} is for `synod lock` and `synod watch` alone"));
+        print_error(&format!("{FLAG} is internal to `synod lock` and `synod watch`"));
         return exit::USAGE;
     };
     let _ = platform::signal_when_parent_dies(Signal::KILL); // a last resort, which the job can do without

@@ -89,7 +89,8 @@ pub(super) fn run(
     signals: &mut Catcher,
     mut limit: impl FnMut(&Progress) -> Limit,
 ) -> io::Result<ExitStatus> {
-    let mut job = Job::new(command).map_err(|error| io::Error::other(format!("no supervisor starts: {error}")))?;
+    let mut job =
+        Job::new(command).map_err(|error| io::Error::other(format!("cannot start the supervisor: {error}")))?;
     if job.channel.send_start(command, stdin, limit(&job.progress)).is_ok() {
         job.follow(signals, limit);
     }

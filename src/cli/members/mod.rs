@@ -49,7 +49,7 @@ enum Action {
     },
     /// Remove members; keep them running until the command has finished
     Remove {
-        /// Their ids
+        /// Ids of the members to remove
         #[arg(required = true, value_name = "ID", value_delimiter = ',', value_parser = parse_id)]
         nodes: Vec<NodeId>,
     },
@@ -63,13 +63,13 @@ enum Action {
     Cancel,
     /// Transfer the leadership to a voter
     Leader {
-        /// Its id
+        /// Id of the new leader
         #[arg(value_name = "ID", value_parser = parse_id)]
         node: NodeId,
     },
     /// Set the voters that should lead whenever they can
     Prefer {
-        /// Their ids, or `none`
+        /// Ids of the preferred voters, or `none`
         #[arg(required = true, value_name = "ID | none", value_delimiter = ',', value_parser = parse_preferred)]
         nodes: Vec<Preferred>,
     },

@@ -94,7 +94,7 @@ impl Statement {
             input.extend([bytes, b"\n"].concat());
         }
         let end = String::from_utf8_lossy(&document.end);
-        Err(self.error(format!("no line {end} ends the input that <<{end} begins")))
+        Err(self.error(format!("missing the closing line {end} for <<{end}")))
     }
 
     fn keep(&mut self, line: &[u8]) -> Result<(), ReadError> {

@@ -155,7 +155,7 @@ pub fn run(global: &Global, args: &UserArgs) -> io::Result<u8> {
 
 fn random_secret() -> io::Result<Secret> {
     let mut bits = [0; 20];
-    getrandom::fill(&mut bits).map_err(|error| io::Error::other(format!("no random numbers: {error}")))?;
+    getrandom::fill(&mut bits).map_err(|error| io::Error::other(format!("cannot get random numbers: {error}")))?;
     Ok(Secret::of_bits(bits))
 }
 

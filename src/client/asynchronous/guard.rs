@@ -181,7 +181,7 @@ impl<T> Keeper<T> {
         // If the client is closed under a guard, the work may still run. So the lock is left to expire.
         let given_up = |state: &mut State| state.is_given_up.then(|| state.last_request.take());
         if let Some(request) = self.state.with(given_up) {
-            self.lose(Failure { detail: "this program has given it up".into(), ..loss_of(&renewal) });
+            self.lose(Failure { detail: "this program has released it".into(), ..loss_of(&renewal) });
             let ended = self.end(&renewal, request.unwrap_or(last_request)).await;
             self.state.update(|state| state.ended = Some(ended));
         }

@@ -213,7 +213,7 @@ impl Client {
     pub async fn members(&self) -> Result<MembersView, Error> {
         match self.call(RequestOp::Members(Box::new(MembersRequest::LIST))).await? {
             Served::Members(view) => Ok(*view),
-            _ => Err(Error::NotDone(Failure::new(Cause::Protocol, "another answer than the members"))),
+            _ => Err(Error::NotDone(Failure::new(Cause::Protocol, "unexpected reply to a members request"))),
         }
     }
 

@@ -281,7 +281,7 @@ impl<'a> Goal<'a> {
             return format!("{} {}", absent.node, absent.problem);
         }
         match (self.op, view.leader) {
-            (MembersOp::Leader(to), Some(leader)) => format!("{leader} leads, and not {to}"),
+            (MembersOp::Leader(to), Some(leader)) => format!("the leader is {leader}, not {to}"),
             _ if view.waits_for.is_empty() => format!("configuration {} is taking effect", view.config),
             _ => view.waits_for.clone(),
         }

@@ -301,7 +301,7 @@ impl Claim {
 
     fn on_transaction(&mut self, (sent, now): (Time, Time), served: Served) -> Result<(), Failure> {
         let Served::Done(Done { revision, answer: Answer::Txn(TxnAnswer { held, mut answers }), .. }) = served else {
-            return Err(Failure::new(Cause::Protocol, "another answer than that of a transaction"));
+            return Err(Failure::new(Cause::Protocol, "unexpected reply to a transaction"));
         };
         if held && matches!(self.state, State::Creating) {
             if let Some(ActionAnswer::Failed(error)) = answers.last() {
@@ -408,6 +408,6 @@ fn found(answer: Option<ActionAnswer>) -> Result<Option<Found>, Failure> {
     match answer {
         Some(ActionAnswer::Found { value, ttl_ms }) => Ok(Some((value, ttl_ms))),
         Some(ActionAnswer::Absent) => Ok(None),
-        _ => Err(Failure::new(Cause::Protocol, "an answer without the current value")),
+        _ => Err(Failure::new(Cause::Protocol, "the reply lacks the current value")),
     }
 }

@@ -47,8 +47,8 @@ impl LockOptions {
         }
         let longest = Duration::from_millis(TTL_MS_MAX);
         match self.ttl {
-            ttl if ttl < TTL_MIN => wrong(format!("the time to live of a lock is at least {TTL_MIN:?}")),
-            ttl if ttl > longest => wrong(format!("the time to live of a lock is at most {longest:?}")),
+            ttl if ttl < TTL_MIN => wrong(format!("a lock's TTL must be at least {TTL_MIN:?}")),
+            ttl if ttl > longest => wrong(format!("a lock's TTL must be at most {longest:?}")),
             _ => Ok(()),
         }
     }

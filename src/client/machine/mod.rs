@@ -182,7 +182,7 @@ impl ClientMachine {
         }
         let own = match op {
             RequestOp::Write(Op::Open | Op::Close) => "sessions are opened and closed by the client itself",
-            RequestOp::Write(Op::Settle) | RequestOp::WriteOnce { .. } => "writes are named by the client itself",
+            RequestOp::Write(Op::Settle) | RequestOp::WriteOnce { .. } => "the client assigns write ids itself",
             RequestOp::Unwatch { .. } => "watches are ended by the client itself",
             _ => {
                 let (code, words) = op.check().err()?;
@@ -235,7 +235,7 @@ impl ClientMachine {
             | Frame::ForwardReply(_)
             | Frame::Debug { .. }
             | Frame::DebugReply { .. } => {
-                let detail = format!("a node does not send {} to a client, or not now", frame.name());
+                let detail = format!("unexpected {} from the node", frame.name());
                 self.drop_link(now, endpoint, Trouble::lasting(detail), effects);
             }
         }
@@ -287,7 +287,7 @@ impl ClientMachine {
         self.links.pass_over_slow(now);
         for endpoint in self.links.overdue(now) {
             self.links.note_overdue(endpoint, &self.options);
-            self.drop_link(now, endpoint, Trouble::passing("no answer to the dial in time"), effects);
+            self.drop_link(now, endpoint, Trouble::passing("the connection attempt timed out"), effects);
         }
         self.check_keepalives(now, effects);
         if self.operations.wake().is_some_and(|wake| wake <= now) {
@@ -365,7 +365,7 @@ impl ClientMachine {
             && let Some(failure) = self.operations.get(open).and_then(Operation::failure)
             && failure.cause != Cause::ConnectionLost
         {
-            let words = "while its session was to be opened".to_string();
+            let words = "while opening its session".to_string();
             let detail = match failure.detail.as_str() {
                 "" => words,
                 detail => format!("{detail}; {words}"),

@@ -263,7 +263,7 @@ impl ClientMachine {
                 self.links.clock().doubt();
                 self.writes.end(&name, None);
                 self.retry(now, serial, refusal.retry_after);
-                let trouble = Trouble::passing("a new reading of log time is needed");
+                let trouble = Trouble::passing("the client must read the log time again");
                 self.drop_link(now, refusal.endpoint, trouble, effects);
             }
         }

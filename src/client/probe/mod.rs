@@ -164,7 +164,7 @@ fn status(endpoint: &str, end: End) -> Result<Value, NoStatus> {
         End::Done(Served::Status(text)) => {
             serde_json::from_str(&text).map_err(|error| NoStatus::NoAnswer(format!("its status is not JSON: {error}")))
         }
-        End::Done(_) => Err(NoStatus::NoAnswer("it answered something else".into())),
+        End::Done(_) => Err(NoStatus::NoAnswer("it sent an unexpected reply".into())),
         End::NotDone(failure) if failure.cause == Cause::NoEndpoint => {
             // The caller knows the endpoint, and only needs the reason.
             let reason = failure.detail.strip_prefix(&format!("{endpoint}: "));

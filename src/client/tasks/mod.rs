@@ -57,6 +57,6 @@ pub(super) fn page_of(served: Served) -> Result<(u64, Page), Failure> {
     match served {
         Served::Done(Done { revision, answer: Answer::Page(page), .. }) => Ok((revision, *page)),
         Served::Compacted { after } => Err(Failure::compacted(after)),
-        _ => Err(Failure::new(Cause::Protocol, "another answer than a page to a query")),
+        _ => Err(Failure::new(Cause::Protocol, "unexpected reply to a range query")),
     }
 }

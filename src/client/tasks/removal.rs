@@ -56,7 +56,7 @@ impl Task for Removal {
             return Ok(());
         }
         let Served::Done(Done { answer: Answer::Txn(txn), .. }) = served else {
-            return Err(Failure::new(Cause::Protocol, "another answer than that of a transaction"));
+            return Err(Failure::new(Cause::Protocol, "unexpected reply to a transaction"));
         };
         let removed = txn.answers.iter().filter(|answer| **answer == ActionAnswer::Done);
         self.removed += removed.count() as u64;

@@ -131,7 +131,7 @@ fn a_program_uses_times_to_live_and_counters() {
     assert_eq!(error.to_string(), text);
     assert!(!error.is_maybe_done() && !error.is_retryable());
     let error = client.put_with_ttl("k", "v", Duration::ZERO).expect_err("no time at all");
-    assert!(error.to_string().contains("a time to live of zero"), "{error}");
+    assert!(error.to_string().contains("a TTL must be above zero"), "{error}");
     assert_eq!(client.finish_upgrade().expect("it is finished"), 2);
 }
 

@@ -82,7 +82,7 @@ fn a_client_reads_changed_files_once_they_fit() {
     for (from, to) in [(strange.ca, files.ca.clone()), (from.0, to.0), (from.1, to.1)] {
         std::fs::copy(from, to).unwrap();
     }
-    assert!(hello().unwrap_err().contains("was signed by no CA in"));
+    assert!(hello().unwrap_err().contains("was not signed by any CA in"));
 }
 
 /// The other side of each of these is refused at once, and the reason is in the error.
@@ -92,8 +92,8 @@ fn a_mistake_in_the_setup_is_named() {
     let other = Authority::new();
     let credentials = |files: Files| Credentials::load(&files).unwrap();
     let cases = [
-        ("another CA", admin_files(&shop), credentials(node_files(&other)), "was signed by no CA in"),
-        ("a user as a node", admin_files(&shop), credentials(admin_files(&shop)), "not of a node"),
+        ("another CA", admin_files(&shop), credentials(node_files(&other)), "was not signed by any CA in"),
+        ("a user as a node", admin_files(&shop), credentials(admin_files(&shop)), "not for a node"),
         ("an expired node", admin_files(&shop), credentials(certificate(&shop, "node/2", 2020)), "expired at"),
     ];
     for (name, client, server, words) in cases {

@@ -264,7 +264,7 @@ fn read_authorities(file: &Path) -> Result<Vec<CertificateDer<'static>>, LoadErr
     if let Some(name) = names.filter_map(|found| name_in(&found).ok()).next() {
         return Err(unfit(
             file,
-            format!("is the certificate of {}, and that of the CA is needed here: ca.crt", name.who),
+            format!("is the certificate of {}, but the CA certificate is needed here: ca.crt", name.who),
         ));
     }
     Ok(authorities)
@@ -300,7 +300,7 @@ fn read_key(
             Err(unfit(key, reason))
         }
         Err(rustls::Error::InconsistentKeys(_)) => {
-            Err(unfit(key, format!("is not the key to the certificate in {}", certificate.display())))
+            Err(unfit(key, format!("does not match the certificate in {}", certificate.display())))
         }
         Err(_) => {
             let error = EndEntityCert::try_from(&chain[0]).err();
@@ -325,7 +325,7 @@ fn read_own(
         let checked = trust.check(&certificate, intermediates, UnixTime::now(), usage, false);
         checked.map_err(|error| match error {
             webpki::Error::UnknownIssuer | webpki::Error::InvalidSignatureForPublicKey => {
-                unfit(file, format!("was signed by no CA in {}", ca.display()))
+                unfit(file, format!("was not signed by any CA in {}", ca.display()))
             }
             other => unfit(file, defect(&other)),
         })

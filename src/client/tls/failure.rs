@@ -44,7 +44,7 @@ impl Failure {
 /// What is wrong with a certificate. The text follows "its certificate".
 fn flaw(error: &CertificateError, ca: &Path) -> String {
     match error {
-        CertificateError::UnknownIssuer => format!("was signed by no CA in {}", ca.display()),
+        CertificateError::UnknownIssuer => format!("was not signed by any CA in {}", ca.display()),
         CertificateError::ExpiredContext { not_after, .. } => {
             format!(
                 "or that of an intermediate CA expired at {}, or the clock of this machine is wrong",
@@ -117,7 +117,7 @@ fn meaning(alert: AlertDescription) -> String {
     let why = match alert {
         AlertDescription::CertificateExpired => "has expired, or a clock is wrong",
         AlertDescription::UnknownCA => "was signed by a CA that its --tls-ca does not contain",
-        AlertDescription::CertificateUnknown => "is of another cluster, or not of the node or user that it expects",
+        AlertDescription::CertificateUnknown => "belongs to another cluster, or not to the expected node or user",
         AlertDescription::BadCertificate | AlertDescription::UnsupportedCertificate => "cannot be used here",
         AlertDescription::ProtocolVersion => return "the other side speaks no TLS 1.3".into(),
         other => return format!("the other side ended TLS with the alert {other:?}"),

@@ -41,7 +41,7 @@ impl<'a> Pem<'a> {
         let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(self.text.as_bytes()).collect();
         let reason = match found {
             Ok(found) if !found.is_empty() => return Ok(found),
-            Ok(_) if self.key().is_ok() => "holds a key, and a certificate is needed here",
+            Ok(_) if self.key().is_ok() => "holds a key, but a certificate is needed here",
             Ok(_) => "holds no certificate in PEM (-----BEGIN CERTIFICATE-----)",
             Err(error) => damage(&error),
         };
@@ -52,9 +52,7 @@ impl<'a> Pem<'a> {
     pub(super) fn key(&self) -> Result<PrivateKeyDer<'static>, LoadError> {
         PrivateKeyDer::from_pem_slice(self.text.as_bytes()).map_err(|error| {
             let reason = match error {
-                _ if self.text.contains("ENCRYPTED") => {
-                    "is protected by a passphrase; a process that starts alone needs a plain key"
-                }
+                _ if self.text.contains("ENCRYPTED") => "is protected by a passphrase; Synod needs an unencrypted key",
                 Error::NoItemsFound => "holds no key in PEM (-----BEGIN PRIVATE KEY-----)",
                 error => damage(&error),
             };

@@ -239,14 +239,14 @@ fn the_side_that_refuses_says_why_and_the_other_what_it_means() {
     let refused = "refuses this one: the certificate of this side";
     // who dials, whom, who accepts, words of the one that dials, words of the one that accepts
     for (dials, expected, accepts, near, far) in [
-        (&two, node(3), &two, "of node 2, not of node 3", "not of the node or user that it expects"),
-        (&two, node(2), &alice, "of user \"alice\", not of a node", refused),
-        (&alice, any_node("test"), &other, "for cluster \"other\"", "of another cluster"),
-        (&alice, any_node(""), &other, "of another cluster", "is for cluster \"test\""),
+        (&two, node(3), &two, "for node 2, not for node 3", "not to the expected node or user"),
+        (&two, node(2), &alice, "for user \"alice\", not for a node", refused),
+        (&alice, any_node("test"), &other, "for cluster \"other\"", "to another cluster"),
+        (&alice, any_node(""), &other, "to another cluster", "is for cluster \"test\""),
         (&alice, any_node("test"), &old_node, "expired at 2001-02-03", "has expired, or a clock is wrong"),
         (&old_alice, any_node("test"), &two, "has expired, or a clock is wrong", "expired at 2001-02-03"),
         (&new_alice, any_node("test"), &two, "has expired, or a clock is wrong", "valid from 3001-02-03"),
-        (&two, node(2), &strange, "signed by no CA in", "its --tls-ca does not contain"),
+        (&two, node(2), &strange, "not signed by any CA in", "its --tls-ca does not contain"),
     ] {
         let (found_near, found_far) = Pair::new(dials, expected, accepts).shake();
         let found = (found_near.unwrap_or_default(), found_far.unwrap_or_default());
@@ -254,7 +254,7 @@ fn the_side_that_refuses_says_why_and_the_other_what_it_means() {
     }
     // Neither knows the CA of the other: the one that dials notices first.
     let (near, _) = Pair::new(&strange_alice, any_node("test"), &two).shake();
-    assert!(near.unwrap().contains("signed by no CA in"));
+    assert!(near.unwrap().contains("not signed by any CA in"));
 }
 
 #[test]
@@ -310,14 +310,14 @@ fn credentials_that_do_not_fit_name_the_file_and_the_cause() {
         (&ca, &path("two.key"), &key, "two.key", "holds a key"),
         (&ca, &two, &path("two.crt"), "two.crt", "holds no key"),
         (&ca, &two, &path("locked"), "locked", "passphrase"),
-        (&ca, &two, &path("three.key"), "three.key", "is not the key to"),
+        (&ca, &two, &path("three.key"), "three.key", "does not match"),
         (&ca, &two, &path("ca.key"), "ca.key", "is the key of the CA"),
         (&ca, &path("ca.crt"), &path("ca.key"), "ca.crt", "synod://"),
         (&ca, &path("none.crt"), &path("none.key"), "none.crt", "no URI"),
         (&ca, &path("both.crt"), &path("both.key"), "both.crt", "several URIs"),
         (&ca, &path("web.crt"), &path("web.key"), "web.crt", "https://example.org/"),
         (&ca, &path("client.crt"), &path("client.key"), "client.crt", "a node needs serverAuth and clientAuth"),
-        (&ca, &strange.0, &strange.1, "two.crt", "signed by no CA in"),
+        (&ca, &strange.0, &strange.1, "two.crt", "not signed by any CA in"),
     ] {
         let own = Some((certificate.clone(), key.clone()));
         let error = Credentials::load(&Files { ca: ca.clone(), own }).unwrap_err().to_string();

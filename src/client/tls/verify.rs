@@ -68,7 +68,7 @@ pub(super) fn name_in(certificate: &EndEntityCert<'_>) -> Result<Name, Unfit> {
     match (uris.next(), uris.next()) {
         (Some(uri), None) => uri.parse().map_err(|error| Unfit(format!("is for {uri:?}, and {error}"))),
         (None, _) => Err(Unfit("names no node and no user: it has no URI synod://…".into())),
-        (Some(_), Some(_)) => Err(Unfit("has several URIs, and may speak for one only".into())),
+        (Some(_), Some(_)) => Err(Unfit("has several URIs, but only one is allowed".into())),
     }
 }
 
@@ -129,9 +129,9 @@ impl DialVerifier {
         let (Expected::Node { cluster, .. } | Expected::AnyNode { cluster }) = &self.expected;
         check_cluster(name, cluster)?;
         match (&name.who, &self.expected) {
-            (Who::User(_), _) => Err(Unfit(format!("is that of {}, not of a node", name.who))),
+            (Who::User(_), _) => Err(Unfit(format!("is for {}, not for a node", name.who))),
             (Who::Node(node), Expected::Node { node: dialled, .. }) if node != dialled => {
-                Err(Unfit(format!("is that of {}, not of node {}", name.who, dialled.0)))
+                Err(Unfit(format!("is for {}, not for node {}", name.who, dialled.0)))
             }
             (Who::Node(_), _) => Ok(()),
         }

@@ -39,7 +39,7 @@ pub enum TextFault {
     NotUtf16 { line: usize },
     #[error("the file is UTF-32; save it as UTF-8")]
     Utf32,
-    #[error("line {line}: a NUL byte, which no text has: the file is damaged or is not a text file")]
+    #[error("line {line}: a NUL byte: the file is damaged or is not a text file")]
     Nul { line: usize },
 }
 

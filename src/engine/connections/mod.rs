@@ -361,7 +361,7 @@ impl Connections {
             let detail = format!("this is cluster {own_id:016x}, not {id:016x}");
             Err((ErrorCode::WrongCluster, detail))
         } else if self.clients >= self.clients_max {
-            let detail = format!("{} connections are the limit", self.clients_max);
+            let detail = format!("the limit of {} connections is reached", self.clients_max);
             Err((ErrorCode::TooManyConnections, detail))
         } else if self.is_ending {
             Err((ErrorCode::ShuttingDown, "this node is shutting down".to_string()))
@@ -404,7 +404,7 @@ impl Connections {
         let peer = self.peers.entry(from).or_insert_with(|| Peer::unwanted(from, now));
         let older = peer.accepted(id, features);
         actions.extend(older.map(|older| {
-            let detail = "a newer connection of the same node".to_string();
+            let detail = "replaced by a newer connection from the same node".to_string();
             Action::Refuse(older, Refusal::of(Some(from), ErrorCode::Replaced, detail))
         }));
     }
@@ -435,7 +435,7 @@ impl Connections {
             Overdue::Dial if matches!(state.role, Role::Securing(_)) => {
                 Some(Action::Close(id, "the TLS handshake took too long"))
             }
-            Overdue::Dial => Some(Action::Close(id, "no answer to the dial")),
+            Overdue::Dial => Some(Action::Close(id, "the connection attempt timed out")),
             Overdue::HalfOpen => Some(Action::Close(id, "pings unanswered: half open")),
             Overdue::Ping => state.begin_ping(now).then(|| Action::Write(id, Frame::Ping { nonce: now.0 })),
         }

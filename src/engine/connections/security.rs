@@ -78,7 +78,7 @@ impl Security {
         match name {
             Some(name) if name.who == Who::Node(node) => Ok(()),
             Some(name) => Err(format!("this is not node {}: the certificate is that of {}", node.0, name.who)),
-            None => Err(format!("node {} shows no certificate", node.0)),
+            None => Err(format!("node {} presented no certificate", node.0)),
         }
     }
 

@@ -93,7 +93,7 @@ impl Role {
     ) -> Result<Option<(Header, Bytes)>, (ErrorCode, String)> {
         match frame::next_frame(input, bytes_max) {
             Ok(Some((header, _))) if !self.may_send(header.frame_type) => {
-                let detail = format!("{:?} may not be sent here now", header.frame_type);
+                let detail = format!("unexpected {:?} frame on this connection", header.frame_type);
                 Err((ErrorCode::NotAllowed, detail))
             }
             Ok(next) => Ok(next),

@@ -523,12 +523,12 @@ impl fmt::Display for Note {
             }
             Note::LogTruncated { segment } => write!(f, "log truncated, it begins with segment {segment}"),
             Note::OffersSnapshot { to, slot } => {
-                write!(f, "{to} is behind all entries that are here: offers a snapshot, slot={slot}")
+                write!(f, "{to} needs entries that are no longer in the log: offers a snapshot, slot={slot}")
             }
             Note::FetchesSnapshot { from, slot, bytes } => {
                 write!(f, "is far behind, and fetches a snapshot from {from}, slot={slot} bytes={bytes}")
             }
-            Note::SnapshotInstalled { slot } => write!(f, "goes on from the snapshot that it fetched, slot={slot}"),
+            Note::SnapshotInstalled { slot } => write!(f, "continues from the snapshot that it fetched, slot={slot}"),
             Note::SnapshotRefused { slot, reason } => {
                 write!(f, "cannot use the snapshot that it fetches, slot={slot}: {reason}")
             }
@@ -537,7 +537,7 @@ impl fmt::Display for Note {
                 write!(f, "{file} is damaged at offset {offset} ({kind}): {what}; rewriting it from memory")
             }
             Note::DamageRepaired { file, offset } => write!(f, "repaired: the damage in {file} at offset {offset}"),
-            Note::SnapshotPutOff { bytes } => write!(f, "snapshot put off: no space for its {bytes} bytes"),
+            Note::SnapshotPutOff { bytes } => write!(f, "snapshot postponed: no space for its {bytes} bytes"),
             Note::WaitsForMemory { words } => write!(f, "must not vote yet: {words}"),
         }
     }

@@ -125,7 +125,7 @@ pub(super) fn durable_state(replica: &Replica, identity: &Identity) -> (VoterCod
         let words = match view.stage {
             Stage::Asking => needs_peers("recovers, answered by", &view.answered, view.needed),
             Stage::Learning { upto } => format!("recovers: learns what is chosen up to slot {upto}, knows {chosen}"),
-            Stage::Closing => "recovers: has all, and writes so".into(),
+            Stage::Closing => "recovers: has all entries, and is recording that on disk".into(),
         };
         return (VoterCode::Recovering, words);
     }

@@ -209,7 +209,7 @@ fn diverged_reason(replica: &Replica) -> String {
     match replica.digests().health() {
         Health::Sound => "no digest differs".into(),
         Health::Suspect { peer, .. } => {
-            format!("it differs from {peer}; no quorum has shown yet who is wrong, so it serves nobody")
+            format!("it differs from {peer}; no quorum has shown yet which is wrong, so it refuses clients")
         }
         Health::Diverged { .. } => "it differs from a quorum".into(),
     }

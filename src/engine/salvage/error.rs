@@ -95,7 +95,10 @@ impl fmt::Display for SalvageError {
                  created, restored or damaged; leave it out"
             ),
             SalvageError::MixedClusters { first, other } => {
-                write!(f, "{other} belongs to another cluster than {first}; name the directories of one cluster only")
+                write!(
+                    f,
+                    "{other} belongs to a different cluster from {first}; name the directories of one cluster only"
+                )
             }
             SalvageError::UnknownCluster { first, other } => write!(
                 f,

@@ -333,7 +333,7 @@ fn a_snapshot_that_was_set_aside_is_used_if_it_can_be_read_again() {
 fn directories_that_do_not_belong_together_are_refused() {
     let one = directory(1, &[learned(1, "a")]);
     let foreign = directory_of("other", 2, &[learned(1, "a"), learned(2, "b")]);
-    assert!(refusal(&[&one, &foreign]).contains("dir2 belongs to another cluster than dir1"));
+    assert!(refusal(&[&one, &foreign]).contains("dir2 belongs to a different cluster from dir1"));
     assert!(refusal(&[&one, &directory(2, &[learned(1, "b")])]).contains("different chosen entries in slot 1"));
     assert!(refusal(&[&directory(2, &[])]).contains("no snapshot and no entry"));
     let new = SimDisk::new(1);
@@ -341,7 +341,7 @@ fn directories_that_do_not_belong_together_are_refused() {
     append(&new, ("test", 3), &[]);
     assert!(refusal(&[&one, &new]).contains("holds no data of an initialized cluster"));
     let name = add_snapshot(&one, &foreign);
-    assert!(refusal(&[&one]).contains(&format!("{name} belongs to another cluster")));
+    assert!(refusal(&[&one]).contains(&format!("{name} belongs to a different cluster")));
 }
 
 #[test]
@@ -446,13 +446,13 @@ fn an_outage_of_the_disk_at_any_moment_is_no_damage() {
             break;
         };
         let text = error.to_string();
-        assert!(text.contains("the error may pass") && !text.contains("damaged"), "{reads}: {text}");
+        assert!(text.contains("the error may be transient") && !text.contains("damaged"), "{reads}: {text}");
         // An outage that is over before the last look at the log.
         let copy = disk.fork();
         copy.fail_reads_after(reads, 15);
         match run_with(&[&copy], &Options::default()) {
             Ok(salvaged) => assert_eq!(salvaged.harmless_damage, [], "{reads}"),
-            Err(error) => assert!(error.to_string().contains("the error may pass"), "{reads}: {error}"),
+            Err(error) => assert!(error.to_string().contains("the error may be transient"), "{reads}: {error}"),
         }
         refusals += 1;
     }

@@ -155,7 +155,7 @@ impl<F: File> FetchedFile<F> {
         if header.summary.content != self.offer.content {
             Err(Defect::Wrong("it is not the state that was offered".into()))
         } else if cluster_id != own_id && cluster_id != 0 && own_id != 0 {
-            let reason = format!("it is of cluster {cluster_id:016x}, this is {own_id:016x}");
+            let reason = format!("it belongs to cluster {cluster_id:016x}, not to {own_id:016x}");
             Err(Defect::Wrong(reason))
         } else {
             Ok(())

@@ -89,7 +89,7 @@ impl<Fs: Files> Snapshots<Fs> {
             Ok(()) => self.clear_damage(|found| found.file == file, context),
             // `full-disk-never-ends-node`: the next check finds the damage again.
             Err(StorageError::Failed(failure)) if failure.may_pass() => {
-                log::warn!("{failure}; the repair is tried again")
+                log::warn!("{failure}; retrying the repair")
             }
             Err(error) => return Err(Fatal::Storage(error)),
         }
@@ -257,7 +257,7 @@ impl<Fs: Files> Snapshots<Fs> {
         } else if !context.machine.identity().is_founded() {
             Some("the cluster is not initialized")
         } else if context.storage.wal().is_refused() || context.now < self.not_before {
-            Some("the disk has no room")
+            Some("the disk is full")
         } else {
             None
         }

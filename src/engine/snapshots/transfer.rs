@@ -344,7 +344,7 @@ impl<F: File> SnapshotTransfer<F> {
             if fetch.pieces.arrived_damaged(offset) {
                 self.repeat_requests(context);
             } else {
-                self.give_up(Some(from), "a piece that came is not what was sent".into(), context);
+                self.give_up(Some(from), "a snapshot chunk was damaged in transit".into(), context);
             }
             return Ok(());
         }

@@ -54,7 +54,7 @@ pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) 
     let mut reader = SnapshotReader::over(file, path)?;
     let header = reader.header().clone();
     let restored = restored(header.summary, min_revision).ok_or_else(|| {
-        let what = format!("its revision {} leaves none for a new cluster", header.summary.revision);
+        let what = format!("its revision {} is too high to start a new cluster", header.summary.revision);
         reader.damage(0, what)
     })?;
     let (mut all, mut keys) = (Checker::new(header.summary), Checker::new(restored));

@@ -159,13 +159,13 @@ pub enum StorageError {
     #[error(transparent)]
     Failed(#[from] Failure),
     /// The log was used after a failure.
-    #[error("the log failed before and takes nothing more")]
+    #[error("the log accepts no more writes after an earlier failure")]
     Broken,
     /// The disk returned other bytes than those that were synced.
     #[error("{0}; stop this node; then {NEXT_STEP}")]
     Damage(Damage),
     /// A record is larger than a segment.
-    #[error("a record of {bytes} bytes is over the log's {bytes_max}")]
+    #[error("a record of {bytes} bytes exceeds the log's limit of {bytes_max}")]
     TooLarge {
         /// Bytes of the record with its header.
         bytes: usize,
@@ -173,7 +173,7 @@ pub enum StorageError {
         bytes_max: usize,
     },
     /// Neither the log nor the disk has space for the append. Nothing of it was written.
-    #[error("the disk is full: {bytes} bytes are to be logged, {room} are left")]
+    #[error("the disk is full: {bytes} bytes are needed, {room} are left")]
     Full {
         /// Bytes that the append needs.
         bytes: usize,
@@ -326,7 +326,7 @@ impl fmt::Display for OpenError {
                 write!(f, "; {NEXT_STEP}")
             }
             _ if self.is_read_outage() => f.write_str(
-                "; the error may pass, so the file is kept: check the disk and the system log, then try again",
+                "; the error may be transient, so the file is kept: check the disk and the system log, then try again",
             ),
             _ => Ok(()),
         }
@@ -351,7 +351,7 @@ impl fmt::Display for Finding<'_> {
             ),
             OpenError::NewerRecord { file, offset, kind } => write!(
                 f,
-                "{file} holds at offset {offset} a record of kind {kind:02x}, which this build does not know: start the newer \
+                "{file} holds a record of kind {kind:02x} at offset {offset}, which this build does not know: start the newer \
                  build"
             ),
             OpenError::OtherNode { directory, found, expected } => {
@@ -361,10 +361,10 @@ impl fmt::Display for Finding<'_> {
                 write!(f, "the data directory {directory} belongs to cluster {found:?}, not to {expected:?}")
             }
             OpenError::NoSnapshot { directory, needs, newest, damaged } => {
-                write!(f, "the log of {directory} begins behind a snapshot of slot {needs}, and ")?;
+                write!(f, "the log of {directory} begins after a snapshot of slot {needs}, and ")?;
                 match newest {
-                    Some(newest) => write!(f, "the newest that is whole is of slot {newest}")?,
-                    None => write!(f, "there is none that is whole")?,
+                    Some(newest) => write!(f, "the newest intact snapshot is of slot {newest}")?,
+                    None => write!(f, "there is no intact snapshot")?,
                 }
                 damaged.iter().try_for_each(|damage| write!(f, "; {damage}"))
             }

@@ -237,7 +237,7 @@ impl Reserve {
                         return Err(error);
                     }
                     log::error!(
-                        "{}: {error}; it is tried again with a descriptor of the reserve: raise the limit of open files",
+                        "{}: {error}; retrying with a reserved file descriptor: raise the open file limit",
                         path.display()
                     );
                 }
@@ -269,7 +269,7 @@ impl Reserve {
                 if !std::mem::replace(has_failed, true) {
                     let path = path.display();
                     log::error!(
-                        "cannot ask for the free space of {path}: {error}; it is taken to be {bytes} bytes still"
+                        "cannot get the free space of {path}: {error}; assuming that it is still {bytes} bytes"
                     );
                 }
                 Ok(bytes)
@@ -446,7 +446,7 @@ impl File for fs::File {
         // On a system that cannot do so, the scrub reads from memory and finds less damage, and a cached block can
         // make an outage of the disk look like damage (`unreadable::probe`).
         if let Err(error) = synod_platform::drop_cached_pages(self, offset, length) {
-            log::debug!("a file stays in the page cache: {error}");
+            log::debug!("cannot drop a file from the page cache: {error}");
         }
     }
 }
@@ -487,8 +487,8 @@ pub fn volatile_file_system(directory: &Path) -> Option<(&'static str, &'static 
 /// Name of a volatile file system, by its magic number, and the moment at which it loses its files.
 fn volatile(magic: u32) -> Option<(&'static str, &'static str)> {
     match magic {
-        0x0102_1994 => Some(("tmpfs, in memory", "when the machine ends")),
-        0x8584_58f6 => Some(("ramfs, in memory", "when the machine ends")),
+        0x0102_1994 => Some(("tmpfs, in memory", "when the machine shuts down")),
+        0x8584_58f6 => Some(("ramfs, in memory", "when the machine shuts down")),
         0x794c_7630 => Some(("overlay, a container's own layer", "with the container")),
         _ => None,
     }

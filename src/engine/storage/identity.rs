@@ -163,7 +163,7 @@ fn format_of(bytes: &[u8]) -> Result<u32, String> {
     let mut from = Reader::copying(bytes);
     let magic = from.slice(IDENTITY_MAGIC.len(), "magic").map_err(|error| error.to_string())?;
     if magic != IDENTITY_MAGIC {
-        return Err("it does not begin with the magic of an identity".into());
+        return Err("it does not begin with the magic number of an IDENTITY file".into());
     }
     from.u32("format").map_err(|error| error.to_string())
 }
@@ -174,7 +174,7 @@ fn decode(bytes: &[u8]) -> Result<Identity, String> {
     };
     let (stated, computed) = (u32::from_be_bytes(*stated), crc32fast::hash(content));
     if stated != computed {
-        return Err(format!("its crc is {computed:08x}, stated is {stated:08x}"));
+        return Err(format!("its crc is {computed:08x}, expected {stated:08x}"));
     }
     decode_content(content).map_err(|error| error.to_string())
 }

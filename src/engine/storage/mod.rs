@@ -347,7 +347,7 @@ fn found_directory<Fs: Files>(files: &Fs, options: &Options, rng: &mut Rng) -> R
     let log: Vec<String> = names(files)?.into_iter().filter(|name| segment::segment_of(name).is_some()).collect();
     for name in log {
         if !is_unused(files, &name)? {
-            let reason = format!("{name} is there, and in use");
+            let reason = format!("{name} exists and is in use");
             let file = files.path(identity::IDENTITY_NAME);
             return Err(OpenError::Missing { file, reason });
         }

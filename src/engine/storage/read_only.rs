@@ -59,7 +59,7 @@ impl<Fs: Files> ReadOnlyLog<Fs> {
 pub(crate) fn identity<Fs: Files>(files: &Fs) -> Result<Identity, OpenError> {
     confirmed(files, Identity::read(files))?.ok_or_else(|| OpenError::Missing {
         file: files.path(IDENTITY_NAME),
-        reason: "every data directory on which a node has run has one".into(),
+        reason: "every data directory that a node has used contains this file".into(),
     })
 }
 

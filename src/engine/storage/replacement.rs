@@ -48,9 +48,9 @@ pub(super) fn keep_space<Fs: Files>(files: &Fs, name: &str, bytes: usize) -> Res
         file.write_zeros(0, length)?;
         file.sync()
     });
-    match kept.map_err(|source| Failure::new("keep room in", files.path(&spare), source)) {
+    match kept.map_err(|source| Failure::new("reserve space in", files.path(&spare), source)) {
         Err(failure) if failure.is_no_space() => {
-            log::warn!("{failure}; the next start needs some kilobytes of the disk");
+            log::warn!("{failure}; the next start needs a few kilobytes of disk space");
             Ok(())
         }
         kept => kept,

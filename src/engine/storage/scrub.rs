@@ -455,7 +455,7 @@ impl InUnit {
         if computed == stated {
             return Checked::Bytes(count);
         }
-        let what = format!("body with crc {computed:08x}, stated is {stated:08x}");
+        let what = format!("body with crc {computed:08x}, expected {stated:08x}");
         Checked::BadBody(count, Bad::new(body.record, DamageKind::RecordBody, what))
     }
 }

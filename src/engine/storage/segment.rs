@@ -99,7 +99,7 @@ impl SegmentHeader {
         let mut from = Reader::copying(bytes);
         let magic = from.slice(SEGMENT_MAGIC.len(), "magic").map_err(words)?;
         if magic != SEGMENT_MAGIC {
-            return Err(HeaderFault::Bad("segment header without its magic".into()));
+            return Err(HeaderFault::Bad("segment header has a wrong magic number".into()));
         }
         let format = from.u32("format").map_err(words)?;
         let segment = from.u32("segment").map_err(words)?;
@@ -109,7 +109,7 @@ impl SegmentHeader {
         let stated = from.u32("crc").map_err(words)?;
         let computed = crc32fast::hash(&bytes[..SEGMENT_HEADER_BYTES - 4]);
         if stated != computed {
-            return Err(HeaderFault::Bad(format!("segment header has crc {computed:08x}, stated is {stated:08x}")));
+            return Err(HeaderFault::Bad(format!("segment header has crc {computed:08x}, expected {stated:08x}")));
         }
         // The format is checked after the checksum, so that a flipped bit is damage and not a newer format. A format
         // with another place for the checksum is recognised by `IDENTITY`, which is read first.

@@ -132,7 +132,7 @@ impl UnitHeader {
     pub fn decode(bytes: &[u8], at: Position, log_id: Option<u64>) -> Result<UnitHeader, String> {
         let header = UnitHeader::parse(bytes)?;
         if header.at != at {
-            return Err(format!("unit header of another place: {}", header.at));
+            return Err(format!("misplaced unit header, written for {}", header.at));
         }
         if log_id.is_some_and(|log_id| header.log_id != log_id) {
             return Err("unit header of another log".into());
@@ -158,7 +158,7 @@ impl UnitHeader {
         let stated = from.u32("crc").map_err(truncated)?;
         let computed = crc32fast::hash(&bytes[..UNIT_HEADER_BYTES - 4]);
         if stated != computed {
-            return Err(format!("unit header has crc {computed:08x}, stated is {stated:08x}"));
+            return Err(format!("unit header has crc {computed:08x}, expected {stated:08x}"));
         }
         Ok(UnitHeader {
             at: Position { segment, offset },
@@ -221,10 +221,10 @@ fn check_prefix(bytes: &[u8], at: Position) -> Result<u8, String> {
     let stated = from.u32("crc").map_err(words)?;
     let computed = head_crc(prefix, head);
     if stated != computed {
-        return Err(format!("record head has crc {computed:08x}, stated is {stated:08x}"));
+        return Err(format!("record head has crc {computed:08x}, expected {stated:08x}"));
     }
     if (Position { segment, offset }) != at {
-        return Err(format!("record of another place: segment {segment} offset {offset}"));
+        return Err(format!("misplaced record, written for segment {segment} offset {offset}"));
     }
     if reserved != 0 {
         return Err(format!("record head with reserved byte {reserved:02x}"));
@@ -408,10 +408,10 @@ mod tests {
     fn a_unit_of_another_place_or_log_is_refused() {
         let bytes = unit(&records());
         let header = &bytes[..UNIT_HEADER_BYTES];
-        assert!(UnitHeader::decode(header, AT.plus(1), Some(7)).unwrap_err().contains("another place"));
+        assert!(UnitHeader::decode(header, AT.plus(1), Some(7)).unwrap_err().contains("misplaced"));
         assert!(UnitHeader::decode(header, AT, Some(8)).unwrap_err().contains("another log"));
         let head = &bytes[UNIT_HEADER_BYTES..UNIT_HEADER_BYTES + RECORD_PREFIX_BYTES + 10];
-        assert!(check_head(head, AT).unwrap_err().to_string().contains("another place"));
+        assert!(check_head(head, AT).unwrap_err().to_string().contains("misplaced"));
     }
 
     #[test]

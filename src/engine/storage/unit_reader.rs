@@ -113,7 +113,7 @@ pub(super) fn record_at<B: LogBytes>(
     let bad = |what| Ok(Err(Fault::Bad(what)));
     let left = (end - u64::from(at.offset)) as usize;
     if left < RECORD_PREFIX_BYTES {
-        return bad(format!("{left} bytes left over behind the unit's last record"));
+        return bad(format!("{left} bytes left over after the unit's last record"));
     }
     let prefix = bytes.bytes_at(at, RECORD_PREFIX_BYTES)?;
     if prefix.len() < RECORD_PREFIX_BYTES {

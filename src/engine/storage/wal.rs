@@ -160,7 +160,7 @@ impl<Fs: Files> Wal<Fs> {
             // confirm that.
             let expected = segments.last_key_value().map_or(number, |(last, _)| last + 1);
             if number != expected {
-                let reason = format!("{} is there, and segments are numbered without gaps", segment_name(number));
+                let reason = format!("{} exists, and segments are numbered without gaps", segment_name(number));
                 let file = files.path(&segment_name(expected));
                 return Err(OpenError::Missing { file, reason });
             }
@@ -291,7 +291,7 @@ impl<Fs: Files> Wal<Fs> {
         }
         tip.end = end;
         if self.refused.take().is_some() {
-            log::info!("the disk has room again: the log goes on at {at}");
+            log::info!("the disk has space again: the log continues at {at}");
         }
         for record in buffer.records() {
             if let Some(slot) = record.slot {
@@ -307,7 +307,7 @@ impl<Fs: Files> Wal<Fs> {
     /// exceeded.
     fn note_refused(&mut self, attempt: Refused, failure: &Failure) {
         if self.refused.replace(attempt).is_none() {
-            log::error!("{failure}; this node promises nothing until there is room, and tries again: make room");
+            log::error!("{failure}; this node makes no promises until there is space, and retries: free disk space");
         }
     }
 

@@ -62,7 +62,7 @@ impl<F: Files> Turn<F> {
             other => other.to_string(),
         };
         let reason = format!(
-            "its files cannot be used ({cause}). It exits for a restart if they come back whole. Until then its memory \
+            "its files cannot be used ({cause}). It exits for a restart if they come back intact. Until then its memory \
              may be the last copy of the data: unless the other nodes serve, run `synod backup` before you stop it \
              (docs/troubleshooting.md, \"Damage\")"
         );

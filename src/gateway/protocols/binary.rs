@@ -239,7 +239,9 @@ impl BinarySession {
                 buffers.frame_taken();
                 self.refuse_request(context, request_id, refusal)
             }
-            (Err(_), Some(_)) => Step::Refuse(ErrorCode::NotAllowed, format!("a frame of {bytes} bytes is no request")),
+            (Err(_), Some(_)) => {
+                Step::Refuse(ErrorCode::NotAllowed, format!("a frame of {bytes} bytes is not a request"))
+            }
             (Err(_), None) if !context.client.has_input_ended => {
                 buffers.settle(context.now, 0);
                 Step::NeedsInput
@@ -288,7 +290,7 @@ impl BinarySession {
             let refusal = |_: &Context<'_>| Outcome::NotDone {
                 code: Code::BadRequest,
                 retry_after_ms: 0,
-                detail: "the low mark is not between 1 and the number".into(),
+                detail: "the low mark is not between 1 and the request number".into(),
             };
             context.admit_local(id, &request.op, refusal);
             return Step::Taken;
@@ -314,7 +316,7 @@ fn id_in_flight(id: u64) -> Step {
 fn await_rest(context: &mut Context<'_>) -> Step {
     let Context { client, shared, now, .. } = context;
     if client.has_input_ended && !client.buffers.input.is_empty() {
-        let detail = "the connection ended within a frame";
+        let detail = "the connection ended in the middle of a frame";
         shared.monitor.connection_error(&client.address(), ErrorCode::BadBody, detail, *now);
         client.buffers.discard_input();
     }

@@ -39,7 +39,7 @@ pub(crate) fn open_command(shared: &mut Shared, requester: Requester) -> Option<
     let queries = &mut shared.queries;
     queries.commands_in_turn += 1;
     if queries.commands_in_turn > NODE_COMMANDS_PER_TURN || queries.commands_running >= NODE_COMMANDS_MAX {
-        answer(shared, requester, "ERR busy too many commands of other nodes\n".into());
+        answer(shared, requester, "ERR busy too many commands from other nodes\n".into());
         return None;
     }
     queries.commands_begun += 1;

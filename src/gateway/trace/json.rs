@@ -25,7 +25,7 @@ pub type Name = Cow<'static, str>;
 
 /// Why a JSON value is not a report.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not a report of a node: {field} is not {expected}")]
+#[error("not a node report: {field} is not {expected}")]
 pub struct ReportError {
     /// Name of the field, or of the whole.
     pub field: String,

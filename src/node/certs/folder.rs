@@ -461,8 +461,8 @@ pub fn parse_host(host: &str) -> Result<String, String> {
     match name.len() <= 253 && name.strip_prefix("*.").unwrap_or(name).split('.').all(is_label) {
         true => Ok(name.to_ascii_lowercase()),
         false => Err(format!(
-            "{host:?} is not a host name or an IP address; leave out any scheme and port, and write other letters than \
-             ASCII as punycode"
+            "{host:?} is not a host name or an IP address; leave out any scheme and port, and write non-ASCII \
+             letters as punycode"
         )),
     }
 }

@@ -204,7 +204,7 @@ impl Flags {
             return range("--snapshot-bytes", "16MiB to 1TiB");
         }
         if self.quota.is_some_and(|bytes| bytes < QUOTA_BYTES_MIN) {
-            return range("--quota", "at least 64KiB; without the flag, it follows from the memory");
+            return range("--quota", "at least 64KiB; without the flag, it is derived from the available memory");
         }
         if self.queue_bytes.is_some_and(|bytes| bytes < QUEUE_BYTES_MIN) {
             return range("--queue-bytes", "at least 4MiB");

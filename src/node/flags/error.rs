@@ -22,10 +22,10 @@ pub enum UsageError {
     #[error("{flag} '{given}' is not HOST:PORT")]
     Address { flag: &'static str, given: String },
     /// `--http-host` is more than a name.
-    #[error("--http-host '{given}' is not a host name alone, such as db1.example")]
+    #[error("--http-host '{given}' is not a plain host name, such as db1.example")]
     HttpHost { given: String },
     /// `--redis-advertise` without a port to advertise.
-    #[error("--redis-advertise needs --redis-listen, the port that it is about")]
+    #[error("--redis-advertise needs --redis-listen, the port that it advertises")]
     NoRedisPort,
     /// TLS needs more than the given flags.
     #[error("{given} needs {missing}, too: TLS takes --tls-cert, --tls-key and --tls-ca together")]
@@ -36,8 +36,8 @@ pub enum UsageError {
     /// The data directory does not exist, and its name has a control character, such as the carriage return of a script
     /// with CR LF line ends.
     #[error(
-        "--data-dir {given:?} does not exist, and its name has a control character: was a script saved with the line \
-         ends of Windows?"
+        "--data-dir {given:?} does not exist, and its name has a control character: was a script saved with \
+         Windows line endings?"
     )]
     DataDirectory { given: PathBuf },
     /// `--users` without `--tls-mode require`: whoever says HELLO as a node could do everything.
@@ -54,7 +54,7 @@ pub enum UsageError {
     #[error("--join is missing: give the address of any node, such as --join 10.0.0.1:7001, or the list --cluster")]
     NoList,
     /// Both of them.
-    #[error("--join and --cluster exclude each other: to switch to --join, remove --cluster and SYNOD_CLUSTER")]
+    #[error("--join and --cluster are mutually exclusive: to switch to --join, remove --cluster and SYNOD_CLUSTER")]
     JoinAndCluster,
     /// `--join` does not say where this node is, and no other flag does.
     #[error("--join needs this node's own address: give --advertise HOST:PORT, or --listen")]
@@ -66,7 +66,7 @@ pub enum UsageError {
     )]
     OtherPortsOpen { given: &'static str },
     /// The Redis password is given both as a variable and as a file.
-    #[error("SYNOD_REDIS_PASSWORD and --redis-password-file exclude each other: remove one")]
+    #[error("SYNOD_REDIS_PASSWORD and --redis-password-file are mutually exclusive: remove one")]
     TwoPasswords,
     /// The file has no usable password.
     #[error("--redis-password-file {file:?}: {cause}")]

@@ -151,8 +151,8 @@ pub struct Flags {
     #[arg(long, env = "SYNOD_ID", value_name = "ID|auto|ordinal")]
     pub id: OwnId,
 
-    /// Instead of --join, all nodes: ID=HOST:PORT,ID=HOST:PORT,... Whenever all of them have empty directories, they found
-    /// a new cluster. Later, the list only supplies addresses, and `synod members` changes the members
+    /// Instead of --join, all nodes: ID=HOST:PORT,ID=HOST:PORT,... Whenever all of them have empty directories, they
+    /// initialize a new cluster. Later, the list only supplies addresses, and `synod members` changes the members
     #[arg(long, env = "SYNOD_CLUSTER", value_name = "LIST", default_value = "", hide_default_value = true, value_parser = ClusterList::or_none)]
     pub cluster: ClusterList,
 

@@ -63,7 +63,7 @@ mod tests {
             (from_file(b"caf\xe9"), "it is not UTF-8 text"),
             (from_file(&[b'x'; BYTES_MAX + 1]), "at most 4096 bytes"),
             (read(None, missing), "No such file"),
-            (read(Some("x".into()), missing), "exclude each other"),
+            (read(Some("x".into()), missing), "are mutually exclusive"),
         ] {
             let error = result.unwrap_err().to_string();
             assert!(error.contains(cause), "{error}");

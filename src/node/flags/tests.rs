@@ -44,9 +44,9 @@ fn with_join_the_own_address_comes_from_an_entry_or_from_either_flag() {
     for (line, cause) in [
         ("--id 4", "--join is missing"),
         ("--id 4 --join a:1", "give --advertise"),
-        ("--id 1 --join a:1 --cluster 1=a:1", "exclude each other"),
+        ("--id 1 --join a:1 --cluster 1=a:1", "are mutually exclusive"),
         ("--id 1 --join a:1,b", "'b' is not HOST:PORT"),
-        ("--id 1 --join 1=a:1,1=b:2", "id 1 stands twice"),
+        ("--id 1 --join 1=a:1,1=b:2", "duplicate node id 1"),
         ("--id auto --join a:1 --listen d:4", "matches no entry"),
     ] {
         let error = addresses(line).unwrap_err();
@@ -99,10 +99,10 @@ fn bad_combinations_are_named_in_one_line() {
         (&["--id", "4", "--cluster", THREE], "--id 4 is not in --cluster"),
         (&["--id", "0", "--cluster", THREE], "1 to 65535, `auto` or `ordinal`"),
         (&["--id", "auto", "--cluster", THREE], "matches no entry"),
-        (&["--id", "1", "--cluster", "1=a:1,1=b:1"], "id 1 stands twice"),
-        (&["--id", "1", "--cluster", "1=a:1,2=a:1"], "a:1 stands twice"),
+        (&["--id", "1", "--cluster", "1=a:1,1=b:1"], "duplicate node id 1"),
+        (&["--id", "1", "--cluster", "1=a:1,2=a:1"], "duplicate address a:1"),
         (&["--id", "1", "--cluster", "1=a"], "not HOST:PORT"),
-        (&["--id", "1", "--cluster", "0=a:1"], "'0' is no node id"),
+        (&["--id", "1", "--cluster", "0=a:1"], "'0' is not a node id"),
         (&["--id", "1", "--cluster", ""], "--join is missing"),
         (&["--id", "1", "--cluster", "a:1"], "not ID=HOST:PORT"),
         (&["--id", "1", "--cluster", THREE, "--heartbeat", "101ms"], "--heartbeat 101ms × 3"),
@@ -114,7 +114,7 @@ fn bad_combinations_are_named_in_one_line() {
         (&["--id", "1", "--cluster", THREE, "--http-listen", "9100"], "--http-listen '9100' is not HOST:PORT"),
         (
             &["--id", "1", "--cluster", THREE, "--http-host", "http://db1:80"],
-            "--http-host 'http://db1:80' is not a host name alone",
+            "--http-host 'http://db1:80' is not a plain host name",
         ),
         (&["--id", "1", "--cluster", THREE, "--segment-bytes", "1MiB"], "--segment-bytes must be"),
         (&["--id", "1", "--cluster", THREE, "--redis-advertise", "db1:7201"], "--redis-advertise needs --redis-listen"),

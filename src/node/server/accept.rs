@@ -109,7 +109,7 @@ fn bind(text: &str) -> Result<Vec<TcpListener>, ServerError> {
 /// only one family.
 fn bind_each_family(mut found: Vec<SocketAddr>) -> io::Result<Vec<TcpListener>> {
     found.sort_by_key(SocketAddr::is_ipv6);
-    let mut last = io::Error::new(ErrorKind::NotFound, "the name stands for no address");
+    let mut last = io::Error::new(ErrorKind::NotFound, "the name resolves to no address");
     let (mut listeners, mut bound) = (Vec::new(), None::<SocketAddr>);
     for mut address in found {
         match bound {
@@ -132,7 +132,9 @@ fn bind_each_family(mut found: Vec<SocketAddr>) -> io::Result<Vec<TcpListener>> 
 
 fn not_found(text: &str, error: &io::Error) -> io::Error {
     let port = text.rsplit(':').next().unwrap_or_default();
-    io::Error::other(format!("{error}; an IP address needs no name server, and 0.0.0.0:{port} means all of them"))
+    io::Error::other(format!(
+        "{error}; an IP address needs no name server, and 0.0.0.0:{port} listens on all interfaces"
+    ))
 }
 
 /// Whether this machine lacks the address or its family, or the address is link-local and names no interface.
@@ -206,7 +208,7 @@ impl Server {
         let is_crowded = is_spoken_for || !self.has_descriptor_for(Port::Debug);
         if is_crowded && let Some(oldest) = self.oldest_fresh() {
             // Peers must be able to connect, so the oldest connection without a HELLO is closed at once.
-            let detail = "said nothing, and others wait";
+            let detail = "sent nothing while other connections were waiting";
             self.refuse_link(oldest, ErrorCode::TooManyConnections, detail, Some(machine), now);
             self.flush_link(oldest, now);
             self.close(oldest, "", now);

@@ -33,7 +33,7 @@ impl Server {
             let remotes = match self.join[index].all() {
                 Ok(remotes) if probes.len() + remotes.len() <= PROBES_MAX => remotes.to_vec(),
                 Ok(_) => {
-                    let reason = format!("--join stands for more than {PROBES_MAX} addresses");
+                    let reason = format!("--join resolves to more than {PROBES_MAX} addresses");
                     probes.push((probe(name.clone(), reason), None));
                     continue;
                 }

@@ -114,7 +114,7 @@ impl Server {
             return self.gateway.on_input_ended(number);
         };
         if !side.buffers.input.is_empty() {
-            self.count_error(number, None, ErrorCode::BadBody, "the connection ended within a frame", now);
+            self.count_error(number, None, ErrorCode::BadBody, "the connection ended in the middle of a frame", now);
         }
         self.close(number, "closed by the other side", now);
     }

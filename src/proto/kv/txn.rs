@@ -498,7 +498,7 @@ impl ActionError {
         match self {
             ActionError::NotANumber => "the value is not a whole number",
             ActionError::NotADecimal => "the value is not a decimal number",
-            ActionError::Overflow => "the result is outside the range of numbers",
+            ActionError::Overflow => "the result is out of range",
             ActionError::TooLarge => {
                 "the value or the answer would be too large (until synod finish-upgrade has run, a value has at most 1 MiB)"
             }

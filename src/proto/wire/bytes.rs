@@ -440,14 +440,14 @@ impl fmt::Display for DecodeError {
             DecodeError::Truncated { field, needed, left } => {
                 write!(f, "truncated at {field}: {needed} bytes needed, {left} left")
             }
-            DecodeError::TrailingBytes { count } => write!(f, "{count} bytes left over behind the last field"),
+            DecodeError::TrailingBytes { count } => write!(f, "{count} bytes left over after the last field"),
             DecodeError::OutOfRange { field, value } => write!(f, "{field} cannot be {value}"),
             DecodeError::Unknown { field, byte } => write!(f, "unknown {field} 0x{byte:02x}"),
             DecodeError::NotUtf8 { field } => write!(f, "{field} is not UTF-8"),
-            DecodeError::Malformed { field } => write!(f, "{field} does not have its form"),
+            DecodeError::Malformed { field } => write!(f, "{field} is malformed"),
             DecodeError::NotAscending { field } => write!(f, "{field} is not in ascending order"),
             DecodeError::BodyChecksum { stated, computed } => {
-                write!(f, "entry body has crc {computed:08x}, stated is {stated:08x}")
+                write!(f, "entry body has crc {computed:08x}, expected {stated:08x}")
             }
             DecodeError::BadMagic => write!(f, "the HELLO does not begin with Synod's magic"),
             DecodeError::Version { min, max } => {

@@ -159,10 +159,10 @@ impl FrameError {
 impl fmt::Display for FrameError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            FrameError::TooLong { length, limit } => write!(f, "frame of {length} bytes, at most {limit} now"),
-            FrameError::TooShort { length } => write!(f, "frame of {length} bytes, at least {FRAME_BYTES_MIN}"),
+            FrameError::TooLong { length, limit } => write!(f, "frame of {length} bytes; the current limit is {limit}"),
+            FrameError::TooShort { length } => write!(f, "frame of {length} bytes; the minimum is {FRAME_BYTES_MIN}"),
             FrameError::Checksum { stated, computed } => {
-                write!(f, "frame has crc {computed:08x}, stated is {stated:08x}")
+                write!(f, "frame has crc {computed:08x}, expected {stated:08x}")
             }
             FrameError::UnknownType { byte } => write!(f, "unknown frame type 0x{byte:02x}"),
             FrameError::UnknownFlags { byte } => write!(f, "unknown flags 0x{byte:02x}"),

@@ -30,7 +30,7 @@ impl InitRequest {
         let (base, mut above) = (self.founders[0].0.base, NodeId(0));
         for (entry, address) in &self.founders {
             if entry.node <= std::mem::replace(&mut above, entry.node) {
-                return Err("node ids ascend from 1".into());
+                return Err("node ids must be at least 1, and in ascending order".into());
             }
             if entry.base != base {
                 return Err("all nodes of a new cluster must hold the same backup, or none".into());

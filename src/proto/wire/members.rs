@@ -125,7 +125,7 @@ impl MembersRequest {
         let mut nodes: Vec<NodeId> = add.iter().map(|new| new.node).chain(others.iter().copied()).collect();
         nodes.sort_unstable();
         if nodes.first() == Some(&NodeId(0)) {
-            return Err("node ids begin with 1".into());
+            return Err("node ids start at 1".into());
         }
         if let Some(twice) = nodes.windows(2).find(|pair| pair[0] == pair[1]) {
             return Err(format!("{} is named twice", twice[0]));

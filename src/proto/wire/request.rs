@@ -336,7 +336,7 @@ impl Request {
         if op.is_numbered() && is_named && self.number >= 1 && self.low <= self.number {
             return check_counter("write number", self.number).and_then(|()| check_counter("time", valid_until.0));
         }
-        let words = "a client without a session names its id, a number, a low mark up to it, and a time";
+        let words = "a client without a session must send its id, a number, a low mark up to it, and a time limit";
         Err((Code::BadRequest, format!("{}: {words}", op.name())))
     }
 
@@ -359,7 +359,11 @@ impl Request {
         }
         let low_range = if is_numbered { 1..=self.number } else { 0..=0 };
         if !low_range.contains(&self.low) {
-            return bad(if is_numbered { "the low mark is not between 1 and the number" } else { "has a low mark" });
+            return bad(if is_numbered {
+                "the low mark is not between 1 and the request number"
+            } else {
+                "has a low mark"
+            });
         }
         Ok(())
     }
@@ -471,10 +475,10 @@ fn check_txn(txn: &Txn) -> Result<(), (Code, String)> {
 
 fn check_ttl(ttl: Ttl) -> Result<(), (Code, String)> {
     match ttl {
-        Ttl::After(0) => Err((Code::BadRequest, "a time to live of zero: use del".into())),
+        Ttl::After(0) => Err((Code::BadRequest, "a TTL must be above zero: use del".into())),
         Ttl::After(ms) if ms > TTL_MS_MAX => {
             let days = TTL_MS_MAX / (24 * 60 * 60 * 1000);
-            Err((Code::BadRequest, format!("a time to live of {ms} ms, at most {days} days")))
+            Err((Code::BadRequest, format!("a TTL of {ms} ms, at most {days} days")))
         }
         _ => Ok(()),
     }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 const COMMAND_NAMES_MAX: usize = 1024;
 /// A pattern of channels must fit into a question to the other nodes.
 const PATTERN_BYTES_MAX: usize = 2048;
-const LONG_PATTERN: Error = error::fixed("ERR the pattern has at most 2048 bytes");
+const LONG_PATTERN: Error = error::fixed("ERR the pattern can have at most 2048 bytes");
 
 pub(super) fn wait(words: Words<'_>) -> Parsed {
     number::integer(&words[0])?;

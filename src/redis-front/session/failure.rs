@@ -92,7 +92,7 @@ impl Pipeline {
         }
         let words = match failure.code {
             Code::Busy | Code::ShuttingDown if !failure.detail.is_empty() => &failure.detail,
-            Code::Busy => "too much to do",
+            Code::Busy => "overloaded",
             Code::ShuttingDown => "this node is shutting down",
             Code::Diverged => "this node has damaged data",
             Code::NoLeader | Code::NotLeader => "no leader at present",

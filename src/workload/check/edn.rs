@@ -480,11 +480,11 @@ mod tests {
     fn what_is_no_edn_is_refused_with_its_line_and_never_a_panic() {
         let nested = "[".repeat(100_000);
         let table = [
-            ("{:a", "the file ends within a form"),
-            ("{:a 1", "the file ends within a form"),
+            ("{:a", "the file ends in the middle of a form"),
+            ("{:a 1", "the file ends in the middle of a form"),
             ("{:a}", "a map needs a value for each key"),
-            ("{:a \"", "the file ends within a string"),
-            ("{:a \"\\", "the file ends within a string"),
+            ("{:a \"", "the file ends in the middle of a string"),
+            ("{:a \"\\", "the file ends in the middle of a string"),
             ("{:a \"\\q\"}", "string \"\\q\": invalid escape at line 1 column 3"),
             ("{:a )}", ") where a form was expected"),
             ("{:a \\", "the end where a form was expected"),

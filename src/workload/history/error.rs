@@ -19,7 +19,7 @@ pub enum LineError {
     #[error("the field \"{0}\" is missing")]
     Missing(&'static str),
     /// A field has an invalid value.
-    #[error("\"{name}\" must be {expected}, and is {found}")]
+    #[error("\"{name}\" must be {expected}, but is {found}")]
     Field { name: &'static str, expected: &'static str, found: String },
     /// The process began a second operation before its first one ended.
     #[error("the process has an operation open since line {since}")]
@@ -34,7 +34,7 @@ pub enum LineError {
         since: u64,
     },
     /// A completion without an invocation.
-    #[error("an end, but the process has no operation open")]
+    #[error("a completion, but the process has no operation open")]
     NotOpen,
     /// A completion whose `f` or key differs from the invocation.
     #[error("\"f\" and \"key\" are not those of line {invoked}")]

@@ -78,7 +78,7 @@ impl fmt::Display for Stop {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Stop::Unexpected { at, client, expected, found } => {
-                write!(f, "{at}: {client}: expected {expected}, and it was {found}")
+                write!(f, "{at}: {client}: expected {expected}, but it was {found}")
             }
             Stop::Script { at, client, why } => write!(f, "{at}: {client}: {why}"),
             Stop::Load { why, .. } => write!(f, "the keys could not be loaded: {why}"),

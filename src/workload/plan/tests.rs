@@ -193,12 +193,12 @@ fn a_watch_goes_on_where_the_last_command_of_its_client_has_looked() {
 fn an_expectation_that_fails_stops_the_run_and_says_what_was_found() {
     assert_eq!(
         world("put a 1\nget a\nexpect value 2\nput a 3").stopped(),
-        "line 3, column 1: main: expected value = \"2\", and it was done: found, value \"1\""
+        "line 3, column 1: main: expected value = \"2\", but it was done: found, value \"1\""
     );
-    assert_eq!(world("get a\nexpect ok").stopped(), "line 2, column 1: main: expected ok, and it was done: not_found");
+    assert_eq!(world("get a\nexpect ok").stopped(), "line 2, column 1: main: expected ok, but it was done: not_found");
     let mut lost = world("put a 1\nexpect done");
     lost.refuse = |_, _| unknown();
-    assert!(lost.stopped().ends_with("expected done, and it was unknown: the leader was lost"));
+    assert!(lost.stopped().ends_with("expected done, but it was unknown: the leader was lost"));
     let mut lost = world("put a 1\nexpect unknown\nexpect leader_lost");
     lost.refuse = |_, _| unknown();
     assert_eq!(lost.stopped(), "not stopped");

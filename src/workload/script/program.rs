@@ -227,7 +227,7 @@ impl Program {
         for (step, at) in self.code.iter().zip(&self.positions) {
             let Step::Command(template) = step else { continue };
             let why = match &template.pattern {
-                DataCommand::Get { stale: true, .. } => "a stale read may return an old value and be right",
+                DataCommand::Get { stale: true, .. } => "a stale read is allowed to return an old value",
                 DataCommand::FinishUpgrade => "it changes no key",
                 _ => continue,
             };

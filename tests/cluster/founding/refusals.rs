@@ -77,7 +77,7 @@ fn a_node_refuses_a_request_for_another_directory() {
     let mut node = Node::restored(1, BACKUP);
     let other_incarnation = Node::with(1, Origin::Backup(BACKUP), |settings| settings.incarnation.token += 1);
     for named in [other_incarnation, Node::restored(1, OTHER_BACKUP), Node::waiting(1), Node::restored(2, BACKUP)] {
-        assert_refuses(&mut node, &init_of(&[&named]), &[], "another data directory than that of n1");
+        assert_refuses(&mut node, &init_of(&[&named]), &[], "a different data directory from that of n1");
     }
 }
 
@@ -112,7 +112,7 @@ fn a_node_refuses_if_any_of_its_addresses_leads_to_another_cluster_or_founding()
         (renamed, "leads to a node with --cluster-name \"other\""),
         (founded, "leads to n3 of cluster"),
         (recovering(), "leads to n1, which was a member of a cluster"),
-        (second.emptied(), "leads to another data directory of n3"),
+        (second.emptied(), "leads to a data directory of n3 other than"),
         (founding(&[]), "leads to n4, which is initializing a cluster of n4"),
         (founding(&[&second]), "leads to n4, which is initializing a cluster of n3 n4"),
         (Node::listing(4, &[4, 6]), "leads to n4, which is initializing a cluster of n4 n6"),
@@ -196,8 +196,8 @@ fn a_request_is_refused_if_it_is_malformed_or_forwarded_or_the_node_shuts_down()
     portless.founders[1].1 = "nowhere".into();
     for (malformed, words) in [
         (init_of(&[]), "a new cluster has 1 to"),
-        (init_of(&[&second, &node]), "node ids ascend"),
-        (init_of(&[&node, &node]), "node ids ascend"),
+        (init_of(&[&second, &node]), "in ascending order"),
+        (init_of(&[&node, &node]), "in ascending order"),
         (init_of(&[&node, &Node::restored(2, BACKUP)]), "the same backup"),
         (portless, "is not host:port"),
     ] {

@@ -199,7 +199,7 @@ fn a_node_with_a_wrong_certificate_is_named_on_both_sides_and_joins_once_it_has_
     for id in cluster.ids() {
         cluster.start_node(id).expect("its files fit each other");
     }
-    let [refusal, meaning] = ["was signed by no CA in", "its --tls-ca does not contain"];
+    let [refusal, meaning] = ["was not signed by any CA in", "its --tls-ca does not contain"];
     let until = now() + PATIENCE;
     let says = |cluster: &TestCluster, node: &str, words: &str| {
         let mut lines = cluster.log().iter();

@@ -51,10 +51,10 @@ fn refused(cluster: &mut TestCluster, directory: &Path) -> [Refused; 4] {
     fs::write(&ca, all.concat()).expect("it can be written");
     let refused = |own: Files, logged, reported| Refused { files: Files { ca: ca.clone(), ..own }, logged, reported };
     let cases = [
-        refused(user(&stranger, "admin"), &["was signed by no CA in"], "signed by a CA that its --tls-ca"),
+        refused(user(&stranger, "admin"), &["was not signed by any CA in"], "signed by a CA that its --tls-ca"),
         refused(
             user(&shop, "admin"),
-            &["is for cluster \"shop\"", "is of another cluster"],
+            &["is for cluster \"shop\"", "belongs to another cluster"],
             "this side belongs to \"shop\"",
         ),
         refused(user(folder, "late"), &["expired at"], "has expired, or a clock is wrong"),

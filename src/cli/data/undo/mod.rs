@@ -80,7 +80,7 @@ pub(in crate::cli) fn run(global: &Global, args: &UndoArgs) -> io::Result<u8> {
     };
     // A relative time means a later point on each run, so a second run could delete what the first has restored.
     if args.yes && !args.dry_run && matches!(args.to, Some(Point::Time(Moment::Ago(_)))) {
-        let words = "--yes needs a revision or date, because a time ago moves on; --dry-run prints the revision";
+        let words = "--yes needs a revision or date, because a relative time drifts; --dry-run prints the revision";
         return refuse(&ParseError::usage(words));
     }
     let asks = args.to.is_some() && !args.yes && !args.dry_run;

@@ -64,7 +64,7 @@ enum Action<'a> {
 /// The operating system failed this process, or a change cannot be written.
 pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand, more: &MoreFlags) -> io::Result<u8> {
     let DataCommand::Watch { initial, debounce, command: words, .. } = &mut command else {
-        return refuse(&ParseError::usage("this is no watch"));
+        return refuse(&ParseError::usage("this command is not a watch"));
     };
     let (has_present, words) = (*initial, std::mem::take(words));
     let quiet = match debounce.as_deref().map(parse_quiet).transpose() {

@@ -274,7 +274,7 @@ pub enum Item {
 
 /// The digest of the content differs from the stated one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the content has digest {found:016x}, stated is {stated:016x}")]
+#[error("the content has digest {found:016x}, expected {stated:016x}")]
 pub struct Mismatch {
     /// The digest that the state or the snapshot states.
     pub stated: u64,

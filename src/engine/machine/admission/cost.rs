@@ -109,7 +109,7 @@ impl Admission<'_> {
     /// memory for them, so any size is taken while some of it is left.
     pub(in crate::machine) fn check_large_reply(&self) -> Result<(), Shortage> {
         match self.free_large_reply_bytes {
-            0 => Err(Shortage::Replies(refuse(Code::Busy, "large replies fill their memory".into()))),
+            0 => Err(Shortage::Replies(refuse(Code::Busy, "the memory for large replies is full".into()))),
             _ => Ok(()),
         }
     }

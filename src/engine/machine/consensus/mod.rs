@@ -206,7 +206,7 @@ impl Consensus {
         directives.extend(self.identity.dial_list().keys().map(|peer| Directive::Refuse {
             peer: *peer,
             code: ErrorCode::Replaced,
-            detail: format!("this node begins a new life, incarnation {incarnation}"),
+            detail: format!("this node starts over as incarnation {incarnation}"),
         }));
     }
 

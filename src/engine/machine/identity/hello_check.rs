@@ -90,7 +90,7 @@ fn check_founded(identity: &Identity, hello: &Hello, peer: &NodeHello) -> Result
         // A newer generation is a node that lost its memory and says so; the same one with another token is not.
         Some(known) if peer.incarnation != known && peer.incarnation.generation <= known.generation => {
             let words = format!(
-                "n{} comes with incarnation {}, remembered is {known}: its data directory was lost or replaced, \
+                "n{} has incarnation {}, expected {known}: its data directory was lost or replaced, \
                  and it must not vote before it has recovered",
                 peer.node.0, peer.incarnation
             );
@@ -114,7 +114,7 @@ fn check_unfounded(identity: &Identity, peer: &NodeHello) -> Result<(), (ErrorCo
     if peer.base != identity.info.base {
         let (theirs, own) = (peer.base, identity.info.base);
         return refuse(format!(
-            "n{}'s log begins behind slot {} (digest {:016x}), this node's behind slot {} (digest {:016x}): restored from \
+            "n{}'s log begins after slot {} (digest {:016x}), this node's after slot {} (digest {:016x}): restored from \
              different backups; restore all nodes from one",
             peer.node.0, theirs.slot, theirs.digest, own.slot, own.digest
         ));
@@ -123,7 +123,7 @@ fn check_unfounded(identity: &Identity, peer: &NodeHello) -> Result<(), (ErrorCo
     let with_it = identity.founding.roster_with(own, (peer.node, (peer.incarnation, peer.base)));
     // With `--join`, the operator chooses the roster.
     if identity.join.is_none() && with_it.is_some_and(|roster| identity.founding.was_replaced(&roster)) {
-        let words = format!("n{}: two data directories go by this id; keep one of them running", peer.node.0);
+        let words = format!("n{}: two data directories have this id; keep one of them running", peer.node.0);
         return Err((ErrorCode::WrongIncarnation, words));
     }
     Ok(())

@@ -209,7 +209,7 @@ impl Identity {
         } else if self.lost_state().is_some() || matches!(self.origin, Origin::Cluster(_)) {
             Err("it was a member of a cluster, and waits to recover: run `synod doctor`".into())
         } else if !roster.iter().any(is_own) {
-            Err(format!("the request names another data directory than that of {node}: run `synod init` again"))
+            Err(format!("the request names a different data directory from that of {node}: run `synod init` again"))
         } else if !self.founding.listed().iter().all(is_kept) {
             Err(format!(
                 "an earlier `synod init` has begun a cluster of {}: repeat that one, or move the data directories aside",
@@ -237,7 +237,8 @@ impl Identity {
             Err(format!("leads to {node}, which was a member of a cluster and waits to recover: run `synod doctor`"))
         } else if named(node).is_some_and(|entry| entry.incarnation != peer.incarnation) {
             Err(format!(
-                "leads to another data directory of {node} than the request names: keep one running, and run `synod init` again"
+                "leads to a data directory of {node} other than the one in the request: keep one running, \
+                 and run `synod init` again"
             ))
         } else if peer.listed.iter().any(|founder| named(*founder).is_none()) {
             Err(format!(
@@ -412,6 +413,6 @@ mod tests {
         assert_eq!(node.founding.roster(), both.roster());
         settings.nodes.clear();
         let late = init(&mut Identity::new(&settings), &both, &survey(&[]));
-        assert!(matches!(late, Err(InitRefusal::Final(why)) if why.contains("another data directory")));
+        assert!(matches!(late, Err(InitRefusal::Final(why)) if why.contains("a different data directory")));
     }
 }

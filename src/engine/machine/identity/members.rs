@@ -385,7 +385,7 @@ impl Members {
 
 fn not_a_member(node: NodeId, config: u64) -> String {
     match config {
-        UNFOUNDED => format!("node id {} is not of this cluster", node.0),
+        UNFOUNDED => format!("node id {} is not in this cluster", node.0),
         _ => format!("{node} is not a member in configuration {config}: `synod members add` adds it"),
     }
 }

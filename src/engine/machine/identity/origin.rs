@@ -48,7 +48,7 @@ impl Origin {
             Origin::Backup(own) if base == Some(own) => Ok(()),
             Origin::Cluster(own) if own == cluster_id(name, roster) => Ok(()),
             Origin::Backup(own) => Err(format!(
-                "the data directory of {node} holds a backup (slot {}, digest {:016x}) that is no part of this initialized cluster: \
+                "the data directory of {node} holds a backup (slot {}, digest {:016x}) that is not part of this initialized cluster: \
                  keep it, and run `synod status` for the next step",
                 own.slot, own.digest
             )),

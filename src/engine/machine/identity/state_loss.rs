@@ -296,7 +296,8 @@ impl StateLoss {
             Verdict::Fine => None,
             Verdict::Superseded => {
                 self.supersede(format!(
-                    "{from} knows a newer life of this node, {told}: another process runs under this id; stop one of the two"
+                    "{from} knows a newer incarnation of this node, {told}: another process runs under this id; \
+                     stop one of the two"
                 ));
                 None
             }
@@ -324,7 +325,7 @@ impl StateLoss {
     /// Votes of other nodes name a `generation` above `own`. Returns whether this node is lost or superseded because of that.
     pub(super) fn check_generation(&mut self, generation: u32, own: Incarnation, config: &Announcement) -> bool {
         let reason =
-            format!("votes of others name generation {generation} of this node, its own is {}", own.generation);
+            format!("other nodes' votes name generation {generation} of this node, but its own is {}", own.generation);
         match self.hear_generation(generation, own, config) {
             Verdict::Fine => return false,
             Verdict::Lost => self.lose(reason, 0),
@@ -349,7 +350,7 @@ impl StateLoss {
         let code = if start.counter == 0 { VoterCode::LogSetAside } else { VoterCode::LostState };
         let reason = match code {
             VoterCode::LogSetAside => "its log was damaged, and is set aside",
-            _ => "an earlier start of it found out that this data directory is not the one that voted",
+            _ => "an earlier start detected that this data directory is not the one that voted",
         };
         self.leave_whole(code, State::Lost { reason: reason.into(), mark: 0 });
     }

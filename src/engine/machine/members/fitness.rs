@@ -75,7 +75,7 @@ impl Fitness<'_> {
             _ if report.is_recovering => Err("is recovering".into()),
             _ if report.is_stalled => Err("waits for its disk".into()),
             None => Err(format!("is {} slots behind", self.lag(node).unwrap_or(0))),
-            Some(_) if reached.count() <= voters.len() / 2 => Err("reaches no majority of the voters".into()),
+            Some(_) if reached.count() <= voters.len() / 2 => Err("cannot reach a majority of the voters".into()),
             Some(since) => Ok(self.now.since(since)),
         }
     }

@@ -174,7 +174,7 @@ impl LogWalk {
                         return Ok(give(path, offset, Part::Unused(unused))?);
                     };
                     let next = next.at.offset;
-                    let what = format!("{fault}; {} bytes to offset {next} are no unit", next - at.offset);
+                    let what = format!("{fault}; {} bytes to offset {next} are not a valid unit", next - at.offset);
                     self.bad(path, offset, DamageKind::UnitHeader, what, at);
                     at.offset = next;
                     continue;
@@ -194,10 +194,7 @@ impl LogWalk {
         match self.end.take().filter(|end| *end != unit.synced) {
             None => Ok(()),
             Some(end) => {
-                let what = format!(
-                    "the unit here continues {}, and the last one before it that is whole ended at {end}",
-                    unit.synced
-                );
+                let what = format!("the unit here continues {}, but the last intact unit ended at {end}", unit.synced);
                 self.damage(path, at, DamageKind::UnitHeader, what, give)
             }
         }

@@ -107,7 +107,7 @@ impl<'a, F: File> Walk<'a, F> {
         let left = self.window.length().saturating_sub(at);
         let bytes = self.window.read(at, BLOCK_HEAD_BYTES)?;
         if bytes.len() < BLOCK_HEAD_BYTES {
-            return Ok(Err(format!("{left} bytes left where a block or the trailer should stand")));
+            return Ok(Err(format!("{left} bytes left where a block or the trailer was expected")));
         }
         if !bytes.starts_with(&BLOCK_MAGIC.to_be_bytes()) {
             return Ok(Err("neither a block nor the trailer".into()));
@@ -124,7 +124,7 @@ impl<'a, F: File> Walk<'a, F> {
     /// Reads a block with a good head and returns the place of the next one.
     fn block(&mut self, at: u64, head: BlockHead, give: Give<'_>) -> Result<u64, Ended> {
         if head.number != self.blocks + 1 && !self.is_damaged {
-            let what = format!("block {} where block {} should stand", head.number, self.blocks + 1);
+            let what = format!("block {} where block {} was expected", head.number, self.blocks + 1);
             self.damage(at, DamageKind::SnapshotBlock, what, give)?;
         }
         let part = Part::Block { number: head.number, items: head.items, bytes: head.length };
@@ -138,7 +138,7 @@ impl<'a, F: File> Walk<'a, F> {
             self.items(begin, bytes, head.items, give)?;
         } else {
             let (number, stated) = (head.number, head.crc);
-            let what = format!("block {number} has crc {computed:08x}, stated is {stated:08x}");
+            let what = format!("block {number} has crc {computed:08x}, expected {stated:08x}");
             self.damage(at, DamageKind::SnapshotBlock, what, give)?;
         }
         self.blocks = head.number;
@@ -189,7 +189,7 @@ impl<'a, F: File> Walk<'a, F> {
             let (has_blocks, has_items) = (self.blocks, self.items);
             Some(format!("{has_blocks} blocks with {has_items} items, the trailer says {blocks} with {items}"))
         } else if behind > 0 {
-            Some(format!("{behind} bytes behind the trailer"))
+            Some(format!("{behind} bytes after the trailer"))
         } else {
             checked.and_then(Result::err).map(|error| error.to_string())
         };

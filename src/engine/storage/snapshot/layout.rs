@@ -159,7 +159,7 @@ pub(in crate::storage) fn check_prefix(bytes: &[u8], path: &str) -> Result<usize
     let mut from = Reader::copying(bytes);
     let magic = from.slice(SNAPSHOT_MAGIC.len(), "magic").map_err(words)?;
     if magic != SNAPSHOT_MAGIC {
-        return Err(damage_of(path, 0, DamageKind::SnapshotHeader, "snapshot header without its magic".into()));
+        return Err(damage_of(path, 0, DamageKind::SnapshotHeader, "snapshot header has a wrong magic number".into()));
     }
     let found = from.u32("format").map_err(words)?;
     let length = from.u32("length").map_err(words)? as usize;
@@ -181,7 +181,7 @@ fn crc_holds(header: &[u8]) -> bool {
 
 pub(in crate::storage) fn check_header(bytes: &[u8]) -> Result<Header, String> {
     if !crc_holds(bytes) {
-        return Err("snapshot header whose crc is wrong".into());
+        return Err("snapshot header has a wrong crc".into());
     }
     Header::decode(&bytes[..bytes.len() - 4]).map_err(|error| format!("snapshot header: {error}"))
 }
@@ -213,7 +213,7 @@ impl BlockHead {
     pub(super) fn decode(bytes: &[u8], number: u32) -> Result<BlockHead, String> {
         let head = BlockHead::parse(bytes)?;
         if head.number != number {
-            return Err(format!("block {} where block {number} should stand", head.number));
+            return Err(format!("block {} where block {number} was expected", head.number));
         }
         Ok(head)
     }
@@ -224,7 +224,7 @@ impl BlockHead {
         let (content, crc) = bytes.split_at(BLOCK_HEAD_BYTES - 4);
         let (stated, computed) = (Reader::copying(crc).u32("crc").map_err(words)?, crc32fast::hash(content));
         if stated != computed {
-            return Err(format!("block head has crc {computed:08x}, stated is {stated:08x}"));
+            return Err(format!("block head has crc {computed:08x}, expected {stated:08x}"));
         }
         let mut from = Reader::copying(content);
         from.u32("magic").map_err(words)?;

@@ -48,7 +48,7 @@ impl<Fs: Files> Storage<Fs> {
                 }
                 Err(OpenError::Damage(damage)) => {
                     unreadable::confirm(&self.files, &damage)?;
-                    log::warn!("{damage}; an older snapshot is looked for");
+                    log::warn!("{damage}; looking for an older snapshot");
                     restart.damaged.push((slot, damage));
                 }
                 Err(error) => return Err(error),
@@ -92,7 +92,7 @@ impl<Fs: Files> Storage<Fs> {
         }
         self.files.rename(&name, &aside).map_err(failed)?;
         self.files.sync_directory().map_err(|source| Failure::new("sync", self.files.directory(), source))?;
-        log::warn!("{} was damaged, and is {aside} from now on", self.files.path(&name));
+        log::warn!("{} was damaged, and was renamed to {aside}", self.files.path(&name));
         Ok(())
     }
 

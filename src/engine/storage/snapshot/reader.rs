@@ -136,7 +136,7 @@ impl<F: File> SnapshotReader<F> {
         let offset = self.at;
         let left = self.length - offset;
         if left < TRAILER_BYTES as u64 {
-            return Err(self.damage(offset, format!("{left} bytes left where a block or the trailer should stand")));
+            return Err(self.damage(offset, format!("{left} bytes left where a block or the trailer was expected")));
         }
         let mut bytes = [0; TRAILER_BYTES];
         self.read(&mut bytes, offset)?;
@@ -160,7 +160,7 @@ impl<F: File> SnapshotReader<F> {
         self.block = block;
         let computed = crc32fast::hash(&self.block);
         if computed != head.crc {
-            let what = format!("block {} has crc {computed:08x}, stated is {:08x}", head.number, head.crc);
+            let what = format!("block {} has crc {computed:08x}, expected {:08x}", head.number, head.crc);
             return Err(self.damage(offset, what));
         }
         self.crc.update(head_bytes);
@@ -200,7 +200,7 @@ impl<F: File> SnapshotReader<F> {
         }
         let behind = self.length - self.at - TRAILER_BYTES as u64;
         if behind > 0 {
-            return Err(format!("{behind} bytes behind the trailer"));
+            return Err(format!("{behind} bytes after the trailer"));
         }
         Ok(())
     }

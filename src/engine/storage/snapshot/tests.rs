@@ -173,7 +173,7 @@ fn a_header_that_states_another_number_of_keys_is_refused_and_no_more_room_is_ma
         let summary = Summary { keys, ..state.begin_snapshot() };
         let slot = write_under(&disk, &mut state, &header(summary));
         let error = load(&disk, slot).unwrap_err().to_string();
-        assert!(error.contains(&format!("20 keys, stated are {keys}")), "{error}");
+        assert!(error.contains(&format!("20 keys, expected {keys}")), "{error}");
     }
 }
 

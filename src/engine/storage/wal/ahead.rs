@@ -116,7 +116,7 @@ impl<Fs: Files> Ahead<Fs> {
                 // The pause is only for a disk that reports free space and then has none.
                 let turns = if self.disk_has_space()? { FULL_DISK_TURNS } else { 0 };
                 if !std::mem::replace(&mut self.is_full_logged, true) {
-                    log::warn!("no room for another segment of the log, {left} bytes are left in this one: {failure}");
+                    log::warn!("no space for another log segment, {left} bytes are left in this one: {failure}");
                 }
                 if matches!(self.progress, Progress::Creating(_)) {
                     NewSegment::<Fs::File>::abandon(&self.files, number);

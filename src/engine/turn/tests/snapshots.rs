@@ -255,7 +255,7 @@ fn without_a_whole_snapshot_a_truncated_log_is_refused_and_left_as_it_is() {
     };
     assert!(matches!(why, OpenError::NoSnapshot { newest: None, .. }), "{why}");
     let words = why.to_string();
-    assert!(words.contains("there is none that is whole") && words.contains("offset"), "{words}");
+    assert!(words.contains("there is no intact snapshot") && words.contains("offset"), "{words}");
     assert_eq!(snapshots(&disk).len(), 2);
 }
 
@@ -295,7 +295,7 @@ fn without_room_for_it_a_snapshot_is_put_off_and_nothing_else_happens() {
     let (mut turn, mut env) = with_a_snapshot_under_way(&disk);
     disk.fail(DiskOp::Write, 3, Fault::NoSpace); // after those of the log and of `SYNCED`
     turn.run(&mut env).unwrap();
-    assert!(env.lines.iter().any(|line| line.contains("put off")), "{:#?}", env.lines);
+    assert!(env.lines.iter().any(|line| line.contains("postponed")), "{:#?}", env.lines);
     turn.run(&mut env).unwrap();
     assert!(snapshots(&disk).is_empty() && disk.list().unwrap().iter().all(|name| !name.ends_with(".tmp")));
     env.requests.push(TurnInput::TakeSnapshot);

@@ -56,7 +56,7 @@ impl PartialName {
         // The IETF draft quotes the key, and most clients do not.
         let key = key.strip_prefix('"').and_then(|key| key.strip_suffix('"')).unwrap_or(key);
         if key.is_empty() || key.len() > KEY_BYTES_MAX {
-            let message = format!("an Idempotency-Key has 1 to {KEY_BYTES_MAX} bytes");
+            let message = format!("an Idempotency-Key must have 1 to {KEY_BYTES_MAX} bytes");
             return Err(ApiError::bad_request(message));
         }
         if let Some((ticket, valid_ms)) = head.headers.ticket.zip(valid_ms) {

@@ -66,7 +66,7 @@ struct Acquire {
 pub(super) fn lock(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
     match arguments.subject.len() {
         1..=NAME_BYTES_MAX => Ok(Box::new(Acquire { key: key_of(&arguments.subject), ..Acquire::default() })),
-        _ => Err(ApiError::bad_request(format!("the name of a lock has 1 to {NAME_BYTES_MAX} bytes"))),
+        _ => Err(ApiError::bad_request(format!("a lock name must have 1 to {NAME_BYTES_MAX} bytes"))),
     }
 }
 
@@ -82,12 +82,14 @@ pub(super) fn parse(key: &[u8], body: &[u8]) -> Result<Wanted, ApiError> {
     };
     match (body.holder.unwrap_or_default(), body.wait_ms.unwrap_or(0)) {
         (holder, _) if holder.len() > HOLDER_BYTES_MAX => {
-            Err(ApiError::bad_request(format!("holder has at most {HOLDER_BYTES_MAX} bytes")))
+            Err(ApiError::bad_request(format!("holder can have at most {HOLDER_BYTES_MAX} bytes")))
         }
         (holder, wait_ms @ ..=WAIT_MS_MAX) => {
             Ok(Wanted { lease, holder, wait: Duration::from_millis(wait_ms), leaves: body.keep_place == Some(false) })
         }
-        _ => Err(ApiError::bad_request(format!("wait_ms is at most {WAIT_MS_MAX}: repeat the request to wait longer"))),
+        _ => Err(ApiError::bad_request(format!(
+            "wait_ms must be at most {WAIT_MS_MAX}: repeat the request to wait longer"
+        ))),
     }
 }
 

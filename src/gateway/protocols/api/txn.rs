@@ -132,7 +132,7 @@ impl ConditionBody {
         let key = bytes_field("key", self.key, self.key_base64)?;
         let lease = bytes_field("lease", self.lease, self.lease_base64)?;
         match (key, lease, tests.next(), tests.next()) {
-            (.., Some(Test::Version(version)), _) if version > 1 << 62 => Err("no key has so high a version".into()),
+            (.., Some(Test::Version(version)), _) if version > 1 << 62 => Err("the version is too high".into()),
             (Some(key), None, Some(test), None) => Ok(Condition { key, test }),
             (None, Some(key), None, None) => Ok(Condition { key, test: Test::Lease }),
             _ => Err("a condition has a key and one of exists, value, version and number; or only a lease".into()),

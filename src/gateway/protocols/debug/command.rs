@@ -225,7 +225,7 @@ fn parse_on(line: &[u8], json: bool) -> Result<Command, ParseError> {
 /// Checks that `line` is one command that the page may have a node run: a data command or a fault.
 pub(crate) fn parse_for_page(line: &[u8]) -> Result<(), ParseError> {
     if line.contains(&b'\n') {
-        return Err(ParseError::usage("a command is one line"));
+        return Err(ParseError::usage("a command must be one line"));
     }
     match parse(line)? {
         Some(Line { json: false, command }) if command.is_for_page() => Ok(()),

@@ -253,7 +253,7 @@ impl Interpreter {
             FaultCommand::Drop { peer, .. } | FaultCommand::Delay { peer, .. }
                 if !node.host.peers().contains_key(&peer) =>
             {
-                ("bad_request", format!("{peer} is no peer of this node"))
+                ("bad_request", format!("{peer} is not a peer of this node"))
             }
             fault => match context.shared.faults.inject(context.now, fault) {
                 Ok(()) => return Some(json!({ "faults": context.shared.faults.names(context.now) })),
@@ -375,7 +375,7 @@ impl Interpreter {
                 reply::err(out, "compacted", &words);
             }
             Outcome::NotDone { code, detail, .. } => reply::err(out, code.name(), detail),
-            Outcome::Done(_) | Outcome::Unknown { .. } => reply::err(out, "internal", "no answer to a watch"),
+            Outcome::Done(_) | Outcome::Unknown { .. } => reply::err(out, "internal", "unexpected reply to a watch"),
         }
     }
 

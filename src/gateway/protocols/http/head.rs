@@ -131,13 +131,13 @@ impl<'h, 'a> Head<'h, 'a> {
 impl HeadError {
     pub(crate) fn message(self) -> &'static str {
         match self {
-            HeadError::Syntax(_) | HeadError::Header => "this is no request of HTTP/1.0 or HTTP/1.1",
+            HeadError::Syntax(_) | HeadError::Header => "this is not an HTTP/1.0 or HTTP/1.1 request",
             HeadError::TooLarge => "the request has too many bytes or headers",
-            HeadError::HostMissing => "the request has no Host",
+            HeadError::HostMissing => "the request has no Host header",
             HeadError::HostForeign => {
                 "this Host is not known here: use an IP address, or start the node with --http-host NAME"
             }
-            HeadError::OriginForeign => "web pages of other sites get nothing here",
+            HeadError::OriginForeign => "requests from other sites are not allowed",
         }
     }
 }

@@ -196,7 +196,7 @@ pub(super) fn known_hosts(context: &Context<'_>, node: &Node<'_>) -> Hosts {
 /// The node and the line for it, from the body of a POST: the id of the node or `leader`, and a command.
 fn parse_command(context: &Context<'_>, node: &Node<'_>, body: &[u8]) -> Result<(NodeId, Vec<u8>), Response> {
     if !context.shared.config.allow_faults {
-        let message = "this page only shows: start the node with --allow-faults to try things";
+        let message = "this page is read-only: start the node with --allow-faults to run commands";
         return Err(Response::forbidden(message));
     }
     let body = body.trim_ascii();

@@ -146,7 +146,7 @@ fn ask(head: &Head<'_, '_>, rest: &[u8], site: Site<'_>) -> Result<Option<HttpRe
         "/do" if !site.is_public && head.method == "POST" => Page::Command,
         "/do" if !site.is_public => return wrong_method("Allow: POST\r\n", "only POST"),
         _ if !matches!(head.method, "GET" | "HEAD") => {
-            return wrong_method("Allow: GET, HEAD\r\n", "only GET and HEAD");
+            return wrong_method("Allow: GET, HEAD\r\n", "only GET and HEAD are allowed");
         }
         "/" => Page::Index,
         "/metrics" => Page::Metrics,
@@ -169,7 +169,7 @@ fn body_length(head: &Head<'_, '_>) -> Result<usize, Response> {
         return Ok(0);
     }
     if head.single("x-synod")? != Some("page") {
-        return Err(Response::forbidden("this is for the page of this node, which sends the header X-Synod: page"));
+        return Err(Response::forbidden("this path is for the node's web UI, which sends the header X-Synod: page"));
     }
     let missing = || Response::text("411 Length Required", "the request has no Content-Length");
     head.single("content-length")?.ok_or_else(missing)?.parse().map_err(|_| HeadError::Header.into())

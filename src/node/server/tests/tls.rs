@@ -95,7 +95,8 @@ fn nobody_answers_the_dial_to_a_node_without_its_certificate() {
     let mut plain = accept();
     plain.send(0, &played.hello_of(2));
     let user = "synod://test/user/2";
-    for (name, why) in [(user, "of user \"2\", not of a node"), ("synod://test/node/3", "of node 3, not of node 2")] {
+    for (name, why) in [(user, "for user \"2\", not for a node"), ("synod://test/node/3", "for node 3, not for node 2")]
+    {
         let mut session = Session::accept(&played.authority.credentials(name));
         let refused = session.complete_handshake(&mut accept().stream).unwrap_err();
         assert!(matches!(Failure::of(&refused), Some(Failure::RefusedByPeer(_))), "{refused}");

@@ -39,7 +39,7 @@ impl FormReader<'_> {
         if depth > DEPTH_MAX {
             return Err(format!("nested deeper than {DEPTH_MAX}"));
         }
-        match self.next_byte().ok_or("the file ends within a form")? {
+        match self.next_byte().ok_or("the file ends in the middle of a form")? {
             b'{' => self.map(depth),
             b'[' => self.sequence(b']', depth),
             b'(' => self.sequence(b')', depth),
@@ -101,7 +101,7 @@ impl FormReader<'_> {
         self.at += 1;
         loop {
             match self.bytes.get(self.at) {
-                None => return Err("the file ends within a string".to_owned()),
+                None => return Err("the file ends in the middle of a string".to_owned()),
                 Some(b'"') => break,
                 Some(b'\\') => self.at += 1,
                 Some(b'\n') => self.line += 1,

@@ -289,7 +289,7 @@ impl<'h> Replay<'h> {
     }
 
     fn absurd(&self, ordered: &Ordered) -> Contradiction {
-        let why = format!("{} has an answer that does not fit it", place_text(ordered));
+        let why = format!("{} has a reply of the wrong kind", place_text(ordered));
         self.about_history(why, vec![ordered.origin])
     }
 

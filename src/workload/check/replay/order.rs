@@ -46,7 +46,7 @@ pub(super) fn check_revisions(order: &[Ordered]) -> Result<Vec<u64>, Contradicti
             let why = if is_taken {
                 "two changes have the same revision"
             } else {
-                "the revision falls from one slot to a later one"
+                "the revision decreases from one slot to a later one"
             };
             return Err(two(order.len(), why, before, ordered));
         }

@@ -438,7 +438,7 @@ fn a_wrong_order_is_named() {
     for (operations, expected) in [
         (vec![put("1", (2, 2)), put("2", (1, 1))], "began when it had ended"),
         (vec![put("1", (1, 1)), put("2", (2, 1))], "the same revision"),
-        (vec![put("1", (1, 5)), put("2", (2, 4))], "the revision falls"),
+        (vec![put("1", (1, 5)), put("2", (2, 4))], "the revision decreases"),
         (
             vec![put("1", (1, 1)), ("get", Value::Null, json!("2"), (1, 1))],
             "the key holds \"1\" of version 1 before the operation of slot 1 and revision 1",

@@ -45,10 +45,10 @@ const KEYS_TOGETHER: usize = 256;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoadError {
     /// An item that cannot follow the previous one.
-    #[error("an item that cannot stand behind the one before it")]
+    #[error("an item is out of order")]
     Order,
     /// More or fewer items than the summary states.
-    #[error("{found} {what}, stated are {stated}")]
+    #[error("{found} {what}, expected {stated}")]
     Count {
         /// Such as `keys`, `sessions` or `replies`.
         what: &'static str,

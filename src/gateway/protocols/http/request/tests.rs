@@ -53,10 +53,10 @@ fn each_page_has_its_path_and_everything_else_a_short_refusal() {
         ("POST /metrics HTTP/1.1", (405, "only GET and HEAD")),
         ("OPTIONS / HTTP/1.1", (405, "only GET and HEAD")),
         ("put /metrics HTTP/1.1", (405, "only GET and HEAD")),
-        ("GET / HTTP/2.0", (400, "this is no request of HTTP/1.0 or HTTP/1.1")),
-        ("GET /", (400, "this is no request of HTTP/1.0 or HTTP/1.1")),
-        ("get key", (400, "this is no request of HTTP/1.0 or HTTP/1.1")),
-        ("\u{16}\u{3}\u{1}", (400, "this is no request of HTTP/1.0 or HTTP/1.1")),
+        ("GET / HTTP/2.0", (400, "this is not an HTTP/1.0 or HTTP/1.1 request")),
+        ("GET /", (400, "this is not an HTTP/1.0 or HTTP/1.1 request")),
+        ("get key", (400, "this is not an HTTP/1.0 or HTTP/1.1 request")),
+        ("\u{16}\u{3}\u{1}", (400, "this is not an HTTP/1.0 or HTTP/1.1 request")),
     ] {
         let (code, words) = answer(&format!("{line}\r\nHost: localhost\r\n\r\n"));
         assert_eq!((code, words.as_str()), expected, "{line:?}");
@@ -223,7 +223,7 @@ fn only_the_page_of_this_node_sends_commands() {
         (post("X-Synod: other\r\nContent-Length: 0\r\n", ""), 403, "X-Synod: page"),
         (post("X-Synod: page\r\n", "2 get key"), 411, "Content-Length"),
         (post("X-Synod: page\r\nTransfer-Encoding: chunked\r\n", ""), 411, "Content-Length"),
-        (post("X-Synod: page\r\nContent-Length: -1\r\n", ""), 400, "no request"),
+        (post("X-Synod: page\r\nContent-Length: -1\r\n", ""), 400, "not an HTTP/1.0"),
         (post("X-Synod: page\r\nContent-Length: 4097\r\n", ""), 431, "too many bytes"),
         (post(&format!("Origin: http://evil.example\r\n{own}"), "2 get key"), 403, "other sites"),
         (post(&format!("Origin: null\r\n{own}"), "2 get key"), 403, "other sites"),
