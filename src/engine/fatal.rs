@@ -7,7 +7,7 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 pub enum Fatal {
     /// The disk failed. A turn ends with this only if a start can read the files back (`exit-keeps-data`).
-    #[error("the write-ahead log failed: {0}")]
+    #[error("the log cannot go on: {0}")]
     Storage(#[source] StorageError),
     /// The poll failed.
     #[error("poll failed: {0}")]

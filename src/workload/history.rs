@@ -387,7 +387,7 @@ pub(super) fn parse(value: Value) -> Result<Option<Timed>, LineError> {
     if process == "nemesis" {
         return Ok(None);
     }
-    let process = whole(&process).ok_or_else(|| field("process", "a non-negative number", &process))?;
+    let process = whole(&process).ok_or_else(|| field("process", "a non-negative integer", &process))?;
     let kind = take("type").ok_or(LineError::Missing("type"))?;
     let kind =
         kind.as_str().and_then(EventKind::named).ok_or_else(|| field("type", "invoke, ok, fail or info", &kind))?;
@@ -512,7 +512,7 @@ mod tests {
             (r#"{"process":1,"type":"ok","f":"get","time":3}"#, LineError::Missing("key")),
             (
                 r#"{"process":-1,"type":"ok","f":"get","key":"k","time":3}"#,
-                field("process", "a non-negative number", &json!(-1)),
+                field("process", "a non-negative integer", &json!(-1)),
             ),
             (
                 r#"{"process":1,"type":"okay","f":"get","key":"k","time":3}"#,

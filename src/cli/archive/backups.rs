@@ -50,7 +50,7 @@ impl Backups {
         let (thread, path) = self.running.take().expect("a backup has ended");
         let written = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         if writer.is_none_or(|writer| !path.starts_with(&writer.folder)) {
-            return Err(io::Error::other("a gap arose in the log during the backup"));
+            return Err(io::Error::other("the log was interrupted during the backup"));
         }
         let published = written.and_then(|written| publish(&self.temporary, &path).map(|()| (written, path)));
         if published.is_ok() {
@@ -73,7 +73,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let at = Position { slot: synod_paxos::Slot(1), unix_ms: 1, revision: 0, digest: 0, crc: 0 };
         let [old, new] = [Link::New, Link::Rewound].map(|link| Writer::begin(root.path(), 1, link, at).unwrap());
-        for (writer, words) in [(&old, "its own result"), (&new, "a gap arose in the log during the backup")] {
+        for (writer, words) in [(&old, "its own result"), (&new, "the log was interrupted during the backup")] {
             let thread = thread::spawn(|| Err(io::Error::other("its own result")));
             let running = Some((thread, old.folder.join(BACKUP_NAME)));
             let finished = Backups { running, ..Backups::new(root.path()) }.finish(Some(writer));

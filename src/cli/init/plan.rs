@@ -69,7 +69,7 @@ pub(super) fn next_step(nodes: &[Named], terms: Terms) -> Result<Step, String> {
     }
     if let Some((named, ..)) = differing(&seen, |(_, hello, _)| hello.cluster_name.clone()) {
         let first = seen[0].0.node;
-        return Err(format!("{first} and {} differ in --cluster-name: they must match on all nodes", named.node));
+        return Err(format!("{first} and {} differ in --cluster-name: use the same on all nodes", named.node));
     }
     if seen.iter().any(|(.., own)| own.founded) {
         return existing(nodes, &seen, terms).map(Step::Exists);
@@ -110,12 +110,12 @@ fn differing<'a, T: PartialEq>(seen: &[Seen<'a>], of: impl Fn(&Seen<'a>) -> T) -
 fn check_new(seen: &[Seen<'_>], terms: Terms) -> Result<(), String> {
     if let Some((named, ..)) = differing(seen, |(.., own)| own.lease_ms) {
         let first = seen[0].0.node;
-        return Err(format!("{first} and {} differ in --read-lease: they must match on all nodes", named.node));
+        return Err(format!("{first} and {} differ in --read-lease: use the same on all nodes", named.node));
     }
     if let Some((named, ..)) = differing(seen, |(_, hello, _)| hello.features & (FEATURE_TLS_REQUIRED | FEATURE_USERS))
     {
         let first = seen[0].0.node;
-        return Err(format!("{first} and {} differ in --tls-mode or --users: they must match", named.node));
+        return Err(format!("{first} and {} differ in --tls-mode or --users: use the same on all nodes", named.node));
     }
     if differing(seen, |(.., own)| own.base).is_some() {
         let holds = |(named, _, own): &Seen<'_>| match own.base.slot.0 {

@@ -187,7 +187,7 @@ pub(super) enum Fault {
     #[error("the segment ends here")]
     NoHeader,
     /// The bytes end within the record.
-    #[error("the file ends within a record")]
+    #[error("the file ends in the middle of a record")]
     Cut,
     /// The unit, with records of this many bytes, ends after its segment.
     #[error("unit of {0} bytes, longer than its segment")]

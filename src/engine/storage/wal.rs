@@ -307,7 +307,7 @@ impl<Fs: Files> Wal<Fs> {
     /// exceeded.
     fn note_refused(&mut self, attempt: Refused, failure: &Failure) {
         if self.refused.replace(attempt).is_none() {
-            log::error!("{failure}; this node makes no promises until there is space, and retries: free disk space");
+            log::error!("{failure}; this node stops voting until there is space: free some disk space");
         }
     }
 

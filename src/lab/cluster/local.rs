@@ -185,7 +185,7 @@ impl LocalCluster {
         let has = |name| cluster.options.flags.iter().any(|flag| flag == name);
         let [has_redis, has_sentinel, has_api] = [REDIS_ADDRESS, SENTINEL_ADDRESS, API_ADDRESS].map(has);
         for id in cluster.ids() {
-            let redis = has_redis.then(|| (cluster.redis_address(id).port(), "clients of Redis"));
+            let redis = has_redis.then(|| (cluster.redis_address(id).port(), "Redis clients"));
             let sentinel = has_sentinel.then(|| (cluster.sentinel_address(id).port(), "questions to a Sentinel"));
             let api = has_api.then(|| (cluster.api_address(id).port(), "the HTTP API"));
             let ports = [(cluster.port(id), "peers and clients"), (cluster.debug_port(id), "the debug port")];

@@ -113,7 +113,7 @@ impl<Fs: Files> Wal<Fs> {
             return Ok(());
         }
         let reason = format!(
-            "the log begins with {}, but has no record that earlier segments were truncated",
+            "the log begins with {}, but has no record that earlier segments were deleted on purpose",
             segment_name(first)
         );
         let file = self.files.path(&segment_name(first - 1));
