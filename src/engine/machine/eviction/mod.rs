@@ -19,7 +19,7 @@ use super::admission::{Admission, Relief, places};
 use crate::kv::txn::ACTIONS_MAX;
 use crate::kv::{ACTION_OVERHEAD_BYTES, REPLY_OVERHEAD_BYTES};
 use crate::kv::{
-    Action, ActionAnswer, Answer, Applied, Command, Done, Key, Op, OpenLength, Stamp, State, Txn, WriteCost, Writer,
+    Action, ActionAnswer, Answer, Applied, Command, Done, Op, OpenLength, Stamp, State, Txn, WriteCost, Writer,
 };
 use crate::program::Allowance;
 use std::collections::VecDeque;
@@ -219,10 +219,7 @@ impl Evictor {
         if goal.freed_bytes == 0 || self.is_exhausted {
             return None;
         }
-        let victims = self.cache.choose(goal, state, |key| {
-            let key = Key::from(key); // short keys then compare as numbers
-            self.open.iter().any(|(_, open)| open.keys.contains(&key))
-        });
+        let victims = self.cache.choose(goal, state, |key| self.open.iter().any(|(_, open)| open.keys.contains(key)));
         self.is_exhausted = victims.keys.is_empty();
         (!self.is_exhausted).then_some(victims)
     }

@@ -55,15 +55,15 @@ impl Cache {
     }
 
     /// Chooses keys up to `goal`, or as many as it finds.
-    pub(super) fn choose(&mut self, goal: Goal, state: &State, is_spared: impl Fn(&[u8]) -> bool) -> Victims {
+    pub(super) fn choose(&mut self, goal: Goal, state: &State, is_spared: impl Fn(&Key) -> bool) -> Victims {
         let mut victims = Victims::default();
         while !victims.reach(goal) {
             let sample = self.sample(state);
             let before = victims.keys.len();
             let share = Goal { keys: goal.keys.min(before + sample.len() / SAMPLED_PER_VICTIM), ..goal };
             for (key, stored) in sample {
-                if !victims.reach(share) && !has_lease(stored) && !is_spared(key) {
-                    victims.add(key, stored);
+                if !victims.reach(share) {
+                    victims.add(key, stored, &is_spared);
                 }
             }
             if victims.keys.len() == before {
@@ -81,11 +81,12 @@ impl Cache {
         let drawn = (0..DRAWS_MAX).filter_map(|_| state.draw(random.u64(..)));
         let mut sample = Vec::from_iter(drawn.filter(|(key, _)| self.covers(key)).take(SAMPLE_KEYS));
         sample.sort_by_cached_key(|(_, stored)| stored.version());
+        sample.retain(|(_, stored)| !has_lease(stored));
         sample
     }
 
     /// Goes round the cache at most once. It continues where the last sweep has ended, so that all keys stay equally long.
-    fn sweep(&mut self, victims: &mut Victims, goal: Goal, state: &State, is_spared: impl Fn(&[u8]) -> bool) {
+    fn sweep(&mut self, victims: &mut Victims, goal: Goal, state: &State, is_spared: impl Fn(&Key) -> bool) {
         let cursor = self.cursor.clone();
         let before_cursor = keys_from(b"", &self.prefixes, state).take_while(|(key, _)| *key < &cursor[..]);
         let mut leased_keys = 0;
@@ -95,8 +96,8 @@ impl Cache {
                 return;
             } else if has_lease(stored) {
                 leased_keys += 1;
-            } else if !is_spared(key) {
-                victims.add(key, stored);
+            } else {
+                victims.add(key, stored, &is_spared);
             }
         }
     }
@@ -111,8 +112,9 @@ impl Victims {
         self.keys.iter().map(move |key| joined.split_to(key.len()))
     }
 
-    fn add(&mut self, key: &[u8], stored: &Stored) {
-        if self.keys.insert(key.into()) {
+    fn add(&mut self, key: &[u8], stored: &Stored, is_spared: impl Fn(&Key) -> bool) {
+        let owned = Key::from(key);
+        if !is_spared(&owned) && self.keys.insert(owned) {
             self.freed_bytes += key_usage(key, stored.content());
             self.key_bytes += key.len();
         }
