@@ -4,17 +4,22 @@ use crate::support::ports::Ports;
 use crate::support::process::Process;
 use crate::support::run::{self, Run, lines_of};
 use crate::support::{self, PATIENCE};
+use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::Receiver;
+use std::time::Duration;
 
 const PAGE: &str = include_str!("../../docs/tour.md");
 /// Number of port blocks to try.
 const STARTS_MAX: usize = 10;
 
-/// The commands of the page, one script for each block.
-fn scripts() -> Vec<&'static str> {
-    let blocks = PAGE.split("```sh\n").skip(1);
-    blocks.map(|rest| rest.split("```").next().unwrap_or_default()).collect()
+/// Each block of commands on the page, with the heading of its section.
+fn scripts() -> Vec<(&'static str, &'static str)> {
+    let of_section = |section: &'static str| {
+        let heading = section.lines().next().unwrap_or_default();
+        section.split("```sh\n").skip(1).map(move |rest| (heading, rest.split("```").next().unwrap_or_default()))
+    };
+    PAGE.split("\n## ").flat_map(of_section).collect()
 }
 
 /// Waits for a line for which `choose` returns a value.
@@ -30,7 +35,7 @@ fn wait_for(lines: &Receiver<String>, choose: impl Fn(&str) -> Option<String>) -
 }
 
 /// Starts five nodes on free ports. Returns the launcher, its shell commands for the second terminal, its log and its ports.
-fn start(directory: &std::path::Path) -> (Process, String, Receiver<String>, Ports) {
+fn start(directory: &std::path::Path, node_flags: &[&str]) -> (Process, String, Receiver<String>, Ports) {
     for _ in 0..STARTS_MAX {
         let ports = Ports::reserve();
         let port = ports.base.to_string();
@@ -38,6 +43,7 @@ fn start(directory: &std::path::Path) -> (Process, String, Receiver<String>, Por
             .arg(directory)
             .args(["--", "--segment-bytes", "8MiB"])
             .args(support::LONG_ELECTION_TIMEOUT)
+            .args(node_flags)
             .start();
         let (stdout, stderr) = (launcher.stdout.take(), launcher.stderr.take());
         let (printed, log) = (lines_of(stdout.expect("piped")), lines_of(stderr.expect("piped")));
@@ -56,19 +62,23 @@ fn start(directory: &std::path::Path) -> (Process, String, Receiver<String>, Por
     panic!("no cluster in {STARTS_MAX} tries");
 }
 
-#[test]
-fn the_commands_of_the_tour_work_in_order() {
+/// Runs the tour with a pause before each command. Returns the standard output of each section, by its heading.
+fn play(pause: Duration, node_flags: &[&str]) -> BTreeMap<&'static str, String> {
     let directory = tempfile::tempdir().expect("the system has room for a directory");
-    let (mut launcher, exports, log, _ports) = start(directory.path());
+    let (mut launcher, exports, log, _ports) = start(directory.path(), node_flags);
+    let mut printed = BTreeMap::<_, String>::new();
     let mut restarted = None;
     let scripts = scripts();
     assert!(scripts.len() >= 5, "the page has its blocks of commands");
-    for script in scripts {
-        Command::new("bash")
-            .args(["-euo", "pipefail", "-c", &format!("{exports}\n{script}")])
+    // Bash runs a DEBUG trap before each command.
+    let pace = format!("trap 'sleep {}' DEBUG", pause.as_secs_f64());
+    for (heading, script) in scripts {
+        let ran = Command::new("bash")
+            .args(["-euo", "pipefail", "-c", &format!("{exports}\n{pace}\n{script}")])
             .env("SYNOD_TIMEOUT", "30s")
             .run()
             .ok();
+        printed.entry(heading).or_default().push_str(&ran.stdout);
         if script.contains("fault crash") {
             // The reader enters the command that the first terminal shows.
             let command = wait_for(&log, |line| {
@@ -87,4 +97,47 @@ fn the_commands_of_the_tour_work_in_order() {
     let pid = rustix::process::Pid::from_child(&launcher.0);
     rustix::process::kill_process(pid, rustix::process::Signal::INT).expect("it runs");
     assert!(launcher.0.wait().expect("it ends").success());
+    printed
+}
+
+#[track_caller]
+fn assert_in_order(output: &str, parts: &[&str]) {
+    let mut rest = output;
+    for part in parts {
+        rest = rest.split_once(part).unwrap_or_else(|| panic!("{part:?} is missing or out of order:\n{output}")).1;
+    }
+}
+
+#[track_caller]
+fn assert_isolated_write_fails(output: &str) {
+    assert!(output.contains("exit code 3\nOK ") || output.contains("exit code 4\nOK "), "{output}");
+}
+
+#[test]
+fn the_tour_works_when_pasted() {
+    let printed = play(Duration::ZERO, &["--request-timeout", "1s"]);
+    assert_isolated_write_fails(&printed["Partition a node"]);
+}
+
+mod slow {
+    use super::*;
+
+    /// Longer than the election timeout, so the nodes have reacted to a fault before the next command.
+    const TYPING: Duration = Duration::from_secs(3);
+
+    #[test]
+    #[ignore = "pauses before each command: make test-slow"]
+    fn the_tour_works_when_typed() {
+        let printed = play(TYPING, &[]);
+        assert_in_order(&printed["Write and read"], &["OK", "blue", "green", " leader "]);
+        assert_in_order(&printed["Prefixes, TTLs and transactions"], &["ann", "bob", "11", "one red chair"]);
+        assert_in_order(&printed["Follow changes"], &["green", "yellow", "del"]);
+        assert_in_order(&printed["Trace a write"], &[" ACCEPT ballot=", " ACCEPTED ballot="]);
+        assert_in_order(&printed["Kill the leader"], &["OK ", " leader "]);
+        assert_in_order(&printed["Fail an acceptor"], &["OK ", "acceptor is failed", "remembers its promises"]);
+        let partition = &printed["Partition a node"];
+        assert_isolated_write_fails(partition);
+        assert_in_order(partition, &["exit code", "orange", " leader "]);
+        assert_eq!(partition.matches(" follower ").count(), 4, "{partition}");
+    }
 }
