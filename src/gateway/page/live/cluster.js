@@ -17,7 +17,7 @@ function sample(trace) {
     const seconds = (trace.now_us - known.atUs) / 1e6;
     const rate = node.up && known.answered <= answered && seconds > 0 ? (answered - known.answered) / seconds : null;
     push(known.requests, rate);
-    push(known.latency, rate === 0 ? null : node.latency_us?.p50);
+    push(known.latency, node.latency_us?.p50);
     push(known.sync, node.sync_us?.last);
     samples.set(node.id, Object.assign(known, { atUs: trace.now_us, answered }));
   }
@@ -81,13 +81,14 @@ const hasHeard = (to, from) =>
 
 function plot(label, values, text) {
   const highest = Math.max(1e-9, ...values);
-  const from = SAMPLES_MAX - values.length;
   let path = "";
   values.forEach((value, place) => {
     const isNew = place === 0 || values[place - 1] === null;
-    if (value !== null) path += `${isNew ? "M" : "L"}${from + place} ${(17 - (15 * value) / highest).toFixed(1)}`;
+    if (value !== null) path += `${isNew ? "M" : "L"}${place} ${(17 - (15 * value) / highest).toFixed(1)}`;
   });
-  const line = draw("svg", { viewBox: "0 0 60 18", "aria-hidden": "true", preserveAspectRatio: "none" }, draw("path", { d: path }));
+  // The samples fill the width from the start. On the axis of a whole minute, the first ones would be a speck.
+  const viewBox = `0 0 ${Math.max(1, values.length - 1)} 18`;
+  const line = draw("svg", { viewBox, "aria-hidden": "true", preserveAspectRatio: "none" }, draw("path", { d: path }));
   return make("div", {}, make("dt", {}, label), line, make("dd", {}, text));
 }
 

@@ -24,7 +24,7 @@ function play(items, top, bottom) {
   const took = (bottom - top) * MS_PER_PIXEL;
   const realUs = Math.max(...items.map((item) => item.to ?? item.from)) - Math.min(...items.map((item) => item.from));
   const slower = Math.max(1, Math.round((took * 1000) / Math.max(1, realUs)));
-  say(byId("replay"), slower > 1 ? `Replay, ${slower.toLocaleString("en")} × slower` : "");
+  say(byId("replay"), slower > 1 ? `Replay at 1/${slower.toLocaleString("en")} speed` : "");
   const shapes = items.map((item) => [item, shapeOf(item)]);
   const dots = byId("dots");
   dots.replaceChildren(...shapes.map(([, shape]) => shape));
