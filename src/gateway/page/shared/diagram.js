@@ -244,6 +244,11 @@ function startDiagram() {
     box.scrollTop = top;
   });
   box.addEventListener("keydown", onDiagramKey);
+  // The URL's fragment names the open view or lesson, so the link must not replace it.
+  document.querySelector(".skip").addEventListener("click", (event) => {
+    event.preventDefault();
+    box.focus();
+  });
   byId("newest").addEventListener("click", () => {
     showNewest();
     box.focus({ preventScroll: true });
