@@ -214,6 +214,24 @@ fn each_rule_of_the_story_mends_the_run_before_it() {
 }
 
 #[test]
+fn the_log_chapter_shows_adoption_in_slot_2() {
+    let catalog = get_catalog();
+    let log = pictures(list(&catalog["story"]).last().expect("chapters"));
+    let data = Vec::from_iter(list(&log[2]["servers"]).iter().map(|node| &node["learner"]));
+    assert_eq!(data, ["x=1, y=2", "x=1", "x=1"], "the followers are one write behind");
+
+    let quorums = json!([
+        { "proposer": 1, "members": [1, 2], "tone": "chosen", "text": "This quorum chose y=2 at 1.1 for slot 2" },
+        { "proposer": 3, "members": [2, 3], "tone": "chosen", "text": "This quorum chose y=2 at 2.3 for slot 2" },
+    ]);
+    assert_eq!(log[3]["majorities"], quorums);
+    assert_eq!(log[3]["servers"][1]["acceptor"], json!(["slot 1: x=1 at 1.1", "slot 2: y=2 at 2.3", "promised 2.3"]));
+    let after_crash = &list(&log[3]["messages"])[list(&log[2]["messages"]).len()..];
+    let texts = Vec::from_iter(after_crash.iter().map(|message| &message["text"]));
+    assert_eq!(texts, ["PREPARE 2.3", "PROMISE; I voted y=2 at 1.1", "ACCEPT slot 2: y=2", "ACCEPTED slot 2"]);
+}
+
+#[test]
 fn each_chapter_asks_a_question_that_has_one_right_answer_and_a_step_to_show_it() {
     for (name, text) in STORY {
         let comments = Vec::from_iter(text.split("\n> "));

@@ -5,7 +5,6 @@
 //! instruction for it, and the last comment is the conclusion. The commands of a challenge are its solution, and a line of
 //! its introduction that begins with `Hint:` is shown on request.
 
-use super::recording;
 use super::script::Script;
 use super::story::{self, View};
 use serde_json::{Value, json};
@@ -88,16 +87,15 @@ fn parsed(text: &str) -> Script {
     Script::parse(text.as_bytes()).expect("a test plays it")
 }
 
-/// The chapters of the story, with their runs. The last one leads to the exercises, and is drawn like them.
+/// The chapters of the story, with their runs.
 pub(super) fn story() -> Vec<Value> {
-    let ((_, log), seat) = STORY.split_last().expect("the story has chapters");
     let view = |name: &str| match name {
         "story/why" => View::Ballots,
         "story/words" => View::NamedMessages,
+        "story/log" => View::Log,
         _ => View::Messages,
     };
-    let chapters = seat.iter().map(|(name, text)| story::chapter(&parsed(text), view(name)));
-    chapters.chain([recording::of(&parsed(log))]).collect()
+    STORY.iter().map(|(name, text)| story::chapter(&parsed(text), view(name))).collect()
 }
 
 /// The lessons as JSON. `describe` converts the script of each.

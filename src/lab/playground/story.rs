@@ -7,6 +7,8 @@
 //!
 //! All that the pictures show comes from the run, and is worded with only the terms that the chapter's rules have introduced.
 
+mod log;
+
 use super::recording;
 use super::script::Script;
 use crate::stage::Stage;
@@ -30,6 +32,8 @@ pub(super) enum View {
     Ballots,
     /// The messages, by the names that they have in Synod.
     NamedMessages,
+    /// Named messages about several slots, without the seat and its customers.
+    Log,
 }
 
 /// The rules that a chapter has, and how it is shown.
@@ -46,7 +50,7 @@ pub(super) fn chapter(script: &Script, view: View) -> Value {
     for line in script.commands() {
         for command in line.split(';') {
             stage.play(command).expect("a test plays it");
-            pictures.push(picture(&stage, view));
+            pictures.push(if view == View::Log { log_picture(&stage) } else { seat_picture(&stage, view) });
         }
         pictures.dedup();
         ends.push(pictures.len() - 1);
@@ -54,11 +58,21 @@ pub(super) fn chapter(script: &Script, view: View) -> Value {
     let mut chapter = script.outline();
     (chapter["pictures"], chapter["ends"]) = (recording::as_changes(&pictures), ends.into());
     chapter["has_votes"] = Terms::of(&stage, view).majority.into();
-    chapter["noun"] = if view == View::NamedMessages { "Node" } else { "Server" }.into();
+    chapter["noun"] = if matches!(view, View::NamedMessages | View::Log) { "Node" } else { "Server" }.into();
     chapter
 }
 
-fn picture(stage: &Stage, view: View) -> Value {
+fn log_picture(stage: &Stage) -> Value {
+    json!({
+        "customers": [],
+        "servers": log::nodes(stage),
+        "majorities": log::quorums(stage.journal()),
+        "messages": arrows(stage.journal(), log::label),
+        "ballots": [],
+    })
+}
+
+fn seat_picture(stage: &Stage, view: View) -> Value {
     let (servers, terms) = (stage.roles(), Terms::of(stage, view));
     let customers = CUSTOMERS.map(|(name, id)| {
         let mut answers = stage.journal().messages.iter().filter(|answer| answer.from == id && answer.kind == "done");
@@ -74,7 +88,7 @@ fn picture(stage: &Stage, view: View) -> Value {
     });
     let (messages, ballots) = match view {
         View::Ballots => (Vec::new(), terms.ballots(stage.journal(), &servers)),
-        View::Messages | View::NamedMessages => (terms.messages(stage.journal()), Vec::new()),
+        _ => (arrows(stage.journal(), |message| terms.label(stage.journal(), message)), Vec::new()),
     };
     json!({
         "customers": customers,
@@ -85,10 +99,20 @@ fn picture(stage: &Stage, view: View) -> Value {
     })
 }
 
-/// What was proposed for the seat at a ballot.
-fn proposed(journal: &Journal, ballot: Ballot) -> Option<&str> {
-    let mut accepts = journal.messages.iter().filter(|it| it.kind == "ACCEPT" && it.slot == Some(FIRST_SLOT));
-    accepts.find(|accept| accept.ballot == Some(ballot))?.value.as_deref()
+/// The messages that have a label, in the order of sending, without repetitions.
+fn arrows(journal: &Journal, label: impl Fn(&MessageRecord) -> Option<(&'static str, String)>) -> Vec<Value> {
+    let mut seen = BTreeSet::new();
+    let drawn = journal.messages.iter().filter_map(|message| {
+        let (tone, text) = label(message)?;
+        let state = match message.fate {
+            Fate::Flying => "flying",
+            Fate::Arrived(_) => "arrived",
+            Fate::Lost(_) => "lost",
+        };
+        let is_first = seen.insert((message.from, message.to, message.ballot, tone, text.clone()));
+        is_first.then(|| json!({ "from": message.from, "to": message.to, "tone": tone, "text": text, "state": state }))
+    });
+    drawn.collect()
 }
 
 /// The vote that a server reports when it promises `ballot`: its last one below that ballot.
@@ -133,7 +157,8 @@ impl Terms {
         let acceptor = [Some(vote), has_promise.then(|| format!("promised {}", server.promised))];
         json!({
             "id": server.id.0, "is_up": server.is_up, "proposer": proposer,
-            "acceptor": Vec::from_iter(acceptor.into_iter().flatten()), "seat": server.data.as_deref().and_then(name),
+            "acceptor": Vec::from_iter(acceptor.into_iter().flatten()),
+            "learner": format!("seat: {}", server.data.as_deref().and_then(name).unwrap_or("free")),
         })
     }
 
@@ -151,7 +176,7 @@ impl Terms {
         }
         let majority = |(ballot, answer): (Ballot, &MessageRecord)| {
             let members = [answer.from.min(answer.to), answer.from.max(answer.to)];
-            let value = proposed(journal, ballot).unwrap_or_default();
+            let value = journal.proposed(ballot, FIRST_SLOT).unwrap_or_default();
             let (tone, text) = match &*answer.kind {
                 "ACCEPTED" => (name(value), format!("This majority chose {}", self.proposal(value, ballot))),
                 "NACK" => (Some("refused"), format!("{} did not get this majority", self.proposal(value, ballot))),
@@ -188,34 +213,17 @@ impl Terms {
             let votes = servers.iter().filter(|server| server.votes.iter().any(|(at, _)| *at == ballot)).count();
             json!({
                 "ballot": ballot.to_string(), "reports": Vec::from_iter(reports),
-                "name": proposed(journal, ballot).and_then(name),
+                "name": journal.proposed(ballot, FIRST_SLOT).and_then(name),
                 "result": if 2 * votes > servers.len() { "chosen".into() } else { counted(votes, "vote") },
             })
         };
         promisers.into_iter().map(row).collect()
     }
 
-    /// The messages about the seat in the order of sending, without repetitions.
-    fn messages(&self, journal: &Journal) -> Vec<Value> {
-        let mut seen = BTreeSet::new();
-        let drawn = journal.messages.iter().filter_map(|message| {
-            let (tone, text) = self.label(journal, message)?;
-            let state = match message.fate {
-                Fate::Flying => "flying",
-                Fate::Arrived(_) => "arrived",
-                Fate::Lost(_) => "lost",
-            };
-            let is_first = seen.insert((message.from, message.to, message.ballot, tone, text.clone()));
-            is_first
-                .then(|| json!({ "from": message.from, "to": message.to, "tone": tone, "text": text, "state": state }))
-        });
-        drawn.collect()
-    }
-
     /// The colour and the words of an arrow; `None` if it adds nothing to the story.
     fn label(&self, journal: &Journal, message: &MessageRecord) -> Option<(&'static str, String)> {
         let (ballot, is_first) = (message.ballot?, message.slot == Some(FIRST_SLOT));
-        let value = proposed(journal, ballot);
+        let value = journal.proposed(ballot, FIRST_SLOT);
         let has_watermark = message.fields.iter().any(|(field, slot)| field == "chosen_upto" && slot != "0");
         let is_named = self.view == View::NamedMessages;
         Some(match message.kind.as_str() {

@@ -44,6 +44,12 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
+    /// The value that was proposed for a slot at a ballot.
+    pub(crate) fn proposed(&self, ballot: Ballot, slot: Slot) -> Option<&str> {
+        let mut accepts = self.messages.iter().filter(|it| it.kind == "ACCEPT" && it.slot == Some(slot));
+        accepts.find(|accept| accept.ballot == Some(ballot))?.value.as_deref()
+    }
+
     fn tick(&mut self) -> usize {
         self.now += 1;
         self.now - 1

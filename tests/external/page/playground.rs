@@ -177,8 +177,33 @@ fn the_file_in_docs_tells_the_story_and_all_lessons_on_a_phone_without_a_network
         playground.assert_few_controls();
         playground.press("#offers", if number < LESSONS.len() { "Next" } else { "All lessons" });
     }
-    playground.assert_shows("#lessons", "Less than a majority");
+    playground.assert_shows("#topics", "Less than a majority");
     assert_eq!(playground.browser.complaints(), [""; 0]);
+}
+
+#[test]
+fn the_story_suggests_three_lessons() {
+    let mut playground = Playground::from_file();
+    playground.click("document.querySelector('#chapters a:last-child')");
+    playground.browser.wait_for("document.getElementById('lessons').checkVisibility()");
+    let links = "[...document.querySelectorAll('#lessons a')].filter((it) => it.checkVisibility()).length";
+    assert_eq!(playground.browser.eval(links), 3);
+    playground.click("document.querySelector('#all-lessons summary')");
+    assert_eq!(playground.browser.eval(links), 3 + LESSONS.len());
+    playground.click("document.querySelector('#suggested a:last-child')");
+    playground.browser.wait_for("document.body.dataset.kind === 'lesson'");
+    playground.assert_shows("#title", "A deposed leader answers a read");
+}
+
+#[test]
+fn the_skip_link_stays_in_the_lesson() {
+    let mut playground = Playground::from_file();
+    playground.select("scenario", "lesson/majority");
+    playground.key("ArrowRight");
+    playground.browser.eval("document.querySelector('.skip').click()");
+    let place = playground.browser.eval("[location.hash, document.activeElement.id]");
+    assert_eq!(place, json!(["#lesson/majority", "diagram"]));
+    playground.assert_shows("#position-text", "step 1 of");
 }
 
 #[test]
@@ -229,7 +254,9 @@ fn chapters_are_links_messages_move_and_the_story_leads_to_the_first_exercise() 
     assert_eq!(playground.text("#ballots"), "");
     open_chapter(&mut playground, "A log");
     playground.key("ArrowRight");
-    playground.assert_shows("#story #nodes .leader", "slot 1");
+    playground.browser.wait_for("document.getElementById('picture').ariaBusy === 'false'");
+    playground.assert_shows(".server .acceptor", "slot 1: x=1");
+    playground.assert_shows("#exchange", "ACCEPTED slot 1");
     open_chapter(&mut playground, "Lessons");
     playground.browser.resize(360, 740);
     playground.key("ArrowRight");

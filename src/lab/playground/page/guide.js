@@ -68,16 +68,16 @@ function offers() {
       controls.showsAll = !controls.showsAll;
       course.onChange(null);
     }),
-    scenario.kind === "lesson" && offer("All lessons", () => open(guide.scenarios[0], Infinity)),
+    scenario.kind === "lesson" && offer("All lessons", () => {
+      byId("all-lessons").open = true;
+      open(guide.scenarios[0], Infinity);
+    }),
   ];
 }
 
 /** Shows the story or another kind of scenario, and keeps its place in the address. */
 function showPlace(kind, hash) {
   document.body.dataset.kind = kind;
-  // The story's last chapter borrows the cards and the diagram.
-  const [stage, home] = [byId("stage"), kind === "story" ? byId("story-stage") : byId("below").parentElement];
-  if (stage.parentElement !== home) home.prepend(stage);
   if (location.hash !== hash) history.replaceState(null, "", hash);
 }
 

@@ -45,7 +45,7 @@ function scenariosOf({ exercises = [], challenges = [], lessons }) {
     ...lessons.map((lesson, at) => {
       const scenario = scripted("lesson", `lesson/${lesson.name}`, lesson);
       const intro = [`The rule: ${lesson.rule}`, `This run breaks it. ${scenario.intro}`];
-      return { ...scenario, topic: lesson.topic, label: `Lesson ${at + 1} of ${lessons.length}: ${lesson.topic}`, intro };
+      return { ...scenario, topic: lesson.topic, rule: lesson.rule, label: `Lesson ${at + 1} of ${lessons.length}: ${lesson.topic}`, intro };
     }),
   ];
 }

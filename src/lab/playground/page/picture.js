@@ -13,7 +13,8 @@ let pictureTicket = 0;
 /** A name stays in one line with its ballot, and a server with its number. */
 const unbroken = (text) => text.replaceAll(" at ", "\u00a0at\u00a0").replaceAll("Server ", "Server\u00a0");
 
-const withName = (text) => unbroken(text).split(/(Ann|Bob)/).map((part, at) => (at % 2 ? make("span", { class: `name ${part}` }, part) : part));
+/** Stresses the values in a text: a customer's name, or a write such as x=1. */
+const withName = (text) => unbroken(text).split(/(Ann|Bob|\w=\d)/).map((part, at) => (at % 2 ? make("span", { class: `name ${part}` }, part) : part));
 
 /** Shows the end of a step, and if `isMoving` the way there. What differs from the step before is marked. */
 async function showPicture(chapter, step, { hasLearner, isMoving }) {
@@ -54,6 +55,7 @@ function between(before, after) {
 }
 
 function showCustomers(customers) {
+  byId("customers").hidden = customers.length === 0;
   for (const { name, server, state } of customers) {
     const element = byId(`customer-${server}`);
     element.className = `customer ${state}`;
@@ -93,7 +95,7 @@ function serverCard(server, before, isShared, { hasVotes, hasLearner, noun }) {
   const state = isShared ? make("span", { class: "shared" }, "in both") : server.is_up ? null : make("span", { class: "failed" }, "crashed");
   return make("section", { class: server.is_up ? "server" : "server down" },
     make("h3", {}, `${noun} ${server.id} `, state),
-    make("dl", {}, ...(hasVotes ? votes : []), part("seat", hasLearner ? "Learner" : "Data", [`seat: ${server.seat ?? "free"}`])));
+    make("dl", {}, ...(hasVotes ? votes : []), part("learner", hasLearner ? "Learner" : "Data", [server.learner])));
 }
 
 /** A row for each message, in the order in which they arrive or are lost. Arrows move on from where `shown` has them. */

@@ -8,6 +8,9 @@
  */
 const story = { screens: [], at: 0, answers: new Map(), onEnd: () => {} };
 
+/** The lessons that the last screen suggests. */
+const SUGGESTED = ["lesson/majority", "lesson/sync-before-promise", "lesson/confirm-reads"];
+
 const isLastScreen = () => story.at === story.screens.length - 1;
 
 /** The paragraphs and the question of a comment. story.rs describes its form. */
@@ -19,8 +22,8 @@ function textOf(lines) {
   return { paragraphs, question: start < 0 ? null : { text: marked("?")[0], answers: marked("+-"), right: marked("+")[0] } };
 }
 
-function screensOf({ steps, conclusion, pictures, scenes, ...rest }) {
-  const chapter = { ...rest, pictures: pictures && expanded(pictures), scenes: scenes && expanded(scenes) };
+function screensOf({ steps, conclusion, pictures, ...rest }) {
+  const chapter = { ...rest, pictures: expanded(pictures) };
   const opening = ([heading, ...lines], step) => {
     const [name, title] = heading.split(" | ");
     return { chapter, step, name, title, ...textOf(lines) };
@@ -34,7 +37,9 @@ function startStory(chapters, lessons, onEnd) {
   Object.assign(story, { screens: chapters.flatMap(screensOf), onEnd });
   const link = ({ name, title }, at) => name && make("a", { href: `#story/${at + 1}`, title, "data-at": at, class: title.startsWith("Rule") && "rule" }, name);
   byId("chapters").replaceChildren(...story.screens.map(link).filter(Boolean));
-  byId("lessons").replaceChildren(...[...groupBy(lessons, ({ topic }) => topic)].map(([topic, members]) =>
+  byId("suggested").replaceChildren(...lessons.filter(({ id }) => SUGGESTED.includes(id)).map(({ id, topic, title, rule }) =>
+    make("a", { href: `#${id}` }, make("small", {}, topic), make("strong", {}, title), make("span", {}, `The rule: ${rule}`))));
+  byId("topics").replaceChildren(...[...groupBy(lessons, ({ topic }) => topic)].map(([topic, members]) =>
     make("section", {}, make("h3", {}, topic), ...members.map(({ id, title }) => make("a", { href: `#${id}` }, title)))));
 }
 
@@ -59,30 +64,11 @@ function showStory(at) {
 
   byId("story-more").hidden = !(isLastScreen() && RECORDING);
   byId("lessons").hidden = !isLastScreen();
-  byId("story-stage").hidden = isLastScreen() || !chapter.scenes;
-  byId("picture").hidden = !chapter.pictures;
-  if (chapter.pictures) {
-    const hasLearner = story.screens.slice(0, story.at + 1).some((screen) => screen.paragraphs.join().includes("*learner*"));
-    showPicture(chapter, step, { hasLearner, isMoving: isNext && !name && !isCalm.matches });
-  } else {
-    showNodes(chapter.scenes[step]);
-    showMessages(simplified(chapter.scenes[step]), step, words);
-    showNewest();
-  }
+  byId("picture").hidden = isLastScreen();
+  const hasLearner = story.screens.slice(0, story.at + 1).some((screen) => screen.paragraphs.join().includes("*learner*"));
+  showPicture(chapter, step, { hasLearner, isMoving: isNext && !name && !isCalm.matches });
   scrollTo(0, 0);
   byId("story-words").scrollTop = 0;
-}
-
-/**
- * In the log's chapter no message is delayed, so each gets a level arrow: a request when it is sent, and an answer when it
- * arrives. Notes that belong to no node are left to the exercises.
- */
-function simplified({ messages, notes, ...rest }) {
-  const level = (message) => {
-    const at = ["PROMISE", "ACCEPTED"].includes(message.kind) ? message.received_us : message.sent_us;
-    return message.state === "ok" ? { ...message, sent_us: at, received_us: at } : message;
-  };
-  return { ...rest, messages: messages.map(level), notes: notes.filter(({ node }) => node !== CLIENTS) };
 }
 
 function showChapters() {
