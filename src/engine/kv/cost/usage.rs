@@ -9,10 +9,10 @@ use crate::kv::clients::replies::{ACTION_OVERHEAD_BYTES, REPLY_OVERHEAD_BYTES};
 use crate::kv::collection::tree::Tree;
 use crate::kv::data::found::Value;
 use crate::kv::state::State;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use synod_proto::kv::command::Op;
 use synod_proto::kv::elements::elements_bytes;
-use synod_proto::kv::txn::{ANSWER_BYTES_MAX, Action, Description, Operation, Written};
+use synod_proto::kv::txn::{ANSWER_BYTES_MAX, Action, Description, Operation, Test, Txn, Written};
 
 /// Memory of a key beside its name and value: the map's entry, its indexes, and the allocator's overhead.
 pub(crate) const KEY_OVERHEAD_BYTES: u64 = 160;
@@ -44,6 +44,23 @@ impl State {
         let leases = self.store().leases();
         let attachments = ATTACHMENT_OVERHEAD_BYTES * leases.attached_keys() as u64;
         leases.id_bytes() + LEASE_OVERHEAD_BYTES * leases.len() as u64 + attachments
+    }
+
+    /// The least usage that `txn` overwrites or deletes if it writes anything, whichever writes run before it. Only keys
+    /// whose current version it requires count, because their values cannot have changed by then.
+    #[cold]
+    pub(crate) fn replaced_bytes_min(&self, txn: &Txn) -> u64 {
+        let replaces = |action: &Action| matches!(action, Action::Put { .. } | Action::Del { .. });
+        if !txn.otherwise.is_empty() || !txn.then.iter().all(replaces) {
+            return 0;
+        }
+        let mut uncounted = BTreeSet::from_iter(txn.then.iter().map(Action::key));
+        let replaced = txn.conditions.iter().filter_map(|condition| {
+            let stored = self.store().get(&condition.key).filter(|stored| stored.collection().is_none())?;
+            let counts = condition.test == Test::Version(stored.version()) && uncounted.remove(&condition.key);
+            counts.then(|| new_key(&condition.key, stored.value().len()))
+        });
+        replaced.sum()
     }
 
     /// An upper bound for the reply to `op` in bytes, if no other write runs before it.
@@ -141,7 +158,7 @@ fn new_key(key: &[u8], value_bytes: usize) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{Expect, SessionRef, Ttl, Txn};
+    use crate::kv::{Expect, SessionRef, Ttl};
     use bytes::Bytes;
     use synod_paxos::ids::{LogTime, Slot};
     use synod_proto::kv::command::{Command, Writer};

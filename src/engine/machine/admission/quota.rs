@@ -3,7 +3,8 @@
 //! Invariant:
 //! * `data-fits-quota`: A leader proposes a write that adds data only if the data, with the most that this write and the
 //!   open slots can add, is within the quota. Every voter holds all data, so the lowest quota of a voter counts. Writes that
-//!   are needed to free space in a full quota may also use a reserve above it.
+//!   are needed to free space in a full quota may also use a reserve above it. A transaction that certainly shrinks the data
+//!   needs no space.
 //!
 //! Applying never consults the quota, so replicas with different quotas cannot differ, and a node above its quota starts.
 //!
@@ -78,6 +79,7 @@ impl QuotaCheck<'_> {
             // This write marks a lock as kept, without which the job under that lock would run again. It adds a few
             // bytes, once, to a key that was already admitted.
             Op::Txn(txn) if lock::marks_as_kept(txn) => Ok(()),
+            Op::Txn(txn) if growth < self.state.replaced_bytes_min(txn) => Ok(()),
             // A cleanup job needs its lock.
             Op::Txn(txn) if lock::adds_only_locks(txn) => self.check(growth, pending, Allowance::Reserve),
             _ => Err(detail),
