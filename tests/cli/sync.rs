@@ -7,9 +7,11 @@ use std::fs;
 use std::io::Write;
 use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixListener;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
+use std::time::Duration;
 use synod_client::blocking::Client;
 use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_proto::kv::{Action, Condition, Test, Txn};
 use tempfile::TempDir;
 
 struct Site {
@@ -20,7 +22,11 @@ struct Site {
 
 impl Site {
     fn with_files(names: &[&str]) -> Site {
-        let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
+        Site::with_flags(&["--redis-listen", REDIS_ADDRESS], names)
+    }
+
+    fn with_flags(flags: &[&str], names: &[&str]) -> Site {
+        let cluster = start_cluster(1, flags);
         let client = support::client(&cluster.addresses(), PATIENCE);
         let site = Site { client, cluster, folder: support::directory() };
         names.iter().for_each(|name| site.write(name, "file"));
@@ -31,6 +37,10 @@ impl Site {
         let path = self.folder.path().join(name);
         fs::create_dir_all(path.parent().expect("a file has a folder")).expect("the folder is writable");
         fs::write(path, bytes).expect("the folder is writable");
+    }
+
+    fn remove(&self, name: &str) {
+        fs::remove_file(self.folder.path().join(name)).expect("the file exists");
     }
 
     fn run(&self, line: &str) -> Ran {
@@ -51,7 +61,7 @@ fn differences_take_one_revision() {
     site.run("sync . app/ --delete --dry-run").ok();
     let before = site.run("export").stdout;
 
-    fs::remove_file(site.folder.path().join("gone")).unwrap();
+    site.remove("gone");
     site.run("sync . app/").shows(0, "keep\tapp/gone\t");
     site.write("db/url", "a\nx\nc\n");
     site.write("new", "");
@@ -165,4 +175,131 @@ fn change_must_fit_one_revision() {
     site.write("many/last", "");
     site.run("sync many other/").shows(2, "too large for one revision");
     site.run("sync many app/").shows(0, "added 1, changed 0 and deleted 0 in revision 2");
+    site.run("sync many other/ --split").shows(0, "added 1025, changed 0 and deleted 0 in 2 revisions");
+    site.run("sync many other/ --dry-run").ok();
+}
+
+#[test]
+fn redis_lock_stays() {
+    let site = Site::with_files(&["a"]);
+    assert_eq!(Redis::connect(site.cluster.redis_address(1)).ask("SET app:lock me NX PX 600000"), "+OK");
+    site.run("sync . app: --delete").shows(0, "keep\tapp:lock\tit has a TTL");
+    assert_eq!(site.keys(), "app:a app:lock");
+}
+
+#[test]
+fn missing_submodule_is_refused() {
+    let site = Site::with_files(&["in/a", "in/common/tax", "in/plain/last"]);
+    site.run("sync in app/").ok();
+    site.remove("in/common/tax");
+    for line in ["\tpath = in/common\n", "Path=in/common/ # shared\r\n", "path = \"in/common\""] {
+        site.write(".gitmodules", format!("[submodule \"common\"]\n{line}"));
+        site.run("sync in app/ --delete").shows(2, "submodule that is not checked out");
+    }
+    site.run("sync in app/").shows(0, "keep\tapp/common/tax");
+    site.run("sync in app/ --delete --allow-incomplete").shows(0, "deleted 1");
+    site.remove("in/plain/last");
+    site.run("sync in app/ --delete").shows(0, "is empty, so this sync deletes its 1 key");
+    assert_eq!(site.keys(), "app/a");
+}
+
+#[test]
+fn max_delete_stops_all_writes() {
+    let site = Site::with_files(&["old/a", "old/b", "new/c"]);
+    site.run("sync old app/ --delete --max-delete 0").ok();
+    site.run("sync new app/ --delete --max-delete 1").shows(2, "would delete 2 keys");
+    assert_eq!(site.keys(), "app/a app/b");
+    site.run("sync new app/ --delete --max-delete 2").shows(0, "deleted 2");
+}
+
+#[test]
+fn kubernetes_volume_gives_one_key_per_file() {
+    let site = Site::with_files(&["..notes", "volume/..2026/db/password"]);
+    symlink("..2026", site.folder.path().join("volume/..data")).unwrap();
+    symlink("..data/db", site.folder.path().join("volume/db")).unwrap();
+    site.run("put app/volume/..2025/db/password old").ok();
+    site.run("sync . app/ --delete").ok();
+    assert_eq!(site.keys(), "app/..notes app/volume/db/password");
+}
+
+#[test]
+fn shrinking_works_at_a_full_quota() {
+    let site = Site::with_flags(&["--quota", "64KiB"], &[]);
+    site.write("a", [0; 60_000]);
+    site.run("sync . app/").ok();
+    site.write("a", [0; 55_000]);
+    site.run("sync . app/").shows(0, "in revision 2");
+    site.remove("a");
+    site.write("b", [0; 50_000]);
+    site.run("sync . app/ --delete").shows(0, "in revision 3");
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "make test-slow"]
+    fn sparse_checkout_is_refused() {
+        let site = Site::with_files(&["in/eu/a", "in/eu/b", "in/us/a"]);
+        let git = |line: &str| {
+            let mut git = Command::new("git");
+            git.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+            git.args(line.split(' ')).current_dir(&site.folder).run().ok();
+        };
+        site.run("sync in app/").ok();
+        git("init");
+        git("add .");
+        git("-c user.name=test -c user.email=test@example.invalid commit -m first");
+        git("sparse-checkout set in/eu");
+        site.run("sync in app/ --delete").shows(2, "not in this sparse checkout");
+        site.remove("in/eu/b");
+        site.run("sync in/eu app/eu/ --delete").ok();
+        assert_eq!(site.keys(), "app/eu/a app/us/a");
+    }
+
+    #[test]
+    #[ignore = "make test-slow"]
+    fn split_deletes_first_only_to_free_space() {
+        let site = Site::with_flags(&["--quota", "512KiB"], &[]);
+        site.write("old/0", vec![0; 300_000]);
+        site.run("sync old app/").ok();
+        (1..2100).for_each(|number| site.write(&format!("new/{number}"), ""));
+        let line = "sync new app/ --delete --split --timeout 2s";
+        let ran = site.run(line).shows(3, "1024 of 2100 keys were already written");
+        site.run(ran.stderr.split_once("to take it back: synod ").unwrap().1.trim_end()).ok();
+        assert_eq!(site.keys(), "app/0");
+
+        site.run(&format!("put other {}", "x".repeat(100_000))).ok();
+        (1501..2100).for_each(|number| site.remove(&format!("new/{number}")));
+        site.run(line).shows(0, "added 1500, changed 0 and deleted 1 in 2 revisions");
+    }
+
+    #[test]
+    #[ignore = "make test-slow"]
+    fn quota_counts_only_certain_savings() {
+        let site = Site::with_flags(&["--quota", "64KiB"], &[]);
+        site.write("a", [0; 60_000]);
+        site.run("sync . app/").ok();
+        let put = |bytes| Action::put("b", vec![0_u8; bytes]);
+        let del = || Action::del("app/a");
+        let cases = [
+            (vec![Test::Exists], vec![del(), put(9_000)], vec![]),
+            (vec![Test::Version(2)], vec![del(), put(9_000)], vec![]),
+            (vec![Test::Version(1)], vec![put(9_000)], vec![]),
+            (vec![Test::Version(1); 2], vec![del(), del(), put(90_000)], vec![]),
+            (vec![Test::Version(1), Test::Absent], vec![del()], vec![put(9_000)]),
+        ];
+        // A client retries `no_space` until its timeout, so the cases run side by side.
+        std::thread::scope(|scope| {
+            for (tests, then, otherwise) in cases {
+                let addresses = site.cluster.addresses();
+                let conditions = tests.into_iter().map(|test| Condition { key: "app/a".into(), test }).collect();
+                scope.spawn(move || {
+                    let mut client = support::client(&addresses, Duration::from_secs(2));
+                    client.txn(Txn { conditions, then, otherwise }).unwrap_err();
+                });
+            }
+        });
+        assert_eq!(site.keys(), "app/a");
+    }
 }

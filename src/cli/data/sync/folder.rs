@@ -18,6 +18,10 @@ const FOLDER_BYTES_MAX: usize = 256 << 20;
 /// The files of version control, editors and file managers. A pattern has at most one `*`.
 const IGNORED: &str = ".git .gitattributes .gitignore .gitkeep .gitmodules .hg .svn .idea .vscode .DS_Store Thumbs.db \
                        ._* .#* #*# *~ *.swp *.swo *.bak *.orig *.rej";
+/// A folder that has only these entries counts as empty. A failed checkout or a file manager leaves them.
+const INCIDENTAL: [&str; 3] = [".git", ".DS_Store", "Thumbs.db"];
+/// A Kubernetes volume keeps its files in a folder `..DATE`, which this link leads to. Each visible name is a link through it.
+const VOLUME_LINK: &str = "..data";
 
 /// The contents of a folder, by key.
 #[derive(Default)]
@@ -25,6 +29,15 @@ pub(super) struct Folder {
     pub(super) files: BTreeMap<Bytes, Bytes>,
     /// The keys that the ignored files and subfolders would have.
     pub(super) ignored: Vec<Bytes>,
+    pub(super) empty: Vec<EmptyFolder>,
+}
+
+/// An empty subfolder.
+pub(super) struct EmptyFolder {
+    /// The real, absolute path.
+    pub(super) path: PathBuf,
+    /// The prefix of the keys that its files would have.
+    pub(super) prefix: Vec<u8>,
 }
 
 #[derive(Default)]
@@ -58,19 +71,32 @@ pub(super) fn is_ignored(path: &[u8]) -> bool {
 
 impl Walk {
     fn read_folder(&mut self, path: &Path, real: PathBuf, prefix: &[u8]) -> Result<(), String> {
-        self.open.push(real);
+        self.open.push(real.clone());
+        let volume_link = path.join(VOLUME_LINK);
+        let volume = volume_link.read_link().ok();
+        let mut is_empty = true;
         for entry in fs::read_dir(path).map_err(|error| failure(path, error))? {
             let name = entry.map_err(|error| failure(path, error))?.file_name();
             let key = Bytes::from([prefix, name.as_bytes()].concat());
-            match is_ignored(name.as_bytes()) {
-                true => self.folder.ignored.push(key),
-                false => self.read_entry(&path.join(name), key)?,
+            // These are not ignored names, so that `--delete` removes any stored copies of them.
+            let is_volume_internal = volume.is_some() && name.as_bytes().starts_with(b"..");
+            is_empty &= INCIDENTAL.iter().any(|incidental| name == *incidental);
+            if is_ignored(name.as_bytes()) {
+                self.folder.ignored.push(key);
+            } else if !is_volume_internal {
+                self.read_entry(&path.join(name), key)?;
             }
             self.entries += 1;
             if self.entries > ENTRIES_MAX || self.bytes > FOLDER_BYTES_MAX {
                 let why = format!("the folder has more than {ENTRIES_MAX} entries or {} MiB", FOLDER_BYTES_MAX >> 20);
                 return Err(failure(&self.open[0], why));
             }
+        }
+        if volume_link.read_link().ok() != volume {
+            return Err(failure(path, "Kubernetes updated this volume while it was being read; repeat the command"));
+        }
+        if is_empty {
+            self.folder.empty.push(EmptyFolder { path: real, prefix: prefix.to_vec() });
         }
         self.open.pop();
         Ok(())

@@ -1,25 +1,30 @@
-//! `synod sync`: makes a prefix equal to a folder, in one conditional transaction.
+//! `synod sync`: makes a prefix equal to a folder, by default in one conditional transaction.
 //!
 //! * `folder`: reads the files. `plan`: what happens to each key.
+//! * `checkout`: notices files that git has left out. `writes`: the transactions.
 
+mod checkout;
 mod folder;
 mod plan;
+mod writes;
 
 use super::show::{confirm, line, refuse, show_error};
 use super::undo;
 use crate::cli::{Global, Output, exit};
 use clap::Args;
+use folder::EmptyFolder;
 use plan::{Step, Verdict};
 use serde_json::json;
 use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
-use synod_client::blocking::{Client, Error};
+use synod_client::blocking::Error;
 use synod_command::ParseError;
 use synod_command::console::{counted, print_error, print_note, print_with, report};
 use synod_command::render::{field, quote};
-use synod_proto::kv::{Range, Txn};
+use synod_proto::kv::Range;
+use writes::Written;
 
 /// Make a prefix equal to a folder, with one key for each file
 ///
@@ -32,9 +37,18 @@ pub(in crate::cli) struct SyncArgs {
     folder: PathBuf,
     /// What precedes a file's path in its key, such as config/
     prefix: OsString,
-    /// Also delete the keys that have no file
+    /// Also delete the keys that have no file, unless they have a TTL
     #[arg(long)]
     delete: bool,
+    /// Change nothing, and exit with 2, if more than N keys would be deleted
+    #[arg(long, value_name = "N", requires = "delete")]
+    max_delete: Option<usize>,
+    /// Also delete the keys of a git submodule that is not checked out, and of files outside a sparse checkout
+    #[arg(long, requires = "delete")]
+    allow_incomplete: bool,
+    /// Use several revisions if the change is too large for one. Readers may then see a part of it
+    #[arg(long)]
+    split: bool,
     /// Change nothing, and exit with 1 if there is something to change
     #[arg(long)]
     dry_run: bool,
@@ -50,8 +64,7 @@ pub(in crate::cli) struct SyncArgs {
 #[derive(Clone, Copy)]
 enum Outcome {
     Equal,
-    /// The revision of the writes.
-    Written(u64),
+    Written,
     /// Why the differences remain.
     Differs(&'static str),
 }
@@ -67,33 +80,63 @@ pub(in crate::cli) fn run(global: &Global, args: &SyncArgs) -> io::Result<u8> {
     if args.diff && global.output == Output::Json {
         return refuse(&ParseError::usage("--diff prints text only, so leave out --output json"));
     }
-    let folder = match folder::read(&args.folder, prefix) {
+    let mut folder = match folder::read(&args.folder, prefix) {
         Ok(folder) => folder,
         Err(words) => return refuse(&ParseError::usage(words)),
     };
+    let empty_folders = std::mem::take(&mut folder.empty);
     let mut client = global.client()?;
     let steps = match client.scan(Range::of_prefix(prefix.to_vec()).with_details()) {
         Ok(stored) => plan::steps(folder, &stored.entries, prefix, args.delete),
         Err(error) => return show_error(global, error),
     };
     print_with(|out| steps.iter().try_for_each(|step| write_step(out, global, step, args.diff)))?;
-    let txn = match plan::transaction(&steps) {
-        Ok(txn) => txn,
-        Err(words) => return refuse(&ParseError::usage(words)),
+    let writes = Vec::from_iter(steps.iter().filter(|step| step.is_write()));
+    if let Err(why) = check(args, &empty_folders, &writes) {
+        return refuse(&ParseError::usage(format!("nothing was changed: {why}")));
+    }
+    let planned = writes.len();
+    let mut written = Written::default();
+    let outcome = match reason_to_stop(args, &steps, planned)? {
+        Some(outcome) => Ok(outcome),
+        None => writes::write(&mut client, writes, &mut written).map(|is_complete| match is_complete {
+            true => Outcome::Written,
+            false => Outcome::Differs("one of these keys has changed meanwhile; repeat the command to compare again"),
+        }),
     };
-    let outcome = match reason_to_stop(args, &steps, &txn)?.map_or_else(|| write(&mut client, txn), Ok) {
-        Ok(outcome) => outcome,
+    let code = match outcome {
+        Ok(outcome) => {
+            summarize(global, args, &steps, outcome, &written.revisions);
+            if matches!(outcome, Outcome::Differs(_)) { exit::NO } else { exit::DONE }
+        }
         Err(Error::Io(error)) => {
             print_error(&format!("unknown, the sync may or may not take effect, and is safe to repeat: {error}"));
-            return Ok(exit::UNKNOWN);
+            exit::UNKNOWN
         }
-        Err(error) => return show_error(global, error),
+        Err(error) => show_error(global, error)?,
     };
-    summarize(global, args, &steps, outcome);
-    if let Outcome::Written(revision) = outcome {
-        undo::print_command(global, &mut client, prefix, vec![revision]);
+    if (1..planned).contains(&written.keys) {
+        print_error(&format!("{} of {planned} keys were already written; another sync writes the rest", written.keys));
     }
-    Ok(if matches!(outcome, Outcome::Differs(_)) { exit::NO } else { exit::DONE })
+    undo::print_command(global, &mut client, prefix, written.revisions);
+    Ok(code)
+}
+
+/// All reasons to refuse a plan, also in a dry run. `writes` is in key order.
+fn check(args: &SyncArgs, empty_folders: &[EmptyFolder], writes: &[&Step]) -> Result<(), String> {
+    let deletes = writes.iter().filter(|step| step.verdict == Verdict::Delete);
+    let deleted = Vec::from_iter(deletes.map(|step| &step.key[..]));
+    if !deleted.is_empty() && !args.allow_incomplete {
+        empty_folders.iter().try_for_each(|folder| checkout::check_empty(folder, &deleted))?;
+        checkout::check_sparse(&args.folder, args.prefix.as_bytes(), &deleted)?;
+    }
+    if let Some(max) = args.max_delete.filter(|max| deleted.len() > *max) {
+        let keys = counted(deleted.len() as u64, "key");
+        return Err(format!(
+            "this sync would delete {keys}, but --max-delete is {max}. Check the folder and the prefix, or raise the limit"
+        ));
+    }
+    if args.split { Ok(()) } else { writes::check_size(writes) }
 }
 
 fn write_step(out: &mut dyn Write, global: &Global, step: &Step, with_lines: bool) -> io::Result<()> {
@@ -109,50 +152,48 @@ fn write_step(out: &mut dyn Write, global: &Global, step: &Step, with_lines: boo
     Ok(())
 }
 
-/// The outcome if the transaction must not be sent.
-fn reason_to_stop(args: &SyncArgs, steps: &[Step], txn: &Txn) -> io::Result<Option<Outcome>> {
+/// The outcome if the `planned` writes must not be sent.
+fn reason_to_stop(args: &SyncArgs, steps: &[Step], planned: usize) -> io::Result<Option<Outcome>> {
     let asks = !args.yes && io::stdin().is_terminal();
     Ok(if steps.iter().any(|step| step.verdict == Verdict::Conflict) {
         Some(Outcome::Differs("for each `conflict`, rename the file or delete the key"))
-    } else if txn.then.is_empty() {
+    } else if planned == 0 {
         Some(Outcome::Equal)
     } else if args.dry_run {
         Some(Outcome::Differs("this is a dry run"))
-    } else if asks && !confirm(&format!("Change {}?", counted(txn.then.len() as u64, "key")))? {
+    } else if asks && !confirm(&format!("Change {}?", counted(planned as u64, "key")))? {
         Some(Outcome::Differs("you did not confirm"))
     } else {
         None
     })
 }
 
-fn write(client: &mut Client, txn: Txn) -> Result<Outcome, Error> {
-    let done = client.txn(txn)?;
-    Ok(match done.held {
-        true => Outcome::Written(done.revision),
-        false => Outcome::Differs("one of these keys has changed meanwhile; repeat the command to compare again"),
-    })
-}
-
-fn summarize(global: &Global, args: &SyncArgs, steps: &[Step], outcome: Outcome) {
+fn summarize(global: &Global, args: &SyncArgs, steps: &[Step], outcome: Outcome, revisions: &[u64]) {
     let count = |verdict| steps.iter().filter(|step| step.verdict == verdict).count();
     let [add, change, delete] = [Verdict::Add, Verdict::Change, Verdict::Delete].map(count);
     if global.output == Output::Json {
         let mut object = json!({
             "outcome": "done", "answer": "sync", "dry_run": args.dry_run,
-            "add": add, "change": change, "delete": delete, "revision": null,
+            "add": add, "change": change, "delete": delete, "revision": revisions.last(),
         });
-        match outcome {
-            Outcome::Equal => {}
-            Outcome::Written(revision) => object["revision"] = revision.into(),
-            Outcome::Differs(why) => object["reason"] = why.into(),
+        if args.split {
+            object["revisions"] = revisions.into();
+        }
+        if let Outcome::Differs(why) = outcome {
+            object["reason"] = why.into();
         }
         return report(&line(&object));
     }
     match outcome {
         Outcome::Equal => print_note("there is nothing to change"),
-        Outcome::Written(revision) => {
-            print_note(format_args!("added {add}, changed {change} and deleted {delete} in revision {revision}"));
+        Outcome::Written => {
+            let revisions = match revisions {
+                [revision] => format!("revision {revision}"),
+                _ => format!("{} revisions", revisions.len()),
+            };
+            print_note(format_args!("added {add}, changed {change} and deleted {delete} in {revisions}"));
         }
-        Outcome::Differs(why) => print_error(&format!("nothing was changed: {why}")),
+        Outcome::Differs(why) if revisions.is_empty() => print_error(&format!("nothing was changed: {why}")),
+        Outcome::Differs(why) => print_error(why),
     }
 }

@@ -1,12 +1,11 @@
-//! What a sync does with each key, and the transaction that does it.
+//! What a sync does with each key.
 
 use super::folder::{Folder, is_ignored};
 use bytes::Bytes;
 use synod_command::console::counted;
-use synod_proto::kv::command::VALUE_BYTES_MAX;
+use synod_engine::kv::{Value, key_usage};
 use synod_proto::kv::query::Entry;
-use synod_proto::kv::txn::ACTIONS_MAX;
-use synod_proto::kv::{Action, Condition, Test, Ttl, Txn, TypedValue, lock};
+use synod_proto::kv::{TypedValue, lock};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
@@ -27,10 +26,10 @@ pub(super) struct Step {
     pub(super) verdict: Verdict,
     pub(super) details: String,
     /// The version that a write requires; 0: the key is absent.
-    version: u64,
+    pub(super) version: u64,
     /// The values before and after a write. Both are empty if nothing is written.
     old: Bytes,
-    new: Bytes,
+    pub(super) new: Bytes,
 }
 
 impl Verdict {
@@ -80,6 +79,8 @@ fn compare(entry: &Entry, file: Option<Bytes>, may_delete: bool) -> Option<Step>
             let ttl = if entry.ttl_ms.is_some() { ", and its TTL is removed" } else { "" };
             step(Verdict::Change, format!("{} -> {}{ttl}", old.len(), size(new)))
         }
+        // A sync sets no TTL, so a program has written this key. A Redis lock looks like any other such key.
+        None if entry.ttl_ms.is_some() => return Some(step(Verdict::Keep, "it has a TTL, and may be a lock".into())),
         None if may_delete => step(Verdict::Delete, size(&old)),
         None => return Some(step(Verdict::Keep, "it has no file; --delete deletes it".into())),
     };
@@ -106,34 +107,24 @@ fn size(value: &[u8]) -> String {
     counted(value.len() as u64, "byte")
 }
 
-/// All writes, on the condition that none of their keys has changed. A new TTL or lease also changes a key's version.
-pub(super) fn transaction(steps: &[Step]) -> Result<Txn, String> {
-    let mut txn = Txn::default();
-    for step in steps {
-        txn.then.push(match step.verdict {
-            Verdict::Add | Verdict::Change => {
-                Action::Put { key: step.key.clone(), value: step.new.clone(), ttl: Ttl::Never }
-            }
-            Verdict::Delete => Action::del(step.key.clone()),
-            Verdict::Keep | Verdict::Ignore | Verdict::Conflict => continue,
-        });
-        txn.conditions.push(Condition { key: step.key.clone(), test: Test::of_version(step.version) });
-    }
-    let bytes: usize = steps.iter().map(|step| step.new.len()).sum();
-    if txn.then.len() > ACTIONS_MAX || bytes > VALUE_BYTES_MAX {
-        return Err(format!(
-            "this change of {} keys and {bytes} bytes is too large for one revision, which holds {ACTIONS_MAX} keys and {} \
-             MiB; nothing was changed. Sync one subfolder at a time, or split the change",
-            txn.then.len(),
-            VALUE_BYTES_MAX >> 20
-        ));
-    }
-    Ok(txn)
-}
-
 impl Step {
     fn new(key: Bytes, verdict: Verdict, details: String) -> Step {
         Step { key, verdict, details, version: 0, old: Bytes::new(), new: Bytes::new() }
+    }
+
+    pub(super) fn is_write(&self) -> bool {
+        matches!(self.verdict, Verdict::Add | Verdict::Change | Verdict::Delete)
+    }
+
+    /// What the step adds to the data, as the quota counts it. Negative if it frees space.
+    pub(super) fn growth_bytes(&self) -> i64 {
+        let usage = |value: &Bytes| key_usage(&self.key, Value::String(value)).cast_signed();
+        match self.verdict {
+            Verdict::Add => usage(&self.new),
+            Verdict::Change => usage(&self.new) - usage(&self.old),
+            Verdict::Delete => -usage(&self.old),
+            Verdict::Keep | Verdict::Ignore | Verdict::Conflict => 0,
+        }
     }
 
     /// The lines of the old and of the new value, from the first one that differs to the last.
