@@ -11,13 +11,16 @@ use synod_command::Verb;
 use synod_command::render::quote;
 
 pub(super) const LITERAL: &str = "--literal";
+/// Where the words belong that `synod cluster` does not know.
+pub(super) const CLUSTER_TIP: &str = "to run a command, put all of it in quotes, as in --exec 'pytest -x'; only the nodes' \
+                                      flags follow --, as in -- --quota 64MiB";
 
 /// Commands that delete or overwrite data, remove members or users, or cannot be undone. One is suggested only for a
 /// single typing error, or by `habits`. Similar spelling is not enough: `renew` resembles `revoke`, and `restart` `restore`.
 const DESTRUCTIVE_COMMANDS: &str =
     "bench cancel del drop-secret expire finish-upgrade import init remove replace restore revoke sync undo";
 /// The same for flags that override a safety check.
-const DESTRUCTIVE_FLAGS: &str = "--delete --force --skip --skip-unsupported --yes";
+const DESTRUCTIVE_FLAGS: &str = "--allow-incomplete --delete --force --skip --skip-unsupported --yes";
 
 /// The words of a command line before `--`, split into commands, flags and the rest, without validating them.
 struct Line<'a> {
@@ -68,9 +71,9 @@ impl<'a> Line<'a> {
         self.path.first().is_some_and(|name| Verb::parse(name.as_bytes()).is_some())
     }
 
-    /// Whether the command runs another one, which follows `--`.
+    /// Whether the command runs another one, which follows `--`. For `cluster`, the nodes' flags do.
     fn runs_a_command(&self) -> bool {
-        self.command.get_positionals().any(Arg::is_last_set)
+        self.path != ["cluster"] && self.command.get_positionals().any(Arg::is_last_set)
     }
 
     /// What is wrong if the line has a flag of another tool.
@@ -143,6 +146,7 @@ pub(super) fn explain(mut error: clap::Error, mut root: Command, words: &[OsStri
     let lacks_dashes = line.runs_a_command() && !words.iter().any(|word| word == "--");
     let tip = match error.kind() {
         ErrorKind::InvalidSubcommand => line.foreign_command(),
+        ErrorKind::UnknownArgument if line.path == ["cluster"] => Some(CLUSTER_TIP.into()),
         ErrorKind::UnknownArgument if lacks_dashes => Some("write -- before the command to run".into()),
         ErrorKind::MissingRequiredArgument if lacks_dashes && line.before("debounce").is_some() => {
             Some("--debounce needs a command to run, after --".into())

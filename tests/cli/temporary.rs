@@ -3,7 +3,7 @@
 use crate::support::ports::Ports;
 use crate::support::process::Process;
 use crate::support::redis::Redis;
-use crate::support::run::{Ran, Run, read_to, synod};
+use crate::support::run::{Ran, Run, SYNOD, read_to, synod};
 use crate::support::{self, exchange};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::collections::BTreeSet;
@@ -72,6 +72,15 @@ fn printed_variables_reach_the_node() {
     assert!(welcome.contains(r"printf 'status\nquit\n' | nc 127.0.0.1 "), "{welcome}");
     kill_process(Pid::from_child(&launcher.0), Signal::TERM).unwrap();
     assert!(launcher.0.wait().unwrap().success() && place.is_empty());
+    let said = std::io::read_to_string(launcher.0.stderr.take().unwrap()).unwrap();
+    assert!(!said.contains("INFO") && !said.contains("Ctrl-C"), "{said}");
+}
+
+#[test]
+fn unquoted_command_gets_a_tip() {
+    for flags in [&["--exec", "pytest", "-x"][..], &["pytest"], &["--", "pytest"], &["--exec", "pytest", "--", "-x"]] {
+        Place::new().cluster("1", flags).run().shows(2, "--exec 'pytest -x'");
+    }
 }
 
 #[test]
@@ -143,6 +152,43 @@ mod slow {
         assert!(!place.is_empty());
         drop(launcher);
         support::wait_for("the directory is removed", || place.is_empty());
+    }
+
+    #[test]
+    #[ignore = "make test-slow"]
+    fn abandoned_cluster_stops() {
+        let kill_parent: fn(&mut Process) = |parent| parent.0.kill().unwrap();
+        let close_output: fn(&mut Process) = |parent| drop(parent.0.stdout.take());
+        for (flags, first, second) in
+            [("", kill_parent, close_output), ("--exec 'echo deleted; sleep 600'", close_output, kill_parent)]
+        {
+            let place = Place::new();
+            let line = format!(r#""$0" cluster --temporary --nodes 1 {flags} & wait"#);
+            let mut shell = Command::new("sh");
+            let mut parent = Process(shell.args(["-c", &line, SYNOD]).env("TMPDIR", place.0.path()).start());
+            read_to("deleted", parent.0.stdout.as_mut().unwrap());
+            first(&mut parent);
+            std::thread::sleep(std::time::Duration::from_secs(1));
+            assert!(!place.is_empty(), "a cluster with a parent or a reader keeps running");
+            second(&mut parent);
+            support::wait_for("the directory is removed", || place.is_empty());
+        }
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    #[ignore = "make test-slow"]
+    fn only_lasting_data_gets_the_tmpfs_warning() {
+        let place = Place::new();
+        let ports = Ports::reserve();
+        for (flags, warns) in [("--temporary", false), (r#"--data-dir "$TMPDIR""#, true)] {
+            let cluster = format!("cluster --nodes 1 --base-port {} --exec true {flags}", ports.base);
+            let line = format!(r#"mount -t tmpfs none "$TMPDIR" && exec "$0" {cluster}"#);
+            let mut unshare = Command::new("unshare");
+            unshare.args(["--map-root-user", "--mount", "sh", "-c", &line, SYNOD]);
+            let ran = unshare.env("TMPDIR", place.0.path()).run().ok();
+            assert_eq!(ran.stderr.contains("tmpfs"), warns, "{ran:?}");
+        }
     }
 
     #[test]

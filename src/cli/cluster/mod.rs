@@ -5,14 +5,16 @@
 mod exec;
 mod script;
 
+use super::mistakes::CLUSTER_TIP;
 use super::{Global, exit, load};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use std::collections::BTreeMap;
 use std::io;
 use synod_command::console::print_error;
+use synod_command::render::quote;
 use synod_lab::cluster::run::{self, ClusterArgs};
-use synod_lab::cluster::temporary::{Directory, Reservation};
+use synod_lab::cluster::temporary::{Directory, Reservation, stop_when_abandoned};
 
 /// Run a local cluster: until Ctrl-C, or for a command or script
 // `ClusterArgs` is released with all its fields, so new flags go here.
@@ -42,6 +44,10 @@ impl ClusterCommand {
 /// Runs the command and returns the exit code.
 pub(super) fn run(global: &Global, command: &ClusterCommand) -> io::Result<u8> {
     let mut args = command.args.clone();
+    if let Some(word) = args.flags.first().filter(|word| !word.starts_with("--")) {
+        print_error(&format!("{} is not a flag of the nodes: {CLUSTER_TIP}", quote(word.as_bytes())));
+        return Ok(exit::USAGE);
+    }
     let program = match args.run.as_deref().map(|file| load::read(file, &BTreeMap::new())).transpose() {
         Ok(program) => program,
         Err(words) => {
@@ -56,9 +62,10 @@ pub(super) fn run(global: &Global, command: &ClusterCommand) -> io::Result<u8> {
     let directory = command.temporary.then(Directory::create).transpose()?;
     if let Some(directory) = &directory {
         args.data_dir = Some(directory.path().into());
+        stop_when_abandoned()?;
     }
     match (&command.exec, program) {
-        (Some(line), program) => exec::run(global, &args, line, program),
+        (Some(line), program) => exec::run(global, &args, line, program, command.temporary),
         (None, Some(program)) => script::run(global, &args, program, command.temporary),
         (None, None) if command.temporary => Ok(run::run_temporary(&args)),
         (None, None) => Ok(run::run(&args)),

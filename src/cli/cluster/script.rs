@@ -92,6 +92,7 @@ impl NodeControl for Processes {
 pub(super) fn run(global: &Global, args: &ClusterArgs, program: Program, is_temporary: bool) -> io::Result<u8> {
     let start = if is_temporary { LocalCluster::start_fixture } else { LocalCluster::start };
     let started = options(args).and_then(start).and_then(|mut cluster| {
+        cluster.set_temporary(is_temporary);
         wait_quietly(&mut cluster, is_temporary, || false)?;
         Ok(cluster)
     });

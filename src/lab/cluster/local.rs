@@ -14,6 +14,7 @@ use std::time::{Duration, Instant, SystemTime};
 use synod_client::Security;
 use synod_client::probe::DEBUG_PORT_OFFSET;
 use synod_client::tls::Files;
+use synod_engine::storage::files::volatile_file_system;
 use synod_node::certs::{CertsError, Folder, Holder};
 use synod_paxos::NodeId;
 
@@ -135,6 +136,8 @@ pub struct LocalCluster {
     uses_join: bool,
     /// Variables that the nodes do not inherit.
     hidden_variables: &'static [&'static str],
+    /// Log lines that contain this text are dropped.
+    hidden_warning: Option<&'static str>,
     certificates: Option<Folder>,
     nodes: BTreeMap<u16, NodeProcess>,
     debug_timeout: Duration,
@@ -176,6 +179,7 @@ impl LocalCluster {
         let mut cluster = LocalCluster {
             uses_join,
             hidden_variables,
+            hidden_warning: None,
             listed: (1..=founders).collect(),
             nodes: BTreeMap::new(),
             certificates: None,
@@ -352,6 +356,12 @@ impl LocalCluster {
         self.listed = ids;
     }
 
+    /// For a temporary cluster, hides the nodes' warning that their file system will lose the data.
+    pub fn set_temporary(&mut self, is_temporary: bool) {
+        let file_system = volatile_file_system(&self.options.data_dir).filter(|_| is_temporary);
+        self.hidden_warning = file_system.map(|(name, _)| name);
+    }
+
     /// Sets how long [`LocalCluster::ask`] and [`LocalCluster::status`] wait for a node. The default is half a second.
     pub fn set_debug_timeout(&mut self, timeout: Duration) {
         self.debug_timeout = timeout;
@@ -474,7 +484,11 @@ impl LocalCluster {
                 ended.push((*id, status));
             }
             // In this order, the last lines of a node come before the news of its end.
-            node.read_log(|text| line(*id, text));
+            node.read_log(|text| {
+                if self.hidden_warning.is_none_or(|warning| !text.contains(warning)) {
+                    line(*id, text);
+                }
+            });
         }
         Ok(ended)
     }

@@ -164,9 +164,11 @@ fn start(args: &ClusterArgs, is_fixture: bool) -> Result<(LocalCluster, Option<U
 /// Starts a cluster, and waits until all its nodes are ready. Also returns the leader.
 pub fn start_ready(
     args: &ClusterArgs,
+    is_temporary: bool,
     is_interrupted: impl FnMut() -> bool,
 ) -> Result<(LocalCluster, u16), ClusterError> {
     let (mut cluster, _) = start(args, true)?;
+    cluster.set_temporary(is_temporary);
     let leader = wait_quietly(&mut cluster, true, is_interrupted)?;
     Ok((cluster, leader))
 }
@@ -196,7 +198,9 @@ pub fn wait_quietly(
 fn run_until_interrupted(args: &ClusterArgs, is_temporary: bool) -> Result<u8, ClusterError> {
     let mut interrupts = Interrupts::listen().map_err(ClusterError::Io)?;
     let (mut cluster, users) = start(args, is_temporary)?;
-    let mut log = LogPrinter::default();
+    cluster.set_temporary(is_temporary);
+    let is_quiet = is_temporary && !io::stdout().is_terminal();
+    let mut log = LogPrinter { is_quiet, ..LogPrinter::default() };
     // With old data, a node may never become ready, and the user needs the others to repair it.
     match wait_quietly(&mut cluster, is_temporary, || interrupts.count() > 0) {
         Ok(leader) => {
@@ -216,10 +220,10 @@ fn run_until_interrupted(args: &ClusterArgs, is_temporary: bool) -> Result<u8, C
             return Ok(1);
         }
     }
-    console::print_note(format_args!(
-        "\nstopping {} (Ctrl-C again kills at once)",
-        console::counted(args.nodes.into(), "node")
-    ));
+    if !is_quiet {
+        let nodes = console::counted(args.nodes.into(), "node");
+        console::print_note(format_args!("\nstopping {nodes} (Ctrl-C again kills at once)"));
+    }
     let is_killed = || interrupts.count() > 1;
     cluster.stop(is_killed, |id, line| log.print(id, line)).map_err(ClusterError::Io)?;
     Ok(0)

@@ -1,12 +1,16 @@
-//! The ports and the directory of a temporary cluster.
+//! The ports, the directory and the lifetime of a temporary cluster.
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::process::{Signal, getpid, getppid, kill_process};
 use std::fs::Permissions;
-use std::io;
+use std::io::{self, IsTerminal};
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::thread;
+use std::time::Duration;
 use tempfile::TempDir;
 
 /// All ports lie between this one and 32768, where Linux begins its ephemeral ports. An outgoing connection could
@@ -20,6 +24,32 @@ const GROUPS: u16 = 37;
 const BLOCK_NODES: usize = 10;
 /// Waits until its input closes, gives the nodes time to end, and removes the directory.
 const CLEANER: &str = r#"read -r line; sleep 2; rm -rf -- "$1""#;
+/// How often a cluster checks whether it has been abandoned.
+const ABANDONED_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Sends SIGTERM to this process once its parent and the reader of its output are both gone, as when a test runner is killed.
+///
+/// Either alone is normal: a script may start a cluster for later steps, and a test may close the pipe once it has the addresses.
+pub fn stop_when_abandoned() -> io::Result<()> {
+    // A terminal that closes sends SIGHUP, unless the user has detached the process on purpose.
+    if io::stdout().is_terminal() {
+        return Ok(());
+    }
+    let parent = getppid();
+    let watch = move || {
+        while getppid() == parent || !is_output_closed() {
+            thread::sleep(ABANDONED_CHECK_INTERVAL);
+        }
+        kill_process(getpid(), Signal::TERM)
+    };
+    thread::Builder::new().name("abandoned".into()).spawn(watch).map(drop)
+}
+
+fn is_output_closed() -> bool {
+    let output = io::stdout();
+    let mut fds = [PollFd::new(&output, PollFlags::OUT)];
+    poll(&mut fds, Some(&Timespec::default())).is_ok() && fds[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
+}
 
 /// Ports that no other reservation on this machine gets until this one is dropped, even while its nodes are down.
 #[derive(Debug)]
