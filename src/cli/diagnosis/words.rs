@@ -314,11 +314,9 @@ impl Diagnosis {
                 "check that {name} is not paused, its address, the network to it, and this command's flags for TLS and users"
             ),
             Diagnosis::NodeDown { nodes } => format!(
-                "start {}, or repair the network. If a directory is lost or unusable, move it aside and start with an empty \
-                 one. If a machine is gone for good, start the node empty under the same id and address on another; on \
-                 Kubernetes, that is a new pod with a new volume (docs/kubernetes.md). Only a node with a new id needs \
-                 `synod members replace`",
-                and(nodes)
+                "start {}, or repair the network. If the data is gone for good, start the node empty under the same id {}",
+                and(nodes),
+                see("Losing a disk")
             ),
             Diagnosis::NotConnected { reason: Some(_), .. } => "correct the certificates (docs/security.md)".into(),
             Diagnosis::NotConnected { from, .. } => format!(
