@@ -21,6 +21,8 @@ const RECENT_ELECTIONS_MAX: u64 = 6;
 const FREE_BYTES_LOW: u64 = 1 << 30;
 /// A node that could not measure its disk reports more than this.
 const FREE_BYTES_UNKNOWN: u64 = 1 << 62;
+/// A voter's quota gets a hint if another's is more than this many times as large.
+const QUOTA_RATIO_MAX: u64 = 2;
 
 /// Examines the nodes that answer, and names those that do not.
 pub(super) fn examine(now: &Observation) -> Vec<Finding> {
@@ -39,6 +41,7 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
         findings.extend(lag(&members));
         findings.extend(facts.iter().flat_map(|node| [sync(node), free_space(node)]).flatten());
         findings.extend(memory(&members));
+        findings.extend(small_quota(&members));
         findings.extend(eviction(&facts));
         findings.extend(differences(nodes, &facts));
         findings.extend(now.problem.as_ref().map(|problem| {
@@ -255,6 +258,22 @@ fn memory(facts: &[&Facts]) -> Option<Finding> {
     })
 }
 
+/// Only a hint, because the data may well fit into the smallest voter.
+fn small_quota(facts: &[&Facts]) -> Option<Finding> {
+    let voters = facts.iter().map(|node| &node.status).filter(|status| !status.is_learner());
+    let quotas = voters.filter_map(|status| Some((status.own_quota_bytes?, status.id)));
+    let (lowest, small) = quotas.clone().min()?;
+    // A node that does not know its memory has no quota.
+    let (highest, large) = quotas.filter(|(bytes, _)| *bytes < u64::MAX).max()?;
+    let text = format!(
+        "its memory quota of {} limits the whole cluster, although n{large} has {}",
+        round_size(lowest),
+        round_size(highest)
+    );
+    let advice = "every voter holds all data, so restart this one with more memory or a higher --quota";
+    (highest / QUOTA_RATIO_MAX > lowest).then(|| Finding::hint("small_quota", text, advice).at(small.into()))
+}
+
 fn eviction(facts: &[&Facts]) -> Option<Finding> {
     Some(match Eviction::of(facts.iter().map(|node| &node.status))? {
         Eviction::Agreed(line) => Finding::fine("evict", line),
@@ -388,6 +407,21 @@ mod tests {
     fn frequent_elections_get_a_hint() {
         assert_eq!(findings(|all| all[1].status.recent_elections = Some(6)), []);
         assert_eq!(findings(|all| all[1].status.recent_elections = Some(7)), [(Level::Hint, "elections", None)]);
+    }
+
+    #[test]
+    fn small_quota_of_a_voter_gets_a_hint() {
+        let with_third = |role: &str, bytes: u64| {
+            findings(|all| {
+                all.iter_mut().for_each(|node| node.status.own_quota_bytes = Some(12 << 30));
+                all[2].status.own_quota_bytes = Some(bytes);
+                all[2].status.role = role.into();
+            })
+        };
+        assert_eq!(with_third("follower", 48 << 20), [(Level::Hint, "small_quota", Some(3))]);
+        assert_eq!(with_third("follower", 6 << 30), []);
+        assert_eq!(with_third("follower", u64::MAX), []);
+        assert_eq!(with_third("learner", 48 << 20), []);
     }
 
     #[test]
