@@ -254,6 +254,8 @@ mod slow {
         site.run("sync in app/ --delete").shows(2, "not in this sparse checkout");
         site.remove("in/eu/b");
         site.run("sync in/eu app/eu/ --delete").ok();
+        site.write(".git/index", "damaged");
+        site.run("sync in app/ --delete").shows(2, "`git ls-files` fails");
         assert_eq!(site.keys(), "app/eu/a app/us/a");
     }
 

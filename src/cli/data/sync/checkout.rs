@@ -36,7 +36,20 @@ pub(super) fn check_empty(folder: &EmptyFolder, deleted: &[&[u8]]) -> Result<(),
 
 /// Refuses to delete a key whose file a sparse checkout has left out. `deleted` is sorted.
 pub(super) fn check_sparse(folder: &Path, prefix: &[u8], deleted: &[&[u8]]) -> Result<(), String> {
-    let files = tracked_files(folder).unwrap_or_default();
+    let real = folder.canonicalize().unwrap_or_default();
+    let Some(repository) = real.ancestors().map(|above| above.join(".git")).find(|git| git.exists()) else {
+        return Ok(());
+    };
+    let files = match tracked_files(folder) {
+        Some(files) => files,
+        None if repository.join("info/sparse-checkout").exists() => {
+            return Err(format!(
+                "this checkout seems to be sparse, and `git ls-files` fails in it, so keys of files that were only left out \
+                 could be deleted. {OVERRIDE}"
+            ));
+        }
+        None => return Ok(()),
+    };
     let mut skipped = files.split(|byte| *byte == 0).filter_map(|line| line.strip_prefix(b"S "));
     match skipped.find(|path| deleted.binary_search(&&[prefix, path].concat()[..]).is_ok()) {
         Some(path) => Err(format!(
@@ -48,15 +61,14 @@ pub(super) fn check_sparse(folder: &Path, prefix: &[u8], deleted: &[&[u8]]) -> R
     }
 }
 
-/// The output of `git ls-files -t -z`. `None`: the folder is in no repository, or git is not installed.
+/// The output of `git ls-files -t -z`. `None`: git is not installed, or refuses the repository.
 fn tracked_files(folder: &Path) -> Option<Vec<u8>> {
-    folder.canonicalize().ok()?.ancestors().find(|above| above.join(".git").exists())?;
     let mut git = Command::new("git");
     // `core.fsmonitor` would let the repository's configuration start a program.
     git.args(["-c", "core.fsmonitor=", "ls-files", "-t", "-z"]).current_dir(folder);
     // In a git hook, these describe the hook's repository.
     git.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
-    Some(git.output().ok()?.stdout)
+    git.output().ok().filter(|output| output.status.success()).map(|output| output.stdout)
 }
 
 /// Whether a `.gitmodules` above `folder` lists it. Asking git would not work in an archive or a minimal image.
