@@ -452,11 +452,11 @@ fn no_advice_gives_up_the_only_copy() {
         let needed = kinds.len().div_ceil(2);
 
         check(!says(&["delete", "remove", "wipe", "rm "]), "nothing is deleted");
-        if says(&["an empty", "by itself"]) {
+        if says(&["an empty", "node empty", "by itself"]) {
             let with_data = count(Kind::is_witness) + count(|kind| kind == Outvoted);
             check(with_data >= needed, "an empty node can recover");
         }
-        if says(&["an empty"]) {
+        if says(&["an empty", "node empty"]) {
             check(count(Kind::is_witness) >= needed, "the witnesses are sound");
             check(says(&["aside", "gone for good"]), "the directory is kept");
         }
