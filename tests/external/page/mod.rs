@@ -129,6 +129,8 @@ fn five_nodes_fit_a_laptop_and_the_tour_rescues_an_accepted_write() {
     assert!(height.as_u64() >= Some(320), "{height} pixels of the diagram");
     let width = browser.eval("Math.min(...[...document.querySelectorAll('.plots svg')].map((it) => it.clientWidth))");
     assert!(width.as_u64() >= Some(60), "a sparkline is {width} pixels wide");
+    browser
+        .wait_for("[...document.querySelectorAll('.plots path')].some((it) => it.getBoundingClientRect().width >= 60)");
 
     // Each command takes longer than an election.
     browser.eval(
