@@ -1,6 +1,6 @@
 //! What all nodes of a cluster show at one moment.
 //!
-//! It is made of the nodes' reports. Where those cannot be had, as for a user who is no admin, each node is asked for its
+//! It is made of the nodes' reports. Where those cannot be had, as for a user without `monitor`, each node is asked for its
 //! status, which has no rates and times.
 //!
 //! Not here: what commands make of it ([`super::top`], [`super::doctor`]).

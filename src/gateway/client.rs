@@ -5,6 +5,7 @@ use crate::budget::{Budget, Held};
 use crate::buffers::Buffers;
 use crate::in_flight::InFlight;
 use crate::limits::{CLIENT_OUTPUT_HIGH_BYTES, CLIENT_OUTPUT_LOW_BYTES, LINGER, TYPED_BYTES_MAX};
+use crate::monitor::drops::DropCause;
 use crate::port::Port;
 use crate::stalls::StalledInput;
 use crate::timers::Timer;
@@ -59,6 +60,10 @@ pub struct Client {
     pub requests: u64,
     /// Its counters at the start of the [traffic](crate::traffic) window, and of the current period.
     pub(crate) traffic_marks: [Tally; 2],
+    /// When a proxy last switched the connection to another user.
+    pub(crate) user_since: Time,
+    /// Why the node ends the session in this step.
+    pub(crate) drop_cause: Option<DropCause>,
 }
 
 /// How far a connection is from its end.
@@ -124,6 +129,8 @@ impl Client {
             timer: Timer::default(),
             requests: 0,
             traffic_marks: Default::default(),
+            user_since: Time::ZERO,
+            drop_cause: None,
         }
     }
 

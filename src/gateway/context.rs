@@ -12,10 +12,12 @@ use crate::host::{Action, Node};
 use crate::kept_replies::RELEASE_ID;
 use crate::limits::ANSWER_HEAD_BYTES;
 use crate::local_client::Now;
+use crate::monitor::drops::DropReason;
 use crate::monitor::metrics::{Arrival, RequestKind};
 use crate::monitor::status;
 use crate::monitor::unit_limits::Refusal;
 use crate::port::Port;
+use crate::redactor::Redactor;
 use crate::rights;
 use crate::shared::Shared;
 use crate::table::Table;
@@ -26,7 +28,7 @@ use synod_engine::connections::Channel;
 use synod_engine::machine::{Input, QUEUE_WAIT_MAX, RequestId, busy_for};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
-use synod_proto::kv::{Author, Range, lock};
+use synod_proto::kv::{Author, lock};
 use synod_proto::wire::{Code, Outcome, Request, RequestOp};
 
 /// Output up to this size is copied to the end of the queue, so that many small replies need one write.
@@ -288,6 +290,13 @@ impl Context<'_> {
         }
     }
 
+    /// Records why the node is about to end the session. The end is then logged and counted.
+    pub fn note_drop(&mut self, reason: DropReason, detail: &'static str) {
+        if self.client.state == State::Open {
+            self.client.drop_cause = Some((reason, detail));
+        }
+    }
+
     /// Queues the last bytes, and ends the session. The client gets a moment to read them.
     pub fn finish(&mut self, bytes: impl Into<Bytes>) {
         self.client.buffers.output.push(bytes.into());
@@ -317,10 +326,17 @@ impl Context<'_> {
         view.plain_ports = Port::plaintext(&self.shared.config);
         view.redis_password_problem = self.shared.password_problem();
         let mut status = view.to_json();
-        if self.authorize(Right::Admin).is_err() {
-            status::hide_private(&mut status, self.authorize(Right::ReadRange(&Range::default())).is_ok());
+        if let Some(redactor) = self.redactor() {
+            redactor.status(&mut status);
         }
         status
+    }
+
+    /// The filter for this client's diagnostic output. `None`: the client may see everything.
+    pub(crate) fn redactor(&self) -> Option<Redactor> {
+        self.authorize(Right::Admin).err()?;
+        let user = self.shared.users.as_ref().and_then(|users| users.user(&self.client.identity));
+        Some(Redactor(user.map(|user| user.grants.clone()).unwrap_or_default()))
     }
 
     /// Has these nodes run a command of the debug port. The session gets all answers at once, within `timeout`. Returns

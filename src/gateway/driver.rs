@@ -6,10 +6,12 @@ use crate::client::{Client, Limits, State};
 use crate::context::Context;
 use crate::host::{Action, Node};
 use crate::limits::{READ_BUDGET_BYTES, USER_TIMEOUT};
+use crate::monitor::drops::DropReason;
 use crate::port::Port;
 use crate::reply_size::answer_bytes;
 use crate::session::{ProtocolSession, Step};
 use crate::stalls::forget_stalls;
+use crate::traffic;
 use bytes::Bytes;
 use std::time::Duration;
 use synod_engine::machine::{Input, Machine, busy_for};
@@ -217,7 +219,11 @@ impl Driver<'_> {
                 self.resume();
             }
             [_, true, ..] => self.check_authentication(),
-            [_, _, true, _] => self.refuse(ErrorCode::SlowReader, "did not read its replies"),
+            [_, _, true, _] => {
+                let detail = "did not read its replies";
+                self.context.note_drop(DropReason::SlowReader, detail);
+                self.context.finish(self.session.refusal(ErrorCode::SlowReader, detail));
+            }
             [_, _, _, true] => self.refuse(ErrorCode::TooSlow, "a frame not finished in time"),
             [false, false, false, false] => {}
         }
@@ -285,6 +291,10 @@ impl Driver<'_> {
         let mut ended = std::mem::replace(self.session, Box::new(Lingering));
         ended.on_close(&mut self.context);
         let Context { client, shared, now, .. } = &mut self.context;
+        if let Some(cause) = ended.drop_cause().or(client.drop_cause.take()) {
+            let backlog = traffic::backlog(client, &*ended, shared.users.as_ref());
+            shared.monitor.drop_client(backlog, cause, shared.is_ending, *now);
+        }
         shared.traffic.on_close(client, &*ended, shared.users.as_ref());
         let connection = client.id;
         if std::mem::take(&mut client.has_watched) {

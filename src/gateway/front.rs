@@ -11,6 +11,7 @@ pub use crate::cluster::collector::{Answer, CONNECTION_LOST, NO_ANSWER, Purpose}
 pub use crate::context::{Context, Cost};
 pub use crate::kept_replies::Occasion;
 pub use crate::local_client::{ClusterView, LocalClient, LocalStep, Now, Task};
+pub use crate::monitor::drops::{DropCause, DropReason};
 pub use crate::monitor::redis_counts::{COUNTED_ERRORS, Counts};
 pub use crate::monitor::unit_limits::Refusal;
 pub use crate::session::{ProtocolSession, Step};
@@ -26,6 +27,7 @@ use std::fmt::Debug;
 use std::net::SocketAddr;
 use synod_engine::machine::Machine;
 use synod_paxos::time::Time;
+use synod_redis::slow_log::SlowEntry;
 
 /// The state that the sessions of a front share, and its work in each turn.
 pub trait Front: Any + Debug {
@@ -56,6 +58,11 @@ pub trait Front: Any + Debug {
 
     /// Its totals for the metrics.
     fn counts(&self) -> &Counts;
+
+    /// The slow commands that this node has run, newest first.
+    fn slow_log(&self) -> Vec<SlowEntry> {
+        Vec::new()
+    }
 }
 
 /// What the gateway reports to its front.

@@ -13,6 +13,7 @@ use crate::host::{Action, Node};
 use crate::kept_replies::RELEASE_ID;
 use crate::limits::{CLIENT_OUTPUT_LOW_BYTES, NO_DESCRIPTORS, USER_TIMEOUT};
 use crate::monitor::Monitor;
+use crate::monitor::drops::DropReason;
 use crate::monitor::metrics::Gauges;
 use crate::monitor::quota_log::{self, QuotaLog};
 use crate::port::Port;
@@ -115,7 +116,9 @@ impl Gateway {
             client.is_some_and(|client| users.judge(&client.identity, Right::ReadRange(range)).is_err())
         });
         let watches: Vec<RequestId> = watches.map(|(id, _)| id).collect();
-        closed.into_iter().for_each(|id| self.close(id, now));
+        for id in closed {
+            self.drop_client(id, DropReason::Forbidden, "the new users file does not permit this connection", now);
+        }
         if !watches.is_empty() {
             self.shared.inputs.push(Input::ForbidWatches { watches }.into());
         }
@@ -221,15 +224,24 @@ impl Gateway {
     /// Closes connections that newer ones displace.
     fn evict(&mut self, newcomer: u64, now: Time) {
         while let Some(id) = protocols::evicted(&self.shared, newcomer) {
-            self.close(id, now);
+            self.drop_client(id, DropReason::Displaced, "it was the oldest of too many HTTP connections", now);
         }
     }
 
     /// Closes the connections that the front has named, such as subscribers that do not read.
     fn close_killed(&mut self, now: Time) {
         while let Some(id) = self.front.take_killed() {
-            self.close(id, now);
+            self.drop_client(id, DropReason::Killed, "another client has sent CLIENT KILL", now);
         }
+    }
+
+    /// Closes a connection now. If its session has noted a cause of its own, that one is logged.
+    #[cold]
+    fn drop_client(&mut self, id: u64, reason: DropReason, detail: &'static str, now: Time) {
+        self.step(id, now, |driver| {
+            driver.context.note_drop(reason, detail);
+            driver.context.close();
+        });
     }
 
     /// The TLS handshake of a connection is complete. `name`: the client has presented this certificate.

@@ -54,11 +54,11 @@
 //! | `driver`, `table`, `gateway` | one step of a session; all connections; the interface for the host |
 //! | `client`, `in_flight`, `shared`, `host`, `port` | the state of one client and of all; what the host provides |
 //! | `budget`, `reply_size`, [`buffers`], [`timers`], `stalls`, [`limits`] | memory and deadlines |
-//! | [`access`], `rights` | users, and the rights that each request needs |
+//! | [`access`], `rights`, `redactor` | users; the rights that each request needs; what diagnostic output hides from a user |
 //! | [`front`], `local_client` | how `synod-redis-front` adds the Redis ports; retries |
 //! | [`monitor`], `cluster`, [`trace`], [`faults`] | metrics and status; questions to other nodes, and their joined answers; injected faults |
 //! | [`page`], `sizes` | the web UI; the memory of folders and keys |
-//! | `traffic` | the recent requests and bytes of each client |
+//! | `traffic`, [`views`] | the recent requests and bytes of each client; the answers of `du` and `top` |
 //! | [`config`], [`released`], [`first_line`] | the node's settings, and their form in earlier releases; clients on the wrong port |
 //!
 //! Not here: Redis sessions (`synod-redis-front`), sockets, TLS and files (`synod-node`), the handshake of the binary port
@@ -79,6 +79,7 @@ pub mod page;
 pub mod released;
 pub mod timers;
 pub mod trace;
+pub mod views;
 
 mod audit;
 mod budget;
@@ -93,6 +94,7 @@ mod kept_replies;
 mod local_client;
 mod port;
 mod protocols;
+mod redactor;
 mod reply_size;
 mod rights;
 mod session;

@@ -174,6 +174,6 @@ pub fn add_users(status: &mut Value, security: &SecurityStatus, is_admin: bool) 
     fields.insert("users".into(), security.users().into());
     fields.insert("users_problem".into(), security.users_problem.clone().into());
     if !is_admin {
-        status::hide_private(status, false);
+        status::hide_private(status, false, false);
     }
 }

@@ -6,6 +6,7 @@ use crate::client::{Client, Limits};
 use crate::cluster::collector::Answer;
 use crate::context::Context;
 use crate::host::Node;
+use crate::monitor::drops::DropCause;
 use crate::port::Port;
 use bytes::Bytes;
 use std::any::Any;
@@ -107,6 +108,11 @@ pub trait ProtocolSession: Any + Debug + Send {
 
     /// The name that the client has given itself.
     fn client_name(&self) -> Option<&str> {
+        None
+    }
+
+    /// Why the session has dropped its client. `None`: it has not.
+    fn drop_cause(&self) -> Option<DropCause> {
         None
     }
 

@@ -3,13 +3,14 @@
 //!
 //! The keys of a folder are adjacent, so only the first and the last folder of a page can have keys on other pages. A page
 //! names these two and the largest of the others. From that, a client finds the exact largest folders in constant memory.
+//! The same holds for *groups*: keys in no folder whose names begin alike, such as `celery-task-meta-ID`.
 
 use crate::access::Right;
 use crate::context::Context;
+use crate::views::sizes::{KeySize, PrefixSize, SizesView, Sum, group_prefix_bytes};
 use bytes::Bytes;
-use serde_json::{Map, Value as Json};
+use serde_json::{Value as Json, json};
 use std::cmp::Reverse;
-use synod_command::render::put_bytes;
 use synod_engine::kv::{State, Stored, key_usage};
 use synod_engine::machine::Machine;
 use synod_proto::kv::Range;
@@ -20,6 +21,8 @@ use synod_redis::layout::{Kind, type_name};
 
 /// A page names this many of its largest folders, and of its largest keys. The clients and the manual rely on the number.
 const LARGEST: usize = 100;
+/// A page with this many groups names one key as an example.
+const EXAMPLE_GROUPS_MIN: usize = 10;
 
 /// A request for one page.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,13 +39,6 @@ struct Key<'a> {
     name: &'a [u8],
     stored: &'a Stored,
     bytes: u64,
-}
-
-#[derive(Clone, Copy, Default)]
-struct Sum {
-    keys: u64,
-    bytes: u64,
-    bytes_without_ttl: u64,
 }
 
 impl SizesQuery {
@@ -69,17 +65,17 @@ impl SizesQuery {
         // The quota of a read replica limits no write.
         let is_of_voter = machine.replica().membership().voters().contains(&node);
         if is_of_voter && context.authorize(Right::ReadRange(&Range::default())).is_ok() {
-            page.insert("quota_used_bytes".into(), quota.usage.into());
-            page.insert("quota_bytes".into(), bytes.into());
-            page.insert("quota_node".into(), node.0.into());
+            page.quota_used_bytes = Some(quota.usage);
+            page.quota_bytes = Some(bytes);
+            page.quota_node = Some(node.0);
         }
-        Ok(page.into())
+        Ok(json!(page))
     }
 
-    fn page(&self, state: &State) -> Map<String, Json> {
+    fn page(&self, state: &State) -> SizesView {
         let (keys, next) = self.measure(state);
         let mut total = Sum::default();
-        let mut direct = Sum::default();
+        let mut direct = Vec::new();
         let mut folders: Vec<(&[u8], Sum)> = Vec::new();
         for key in &keys {
             total = total.with(key);
@@ -87,23 +83,34 @@ impl SizesQuery {
                 Some((name, sum)) if key.name.starts_with(name) => *sum = sum.with(key),
                 _ => match folder_of(key.name, self.prefix.len()) {
                     Some(name) => folders.push((name, Sum::default().with(key))),
-                    None => direct = direct.with(key),
+                    None => direct.push(key),
                 },
             }
         }
-        let folders = match &folders[..] {
-            [first, inner @ .., last] => [vec![first], largest(inner, |(_, sum)| sum.bytes), vec![last]].concat(),
-            few => few.iter().collect(),
-        };
-        let mut page = Map::new();
-        page.insert("total".into(), total.added_to(Map::new()));
-        page.insert("direct".into(), direct.added_to(Map::new()));
-        page.insert("folders".into(), folders.iter().map(|(name, sum)| sum.added_to(named("prefix", name))).collect());
-        page.insert("keys".into(), largest(&keys, |key| key.bytes).into_iter().map(Key::to_json).collect());
-        if let Some(next) = next {
-            put_bytes(&mut page, "next", next);
+        let (groups, example) = self.groups(&direct);
+        SizesView {
+            total,
+            direct: direct.into_iter().fold(Sum::default(), Sum::with),
+            folders: page_rows(&folders, 1),
+            keys: largest(&keys, |key| key.bytes).into_iter().map(Key::row).collect(),
+            next: next.map(Vec::from),
+            groups,
+            example,
+            ..SizesView::default()
         }
-        page
+    }
+
+    /// The groups of the keys in no folder. If there are many, as with random names, also a key from the middle one.
+    fn groups(&self, direct: &[&Key<'_>]) -> (Vec<PrefixSize>, Option<Vec<u8>>) {
+        let common = |one: &Key<'_>, other: &Key<'_>| group_prefix_bytes(one.name, other.name, self.prefix.len());
+        let runs = Vec::from_iter(direct.chunk_by(|one, other| common(one, other).is_some()));
+        let groups = runs.iter().map(|run| {
+            let name = run[0].name;
+            let end = common(run[0], run[run.len() - 1]).unwrap_or(name.len());
+            (&name[..end], run.iter().copied().fold(Sum::default(), Sum::with))
+        });
+        let example = (runs.len() >= EXAMPLE_GROUPS_MIN).then(|| runs[runs.len() / 2][0].name.into());
+        (page_rows(&Vec::from_iter(groups), 2), example)
     }
 
     /// The keys of the page, within the bounds of a list's page, and the first key of the next one.
@@ -141,24 +148,24 @@ fn largest<T>(rows: &[T], bytes: impl Fn(&T) -> u64) -> Vec<&T> {
     ranks.into_iter().map(|(_, place)| &rows[place]).collect()
 }
 
-fn named(field: &str, name: &[u8]) -> Map<String, Json> {
-    let mut object = Map::new();
-    put_bytes(&mut object, field, name);
-    object
+/// The first row, the largest of those in between that have at least `keys_min` keys, and the last row.
+fn page_rows(rows: &[(&[u8], Sum)], keys_min: u64) -> Vec<PrefixSize> {
+    let row = |&(prefix, sum): &(&[u8], Sum)| PrefixSize { prefix: prefix.into(), sum };
+    let [first, inner @ .., last] = rows else { return rows.iter().map(row).collect() };
+    let inner = Vec::from_iter(inner.iter().copied().filter(|(_, sum)| sum.keys >= keys_min));
+    [first].into_iter().chain(largest(&inner, |(_, sum)| sum.bytes)).chain([last]).map(row).collect()
 }
 
 impl Key<'_> {
-    fn to_json(&self) -> Json {
-        let mut object = named("key", self.name);
-        object.insert("type".into(), type_name(self.stored.content()).into());
-        object.insert("bytes".into(), self.bytes.into());
-        object.insert("has_ttl".into(), self.stored.lifetime().is_some().into());
-        if let Some(collection) = self.stored.collection()
-            && let Some(kind) = Kind::from_tag(collection.kind())
-        {
-            object.insert("length".into(), kind.length(collection.elements()).into());
+    fn row(&self) -> KeySize {
+        let collection = self.stored.collection();
+        KeySize {
+            key: self.name.into(),
+            kind: type_name(self.stored.content()).into(),
+            bytes: self.bytes,
+            has_ttl: self.stored.lifetime().is_some(),
+            length: collection.and_then(|found| Some(Kind::from_tag(found.kind())?.length(found.elements()) as u64)),
         }
-        object.into()
     }
 }
 
@@ -170,12 +177,5 @@ impl Sum {
             bytes: self.bytes + key.bytes,
             bytes_without_ttl: self.bytes_without_ttl + without_ttl,
         }
-    }
-
-    fn added_to(self, mut object: Map<String, Json>) -> Json {
-        object.insert("keys".into(), self.keys.into());
-        object.insert("bytes".into(), self.bytes.into());
-        object.insert("bytes_without_ttl".into(), self.bytes_without_ttl.into());
-        object.into()
     }
 }

@@ -4,13 +4,16 @@
 //! The *window* is the last whole period and the current one, so any number of observers can ask without keeping state.
 //!
 //! Many clients open a connection for each request. Closed connections are therefore summed by [`Source`].
+//! So is the traffic of a connection's earlier users, because an HTTP proxy shares its connections among them.
 
-use crate::access::Users;
+use crate::access::{Identity, Users};
 use crate::client::Client;
 use crate::port::Port;
 use crate::session::ProtocolSession;
+use crate::views::top::Backlog;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::ops::Range;
 use std::time::Duration;
 use synod_paxos::time::Time;
 
@@ -19,6 +22,7 @@ const PERIOD: Duration = Duration::from_secs(5);
 const SOURCES_MAX: usize = 1024;
 /// A client's name is cut to this many characters.
 const NAME_CHARS_MAX: usize = 64;
+const FOREVER: Time = Time(u64::MAX);
 
 /// What one or several connections have done.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,6 +51,8 @@ pub(crate) struct Row {
     pub(crate) address: String,
     /// The connection, or the last one that has closed.
     pub(crate) connection: u64,
+    /// When that connection belonged to the source.
+    pub(crate) period: Range<Time>,
     pub(crate) tally: Tally,
 }
 
@@ -63,16 +69,26 @@ struct Closed {
     /// The sums since each of [`Traffic::since`].
     tallies: [Tally; 2],
     last_connection: u64,
+    period: Range<Time>,
 }
 
 impl Tally {
-    /// What a connection has done since its counters were at `mark`.
-    fn since(mark: Tally, client: &Client) -> Tally {
+    /// What a connection has done since it was opened.
+    fn total(client: &Client) -> Tally {
         Tally {
-            requests: client.requests.saturating_sub(mark.requests),
-            bytes_in: client.buffers.received().saturating_sub(mark.bytes_in),
-            bytes_out: client.buffers.output.total().saturating_sub(mark.bytes_out),
+            requests: client.requests,
+            bytes_in: client.buffers.received(),
+            bytes_out: client.buffers.output.total(),
             closed: 0,
+        }
+    }
+
+    fn combine(self, other: Tally, operation: impl Fn(u64, u64) -> u64) -> Tally {
+        Tally {
+            requests: operation(self.requests, other.requests),
+            bytes_in: operation(self.bytes_in, other.bytes_in),
+            bytes_out: operation(self.bytes_out, other.bytes_out),
+            closed: operation(self.closed, other.closed),
         }
     }
 
@@ -83,12 +99,12 @@ impl Tally {
 
 impl Source {
     /// `None`: the connection has never asked for data, like those of probes and of `synod top` itself.
-    fn of(client: &Client, session: &dyn ProtocolSession, users: Option<&Users>) -> Option<Source> {
+    fn of(client: &Client, user: Option<String>, name: Option<String>) -> Option<Source> {
         Some(Source {
             port: client.port.filter(|_| client.requests > 0 || client.has_watched)?,
             host: Some(client.remote?.ip()),
-            user: users.and_then(|users| users.user(&client.identity)).map(|user| user.name.clone()),
-            name: session.client_name().map(|name| name.chars().take(NAME_CHARS_MAX).collect()),
+            user,
+            name,
         })
     }
 }
@@ -96,9 +112,16 @@ impl Source {
 impl Row {
     /// The row of an open connection, unless it was idle throughout the window.
     pub(crate) fn of(client: &Client, session: &dyn ProtocolSession, users: Option<&Users>) -> Option<Row> {
-        let tally = Some(Tally::since(client.traffic_marks[0], client)).filter(|tally| *tally != Tally::default())?;
-        let source = Source::of(client, session, users)?;
-        Some(Row { source, address: client.address(), connection: client.id, tally })
+        let tally = Tally::total(client).combine(client.traffic_marks[0], u64::saturating_sub);
+        let tally = Some(tally).filter(|tally| *tally != Tally::default())?;
+        let source = Source::of(client, user_name(&client.identity, users), client_name(session))?;
+        Some(Row {
+            source,
+            address: client.address(),
+            connection: client.id,
+            period: client.user_since..FOREVER,
+            tally,
+        })
     }
 }
 
@@ -117,30 +140,50 @@ impl Traffic {
     pub(crate) fn next_period<'a>(&mut self, clients: impl Iterator<Item = &'a mut Client>, now: Time) {
         self.since = [self.since[1], (self.since[1] + PERIOD).max(now - PERIOD)];
         for client in clients {
-            client.traffic_marks = [client.traffic_marks[1], Tally::since(Tally::default(), client)];
+            client.traffic_marks = [client.traffic_marks[1], Tally::total(client)];
         }
         self.closed.retain(|_, closed| {
             closed.tallies = [closed.tallies[1], Tally::default()];
-            closed.tallies[0].closed > 0
+            closed.tallies[0] != Tally::default()
         });
     }
 
     /// Moves the counts of a connection whose session ends to its source.
     pub(crate) fn on_close(&mut self, client: &mut Client, session: &dyn ProtocolSession, users: Option<&Users>) {
-        let Some(mut source) = Source::of(client, session, users) else { return };
+        let Some(source) = Source::of(client, user_name(&client.identity, users), client_name(session)) else { return };
+        self.settle(source, client, Tally { closed: 1, ..Tally::total(client) }, FOREVER);
+        client.requests = 0; // a lingering connection is not counted again
+    }
+
+    /// Moves the counts of a connection to its `previous` user. The last `new_bytes` of input are from the next one.
+    #[cold]
+    pub(crate) fn on_user_change(
+        &mut self,
+        client: &mut Client,
+        previous: &Identity,
+        users: Option<&Users>,
+        new_bytes: usize,
+        now: Time,
+    ) {
+        let Some(source) = Source::of(client, user_name(previous, users), None) else { return };
+        let mut total = Tally::total(client);
+        total.bytes_in = total.bytes_in.saturating_sub(new_bytes as u64);
+        self.settle(source, client, total, now);
+        client.traffic_marks = [total; 2];
+        client.user_since = now;
+    }
+
+    /// Adds to a source what a connection has done until its counters reached `total`.
+    fn settle(&mut self, mut source: Source, client: &Client, total: Tally, until: Time) {
         if self.closed.len() >= SOURCES_MAX && !self.closed.contains_key(&source) {
             source = Source { host: None, name: None, ..source };
         }
         let closed = self.closed.entry(source).or_default();
         closed.last_connection = client.id;
+        closed.period = client.user_since..until;
         for (sum, mark) in closed.tallies.iter_mut().zip(client.traffic_marks) {
-            let tally = Tally::since(mark, client);
-            sum.requests += tally.requests;
-            sum.bytes_in += tally.bytes_in;
-            sum.bytes_out += tally.bytes_out;
-            sum.closed += 1;
+            *sum = sum.combine(total.combine(mark, u64::saturating_sub), u64::saturating_add);
         }
-        client.requests = 0; // a lingering connection is not counted again
     }
 
     pub(crate) fn closed_rows(&self) -> impl Iterator<Item = Row> {
@@ -148,9 +191,29 @@ impl Traffic {
             source: source.clone(),
             address: source.host.map_or("others".into(), |host| host.to_string()),
             connection: closed.last_connection,
+            period: closed.period.clone(),
             tally: closed.tallies[0],
         })
     }
+}
+
+/// Who a client is, and how much output waits for it.
+pub(crate) fn backlog(client: &Client, session: &dyn ProtocolSession, users: Option<&Users>) -> Backlog {
+    Backlog {
+        address: client.address(),
+        user: user_name(&client.identity, users),
+        name: client_name(session),
+        unread_bytes: client.unsent_bytes() as u64,
+        dropped_ms_ago: None,
+    }
+}
+
+fn user_name(identity: &Identity, users: Option<&Users>) -> Option<String> {
+    Some(users?.user(identity)?.name.clone())
+}
+
+fn client_name(session: &dyn ProtocolSession) -> Option<String> {
+    Some(session.client_name()?.chars().take(NAME_CHARS_MAX).collect())
 }
 
 #[cfg(test)]

@@ -15,8 +15,8 @@ use std::time::Duration;
 use synod_gateway::Node;
 use synod_gateway::access::Users;
 use synod_gateway::front::{
-    Answer, CONNECTION_LOST, Client, Connection, Context, Cost, LocalClient, LocalStep, NO_ANSWER, Occasion, Pressure,
-    ProtocolSession, Purpose, Shared, Step, Table, Task, audit_deletion,
+    Answer, CONNECTION_LOST, Client, Connection, Context, Cost, DropCause, DropReason, LocalClient, LocalStep,
+    NO_ANSWER, Occasion, Pressure, ProtocolSession, Purpose, Shared, Step, Table, Task, audit_deletion,
 };
 use synod_gateway::limits::{FRAME_TIMEOUT, SMALL_ANSWER_BYTES, TYPED_BYTES_MAX};
 use synod_paxos::NodeId;
@@ -276,6 +276,10 @@ impl ProtocolSession for RedisSession {
         Some(REDIS_READER_PATIENCE)
     }
 
+    fn drop_cause(&self) -> Option<DropCause> {
+        self.commands.drop_cause()
+    }
+
     fn client_name(&self) -> Option<&str> {
         self.commands.client_name()
     }
@@ -315,6 +319,10 @@ impl ProtocolSession for SentinelSession {
 
     fn dismiss(&mut self) {
         self.0.dismiss();
+    }
+
+    fn drop_cause(&self) -> Option<DropCause> {
+        self.0.session().drop_cause()
     }
 
     fn has_quit(&self) -> bool {
@@ -365,6 +373,7 @@ fn refusal(detail: &str) -> Bytes {
 /// Returns whether there are commands to run, and the client may run any.
 fn prepare(commands: &CommandProcessor, context: &mut Context<'_>, node: &Node<'_>) -> bool {
     if let Err(why) = context.check_redis_channel() {
+        context.note_drop(DropReason::Forbidden, "its connection lacks TLS or a certificate");
         context.finish(format!("-NOAUTH {why}; for redis-cli: --tls, --cacert, --cert and --key\r\n"));
         return false;
     }
@@ -494,7 +503,7 @@ pub(crate) fn describe_clients(clients: &Table, users: Option<&Users>, now: Time
         let of_redis = session.downcast_ref::<RedisSession>().map(|session| &session.commands);
         let commands = of_redis.or_else(|| Some(session.downcast_ref::<SentinelSession>()?.0.session()))?;
         let user = users.and_then(|users| users.user(&client.identity));
-        Some(commands.client_info(now, user.map_or("default", |user| &user.name)))
+        Some(commands.client_info(now, user.map_or("default", |user| &user.name), client.unsent_bytes()))
     };
     clients.sorted().into_iter().filter_map(describe).collect()
 }

@@ -18,6 +18,7 @@ use synod_paxos::NodeId;
 use synod_paxos::time::{Time, earliest};
 use synod_proto::wire::hello::FEATURE_SUBSCRIBERS;
 use synod_proto::wire::{Frame, SubscriberReport};
+use synod_redis::slow_log::SlowEntry;
 
 impl RedisFront {
     /// The front of a new gateway. INFO reads the figures of the process with `process`; a simulated node has none.
@@ -124,6 +125,10 @@ impl Front for RedisFront {
         let question = Question::parse(line)?;
         self.shared.on_time(now);
         Some(self.shared.answer_with(&question, || describe_clients(clients, gateway.users.as_ref(), now)))
+    }
+
+    fn slow_log(&self) -> Vec<SlowEntry> {
+        self.shared.slow_log.entries()
     }
 
     fn counts(&self) -> &Counts {

@@ -38,7 +38,14 @@ impl SlowLogCommand {
     }
 
     /// Carries the command out at this node, with the answers of its peers.
-    pub(super) fn reply<'a>(self, log: &SlowLog, answers: impl Iterator<Item = &'a [u8]>) -> Reply {
+    ///
+    /// Arguments are shown in full or not at all, because an entry does not say which database or keys they belong to.
+    pub(super) fn reply<'a>(
+        self,
+        log: &SlowLog,
+        answers: impl Iterator<Item = &'a [u8]>,
+        shows_arguments: bool,
+    ) -> Reply {
         let lines = answers.filter_map(|answer| str::from_utf8(answer).ok()).flat_map(str::lines);
         let mut entries: Vec<SlowEntry> = Vec::new();
         for line in lines {
@@ -48,6 +55,9 @@ impl SlowLogCommand {
             }
         }
         entries.extend(log.entries());
+        if !shows_arguments {
+            entries.iter_mut().for_each(|entry| entry.words.truncate(1));
+        }
         entries.sort_by_key(|entry| Reverse(entry.unix_ms));
         match self {
             SlowLogCommand::Get(count) => Reply::Array(entries.into_iter().take(count).map(describe).collect()),

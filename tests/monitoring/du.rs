@@ -61,6 +61,22 @@ fn largest_rows_are_exact_across_pages() {
 }
 
 #[test]
+fn keys_without_separator_are_grouped_across_pages() {
+    let cluster = start_cluster(1, &[]);
+    let mut client = client(&cluster.addresses(), PATIENCE);
+    let results = (0..1100).map(|id| format!("result{id:04}"));
+    let puts = Vec::from_iter(results.chain((0..20).map(|id| format!("x{id}"))).map(|key| Action::put(key, "")));
+    for chunk in puts.chunks(100) {
+        client.txn(Txn::default().then(chunk.to_vec())).unwrap();
+    }
+    let bytes = 1100 * (10 + KEY_OVERHEAD);
+    let group = json!({ "prefix": "result", "keys": 1100, "bytes": bytes, "bytes_without_ttl": bytes });
+    assert_eq!(du(&cluster, &["--limit", "1"])["groups"], json!([group]));
+    cluster.synod(["du"]).run().shows(0, "result (common prefix)").shows(0, "(in no folder), such as x");
+    cluster.synod(["du", "result*"]).run().reports(0, "not a pattern");
+}
+
+#[test]
 fn collections_have_their_redis_length() {
     let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
     let mut redis = Redis::connect(cluster.redis_address(1));

@@ -3,17 +3,21 @@
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
 use crate::support::http::{Request, Response};
+use crate::support::process::Process;
 use crate::support::redis::Redis;
 use crate::support::run::{Ran, Run};
+use crate::support::secured::{SLOW_SCRIPT, Secured};
 use crate::support::{RawClient, TestCluster, connect, start_cluster, wait_for};
 use serde_json::Value;
-use std::io::{BufReader, Write};
+use std::io::{BufReader, IoSlice, Write};
 use std::net::TcpStream;
 use synod::kv::{Op, SessionRef};
-use synod::paxos::Slot;
+use synod::paxos::{NodeId, Slot};
+use synod::tls::{Credentials, Expected, Files, Session};
 use synod::wire::{Outcome, RequestOp, Served};
 use synod_engine::kv::testing::put_of;
 use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
+use synod_node::certs::Holder;
 
 const PAGE: &str = include_str!("../../docs/troubleshooting.md");
 const VALUE_BYTES: usize = 50_000;
@@ -154,6 +158,121 @@ fn growing_prefix(cluster: &TestCluster, app: &mut App) {
     cluster.synod(["explain", &format!("shop/carts/{carts}")]).run().shows(0, figure);
 }
 
+/// Runs a command that the page shows, as a user with only `read` and `monitor`.
+fn as_monitor(secured: &Secured, line: &str, flags: &[&str]) -> Ran {
+    assert!(PAGE.contains(&format!("$ synod {line}\n")), "the page lacks {line}");
+    secured.synod("oncall", line).args(flags).run().ok()
+}
+
+fn monitor_top(secured: &Secured, output: &str) -> Ran {
+    as_monitor(secured, "top --once", &["--interval", "10ms", "--output", output])
+}
+
+#[track_caller]
+fn expect_line(ran: &Ran, parts: &[&str]) {
+    let has_all = |line: &str| parts.iter().all(|part| line.contains(part));
+    assert!(ran.stdout.lines().any(has_all), "no line has {parts:?}: {}", ran.text());
+}
+
+/// Other keys are larger than each of the culprits.
+fn many_small_keys(secured: &Secured) {
+    let mut app = secured.redis("shop", 1);
+    for (prefix, keys, bytes) in [("page:", 12, 500), ("celery-task-meta-", 100u64, 100)] {
+        for id in 0..keys {
+            let key = format!("{prefix}{:016x}", id.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+            assert_eq!(app.call(&["SET", &key, &"x".repeat(bytes)]), "+OK");
+        }
+    }
+    expect_line(&as_monitor(secured, "du", &[]), &[" 100 ", "celery-task-meta- (common prefix)"]);
+}
+
+fn slow_script(secured: &Secured) {
+    let mut app = secured.redis("shop", 1);
+    assert_eq!(app.call(&["EVAL", SLOW_SCRIPT, "1", "report"]), ":1");
+    let top = &monitor_top(secured, "json").json();
+    let slowest = &top["slow_commands"][0];
+    assert!(slowest["address"] == app.address() && slowest["key"] == "report", "{top}");
+    expect_line(&monitor_top(secured, "text"), &[&app.address(), "shop", slowest["script"].as_str().unwrap()]);
+    expect_line(&secured.synod("oncall", "doctor").run(), &["slow commands", &app.address()]);
+}
+
+fn sleeping_subscriber(secured: &mut Secured) {
+    let [mut sleeper, mut publisher] = ["mail", "shop"].map(|user| secured.redis(user, 1));
+    sleeper.ask("CLIENT SETNAME sleeper");
+    sleeper.ask("SUBSCRIBE feed");
+    let message = "x".repeat(1_000_000);
+    let mut is_delivered = || publisher.call(&["PUBLISH", "feed", &message]) == ":1";
+    assert!((0..20).all(|_| is_delivered()));
+    let top = monitor_top(secured, "json").json();
+    assert_eq!(top["slow_readers"][0]["address"], sleeper.address(), "{top}");
+    let list = secured.redis("oncall", 1).whole_reply(&["CLIENT", "LIST", "TYPE", "pubsub"]);
+    assert!(list.contains(" omem=") && !list.contains(" omem=0 "), "{list}");
+
+    assert!((0..100).any(|_| !is_delivered()));
+    expect_line(&monitor_top(secured, "text"), &[" ago ", &sleeper.address(), "mail", "sleeper"]);
+    expect_line(&secured.synod("oncall", "doctor").run(), &["dropped 1 client"]);
+    secured.cluster.wait_for_line(&["WARN", &sleeper.address(), "slow_reader", "\"sleeper\" of user mail"]);
+}
+
+fn stuck_lock(secured: &Secured) {
+    let holder = Process(secured.synod("shop", "lock deploy -- sleep 60").start());
+    wait_for("the lock is held", || !as_monitor(secured, "list lock/ --values", &[]).stdout.is_empty());
+    expect_line(&as_monitor(secured, "list lock/ --values", &[]), &["lock/deploy", &holder.0.id().to_string()]);
+    expect_line(&as_monitor(secured, "stat lock/deploy", &[]), &["user shop"]);
+}
+
+fn lapsed_lease(secured: &Secured) {
+    let mut lease = String::new();
+    wait_for("a key is attached before its lease ends", || {
+        lease = secured.synod("mail", "lease grant 1s").run().ok().stdout.trim().into();
+        secured.synod("mail", &format!("put service/mail 10.0.0.8:25 --lease {lease}")).run().merged().0 == Some(0)
+    });
+    let keys = monitor_top(secured, "json").json()["keys"].to_string();
+    assert!(keys.contains("service/mail") && !keys.contains(&lease), "{keys}");
+    let history = || as_monitor(secured, "history service/mail --long", &[]);
+    wait_for("the lease ends", || history().stdout.contains("(lease_end)"));
+    expect_line(&history(), &["\tmail\t", "10.0.0.8:25"]);
+    secured.synod("oncall", &format!("explain {lease}")).run().shows(0, "reached node 1");
+}
+
+/// The quiet user sends the last request on the shared connection.
+fn busy_user_behind_proxy(secured: &Secured) {
+    let mut app = secured.redis("shop", 1);
+    assert_eq!(app.ask("MSET visits 1 motd hello"), "+OK");
+    let requests = [("shop", "visits", 50), ("mail", "motd", 1)]
+        .map(|(user, key, count)| secured.request(user, &format!("GET /v1/keys/{key}")).encode().repeat(count));
+    let ca = secured.cluster.certificates().unwrap().files(&Holder::Node(NodeId(1))).ca;
+    let credentials = Credentials::load(&Files { ca, own: None }).unwrap();
+    let mut socket = connect(secured.cluster.api_address(1));
+    let mut session = Session::dial(&credentials, Expected::AnyNode { cluster: String::new() });
+    session.complete_handshake(&mut socket).unwrap();
+    session.write_vectored(&mut socket, &[IoSlice::new(&requests.concat())]).unwrap();
+    let mut top = Value::Null;
+    wait_for("the last request is answered", || {
+        top = monitor_top(secured, "json").json();
+        top["clients"].to_string().contains("motd")
+    });
+    let clients = top["clients"].as_array().unwrap().iter().filter(|client| client["port"] == "http");
+    let rows = Value::from_iter(clients.map(|client| [client["user"].clone(), client["last_key"].clone()]));
+    assert_eq!(rows, serde_json::json!([["shop", "visits"], ["mail", "motd"]]), "{top}");
+}
+
+#[test]
+fn dropped_clients_are_reported() {
+    let mut cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
+    let [mut leaving, mut killed, mut killer] = [(); 3].map(|()| Redis::connect(cluster.redis_address(1)));
+    leaving.ask("QUIT");
+    killed.ask("PING");
+    let address = killed.address();
+    assert_eq!(killer.call(&["CLIENT", "KILL", "ADDR", &address]), ":1");
+    crate::support::exchange(cluster.redis_address(1), "*1\r\nx\r\n");
+    cluster.wait_for_line(&[&address, "killed", "dropped the client"]);
+    cluster.wait_for_line(&["bad_request", "dropped the client"]);
+    let metrics = cluster.nodes.ask(1, "metrics").unwrap();
+    let dropped = Vec::from_iter(metrics.lines().filter_map(|line| line.strip_prefix("clients_dropped_")));
+    assert_eq!(dropped, ["killed 1", "bad_request 1"]);
+}
+
 #[test]
 fn doctor_reports_the_elections_of_a_duel() {
     let mut cluster = start_cluster(3, &["--allow-faults"]);
@@ -168,6 +287,18 @@ fn doctor_reports_the_elections_of_a_duel() {
 
 mod slow {
     use super::*;
+
+    #[test]
+    #[ignore = "make test-slow"]
+    fn monitor_names_the_culprit() {
+        let mut secured = Secured::start(1, &["shop write", "mail write", "oncall read monitor"], &[]);
+        lapsed_lease(&secured);
+        stuck_lock(&secured);
+        many_small_keys(&secured);
+        slow_script(&secured);
+        busy_user_behind_proxy(&secured);
+        sleeping_subscriber(&mut secured);
+    }
 
     #[test]
     #[ignore = "make test-slow"]

@@ -20,6 +20,7 @@ pub(crate) mod ports;
 pub(crate) mod process;
 pub(crate) mod redis;
 pub(crate) mod run;
+pub(crate) mod secured;
 pub(crate) mod signals;
 
 use ports::Ports;

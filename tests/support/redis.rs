@@ -38,7 +38,7 @@ impl Restarts {
     }
 }
 
-/// A connection to a Redis port, of whose replies only the first line matters.
+/// A connection to a Redis port. `call` and `ask` return only the first line of a reply.
 pub struct Redis(BufReader<TcpStream>);
 
 impl Redis {
@@ -47,8 +47,18 @@ impl Redis {
     }
 
     pub fn call(&mut self, words: &[&str]) -> String {
+        self.whole_reply(words).lines().next().expect("a reply has a line").trim_end().into()
+    }
+
+    /// The reply as it was sent.
+    pub fn whole_reply(&mut self, words: &[&str]) -> String {
         self.0.get_mut().write_all(resp(words).as_bytes()).expect("the connection is open");
         self.reply()
+    }
+
+    /// The client's address, as the node sees it.
+    pub fn address(&self) -> String {
+        self.0.get_ref().local_addr().expect("the connection is open").to_string()
     }
 
     pub fn ask(&mut self, line: &str) -> String {
@@ -59,11 +69,15 @@ impl Redis {
         let mut line = String::new();
         self.0.read_line(&mut line).expect("the connection is open");
         match (&line[..1], line[1..].trim_end().parse::<usize>()) {
-            ("$", Ok(bytes)) => self.0.read_exact(&mut vec![0; bytes + 2]).expect("the connection is open"),
-            ("*", Ok(items)) => (0..items).for_each(|_| drop(self.reply())),
+            ("$", Ok(bytes)) => {
+                let mut text = vec![0; bytes + 2];
+                self.0.read_exact(&mut text).expect("the connection is open");
+                line += &String::from_utf8_lossy(&text);
+            }
+            ("*", Ok(items)) => (0..items).for_each(|_| line += &self.reply()),
             _ => {}
         }
-        line.trim_end().into()
+        line
     }
 }
 

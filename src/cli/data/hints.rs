@@ -21,6 +21,6 @@ pub(in crate::cli) fn pattern_hint(prefix: &[u8]) -> Option<String> {
 }
 
 /// Explains why no key was found, if the prefix looks like a pattern.
-pub(super) fn explain_no_key(prefix: &[u8]) {
+pub(in crate::cli) fn explain_no_key(prefix: &[u8]) {
     pattern_hint(prefix).inspect(|hint| print_error(&format!("no key was found: {hint}")));
 }

@@ -93,7 +93,7 @@ fn sizes_of(global: &Global, entry: &Entry) -> Vec<(&'static str, u64)> {
         return vec![("bytes", value.len() as u64)];
     }
     match du::of_key(global, &entry.key) {
-        Ok(key) => key.length().map(|length| ("length", length)).into_iter().chain([("memory", key.bytes)]).collect(),
+        Ok(key) => key.length.map(|length| ("length", length)).into_iter().chain([("memory", key.bytes)]).collect(),
         Err(reason) => {
             print_error(&format!("the size is unknown: {reason}"));
             Vec::new()

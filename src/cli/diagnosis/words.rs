@@ -298,8 +298,8 @@ impl Diagnosis {
                 "keep a copy of every directory, and restart the nodes that differ, one at a time {}",
                 see("Divergence")
             ),
-            Diagnosis::DivergedMaybeDamaged { .. } => "restart no node yet, and run this command as an admin: only admins are \
-                 told of damaged files, with which a restart can lose data"
+            Diagnosis::DivergedMaybeDamaged { .. } => "restart no node yet, and run this command as an admin or with the monitor right: other \
+                 users are not told of damaged files, with which a restart can lose data"
                 .into(),
             Diagnosis::Stalled { node } => format!(
                 "check the disk of {node}, and keep the other nodes up. It serves again as soon as it keeps up {}",

@@ -46,7 +46,8 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
         findings.extend(differences(nodes, &facts));
         findings.extend(now.problem.as_ref().map(|problem| {
             let text = format!("sync times, round trips and clocks are missing: {problem}");
-            let advice = "run `synod doctor` as an admin; for nodes of an older version, on the machine of one";
+            let advice =
+                "run `synod doctor` with the monitor right; for nodes of an older version, on the machine of one";
             Finding::hint("debug_port", text, advice)
         }));
         let expected = nodes.len() - only(&facts, is_removed).len();
@@ -62,7 +63,7 @@ fn without_finding(findings: &[Finding], members: &[&Facts], expected: usize) ->
     let count_if = |is_known: bool| if is_known { members.len() } else { 0 };
     let can_compare = members.len() >= expected.min(2);
     let has_voter = members.iter().any(|node| node.status.voter);
-    // Only admins are told of damage.
+    // Damage is shown only with the monitor right.
     let told = only(members, |node| node.status.damage.is_some());
     // The subject, its text, and for how many nodes it is known. Only members can name all nodes.
     let subjects = [
@@ -84,7 +85,7 @@ fn without_finding(findings: &[Finding], members: &[&Facts], expected: usize) ->
     if !unchecked.is_empty() {
         let why = match members.len() {
             0 => "no member of an initialized cluster answers",
-            _ if unchecked == ["data"] => "only admins are told of damage",
+            _ if unchecked == ["data"] => "the user lacks the monitor right",
             _ => "too few members answer",
         };
         rest.push(Finding::hint("unchecked", format!("not checked, because {why}: {}", unchecked.join(", ")), ""));

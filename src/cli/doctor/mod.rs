@@ -6,6 +6,7 @@
 //! Not here: the next step for a cluster that lacks nodes or data (`diagnosis`, the last finding), and why one request
 //! was slow.
 
+mod clients;
 mod cluster;
 mod machine;
 mod network;
@@ -166,6 +167,7 @@ pub(super) fn findings(global: &Global, now: &Observation) -> io::Result<Value> 
 
 fn examine(global: &Global, now: &Observation) -> io::Result<Vec<Finding>> {
     let mut findings = cluster::examine(now);
+    findings.extend(clients::examine(global, now)?);
     // A report that cannot be read comes from a build that has changed it.
     let reports = now.reports.as_ref().and_then(|reports| reports.parse().ok());
     findings.extend(reports.into_iter().flat_map(|reports| network::examine(&reports)));

@@ -7,6 +7,7 @@
 mod source;
 mod summary;
 
+use super::data::hints::explain_no_key;
 use super::progress::Progress;
 use super::quota::Usage;
 use super::reports::Failure;
@@ -18,18 +19,19 @@ use source::Source;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
-use summary::{Folder, Sum, Summary};
+use summary::{Summary, remainder};
 use synod_command::console::{print, print_error};
 use synod_command::render::field;
 use synod_command::text::escape;
+use synod_gateway::views::sizes::{KeySize, SizesView, Sum};
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::query::PAGE_KEYS_MAX;
 use synod_proto::units::{counted, round_size};
 
-pub(super) use summary::Key;
-
 /// Fewer keys than a page of `list` has. The replies are short, so the node gets no rest between two pages.
 const PAGE_KEYS: usize = PAGE_KEYS_MAX / 10;
+/// The text leaves out groups below this share of the total, because random names form small groups by chance.
+const GROUP_PERCENT_MIN: u64 = 2;
 
 /// Show which folders and keys use the most memory
 ///
@@ -60,9 +62,9 @@ pub(super) fn run(global: &Global, args: &DuArgs) -> io::Result<u8> {
 }
 
 /// The size of one key, or why it is not known.
-pub(super) fn of_key(global: &Global, key: &[u8]) -> Result<Key, String> {
+pub(super) fn of_key(global: &Global, key: &[u8]) -> Result<KeySize, String> {
     let page = Source::open(global).and_then(|mut source| source.page(key, key, 1)).map_err(|(message, _)| message)?;
-    page.keys.into_iter().find(|found| found.name == key).ok_or_else(|| "the key has just changed".into())
+    page.keys.into_iter().find(|found| found.key == key).ok_or_else(|| "the key has just changed".into())
 }
 
 fn report(global: &Global, args: &DuArgs, progress: &mut Progress) -> Result<String, Failure> {
@@ -73,22 +75,23 @@ fn report(global: &Global, args: &DuArgs, progress: &mut Progress) -> Result<Str
     let mut source = Source::open(global)?;
     let usage = Usage::fullest(source.statuses());
     let all_keys = source.statuses().filter_map(|status| status.keys).max().filter(|_| prefix.is_empty());
-    let mut summary = Summary { next: Some(Vec::new()), ..Summary::default() };
-    while let Some(start) = &summary.next {
+    let mut summary = Summary::default();
+    summary.sizes.next = Some(Vec::new());
+    while let Some(start) = &summary.sizes.next {
         let page = source.page(prefix, start, PAGE_KEYS)?;
-        summary.add(page, args.limit.into());
+        summary.add(page, prefix.len(), args.limit.into());
+        let total = summary.sizes.total;
         progress.show(|| {
-            let of_all = all_keys.map(|all| format!(" of {}", all.max(summary.total.keys))).unwrap_or_default();
-            format!("measured {}{of_all} keys, {}", summary.total.keys, round_size(summary.total.bytes))
+            let of_all = all_keys.map(|all| format!(" of {}", all.max(total.keys))).unwrap_or_default();
+            format!("measured {}{of_all} keys, {}", total.keys, round_size(total.bytes))
         });
     }
+    let summary = summary.sizes;
+    if summary.total.keys == 0 {
+        explain_no_key(prefix);
+    }
     Ok(match global.output {
-        Output::Json => escape::json_line(json!({
-            "total": summary.total.to_json(),
-            "direct": summary.direct.to_json(),
-            "folders": Vec::from_iter(summary.folders.iter().map(Folder::to_json)),
-            "keys": Vec::from_iter(summary.keys.iter().map(|key| &key.json)),
-        })),
+        Output::Json => escape::json_line(json!(summary)),
         Output::Text => {
             let total = format!("{} in {}", round_size(summary.total.bytes), counted(summary.total.keys, "key"));
             let quota = usage.map(|usage| format!("in the whole store, {}\n", usage.text())).unwrap_or_default();
@@ -100,25 +103,34 @@ fn report(global: &Global, args: &DuArgs, progress: &mut Progress) -> Result<Str
     })
 }
 
-fn folder_table(summary: &Summary) -> String {
+fn folder_table(summary: &SizesView) -> String {
     let named = summary.folders.iter().map(|folder| (shown(&folder.prefix), folder.sum));
-    let rest = [("(other folders)".into(), summary.other_folders()), ("(in no folder)".into(), summary.direct)];
-    let mut sums: Vec<(String, Sum)> = named.chain(rest).filter(|(_, sum)| sum.keys > 0).collect();
+    let bytes_min = summary.total.bytes / 100 * GROUP_PERCENT_MIN;
+    let groups = &summary.groups[..summary.groups.partition_point(|group| group.sum.bytes >= bytes_min)];
+    let grouped = groups.iter().map(|group| (format!("{} (common prefix)", shown(&group.prefix)), group.sum));
+    let example = summary.example.as_ref().filter(|key| !groups.iter().any(|group| key.starts_with(&group.prefix)));
+    let example = example.map(|key| format!(", such as {}", shown(key))).unwrap_or_default();
+    let in_folders = summary.total.combine(summary.direct, u64::saturating_sub);
+    let rest = [
+        ("(other folders)".into(), remainder(in_folders, &summary.folders)),
+        (format!("(in no folder){example}"), remainder(summary.direct, groups)),
+    ];
+    let mut sums: Vec<(String, Sum)> = named.chain(grouped).chain(rest).filter(|(_, sum)| sum.keys > 0).collect();
     sums.sort_by_key(|(_, sum)| std::cmp::Reverse(sum.bytes));
     let mut rows = vec![["size", "share", "keys", "no TTL", "folder"].map(String::from).to_vec()];
-    for (name, Sum { keys, bytes, bytes_without_ttl }) in sums {
+    for (name, Sum { keys, bytes, bytes_without_ttl, .. }) in sums {
         let share = percent(bytes, summary.total.bytes);
         rows.push(vec![round_size(bytes), share, keys.to_string(), percent(bytes_without_ttl, bytes), name]);
     }
     table(&rows)
 }
 
-fn key_table(keys: &[Key]) -> String {
+fn key_table(keys: &[KeySize]) -> String {
     let mut rows = vec![["size", "type", "length", "TTL", "key"].map(String::from).to_vec()];
     for key in keys {
-        let ttl = if key.json["has_ttl"] == true { "yes" } else { "no" };
-        let kind = cell(key.json["type"].as_str());
-        rows.push(vec![round_size(key.bytes), kind, cell(key.length()), ttl.into(), shown(&key.name)]);
+        let ttl = if key.has_ttl { "yes" } else { "no" };
+        let kind = cell(Some(&key.kind));
+        rows.push(vec![round_size(key.bytes), kind, cell(key.length), ttl.into(), shown(&key.key)]);
     }
     table(&rows)
 }

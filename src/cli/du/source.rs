@@ -1,6 +1,5 @@
 //! The nodes that can measure the keys. If one fails, or runs a version without `du`, the next one continues.
 
-use super::summary::Summary;
 use crate::cli::reports::Failure;
 use crate::cli::{Global, exit};
 use std::io;
@@ -8,6 +7,7 @@ use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT};
 use synod_client::status::StatusView;
 use synod_command::console::print_note;
 use synod_command::render::quote;
+use synod_gateway::views::sizes::SizesView;
 
 pub(super) struct Source {
     /// The nodes at the endpoints that have not failed. The last one is asked.
@@ -48,7 +48,7 @@ impl Source {
     }
 
     /// Measures up to `keys` keys with this prefix, from `start` on.
-    pub(super) fn page(&mut self, prefix: &[u8], start: &[u8], keys: usize) -> Result<Summary, Failure> {
+    pub(super) fn page(&mut self, prefix: &[u8], start: &[u8], keys: usize) -> Result<SizesView, Failure> {
         while let Some((port, status)) = self.nodes.last_mut() {
             match port.json(&format!("du {} {} {keys}", quote(prefix), quote(start))) {
                 Ok(page) => {
@@ -58,8 +58,8 @@ impl Source {
                             "synod: warning: node {id} lags or has no quorum, so the sizes may be outdated"
                         ));
                     }
-                    let advances = |page: &Summary| page.next.as_deref().is_none_or(|next| next > start);
-                    let page = Summary::from_json(&page).filter(advances);
+                    let advances = |page: &SizesView| page.next.as_deref().is_none_or(|next| next > start);
+                    let page = serde_json::from_value(page).ok().filter(advances);
                     return page.ok_or_else(|| (format!("node {id} has sent malformed sizes"), exit::PROTOCOL));
                 }
                 Err(error) => self.errors.push(error),

@@ -1,132 +1,56 @@
-//! The sizes of a run of adjacent keys: of one page, or of all pages so far. Only the largest rows are kept.
+//! The sum of all pages so far. Only the largest rows are kept.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use serde_json::{Map, Value};
 use std::cmp::Reverse;
-use synod_command::render::put_bytes;
+use synod_gateway::views::sizes::{PrefixSize, SizesView, Sum, group_prefix_bytes};
 
 #[derive(Debug, Default)]
 pub(super) struct Summary {
-    pub(super) total: Sum,
-    /// The keys that are in no folder.
-    pub(super) direct: Sum,
-    /// While there is a `next` page, the last folder is the one that may continue there.
-    pub(super) folders: Vec<Folder>,
-    pub(super) keys: Vec<Key>,
-    /// The first key that is not measured yet.
-    pub(super) next: Option<Vec<u8>>,
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Sum {
-    pub(super) keys: u64,
-    pub(super) bytes: u64,
-    pub(super) bytes_without_ttl: u64,
-}
-
-#[derive(Debug)]
-pub(super) struct Folder {
-    pub(super) prefix: Vec<u8>,
-    pub(super) sum: Sum,
-}
-
-/// One of the largest keys.
-#[derive(Debug)]
-pub(in crate::cli) struct Key {
-    pub(super) name: Vec<u8>,
-    /// As the quota counts them.
-    pub(in crate::cli) bytes: u64,
-    /// The row as the node has sent it.
-    pub(super) json: Value,
+    pub(super) sizes: SizesView,
+    /// The number of keys in no folder on the page that gave the example.
+    example_keys: u64,
 }
 
 impl Summary {
-    pub(super) fn from_json(page: &Value) -> Option<Summary> {
-        let folder = |row: &Value| Some(Folder { prefix: bytes_of(row, "prefix")?, sum: Sum::from_json(row)? });
-        let key =
-            |row: &Value| Some(Key { name: bytes_of(row, "key")?, bytes: row["bytes"].as_u64()?, json: row.clone() });
-        Some(Summary {
-            total: Sum::from_json(&page["total"])?,
-            direct: Sum::from_json(&page["direct"])?,
-            folders: page["folders"].as_array()?.iter().map(folder).collect::<Option<_>>()?,
-            keys: page["keys"].as_array()?.iter().map(key).collect::<Option<_>>()?,
-            next: bytes_of(page, "next"),
-        })
-    }
-
-    /// Adds the next page, and keeps the `limit` largest folders and keys.
-    pub(super) fn add(&mut self, page: Summary, limit: usize) {
-        self.total = self.total.combine(page.total, u64::saturating_add);
-        self.direct = self.direct.combine(page.direct, u64::saturating_add);
-        self.next = page.next;
-        for folder in page.folders {
-            match self.folders.last_mut() {
-                Some(last) if last.prefix == folder.prefix => {
-                    last.sum = last.sum.combine(folder.sum, u64::saturating_add)
-                }
-                _ => self.folders.push(folder),
-            }
+    /// Adds the next page below a prefix of this length, and keeps the `limit` largest folders, groups and keys.
+    pub(super) fn add(&mut self, page: SizesView, prefix_bytes: usize, limit: usize) {
+        let sizes = &mut self.sizes;
+        sizes.total = sizes.total.combine(page.total, u64::saturating_add);
+        sizes.direct = sizes.direct.combine(page.direct, u64::saturating_add);
+        sizes.next = page.next;
+        append(&mut sizes.folders, page.folders, |one, other| (one == other).then_some(one.len()));
+        append(&mut sizes.groups, page.groups, |one, other| group_prefix_bytes(one, other, prefix_bytes));
+        for (rows, keys_min) in [(&mut sizes.folders, 1), (&mut sizes.groups, 2)] {
+            let unfinished = rows.pop_if(|_| sizes.next.is_some());
+            rows.retain(|row| row.sum.keys >= keys_min);
+            rows.sort_by_key(|row| Reverse(row.sum.bytes));
+            rows.truncate(limit);
+            rows.extend(unfinished);
         }
-        let unfinished = self.folders.pop_if(|_| self.next.is_some());
-        self.folders.sort_by_key(|folder| Reverse(folder.sum.bytes));
-        self.folders.truncate(limit);
-        self.folders.extend(unfinished);
-        self.keys.extend(page.keys);
-        self.keys.sort_by_key(|key| Reverse(key.bytes));
-        self.keys.truncate(limit);
-    }
-
-    /// The sum of the folders that were not kept.
-    pub(super) fn other_folders(&self) -> Sum {
-        let kept = self.folders.iter().map(|folder| folder.sum).chain([self.direct]);
-        kept.fold(self.total, |rest, sum| rest.combine(sum, u64::saturating_sub))
-    }
-}
-
-impl Sum {
-    fn from_json(row: &Value) -> Option<Sum> {
-        Some(Sum {
-            keys: row["keys"].as_u64()?,
-            bytes: row["bytes"].as_u64()?,
-            bytes_without_ttl: row["bytes_without_ttl"].as_u64()?,
-        })
-    }
-
-    pub(super) fn to_json(self) -> Map<String, Value> {
-        let fields = [("keys", self.keys), ("bytes", self.bytes), ("bytes_without_ttl", self.bytes_without_ttl)];
-        fields.into_iter().map(|(name, number)| (name.into(), number.into())).collect()
-    }
-
-    fn combine(self, other: Sum, operation: fn(u64, u64) -> u64) -> Sum {
-        Sum {
-            keys: operation(self.keys, other.keys),
-            bytes: operation(self.bytes, other.bytes),
-            bytes_without_ttl: operation(self.bytes_without_ttl, other.bytes_without_ttl),
+        sizes.keys.extend(page.keys);
+        sizes.keys.sort_by_key(|key| Reverse(key.bytes));
+        sizes.keys.truncate(limit);
+        if page.example.is_some() && page.direct.keys > self.example_keys {
+            sizes.example = page.example;
+            self.example_keys = page.direct.keys;
         }
     }
 }
 
-impl Folder {
-    pub(super) fn to_json(&self) -> Value {
-        let mut object = Map::new();
-        put_bytes(&mut object, "prefix", &self.prefix);
-        object.extend(self.sum.to_json());
-        object.into()
+/// Appends the rows of a page. A row continues the previous one if `common` returns the length of their joint name.
+fn append(rows: &mut Vec<PrefixSize>, page: Vec<PrefixSize>, common: impl Fn(&[u8], &[u8]) -> Option<usize>) {
+    for row in page {
+        if let Some(last) = rows.last_mut()
+            && let Some(bytes) = common(&last.prefix, &row.prefix)
+        {
+            last.prefix.truncate(bytes);
+            last.sum = last.sum.combine(row.sum, u64::saturating_add);
+        } else {
+            rows.push(row);
+        }
     }
 }
 
-impl Key {
-    /// The number of a collection's elements. `None` for a string.
-    pub(in crate::cli) fn length(&self) -> Option<u64> {
-        self.json["length"].as_u64()
-    }
-}
-
-/// The reverse of [`put_bytes`].
-fn bytes_of(object: &Value, name: &str) -> Option<Vec<u8>> {
-    match object[name].as_str() {
-        Some(text) => Some(text.into()),
-        None => STANDARD.decode(object[format!("{name}_base64")].as_str()?).ok(),
-    }
+/// The part of `whole` that is in none of the rows.
+pub(super) fn remainder(whole: Sum, rows: &[PrefixSize]) -> Sum {
+    rows.iter().fold(whole, |rest, row| rest.combine(row.sum, u64::saturating_sub))
 }

@@ -2,15 +2,15 @@
 
 use crate::cli::Global;
 use crate::cli::observe::Observation;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 use synod_client::probe::{DebugError, PROBE_TIMEOUT};
 use synod_command::console::counted;
 use synod_command::render::{put_bytes, quote};
+use synod_gateway::views::top::{Backlog, ClientLoad, SlowCommand, TopView};
 use synod_proto::units::{round_duration, round_size};
 
 /// The text shows this many keys, clients by requests, and further clients by bytes.
@@ -20,22 +20,53 @@ const NUMBER_COLUMNS: usize = 3;
 
 /// The busiest clients and keys of a cluster.
 #[derive(Debug, Default)]
-pub(super) struct Busiest {
-    /// The clients as the JSON output has them, most requests first.
-    clients: Vec<Value>,
-    keys: BTreeMap<Vec<u8>, KeyLoad>,
+pub(in crate::cli) struct Busiest {
+    /// Most requests first.
+    clients: Vec<Client>,
+    /// Each with the node that ran it, longest total time first.
+    pub(in crate::cli) slow_commands: Vec<(u16, SlowCommand)>,
+    /// Each with its node: connected ones first, and then the latest drops.
+    slow_readers: Vec<(u16, Backlog)>,
+    keys: BTreeMap<Vec<u8>, KeyRate>,
     /// The longest time that a node's answer covers.
     window: Duration,
     sampled_requests: u64,
-    /// The sum of [`KeyLoad::per_s`] over all keys, including those that the nodes have left out.
+    /// The sum of [`KeyRate::per_s`] over all keys, including those that the nodes have left out.
     sampled_per_s: f64,
     /// Why nodes are missing.
     problems: Vec<String>,
 }
 
+/// A client of one node.
+#[derive(Debug)]
+struct Client {
+    node: u16,
+    window: Duration,
+    load: ClientLoad,
+}
+
+impl Client {
+    fn per_s(&self, total: u64) -> f64 {
+        total as f64 / self.window.as_secs_f64()
+    }
+
+    /// The node's row, with rates in place of its totals.
+    fn to_json(&self) -> Value {
+        let mut row = at_node(self.node, json!(self.load));
+        let ClientLoad { requests, bytes_in, bytes_out, .. } = self.load;
+        if let Value::Object(fields) = &mut row {
+            for (name, total) in [("requests", requests), ("bytes_in", bytes_in), ("bytes_out", bytes_out)] {
+                fields.shift_remove(name);
+                fields.insert(format!("{name}_per_s"), self.per_s(total).into());
+            }
+        }
+        row
+    }
+}
+
 /// The sampled requests for one key.
 #[derive(Debug, Default)]
-struct KeyLoad {
+struct KeyRate {
     reads: u64,
     writes: u64,
     /// The sample of a busy node covers less time, so only rates can be added up.
@@ -43,8 +74,8 @@ struct KeyLoad {
 }
 
 impl Busiest {
-    /// Asks the nodes that have just answered. `None`: they gave no reports, as for a user who is no admin.
-    pub(super) fn ask(global: &Global, observation: &Observation) -> io::Result<Option<Busiest>> {
+    /// Asks the nodes that have just answered. `None`: they gave no reports, as for a user without the monitor right.
+    pub(in crate::cli) fn ask(global: &Global, observation: &Observation) -> io::Result<Option<Busiest>> {
         if observation.reports.is_none() {
             return Ok(None);
         }
@@ -59,41 +90,37 @@ impl Busiest {
                 port.set_timeout(global.timeout)?;
                 port.json(&command)
             });
-            match answer {
-                Ok(answer) => busiest.add(node, &answer),
-                Err(error) => busiest.problems.push(format!("node {node}: no clients and keys: {}", cause(error))),
+            if let Err(cause) = answer.map_err(cause).and_then(|answer| busiest.add(node, answer)) {
+                busiest.problems.push(format!("node {node}: no clients and keys: {cause}"));
             }
         }
         Ok(Some(busiest))
     }
 
-    fn add(&mut self, node: u16, answer: &Value) {
-        let count = |value: &Value| value.as_u64().unwrap_or(0);
-        let span = |name: &str| Duration::from_micros(count(&answer[name]).max(1));
-        let rows = |name: &str| answer[name].as_array().into_iter().flatten();
-        self.window = self.window.max(span("window_us"));
-        for mut client in rows("clients").filter_map(Value::as_object).cloned() {
-            client.insert("node".into(), node.into());
-            for name in ["requests", "bytes_in", "bytes_out"] {
-                let total = client.shift_remove(name).unwrap_or_default();
-                client.insert(format!("{name}_per_s"), (number(&total) / span("window_us").as_secs_f64()).into());
-            }
-            self.clients.push(client.into());
-        }
-        sort_descending(&mut self.clients, |client| number(&client["requests_per_s"]));
+    fn add(&mut self, node: u16, answer: Value) -> Result<(), String> {
+        let view: TopView = serde_json::from_value(answer).map_err(|error| format!("malformed answer: {error}"))?;
+        let window = Duration::from_micros(view.window_us.max(1));
+        self.window = self.window.max(window);
+        self.clients.extend(view.clients.into_iter().map(|load| Client { node, window, load }));
+        sort_descending(&mut self.clients, |client| client.per_s(client.load.requests));
+        self.slow_commands.extend(view.slow_commands.into_iter().map(|row| (node, row)));
+        self.slow_commands.sort_by_key(|(_, row)| Reverse(row.took_us));
+        self.slow_readers.extend(view.slow_readers.into_iter().map(|row| (node, row)));
+        self.slow_readers.sort_by_key(|(_, row)| (row.dropped_ms_ago, Reverse(row.unread_bytes)));
 
-        let sample_s = span("sample_us").as_secs_f64();
-        self.sampled_requests += count(&answer["sampled_requests"]);
-        self.sampled_per_s += number(&answer["sampled_requests"]) / sample_s;
-        for row in rows("keys") {
-            let load = self.keys.entry(bytes(row, "key").unwrap_or_default()).or_default();
-            load.reads += count(&row["reads"]);
-            load.writes += count(&row["writes"]);
-            load.per_s += (number(&row["reads"]) + number(&row["writes"])) / sample_s;
+        let sample_s = Duration::from_micros(view.sample_us.max(1)).as_secs_f64();
+        self.sampled_requests += view.sampled_requests;
+        self.sampled_per_s += view.sampled_requests as f64 / sample_s;
+        for row in view.keys {
+            let load = self.keys.entry(row.key).or_default();
+            load.reads += row.reads;
+            load.writes += row.writes;
+            load.per_s += (row.reads as f64 + row.writes as f64) / sample_s;
         }
+        Ok(())
     }
 
-    fn sorted_keys(&self) -> Vec<(&Vec<u8>, &KeyLoad)> {
+    fn sorted_keys(&self) -> Vec<(&Vec<u8>, &KeyRate)> {
         let mut keys = Vec::from_iter(&self.keys);
         sort_descending(&mut keys, |(_, load)| load.per_s);
         keys
@@ -101,12 +128,25 @@ impl Busiest {
 
     pub(super) fn lines(&self) -> Vec<String> {
         let mut lines = self.problems.clone();
+        // The rare tables come first, because a small terminal cuts off the end.
+        if !self.slow_commands.is_empty() {
+            lines.extend([String::new(), "slow commands of the last minute".into()]);
+            let heads = ["total", "runs", "mean", "address", "user", "command"];
+            lines.extend(align(heads, self.slow_commands.iter().take(ROWS).map(|(_, row)| slow_command_cells(row))));
+        }
+        if !self.slow_readers.is_empty() {
+            lines.extend([String::new(), "clients that do not read their replies or messages".into()]);
+            let heads = ["unread", "dropped", "node", "address", "user", "name"];
+            lines.extend(align(heads, self.slow_readers.iter().take(ROWS).map(slow_reader_cells)));
+        }
         if !self.clients.is_empty() {
             let window = round_duration(self.window);
             lines.extend([String::new(), format!("busiest clients of the last {window}, by requests and by bytes")]);
             let mut clients = Vec::from_iter(&self.clients);
             if let Some(rest) = clients.get_mut(ROWS..) {
-                sort_descending(rest, |client| number(&client["bytes_in_per_s"]) + number(&client["bytes_out_per_s"]));
+                sort_descending(rest, |client| {
+                    client.per_s(client.load.bytes_in) + client.per_s(client.load.bytes_out)
+                });
             }
             let heads = ["requests/s", "in/s", "out/s", "address", "user", "name", "port", "node", "last request"];
             lines.extend(align(heads, clients.into_iter().take(2 * ROWS).map(client_cells)));
@@ -133,10 +173,12 @@ impl Busiest {
             fields.insert("writes".into(), load.writes.into());
             fields
         });
-        output["clients"] = self.clients.clone().into();
+        output["clients"] = self.clients.iter().map(Client::to_json).collect();
         output["keys"] = keys.collect();
         output["sampled_requests"] = self.sampled_requests.into();
         output["problems"] = self.problems.clone().into();
+        output["slow_commands"] = self.slow_commands.iter().map(|(node, row)| at_node(*node, json!(row))).collect();
+        output["slow_readers"] = self.slow_readers.iter().map(|(node, row)| at_node(*node, json!(row))).collect();
     }
 }
 
@@ -147,22 +189,62 @@ fn cause(error: DebugError) -> String {
     }
 }
 
-fn client_cells(client: &Value) -> [String; 9] {
-    let word = |name: &str| client[name].as_str().unwrap_or("-").escape_debug().to_string();
-    let size = |name: &str| round_size(number(&client[name]).ceil() as u64);
-    let closed = client["closed"].as_u64().filter(|count| *count > 0);
-    let last_key = bytes(client, "last_key").map(|key| format!(" {}", quote(&key)));
+fn at_node(node: u16, mut row: Value) -> Value {
+    row["node"] = node.into();
+    row
+}
+
+fn client_cells(client: &Client) -> [String; 9] {
+    let load = &client.load;
+    let size = |bytes: u64| round_size(client.per_s(bytes).ceil() as u64);
+    let closed = if load.closed > 0 { format!(" ({} closed)", load.closed) } else { String::new() };
     [
-        figure(number(&client["requests_per_s"])),
-        size("bytes_in_per_s"),
-        size("bytes_out_per_s"),
-        word("address") + &closed.map(|count| format!(" ({count} closed)")).unwrap_or_default(),
-        word("user"),
-        bytes(client, "name").map_or("-".into(), |name| quote(&name)),
-        word("port"),
-        client["node"].to_string(),
-        word("last_op") + &last_key.unwrap_or_default(),
+        figure(client.per_s(load.requests)),
+        size(load.bytes_in),
+        size(load.bytes_out),
+        word(Some(&load.address)) + &closed,
+        word(load.user.as_deref()),
+        client_name(load.name.as_deref()),
+        word(Some(&load.port)),
+        client.node.to_string(),
+        word(load.last_op.as_deref()) + &key_suffix(load.last_key.as_deref()),
     ]
+}
+
+fn slow_command_cells(row: &SlowCommand) -> [String; 6] {
+    let time = |us: u64| round_duration(Duration::from_micros(us));
+    let script = row.script.as_ref().map(|hash| format!(" {}", hash.escape_debug())).unwrap_or_default();
+    [
+        time(row.took_us),
+        row.runs.to_string(),
+        time(row.took_us / row.runs.max(1)),
+        word(row.address.as_deref()),
+        word(row.user.as_deref()),
+        word(Some(&row.command)) + &script + &key_suffix(row.key.as_deref()),
+    ]
+}
+
+fn slow_reader_cells((node, row): &(u16, Backlog)) -> [String; 6] {
+    [
+        round_size(row.unread_bytes),
+        row.dropped_ms_ago.map_or("-".into(), |ms| format!("{} ago", round_duration(Duration::from_millis(ms)))),
+        node.to_string(),
+        word(Some(&row.address)),
+        word(row.user.as_deref()),
+        client_name(row.name.as_deref()),
+    ]
+}
+
+fn word(text: Option<&str>) -> String {
+    text.unwrap_or("-").escape_debug().to_string()
+}
+
+fn client_name(name: Option<&str>) -> String {
+    name.map_or("-".into(), |name| quote(name.as_bytes()))
+}
+
+fn key_suffix(key: Option<&[u8]>) -> String {
+    key.map(|key| format!(" {}", quote(key))).unwrap_or_default()
 }
 
 /// A table whose columns are as wide as their cells.
@@ -180,16 +262,6 @@ fn figure(value: f64) -> String {
     if value < 9.95 { format!("{value:.1}") } else { format!("{value:.0}") }
 }
 
-fn number(value: &Value) -> f64 {
-    value.as_f64().unwrap_or(0.0)
-}
-
-/// Reads what [`put_bytes`] wrote.
-fn bytes(object: &Value, name: &str) -> Option<Vec<u8>> {
-    let text = object[name].as_str().map(Vec::from);
-    text.or_else(|| STANDARD.decode(object[format!("{name}_base64")].as_str()?).ok())
-}
-
 fn sort_descending<T>(rows: &mut [T], measure: impl Fn(&T) -> f64) {
     rows.sort_by(|one, other| measure(other).total_cmp(&measure(one)));
 }
@@ -197,15 +269,30 @@ fn sort_descending<T>(rows: &mut [T], measure: impl Fn(&T) -> f64) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+
+    /// An answer with the fields of version 0.7.0.
+    fn answer(span_us: u64, clients: &[Value], keys: &Value) -> Value {
+        json!({ "window_us": span_us, "clients": clients, "sample_us": span_us, "sampled_requests": 1000, "keys": keys })
+    }
+
+    fn client(address: &str, requests: u64, bytes: u64) -> Value {
+        json!({ "address": address, "closed": 1, "port": "http", "requests": requests, "bytes_in": 0, "bytes_out": bytes })
+    }
+
+    #[test]
+    fn misspelled_field_is_an_error() {
+        let keys = json!([{ "key": "a", "read": 1, "writes": 0 }]);
+        let error = Busiest::default().add(1, answer(1, &[], &keys)).unwrap_err();
+        assert!(error.contains("missing field `reads`"), "{error}");
+    }
 
     #[test]
     fn busy_node_weighs_more() {
         let mut busiest = Busiest::default();
         let quiet = json!([{ "key": "quiet\u{1b}[2J", "reads": 1000, "writes": 0 }]);
         let hot = json!([{ "key_base64": "/w==", "reads": 100, "writes": 400 }]);
-        busiest.add(1, &json!({ "sample_us": 9_000_000, "sampled_requests": 1000, "keys": quiet }));
-        busiest.add(2, &json!({ "sample_us": 1_000_000, "sampled_requests": 1000, "keys": hot }));
+        busiest.add(1, answer(9_000_000, &[], &quiet)).unwrap();
+        busiest.add(2, answer(1_000_000, &[], &hot)).unwrap();
         let expected = r#"
 busiest keys, in a sample of 2000 requests
 share  reads  writes  key
@@ -216,10 +303,10 @@ share  reads  writes  key
 
     #[test]
     fn rare_large_reader_is_listed() {
-        let mut clients = vec![json!({ "requests": 500, "bytes_out": 5000 }); 3 * ROWS];
-        clients.push(json!({ "requests": 1, "bytes_out": 60 << 20, "address": "10.0.0.9", "closed": 1 }));
+        let mut clients = vec![client("10.0.0.1", 500, 5000); 3 * ROWS];
+        clients.push(client("10.0.0.9", 1, 60 << 20));
         let mut busiest = Busiest::default();
-        busiest.add(1, &json!({ "window_us": 5_000_000, "clients": clients }));
+        busiest.add(1, answer(5_000_000, &clients, &json!([]))).unwrap();
         let text = busiest.lines().join("\n");
         assert!(text.contains("0.2   0 B  12 MiB  10.0.0.9 (1 closed)"), "{text}");
     }

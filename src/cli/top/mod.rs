@@ -13,7 +13,7 @@ mod table;
 
 use super::observe::{Observation, observe};
 use super::{Global, Output, exit};
-use busiest::Busiest;
+pub(super) use busiest::Busiest;
 use clap::Args;
 use screen::Screen;
 use std::io::{self, IsTerminal, Read};
@@ -30,6 +30,7 @@ use table::Table;
 /// On a terminal, the table refreshes continuously. In a pipe, with --once or with --output json, it is printed once.
 /// Rates and mean latencies cover the time since the previous refresh. Clients cover the last 5 to 10 seconds, and keys
 /// are a sample of the latest requests in that time.
+/// Slow Redis commands, and clients that do not read, are listed too. With users, this requires the monitor right.
 #[derive(Args, Clone, Debug)]
 pub struct TopArgs {
     /// Print one table and exit

@@ -109,6 +109,7 @@ Rights:
   read=PREFIX   read the keys that begin with PREFIX
   write=PREFIX  read and write them
   read, write   the same for all keys
+  monitor       diagnose the cluster: top, explain, doctor, SLOWLOG, CLIENT LIST
   admin         everything, such as backups and the debug port";
 const SECRET_HELP: &str = "\
 The secret is printed to standard output and is not stored. `synod` reads it from
@@ -293,6 +294,9 @@ fn describe(user: &User) -> String {
     for grant in &user.grants {
         if let Some(warning) = grant.pattern_warning() {
             words += &format!("\n{warning}. To change it, use `synod user set-rights`");
+        } else if *grant == Grant::Monitor {
+            words +=
+                "\nall nodes must run version 0.8.0 or newer: older ones refuse a users file with the monitor right";
         } else if let Grant::Read(keys) | Grant::Write(keys) = grant
             && keys.start.last().is_some_and(u8::is_ascii_alphanumeric)
         {

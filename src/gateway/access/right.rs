@@ -26,9 +26,11 @@ pub enum Right<'a> {
     WriteSome,
     /// Everything.
     Admin,
+    /// To see the load and the health of the cluster, and the clients of all users.
+    Monitor,
 }
 
-/// One entry in the rights of a user. The text is `read`, `read=PREFIX`, `write`, `write=PREFIX` or `admin`.
+/// One entry in the rights of a user. The text is `read`, `read=PREFIX`, `write`, `write=PREFIX`, `monitor` or `admin`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Grant {
     /// To read the keys that begin with a prefix.
@@ -37,6 +39,8 @@ pub enum Grant {
     Write(Range),
     /// To do everything.
     Admin,
+    /// To diagnose the cluster. It gives access to no key.
+    Monitor,
 }
 
 impl Grant {
@@ -48,7 +52,8 @@ impl Grant {
             (Grant::Read(granted) | Grant::Write(granted), Right::ReadRange(range)) => covers(granted, range),
             (Grant::Write(granted), Right::Write(key)) => granted.contains(key),
             (Grant::Write(_), Right::WriteSome) => true,
-            (Grant::Read(_), Right::Write(_) | Right::WriteSome) | (_, Right::Admin) => false,
+            (Grant::Monitor, _) => matches!(needed, Right::Monitor),
+            (Grant::Read(_), Right::Write(_) | Right::WriteSome) | (_, Right::Admin | Right::Monitor) => false,
         }
     }
 
@@ -90,9 +95,10 @@ impl FromStr for Grant {
         match verb {
             "read" => Ok(Grant::Read(keys)),
             "write" => Ok(Grant::Write(keys)),
+            "monitor" if prefix.is_empty() => Ok(Grant::Monitor),
             "admin" if prefix.is_empty() => Ok(Grant::Admin),
             _ => Err(format!(
-                "{} is not a right; rights are read=PREFIX, write=PREFIX, read, write and admin",
+                "{} is not a right; rights are read=PREFIX, write=PREFIX, read, write, monitor and admin",
                 quote(text.as_bytes())
             )),
         }
@@ -104,6 +110,7 @@ impl fmt::Display for Grant {
         let (verb, keys) = match self {
             Grant::Read(keys) => ("read", keys),
             Grant::Write(keys) => ("write", keys),
+            Grant::Monitor => return f.write_str("monitor"),
             Grant::Admin => return f.write_str("admin"),
         };
         match &keys.start[..] {
@@ -126,6 +133,7 @@ impl fmt::Display for Right<'_> {
             },
             Right::Write(key) => write!(f, "write {}", shown(key)),
             Right::WriteSome => f.write_str("write any key"),
+            Right::Monitor => f.write_str("do this: it requires the admin right or the monitor right"),
             Right::Admin => f.write_str("do this: it requires the admin right"),
         }
     }
@@ -192,11 +200,14 @@ mod tests {
         assert_eq!(permitted("read"), [1, 1, 1, 1, 0, 0, 0]);
         assert_eq!(permitted("write"), [1, 1, 1, 1, 1, 1, 0]);
         assert_eq!(permitted("admin"), [1; 7]);
+        assert_eq!(permitted("monitor"), [1, 1, 0, 0, 0, 0, 0]);
+        let monitors = ["read", "write", "monitor", "admin"].map(|text| grant(text).permits(Right::Monitor));
+        assert_eq!(monitors, [false, false, true, true]);
     }
 
     #[test]
     fn a_right_is_read_and_shown_as_it_is_written() {
-        for text in ["read", "write", "admin", "read=app/", "write=a=b c"] {
+        for text in ["read", "write", "admin", "monitor", "read=app/", "write=a=b c"] {
             assert_eq!(grant(text).to_string(), text);
         }
         for (text, part) in [

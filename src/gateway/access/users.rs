@@ -239,7 +239,7 @@ impl User {
     pub(crate) fn writable_prefix(&self) -> Option<&[u8]> {
         self.grants.iter().find_map(|grant| match grant {
             Grant::Write(keys) => Some(&keys.start[..]),
-            Grant::Read(_) | Grant::Admin => None,
+            Grant::Read(_) | Grant::Admin | Grant::Monitor => None,
         })
     }
 

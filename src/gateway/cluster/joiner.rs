@@ -8,6 +8,7 @@ use super::collector::Answer;
 use super::trace;
 use crate::cluster::trace::TraceForm;
 use crate::limits::QUESTIONS_MAX;
+use crate::redactor::Redactor;
 use crate::trace::Report;
 use std::collections::{BTreeMap, VecDeque};
 use synod_paxos::NodeId;
@@ -21,6 +22,7 @@ struct Job {
     answers: BTreeMap<NodeId, Answer>,
     reports: Vec<Report>,
     form: TraceForm,
+    redactor: Option<Redactor>,
 }
 
 /// The traces that are under way, at most [`QUESTIONS_MAX`].
@@ -29,11 +31,17 @@ pub(crate) struct Joiner(VecDeque<Job>);
 
 impl Joiner {
     /// Begins a trace for a connection. Returns `false` if too many are under way.
-    pub(crate) fn begin(&mut self, connection: u64, answers: BTreeMap<NodeId, Answer>, form: TraceForm) -> bool {
+    pub(crate) fn begin(
+        &mut self,
+        connection: u64,
+        answers: BTreeMap<NodeId, Answer>,
+        form: TraceForm,
+        redactor: Option<Redactor>,
+    ) -> bool {
         if self.0.len() >= QUESTIONS_MAX {
             return false;
         }
-        self.0.push_back(Job { connection, answers, reports: Vec::new(), form });
+        self.0.push_back(Job { connection, answers, reports: Vec::new(), form, redactor });
         true
     }
 
@@ -52,7 +60,11 @@ impl Joiner {
     pub(crate) fn step(&mut self, viewpoint: NodeId) -> Option<(u64, String)> {
         let job = self.0.front_mut()?;
         if let Some((node, answer)) = job.answers.pop_first() {
-            job.reports.push(trace::read_report(node, &answer));
+            let mut report = trace::read_report(node, &answer);
+            if let Some(redactor) = &job.redactor {
+                redactor.report(&mut report);
+            }
+            job.reports.push(report);
             return None;
         }
         let job = self.0.pop_front()?;

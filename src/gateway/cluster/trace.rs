@@ -32,8 +32,8 @@ pub(crate) fn split_reply(text: &[u8]) -> (&str, &str) {
     text.rsplit_once('\n').unwrap_or(("", text))
 }
 
-/// The JSON of a node's report, or why there is none.
-fn view_of(answer: &Answer) -> Result<&str, &str> {
+/// The JSON in a node's answer, or why there is none.
+pub(crate) fn view_of(answer: &Answer) -> Result<&str, &str> {
     match answer.as_ref().map(|text| split_reply(text)) {
         Ok((view, "OK")) => Ok(view),
         Ok((_, end)) => Err(end),
@@ -47,6 +47,10 @@ pub(crate) fn reports_json(answers: &BTreeMap<NodeId, Answer>) -> String {
         Ok(view) => view.to_string(),
         Err(reason) => Report::missing(*node, reason.into()).to_json().to_string(),
     });
+    reports_object(reports)
+}
+
+fn reports_object(reports: impl Iterator<Item = String>) -> String {
     format!("{{\"reports\":[{}]}}", reports.collect::<Vec<String>>().join(","))
 }
 
@@ -55,6 +59,8 @@ pub(crate) fn reports_json(answers: &BTreeMap<NodeId, Answer>) -> String {
 pub(crate) enum TraceForm {
     /// Lines for people.
     Text,
+    /// The separate reports, as one line of JSON.
+    Reports,
     /// An object for the page.
     Page {
         /// The addresses of the pages of the nodes.
@@ -66,10 +72,15 @@ pub(crate) enum TraceForm {
 
 /// Joins the reports. All times are on the clock of `viewpoint`.
 pub(crate) fn join(reports: &[Report], viewpoint: NodeId, form: &TraceForm) -> String {
-    let mut trace = Trace::join(reports, viewpoint);
     match form {
-        TraceForm::Text => text_of(&trace),
+        TraceForm::Text => text_of(&Trace::join(reports, viewpoint)),
+        TraceForm::Reports => {
+            let mut line = Vec::new();
+            push_line(&mut line, &reports_object(reports.iter().map(|report| report.clone().to_text(usize::MAX))));
+            String::from_utf8_lossy(&line).into_owned()
+        }
         TraceForm::Page { pages, more } => {
+            let mut trace = Trace::join(reports, viewpoint);
             for node in &mut trace.nodes {
                 node.page = pages.get(&node.id).cloned();
             }

@@ -29,6 +29,7 @@ pub struct Metrics {
     outcomes: Counters,
     /// Reads and writes that were refused as busy. Other requests also get that code while they wait for other nodes.
     pub(crate) reads_writes_busy: u64,
+    pub(crate) clients_dropped: [u64; super::drops::DROP_REASONS.len()],
     pub(crate) limit_refusals: super::unit_limits::Refusals,
     pub(crate) elections: super::elections::Elections,
     /// Bytes read from all sockets.

@@ -3,8 +3,10 @@
 //! * [`metrics`]: counters and histograms. [`event_log`]: the latest protocol events. `log_limiter`: rate limits for the
 //!   log. `unit_limits`: Redis units that were refused at a limit. `redis_counts`: the totals of the Redis front.
 //! * `elections`: how many there were lately. `quota_log`: when refusals at the quota begin and end.
+//! * `drops`: clients that the node has disconnected.
 //! * [`status`], [`readiness`]: the current state, for people and for probes.
 
+pub(crate) mod drops;
 mod elections;
 pub mod event_log;
 mod log_limiter;
@@ -17,8 +19,10 @@ pub(crate) mod unit_limits;
 
 pub use log_limiter::LogLimiter;
 
+use crate::views::top::Backlog;
 use event_log::EventLog;
 use metrics::{Metrics, outcome_name};
+use std::collections::VecDeque;
 use synod_engine::env::StorageStatus;
 use synod_engine::event::Event;
 use synod_engine::machine::RequestId;
@@ -37,6 +41,8 @@ pub struct Monitor {
     pub log_limiter: LogLimiter,
     /// The state of the files, as the last turn left it.
     pub storage: StorageStatus,
+    /// The last clients that were dropped because they did not read, newest first.
+    pub(crate) slow_readers: VecDeque<(Time, Backlog)>,
 }
 
 impl Monitor {

@@ -75,27 +75,22 @@ pub(crate) fn view(
 
 /// Fields for users who may read all keys, and so could count them anyway.
 const SIZES: [&str; 6] = ["keys", "data_bytes", "quota_used_bytes", "expiring_keys", "evict", "evicted_keys"];
-/// Fields that only admins get: digests, other counts, and what names files.
-const PRIVATE: [&str; 11] = [
-    "digest",
-    "content",
-    "history_used_bytes",
-    "sessions",
-    "watches",
-    "leases",
-    "client_records",
-    "damage",
-    "users_problem",
-    "redis_refusal",
-    "redis_password_problem",
-];
+/// Fields that need the monitor right: other counts, and what names files.
+const DIAGNOSTIC: [&str; 6] = ["history_used_bytes", "sessions", "watches", "leases", "client_records", "damage"];
+/// Fields that are derived from keys and values. They need the monitor right, and the right to read all keys.
+const DERIVED: [&str; 3] = ["digest", "content", "redis_refusal"];
+/// Fields about credentials, which only admins get.
+const CREDENTIALS: [&str; 2] = ["users_problem", "redis_password_problem"];
 
 /// Removes what a user who is no admin may not see. These fields are then absent, and not `null`.
-pub(crate) fn hide_private(status: &mut Value, reads_all_keys: bool) {
-    if let Value::Object(fields) = status {
-        fields
-            .retain(|name, _| !PRIVATE.contains(&name.as_str()) && (reads_all_keys || !SIZES.contains(&name.as_str())));
-    }
+pub(crate) fn hide_private(status: &mut Value, reads_all_keys: bool, is_monitor: bool) {
+    let Value::Object(fields) = status else { return };
+    fields.retain(|name, _| match name.as_str() {
+        name if SIZES.contains(&name) => reads_all_keys,
+        name if DIAGNOSTIC.contains(&name) => is_monitor,
+        name if DERIVED.contains(&name) => is_monitor && reads_all_keys,
+        name => !CREDENTIALS.contains(&name),
+    });
 }
 
 fn add_standing(view: &mut StatusView, status: &Status, machine: &Machine) {

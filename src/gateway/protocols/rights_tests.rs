@@ -324,10 +324,24 @@ fn the_debug_port_is_for_admins_except_for_a_few_commands() {
 }
 
 #[test]
+fn monitor_gains_only_diagnostic_commands() {
+    let commands = all(next_command).into_iter().filter(|command| command.right() == Right::Monitor);
+    let expected = [
+        Command::Peers,
+        Command::Top,
+        Command::Metrics,
+        Command::On { node: NodeId(2), line: b"ping".into() },
+        Command::Report { events: 1, rows: (1, 1) },
+        Command::Trace { events: 1 },
+    ];
+    assert_eq!(Vec::from_iter(commands), expected);
+}
+
+#[test]
 fn probes_need_no_user_and_measurements_have_a_port_of_their_own() {
     for page in [Page::Index, Page::Live, Page::Ready] {
         assert_eq!([true, false].map(|is_public| page.right(is_public)), [Right::Nothing; 2]);
     }
     assert_eq!(Page::Metrics.right(true), Right::Nothing);
-    assert_eq!(Page::Metrics.right(false), Right::Admin);
+    assert_eq!(Page::Metrics.right(false), Right::Monitor);
 }

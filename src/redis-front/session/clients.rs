@@ -1,4 +1,5 @@
-//! CLIENT LIST, KILL and UNBLOCK. For a user who is no admin, they concern only that user's own connections.
+//! CLIENT LIST, KILL and UNBLOCK. Listing the connections of other users needs the monitor right, and ending or unblocking
+//! them needs the admin right.
 //!
 //! They reach all nodes, except for a CLIENT KILL without ID or ADDR. The Sentinel port asks no other node.
 
@@ -12,6 +13,7 @@ use crate::error::{self, Error};
 use crate::questions::{self, Question};
 use crate::resp::reply::{OK, Reply};
 use bytes::Bytes;
+use synod_gateway::access::Right;
 
 /// Longer filters of CLIENT KILL would not fit into a question. No connection has such long fields.
 const FILTER_BYTES_MAX: usize = 1024;
@@ -33,17 +35,17 @@ impl Clients<'_> {
         id / IDS_PER_NODE != self.own.id / IDS_PER_NODE
     }
 
-    /// The connections of this node that the user may see.
-    fn visible(&self, context: &ProcessorContext<'_>) -> Vec<ClientInfo> {
+    /// The connections of this node that belong to the user, or all if the user has the right `for_all`.
+    fn visible(&self, for_all: Right<'_>, context: &ProcessorContext<'_>) -> Vec<ClientInfo> {
         let mut clients = context.node.other_connections();
-        clients.retain(|client| context.is_admin() || client.user == context.user());
+        clients.retain(|client| context.judge(for_all).is_ok() || client.user == context.user());
         clients.push(self.own.clone());
         clients
     }
 
-    /// The connection with this id, if it is open at this node and the user may see it.
+    /// The connection with this id, if it is open at this node and the user may act on it.
     fn connection_of(&self, id: u64, context: &ProcessorContext<'_>) -> Option<u64> {
-        self.visible(context).iter().find(|other| other.id == id).map(|other| other.connection)
+        self.visible(Right::Admin, context).iter().find(|other| other.id == id).map(|other| other.connection)
     }
 
     /// The connection that the REDIRECT of CLIENT TRACKING names.
@@ -53,7 +55,8 @@ impl Clients<'_> {
     }
 
     fn question(&self, action: Action, context: &ProcessorContext<'_>) -> Option<Question> {
-        let user = (!context.is_admin()).then(|| context.user().to_string());
+        let for_all = if matches!(action, Action::List(_)) { Right::Monitor } else { Right::Admin };
+        let user = context.judge(for_all).is_err().then(|| context.user().to_string());
         self.asks_peers.then_some(Question::Clients(ClientQuestion { user, action }))
     }
 
@@ -78,7 +81,9 @@ impl Clients<'_> {
     pub(super) fn kill_question(&self, filter: &KillFilter, context: &ProcessorContext<'_>) -> Option<Question> {
         let may_be_elsewhere = |field: &String| match field.split_once('=') {
             Some(("id", id)) => id.parse().is_ok_and(|id| self.is_of_other_node(id)),
-            Some(("addr", address)) => self.visible(context).iter().all(|client| client.address != address),
+            Some(("addr", address)) => {
+                self.visible(Right::Admin, context).iter().all(|client| client.address != address)
+            }
             _ => false,
         };
         let fits = filter.fields.iter().map(String::len).sum::<usize>() <= FILTER_BYTES_MAX;
@@ -110,7 +115,8 @@ impl Clients<'_> {
         pipeline: &mut Pipeline,
         context: &ProcessorContext<'_>,
     ) -> Result<Reply, Error> {
-        let mut lines: Vec<String> = self.visible(context).into_iter().map(|client| client.line).collect();
+        let mut lines: Vec<String> =
+            self.visible(Right::Monitor, context).into_iter().map(|client| client.line).collect();
         for question in self.list_questions(ids, context) {
             let answers = self.prepared.answers(&question, pipeline, context)?;
             lines.extend(texts(answers).flat_map(str::lines).filter(|line| *line != MORE).map(String::from));
@@ -134,7 +140,7 @@ impl Clients<'_> {
             Some(question) => self.count_at_peers(&question, pipeline, context)?,
             None => 0,
         };
-        for client in self.visible(context).iter().filter(|client| client.matches(filter)) {
+        for client in self.visible(Right::Admin, context).iter().filter(|client| client.matches(filter)) {
             match client.connection == self.own.connection {
                 true if !filter.includes_caller => continue,
                 true => replies.end(), // after this reply

@@ -52,10 +52,6 @@ impl Profile {
         self.connection
     }
 
-    pub(super) fn address(&self) -> &str {
-        &self.address
-    }
-
     pub(super) fn shared_address(&self) -> Bytes {
         self.shared_address.clone()
     }

@@ -18,6 +18,7 @@ use crate::shared::{Shared, Signal};
 use crate::subscribers::{Delivery, Position};
 use bytes::Bytes;
 use std::collections::BTreeSet;
+use synod_gateway::front::DropReason;
 use synod_gateway::limits::SMALL_ANSWER_BYTES;
 use synod_redis::subscribers::Kind;
 
@@ -326,7 +327,11 @@ impl Pubsub {
         if !replies.has_ended() && (is_over_budget || unread_bytes > UNREAD_BYTES_MAX + self.burst_bytes) {
             // Close the connection without an error message, which the client would not read either.
             context.shared.killed.push(self.connection);
-            replies.end();
+            let detail = match is_over_budget {
+                true => "its messages do not fit into --buffer-bytes, and are lost",
+                false => "did not read its messages, which are lost",
+            };
+            replies.drop_client(DropReason::SlowReader, detail);
         }
         !replies.has_ended()
     }

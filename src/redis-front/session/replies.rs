@@ -11,6 +11,7 @@ use crate::run::{CommandRef, Ended, EndedRef, Route, Split};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use synod_gateway::front::Refusal;
+use synod_gateway::front::{DropCause, DropReason};
 use synod_redis::encoded::OutcomeRef;
 use synod_redis::program;
 use synod_redis::subscribers::Kind;
@@ -52,6 +53,8 @@ pub(super) struct Replies {
     /// The names of the units that have ended at a limit, until their errors are written.
     refused: VecDeque<String>,
     has_ended: bool,
+    /// Why the node has ended the connection. `None`: it has not, or the client has asked for it.
+    pub(super) drop_cause: Option<DropCause>,
 }
 
 impl Replies {
@@ -213,6 +216,15 @@ impl Replies {
         if self.is_wanted() {
             context.out.extend_from_slice(reply);
         }
+    }
+
+    /// Ends the connection against the client's will.
+    #[cold]
+    pub(super) fn drop_client(&mut self, reason: DropReason, detail: &'static str) {
+        if !self.has_ended() {
+            self.drop_cause = Some((reason, detail));
+        }
+        self.end();
     }
 
     /// Counts an error reply, and reports it if it is that of a limit.

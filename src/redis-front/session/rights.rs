@@ -11,9 +11,11 @@ use crate::error::{self, Error};
 use crate::keyspace;
 use crate::questions::Question;
 use crate::run::{CommandRef, Route};
+use crate::slow_log::SlowLogCommand;
 use std::borrow::Cow;
 use synod_gateway::access::password::DEFAULT_USER;
 use synod_gateway::access::{Denied, Grant, Identity, Right};
+use synod_proto::kv::Range;
 use synod_redis::database;
 use synod_redis::rights::User;
 
@@ -43,8 +45,9 @@ pub(super) fn judge(item: &Item<'_>, db: u8, context: &ProcessorContext<'_>) -> 
                 Question::Subscribers(channels) | Question::ShardSubscribers(channels),
             )),
         ) => channels.iter().try_for_each(|channel| judge(Right::Read(channel))),
+        Item::Command(_, Command::Connection(ConnectionCommand::SlowLog(SlowLogCommand::Reset))) => judge(Right::Admin),
         // It shows the commands of all users.
-        Item::Command(_, Command::Connection(ConnectionCommand::SlowLog(_))) => judge(Right::Admin),
+        Item::Command(_, Command::Connection(ConnectionCommand::SlowLog(_))) => judge(Right::Monitor),
         // The setting concerns all users. Libraries set it when they start, so asking for what is on already succeeds.
         Item::Command(_, Command::Connection(ConnectionCommand::SetNotifications(flags)))
             if !context.notifications().covers(*flags) =>
@@ -115,6 +118,10 @@ impl ProcessorContext<'_> {
         self.judge(Right::Admin).is_ok()
     }
 
+    pub(super) fn reads_all_keys(&self) -> bool {
+        self.judge(Right::ReadRange(&Range::default())).is_ok()
+    }
+
     /// The name of the connection's user.
     pub(super) fn user(&self) -> &str {
         let user = self.node.users().and_then(|users| users.user(self.identity));
@@ -128,6 +135,7 @@ impl ProcessorContext<'_> {
         for grant in found.iter().flat_map(|user| &user.grants) {
             match grant {
                 Grant::Admin => return None,
+                Grant::Monitor => {}
                 Grant::Read(keys) => user.readable.push(keys.start.clone()),
                 Grant::Write(keys) => user.writable.push(keys.start.clone()),
             }

@@ -8,6 +8,7 @@
 
 use super::{COUNTED_ERRORS, Gauges, Histogram, Metrics};
 use crate::config::Config;
+use crate::monitor::drops::DROP_REASONS;
 use crate::monitor::status::{SecurityStatus, Usage};
 use crate::trace::report::micros;
 use Metric::{Both, DebugGroup, DebugPort, Group, Info, Labelled, Optional, Scraped, Timed};
@@ -232,6 +233,9 @@ pub(super) const METRICS: &[Metric] = &[
     Group("errors", "synod_connection_errors_total", "code",
         |all, _| rows(ErrorCode::ALL.map(|code| (code, all.errors(code)))),
         "Connections that were refused or closed with an error, by its code."),
+    Group("clients_dropped", "synod_clients_dropped_total", "reason",
+        |all, _| rows(DROP_REASONS.iter().zip(all.clients_dropped)),
+        "Clients that the node has disconnected, by reason."),
 ];
 
 pub(super) fn rows(counts: impl IntoIterator<Item = (impl ToString, u64)>) -> Rows {

@@ -297,7 +297,7 @@ impl ApiSession {
                 context.client.buffers.input = input;
                 return Step::Become(Port::Http, Box::new(HttpSession::new(true, context.now)));
             }
-            Ok(Some(head)) => self.accept(context, &head).map(Some),
+            Ok(Some(head)) => self.accept(context, &head, input.len()).map(Some),
             Err(error) => {
                 self.delivery = Delivery::LAST;
                 Err((error, 0))
@@ -320,14 +320,19 @@ impl ApiSession {
     ///
     /// # Errors
     /// The refusal, and the size of the head.
-    fn accept(&mut self, context: &mut Context<'_>, head: &Head<'_>) -> Result<Received, (ApiError, usize)> {
+    fn accept(
+        &mut self,
+        context: &mut Context<'_>,
+        head: &Head<'_>,
+        input_bytes: usize,
+    ) -> Result<Received, (ApiError, usize)> {
         self.delivery = head.delivery;
         self.delivery.is_last |= self.is_on_debug_port;
         if self.is_surplus {
             self.delivery.is_last = true;
             return Err((ApiError::too_many_connections(), head.bytes));
         }
-        let accepted = self.authenticate(context, head).and_then(|()| routes::resolve(head));
+        let accepted = self.authenticate(context, head, input_bytes).and_then(|()| routes::resolve(head));
         match &accepted {
             Ok(_) if head.expects_continue => context.client.buffers.output.push_copy(response::CONTINUE),
             Ok(_) => {}
@@ -338,7 +343,7 @@ impl ApiSession {
     }
 
     /// Finds the user of a request. A proxy may send the requests of several users on one connection.
-    fn authenticate(&mut self, context: &mut Context<'_>, head: &Head<'_>) -> Result<(), ApiError> {
+    fn authenticate(&mut self, context: &mut Context<'_>, head: &Head<'_>, input_bytes: usize) -> Result<(), ApiError> {
         // On loopback, the debug port takes a secret without TLS. Without users, only a certificate protects the data.
         if (!self.is_on_debug_port || context.shared.users.is_none())
             && let Err(why) = context.check_channel()
@@ -350,8 +355,12 @@ impl ApiSession {
             return Ok(());
         }
         let identity = head.identity();
-        context.client.identity = identity.clone().unwrap_or_default();
+        let previous = std::mem::replace(&mut context.client.identity, identity.clone().unwrap_or_default());
         context.client.identify_by_certificate();
+        if previous != context.client.identity {
+            let Shared { traffic, users, .. } = &mut *context.shared;
+            traffic.on_user_change(context.client, &previous, users.as_ref(), input_bytes, context.now);
+        }
         let denied = match (identity, context.authorize(Right::User)) {
             (Some(_), Ok(())) => return Ok(()),
             (None, _) => "the bearer token is not a secret that `synod user add` has made".into(),

@@ -198,13 +198,15 @@ impl Call for About {
                 object.value("protocol", &facts.version);
                 object.value("user", &user.map(|user| &user.name));
                 let grants = user.map_or(&[Grant::Admin][..], |user| &user.grants);
-                object.array("readable", grants, |object, grant| {
-                    let prefix = match grant {
-                        Grant::Read(keys) | Grant::Write(keys) => &keys.start[..],
-                        Grant::Admin => b"",
-                    };
+                let readable = grants.iter().filter_map(|grant| match grant {
+                    Grant::Read(keys) => Some((&keys.start[..], false)),
+                    Grant::Write(keys) => Some((&keys.start[..], true)),
+                    Grant::Admin => Some((&[][..], true)),
+                    Grant::Monitor => None,
+                });
+                object.array("readable", readable, |object, (prefix, may_write)| {
                     object.bytes("prefix", prefix);
-                    object.value("write", &!matches!(grant, Grant::Read(_)));
+                    object.value("write", &may_write);
                 });
             }),
         }))

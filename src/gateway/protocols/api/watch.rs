@@ -13,6 +13,7 @@ use super::json::Object;
 use super::keys::{Item, write_provenance};
 use super::response::{ApiError, Delivery, NO_EMBEDDING, Response};
 use crate::context::Context;
+use crate::monitor::drops::DropReason;
 use crate::protocols::http::date::DateHeader;
 use crate::protocols::http::head::{NOTHING_RUNS, ResponseHead};
 use bytes::Bytes;
@@ -162,6 +163,7 @@ impl Stream {
         let mut events = Vec::new();
         push_event(&mut events, "end", None, |object| error.write(object));
         self.send(context, events);
+        context.note_drop(DropReason::WatchEnded, "its watch cannot continue, and the last event says why");
         context.finish(if self.delivery.is_http_1_1 { "0\r\n\r\n" } else { "" });
     }
 

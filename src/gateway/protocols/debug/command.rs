@@ -96,6 +96,31 @@ pub(crate) enum Command {
     Quit,
 }
 
+/// A command that a node relays for a user with the monitor right, by the form of its answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Diagnostic {
+    /// The answer has nothing to redact.
+    Public,
+    Status,
+    Top,
+    Report,
+}
+
+impl Diagnostic {
+    /// The kind of a relayed line, and whether it asks for JSON. `None`: only an admin may relay it.
+    pub(super) fn of(line: &[u8]) -> Option<(Diagnostic, bool)> {
+        let Line { json, command } = parse(line).ok()??;
+        let kind = match command {
+            Command::Ping | Command::Ready | Command::Peers | Command::Metrics => Diagnostic::Public,
+            Command::Status => Diagnostic::Status,
+            Command::Top => Diagnostic::Top,
+            Command::Report { .. } => Diagnostic::Report,
+            _ => return None,
+        };
+        Some((kind, json))
+    }
+}
+
 impl Command {
     /// The right that the command needs.
     pub(crate) fn right(&self) -> Right<'static> {
@@ -106,24 +131,23 @@ impl Command {
             Command::Status => Right::User,
             // The query checks the right to read its prefix.
             Command::Du(_) => Right::User,
-            Command::Peers
-            | Command::Ballots
+            Command::Peers | Command::Top | Command::Metrics | Command::Report { .. } | Command::Trace { .. } => {
+                Right::Monitor
+            }
+            Command::On { line, .. } if Diagnostic::of(line).is_some() => Right::Monitor,
+            Command::Ballots
             | Command::Slots { .. }
             | Command::Digests { .. }
             | Command::Entries { .. }
             | Command::Archived
             | Command::Sessions { .. }
-            | Command::Top
             | Command::Timers
             | Command::Config
-            | Command::Metrics
             | Command::Snapshot
             | Command::Scrub { .. }
             | Command::Tail { .. }
             | Command::Follow
             | Command::TailAfter { .. }
-            | Command::Report { .. }
-            | Command::Trace { .. }
             | Command::On { .. }
             | Command::Fault(_) => Right::Admin,
         }

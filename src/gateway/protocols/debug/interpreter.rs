@@ -59,13 +59,13 @@ pub(crate) struct Interpreter {
     /// A `trace` waits for the reports of the nodes.
     is_tracing: bool,
     /// An `on` waits for the other node's reply.
-    is_relaying: bool,
+    relay: Option<relay::Relay>,
 }
 
 impl Interpreter {
     /// Whether the next line must wait.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.data.is_busy() || self.is_tracing || self.is_relaying
+        self.data.is_busy() || self.is_tracing || self.relay.is_some()
     }
 
     pub(super) fn follows_events(&self) -> bool {
@@ -152,7 +152,7 @@ impl Interpreter {
                 return Some(json!({ "unix_s": unix_s }));
             }
             Command::Sessions { count } => return Some(views::sessions(node, count)),
-            Command::Top => return Some(top::view(context)),
+            Command::Top => return Some(json!(top::view(context))),
             Command::Timers => return Some(views::timers(context, node)),
             Command::Config => return Some(views::config(context, node)),
             Command::Metrics => return Some(views::metrics(context, node)),
@@ -177,7 +177,7 @@ impl Interpreter {
                 return Some(json!({ "next": event_log.count() }));
             }
             Command::On { node: to, line } => match relay::begin(context, node, to, &line) {
-                Ok(()) => self.is_relaying = true,
+                Ok(relay) => self.relay = Some(relay),
                 Err((code, message)) => reply::err(&mut self.out, code, &message),
             },
             Command::Report { events, rows } if json => {
@@ -380,14 +380,16 @@ impl Interpreter {
     }
 
     /// Handles the answers of other nodes. `on` ends with the node's reply, and `json trace` with the reports. For a
-    /// plain `trace`, the reports are first passed to the joiner.
+    /// plain or redacted `trace`, the reports are first passed to the joiner.
     pub(crate) fn on_answers(&mut self, context: &mut Context<'_>, answers: BTreeMap<NodeId, Answer>) {
-        if std::mem::take(&mut self.is_relaying) {
-            answers.values().for_each(|answer| relay::show(&mut self.out, answer));
-        } else if self.json {
+        let redactor = context.redactor();
+        let form = if self.json { TraceForm::Reports } else { TraceForm::Text };
+        if let Some(relay) = self.relay.take() {
+            answers.values().for_each(|answer| relay::show(&mut self.out, &relay, answer));
+        } else if self.json && redactor.is_none() {
             push_line(&mut self.out, &trace::reports_json(&answers));
             self.show_trace(Ok(""));
-        } else if !context.shared.queries.joiner.begin(context.client.id, answers, TraceForm::Text) {
+        } else if !context.shared.queries.joiner.begin(context.client.id, answers, form, redactor) {
             self.show_trace(Err(TOO_MANY_QUESTIONS));
         }
     }

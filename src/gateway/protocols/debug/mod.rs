@@ -29,6 +29,7 @@ use crate::cluster::collector::Answer;
 use crate::context::Context;
 use crate::host::Node;
 use crate::limits::DEBUG_LINES_PER_TURN;
+use crate::monitor::drops::DropReason;
 use crate::session::{ProtocolSession, Step};
 use bytes::{Buf, Bytes, BytesMut};
 use std::collections::BTreeMap;
@@ -110,12 +111,14 @@ impl ProtocolSession for DebugSession {
         let line = match self.lines.take(&mut buffers.input) {
             Some(line) => line,
             None if buffers.input.len() > bytes_max => {
+                context.note_drop(DropReason::BadRequest, "its line is too long");
                 context.finish("ERR too_large (the line)\n");
                 return Step::NeedsInput;
             }
             None if !*has_input_ended => {
                 match node.machine.clients().check_long_request(buffers.input.len()) {
                     Err(Outcome::NotDone { code, detail, .. }) => {
+                        context.note_drop(DropReason::Unavailable, "this node cannot take such a long line now");
                         context.finish(format!("ERR {} {detail}\n", code.name()))
                     }
                     _ => buffers.settle(context.now, 0),

@@ -19,7 +19,7 @@ pub(crate) fn report(context: &Context<'_>, node: &Node<'_>, count: usize, rows:
         Value::Object(counters) => counters,
         _ => serde_json::Map::new(),
     };
-    Report {
+    let mut report = Report {
         node: context.shared.config.node,
         problem: None,
         unix_us: context.unix_us(),
@@ -35,7 +35,11 @@ pub(crate) fn report(context: &Context<'_>, node: &Node<'_>, count: usize, rows:
         slots: newest(log.recorder.slots(context.shared.config.node), count.min(rows.1)),
         sync_us: log.recorder.syncs(),
         rates,
+    };
+    if let Some(redactor) = context.redactor() {
+        redactor.report(&mut report);
     }
+    report
 }
 
 /// The last `count` of them.

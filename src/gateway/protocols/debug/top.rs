@@ -1,32 +1,57 @@
 //! `top`: the busiest clients and keys of this node, in the window of [`traffic`](crate::traffic).
+//! It also shows slow commands, and clients that do not read.
 
 use crate::context::Context;
 use crate::port::Port;
 use crate::trace::recorder::REQUESTS_MAX;
 use crate::trace::report::{Request, at_us, is_read};
-use crate::traffic::Row;
-use serde_json::{Map, Value, json};
+use crate::traffic::{Row, backlog};
+use crate::views::top::{Backlog, ClientLoad, KeyLoad, SlowCommand, TopView};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use synod_command::render::put_bytes;
+use std::time::Duration;
 
 /// The number of keys, of clients by requests, and of further clients by bytes.
 const ROWS: usize = 20;
+/// How long a slow command is shown.
+const SLOW_COMMAND_MS: u64 = 60_000;
+/// How long a dropped client is shown.
+const DROPPED_FOR: Duration = Duration::from_secs(3600);
+/// A client with this much unread output is shown as a slow reader.
+const UNREAD_BYTES_MIN: usize = 1 << 20;
 
-pub(super) fn view(context: &Context<'_>) -> Value {
+pub(super) fn view(context: &Context<'_>) -> TopView {
     let now_us = at_us(context.now);
     let start_us = at_us(context.shared.traffic.window_start());
-    let answered_us = |request: &Request| request.at_us + request.took_us;
     let mut sample = context.shared.monitor.event_log.recorder.requests();
     sample.retain(|request| answered_us(request) >= start_us);
     let sample_start_us = if sample.len() == REQUESTS_MAX { answered_us(&sample[0]) } else { start_us };
-    json!({
-        "window_us": now_us.saturating_sub(start_us),
-        "clients": Vec::from_iter(busiest_clients(context).iter().map(|row| client(row, &sample))),
-        "sample_us": now_us.saturating_sub(sample_start_us),
-        "sampled_requests": sample.iter().filter(|request| request.key.is_some()).count(),
-        "keys": busiest_keys(&sample),
-    })
+    let mut view = TopView {
+        window_us: now_us.saturating_sub(start_us),
+        clients: busiest_clients(context).into_iter().map(|row| client(row, &sample)).collect(),
+        sample_us: now_us.saturating_sub(sample_start_us),
+        sampled_requests: sample.iter().filter_map(key_of).count() as u64,
+        keys: busiest_keys(&sample),
+        slow_commands: slow_commands(context),
+        slow_readers: slow_readers(context),
+    };
+    if let Some(redactor) = context.redactor() {
+        redactor.top(&mut view);
+    }
+    view
+}
+
+fn answered_us(request: &Request) -> u64 {
+    request.at_us + request.took_us
+}
+
+/// Whether a request names only a lease, whose id then takes the place of the key.
+fn is_for_lease(request: &Request) -> bool {
+    request.keys == 0 && request.key.is_some()
+}
+
+fn key_of(request: &Request) -> Option<&[u8]> {
+    request.key.as_deref().filter(|_| !is_for_lease(request))
 }
 
 fn busiest_clients(context: &Context<'_>) -> Vec<Row> {
@@ -41,35 +66,35 @@ fn busiest_clients(context: &Context<'_>) -> Vec<Row> {
     rows
 }
 
-fn client(row: &Row, sample: &[Request]) -> Value {
+fn client(row: Row, sample: &[Request]) -> ClientLoad {
     let port = match row.source.port {
         Port::Api => "http".into(),
         port => port.to_string().to_lowercase(),
     };
+    // The time of an answer is the sum of two rounded figures, so it can be one microsecond early.
+    let period = at_us(row.period.start).saturating_sub(1)..at_us(row.period.end).saturating_sub(1);
+    let own =
+        sample.iter().filter(|request| request.connection == row.connection && period.contains(&answered_us(request)));
     // A client may end with a request that only cleans up, so one with a key says more.
-    let own = sample.iter().filter(|request| request.connection == row.connection);
-    let last = own.max_by_key(|request| request.key.is_some());
-    let mut view = json!({
-        "address": row.address,
-        "closed": row.tally.closed,
-        "port": port,
-        "user": row.source.user,
-        "name": row.source.name,
-        "requests": row.tally.requests,
-        "bytes_in": row.tally.bytes_in,
-        "bytes_out": row.tally.bytes_out,
-        "last_op": last.map(|request| &request.op),
-    });
-    if let (Value::Object(fields), Some(key)) = (&mut view, last.and_then(|request| request.key.as_ref())) {
-        put_bytes(fields, "last_key", key);
+    let last = own.max_by_key(|request| (key_of(request).is_some(), is_for_lease(request)));
+    ClientLoad {
+        address: row.address,
+        closed: row.tally.closed,
+        port,
+        user: row.source.user,
+        name: row.source.name,
+        requests: row.tally.requests,
+        bytes_in: row.tally.bytes_in,
+        bytes_out: row.tally.bytes_out,
+        last_op: last.map(|request| if is_for_lease(request) { "lease".into() } else { request.op.to_string() }),
+        last_key: last.and_then(|request| request.key.clone()),
     }
-    view
 }
 
-fn busiest_keys(sample: &[Request]) -> Vec<Value> {
+fn busiest_keys(sample: &[Request]) -> Vec<KeyLoad> {
     let mut counts: BTreeMap<&[u8], (u64, u64)> = BTreeMap::new();
     for request in sample {
-        let Some(key) = &request.key else { continue };
+        let Some(key) = key_of(request) else { continue };
         let (reads, writes) = counts.entry(key).or_default();
         match is_read(&request.op) {
             true => *reads += 1,
@@ -78,12 +103,47 @@ fn busiest_keys(sample: &[Request]) -> Vec<Value> {
     }
     let mut counts = Vec::from_iter(counts);
     counts.sort_by_key(|(_, (reads, writes))| Reverse(reads + writes));
-    let rows = counts.into_iter().take(ROWS).map(|(key, (reads, writes))| {
-        let mut fields = Map::new();
-        put_bytes(&mut fields, "key", key);
-        fields.insert("reads".into(), reads.into());
-        fields.insert("writes".into(), writes.into());
-        Value::Object(fields)
-    });
-    rows.collect()
+    counts.into_iter().take(ROWS).map(|(key, (reads, writes))| KeyLoad { key: key.into(), reads, writes }).collect()
+}
+
+fn slow_commands(context: &Context<'_>) -> Vec<SlowCommand> {
+    let since_ms = (context.unix_us() / 1000).saturating_sub(SLOW_COMMAND_MS);
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let mut rows = BTreeMap::new();
+    for entry in context.front.slow_log().into_iter().filter(|entry| entry.unix_ms >= since_ms) {
+        let Some(name) = entry.words.first() else { continue };
+        let command = text(name).to_uppercase();
+        let script = entry.words.get(1).filter(|_| command.starts_with("EVALSHA")).map(|hash| text(hash));
+        let keys = synod_redis::table::by_name(name).map(|spec| spec.keys(&entry.words)).unwrap_or_default();
+        let row = rows.entry((entry.client, command.clone(), script.clone())).or_insert_with(|| SlowCommand {
+            address: entry.client.map(|address| address.to_string()),
+            user: Some(text(&entry.user)).filter(|user| !user.is_empty()),
+            command,
+            script,
+            key: keys.first().map(|named| named.key.to_vec()),
+            runs: 0,
+            took_us: 0,
+        });
+        row.runs += 1;
+        row.took_us += entry.took_us;
+    }
+    let mut rows = Vec::from_iter(rows.into_values());
+    rows.sort_by_key(|row| Reverse(row.took_us));
+    rows.truncate(ROWS);
+    rows
+}
+
+fn slow_readers(context: &Context<'_>) -> Vec<Backlog> {
+    let users = context.shared.users.as_ref();
+    let open = context.others.sorted().into_iter().filter(|other| other.client.unsent_bytes() >= UNREAD_BYTES_MIN);
+    let mut rows = Vec::from_iter(open.map(|other| backlog(&other.client, &*other.session, users)));
+    rows.sort_by_key(|row| Reverse(row.unread_bytes));
+    rows.truncate(ROWS);
+    for (at, row) in &context.shared.monitor.slow_readers {
+        let age = context.now.since(*at);
+        if age < DROPPED_FOR {
+            rows.push(Backlog { dropped_ms_ago: Some(age.as_millis() as u64), ..row.clone() });
+        }
+    }
+    rows
 }

@@ -19,10 +19,12 @@ use crate::config::{Config, split_port};
 use crate::context::Context;
 use crate::host::Node;
 use crate::limits::{HTTP_TIMEOUT, PAGE_COMMAND_TIMEOUT, SMALL_READ_BYTES};
+use crate::monitor::drops::DropReason;
 use crate::monitor::metrics::{Observation, prometheus};
 use crate::monitor::readiness::{Readiness, missing_link};
 use crate::page;
 use crate::port::Port;
+use crate::redactor::Redactor;
 use crate::session::{ProtocolSession, Step};
 use crate::trace::words;
 use bytes::Bytes;
@@ -79,8 +81,9 @@ impl ProtocolSession for HttpSession {
             Some((id, Ok(text))) => Response::json(command_json(*id, text)),
             Some((id, Err(reason))) => Response::timeout(&format!("node {}: {reason}", id.0)),
             None => {
-                let form = trace_form(context, node);
-                match context.shared.queries.joiner.begin(context.client.id, answers, form) {
+                let redactor = context.redactor();
+                let form = trace_form(context, node, redactor.as_ref());
+                match context.shared.queries.joiner.begin(context.client.id, answers, form, redactor) {
                     true => return,
                     false => Response::unavailable(TOO_MANY_QUESTIONS),
                 }
@@ -100,6 +103,9 @@ impl ProtocolSession for HttpSession {
     /// The sender of an incomplete request learns why it gets no page.
     fn on_deadline(&mut self, context: &mut Context<'_>, node: &Node<'_>) {
         if self.waiting.is_some() || !self.read_request(context, node, true) {
+            if self.waiting.is_some() {
+                context.note_drop(DropReason::Unavailable, "its response was not ready in time");
+            }
             context.close();
         }
     }
@@ -214,19 +220,23 @@ fn parse_command(context: &Context<'_>, node: &Node<'_>, body: &[u8]) -> Result<
 
 /// What the web UI needs besides the trace: the addresses of the other nodes' UIs, what each kind of message means,
 /// whether this node allows faults, and what the entries hold. Values are shown only if the page could also read them.
-fn trace_form(context: &Context<'_>, node: &Node<'_>) -> TraceForm {
+fn trace_form(context: &Context<'_>, node: &Node<'_>, redactor: Option<&Redactor>) -> TraceForm {
     let (config, members) = (&context.shared.config, node.machine.node_list(context.now).nodes);
     let own = members.iter().find(|member| member.node == config.node);
     let address = |member: &NodeRecord| Some((member.node, page_address(member, own?)?.to_string()));
     let may_use_api = context.shared.users.is_some() || context.check_channel().is_ok();
     let shows_values = config.allow_faults || config.api_listen.is_some() && may_use_api;
+    let entries = match redactor.is_none_or(Redactor::reads_all_keys) {
+        true => page::entries::newest(node.machine, PAGE_SLOTS, shows_values),
+        false => json!([]),
+    };
     TraceForm::Page {
         pages: members.iter().filter_map(address).collect(),
         more: vec![
             ("cluster_name", config.cluster_name.as_str().into()),
-            ("allow_faults", config.allow_faults.into()),
+            ("allow_faults", (config.allow_faults && redactor.is_none()).into()),
             ("words", words::to_json()),
-            ("entries", page::entries::newest(node.machine, PAGE_SLOTS, shows_values)),
+            ("entries", entries),
         ],
     }
 }

@@ -67,8 +67,9 @@ impl Page {
         match self {
             Page::Index | Page::Live | Page::Ready | Page::Started { .. } => Right::Nothing,
             Page::Metrics if is_public => Right::Nothing,
+            Page::Metrics | Page::Trace { .. } => Right::Monitor,
             // A command of the web UI may name any key.
-            Page::Metrics | Page::Trace { .. } | Page::Command => Right::Admin,
+            Page::Command => Right::Admin,
         }
     }
 }

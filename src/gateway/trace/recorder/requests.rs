@@ -260,13 +260,16 @@ fn hash_of(hasher: &FixedState, records: &[RequestRecord], place: u32) -> u64 {
 /// not recorded.
 fn keys_of(op: &RequestOp) -> Option<(&[u8], usize)> {
     match op {
+        RequestOp::Write(Op::Txn(txn)) | RequestOp::WriteOnce { op: Op::Txn(txn), .. } => {
+            match txn.then.iter().find(|action| action.has_key()) {
+                Some(action) => Some((action.key(), txn.then.len().max(txn.otherwise.len()))),
+                // The id of a lease is recorded for `explain`, but does not count as a key.
+                None => Some(txn.then.first().map_or((&[][..], txn.otherwise.len()), |action| (action.key(), 0))),
+            }
+        }
         RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => {
             let key = op.key().map_or(&[][..], |key| key);
-            let keys = match op {
-                Op::Txn(txn) => txn.then.len().max(txn.otherwise.len()),
-                _ => usize::from(!key.is_empty()),
-            };
-            Some((key, keys))
+            Some((key, usize::from(!key.is_empty())))
         }
         RequestOp::Get { key } | RequestOp::GetStale { key, .. } | RequestOp::Elements { key, .. } => Some((key, 1)),
         RequestOp::ReadProgram(_) => Some((&[], 0)),

@@ -105,7 +105,7 @@ impl CommandProcessor {
             }
             ConnectionCommand::SlowLog(command) => {
                 let answers = self.prepared.answers(&Question::SlowLog(command), &mut self.pipeline, context)?;
-                command.reply(&context.shared.slow_log, questions::contents(answers))
+                command.reply(&context.shared.slow_log, questions::contents(answers), context.reads_all_keys())
             }
             ConnectionCommand::ClientId => Reply::Number(i64::try_from(self.profile.id()).unwrap_or(i64::MAX)),
             ConnectionCommand::ClientInfo => Reply::Text(self.describe(context.now, context.user()) + "\n"),
@@ -171,7 +171,7 @@ impl CommandProcessor {
     /// The clients as this one sees them. `prepared` is an argument, so that the result borrows no other field.
     pub(super) fn clients<'a>(&self, prepared: &'a Prepared, context: &ProcessorContext<'_>) -> Clients<'a> {
         Clients {
-            own: self.client_info(context.now, context.user()),
+            own: self.client_info(context.now, context.user(), context.unread_bytes()),
             asks_peers: !self.profile.is_sentinel(),
             prepared,
         }
@@ -179,10 +179,10 @@ impl CommandProcessor {
 
     /// The line of this connection in CLIENT LIST. `user`: the name of its user.
     pub fn describe(&self, now: Time, user: &str) -> String {
-        self.client_info(now, user).line
+        self.client_info(now, user, 0).line
     }
 
-    pub(crate) fn client_info(&self, now: Time, user: &str) -> ClientInfo {
+    pub(crate) fn client_info(&self, now: Time, user: &str, unread_bytes: usize) -> ClientInfo {
         let flags = [
             ('P', self.pubsub.is_subscriber()),
             ('x', self.transaction.is_open()),
@@ -194,7 +194,8 @@ impl CommandProcessor {
         let [channels, patterns, shards] =
             [Kind::Channel, Kind::Pattern, Kind::Shard].map(|kind| self.pubsub.count(kind));
         let state = format!(
-            "flags={} db={} sub={channels} psub={patterns} ssub={shards} multi={} watch={} cmd={} resp={} user={user} redir={}",
+            "flags={} db={} sub={channels} psub={patterns} ssub={shards} multi={} watch={} omem={unread_bytes} \
+             cmd={} resp={} user={user} redir={}",
             if flags.is_empty() { "N" } else { &flags },
             self.db,
             self.transaction.len(),

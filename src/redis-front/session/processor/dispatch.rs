@@ -16,6 +16,7 @@ use crate::session::item::{Item, OwnedItem};
 use crate::session::pubsub::{Wait, subscriber_refusal};
 use crate::session::{peers, rights, upgrade};
 use crate::subscribers::Position;
+use synod_gateway::front::DropReason;
 use synod_proto::kv::{Done, Query};
 use synod_proto::wire::{Outcome, RequestOp};
 use synod_redis::subscribers::Kind;
@@ -52,7 +53,8 @@ impl CommandProcessor {
             Item::Command(_, Command::Connection(command)) => self.run(command, context),
             Item::Refused(_) => {} // `refusal` has already answered it above
             Item::Broken(error) => {
-                self.replies.end();
+                self.replies
+                    .drop_client(DropReason::BadRequest, "its input violates the Redis protocol or a size limit");
                 if error != ProtocolError::Http {
                     self.reply(&Error::new(format!("ERR Protocol error: {error}")).into(), context);
                 }

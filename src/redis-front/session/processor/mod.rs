@@ -30,6 +30,7 @@ use crate::run::{Batch, Failure, Split};
 use crate::shared::{Shared, Signal};
 use bytes::Bytes;
 use std::time::Duration;
+use synod_gateway::front::{DropCause, DropReason};
 use synod_paxos::time::Time;
 use synod_proto::kv::command::VALID_MS_MAX;
 use synod_proto::wire::{Code, Outcome, RequestOp};
@@ -259,7 +260,7 @@ impl CommandProcessor {
         for signal in context.shared.signals.remove(&connection).unwrap_or_default() {
             match signal {
                 Signal::Unblock(error) => self.blocking.unblock(error, self.is_asking(), &mut self.replies, context),
-                Signal::EndSubscriptions(why) => self.end_subscriptions(why, context.shared),
+                Signal::EndSubscriptions(why) => self.end_subscriptions(DropReason::Unavailable, why, context.shared),
                 Signal::CheckRights => self.check_subscriptions(context),
                 Signal::Invalidate(keys) => self.pubsub.push_invalidation(keys, &mut self.replies, context),
             }
@@ -300,7 +301,12 @@ impl CommandProcessor {
 
     /// Takes no further command. Those in progress get their replies, except for a blocked one that has taken nothing.
     pub(crate) fn dismiss(&mut self) {
-        self.replies.end();
+        self.replies.drop_client(DropReason::Unavailable, "this node cannot serve Redis clients now");
+    }
+
+    /// Why the node has ended the connection, if it has.
+    pub(crate) fn drop_cause(&self) -> Option<DropCause> {
+        self.replies.drop_cause
     }
 
     /// Sets whether the request whose outcome follows has met a stall or the loss of a leader.
@@ -321,7 +327,7 @@ impl CommandProcessor {
     /// Returns two errors: one for the commands whose request has failed, and one for the commands after them.
     fn fail(&mut self, failure: &Failure, now: Time) -> (Error, Error) {
         if failure.code == Code::Diverged {
-            self.replies.end();
+            self.replies.drop_client(DropReason::Unavailable, "this node's data has diverged");
         }
         self.pipeline.fail(failure, now)
     }
@@ -337,7 +343,7 @@ impl CommandProcessor {
     fn check_subscriptions(&mut self, context: &mut ProcessorContext<'_>) {
         if self.pubsub.is_denied(context) {
             let why = "its user may not read these keys any more";
-            self.end_subscriptions(why, context.shared);
+            self.end_subscriptions(DropReason::Forbidden, why, context.shared);
             // While a command is in progress, the client would take this error for that command's reply.
             if !self.is_waiting() {
                 let error = Error::new(format!("ERR the subscription has ended: {why}"));
@@ -348,12 +354,9 @@ impl CommandProcessor {
 
     /// Ends the connection if it would miss messages or invalidations. The client gets no error, because libraries
     /// reconnect after a close, but some exit on an error (`hiccup-ends-no-worker`).
-    fn end_subscriptions(&mut self, why: &str, shared: &mut Shared) {
-        if self.pubsub.is_subscriber() {
-            log::debug!("{}: disconnecting a Redis subscriber: {why}", self.profile.address());
-        }
+    fn end_subscriptions(&mut self, reason: DropReason, why: &'static str, shared: &mut Shared) {
         if self.pubsub.is_subscriber() || self.pubsub.is_waiting() || self.tracking.is_on() {
-            self.replies.end();
+            self.replies.drop_client(reason, why);
         }
         if let Some(target) = self.tracking.redirect() {
             shared.signal(target, Signal::Invalidate(Reply::Null));

@@ -67,7 +67,7 @@ fn only_admins_see_the_connections_of_other_users() {
     for (name, is_admin) in [("shop", false), ("ops", true)] {
         let (mut store, mut client) = (Store::new(), user(name));
         let other =
-            |id, user| CommandProcessor::new(id, "127.0.0.1:9".into(), Time::ZERO).client_info(Time::ZERO, user);
+            |id, user| CommandProcessor::new(id, "127.0.0.1:9".into(), Time::ZERO).client_info(Time::ZERO, user, 0);
         client.node.other_clients = vec![other(1002, "shop"), other(1003, "shop2")];
         assert_eq!(client.talk(&mut store, "CLIENT KILL ID 1003"), if is_admin { ":1" } else { ":0" });
         let list = client.talk(&mut store, "CLIENT LIST");

@@ -105,7 +105,7 @@ fn invalidations_can_go_to_another_connection_until_it_closes() {
     target.talk(&mut store, "SUBSCRIBE __redis__:invalidate");
     let turn_on = "CLIENT TRACKING ON REDIRECT 3";
     assert_eq!(client.talk(&mut store, turn_on), "-ERR The client ID you want redirect to does not exist");
-    client.node.other_clients = vec![target.session.client_info(Time::ZERO, "default")];
+    client.node.other_clients = vec![target.session.client_info(Time::ZERO, "default", 0)];
     client.talk(&mut store, &format!("HELLO 3 | {turn_on} | MGET a k"));
     assert_eq!(after("SET k 1", &mut client, &mut store), "");
     assert_eq!(target.listen(&mut store), "*3 $7 message $20 __redis__:invalidate *1 $1 k");

@@ -1,0 +1,99 @@
+//! The answer to `du` and `GET /v1/sizes`.
+
+use super::names;
+use serde::{Deserialize, Serialize};
+
+/// Keys in no folder form a group if they share this many bytes after the measured prefix.
+const GROUP_BYTES: usize = 4;
+
+/// The sizes of a run of adjacent keys.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SizesView {
+    /// All keys.
+    pub total: Sum,
+    /// The keys that are in no folder.
+    pub direct: Sum,
+    /// The largest folders. If there is a `next` page, the last row may continue there.
+    pub folders: Vec<PrefixSize>,
+    /// The largest keys.
+    pub keys: Vec<KeySize>,
+    /// The first key that is not measured yet.
+    #[serde(flatten, with = "names::next")]
+    pub next: Option<Vec<u8>>,
+    /// The usage of the whole store. The quota's fields are only for users who may read all keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quota_used_bytes: Option<u64>,
+    /// The lowest quota of a voter.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quota_bytes: Option<u64>,
+    /// The voter with that quota.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quota_node: Option<u16>,
+    /// The largest groups among the `direct` keys, in the same order as `folders`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<PrefixSize>,
+    /// One of the `direct` keys, if their names have little in common.
+    #[serde(flatten, with = "names::example")]
+    pub example: Option<Vec<u8>>,
+}
+
+/// The size of several keys.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Sum {
+    /// The number of keys.
+    pub keys: u64,
+    /// The memory that the quota counts.
+    pub bytes: u64,
+    /// The part of `bytes` that never expires.
+    pub bytes_without_ttl: u64,
+}
+
+/// A folder or a group.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PrefixSize {
+    /// The name of the folder, or the longest common prefix of the group.
+    #[serde(flatten, with = "names::prefix")]
+    pub prefix: Vec<u8>,
+    /// The size of its keys.
+    #[serde(flatten)]
+    pub sum: Sum,
+}
+
+/// One of the largest keys.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct KeySize {
+    /// The name.
+    #[serde(flatten, with = "names::key")]
+    pub key: Vec<u8>,
+    /// The Redis type.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// The memory that the quota counts.
+    pub bytes: u64,
+    /// Whether the key has a TTL or a lease.
+    pub has_ttl: bool,
+    /// The number of a collection's elements. `None` for a string.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub length: Option<u64>,
+}
+
+impl Sum {
+    /// Applies an operation, such as `u64::saturating_add`, to each pair of figures.
+    pub fn combine(self, other: Sum, operation: impl Fn(u64, u64) -> u64) -> Sum {
+        Sum {
+            keys: operation(self.keys, other.keys),
+            bytes: operation(self.bytes, other.bytes),
+            bytes_without_ttl: operation(self.bytes_without_ttl, other.bytes_without_ttl),
+        }
+    }
+}
+
+/// The length of the common prefix of two names, if they are in one group below a prefix of `prefix_bytes`.
+pub fn group_prefix_bytes(one: &[u8], other: &[u8], prefix_bytes: usize) -> Option<usize> {
+    let common = one.iter().zip(other).take_while(|(one, other)| one == other).count();
+    (common >= prefix_bytes + GROUP_BYTES).then_some(common)
+}

@@ -1,0 +1,73 @@
+//! The monitor right: it diagnoses all nodes, changes nothing, and reveals only what its user may read.
+
+use crate::support::connect;
+use crate::support::http::{Request, Response};
+use crate::support::run::Run;
+use crate::support::secured::{SLOW_SCRIPT, Secured};
+
+const USERS: [&str; 4] = ["app write", "reader read", "full read monitor", "narrow read=open/ monitor"];
+
+fn send(secured: &Secured, request: &Request) -> Response {
+    request.send(connect(secured.cluster.debug_address(1))).expect("the node answers")
+}
+
+/// The application is at node 2, so node 1 must redact its peer's answers.
+#[test]
+fn monitor_sees_only_readable_keys() {
+    let secured = Secured::start(2, &USERS, &["--allow-faults"]);
+    let mut app = secured.redis("app", 2);
+    assert_eq!(app.call(&["EVAL", SLOW_SCRIPT, "1", "hidden-count", "hidden-argument"]), ":1");
+    for (user, reads_all) in [("full", true), ("narrow", false)] {
+        let check = |text: &str, expected: &str| {
+            assert!(text.contains(expected), "{user} does not see {expected}: {text}");
+            assert_eq!(text.contains("hidden"), reads_all, "{user}: {text}");
+            assert!(reads_all || !(text.contains("checksum\":") || text.contains("\"digest\":")), "{text}");
+        };
+        for line in [
+            "top --once --interval 1ms --output json",
+            "debug 2 top",
+            "debug 2 json report",
+            "debug 1 on 2 top",
+            "debug 1 on 2 report",
+            "debug 1 json on 2 report",
+            "debug 1 json trace",
+        ] {
+            for write in ["SET open/door 1", "PUBLISH hidden-channel hidden-message", "SET hidden-key hidden-value"] {
+                assert!(!app.ask(write).starts_with('-'));
+            }
+            check(&secured.synod(user, line).run().ok().stdout, "open/door");
+        }
+        check(send(&secured, &secured.request(user, "GET /trace.json")).text(), "open/door");
+        check(&secured.synod(user, "explain").run().ok().stdout, "reached node 2");
+        check(&secured.redis(user, 1).whole_reply(&["SLOWLOG", "GET"]), &app.address());
+        let status = secured.synod(user, "debug 1 on 2 status").run().shows(0, "\ndamage ").stdout;
+        assert!(status.contains("\ndigest ") == reads_all && !status.contains("users_problem"), "{status}");
+    }
+    let readable = &send(&secured, &secured.request("narrow", "GET /v1")).ok()["readable"];
+    assert_eq!(*readable, serde_json::json!([{ "prefix": "open/", "write": false }]));
+}
+
+#[test]
+fn monitor_changes_nothing() {
+    let secured = Secured::start(2, &USERS, &["--allow-faults"]);
+    for command in ["snapshot", "scrub now", "archived", "fault clear", "put a 1", "entries 1", "slots", "get a"] {
+        for route in ["debug 1", "debug 1 on 2"] {
+            secured.synod("narrow", &format!("{route} {command}")).run().shows(3, "narrow may not");
+        }
+    }
+    secured.synod("reader", "debug 1 top").run().shows(3, "the monitor right");
+    let command = secured.request("full", "POST /do").headers(["X-Synod: page"]).body("1 put a 1");
+    assert_eq!(send(&secured, &command).status, 403);
+    assert_eq!(send(&secured, &secured.request("reader", "GET /trace.json")).status, 403);
+
+    let [mut monitor, mut reader] = ["full", "reader"].map(|user| secured.redis(user, 1));
+    assert!(monitor.ask("SLOWLOG RESET").starts_with("-NOPERM"));
+    assert!(reader.ask("SLOWLOG GET").starts_with("-NOPERM"));
+    for mut app in [1, 2].map(|node| secured.redis("app", node)) {
+        let address = format!(" addr={} ", app.address());
+        assert!(monitor.whole_reply(&["CLIENT", "LIST"]).contains(&address));
+        assert!(!reader.whole_reply(&["CLIENT", "LIST"]).contains(&address));
+        assert_eq!(monitor.call(&["CLIENT", "KILL", "ADDR", &app.address()]), ":0");
+        assert_eq!(app.ask("PING"), "+PONG");
+    }
+}
