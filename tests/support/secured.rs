@@ -9,7 +9,7 @@ use std::process::Command;
 use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 
 /// A script that does enough work to enter the slow log, and then increments its key.
-pub const SLOW_SCRIPT: &str = "for i = 1, 2000000 do end return redis.call('incr', KEYS[1])";
+pub const SLOW_SCRIPT: &str = "for i = 1, 250000 do end return redis.call('incr', KEYS[1])";
 
 pub struct Secured {
     pub cluster: TestCluster,
