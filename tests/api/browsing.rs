@@ -81,6 +81,8 @@ pub(super) fn searches(api: &mut Api<'_>) {
         let put = |n| json!({ "op": "put", "key": format!("s/{thousand}{n:03}"), "value": "v" });
         api.post("/v1/txn", &[], &json!({ "then": (0..1000).map(put).collect::<Value>() })).ok();
     }
+    let sizes = api.get("/v1/sizes?prefix=s/&limit=10").ok();
+    assert_eq!(json!([sizes["groups"][0]["prefix"], sizes["example"]]), json!(["s/0000", "s/0005"]));
     for key in ["s/%C3%84rger", "s/%FFBytes"] {
         api.put(&format!("/v1/keys/{key}"), "v").ok();
     }
