@@ -74,6 +74,8 @@ fn keys_without_separator_are_grouped_across_pages() {
     assert_eq!(du(&cluster, &["--limit", "1"])["groups"], json!([group]));
     cluster.synod(["du"]).run().shows(0, "result (common prefix)").shows(0, "(in no folder), such as x");
     cluster.synod(["du", "result*"]).run().reports(0, "not a pattern");
+    client.txn(Txn::default().then(["ключа", "ключб"].map(|key| Action::put(key, "")))).unwrap();
+    assert_eq!(du(&cluster, &["к"])["groups"][0]["prefix"], "ключ");
 }
 
 #[test]

@@ -95,5 +95,10 @@ impl Sum {
 /// The length of the common prefix of two names, if they are in one group below a prefix of `prefix_bytes`.
 pub fn group_prefix_bytes(one: &[u8], other: &[u8], prefix_bytes: usize) -> Option<usize> {
     let common = one.iter().zip(other).take_while(|(one, other)| one == other).count();
-    (common >= prefix_bytes + GROUP_BYTES).then_some(common)
+    // A prefix of text must not end inside a character.
+    let whole = match str::from_utf8(&one[..common]) {
+        Err(error) if error.error_len().is_none() => error.valid_up_to(),
+        _ => common,
+    };
+    (whole >= prefix_bytes + GROUP_BYTES).then_some(whole)
 }
