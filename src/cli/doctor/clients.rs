@@ -8,6 +8,9 @@ use std::io;
 use std::time::Duration;
 use synod_proto::units::{counted, round_duration};
 
+/// The slow log also has fast commands with large replies, which are not worth a finding.
+const SLOW_US_MIN: u64 = 10_000;
+
 pub(super) fn examine(global: &Global, now: &Observation) -> io::Result<Vec<Finding>> {
     let mut nodes = now.nodes.iter().flat_map(|node| &node.answer);
     let mut findings = Vec::new();
@@ -21,6 +24,7 @@ pub(super) fn examine(global: &Global, now: &Observation) -> io::Result<Vec<Find
     if nodes.any(|node| node.counter("redis_commands") > Some(0))
         && let Some(busiest) = Busiest::ask(global, now)?
         && let Some((node, slowest)) = busiest.slow_commands.first()
+        && slowest.took_us >= SLOW_US_MIN
     {
         let text = format!(
             "slow commands delay other clients: {} from {} took {} in the last minute",

@@ -115,15 +115,18 @@ fn slow_commands(context: &Context<'_>) -> Vec<SlowCommand> {
         let command = text(name).to_uppercase();
         let script = entry.words.get(1).filter(|_| command.starts_with("EVALSHA")).map(|hash| text(hash));
         let keys = synod_redis::table::by_name(name).map(|spec| spec.keys(&entry.words)).unwrap_or_default();
-        let row = rows.entry((entry.client, command.clone(), script.clone())).or_insert_with(|| SlowCommand {
-            address: entry.client.map(|address| address.to_string()),
-            user: Some(text(&entry.user)).filter(|user| !user.is_empty()),
-            command,
-            script,
-            key: keys.first().map(|named| named.key.to_vec()),
-            runs: 0,
-            took_us: 0,
-        });
+        // The connections of a pool share one row, which shows the address of the newest run.
+        let host = entry.client.map(|address| address.ip());
+        let row =
+            rows.entry((host, entry.user.clone(), command.clone(), script.clone())).or_insert_with(|| SlowCommand {
+                address: entry.client.map(|address| address.to_string()),
+                user: Some(text(&entry.user)).filter(|user| !user.is_empty()),
+                command,
+                script,
+                key: keys.first().map(|named| named.key.to_vec()),
+                runs: 0,
+                took_us: 0,
+            });
         row.runs += 1;
         row.took_us += entry.took_us;
     }
