@@ -20,7 +20,7 @@ pub enum DropReason {
     SlowReader,
     /// CLIENT KILL has named the connection.
     Killed,
-    /// The user was removed or has lost a right, or the connection lacks TLS.
+    /// The user was removed or has lost a right, or the connection lacks TLS or a valid certificate.
     Forbidden,
     /// A newer HTTP connection needed the place.
     Displaced,
@@ -40,6 +40,11 @@ pub(crate) const DROP_REASONS: [&str; 7] =
     ["slow_reader", "killed", "forbidden", "displaced", "unavailable", "bad_request", "watch_ended"];
 
 impl Monitor {
+    /// Counts a dropped client whose log line the caller writes.
+    pub fn count_drop(&mut self, reason: DropReason) {
+        self.metrics.clients_dropped[reason as usize] += 1;
+    }
+
     /// Logs and counts a dropped client. `is_ending`: the node is shutting down, so the drop is expected.
     pub(crate) fn drop_client(&mut self, client: Backlog, (reason, detail): DropCause, is_ending: bool, now: Time) {
         let kind = DROP_REASONS[reason as usize];
@@ -47,7 +52,7 @@ impl Monitor {
         let name = client.name.as_ref().map(|name| format!(" {}", quote(name.as_bytes()))).unwrap_or_default();
         let level = if is_ending || reason == DropReason::Killed { Level::Info } else { Level::Warn };
         self.log(level, kind, now, &format!("{}: {kind}: {detail}; dropped the client{name}{user}", client.address));
-        self.metrics.clients_dropped[reason as usize] += 1;
+        self.count_drop(reason);
         if reason == DropReason::SlowReader {
             self.metrics.error(ErrorCode::SlowReader);
             self.slow_readers.truncate(SLOW_READERS_MAX - 1);

@@ -25,6 +25,7 @@ use synod_engine::connections::Role;
 use synod_engine::connections::Security;
 use synod_engine::machine::{Input, Machine};
 use synod_gateway::first_line;
+use synod_gateway::front::DropReason;
 use synod_gateway::limits::SMALL_READ_BYTES;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
@@ -363,6 +364,9 @@ impl Server {
             // No refusal is sent: the client may have a renewed certificate, and should connect again at once.
             Err(why) if has_expired => {
                 let line = format!("{}: disconnected: {why}", link.connection.remote());
+                if link.peer().is_none() {
+                    self.gateway.monitor().count_drop(DropReason::Forbidden);
+                }
                 self.gateway.monitor().warn("tls_expired", now, &line);
                 self.close(number, "its certificate has expired", now);
             }

@@ -108,7 +108,9 @@ impl CommandProcessor {
                 command.reply(&context.shared.slow_log, questions::contents(answers), context.reads_all_keys())
             }
             ConnectionCommand::ClientId => Reply::Number(i64::try_from(self.profile.id()).unwrap_or(i64::MAX)),
-            ConnectionCommand::ClientInfo => Reply::Text(self.describe(context.now, context.user()) + "\n"),
+            ConnectionCommand::ClientInfo => {
+                Reply::Text(self.client_info(context.now, context.user(), context.unread_bytes()).line + "\n")
+            }
             ConnectionCommand::ClientGetName => self.profile.name(),
             ConnectionCommand::ClientSetName { name } => {
                 self.profile.set_name(&name);
