@@ -13,36 +13,43 @@ pub const SLOW_SCRIPT: &str = "for i = 1, 250000 do end return redis.call('incr'
 
 pub struct Secured {
     pub cluster: TestCluster,
+    pub users_file: String,
     secrets: BTreeMap<String, String>,
     _directory: tempfile::TempDir,
 }
 
 impl Secured {
-/// Each of the `users` is a name and its rights. The Redis port also accepts clients without TLS.
-pub fn start(nodes: u16, users: &[&str], flags: &[&str]) -> Secured {
-let directory = super::directory();
-let file = directory.path().join("users").display().to_string();
-let add = |line: &str| synod(["user", "add", "--users", &file]).args(line.split(' ')).run().ok().stdout;
-add("--no-secret admin admin");
-let name = |line: &str| line.split(' ').next().expect("a name").to_owned();
-let secrets = users.iter().map(|line| (name(line), add(line).trim().into())).collect();
-let own = [TLS, "--users", &file, "--redis-listen", REDIS_ADDRESS, "--redis-plaintext", "--api-listen", API_ADDRESS];
-Secured { cluster: start_cluster(nodes, &[&own, flags].concat()), secrets, _directory: directory }
-}
+    /// Each of the `users` is a name and its rights. The Redis port also accepts clients without TLS.
+    pub fn start(nodes: u16, users: &[&str], flags: &[&str]) -> Secured {
+        let directory = super::directory();
+        let file = directory.path().join("users").display().to_string();
+        let add = |line: &str| synod(["user", "add", "--users", &file]).args(line.split(' ')).run().ok().stdout;
+        add("--no-secret admin admin");
+        let name = |line: &str| line.split(' ').next().expect("a name").to_owned();
+        let secrets = users.iter().map(|line| (name(line), add(line).trim().into())).collect();
+        let own =
+            [TLS, "--users", &file, "--redis-listen", REDIS_ADDRESS, "--redis-plaintext", "--api-listen", API_ADDRESS];
+        Secured {
+            cluster: start_cluster(nodes, &[&own, flags].concat()),
+            users_file: file,
+            secrets,
+            _directory: directory,
+        }
+    }
 
-pub fn synod(&self, user: &str, line: &str) -> Command {
-let mut command = self.cluster.synod(line.split(' '));
-command.env_remove("SYNOD_TLS_CERT").env_remove("SYNOD_TLS_KEY").env("SYNOD_SECRET", &self.secrets[user]);
-command
-}
+    pub fn synod(&self, user: &str, line: &str) -> Command {
+        let mut command = self.cluster.synod(line.split(' '));
+        command.env_remove("SYNOD_TLS_CERT").env_remove("SYNOD_TLS_KEY").env("SYNOD_SECRET", &self.secrets[user]);
+        command
+    }
 
-pub fn redis(&self, user: &str, node: u16) -> Redis {
-let mut redis = Redis::connect(self.cluster.redis_address(node));
-assert_eq!(redis.call(&["AUTH", &self.secrets[user]]), "+OK");
-redis
-}
+    pub fn redis(&self, user: &str, node: u16) -> Redis {
+        let mut redis = Redis::connect(self.cluster.redis_address(node));
+        assert_eq!(redis.call(&["AUTH", &self.secrets[user]]), "+OK");
+        redis
+    }
 
-pub fn request(&self, user: &str, line: &str) -> Request {
-Request::new(line).headers([format!("Authorization: Bearer {}", self.secrets[user])])
-}
+    pub fn request(&self, user: &str, line: &str) -> Request {
+        Request::new(line).headers([format!("Authorization: Bearer {}", self.secrets[user])])
+    }
 }

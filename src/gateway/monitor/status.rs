@@ -79,17 +79,22 @@ const SIZES: [&str; 6] = ["keys", "data_bytes", "quota_used_bytes", "expiring_ke
 const DIAGNOSTIC: [&str; 6] = ["history_used_bytes", "sessions", "watches", "leases", "client_records", "damage"];
 /// Fields that are derived from keys and values. They need the monitor right, and the right to read all keys.
 const DERIVED: [&str; 3] = ["digest", "content", "redis_refusal"];
-/// Fields about credentials, which only admins get.
+/// Fields that may quote a file of credentials. A monitor learns only that there is a problem.
 const CREDENTIALS: [&str; 2] = ["users_problem", "redis_password_problem"];
 
 /// Removes what a user who is no admin may not see. These fields are then absent, and not `null`.
 pub(crate) fn hide_private(status: &mut Value, reads_all_keys: bool, is_monitor: bool) {
     let Value::Object(fields) = status else { return };
-    fields.retain(|name, _| match name.as_str() {
+    fields.retain(|name, value| match name.as_str() {
         name if SIZES.contains(&name) => reads_all_keys,
         name if DIAGNOSTIC.contains(&name) => is_monitor,
         name if DERIVED.contains(&name) => is_monitor && reads_all_keys,
-        name => !CREDENTIALS.contains(&name),
+        name if CREDENTIALS.contains(&name) => {
+            let has_problem = !value.is_null();
+            *value = "the node has refused the file, and its log says why".into();
+            is_monitor && has_problem
+        }
+        _ => true,
     });
 }
 
