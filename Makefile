@@ -92,6 +92,8 @@ OWN_WRAPPER = $(RUSTC_WRAPPER)$(CARGO_BUILD_RUSTC_WRAPPER)$(shell grep -lsE '^ *
 COLD = $(if $(OWN_WRAPPER),,--config .cargo/cold.toml)
 SUITE = --locked --profile $(PROFILE) $(if $(filter suite,$(PROFILE)),$(COLD))
 TEST = $(CARGO) test $(SUITE)
+# The packages whose unit tests `make test` compiles.
+PRODUCT = --workspace $(addprefix --exclude synod-,workload sim lab external-tests)
 TESTED = "$(CARGO_OUT)/$(PROFILE:dev=debug)"
 LAB = $(TESTED)/synod
 WORDS ?=
@@ -222,7 +224,7 @@ torture: build-lab
 # simulator and the lab, whose unit tests are left to test-all.
 test: export RUST_TEST_THREADS ?= $(shell expr 3 '*' "$$(getconf _NPROCESSORS_ONLN)")
 test:
-	$(TEST) --no-fail-fast --workspace $(addprefix --exclude synod-,workload sim lab external-tests) --lib --examples --test all
+	$(TEST) --no-fail-fast $(PRODUCT) --lib --examples --test all
 
 test-all: test
 	$(MAKE) -j1 test-unit PACKAGES="workload sim lab" test-members test-recipes test-libraries test-generated test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
@@ -329,7 +331,7 @@ test-async: build-external
 
 test-clients: $(REDIS_CLIENTS)/installed $(REDIS_CLIENTS)/java/Failover.class $(REDIS_CLIENTS)/go-redis build-external
 	$(TEST) --workspace --test external redis_rs::
-	REDIS_SERVER=$(REDIS_SERVER) $(TEST) --lib redis:: -- --ignored
+	REDIS_SERVER=$(REDIS_SERVER) $(TEST) $(PRODUCT) --lib redis:: -- --ignored
 	REDIS_CLI=$(REDIS_CLI) REDIS_BENCHMARK=$(REDIS_BENCHMARK) PYTHON=$(REDIS_CLIENTS)/python/bin/python NODE_PACKAGES=$(REDIS_CLIENTS) \
 		CLASSPATH='$(JAVA_CLIENTS)' GO_REDIS=$(REDIS_CLIENTS)/go-redis REDIS_SERVER=$(REDIS_SERVER) $(TEST) --test all -- --ignored --nocapture redis:: tls::refusals
 
