@@ -44,7 +44,7 @@ impl ClusterCommand {
 /// Runs the command and returns the exit code.
 pub(super) fn run(global: &Global, command: &ClusterCommand) -> io::Result<u8> {
     let mut args = command.args.clone();
-    if let Some(word) = args.flags.first().filter(|word| !word.starts_with('-')) {
+    if let Some(word) = args.flags.first().filter(|word| !word.starts_with("--")) {
         print_error(&format!("{} is not a flag of the nodes: {CLUSTER_TIP}", quote(word.as_bytes())));
         return Ok(exit::USAGE);
     }
