@@ -50,9 +50,9 @@ fn each_page_has_its_path_and_everything_else_a_short_refusal() {
         ("GET /metrics/ HTTP/1.1", (404, "no such page; / lists them")),
         ("GET http://localhost/metrics HTTP/1.1", (200, "Metrics")),
         ("GET * HTTP/1.1", (404, "no such page; / lists them")),
-        ("POST /metrics HTTP/1.1", (405, "only GET and HEAD")),
-        ("OPTIONS / HTTP/1.1", (405, "only GET and HEAD")),
-        ("put /metrics HTTP/1.1", (405, "only GET and HEAD")),
+        ("POST /metrics HTTP/1.1", (405, "only GET and HEAD are allowed")),
+        ("OPTIONS / HTTP/1.1", (405, "only GET and HEAD are allowed")),
+        ("put /metrics HTTP/1.1", (405, "only GET and HEAD are allowed")),
         ("GET / HTTP/2.0", (400, "this is not an HTTP/1.0 or HTTP/1.1 request")),
         ("GET /", (400, "this is not an HTTP/1.0 or HTTP/1.1 request")),
         ("get key", (400, "this is not an HTTP/1.0 or HTTP/1.1 request")),
@@ -115,7 +115,7 @@ fn the_host_must_name_this_node() {
         let (code, words) = answer(&format!("GET / HTTP/1.1\r\nHost: {host}\r\n\r\n"));
         assert!(code == 403 && words.contains("--http-host"), "{host}: {code} {words}");
     }
-    assert_eq!(answer("GET / HTTP/1.0\r\n\r\n"), (400, "the request has no Host".into()));
+    assert_eq!(answer("GET / HTTP/1.0\r\n\r\n"), (400, "the request has no Host header".into()));
     let twice = "GET / HTTP/1.1\r\nHost: localhost\r\nhost: evil.example\r\n\r\n";
     assert_eq!(answer(twice).0, 400);
 }
