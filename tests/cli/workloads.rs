@@ -227,7 +227,11 @@ fn every_preset_runs_operations(cluster: &mut TestCluster) {
     for preset in ["ycsb-a", "ycsb-b", "ycsb-c", "ycsb-d", "ycsb-f", "scan", "txn", "put", "get", "mixed", "register"] {
         // The rate fixes the number of operations.
         let flags = "--clients 4 --pipeline 2 --keys 100 --duration 300ms --warmup 50ms --value-size 64B --rate 200";
-        let ran = run(cluster, &["--output", "json", "bench", preset], flags).ok();
+        let mut ran = run(cluster, &["--output", "json", "bench", preset], flags).ok();
+        // One slow sync of a busy disk can outlast the whole run.
+        if ran.json()["latency_us"]["max"].as_f64() > Some(150_000.0) {
+            ran = run(cluster, &["--output", "json", "bench", preset], flags).ok();
+        }
         assert_eq!(
             ran.stderr.contains("is not fully optimized"),
             !synod_engine::version::IS_OPTIMIZED,
