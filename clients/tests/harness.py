@@ -76,13 +76,18 @@ def build_driver(language, directory, library):
     return [directory / "driver/driver"]
 
 
+def own_host():
+    """A random loopback address, so that no client of another test reaches a server that has reused its port."""
+    return ".".join(["127", *(str(random.randrange(2, 255)) for _ in range(3))])
+
+
 class Cluster(contextlib.ExitStack):
     """Nodes 0, 1, … on a loopback address of their own, so that nobody else takes the port of a killed node."""
 
     def __init__(self, directory, size=3):
         super().__init__()
         self.directory, self.nodes, self.flags, self.processes = directory, range(size), [], {}
-        self.host = ".".join(["127", *(str(random.randrange(2, 255)) for _ in range(3))])
+        self.host = own_host()
         with contextlib.ExitStack() as probes:
             ports = [probes.enter_context(socket.create_server((self.host, 0))) for _ in range(3 * size)]
             self.peer, self.api, self.debug = ([it.getsockname()[1] for it in ports[kind::3]] for kind in range(3))

@@ -3,9 +3,10 @@
 import contextlib
 import http.server
 import json
+import socketserver
 from collections import namedtuple
 
-from harness import in_background
+from harness import in_background, own_host
 
 Seen = namedtuple("Seen", "path key ticket body")
 # The connection closes without a response.
@@ -27,12 +28,13 @@ def done(ticket=None):
 
 
 @contextlib.contextmanager
-def scripted(*responses):
+def scripted(*responses, host=None):
     """Yields the URL and the list of requests. The last response is repeated.
 
     A response is bytes, or None for silence, or a dict that has the bytes for each path that gets an answer.
     """
     seen = []
+    host = host or own_host()
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self):
@@ -46,12 +48,14 @@ def scripted(*responses):
 
         do_GET = do_POST
 
-    class Server(http.server.ThreadingHTTPServer):
+    # An HTTPServer would look up the name of its address.
+    class Server(socketserver.ThreadingTCPServer):
+        daemon_threads = True
         request_queue_size = 256
 
-    with Server(("127.0.0.1", 0), Handler) as server:
+    with Server((host, 0), Handler) as server:
         in_background(server.serve_forever, 0.01)
         try:
-            yield f"http://127.0.0.1:{server.server_port}", seen
+            yield f"http://{host}:{server.server_address[1]}", seen
         finally:
             server.shutdown()

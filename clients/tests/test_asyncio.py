@@ -275,7 +275,7 @@ async def test_lookup_needs_no_default_executor(monkeypatch):
         return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (address, 0)) for address in ("127.0.0.2", "127.0.0.1")]
 
     await asyncio.get_running_loop().shutdown_default_executor()
-    with scripted(done()) as (url, _):
+    with scripted(done(), host="127.0.0.1") as (url, _):
         monkeypatch.setattr("socket.getaddrinfo", getaddrinfo)  # the first address refuses connections
         async with Client(url.replace("127.0.0.1", "localhost")) as client:
             assert await client.put("k", "") == 1
