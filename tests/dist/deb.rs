@@ -62,9 +62,9 @@ pub(crate) fn lintian_finds_nothing(package: &Path) {
 fn needrestart_leaves_the_units_alone(machine: &Machine) {
     let script = r#"defined(do shift) or die; $rules = $nrconf{override_rc};
         for $unit (@ARGV) { $unit =~ $_ and print "$unit=$rules->{$_} " for keys %$rules }"#;
-    let units = "synodd@12.service synod-backup.service sshd.service";
+    let units = "synodd@12.service synod-backup.service synod-archive.service sshd.service";
     let overrides = machine.ok(&format!("perl -e '{script}' /etc/needrestart/conf.d/synod.conf {units}"));
-    assert_eq!(overrides, "synodd@12.service=0 synod-backup.service=0");
+    assert_eq!(overrides, "synodd@12.service=0 synod-backup.service=0 synod-archive.service=0");
 }
 
 /// Checks that the units do not start while their disk cannot be mounted. The disk is a bind mount from below `/disk`,
