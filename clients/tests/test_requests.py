@@ -57,7 +57,7 @@ def test_secret_in_a_pipe_is_read_once(command, tmp_path):
     pipe = tmp_path / "secret"
     os.mkfifo(pipe)
     in_background(pipe.write_text, "secret")
-    with scripted(LOST, done()) as (url, _), Driver(command, url, SYNOD_SECRET_FILE=pipe) as call:
+    with scripted(LOST, done(), host="127.0.0.1") as (url, _), Driver(command, url, SYNOD_SECRET_FILE=pipe) as call:
         assert call("put", "k") == 1
 
 
