@@ -21,7 +21,7 @@ const NUMBER_COLUMNS: usize = 3;
 /// The busiest clients and keys of a cluster.
 #[derive(Debug, Default)]
 pub(in crate::cli) struct Busiest {
-    /// Most requests first.
+    /// The clients of all nodes, in descending order of request rate.
     clients: Vec<Client>,
     /// Each with the node that ran it, longest total time first.
     pub(in crate::cli) slow_commands: Vec<(u16, SlowCommand)>,
