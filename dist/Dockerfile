@@ -4,7 +4,7 @@
 #   buildah build --format docker -f dist/Dockerfile -t synod .     # the OCI format has no health checks
 #
 # BUILDER needs Rust and a C++ compiler. BASE needs C and C++ libraries at least as new as BUILDER's. Scheduled backups,
-# compose.password.yaml and the chart's maintenance mode also need a shell and basic tools such as date, rm and sleep.
+# the Compose files and the chart's maintenance mode also need a shell and basic tools such as date, find, rm and sleep.
 ARG BUILDER=docker.io/library/rust:1-bookworm
 ARG BASE=docker.io/library/debian:bookworm-slim
 

@@ -56,6 +56,7 @@ services:
 
   # Runs at every `up`. It creates the certificates and users that are missing, and gives each volume under /out its own
   # key. Any arguments are a `synod` command that changes them first, as in `run --rm credentials certs renew`.
+  # No running container mounts `ca`, so a prune can delete that volume. The users are then taken from a node's copy.
   credentials:
     image: ${SYNOD_IMAGE:-synod}
     network_mode: none
@@ -78,6 +79,7 @@ services:
       - -ec
       - |
         [ -e certs ] || synod certs init --nodes 1=synod-1:7001,2=synod-2:7001,3=synod-3:7001 >/dev/null
+        [ -s users ] || [ ! -e /out/node-1/users ] || cp /out/node-1/users users
         [ -s users ] || printf '%s\n' 'admin no-secret admin' 'default no-secret write' >users
         chmod 644 users
         [ $$# = 0 ] || synod "$$@"

@@ -62,12 +62,29 @@ services:
     ports: ["127.0.0.1:7003:7001", "127.0.0.1:7103:7101", "127.0.0.1:7203:7201", "127.0.0.1:7403:7401", "127.0.0.1:7503:7501"]
     volumes: ["data-3:/var/lib/synod"]
 
-  # Runs at every `up`, but initializes a cluster only once: it records the cluster's id in its own volume.
+  # Runs at every `up`, but initializes a cluster only once: it records the cluster's id in its own volume. If that volume
+  # is lost, it takes the id from the name of the archive's newest subfolder, and fails if it may not look there.
   init:
     <<: *command
-    entrypoint: [synod, init, --record=/var/lib/synod/cluster-id, --timeout=10m, "1=synod-1:7001,2=synod-2:7001,3=synod-3:7001"]
+    entrypoint:
+      - sh
+      - -ec
+      - |
+        record=/var/lib/synod/cluster-id
+        if [ ! -e $$record ]; then
+          cd /archive
+          [ ! -e archive ] || cd archive
+          for folder in *Z-*-*; do id=$${folder#*-}; done
+          if [ -d "$$folder" ]; then
+            echo "$${id%-*}" >$$record
+            echo "ARCHIVE_DIR has an archive of cluster $${id%-*}. To begin with an empty store, first move it away." >&2
+          fi
+        fi
+        exec synod init --record=$$record --timeout=10m "$$@"
+      - init
+      - 1=synod-1:7001,2=synod-2:7001,3=synod-3:7001
     depends_on: [synod-1, synod-2, synod-3]
-    volumes: ["founding:/var/lib/synod"]
+    volumes: ["founding:/var/lib/synod", "${ARCHIVE_DIR:-founding}:/archive:ro"]
 
   # For `run --rm --no-deps client status`. `up` does not start this service, but needs its `depends_on`: `up --wait`
   # accepts the exit of `init` only if another service waits for its completion.
@@ -85,6 +102,10 @@ services:
     profiles: [archive]
     entrypoint: [synod]
     command: [archive, /var/lib/synod/archive, "--keep=${ARCHIVE_KEEP:-14d}"]
+    healthcheck: # a subfolder gets a file at least once a minute. Without a check, `up --wait` of Compose 2 fails
+      test: [CMD-SHELL, "find /var/lib/synod/archive -maxdepth 1 -name '*Z-*' -mmin -5 | grep -q ."]
+      interval: 5s
+      start_period: 1m
     restart: unless-stopped
     volumes: &archive ["${ARCHIVE_DIR:-archive}:/var/lib/synod"]
 

@@ -3,15 +3,17 @@
 mod password;
 
 use crate::archive;
-use crate::container::Container;
+use crate::container::{Container, volume};
 use crate::engine::{Engine, OPEN_FILE};
 use crate::hosts::{Host, Network};
 use crate::http::Request;
 use crate::image::Image;
 use crate::procedure::{documented, fails, succeeds};
-use crate::server::Server;
+use crate::server::{Server, redis};
 use crate::tools::{REPOSITORY, items, released_files, run, wait_until};
 use serde_json::Value;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -83,12 +85,17 @@ fn the_web_ui_opens_but_not_for_other_sites(engine: &Engine<'_>, machine: &Host)
     }
 }
 
+fn assert_is_private(engine: &Engine<'_>, file: &str) {
+    assert_eq!(engine.path(file).metadata().unwrap().mode() & 0o777, 0o600, "{file}");
+}
+
 /// The cluster must have two keys.
 fn back_up_and_restore(engine: &mut Engine<'_>) {
     // A backup takes none of a node's memory: it runs in another container, and temporary files are on disk.
     assert!(engine.running.values().all(|node| node.service["tmpfs"].is_null()));
     succeeds(engine.run("docker compose stop synod-1"));
     succeeds(engine.run(&format!("backup=monday.snap\n{}", documented("back up with Compose"))));
+    assert_is_private(engine, "monday.snap");
 
     let restore = documented("restore with Compose");
     fails(engine.run(&format!("backup=mnday.snap\n{restore}")), "mnday.snap");
@@ -124,6 +131,7 @@ fn archive_and_salvage(engine: &mut Engine<'_>) {
     let salvage = documented("salvage a moment with Compose");
     succeeds(engine.run(&format!("docker compose stop; moment={moment} backup=good.snap\n{salvage}")));
     archive::assert_precedes_the_mistake(&engine.path("good.snap"));
+    assert_is_private(engine, "good.snap");
 }
 
 #[test]
@@ -150,6 +158,59 @@ fn the_cluster_is_founded_once_is_restored_and_grows() {
     assert!(succeeds(engine.run(&format!("backup=monday.snap\n{restore}"))).contains("2 of 2 keys"));
     assert!(synod(&mut engine, "members").contains("4 voters"));
     archive_and_salvage(&mut engine);
+}
+
+/// Deletes a queue, and brings its job back.
+fn repair_a_queue(engine: &mut Engine<'_>, machine: &Host) {
+    let mistake: [&[&str]; 3] =
+        [&["RPUSH", "queue:mail", "old"], &["DEL", "queue:mail"], &["RPUSH", "queue:mail", "new"]];
+    assert_eq!(redis(machine, &engine.hosts["synod-1"], 7201, &mistake), [":1"; 3]);
+    let mut revision = None;
+    wait_until("the archive has the mistake", || {
+        let (_, changes) = engine.run(documented("find a mistake with Compose"));
+        let delete = changes.lines().find(|line| line.ends_with("\tdel\tqueue:mail"));
+        revision = delete.and_then(|line| line.split('\t').next()?.parse::<u64>().ok());
+        revision.is_some()
+    });
+    let moment = revision.unwrap() - 1;
+    succeeds(engine.run(&format!("moment={moment} backup=good.snap\n{}", documented("salvage a moment with Compose"))));
+    let merge = format!("backup=good.snap\n{}", documented("merge a saved key with Compose"));
+    fails(engine.run(&merge.replace("queue:mail", "queue:mial")), "queue:mial");
+    succeeds(engine.run(&merge));
+    assert_is_private(engine, "keys.jsonl");
+}
+
+#[test]
+fn an_archive_repairs_a_mistake_and_the_loss_of_all_volumes() {
+    let Some(network) = Network::create() else { return };
+    let image = Image::get();
+    let mut engine = Engine::new(&network, &image);
+    let shipped = volume(engine.path("shipped"), 65532);
+    succeeds(engine.run(&format!("echo ARCHIVE_DIR={} >>dist/.env", shipped.display())));
+    start(&mut engine, "choose the file without a password");
+    succeeds(engine.run(documented("archive with Compose")));
+    wait_until("the archive has a backup", || engine.run("ls shipped/archive/*/backup.snap").0 == 0);
+    repair_a_queue(&mut engine, &network.add_host(99));
+
+    // A prune deletes the saved id of a cluster that still has its data.
+    engine.remove_volumes("founding");
+    succeeds(engine.run("docker compose up --wait && docker compose down"));
+
+    engine.remove_volumes("");
+    succeeds(engine.run("chown -R 0:0 shipped/archive"));
+    fails(engine.run("docker compose run --rm init"), "archive");
+    succeeds(engine.run("chown -R 65532:65532 shipped"));
+    fails(engine.run("docker compose up --wait"), "ARCHIVE_DIR has an archive of cluster");
+    wait_until("the archiver waits", || engine.running["archive"].container.log().contains("has stalled"));
+    for block in ["salvage the archive's end with Compose", "restore with Compose"] {
+        succeeds(engine.run(&format!("backup=last.snap\n{}", documented(block))));
+    }
+    assert!(synod(&mut engine, "export queue:").contains(r#"["old","new"]"#));
+
+    fs::copy(Path::new(REPOSITORY).join("tests/cli/redis-7.0.rdb"), engine.path("dump.rdb")).unwrap();
+    let before = synod(&mut engine, "list --count");
+    succeeds(engine.run(documented("import a dump with Compose")));
+    assert_ne!(synod(&mut engine, "list --count"), before);
 }
 
 #[test]

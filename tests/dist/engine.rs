@@ -134,7 +134,11 @@ impl<'a> Engine<'a> {
                 if !flags.contains(&"--no-deps") {
                     self.up_dependencies(&services, name)?;
                 }
-                let mut spec = self.spec(&services[name], command);
+                let mut service = services[name].clone();
+                if let Some(program) = flags.iter().find_map(|flag| flag.strip_prefix("--entrypoint=")) {
+                    service["entrypoint"] = [program].into();
+                }
+                let mut spec = self.spec(&service, command);
                 let command = std::mem::replace(&mut spec.command, vec!["cat".into()]);
                 let container = Container::start(self.host("one-off"), spec);
                 return Ok(as_shell_code(&self.one_off.insert(container).exec(&command)));
@@ -206,18 +210,21 @@ impl<'a> Engine<'a> {
             poll("the node listens", || {
                 container.spec().command != ["synodd"] || container.log().contains("listening on")
             });
-            container.stop();
+            let code = container.terminate();
+            let has_no_cluster = name == "archive" && container.log().contains("has stalled");
+            assert!(code == 0 || (code == 3 && has_no_cluster), "{name} has exited with {code}");
             self.names.set(name, None);
         }
     }
 
     fn wait_until_healthy(&mut self, name: &str) {
         let Running { service, container } = self.running.get_mut(name).unwrap();
+        assert_ne!(service["healthcheck"]["disable"], true, "Compose 2 cannot wait for {name}");
         let own = service["healthcheck"].get("test");
         let test = own.unwrap_or(&self.image.config["Healthcheck"]["Test"]);
         wait_until(&format!("{name} is healthy"), || {
             assert_eq!(container.exit_code(), None, "{name} has exited");
-            service["healthcheck"]["disable"] == true || check_health(test, container).0 == 0
+            check_health(test, container).0 == 0
         });
     }
 
@@ -251,9 +258,11 @@ impl<'a> Engine<'a> {
         spec.env.extend(variables.map(|(name, value)| (name.clone(), text(value).into())));
         for mount in items(&service["volumes"]) {
             let target = text(&mount["target"]);
+            let named = self.path("volumes").join(text(&mount["source"]));
             let source = match text(&mount["type"]) {
                 "bind" => text(&mount["source"]).into(),
-                _ => volume(self.path("volumes").join(text(&mount["source"])), self.image.owner(target)),
+                _ if named.exists() => named,
+                _ => volume(named, self.image.owner(target)),
             };
             spec.mounts.push((source, target.into(), if mount["read_only"] == true { "ro" } else { "rw" }));
         }

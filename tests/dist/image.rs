@@ -59,7 +59,7 @@ impl Image {
         write(&path.join("policy.json"), r#"{"default": [{"type": "insecureAcceptAnything"}]}"#);
         let policy = "--signature-policy policy.json";
 
-        make_root(&path.join("base"), "sh cat chmod chown cp date env ls mv rm setpriv sleep sync tar");
+        make_root(&path.join("base"), "sh cat chmod chown cp date env find grep ls mv rm setpriv sleep sync tar");
         make_root(&path.join("builder"), "sh install ln");
         write(&path.join("builder/bin/cargo"), CARGO);
         fs::set_permissions(path.join("builder/bin/cargo"), fs::Permissions::from_mode(0o755)).unwrap();
@@ -109,8 +109,11 @@ impl Image {
 /// The exit code and output of a health check.
 pub(crate) fn check_health(test: &Value, container: &Container) -> (i32, String) {
     let test = strings(test);
-    assert_eq!(test[0], "CMD");
-    attempt(&mut container.exec(&test[1..]))
+    match test[0].as_str() {
+        "CMD" => attempt(&mut container.exec(&test[1..])),
+        "CMD-SHELL" => attempt(&mut container.exec(&["sh", "-c", &test[1]])),
+        other => panic!("{other} is no kind of health check"),
+    }
 }
 
 #[test]
@@ -190,6 +193,37 @@ fn single_container_needs_only_variables() {
     assert_eq!(run(&mut node.synod("get color")), "blue");
     let (_, findings) = attempt(&mut node.synod("doctor"));
     assert!(findings.contains("all nodes answer") && !findings.contains("7002"), "{findings}");
+}
+
+#[test]
+fn single_container_takes_a_password() {
+    let Some(network) = Network::create() else { return };
+    let image = Image::get();
+    let host = network.add_host(1);
+    let directory = tempfile::tempdir().unwrap();
+    let mut spec = image.spec("0123456789ab");
+    spec.mounts.push((volume(directory.path().join("volume"), spec.user), "/var/lib/synod".into(), "rw"));
+    let mut names = Names::new(directory.path());
+    names.set("localhost", Some(&host));
+    spec.mounts.push(names.mount());
+    let words = shlex::split(documented("run a single container with a password")).unwrap();
+    let values = |flag| words.windows(2).filter(move |pair| pair[0] == flag).map(|pair| pair[1].as_str());
+    for variable in values("-e") {
+        let (name, value) = variable.split_once('=').unwrap_or((variable, "the-password-of-the-shell"));
+        spec.env.insert(name.into(), value.into());
+    }
+    spec.command = vec!["env".into(), format!("--chdir={}", values("-w").next().unwrap())];
+    spec.command.extend_from_slice(&words[words.len() - 3..]);
+    for start in ["first", "second"] {
+        let mut node = Container::start(&host, spec.clone());
+        wait_until(&format!("the {start} start is healthy"), || {
+            check_health(&image.config["Healthcheck"]["Test"], &node).0 == 0
+        });
+        let set = ["SET", "color", "blue"];
+        let replies = redis(&host, &host, 6379, &[&set, &["AUTH", "the-password-of-the-shell"], &set]);
+        assert!(replies[0].starts_with("-NOAUTH") && replies[1..] == ["+OK", "+OK"], "{replies:?}");
+        node.stop();
+    }
 }
 
 #[test]

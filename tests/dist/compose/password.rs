@@ -1,6 +1,6 @@
 //! `dist/compose.password.yaml`: its credentials, and the procedures that it shares with the other file.
 
-use super::{add_a_node, add_service, archive_and_salvage, back_up_and_restore, start, synod};
+use super::{add_a_node, add_service, archive_and_salvage, assert_is_private, back_up_and_restore, start, synod};
 use crate::container::volume;
 use crate::engine::{Engine, OPEN_FILE, PASSWORD_FILE};
 use crate::hosts::{Host, Network};
@@ -61,6 +61,28 @@ fn renew_the_certificates(engine: &mut Engine<'_>) {
     });
 }
 
+/// The cluster must have the user `ops`.
+fn lose_the_ca(engine: &mut Engine<'_>) {
+    let read = |engine: &mut Engine<'_>, file: &str| {
+        succeeds(engine.run(&format!("docker compose exec -T synod-2 cat /etc/synod/{file}")))
+    };
+    let ca = read(engine, "ca.crt");
+    let back_up = documented("back up the CA with Compose");
+    succeeds(engine.run(back_up));
+    assert_is_private(engine, "ca.tar");
+    succeeds(engine.run("docker compose down"));
+    engine.remove_volumes("_ca");
+    succeeds(engine.run("docker compose up --wait"));
+    assert!(read(engine, "users").contains("\nops "));
+    assert_ne!(read(engine, "ca.crt"), ca);
+
+    succeeds(engine.run("docker compose down"));
+    engine.remove_volumes("_ca");
+    succeeds(engine.run(&back_up.replace("-cf - . >ca.tar", "-xf - <ca.tar")));
+    succeeds(engine.run("docker compose up --wait"));
+    assert_eq!(read(engine, "ca.crt"), ca);
+}
+
 #[test]
 fn every_procedure_works_with_a_password() {
     let Some(network) = Network::create() else { return };
@@ -74,6 +96,7 @@ fn every_procedure_works_with_a_password() {
     synod(&mut engine, "put size 9");
     other_ports_need_a_user(&mut engine, &machine);
     renew_the_certificates(&mut engine);
+    lose_the_ca(&mut engine);
 
     let starts = engine.starts;
     succeeds(engine.run(&format!("export SYNOD_IMAGE=synod:2\n{}", documented("upgrade with Compose"))));
