@@ -57,13 +57,15 @@
 //! 3. [`mod@env`] and [`turn`]: the loop.
 //! 4. [`storage`] and [`recover`]: the files, and startup. `snapshots` and `scrub`: the background work.
 //! 5. [`connections`]: handshakes and the dialling of peers, also without sockets.
-//! 6. [`salvage`]: a backup from the directories that are left of a cluster.
+//! 6. [`salvage`]: a backup from the directories that are left of a cluster. [`archive`]: the format and the
+//!    rules of `synod archive`.
 //!
 //! Not here: consensus (`synod-paxos`), frames (`synod-proto`), client sessions (`synod-gateway`), sockets,
 //! signals and flags (`synod-node`).
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone
 
+pub mod archive;
 pub mod connections;
 pub mod damage;
 pub mod env;

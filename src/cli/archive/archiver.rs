@@ -5,8 +5,7 @@
 
 use super::backups::Backups;
 use super::catalog::Finding;
-use super::feed::{Feed, Head, now};
-use super::layout::Link;
+use super::feed::{Feed, now};
 use super::retention;
 use super::writer::{self, Writer};
 use crate::cli::progress::Progress;
@@ -18,18 +17,13 @@ use std::time::{Duration, Instant};
 use synod_client::ClusterId;
 use synod_command::console::{print_note, report};
 use synod_command::text::escape;
+use synod_engine::archive::{Head, Link};
 use synod_paxos::Slot;
 
 /// Time between the beginnings of two rounds. The nodes' caches must hold the entries of this time.
 const ROUND_EVERY: Duration = Duration::from_millis(200);
 /// Pause after a round that has failed.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// A file with entries is finished after this time. With the wait for a silent node, a write is stored within 15 s.
-const FILE_MS: u64 = 10_000;
-/// A file without entries is finished after this time. It proves that nothing was written.
-const EMPTY_FILE_MS: u64 = 60_000;
-/// A file is also finished at this size, because after a crash its entries must still be in the nodes' caches.
-const FILE_BYTES: u64 = 8 << 20;
 /// How long a gap is put off while a member that may have the entries does not answer.
 const GAP_PATIENCE: Duration = Duration::from_secs(3);
 /// Time between two warnings during one stall.
@@ -110,7 +104,7 @@ impl Archiver<'_> {
         let has_new_backup = self.backups.has_ended();
         let is_urgent = is_last || has_new_backup || self.feed.is_none();
         self.catch_up()?;
-        let has_new_file = self.finish_file_if(|writer| is_urgent || is_file_due(writer))?;
+        let has_new_file = self.finish_file_if(|writer| is_urgent || writer.is_file_due())?;
         if has_new_backup {
             self.finish_backup();
         }
@@ -280,19 +274,11 @@ impl Archiver<'_> {
     }
 }
 
-fn is_file_due(writer: &Writer) -> bool {
-    let age_ms = writer.end.unix_ms.abs_diff(writer.stored.unix_ms);
-    match writer.frame_bytes {
-        0 => age_ms >= EMPTY_FILE_MS,
-        bytes => age_ms >= FILE_MS || bytes >= FILE_BYTES,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::feed::REPLY_TIMEOUT;
-    use super::super::layout::Position;
     use super::*;
+    use synod_engine::archive::Position;
 
     #[test]
     fn a_write_is_stored_within_15_seconds_despite_a_silent_node() {
@@ -300,8 +286,8 @@ mod tests {
         let at = Position { slot: Slot(1), unix_ms: 0, revision: 0, digest: 0, crc: 0 };
         let mut writer = Writer::begin(root.path(), 1, Link::New, at).unwrap();
         writer.advance(1, Position { unix_ms: 1000, ..at });
-        assert!(!is_file_due(&writer));
+        assert!(!writer.is_file_due());
         writer.advance(0, Position { unix_ms: 15_000 - (REPLY_TIMEOUT + ROUND_EVERY).as_millis() as u64, ..at });
-        assert!(is_file_due(&writer));
+        assert!(writer.is_file_due());
     }
 }

@@ -1,7 +1,6 @@
 //! Takes the backup of each folder, on a thread, so that the copying of the log never pauses for it.
 
 use super::feed::now;
-use super::layout::{BACKUP_NAME, UNFINISHED_NAME};
 use super::writer::{Writer, publish};
 use crate::cli::backup_file::Written;
 use crate::cli::{Global, backup};
@@ -9,6 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
+use synod_engine::archive::{BACKUP_NAME, UNFINISHED_NAME};
 
 /// Pauses after failed backups. They double, because each attempt can cost a node a snapshot.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -65,8 +65,8 @@ impl Backups {
 
 #[cfg(test)]
 mod tests {
-    use super::super::layout::{Link, Position};
     use super::*;
+    use synod_engine::archive::{Link, Position};
 
     #[test]
     fn a_backup_is_discarded_after_a_break() {

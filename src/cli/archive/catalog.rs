@@ -1,11 +1,12 @@
 //! What an archive holds and lacks, according to its names and the headers of its backups.
 
-use super::layout::{self, BACKUP_NAME, FolderName, Link, LogName, Position};
+use super::files;
 use crate::cli::exit;
 use serde_json::{Value, json};
 use std::fs::File;
-use std::io::{self, ErrorKind};
+use std::io::{self, BufReader, ErrorKind};
 use std::path::{Path, PathBuf};
+use synod_engine::archive::{BACKUP_NAME, FolderName, Link, LogName, LogReader, Position};
 use synod_engine::salvage::{RestorePoint, describe_gaps};
 use synod_engine::storage::snapshot::{Header, SnapshotReader};
 use synod_engine::storage::{OpenError, backup};
@@ -69,7 +70,7 @@ impl Catalog {
             Some(parent) if parent.as_os_str().is_empty() => Path::new("."),
             parent => parent.unwrap_or(path),
         };
-        let folders = layout::folders(root).map_err(|error| usage(error.to_string()))?;
+        let folders = files::folders(root).map_err(|error| usage(error.to_string()))?;
         let groups = folders.chunk_by(|one, next| next.link == Link::Continued && next.cluster_id == one.cluster_id);
         let groups = groups.filter(|group| only.is_none_or(|only| group.contains(&only)));
         let histories = groups.map(|group| History::read(root, group)).collect::<io::Result<Vec<_>>>()?;
@@ -130,7 +131,7 @@ impl History {
     fn add_logs(&mut self, folder: &Path) -> io::Result<()> {
         let before = self.logs.len();
         // Copying tools and file managers leave hidden files.
-        for file in layout::names(folder)?.iter().filter(|file| !file.starts_with('.')) {
+        for file in files::names(folder)?.iter().filter(|file| !file.starts_with('.')) {
             let path = folder.join(file);
             match LogName::parse(file) {
                 Some(name) => self.logs.push(LogFile { path, name }),
@@ -216,6 +217,10 @@ impl Backup {
 }
 
 impl LogFile {
+    pub(super) fn open(&self) -> io::Result<LogReader<BufReader<File>>> {
+        LogReader::new(BufReader::new(File::open(&self.path)?), &self.name)
+    }
+
     /// Checks that no slot lies between `reached` and this file.
     pub(super) fn check_follows(&self, reached: Slot) -> Result<(), Finding> {
         if self.name.first <= reached.next() {

@@ -1,7 +1,6 @@
 //! `synod archive --check`: reads every file, replays the whole log, and prints what can be restored.
 
 use super::catalog::{Catalog, Finding, History, Kind, LogFile};
-use super::log_file::LogReader;
 use super::replay::walk;
 use crate::cli::progress::Progress;
 use crate::cli::{Global, Output, exit};
@@ -56,7 +55,7 @@ fn read_files(history: &History, findings: &mut Vec<Finding>, progress: &mut Pro
 }
 
 fn read_log(log: &LogFile) -> io::Result<()> {
-    let mut reader = LogReader::open(&log.path, &log.name)?;
+    let mut reader = log.open()?;
     while reader.next_frame()?.is_some() {}
     Ok(())
 }

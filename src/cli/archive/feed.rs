@@ -1,7 +1,5 @@
-//! Gets entries from a node with the debug command `entries`, and decides whether they continue the archive.
+//! Gets entries from a node with the debug command `entries`.
 
-use super::layout::{Link, Position};
-use super::log_file::read_frame;
 use crate::cli::Global;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -10,6 +8,7 @@ use std::io;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT};
 use synod_client::status::StatusView;
+use synod_engine::archive::{Head, Position, read_frame};
 use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::bytes::COUNT_MAX;
 
@@ -24,18 +23,6 @@ const READ: &str = "list synod-archive/ --count";
 pub(super) struct Feed {
     port: DebugPort,
     timeout: Duration,
-}
-
-/// What a node that is up to date says about its log.
-#[derive(Clone, Debug)]
-pub(super) struct Head {
-    pub(super) cluster_id: u64,
-    /// The addresses of the members.
-    pub(super) members: Vec<String>,
-    pub(super) applied: Position,
-    /// The digest of the slot that it was asked about, and the checksum of its entry. `None`: it is no longer in memory.
-    digest: Option<u64>,
-    crc: Option<u32>,
 }
 
 impl Feed {
@@ -67,7 +54,7 @@ impl Feed {
         let read = self.ask(READ)?["slot"].as_u64().ok_or_else(|| self.error("its reply to a read has no slot"))?;
         loop {
             let reply = self.ask(&format!("entries {} 0", known.next()))?;
-            let head = Head::parse(&reply, began.elapsed()).ok_or_else(|| self.error("its reply is malformed"))?;
+            let head = parse_head(&reply, began.elapsed()).ok_or_else(|| self.error("its reply is malformed"))?;
             if head.applied.slot.0 >= read {
                 return Ok(head);
             }
@@ -116,44 +103,26 @@ fn explain(error: DebugError) -> io::Error {
     })
 }
 
-impl Head {
-    /// `age`: the time since the read was sent. The time is that of the node's clock, like the dates in the log, but never
-    /// later than this machine's. Otherwise one wrong clock could make all folders look old enough to be deleted.
-    fn parse(reply: &Value, age: Duration) -> Option<Head> {
-        let own_unix_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
-        let hex = |value: &Value| u64::from_str_radix(value.as_str()?, 16).ok();
-        let crc = |value: &Value| u32::try_from(value.as_u64()?).ok();
-        let count = |value: &Value| value.as_u64().filter(|count| *count < COUNT_MAX);
-        Some(Head {
-            cluster_id: hex(&reply["cluster_id"])?,
-            members: reply["members"].as_array()?.iter().filter_map(Value::as_str).map(String::from).collect(),
-            applied: Position {
-                slot: Slot(count(&reply["applied"]["slot"])?),
-                unix_ms: count(&reply["unix_ms"])?.min(own_unix_ms).saturating_sub(age.as_millis() as u64 + 1),
-                revision: count(&reply["revision"])?,
-                digest: hex(&reply["applied"]["digest"])?,
-                crc: crc(&reply["applied"]["crc"]).unwrap_or(0),
-            },
-            digest: hex(&reply["before"]["digest"]),
-            crc: crc(&reply["before"]["crc"]),
-        })
-    }
-
-    /// How the node's log relates to an archive that ends at `end`. `None`: the node cannot show it.
-    ///
-    /// Nodes that restart from old copies repeat slots and revisions under the same cluster id. The digest shows that. A
-    /// node keeps entries for longer than digests, and an entry has its ballot and time, so its checksum serves as well.
-    pub(super) fn link_to(&self, cluster_id: u64, end: &Position) -> Option<Link> {
-        if self.cluster_id != cluster_id {
-            return Some(Link::New);
-        }
-        if self.applied.slot < end.slot || self.applied.revision < end.revision {
-            return Some(Link::Rewound);
-        }
-        let is_same_entry = self.crc.filter(|_| end.crc != 0).map(|crc| crc == end.crc);
-        let is_same = self.digest.map(|digest| digest == end.digest).or(is_same_entry)?;
-        Some(if is_same { Link::Continued } else { Link::Rewound })
-    }
+/// `age`: the time since the read was sent. The time is that of the node's clock, like the dates in the log, but never
+/// later than this machine's. Otherwise one wrong clock could make all folders look old enough to be deleted.
+fn parse_head(reply: &Value, age: Duration) -> Option<Head> {
+    let own_unix_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+    let hex = |value: &Value| u64::from_str_radix(value.as_str()?, 16).ok();
+    let crc = |value: &Value| u32::try_from(value.as_u64()?).ok();
+    let count = |value: &Value| value.as_u64().filter(|count| *count < COUNT_MAX);
+    Some(Head {
+        cluster_id: hex(&reply["cluster_id"])?,
+        members: reply["members"].as_array()?.iter().filter_map(Value::as_str).map(String::from).collect(),
+        applied: Position {
+            slot: Slot(count(&reply["applied"]["slot"])?),
+            unix_ms: count(&reply["unix_ms"])?.min(own_unix_ms).saturating_sub(age.as_millis() as u64 + 1),
+            revision: count(&reply["revision"])?,
+            digest: hex(&reply["applied"]["digest"])?,
+            crc: crc(&reply["applied"]["crc"]).unwrap_or(0),
+        },
+        digest: hex(&reply["before"]["digest"]),
+        crc: crc(&reply["before"]["crc"]),
+    })
 }
 
 #[expect(clippy::disallowed_methods, reason = "a tool that follows a cluster lives in real time")]
@@ -172,29 +141,10 @@ mod tests {
             let reply = serde_json::json!({
                 "cluster_id": "1", "members": [], "revision": 0, "applied": applied, "unix_ms": unix_ms,
             });
-            Head::parse(&reply, Duration::from_millis(9)).unwrap().applied.unix_ms
+            parse_head(&reply, Duration::from_millis(9)).unwrap().applied.unix_ms
         };
         let own = || UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
         assert_eq!(time(1000), 990);
         assert!(time(own() + 86_400_000) < own());
-    }
-
-    #[test]
-    fn a_log_continues_only_with_proof() {
-        let end = Position { slot: Slot(10), unix_ms: 1, revision: 5, digest: 77, crc: 8 };
-        for (cluster_id, slot, revision, digest, crc, link) in [
-            (1, 10, 5, Some(77), None, Some(Link::Continued)),
-            (1, 9000, 6, None, Some(8), Some(Link::Continued)),
-            (1, 9000, 6, None, None, None),
-            (1, 9000, 6, None, Some(9), Some(Link::Rewound)),
-            (1, 9000, 4, None, None, Some(Link::Rewound)),
-            (1, 10, 5, Some(78), Some(8), Some(Link::Rewound)),
-            (1, 9, 5, None, None, Some(Link::Rewound)),
-            (2, 10, 5, Some(77), Some(8), Some(Link::New)),
-        ] {
-            let applied = Position { slot: Slot(slot), revision, ..end };
-            let head = Head { cluster_id, members: Vec::new(), applied, digest, crc };
-            assert_eq!(head.link_to(1, &end), link, "{head:?}");
-        }
     }
 }

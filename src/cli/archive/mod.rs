@@ -1,19 +1,19 @@
 //! `synod archive`: copies the log of a running cluster into files that never change, from which any moment can be restored.
 //!
-//! * The format. `layout`: the names of folders and files. `log_file`: the contents of a log file.
+//! * `files`: the directories.
 //! * Writing. `feed`: entries from a node. `writer`: entries into files. `backups`: the backup of each folder.
 //!   `retention`: deletes old folders. `archiver`: the loop around them.
 //! * Reading. `catalog`: what the names say. `replay`: applies the files. `point`: the state at a target. `check`: `--check`.
 //!
-//! Not here: the commands `salvage --archive` and `history --archive`, which use the reading half.
+//! Not here: the format and the decisions ([`synod_engine::archive`]), and the commands `salvage --archive` and
+//! `history --archive`, which use the reading half.
 
 mod archiver;
 mod backups;
 mod catalog;
 mod check;
 mod feed;
-mod layout;
-mod log_file;
+mod files;
 mod point;
 mod replay;
 mod retention;

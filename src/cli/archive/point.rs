@@ -5,6 +5,7 @@ use super::replay::{Halt, load_before, play};
 use crate::cli::exit;
 use crate::cli::progress::Progress;
 use std::ops::ControlFlow;
+use synod_engine::archive::choose_history;
 use synod_engine::kv::State;
 use synod_engine::salvage::{Nearest, Replay, RestorePoint, Target};
 use synod_engine::storage::snapshot::Header;
@@ -28,7 +29,7 @@ pub(in crate::cli) fn restore(
     findings: &mut Vec<Finding>,
     progress: &mut Progress,
 ) -> Result<Restored, Refusal> {
-    let index = choose_history(&catalog.histories, target)?;
+    let index = choose(&catalog.histories, target)?;
     let history = &catalog.histories[index];
     let loaded = load_before(history, target, findings, progress);
     // The first backup after the target and after `slot`, or else that of a later history.
@@ -63,21 +64,12 @@ pub(in crate::cli) fn restore(
 }
 
 /// The index of the history that has the target, or else of the one before the target.
-fn choose_history(histories: &[History], target: Option<Target>) -> Result<usize, Refusal> {
-    if let Some(Target::Revision(revision)) = target {
-        let has_it = |history: &History| (history.beginning().revision..=history.end().revision).contains(&revision);
-        match Vec::from_iter(histories.iter().enumerate().filter(|(_, history)| has_it(history)))[..] {
-            [] => {}
-            [(index, _)] => return Ok(index),
-            ref several => {
-                let flags = several.iter().map(|(_, history)| format!("\n  --archive {}", history.path.display()));
-                let words = format!("several histories have a revision {revision}; give --at a time, or choose one:");
-                return Err((exit::NOT_DONE, words + &String::from_iter(flags)));
-            }
-        }
-    }
-    Ok(histories
-        .iter()
-        .rposition(|history| target.is_none_or(|target| !target.precedes(history.beginning())))
-        .unwrap_or(0))
+fn choose(histories: &[History], target: Option<Target>) -> Result<usize, Refusal> {
+    let Some(target) = target else { return Ok(histories.len() - 1) };
+    let spans = Vec::from_iter(histories.iter().map(|history| [history.beginning(), history.end()]));
+    choose_history(&spans, target).map_err(|several| {
+        let flags = several.iter().map(|index| format!("\n  --archive {}", histories[*index].path.display()));
+        let words = format!("several histories have a {target}; give --at a time, or choose one:");
+        (exit::NOT_DONE, words + &String::from_iter(flags))
+    })
 }

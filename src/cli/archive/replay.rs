@@ -3,10 +3,9 @@
 //! `replay-matches-digest`: At the end of each file, the state has the digest and the revision that a node had there.
 
 use super::catalog::{Backup, Finding, History, Kind, LogFile};
-use super::layout::BACKUP_NAME;
-use super::log_file::LogReader;
 use crate::cli::progress::Progress;
 use std::ops::ControlFlow;
+use synod_engine::archive::BACKUP_NAME;
 use synod_engine::kv::State;
 use synod_engine::salvage::{Replay, RestorePoint, SalvageError, Target};
 use synod_engine::storage::Disk;
@@ -103,7 +102,7 @@ pub(super) fn play(
 fn play_file(log: &LogFile, replay: &mut Replay, progress: &mut Progress, visit: Visitor<'_>) -> Result<(), Halt> {
     let damage =
         |error, replay: &Replay| Halt::Damage(Finding::of_file(&log.path, &error), RestorePoint::of(&replay.state));
-    let mut reader = LogReader::open(&log.path, &log.name).map_err(|error| damage(error, replay))?;
+    let mut reader = log.open().map_err(|error| damage(error, replay))?;
     let known = replay.state.applied();
     while let Some(entries) = reader.next_frame().map_err(|error| damage(error, replay))? {
         for (slot, entry) in entries.filter(|(slot, _)| *slot > known) {

@@ -1,10 +1,7 @@
 //! Deletes the folders that no moment within `--keep` needs.
-//!
-//! `archive-keeps-a-backup`: A folder is deleted only if a later folder of the same cluster has an intact backup that is
-//! itself older than `--keep`. So a new, empty cluster never pushes out the last folder of the one that it replaces.
 
 use super::catalog::Backup;
-use super::layout::{self, BACKUP_NAME, UNFINISHED_NAME};
+use super::files;
 use super::writer::{publish, remove_all};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,6 +9,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
 use std::time::Duration;
 use synod_command::console::print_note;
+use synod_engine::archive::{BACKUP_NAME, Expired, FolderName, UNFINISHED_NAME, expired};
 
 /// Pause after a failure. Each attempt reads a whole backup.
 const PAUSE: Duration = Duration::from_secs(600);
@@ -31,17 +29,11 @@ pub(super) fn start(root: PathBuf, keep: Duration) -> io::Result<SyncSender<u64>
 }
 
 fn delete_old(root: &Path, newest_unix_ms: u64, keep: Duration) -> io::Result<()> {
-    let unix_ms = newest_unix_ms.saturating_sub(u64::try_from(keep.as_millis()).unwrap_or(u64::MAX));
     let doomed = root.join(UNFINISHED_NAME).join("old.tmp");
-    let mut folders = layout::folders(root)?;
-    folders.retain(|folder| folder.unix_ms <= unix_ms);
-    while let Some(base) = folders.pop() {
-        let backup = Backup::open(base.path(root).join(BACKUP_NAME), &base).ok();
-        let Some(backup) = backup.filter(|backup| backup.point.unix_ms <= unix_ms) else { continue };
-        let older = Vec::from_iter(folders.extract_if(.., |folder| folder.cluster_id == base.cluster_id));
-        if !older.is_empty() {
-            backup.verify().map_err(|finding| io::Error::other(finding.words))?;
-        }
+    let backup = |folder: &FolderName| Backup::open(folder.path(root).join(BACKUP_NAME), folder);
+    let backup_ms = |folder: &FolderName| Some(backup(folder).ok()?.point.unix_ms);
+    for Expired { base, older } in expired(&files::folders(root)?, newest_unix_ms, keep, backup_ms) {
+        backup(&base).and_then(|backup| backup.verify()).map_err(|finding| io::Error::other(finding.words))?;
         for folder in older {
             remove_all(&doomed)?;
             publish(&folder.path(root), &doomed)?; // a crash must not leave half a folder, which would look damaged
@@ -60,7 +52,7 @@ mod tests {
 
     #[test]
     fn a_folder_is_deleted_only_if_the_next_backup_is_old_and_intact() {
-        let folders = layout::folders(FIXTURE.as_ref()).unwrap();
+        let folders = files::folders(FIXTURE.as_ref()).unwrap();
         let backup = Backup::open(folders[1].path(FIXTURE.as_ref()).join(BACKUP_NAME), &folders[1]).unwrap();
         let bytes = fs::read(&backup.path).unwrap();
         for (age_ms, lost_bytes, deleted) in [(999, 0, 0), (1000, 0, 1), (1000, 1, 0)] {
@@ -72,7 +64,7 @@ mod tests {
             fs::write(folders[1].path(root).join(BACKUP_NAME), &bytes[..bytes.len() - lost_bytes]).unwrap();
             let result = delete_old(root, backup.point.unix_ms + age_ms, Duration::from_secs(1));
             assert_eq!(result.is_err(), lost_bytes > 0, "{result:?}");
-            assert_eq!(layout::folders(root).unwrap(), folders[deleted..]);
+            assert_eq!(files::folders(root).unwrap(), folders[deleted..]);
         }
     }
 }

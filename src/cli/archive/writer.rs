@@ -3,12 +3,12 @@
 //! `archive-files-never-change`: A file or folder is written elsewhere and synced, and only then gets its name. Each log
 //! file begins where the one before it ends. So a crash loses only the unfinished file, and the names say where to resume.
 
-use super::layout::{self, BACKUP_NAME, FolderName, Link, LogName, Position, UNFINISHED_NAME, cannot};
-use super::log_file::MAGIC;
+use super::files::{self, cannot};
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use synod_engine::archive::{BACKUP_NAME, FolderName, Link, LogName, MAGIC, Position, UNFINISHED_NAME, is_file_due};
 use synod_engine::storage::identity::IDENTITY_NAME;
 use synod_engine::storage::{Disk, Files};
 
@@ -64,8 +64,8 @@ impl Writer {
 
     /// Continues the newest folder. `None`: there is none, or it has lost its log.
     pub(super) fn resume(root: &Path) -> io::Result<Option<Writer>> {
-        let Some(name) = layout::folders(root)?.pop() else { return Ok(None) };
-        let files = layout::names(&name.path(root))?;
+        let Some(name) = files::folders(root)?.pop() else { return Ok(None) };
+        let files = files::names(&name.path(root))?;
         let ends = Vec::from_iter(files.iter().filter_map(|file| Some(LogName::parse(file)?.end)));
         let span = ends.iter().min().zip(ends.iter().max());
         span.map(|(first, last)| Writer::new(root, name, first.unix_ms, *last)).transpose()
@@ -73,7 +73,7 @@ impl Writer {
 
     /// Begins a folder, with a file that has no entries and names the position.
     pub(super) fn begin(root: &Path, cluster_id: u64, link: Link, at: Position) -> io::Result<Writer> {
-        let unix_ms = layout::folders(root)?.last().map_or(0, |last| last.unix_ms + 1).max(at.unix_ms);
+        let unix_ms = files::folders(root)?.last().map_or(0, |last| last.unix_ms + 1).max(at.unix_ms);
         let mut writer = Writer::new(root, FolderName { unix_ms, cluster_id, link }, at.unix_ms, at)?;
         let unfinished = root.join(UNFINISHED_NAME).join("new.tmp");
         remove_all(&unfinished)?;
@@ -97,6 +97,10 @@ impl Writer {
     pub(super) fn advance(&mut self, bytes: u64, end: Position) {
         self.frame_bytes += bytes;
         self.end = end;
+    }
+
+    pub(super) fn is_file_due(&self) -> bool {
+        is_file_due(&self.stored, &self.end, self.frame_bytes)
     }
 
     /// Finishes the file, unless it would say nothing new.

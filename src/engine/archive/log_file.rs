@@ -1,27 +1,25 @@
 //! The contents of a log file: [`MAGIC`], and then CHOSEN frames of the wire protocol, with consecutive slots.
 
-use super::layout::LogName;
+use super::names::LogName;
 use bytes::BytesMut;
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, ErrorKind, Read};
-use std::path::Path;
+use std::io::{self, BufRead, ErrorKind, Read};
 use synod_paxos::{Entry, Message, Slot};
 use synod_proto::wire::Frame;
 use synod_proto::wire::frame::{self, FRAME_BYTES_MAX, HEADER_BYTES};
 
 /// The last byte is the version of the format.
-pub(super) const MAGIC: &[u8; 8] = b"SYNODAR1";
+pub const MAGIC: &[u8; 8] = b"SYNODAR1";
 
 /// Reads a log file one frame at a time.
-pub(super) struct LogReader {
-    file: BufReader<File>,
+pub struct LogReader<R> {
+    file: R,
     next: Slot,
     last: Slot,
 }
 
-impl LogReader {
-    pub(super) fn open(path: &Path, name: &LogName) -> io::Result<LogReader> {
-        let mut file = BufReader::new(File::open(path)?);
+impl<R: BufRead> LogReader<R> {
+    /// Reads the beginning of the file with this name.
+    pub fn new(mut file: R, name: &LogName) -> io::Result<LogReader<R>> {
         let mut magic = [0; MAGIC.len()];
         fill(&mut file, &mut magic)?;
         if magic != *MAGIC {
@@ -31,7 +29,7 @@ impl LogReader {
     }
 
     /// The entries of the next frame, with their slots. `None`: the file has ended where its name says.
-    pub(super) fn next_frame(&mut self) -> io::Result<Option<impl Iterator<Item = (Slot, Entry)> + use<>>> {
+    pub fn next_frame(&mut self) -> io::Result<Option<impl Iterator<Item = (Slot, Entry)> + use<R>>> {
         if self.next > self.last {
             return if self.file.fill_buf()?.is_empty() {
                 Ok(None)
@@ -47,7 +45,7 @@ impl LogReader {
 }
 
 /// Reads and verifies one frame, which must begin with slot `next`, and must not go beyond `last`.
-pub(super) fn read_frame(from: &mut impl Read, next: Slot, last: Slot) -> io::Result<Vec<Entry>> {
+pub fn read_frame(from: &mut impl Read, next: Slot, last: Slot) -> io::Result<Vec<Entry>> {
     let broken = |error: &dyn std::error::Error| invalid(&format!("the frame of slot {next}: {error}"));
     let mut buffer = BytesMut::new();
     let mut missing = HEADER_BYTES;

@@ -2,21 +2,22 @@
 //!
 //! Each *folder* has one backup, and the log from shortly before that backup until the next folder begins.
 
+use crate::salvage::RestorePoint;
+use std::fmt;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
-use std::{fmt, fs, io};
-use synod_engine::salvage::RestorePoint;
 use synod_paxos::Slot;
 use synod_proto::kv::details::format_date;
+use synod_proto::kv::{Moment, Point};
 use synod_proto::wire::bytes::COUNT_MAX;
 
-pub(super) const BACKUP_NAME: &str = "backup.snap";
+/// The backup in each folder.
+pub const BACKUP_NAME: &str = "backup.snap";
 /// The directory for all that is being written or deleted.
-pub(super) const UNFINISHED_NAME: &str = "unfinished.tmp";
+pub const UNFINISHED_NAME: &str = "unfinished.tmp";
 
 /// How a folder relates to the one before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Link {
+pub enum Link {
     /// There was none, or it belongs to another cluster.
     New,
     /// The log continues.
@@ -27,31 +28,39 @@ pub(super) enum Link {
     Rewound,
 }
 
+/// The name of a folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct FolderName {
+pub struct FolderName {
     /// When the folder was begun. It is later than that of the folder before it, whatever the clocks do.
-    pub(super) unix_ms: u64,
-    pub(super) cluster_id: u64,
-    pub(super) link: Link,
+    pub unix_ms: u64,
+    /// The cluster whose log the folder has.
+    pub cluster_id: u64,
+    /// Whether the folder continues the one before it.
+    pub link: Link,
 }
 
 /// The state of a node after a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Position {
-    pub(super) slot: Slot,
+pub struct Position {
+    /// The last slot that the node had applied.
+    pub slot: Slot,
     /// `archive-time-is-proven`: Every write that was acknowledged before this Unix time is in the log up to `slot`.
-    pub(super) unix_ms: u64,
-    pub(super) revision: u64,
-    pub(super) digest: u64,
+    pub unix_ms: u64,
+    /// The revision of the node's store.
+    pub revision: u64,
+    /// The digest of the log and its effects.
+    pub digest: u64,
     /// The checksum of the slot's entry; 0: it is not known.
-    pub(super) crc: u32,
+    pub crc: u32,
 }
 
 /// The name of a log file. A file without entries has `first` right after its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct LogName {
-    pub(super) first: Slot,
-    pub(super) end: Position,
+pub struct LogName {
+    /// The slot of the file's first entry.
+    pub first: Slot,
+    /// The state after the file's last entry.
+    pub end: Position,
 }
 
 impl Link {
@@ -66,7 +75,8 @@ impl Link {
 }
 
 impl FolderName {
-    pub(super) fn parse(name: &str) -> Option<FolderName> {
+    /// `None`: this is not exactly the name of a folder.
+    pub fn parse(name: &str) -> Option<FolderName> {
         let [time, cluster_id, link] = Vec::from_iter(name.split('-'))[..] else { return None };
         let parsed = FolderName {
             unix_ms: parse_time(time)?,
@@ -76,19 +86,22 @@ impl FolderName {
         (parsed.to_string() == name).then_some(parsed)
     }
 
-    pub(super) fn path(&self, root: &Path) -> PathBuf {
+    /// The folder's path in the archive `root`.
+    pub fn path(&self, root: &Path) -> PathBuf {
         root.join(self.to_string())
     }
 }
 
 impl Position {
-    pub(super) fn point(&self) -> RestorePoint {
+    /// The revision and the time.
+    pub fn point(&self) -> RestorePoint {
         RestorePoint { revision: self.revision, unix_ms: self.unix_ms }
     }
 }
 
 impl LogName {
-    pub(super) fn parse(name: &str) -> Option<LogName> {
+    /// `None`: this is not exactly the name of a log file.
+    pub fn parse(name: &str) -> Option<LogName> {
         let fields = Vec::from_iter(name.strip_suffix(".log")?.split('-'));
         let [time, first, last, revision, digest, crc] = fields[..] else { return None };
         let count = |text: &str| text.parse().ok().filter(|count| *count <= COUNT_MAX);
@@ -131,23 +144,6 @@ fn parse_time(text: &str) -> Option<u64> {
         text.get(11..13)?,
         text.get(13..)?
     );
-    Some(humantime::parse_rfc3339(&date).ok()?.duration_since(UNIX_EPOCH).ok()?.as_millis() as u64)
-}
-
-/// The names in a directory, in no order.
-pub(super) fn names(directory: &Path) -> io::Result<Vec<String>> {
-    let name = |entry: io::Result<fs::DirEntry>| Ok(entry?.file_name().to_string_lossy().into_owned());
-    fs::read_dir(directory).and_then(|entries| entries.map(name).collect()).map_err(cannot("read", directory))
-}
-
-/// The folders of an archive, oldest first.
-pub(super) fn folders(root: &Path) -> io::Result<Vec<FolderName>> {
-    let mut folders = Vec::from_iter(names(root)?.iter().filter_map(|name| FolderName::parse(name)));
-    folders.sort_by_key(|folder| folder.unix_ms);
-    Ok(folders)
-}
-
-/// Adds the operation and the path to an error.
-pub(super) fn cannot(op: &str, path: &Path) -> impl Fn(io::Error) -> io::Error {
-    move |error| io::Error::new(error.kind(), format!("cannot {op} {}: {error}", path.display()))
+    let Ok(Point::Time(Moment::Date(unix_ms))) = date.parse() else { return None };
+    Some(unix_ms)
 }
