@@ -12,7 +12,9 @@
 //! Input. Near the limit, a client without an unfinished request is read in small pieces, which is enough for most
 //! requests. Clients with an unfinished request wait. Otherwise such requests could fill the memory, and none could be
 //! completed; so one client at a time may complete its request, whose deadline still applies. At the limit, no other
-//! client is read. `waiting-client-is-read-again`: a client that waits for memory is read again when there is some.
+//! client is read, and no further one is chosen while replies alone fill it. A request of known length gets all its memory
+//! at once, and is then always read. That memory brings the sum near the limit, but only what has arrived brings it to the
+//! limit, so that slow uploads do not stop small requests. `waiting-client-is-read-again`: a client that waits for memory is read again when there is some.
 //!
 //! Peers are always read, because their frames free memory. Each has its own limits, and their bytes count, too.
 
@@ -27,6 +29,8 @@ use synod_proto::wire::frame::FRAME_BYTES_MAX;
 pub struct Held {
     /// Bytes that were received and not processed yet.
     pub input: usize,
+    /// Bytes that are allocated for input, and hold none.
+    pub unused: usize,
     /// Encoded bytes that were not written yet.
     pub output: usize,
     /// Bytes of the replies that are expected, or not encoded yet.
@@ -90,6 +94,7 @@ impl Budget {
         }
         let sum = &mut self.held;
         sum.input = sum.input - counted.input + held.input;
+        sum.unused = sum.unused - counted.unused + held.unused;
         sum.output = sum.output - counted.output + held.output;
         sum.answers = sum.answers - counted.answers + held.answers;
         sum.tls = sum.tls - counted.tls + held.tls;
@@ -119,7 +124,7 @@ impl Budget {
 
     /// Whether the rest is reserved for small requests and for the one large request that may be completed.
     fn is_nearly_full(&self) -> bool {
-        self.total() + FRAME_BYTES_MAX >= self.bytes_max / 8 * 7
+        self.total() + self.held.unused + FRAME_BYTES_MAX >= self.bytes_max / 8 * 7
     }
 
     pub(crate) fn pressure(&self) -> Pressure {
@@ -181,6 +186,16 @@ impl Budget {
         }
     }
 
+    /// Whether this client was the last that was allowed to complete a request near the limit.
+    pub(crate) fn is_favoured(&self, id: u64) -> bool {
+        id == self.favoured
+    }
+
+    /// Whether the next client may complete its request. A completed request counts like a reply until it is answered.
+    fn may_favour_next(&self) -> bool {
+        !self.is_favoured_receiving && self.pressure() != Pressure::Full
+    }
+
     /// Number of clients that are not read because of the limit.
     pub(crate) fn stalled(&self) -> usize {
         self.stalled.len() + self.unfinished.len()
@@ -197,7 +212,7 @@ impl Budget {
     /// Whether [`Budget::resume`] would name a client.
     pub(crate) fn can_resume(&self) -> bool {
         (!self.stalled.is_empty() && !self.is_full())
-            || (!self.unfinished.is_empty() && (!self.is_nearly_full() || !self.is_favoured_receiving))
+            || (!self.unfinished.is_empty() && (!self.is_nearly_full() || self.may_favour_next()))
     }
 
     /// The clients for which there is memory now, and the next one that may complete its request.
@@ -208,7 +223,7 @@ impl Budget {
         }
         if !self.is_nearly_full() {
             resumed.append(&mut self.unfinished);
-        } else if !self.is_favoured_receiving {
+        } else if self.may_favour_next() {
             let mut later = self.unfinished.range((Bound::Excluded(self.favoured), Bound::Unbounded));
             if let Some(next) = later.next().or_else(|| self.unfinished.first()).copied() {
                 (self.favoured, self.is_favoured_receiving) = (next, true);

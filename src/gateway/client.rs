@@ -192,9 +192,9 @@ impl Client {
             }
     }
 
-    /// Whether the input holds the beginning of a request that has a deadline.
+    /// Whether it has sent the beginning of a request, and more of it than a person would type.
     pub(crate) fn has_unfinished_request(&self) -> bool {
-        self.buffers.input.len() > self.limits.typed_bytes
+        self.buffers.held_bytes() > self.limits.typed_bytes
     }
 
     /// Whether there is no input to process, in memory or in the socket.

@@ -199,12 +199,17 @@ impl Driver<'_> {
             return [Some(until), None, None, None];
         }
         let output = client.buffers.output_deadline();
+        // A Redis client may pause between two words of a command, unless other clients wait for it.
+        let is_timed = || {
+            client.buffers.input.len() > client.limits.typed_bytes
+                || (client.has_unfinished_request() && self.context.shared.budget.is_favoured(client.id))
+        };
         let request = client.buffers.frame_deadline();
         [
             self.session.deadline(),
             client.authenticate_by,
             output.and_then(|deadline| Some(deadline + self.session.reader_patience()?)),
-            request.filter(|_| !client.is_paused && client.has_unfinished_request()),
+            request.filter(|_| !client.is_paused && is_timed()),
         ]
     }
 
@@ -247,7 +252,8 @@ impl Driver<'_> {
         client.uncounted_bytes = client.uncounted_bytes.min((output + answers).saturating_sub(counted_max));
         let of_output = client.uncounted_bytes.min(output);
         let held = Held {
-            input: client.buffers.input.len(),
+            input: client.buffers.held_bytes(),
+            unused: client.buffers.unused_bytes(),
             output: output - of_output,
             answers: answers - (client.uncounted_bytes - of_output),
             tls: 0, // the owner of the socket counts that
@@ -271,6 +277,7 @@ impl Driver<'_> {
             shared.actions.extend(client.remote.map(|_| Action::Close(client.id)));
             return false;
         }
+        self.context.client.buffers.free_spent_input(); // a paused client is not settled
         self.count_memory();
         let deadline = earliest(self.deadlines());
         let Context { client, shared, now, .. } = &mut self.context;

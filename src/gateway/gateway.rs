@@ -11,7 +11,7 @@ use crate::first_line::Foreign;
 use crate::front::{Event, Front};
 use crate::host::{Action, Node};
 use crate::kept_replies::RELEASE_ID;
-use crate::limits::{CLIENT_OUTPUT_LOW_BYTES, NO_DESCRIPTORS, USER_TIMEOUT};
+use crate::limits::{CLIENT_OUTPUT_LOW_BYTES, NO_DESCRIPTORS, READ_BUDGET_BYTES, USER_TIMEOUT};
 use crate::monitor::Monitor;
 use crate::monitor::drops::DropReason;
 use crate::monitor::metrics::Gauges;
@@ -310,6 +310,9 @@ impl Gateway {
     /// How many bytes may be read from a socket in this turn. `None`: it waits for memory, until an [`Action::Read`].
     pub fn read_allowance(&mut self, id: u64) -> Option<usize> {
         let client = self.table.client(id)?;
+        if client.buffers.has_space_for_rest() && client.buffers.unused_bytes() > 0 {
+            return Some(client.buffers.missing().min(READ_BUDGET_BYTES));
+        }
         let missing = client.has_unfinished_request().then(|| client.buffers.missing());
         let reserved = client.limits.reserved_read_bytes;
         reserved.or_else(|| self.shared.budget.read_allowance(id, missing))

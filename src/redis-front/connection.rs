@@ -134,6 +134,7 @@ impl RedisSession {
         self.go_on(context, ask);
         if was_waiting && !self.commands.is_waiting() {
             context.client.is_paused = true;
+            context.client.buffers.parsed_bytes = self.commands.parsed_bytes();
             // Restart the time limit for the next request. The client could not finish sending it while the node was
             // not reading.
             context.client.buffers.frame_taken();
@@ -165,6 +166,7 @@ impl ProtocolSession for RedisSession {
         } else if prepare(&self.commands, context, node) {
             self.waited = context.client.waited(context.service_time());
             let ask = run(context, |input, _, inner| self.commands.receive(input, inner));
+            context.client.buffers.parsed_bytes = self.commands.parsed_bytes();
             let is_taken = ask.is_some() || self.commands.is_waiting();
             match ask {
                 Some(Ask::Peers(question)) => self.ask_peers(context, node, &question),
@@ -184,8 +186,8 @@ impl ProtocolSession for RedisSession {
     /// While a command waits, the rest of a pipeline is read ahead, so that the next batch is full. A blocked client is
     /// read so that the node notices when it closes.
     fn must_pause(&self, client: &Client, pressure: Pressure) -> bool {
-        let held = client.buffers.input.len();
-        let reads_ahead = held < TYPED_BYTES_MAX && (held > 0 || self.commands.is_blocked());
+        let wants_input = !client.buffers.input.is_empty() || self.commands.is_blocked();
+        let reads_ahead = wants_input && client.buffers.held_bytes() < TYPED_BYTES_MAX;
         (self.commands.is_waiting() && !reads_ahead) || is_hoarding(client, pressure)
     }
 
@@ -293,6 +295,7 @@ impl ProtocolSession for SentinelSession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         if prepare(self.0.session(), context, node) {
             run(context, |input, view, inner| self.0.receive(input, view, inner));
+            context.client.buffers.parsed_bytes = self.0.session().parsed_bytes();
         }
         await_input(self.0.session(), context)
     }
@@ -394,7 +397,8 @@ fn front<'a>(context: &'a mut Context<'_>) -> &'a mut RedisFront {
 
 fn await_input(commands: &CommandProcessor, context: &mut Context<'_>) -> Step {
     let buffers = &mut context.client.buffers;
-    let missing = commands.missing(buffers.input.len());
+    // A client with less input is read even near the memory limit, so it must not get the memory for all of its word yet.
+    let missing = if buffers.held_bytes() > TYPED_BYTES_MAX { commands.missing(buffers.input.len()) } else { 0 };
     buffers.settle(context.now, missing);
     Step::NeedsInput
 }

@@ -288,10 +288,10 @@ impl OutcomeWriter {
         self.0[start - 4..start].copy_from_slice(&length.to_be_bytes());
     }
 
-    /// The reply, without spare capacity; `None`: it has no outcome.
+    /// The reply, with little spare capacity; `None`: it has no outcome.
     pub(crate) fn finish(&mut self) -> Option<Vec<u8>> {
         let mut reply = if self.0.capacity() > KEPT_REPLY_BYTES { std::mem::take(&mut self.0) } else { self.0.clone() };
-        reply.shrink_to_fit();
+        synod_proto::heap::trim(&mut reply);
         (reply.len() > OutcomeWriter::EMPTY_BYTES).then_some(reply)
     }
 }

@@ -7,7 +7,7 @@ mod output;
 
 pub use output::{Flush, Output};
 
-use crate::limits::{FRAME_PROGRESS_BYTES, FRAME_TIMEOUT, SLOW_READER_TIMEOUT};
+use crate::limits::{FRAME_PROGRESS_BYTES, FRAME_TIMEOUT, SLOW_READER_TIMEOUT, TYPED_BYTES_MAX};
 use bytes::BytesMut;
 use synod_paxos::time::Time;
 
@@ -19,12 +19,14 @@ const KEPT_BYTES: usize = 512;
 pub struct Buffers {
     /// Received bytes that were not processed yet.
     pub input: BytesMut,
+    /// Bytes that the protocol has removed from `input` for a request that has not begun to run.
+    pub parsed_bytes: usize,
     /// Bytes to write.
     pub output: Output,
     /// Memory that `input` keeps when it is empty: 0 or [`KEPT_BYTES`].
     kept_bytes: usize,
-    /// `input` has more memory than `kept_bytes`.
-    is_large: bool,
+    /// Size of the block that `input` lies in, including the bytes that were taken from its start.
+    allocated_bytes: usize,
     /// Missing bytes of the first request in `input`; 0 if its length is not known.
     missing: usize,
     /// Since when a request has been incomplete, or has last made progress.
@@ -46,8 +48,9 @@ impl Buffers {
     /// Appends received bytes.
     pub fn append(&mut self, bytes: &[u8]) {
         // Memory for all of a long frame at once, so that its first bytes are not copied again with each read.
-        self.input.reserve(bytes.len().max(self.missing).max(self.kept_bytes));
-        self.is_large |= self.input.capacity() > self.kept_bytes;
+        let expected = if self.missing > 0 { self.missing } else { self.kept_bytes };
+        self.input.reserve(bytes.len().max(expected));
+        self.allocated_bytes = self.allocated_bytes.max(self.input.capacity());
         self.input.extend_from_slice(bytes);
         self.missing = self.missing.saturating_sub(bytes.len());
         self.received += bytes.len() as u64;
@@ -62,19 +65,45 @@ impl Buffers {
     /// if it is not known. Starts or ends the deadline of an unfinished request, and frees unused memory.
     pub fn settle(&mut self, now: Time, missing: usize) {
         self.missing = missing;
-        if self.input.is_empty() {
+        self.free_spent_input();
+        if self.input.is_empty() && self.parsed_bytes <= TYPED_BYTES_MAX {
             self.unfinished_since = None;
-            if std::mem::take(&mut self.is_large) {
-                self.input = BytesMut::new();
-            }
         } else if self.unfinished_since.is_none() || self.received - self.unfinished_at >= FRAME_PROGRESS_BYTES as u64 {
             (self.unfinished_since, self.unfinished_at) = (Some(now), self.received);
         }
     }
 
+    /// Moves the input out of a large block of which it is the smaller part, so that a few bytes do not keep that block.
+    pub(crate) fn free_spent_input(&mut self) {
+        if self.is_large() && self.allocated_bytes >= self.input.capacity() + self.input.len() {
+            self.input = BytesMut::from(&self.input[..]);
+            self.allocated_bytes = self.input.capacity();
+        }
+    }
+
+    fn is_large(&self) -> bool {
+        self.allocated_bytes > self.kept_bytes
+    }
+
+    /// Received bytes of the requests that have not begun to run.
+    #[inline]
+    pub fn held_bytes(&self) -> usize {
+        self.input.len() + self.parsed_bytes
+    }
+
+    /// Memory of a large input block that holds no input. Most of it waits for the rest of a request.
+    pub(crate) fn unused_bytes(&self) -> usize {
+        if self.is_large() { self.allocated_bytes.saturating_sub(self.input.len()) } else { 0 }
+    }
+
+    /// Whether the rest of the unfinished request is known, and needs no further memory.
+    pub(crate) fn has_space_for_rest(&self) -> bool {
+        (1..=self.input.capacity() - self.input.len()).contains(&self.missing)
+    }
+
     /// Whether there is no input, and [`Buffers::settle`] has nothing to do.
     pub(crate) fn is_settled(&self) -> bool {
-        self.input.is_empty() && !self.is_large && self.missing == 0 && self.unfinished_since.is_none()
+        self.input.is_empty() && !self.is_large() && self.missing == 0 && self.unfinished_since.is_none()
     }
 
     /// Missing bytes of the first request in the input; 0 if its length is not known.
@@ -114,6 +143,8 @@ impl Buffers {
     /// Discards the input.
     pub(crate) fn discard_input(&mut self) {
         self.input = BytesMut::new();
+        self.parsed_bytes = 0;
+        self.allocated_bytes = 0;
         self.missing = 0;
         self.unfinished_since = None;
     }
@@ -140,6 +171,28 @@ mod tests {
         assert_eq!(buffers.input.as_ptr(), place.wrapping_add(100), "the same memory");
         assert_eq!(take(&mut buffers, KEPT_BYTES + 1), 0);
         assert_eq!(take(&mut buffers, 100), KEPT_BYTES - 100);
+    }
+
+    #[test]
+    fn leftover_bytes_do_not_keep_a_large_block() {
+        let mut buffers = Buffers::default();
+        buffers.keep_input();
+        buffers.append(&vec![1; 200_003]);
+        let taken = buffers.input.split_to(200_000).freeze();
+        buffers.settle(Time::ZERO, 0);
+        assert!(taken.is_unique());
+        assert_eq!((&buffers.input[..], buffers.unused_bytes()), (&[1; 3][..], 0));
+    }
+
+    #[test]
+    fn the_last_bytes_of_a_long_frame_do_not_double_its_block() {
+        let mut buffers = Buffers::default();
+        buffers.keep_input();
+        buffers.append(&[1; 20]);
+        buffers.settle(Time::ZERO, 99_980);
+        buffers.append(&vec![1; 99_970]);
+        buffers.append(&[1; 10]);
+        assert_eq!(buffers.input.capacity(), 100_000);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use crate::limits::WRITE_BUDGET_BYTES;
 use bytes::{Buf, Bytes};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice, Write};
+use synod_proto::heap;
 use synod_proto::wire::{Frame, frame};
 
 /// Limit for the number of pieces in one vectored write.
@@ -16,6 +17,8 @@ const SLICES_PER_WRITE: usize = 64;
 const SPENT_BYTES_MAX: usize = 64 * 1024;
 /// Maximum size of the buffer that an idle connection keeps. An HTTP response with a short value fits, with its head.
 const TAIL_BYTES_KEPT: usize = 1024;
+/// A longer buffer becomes a piece before more is appended. It would otherwise double, and its spare half is not counted.
+const TAIL_BYTES_MAX: usize = 64 * 1024;
 
 /// Bytes that wait to be written to one connection.
 #[derive(Debug, Default)]
@@ -74,8 +77,7 @@ impl Output {
 
     /// Appends a copy of some bytes.
     pub fn push_copy(&mut self, bytes: &[u8]) {
-        self.tail.extend_from_slice(bytes);
-        self.bytes += bytes.len();
+        self.push_with(|out| out.extend_from_slice(bytes));
     }
 
     /// Appends a frame.
@@ -85,6 +87,9 @@ impl Output {
 
     /// Appends what `append` adds to the end of a buffer.
     pub(crate) fn push_with(&mut self, append: impl FnOnce(&mut Vec<u8>)) {
+        if self.tail.len() > TAIL_BYTES_MAX {
+            self.seal(0);
+        }
         let before = self.tail.len();
         append(&mut self.tail);
         self.bytes += self.tail.len() - before;
@@ -93,6 +98,7 @@ impl Output {
     /// Turns the tail into a piece, whose first `written` bytes are written already.
     fn seal(&mut self, written: usize) {
         if written < self.tail.len() {
+            heap::trim(&mut self.tail);
             let mut piece = Bytes::from(std::mem::take(&mut self.tail));
             piece.advance(written);
             if self.pieces.is_empty() {
@@ -258,6 +264,15 @@ mod tests {
             assert_eq!(output.write_to(&mut socket).unwrap().1, Flush::Empty, "each={each}");
             assert_eq!(socket.taken, (1..=5).flat_map(shared).collect::<Vec<u8>>(), "each={each}");
         }
+    }
+
+    #[test]
+    fn unread_small_replies_take_little_more_memory_than_is_counted() {
+        let mut output = Output::default();
+        (0..1_100).for_each(|_| output.push_copy(&[7; 1_000]));
+        let pieces = output.pieces.drain(..).map(|piece| piece.try_into_mut().unwrap().capacity());
+        let allocated = pieces.sum::<usize>() + output.tail.capacity();
+        assert!(allocated < 1_300_000, "{allocated}");
     }
 
     #[test]

@@ -160,7 +160,7 @@ impl Batch {
             self.body.reserve_exact(self.authors.len());
             self.body.append(&mut self.authors);
         }
-        self.body.shrink_to_fit(); // the leader keeps the body for peers that catch up
+        crate::heap::trim(&mut self.body); // the leader keeps the body for peers that catch up
         seal(EntryKind::Batch, self.stamp, self.body)
     }
 }

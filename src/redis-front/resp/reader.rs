@@ -177,6 +177,11 @@ impl Reader {
         if self.is_too_large { 0 } else { self.held }
     }
 
+    /// The length of the word that is arriving, which is still in the input.
+    pub(crate) fn open_word_bytes(&self) -> usize {
+        if let State::Word { length, .. } = self.state { length } else { 0 }
+    }
+
     /// After [`Request::TooLarge`]: the memory that it needed. `None`: one of its words is longer than any value.
     pub(crate) fn dropped_bytes(&self) -> Option<usize> {
         self.last_bytes

@@ -2,6 +2,7 @@
 
 #[path = "../../gateway/testing.rs"]
 mod bench;
+mod floods;
 mod rules;
 mod stalls;
 

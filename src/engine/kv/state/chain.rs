@@ -75,7 +75,7 @@ impl Chain {
 
     /// Makes the batch of a chain that has its last part.
     pub(super) fn join(mut self) -> Result<Chain, DecodeError> {
-        self.body.shrink_to_fit(); // the recent changes may hold on to this buffer
+        synod_proto::heap::trim(&mut self.body); // the recent changes may hold on to this buffer
         Ok(Chain { batch: Some(body::join(std::mem::take(&mut self.body))?), ..self })
     }
 }

@@ -150,6 +150,14 @@ impl CommandProcessor {
         self.reader.missing(held)
     }
 
+    /// Bytes that were taken from the input for the next command. A large one counts in [`CommandProcessor::held_bytes`].
+    pub(crate) fn parsed_bytes(&self) -> usize {
+        match self.next_command_bytes() {
+            bytes @ 1..=REQUEST_BYTES_MAX => bytes.saturating_sub(self.reader.open_word_bytes()),
+            _ => 0,
+        }
+    }
+
     /// Bytes of subscriptions and tracked keys, and of the commands that wait for EXEC or are in progress.
     pub fn held_bytes(&self) -> usize {
         (if let Work::Keyspace(task) = &self.work { task.held_bytes() } else { 0 })
@@ -203,9 +211,14 @@ impl CommandProcessor {
         !matches!(self.work, Work::Nothing)
     }
 
+    /// Bytes of the command that is arriving, or that waits behind those in progress.
+    fn next_command_bytes(&self) -> usize {
+        if self.ahead.is_some() { self.request_bytes } else { self.reader.held_bytes() }
+    }
+
     /// Bytes of the commands that wait for EXEC or are in progress, and of a large one that is arriving.
     fn command_bytes(&self) -> usize {
-        let arriving = if self.ahead.is_some() { self.request_bytes } else { self.reader.held_bytes() };
+        let arriving = self.next_command_bytes();
         (if arriving > REQUEST_BYTES_MAX { arriving } else { 0 })
             + self.transaction.bytes()
             + self.batch.held_bytes()

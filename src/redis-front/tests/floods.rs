@@ -1,0 +1,115 @@
+//! Many clients upload at once, and the node's memory for connections still holds.
+
+use super::bench::{Bench, found, request};
+use super::resp;
+use bytes::Bytes;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use synod_engine::kv::testing::put_of;
+use synod_gateway::Port;
+use synod_gateway::limits::FRAME_TIMEOUT;
+use synod_proto::wire::{Code, Outcome, Reply, RequestOp};
+
+/// The memory for the connections of a [`Bench`].
+const BUDGET_BYTES: usize = 8 << 20;
+const VALUE_BYTES: usize = 500_000;
+const CLIENTS: usize = 30;
+
+/// A client, and the part of its request that the node has not read.
+struct Upload {
+    id: u64,
+    rest: Bytes,
+}
+
+/// A write of [`VALUE_BYTES`] for each port. The last one has many words.
+fn writes() -> [(Port, Vec<u8>); 5] {
+    let value = "v".repeat(VALUE_BYTES);
+    let put = RequestOp::Write(put_of("k", value.clone()));
+    let head = "PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nIdempotency-Key: 1";
+    let http = format!("{head}\r\nContent-Length: {VALUE_BYTES}\r\n\r\n{value}");
+    [
+        (Port::Binary, request(1, put).to_vec()),
+        (Port::Api, http.into_bytes()),
+        (Port::Debug, format!("put k {value}\n").into_bytes()),
+        (Port::Redis, resp(&["SET", "k", &value])),
+        (Port::Redis, many_words()),
+    ]
+}
+
+fn many_words() -> Vec<u8> {
+    let word = "v".repeat(VALUE_BYTES / 50);
+    resp(&[&["RPUSH", "k"], &[word.as_str(); 50][..]].concat())
+}
+
+fn begin(port: Port, write: Vec<u8>) -> (Bench, Vec<Upload>) {
+    let mut bench = Bench::with(None, |config| config.api_listen = Some(String::new()));
+    let write = Bytes::from(write);
+    let uploads = (0..CLIENTS).map(|_| Upload { id: bench.connect(port, "alice"), rest: write.clone() }).collect();
+    (bench, uploads)
+}
+
+/// Lets the node read at most `piece_bytes` from each client, as far as it allows, and never the last `kept_bytes`.
+fn turn(bench: &mut Bench, uploads: &mut [Upload], piece_bytes: usize, kept_bytes: usize) {
+    for Upload { id, rest } in uploads.iter_mut().filter(|upload| upload.rest.len() > kept_bytes) {
+        if let Some(allowed) = bench.gateway.read_allowance(*id) {
+            let piece = rest.split_to(allowed.min(piece_bytes).min(rest.len() - kept_bytes));
+            bench.send(*id, &piece);
+        }
+    }
+    bench.pass(Duration::ZERO);
+}
+
+#[test]
+fn slow_uploads_stay_within_the_limit_on_every_port() {
+    for (port, write) in writes() {
+        let length = write.len();
+        let (mut bench, mut uploads) = begin(port, write);
+        // The first pieces announce the size. Later ones bring all but the end.
+        for kept_bytes in [length - 80_000, 1] {
+            (0..100).for_each(|_| turn(&mut bench, &mut uploads, 20_000, kept_bytes));
+            let memory = |upload: &Upload| {
+                bench.gateway.buffers(upload.id).unwrap().input.capacity().max(length - upload.rest.len())
+            };
+            let bytes: usize = uploads.iter().map(memory).sum();
+            assert!(bytes <= BUDGET_BYTES, "{port}: {bytes} bytes");
+        }
+
+        let reader = bench.connect(Port::Redis, "alice");
+        assert!(bench.gateway.read_allowance(reader).is_some(), "{port}: small requests go on");
+        bench.get(reader, Port::Redis);
+        let [(asked, _)] = bench.requests().try_into().expect("only the read");
+        bench.reply(asked, found("blue"));
+
+        let mut completed = BTreeSet::new();
+        for _ in 0..4_000 {
+            turn(&mut bench, &mut uploads, usize::MAX, 0);
+            for (asked, _) in bench.requests() {
+                let outcome = Outcome::NotDone { code: Code::BadRequest, retry_after_ms: 0, detail: String::new() };
+                bench.reply(asked, Reply { outcome, leader: None });
+                completed.insert(asked.connection);
+            }
+        }
+        assert!(uploads.iter().all(|upload| completed.contains(&upload.id)), "{port}: {completed:?}");
+    }
+}
+
+#[test]
+fn commands_that_wait_for_a_slow_cluster_stop_further_uploads() {
+    let (mut bench, mut uploads) = begin(Port::Redis, resp(&["SET", "k", &"v".repeat(VALUE_BYTES)]));
+    (0..1_000).for_each(|_| turn(&mut bench, &mut uploads, 70_000, 0));
+    let received = uploads.iter().filter(|upload| upload.rest.is_empty()).count();
+    assert!((1..=BUDGET_BYTES / VALUE_BYTES + 1).contains(&received), "{received} commands");
+}
+
+#[test]
+fn a_pause_between_two_words_ends_a_connection_only_if_others_wait_for_it() {
+    for is_crowded in [false, true] {
+        let (mut bench, mut uploads) = begin(Port::Redis, many_words());
+        let uploads = &mut uploads[..1];
+        turn(&mut bench, uploads, 200_000, 0);
+        bench.hold(if is_crowded { 5 << 20 } else { 0 });
+        (0..2).for_each(|_| turn(&mut bench, uploads, 1_000, 0));
+        bench.pass(FRAME_TIMEOUT);
+        assert_eq!(bench.text(uploads[0].id).contains("not finished in time"), is_crowded);
+    }
+}
