@@ -2,8 +2,8 @@
 #
 #   make run-cluster [NODES=3] [PORT=7001] [TLS=1] [SENTINEL=1]   build and run a local cluster; Ctrl-C stops it
 #   make playground [PORT=7900]                        learn Paxos in the browser, on a simulated cluster
-#   make build                                         a quick build: target/release/synod and target/release/synodd
-#   make install [PREFIX=/usr/local] [DESTDIR=dir]     optimized programs, man pages, completions, systemd units
+#   make build                                         a partly optimized build: target/release/synod and target/release/synodd
+#   make install [PREFIX=/usr/local] [DESTDIR=dir]     optimized programs, the manual, man pages, completions, systemd units
 #   make deb                                           the same as a Debian package in target/deb
 #   make release [RELEASE_DIR=target/dist]             an archive, the Debian package, the chart, the client libraries and checksums
 #   make test                                          unit tests, the simulator, fuzzers and real clusters; needs only the compilers
@@ -85,7 +85,7 @@ CARGO ?= $(or $(SUDO_CARGO),cargo)
 # Where Cargo builds. CARGO_TARGET_DIR and Cargo's configuration can move it away from target/.
 CARGO_OUT = $(or $(shell $(CARGO) metadata --no-deps --format-version 1 | sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p'),target)
 SYNOD = target/release/synod
-# The build of the tests. PROFILE=dev shares the incremental build of plain Cargo instead.
+# The build of `make build` and of the tests. PROFILE=dev shares the incremental build of plain Cargo instead.
 PROFILE = suite
 # A build cache such as sccache cannot run the wrappers in .cargo, so they are left out if the user has a wrapper.
 OWN_WRAPPER = $(RUSTC_WRAPPER)$(CARGO_BUILD_RUSTC_WRAPPER)$(shell grep -lsE '^ *(build\.)?rustc-wrapper *=' .cargo/config* "$${CARGO_HOME:-$$HOME/.cargo}"/config*)
@@ -95,7 +95,6 @@ TEST = $(CARGO) test $(SUITE)
 # The packages whose unit tests `make test` compiles.
 PRODUCT = --workspace $(addprefix --exclude synod-,workload sim lab external-tests)
 TESTED = "$(CARGO_OUT)/$(PROFILE:dev=debug)"
-LAB = $(TESTED)/synod
 WORDS ?=
 PROMTOOL ?= promtool
 PROMETHEUS ?= prometheus
@@ -115,7 +114,7 @@ CLIENT_TOOLS = $(CURDIR)/target/client-tools
 PLAIN_PATH = $(if $(word 2,$(CURDIR)),$(error this target needs a clone at a path without spaces))
 
 .DEFAULT_GOAL := help
-.PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster playground run-workload bench bench-compare bench-instructions bench-micro test-cost \
+.PHONY: help help-all c++-compiler build build-external install install-files run-cluster playground run-workload bench bench-compare bench-instructions bench-micro test-cost \
 	torture test test-all test-unit test-slow test-upgrade test-members test-recipes test-generated test-hosts test-reconnect test-promtool test-prometheus test-page test-async test-clients \
 	soak sim lesson lessons lessons-page model fuzz lint check-package check-macos scripts learn-paxos redis-recordings clean-data clean deb deb-file test-dist
 .PHONY: release image check-tag test-release lint-rust lint-scripts
@@ -125,7 +124,7 @@ c++-compiler:
 	@command -v $(if $(filter default,$(origin CXX)),c++,$(firstword $(CXX))) >/dev/null || { \
 		echo "Synod needs a C++ compiler: install g++ (Debian, Ubuntu), gcc-c++ (Fedora) or Xcode's tools" >&2; exit 1; }
 
-build build-lab build-external install deb release test lint-rust bench bench-micro test-unit test-cost: c++-compiler
+build build-external install deb release test lint-rust bench bench-micro test-unit test-cost: c++-compiler
 
 help:
 	@sed -n 's/^#   //p; s/^#$$//p' Makefile | tail -n +2
@@ -135,12 +134,8 @@ help-all:
 
 # The links keep one path for every kind of build. `cargo build --release` replaces them with optimized programs.
 build:
-	$(CARGO) build $(COLD) --profile quick --locked --bins
-	@mkdir -p target/release && for name in synod synodd; do ln -sf "$(CARGO_OUT)/quick/$$name" target/release; done
-
-# A `synod` whose simulator and checker are optimized. With --examples, it is the same build as for the tests.
-build-lab:
-	$(CARGO) build $(SUITE) --bins --examples
+	$(CARGO) build $(SUITE) --bins
+	@mkdir -p target/release && for name in synod synodd; do ln -sf $(TESTED)/$$name target/release; done
 
 install:
 	$(CARGO) build --release --locked --bins
@@ -159,7 +154,9 @@ install-files:
 		sed 's|/usr/local/|$(PREFIX)/|' dist/systemd/$$unit >$(TO)/lib/systemd/system/$$unit || exit; done
 	install -m 644 dist/grafana-dashboard.json dist/systemd/*-tls.conf dist/proxies/* $(TO)/share/synod
 	install dist/scheduled-backup dist/restart-node $(TO)/share/synod
-	install -m 644 LICENSE dist/THIRD-PARTY-NOTICES $(TO)/share/doc/synod
+	install -m 644 LICENSE dist/THIRD-PARTY-NOTICES README.md protocol.md $(TO)/share/doc/synod
+	for folder in docs docs/reference docs/internals; do \
+		install -d $(TO)/share/doc/synod/$$folder && install -m 644 $$folder/*.* $(TO)/share/doc/synod/$$folder || exit; done
 ifneq ($(SYSCONFDIR),)
 	mkdir -p $(DESTDIR)$(SYSCONFDIR)/synod $(DESTDIR)$(SYSCONFDIR)/needrestart/conf.d
 	install -m 644 dist/systemd/needrestart.conf $(DESTDIR)$(SYSCONFDIR)/needrestart/conf.d/synod.conf
@@ -217,8 +214,8 @@ test-cost:
 bench-micro:
 	$(CARGO) bench --locked --bench micro -- $(WORDS)
 
-torture: build-lab
-	$(LAB) cluster --nodes 5 --torture $(or $(DURATION),60s) $(if $(SEED),--seed $(SEED))
+torture: build
+	$(SYNOD) cluster --nodes 5 --torture $(or $(DURATION),60s) $(if $(SEED),--seed $(SEED))
 
 # The integration tests mostly wait for their clusters, so each core gets three threads. They also run the workloads, the
 # simulator and the lab, whose unit tests are left to test-all.
@@ -370,8 +367,8 @@ $(APP_LINTERS)/installed: $(wildcard tests/redis/clients/lint/*)
 	tests/redis/clients/lint/install $(APP_LINTERS)
 	touch $@
 
-sim: build-lab
-	@$(LAB) sim $(if $(SEED),--seed $(SEED),--duration $(or $(DURATION),60s)) $(FLAGS)
+sim: build
+	@$(SYNOD) sim $(if $(SEED),--seed $(SEED),--duration $(or $(DURATION),60s)) $(FLAGS)
 
 model:
 	MODEL=all $(TEST) --test model -- --nocapture
@@ -380,14 +377,14 @@ model:
 mutants:
 	CARGO="$(CARGO)" SAMPLE="$(SAMPLE)" SEED="$(SEED)" SINCE="$(SINCE)" tests/mutants/run
 
-lesson: build-lab
-	@$(LAB) lesson $(LESSON)
+lesson: build
+	@$(SYNOD) lesson $(LESSON)
 
 lessons:
 	$(TEST) --test all --test shrink -- --include-ignored lesson keeps_only_these is_reduced
 
-lessons-page: build-lab
-	@mkdir -p target && $(LAB) lesson --page > target/lessons.md
+lessons-page: build
+	@mkdir -p target && $(SYNOD) lesson --page > target/lessons.md
 
 # TARGET, SEED, INPUT and KEEP=1 (new cases into tests/fuzz/corpus) reach it as environment.
 fuzz:
@@ -440,8 +437,10 @@ scripts:
 learn-paxos:
 	RECORD=1 $(TEST) --test all playground::the_page_in_docs
 
+# A node that was started by hand may have its own files in `data`.
 clean-data:
-	rm -rf data
+	rm -rf data/[1-9]-nodes data/[1-9][0-9]-nodes
+	@rmdir data 2>/dev/null || [ ! -e data ] || echo "data/ stays: it has files that \`make run-cluster\` did not create"
 
 clean: clean-data
 	$(CARGO) clean

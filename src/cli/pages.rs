@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use synod_command::console::{print, print_error};
 
 const SECTION: &str = "1";
+const MANUAL: &str = "The manual is in /usr/share/doc/synod/docs or /usr/local/share/doc/synod/docs.";
 
 /// Print a shell completion script
 #[derive(Args, Clone, Debug)]
@@ -104,7 +105,9 @@ fn render(definition: Command) -> io::Result<Vec<u8>> {
     let man = Man::new(definition).section(SECTION).date(env!("CARGO_PKG_VERSION"));
     man.source("Synod").manual("Synod Manual").render(&mut page)?;
     let notes = notes.strip_prefix("Exit codes:\n").map_or(("NOTES", &*notes), |codes| ("EXIT CODES", codes));
-    for (heading, lines) in [("EXAMPLES", examples), notes].into_iter().filter(|(_, lines)| !lines.is_empty()) {
+    for (heading, lines) in
+        [("EXAMPLES", examples), notes, ("SEE ALSO", MANUAL)].into_iter().filter(|(_, lines)| !lines.is_empty())
+    {
         let mut roff = Roff::new();
         roff.control("SH", [heading]).control("nf", []);
         lines.lines().for_each(|line| _ = roff.text([roman(line)]));

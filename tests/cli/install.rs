@@ -43,6 +43,9 @@ fn programs_pages_completions_and_the_unit_are_installed_below_the_prefix() {
         ("lib/systemd/system/synod-backup.timer", "\nOnCalendar="),
         ("share/synod/scheduled-backup", "synod backup"),
         ("share/synod/restart-node", "synod ready --all"),
+        ("share/man/man1/synodd.1", "share/doc/synod/docs"),
+        ("share/doc/synod/docs/troubleshooting.md", "\n## "),
+        ("share/doc/synod/docs/reference/node.md", "--data-dir"),
         ("share/doc/synod/THIRD-PARTY-NOTICES", "Roblox Corporation"),
         ("../etc/needrestart/conf.d/synod.conf", "override_rc"),
         ("share/synod/synodd-tls.conf", "\nLoadCredential="),
@@ -87,10 +90,33 @@ fn planned(target: &str, variables: &[(&str, &str)]) -> String {
 fn make_follows_cargo_target_dir() {
     let folder = directory();
     let moved = folder.path().join("all builds").display().to_string();
-    for (target, profile) in [("build", "quick"), ("install", "release"), ("deb", "release"), ("sim", "")] {
+    for (target, profile) in [("build", "suite"), ("install", "release"), ("deb", "release")] {
         let commands = planned(target, &[("CARGO_TARGET_DIR", &moved)]);
         assert!(commands.contains(&format!("\"{moved}/{profile}")), "{commands}");
     }
+}
+
+#[test]
+fn the_cluster_and_the_tests_share_one_build() {
+    let flags = |target| {
+        let commands = planned(target, &[]);
+        let after = commands.split_once("--locked").expect("a Cargo command").1;
+        Vec::from_iter(after.split_whitespace().take(4).map(String::from))
+    };
+    assert_eq!(flags("run-cluster"), flags("test"));
+}
+
+#[test]
+fn clean_spares_the_data_of_other_nodes() {
+    let clone = directory();
+    let files = ["data/3-nodes/1/IDENTITY", "data/IDENTITY", "data/1/IDENTITY"].map(|file| clone.path().join(file));
+    for file in &files {
+        fs::create_dir_all(file.parent().expect("a folder")).expect("created");
+        fs::write(file, "").expect("written");
+    }
+    let makefile = concat!(env!("CARGO_MANIFEST_DIR"), "/Makefile");
+    Command::new("make").args(["-f", makefile, "clean", "CARGO=true"]).current_dir(clone.path()).run().ok();
+    assert_eq!(files.map(|file| file.exists()), [false, true, true]);
 }
 
 #[test]
