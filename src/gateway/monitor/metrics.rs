@@ -105,6 +105,7 @@ impl RequestKind {
     /// The kind of an operation. `None`: its latency is not measured.
     pub fn of(op: &RequestOp) -> Option<RequestKind> {
         match op {
+            _ if op.read_only_txn().is_some() => Some(RequestKind::Read),
             RequestOp::Write(_) | RequestOp::WriteOnce { .. } => Some(RequestKind::Write),
             RequestOp::Get { .. }
             | RequestOp::GetStale { .. }

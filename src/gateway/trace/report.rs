@@ -74,7 +74,7 @@ pub struct Request {
     /// Name of the operation, or of a Redis command in upper case.
     #[serde(flatten, with = "op")]
     pub op: Name,
-    /// The first key that it names.
+    /// The first key that it names, or any one of a transaction that only reads.
     #[serde(flatten, with = "json::key")]
     pub key: Option<Vec<u8>>,
     /// How many keys it names.

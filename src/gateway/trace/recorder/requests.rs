@@ -126,8 +126,16 @@ impl RequestRecord {
 
 impl Requests {
     pub(super) fn begin(&mut self, at: Time, id: RequestId, op: &RequestOp) {
-        let Some((key, keys)) = keys_of(op) else { return };
+        let Some((mut key, keys)) = keys_of(op) else { return };
         let hash = hash(&self.hasher, id);
+        let mut name = op.name();
+        // The libraries send concurrent gets as one transaction. Its first key need not be the one that is read most.
+        if let Some(txn) = op.read_only_txn() {
+            name = "query";
+            if !txn.then.is_empty() {
+                key = txn.then[hash as usize % txn.then.len()].key();
+            }
+        }
         if self.places.len() == OPEN_MAX {
             return;
         }
@@ -147,7 +155,7 @@ impl Requests {
         entry.insert(place);
         // The reply sets the other fields.
         let record = &mut records[place as usize];
-        (record.id, record.at, record.op, record.forwarded) = (id, at, op.name(), None);
+        (record.id, record.at, record.op, record.forwarded) = (id, at, name, None);
         record.keys = u32::try_from(keys).unwrap_or(u32::MAX);
         record.key.clear();
         record.key.extend_from_slice(key);

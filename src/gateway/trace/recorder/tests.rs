@@ -1,9 +1,11 @@
 //! Feeds the recorder as the event loop does.
 
 use super::*;
+use crate::monitor::metrics::RequestKind;
+use crate::trace::report::is_read;
 use bytes::Bytes;
 use synod_paxos::LogTime;
-use synod_proto::kv::{Answer, Done, Previous};
+use synod_proto::kv::{Action, Answer, Done, Op, Previous, Txn};
 use synod_proto::wire::{Code, Outcome, Served, body};
 
 const OWN: NodeId = NodeId(1);
@@ -104,7 +106,7 @@ fn a_snapshot_and_a_false_claim_cost_no_more_than_the_ring() {
 #[test]
 fn a_slow_request_is_remembered_beyond_the_last_thousand() {
     let mut recorder = Recorder::default();
-    let slow = RequestOp::Write(synod_proto::kv::Op::Del { key: Bytes::from_static(b"slow"), want_previous: false });
+    let slow = RequestOp::Write(Op::Del { key: Bytes::from_static(b"slow"), want_previous: false });
     recorder.request(ms(0), id(1, 1), &slow);
     recorder.forwarded(id(1, 1), NodeId(3), 77);
     for request in 0..5000 {
@@ -155,4 +157,20 @@ fn open_requests_are_bounded_and_each_reply_belongs_to_its_request() {
         assert_eq!(request.took_us, (all - request.request) * 1000);
         assert_eq!((&*request.outcome, request.slot), ("leader_lost", None));
     }
+}
+
+#[test]
+fn shared_gets_are_sampled_as_reads() {
+    let gets = ["user", "flags", "flags", "flags"].map(|key| Action::get(Bytes::from(key)));
+    let op = RequestOp::Write(Op::Txn(Txn::default().then(gets).into()));
+    assert_eq!(RequestKind::of(&op), Some(RequestKind::Read));
+    let mut recorder = Recorder::default();
+    for number in 0..400 {
+        recorder.request(ms(1), id(1, number), &op);
+        recorder.reply(ms(2), id(1, number), &written(1), "done");
+    }
+    let requests = recorder.requests();
+    assert!(requests.iter().all(|request| is_read(&request.op)));
+    let flags = requests.iter().filter(|request| request.key.as_deref() == Some(b"flags")).count();
+    assert!((250..350).contains(&flags), "{flags} of 400");
 }
