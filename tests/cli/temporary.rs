@@ -178,6 +178,26 @@ mod slow {
     #[test]
     #[cfg(target_os = "linux")]
     #[ignore = "make test-slow"]
+    fn session_leader_outlives_its_parent() {
+        let place = Place::new();
+        let line = r#"setsid "$0" cluster --temporary --nodes 1 & echo $! >"$1"; wait"#;
+        let noted = support::directory();
+        let file = noted.path().join("pid");
+        let mut shell = Command::new("sh");
+        let mut parent = Process(shell.args(["-c", line, SYNOD]).arg(&file).env("TMPDIR", place.0.path()).start());
+        read_to("deleted", parent.0.stdout.as_mut().unwrap());
+        let cluster = Pid::from_raw(fs::read_to_string(file).unwrap().trim().parse().unwrap()).unwrap();
+        drop(parent.0.stdout.take());
+        parent.0.kill().unwrap();
+        std::thread::sleep(std::time::Duration::from_secs(3));
+        assert!(!place.is_empty(), "the cluster has stopped");
+        kill_process(cluster, Signal::TERM).unwrap();
+        support::wait_for("the directory is removed", || place.is_empty());
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    #[ignore = "make test-slow"]
     fn only_lasting_data_gets_the_tmpfs_warning() {
         let place = Place::new();
         let ports = Ports::reserve();
