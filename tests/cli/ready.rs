@@ -1,6 +1,6 @@
 //! `synod ready`, as health checks and rolling restarts use it.
 
-use crate::support::run::{Ran, Run};
+use crate::support::run::{Ran, Run, synod};
 use crate::support::{TLS, TestCluster, start_cluster};
 
 fn ready(cluster: &TestCluster, arguments: &str) -> Ran {
@@ -74,10 +74,14 @@ fn endpoints_flag_names_the_node() {
     run(&cluster, format!("ready --live --endpoints {dead}")).shows(5, "connection refused");
     run(&cluster, format!("--endpoints {dead} ready")).shows(5, "connection refused");
     run(&cluster, format!("--endpoints {dead} ready --live {local}")).ok();
+    let without_tls = |endpoint: String| synod(["ready", "--timeout", "60s", "--endpoints", &endpoint]).run();
+    cluster.wait_for("the debug port answers", |_| without_tls(live.to_string()).code == Some(0));
+    without_tls(dead.to_string()).shows(5, "connection refused");
     let mut probe = cluster.synod(["ready", "--live"]);
     probe.env("SYNOD_ENDPOINTS", dead.to_string()).env("SYNOD_HTTP_LISTEN", &local).run().ok();
 
     assert!(cluster.kill_node(1));
     cluster.wait_for("node 2 is alone", |cluster| run(cluster, format!("ready --endpoints {live}")).code == Some(1));
     run(&cluster, format!("ready --live --endpoints {live}")).shows(0, "node 2 is alive");
+    without_tls(live.to_string()).shows(1, "not ready");
 }

@@ -1,5 +1,6 @@
 //! Asks a node for its readiness through its client port, as `synod ready --endpoints` and `--all` do.
 
+use super::http;
 use crate::cli::{Global, exit};
 use serde_json::Value;
 use std::io;
@@ -37,8 +38,8 @@ impl From<DebugError> for Obstacle {
 }
 
 /// Succeeds if `property`, which is `ready` or `alive`, holds for a node at the endpoints. Like any command, it needs only
-/// one of them. Returns the exit code.
-pub(super) fn check_endpoints(global: &Global, property: &str) -> io::Result<u8> {
+/// one of them. `path` asks the same over HTTP. Returns the exit code.
+pub(super) fn check_endpoints(global: &Global, property: &str, path: &str) -> io::Result<u8> {
     let mut code = exit::UNREACHABLE;
     for endpoint in &global.endpoints {
         let mut survey = Survey::begin(std::slice::from_ref(endpoint), global.timeout, global.security()?)?;
@@ -51,8 +52,16 @@ pub(super) fn check_endpoints(global: &Global, property: &str) -> io::Result<u8>
                 report(format!("ok: node {} is {property}\n", node.0).as_bytes());
                 return Ok(exit::DONE);
             };
-            print_error(&format!("not {property}: {}", obstacle.reason));
             code = obstacle.code;
+            if code == exit::NOT_DONE {
+                print_error(&obstacle.reason);
+                code = http::check_debug_port(global, endpoint, path).unwrap_or(code);
+            } else {
+                print_error(&format!("not {property}: {}", obstacle.reason));
+            }
+            if code == exit::DONE {
+                return Ok(code);
+            }
         }
     }
     if code == exit::NOT_DONE {

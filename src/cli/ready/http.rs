@@ -1,0 +1,100 @@
+//! Asks a node for `/readyz` or `/livez`, which need no certificate and no user.
+
+use crate::cli::{Global, exit};
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
+use std::time::Duration;
+use synod_client::probe::DEBUG_PORT_OFFSET;
+use synod_command::console::{print_error, report};
+
+/// A node's response has a few headers and one line.
+const RESPONSE_BYTES_MAX: u64 = 16 << 10;
+
+/// Asks the default debug port of the node with this client address. Returns the exit code if a node answers there.
+pub(super) fn check_debug_port(global: &Global, endpoint: &str, path: &str) -> Option<u8> {
+    let mut address = endpoint.to_socket_addrs().ok()?.next()?;
+    address.set_port(address.port().checked_add(DEBUG_PORT_OFFSET)?);
+    // The default debug port listens only on loopback, whichever address of this machine the node has.
+    if UdpSocket::bind((address.ip(), 0)).is_ok() {
+        address.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    print_error(&format!("asking the debug port {address} instead"));
+    Some(check(global, &address.to_string(), path)).filter(|code| matches!(*code, exit::DONE | exit::NO))
+}
+
+/// Returns the exit code.
+pub(super) fn check(global: &Global, address: &str, path: &str) -> u8 {
+    let stream = match connect(address, global.timeout) {
+        Ok(stream) => stream,
+        Err(error) => {
+            print_error(&format!("{address}: {error}"));
+            return exit::UNREACHABLE;
+        }
+    };
+    let mut response = Vec::new();
+    let ended = request(stream, path, global.timeout, &mut response);
+    match (parse(&String::from_utf8_lossy(&response)), ended) {
+        (Some((code, reason)), _) => {
+            report(format!("{reason}\n").as_bytes());
+            code
+        }
+        (None, Err(error)) if error.kind() == io::ErrorKind::WouldBlock => {
+            print_error(&format!("{address} did not answer within {:?}", global.timeout));
+            exit::UNREACHABLE
+        }
+        (None, _) => {
+            print_error(&format!(
+                "{address} does not serve {path}: give a node's --http-listen address or its debug port"
+            ));
+            exit::PROTOCOL
+        }
+    }
+}
+
+/// Connects to the first address of the name that accepts. A wildcard address, as in `--http-listen`, means this machine.
+fn connect(address: &str, timeout: Duration) -> io::Result<TcpStream> {
+    let mut last = Err(io::ErrorKind::NotFound.into());
+    for mut remote in address.to_socket_addrs()? {
+        if remote.ip().is_unspecified() {
+            remote.set_ip(match remote {
+                SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
+                SocketAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
+            });
+        }
+        last = last.or_else(|_: io::Error| TcpStream::connect_timeout(&remote, timeout));
+    }
+    last
+}
+
+/// HTTP/1.0 needs no `Host`, so this works under any name of the node.
+fn request(mut stream: TcpStream, path: &str, timeout: Duration, response: &mut Vec<u8>) -> io::Result<()> {
+    stream.set_read_timeout(Some(timeout))?;
+    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
+    stream.take(RESPONSE_BYTES_MAX).read_to_end(response).map(drop)
+}
+
+/// The exit code and the reason. `None`: this is not a node's response.
+fn parse(response: &str) -> Option<(u8, String)> {
+    let (head, body) = response.split_once("\r\n\r\n")?;
+    let reason = body.lines().next()?.replace(char::is_control, " ");
+    match head.strip_prefix("HTTP/")?.split(' ').nth(1)? {
+        "200" if reason.starts_with("ok: ") => Some((exit::DONE, reason)),
+        "503" => Some((exit::NO, format!("not ready: {reason}"))),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_nodes_response_counts_as_ready() {
+        let code = |response: &str| parse(response).map(|(code, _)| code);
+        assert_eq!(code("HTTP/1.1 200 OK\r\n\r\nok: it leads\n"), Some(exit::DONE));
+        assert_eq!(code("HTTP/1.1 503 Unavailable\r\n\r\nno leader\n"), Some(exit::NO));
+        for other in ["", "HTTP/1.1 200 OK\r\n\r\n<html>", "HTTP/1.1 404 Not Found\r\n\r\nok: x"] {
+            assert_eq!(code(other), None, "{other:?}");
+        }
+    }
+}
