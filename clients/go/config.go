@@ -54,7 +54,8 @@ func New(config Config) (*Client, error) {
 		config.URLs = strings.Split(cmp.Or(os.Getenv("SYNOD_URLS"), defaultURLs), ",")
 	}
 	c := &Client{config: config, created: time.Now(), calls: make(turns, config.CallsMax)}
-	c.lockTurns.byName = map[string]*lockWaiters{}
+	c.lockTurns.byName = map[string]*line{}
+	c.lockTurns.parked = map[*waiter]parkedLease{}
 	for _, text := range config.URLs {
 		address, err := parseURL(text)
 		if err != nil {

@@ -1,12 +1,10 @@
 package synod
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/url"
-	"os"
 	"strings"
 	"sync"
 	"time"
@@ -18,12 +16,6 @@ const (
 	attemptFor = 20
 	lostAfter  = 70
 )
-
-// The longest wait of one lock request. A paused node is noticed only after it.
-const pollMax = 5 * time.Second
-
-// How long a caller that has given up is kept waiting for the revocation of its place in the queue.
-const withdrawalMax = time.Second
 
 // Lease is a lease that a goroutine renews until it is released or lost.
 type Lease struct {
@@ -84,7 +76,8 @@ func (l *Lease) Release() error {
 		return l.verdict()
 	}
 	l.end(nil)
-	return l.client.revoke(l.ID, l.ttl)
+	_, err := l.client.send(context.Background(), l.client.revocation(l.ID, l.ttl))
+	return err
 }
 
 // releaseStrictly also checks the fence, because someone may have deleted the lock since the last renewal.
@@ -116,19 +109,21 @@ func (c *Client) Lease(ctx context.Context, prefix string, ttl time.Duration) (*
 
 // Lock waits in a lock's queue, through any outage, until it has the lock or ctx ends. The lock outlives ctx.
 func (c *Client) Lock(ctx context.Context, name string, options LockOptions) (*Lock, error) {
-	waiters, done := c.lockTurns.of(name)
-	defer done()
-	if err := waiters.enter(ctx, 0); err != nil {
-		return nil, err
+	for {
+		lock, err := c.waitInLine(ctx, name, options)
+		if !errors.Is(err, ErrUnavailable) { // otherwise, the lease has expired, and the place with it
+			return lock, err
+		}
+		if ctx.Err() != nil {
+			return nil, canceled(ctx)
+		}
 	}
-	defer waiters.leave()
-	return c.acquire(ctx, name, options, true)
 }
 
 // TryLock is like [Client.Lock], but fails with [ErrLockHeld] if the lock is taken, and with [ErrUnavailable] in an
 // outage.
 func (c *Client) TryLock(ctx context.Context, name string, options LockOptions) (*Lock, error) {
-	return c.acquire(ctx, name, options, false)
+	return c.claim(ctx, name, options, nil)
 }
 
 // WithLock waits for a lock, calls work, and releases the lock. The context of work also ends when the lock is lost.
@@ -164,64 +159,6 @@ func (c *Client) LockHolder(ctx context.Context, name string) (Holder, error) {
 	return Holder{holder, found.Created}, nil
 }
 
-func (c *Client) acquire(ctx context.Context, name string, options LockOptions, waits bool) (lock *Lock, err error) {
-	host, _ := os.Hostname() // the holder may be empty
-	ttl, id, poll := cmp.Or(options.TTL, 10*time.Second), "", time.Duration(0)
-	if waits {
-		poll = min(ttl/100*renewAfter, pollMax)
-	}
-	defer func() {
-		if lock == nil && id != "" {
-			c.withdraw(id, ttl)
-		}
-	}()
-	for {
-		if err = nil; id == "" {
-			id, _, err = c.grant(ctx, "lock/"+name+"/", ttl)
-		}
-		var claim *response
-		if err == nil {
-			body := object{"holder": cmp.Or(options.Holder, host), "wait_ms": milliseconds(poll), "keep_place": waits}
-			// Each request renews the lease, which keeps the place in the queue.
-			claim, err = c.send(ctx, request{
-				path:           "/v1/locks/" + url.PathEscape(name),
-				body:           body.with("lease", id).encode(),
-				waits:          waits,
-				timeout:        poll + c.config.Timeout,
-				attemptTimeout: poll + c.attemptTimeout(ttl),
-			})
-		}
-		var failure *Error
-		switch {
-		case err == nil && claim.Held:
-			lease := c.keep(id, ttl, claim.sent, IfVersion("lock/"+name, claim.Token))
-			if options.Strict {
-				lease.verdict = sync.OnceValue(func() error { return lease.releaseStrictly(name) })
-			}
-			return &Lock{lease, claim.Token}, nil
-		case err == nil:
-			err = newError(ErrLockHeld, "lock_held", fmt.Sprintf("the lock %q is taken", name))
-		case errors.As(err, &failure) && failure.Code == "no_lease":
-			id, err = "", newError(ErrUnavailable, failure.Code, "the lease expired during the wait for the lock")
-		case !errors.Is(err, ErrUnavailable):
-			return nil, err
-		}
-		if !waits {
-			return nil, err
-		}
-	}
-}
-
-// withdraw revokes the lease of a caller that has given up. In an outage, that goes on in the background.
-func (c *Client) withdraw(id string, ttl time.Duration) {
-	ctx, done := context.WithCancel(context.Background())
-	go func() {
-		defer done()
-		_ = c.revoke(id, ttl) // it expires anyway
-	}()
-	sleep(ctx, withdrawalMax)
-}
-
 func (c *Client) attemptTimeout(ttl time.Duration) time.Duration {
 	return min(c.config.AttemptTimeout, ttl/100*attemptFor)
 }
@@ -242,16 +179,16 @@ func (c *Client) grant(ctx context.Context, prefix string, ttl time.Duration) (s
 
 func opRevoke(id string) Op { return Op{object{"op": "revoke"}.with("lease", id)} }
 
-func (c *Client) revoke(id string, ttl time.Duration) error {
-	body := Txn{Then: []Op{opRevoke(id)}}.body()
-	_, err := c.send(context.Background(), request{path: "/v1/txn", body: body, timeout: min(c.config.Timeout, ttl)})
-	return err
+func opKeepAlive(id string) Op { return Op{object{"op": "keep_alive"}.with("lease", id)} }
+
+func (c *Client) revocation(id string, ttl time.Duration) request {
+	return request{path: "/v1/txn", body: Txn{Then: []Op{opRevoke(id)}}.body(), timeout: min(c.config.Timeout, ttl)}
 }
 
 func (c *Client) keep(id string, ttl time.Duration, renewed time.Time, fence Cond) *Lease {
 	l := &Lease{ID: id, Fence: fence, client: c, ttl: ttl, renewed: renewed}
 	l.ctx, l.end = context.WithCancelCause(context.Background())
-	go l.renew(Txn{If: []Cond{fence}, Then: []Op{{object{"op": "keep_alive"}.with("lease", id)}}}.body())
+	go l.renew(Txn{If: []Cond{fence}, Then: []Op{opKeepAlive(id)}}.body())
 	return l
 }
 

@@ -100,7 +100,7 @@ func TestLimitsOfTurns(t *testing.T) {
 	expect(t, errorOf(client.Get(background, "third")), nil)
 }
 
-func TestSurplusLockWaitersStayInClient(t *testing.T) {
+func TestLockWaitersShareConnections(t *testing.T) {
 	var waiters atomic.Int32
 	opened := make(chan struct{})
 	client := clientOf(t, node(t, func(w http.ResponseWriter, r *http.Request) {

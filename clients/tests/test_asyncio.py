@@ -3,20 +3,22 @@
 import asyncio
 import contextlib
 import functools
+import gc
 import http.client
 import inspect
 import itertools
 import json
 import socket
+import ssl
 import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from unittest.mock import ANY
+from unittest.mock import ANY, create_autospec
 
 import pytest
 import synod
-from harness import ENVIRONMENT, PATIENCE, ROOT, Link, run, wait_for
+from harness import ENVIRONMENT, PATIENCE, ROOT, Cluster, Link, run, wait_for
 from scripted import LOST, done, response, scripted
 from synod.asyncio import Client
 from synod.asyncio._client import Pending
@@ -294,19 +296,56 @@ async def test_limits_of_turns():
 
 
 @in_loop
-async def test_surplus_lock_waiters_stay_in_the_client(cluster):
-    async def job():
-        async with client.lock("crowded"):
-            pass
-
-    async with Client(cluster.urls()) as client:
-        async with client.lock("crowded"):
-            jobs = asyncio.gather(*(job() for _ in range(20)))
-            await until(lambda: len(cluster.read("lock-queue/crowded")) >= 16)
+async def test_parked_waiters_leave_with_few_connections(cluster):
+    cluster.write({"op": "put", "key": "lock/crowded", "value": ""})
+    with Link(cluster) as link:
+        async with Client(link.urls, calls_max=4, attempt_timeout=20) as client:
+            waiters = [asyncio.create_task(client.lock("crowded", ttl=600)) for _ in range(100)]
+            await until(lambda: len(cluster.read("lock-queue/crowded")) == 100)
             with pytest.raises(synod.LockHeldError):
                 await client.lock("crowded", wait=0.1)
-            assert len(cluster.read("lock-queue/crowded")) == 16
-        await jobs
+            await asyncio.gather(*map(cancel, waiters))
+            await until(lambda: not cluster.read("lock-queue/crowded"))
+    assert len(link.accepted) < 60
+
+
+@in_loop
+async def test_dropped_client_closes_its_connections(cluster):
+    with Link(cluster) as link:
+        await Client(link.urls).get("none")
+        gc.collect()
+        await until(lambda: link.open_connections() == 0)
+
+
+@in_loop
+async def test_call_right_after_a_node_has_closed_tls(tmp_path):
+    async def call(delay, client):
+        for _ in range(delay):
+            await asyncio.sleep(0)
+        await client.count()
+
+    with Cluster(tmp_path, size=1) as cluster, scripted(response({"count": 0})) as (spare, _):
+        cluster.secure()
+        cluster.start(0)
+        admin = tmp_path / "certs/user-admin"
+        tls = ssl.create_default_context(cafile=admin / "ca.crt")
+        tls.load_cert_chain(admin / "tls.crt", admin / "tls.key")
+        async with Client(cluster.urls(scheme="https"), tls=tls, timeout=55) as client:
+            await client.count()  # the node is up
+        clients = [Client([cluster.urls(scheme="https"), spare], tls=tls, attempt_timeout=20) for _ in range(6)]
+        for client in clients:
+            await client.count()
+        cluster.kill(0)  # all clients see the end of their connection in the same iteration
+        await asyncio.gather(*map(call, range(6), clients))
+        for client in clients:
+            await client.close()
+
+
+def test_iterators_come_from_async_generator_functions():
+    for owner, name in itertools.product([Client, Client()], ["list", "watch", "follow"]):
+        assert inspect.isasyncgenfunction(getattr(owner, name))
+    with pytest.raises(TypeError, match="key"):
+        create_autospec(Client, instance=True).watch()
 
 
 @in_loop

@@ -124,17 +124,11 @@ def test_follow_yields_revisions_that_arrive_together(monkeypatch):
 
 
 def test_wrong_arguments(client):
-    async def log(_):
-        pass
-
     for cause, call in [
-        ("on_retry", lambda: synod.Client(on_retry=log)),
-        ("SSLContext", lambda: synod.Client(tls="ca.crt")),
         ("SSLContext", lambda: synod.Client("https://127.0.0.1", tls=False)),
         ("calls_max", lambda: synod.Client(calls_max=0)),
         ("positive", lambda: synod.Client(turn_timeout=0)),
         ("not a URL", lambda: synod.Client("http://127.0.0.1/a b")),
-        ("True or False", lambda: next(client.watch("", prefix="config/"))),
         ("limit", lambda: next(client.list(limit=0))),
         ("at is", lambda: client.get("k", at="1&raw")),
         ("TTL", lambda: client.expire("k", 0)),
@@ -143,6 +137,21 @@ def test_wrong_arguments(client):
     ]:
         with pytest.raises((TypeError, ValueError), match=cause):
             call()
+
+
+def test_harmless_mistakes_get_a_warning(client, cluster):
+    async def log(_):
+        pass
+
+    revision = client.put("warned", "")
+    for cause, call in [
+        ("on_retry", lambda: synod.Client(cluster.urls(), on_retry=log).get("warned")),
+        ("SSLContext", lambda: synod.Client(cluster.urls(), tls=True).get("warned")),
+        ("True or False", lambda: next(client.watch("", prefix="warn", after=revision - 1))),
+    ]:
+        with pytest.warns(UserWarning, match=cause) as warnings:
+            assert call().revision == revision
+        assert len([it for it in warnings if it.category is UserWarning]) == 1
 
 
 def test_loose_arguments_of_released_programs(cluster, monkeypatch):

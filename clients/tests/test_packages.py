@@ -1,9 +1,11 @@
 """The packages of `make client-packages` install and work outside the checkout."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
+import zipfile
 from pathlib import Path
 
 import pytest
@@ -42,6 +44,12 @@ def test_pip(source, packages, cluster, tmp_path):
     assert (tmp_path / "app/synod/py.typed").exists()
     run(sys.executable, "-c", "from synod.asyncio import Client", cwd=tmp_path / "app")
     assert_works([sys.executable, "-S", shutil.copy(DRIVERS / "driver.py", tmp_path / "app")], cluster, source)
+
+
+def test_extra_asyncio_installs_aiohttp(packages):
+    with zipfile.ZipFile(packages / f"synod_client-{VERSION}-py3-none-any.whl") as wheel:
+        metadata = wheel.read(f"synod_client-{VERSION}.dist-info/METADATA").decode()
+    assert re.search(r'^Requires-Dist: aiohttp.*extra == "asyncio"', metadata, re.MULTILINE)
 
 
 def npm_install(packages, directory):

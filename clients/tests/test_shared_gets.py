@@ -85,8 +85,18 @@ def test_medium_value_goes_on_sharing(start):
         assert call("gets", "k k") == [SHARED] * 2
 
 
-def test_refusal_by_a_proxy_suspends_sharing(start):
-    with scripted({"/v1/txn": response("", 405), "/v1/keys/k": entry()}) as (url, seen):
+@pytest.mark.parametrize("character", ["語", "\1"])
+def test_size_counts_in_bytes(start, character):
+    shared = b"HTTP/1.1 200 OK\r\nContent-Length: 1200000\r\n\r\n{"
+    with scripted({"/v1/txn": shared, "/v1/keys/k": entry(character * 6000)}) as (url, seen):
+        call = start(url)
+        assert call("gets", "k k") == call("gets", "k k")
+    assert len(seen) == 5
+
+
+@pytest.mark.parametrize("status", [405, 503])
+def test_refusal_by_a_proxy_suspends_sharing(start, status):
+    with scripted({"/v1/txn": response("", status), "/v1/keys/k": entry()}) as (url, seen):
         call = start(url)
         assert call("gets", "k k") == call("gets", "k k") == [ALONE] * 2
     assert len(seen) == 5

@@ -1,5 +1,5 @@
 // Waits that a signal ends. All calls share one listener on a signal, because Node.js warns about more than ten.
-import { setTimeout as sleep } from 'node:timers/promises';
+import { scheduler } from 'node:timers/promises';
 
 /** @type {WeakMap<AbortSignal, { callbacks: Set<() => void>, listener: () => void }>} */
 const subscriptions = new WeakMap();
@@ -37,6 +37,6 @@ function subscribe(signal) {
 export async function pause(mostMs, signal) {
   const own = new AbortController();
   const detach = onAbort(signal, () => own.abort());
-  await sleep(Math.max(0, mostMs) * (1 - Math.random() / 2), undefined, { signal: own.signal }).catch(() => {});
+  await scheduler.wait(Math.max(0, mostMs) * (1 - Math.random() / 2), { signal: own.signal }).catch(() => {});
   detach();
 }

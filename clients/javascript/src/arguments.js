@@ -1,4 +1,5 @@
-// Refuses the arguments that JavaScript would silently ignore.
+// Reports the arguments that JavaScript would silently ignore. A call that can still do its job gets a warning, because
+// programs depend on that. Only one that cannot is refused.
 
 /** The types that each option may have. @type {Record<string, string[]>} */
 const TYPES = {
@@ -18,6 +19,17 @@ const TYPES = {
   urls: ['String', 'URL', 'Array'],
   version: ['Number'],
 };
+// A call works without these options, so a value of another type is ignored.
+const DISPENSABLE = ['callsMax', 'onRetry', 'strict', 'turnTimeoutMs'];
+
+/** @type {Set<string>} */
+const warnings = new Set();
+
+/** Emits each message once. @param {string} message */
+export function warn(message) {
+  if (!warnings.has(message)) process.emitWarning(message, 'SynodWarning');
+  warnings.add(message);
+}
 
 /**
  * Unlike `instanceof`, this also knows the values of another realm, such as that of a test under Jest.
@@ -35,7 +47,7 @@ export function checkType(name, value, ...types) {
 
 /**
  * Checks the options with these names. Callers also pass objects that serve other purposes too, such as a lock for its
- * signal. So another name is refused only if it looks misspelled.
+ * signal. So another name gets a warning only if it looks misspelled.
  * @template {object} T
  * @param {T} options
  * @param {string[]} names
@@ -47,23 +59,39 @@ export function checked(options, ...names) {
   const isIndex = ['number', 'string'].includes(typeof options) && !names.includes('ttlMs');
   if (!options || isIndex) return /** @type {T} */ ({});
   const isMistaken = typeof options !== 'object' || ['AbortSignal', 'Array'].includes(typeOf(options));
-  if (isMistaken && !('signal' in Object(options))) throw new TypeError(`${expected()}, not ${typeOf(options)}`);
+  if (isMistaken && !('signal' in Object(options))) {
+    if (typeof options === 'function') throw new TypeError(`${expected()}, not ${typeOf(options)}`); // it never runs
+    warn(`the options are ignored: ${expected()}, not ${typeOf(options)}`);
+    return /** @type {T} */ ({});
+  }
   for (const [name, value] of Object.entries(options)) {
     if (value === undefined || value === null || names.includes(name)) continue;
-    const isMisspelled = names.some((known) => !(known in options) && stemOf(known) === stemOf(name));
-    if (isMisspelled) throw new TypeError(`unknown option '${name}': ${expected()}`);
+    const meant = names.find((known) => !(known in options) && stemOf(known) === stemOf(name));
+    if (meant) warn(`the unknown option '${name}' is ignored: did you mean '${meant}'?`);
   }
+  let usable = options;
   for (const name of names) {
-    const value = /** @type {Record<string, any>} */ (options)[name];
-    if (value === undefined || value === null || (name === 'tls' && !value)) continue;
-    if (name === 'signal' && typeof value.aborted !== 'boolean') checkType(name, value, 'AbortSignal');
-    if (name in TYPES) checkType(name, value, ...TYPES[name]);
+    if (isUsable(name, /** @type {Record<string, any>} */ (options)[name])) continue;
+    // A spread would lose inherited options.
+    const known = names.map((other) => [other, other === name ? undefined : Reflect.get(usable, other)]);
+    usable = Object.fromEntries(known);
   }
-  return options;
+  return usable;
+}
+
+/** @type {(name: string, value: any) => boolean} */
+function isUsable(name, value) {
+  if (value === undefined || value === null || (name === 'tls' && !value)) return true;
+  if (name === 'signal' && typeof value.aborted !== 'boolean') checkType(name, value, 'AbortSignal');
+  if (!(name in TYPES) || TYPES[name].includes(typeOf(value))) return true;
+  const mistake = `${name} must be of type ${TYPES[name].join(' or ')}, not ${typeOf(value)}`;
+  if (name !== 'tls' && !DISPENSABLE.includes(name)) throw new TypeError(mistake);
+  warn(`${mistake}, so it is ignored`);
+  return name === 'tls'; // it has no effect, but still overrides the variables
 }
 
 /** The name without its case, unit and plural. @type {(name: string) => string} */
-function stemOf(name) {
+export function stemOf(name) {
   return name.toLowerCase().replace(/_|(ms|millis|sec(ond)?s?|s)$/g, '');
 }
 

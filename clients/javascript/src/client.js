@@ -1,9 +1,10 @@
-import { checkType, checked, refuseCallback, typeOf } from './arguments.js';
+import { checkType, checked, refuseCallback, stemOf, typeOf, warn } from './arguments.js';
 import { answerOf, encode, entryOf, escape, textOf, toBytes } from './data.js';
 import { NotDoneError, SynodError, UnknownOutcomeError } from './errors.js';
 import { follow } from './follow.js';
 import { Gets, find } from './gets.js';
-import { Lease, acquire, grant } from './lease.js';
+import { Lease, grant } from './lease.js';
+import { Locks } from './lock.js';
 import { Transport } from './transport.js';
 import { watch } from './watch.js';
 
@@ -25,6 +26,7 @@ const DELETION_KEYS = 500;
 export class Client {
   #transport;
   #gets;
+  #locks;
 
   /**
    * @param {ClientOptions | Urls} [settings] The options, or only the nodes' URLs.
@@ -32,7 +34,7 @@ export class Client {
    */
   constructor(settings = {}, options = undefined) {
     if (typeof settings === 'object' && !['Array', 'URL'].includes(typeOf(settings))) {
-      if (typeOf(options) === 'Object') throw new TypeError('the options are given twice');
+      if (typeOf(options) === 'Object') warn('the second argument is ignored: the first one has the options');
       this.#transport = new Transport(/** @type {ClientOptions} */ (settings));
     } else {
       if (options && typeof options !== 'object') checkType('options', options, 'Object');
@@ -40,6 +42,7 @@ export class Client {
       this.#transport = new Transport({ ...options, urls: /** @type {Urls} */ (settings) });
     }
     this.#gets = new Gets(this.#transport);
+    this.#locks = new Locks(this.#transport);
   }
 
   /**
@@ -65,7 +68,7 @@ export class Client {
    * @returns {Promise<number>}
    */
   async put(key, value, options = {}) {
-    if (options && typeof options !== 'object') checkType('options', options, 'Object');
+    if (options && typeof options !== 'object') checkType('options', options, 'Object'); // it would be no TTL
     const { signal, ...expiry } = checked(options, 'signal'); // the node refuses fields that it does not know
     const result = await this.txn({ then: [{ ...expiry, op: 'put', key, value }] }, { signal });
     onlyAnswer(result);
@@ -82,6 +85,9 @@ export class Client {
   async compareAndSet(key, value, options) {
     const { version, ttlMs, lease, signal } = checked(options, 'version', 'ttlMs', 'lease', 'signal');
     checkType('version', version, 'Number');
+    const isTtl = (/** @type {[string, unknown]} */ [name, value]) => value && stemOf(name) === 'ttl';
+    const misspelled = 'ttlMs' in options ? undefined : Object.entries(options).find(isTtl);
+    if (misspelled) throw new TypeError(`unknown option '${misspelled[0]}': without ttlMs, the key would not expire`);
     // An entry that was read can stand for its version. Its `ttlMs` does not ask for a TTL.
     const expiry = 'revision' in options ? { lease } : { ttlMs, lease };
     const result = await this.txn({ if: [{ key, version }], then: [{ ...expiry, op: 'put', key, value }] }, { signal });
@@ -97,6 +103,7 @@ export class Client {
    * @returns {Promise<boolean>}
    */
   async delete(key, options) {
+    if (Object(options).prefix) warn("the option 'prefix' is ignored: `delete` deletes one key, and `deletePrefix` many");
     return onlyAnswer(await this.txn({ then: [{ op: 'delete', key }] }, options)).found;
   }
 
@@ -238,7 +245,7 @@ export class Client {
     refuseCallback(surplus, 'loop over the result with `for await`');
     const { prefix, after, signal } = checked(options, 'prefix', 'after', 'signal');
     if (prefix && typeof prefix === 'string' && escape(key) === '') {
-      throw new TypeError('prefix must be true or false: pass the prefix itself as the key'); // or it watches all keys
+      warn('this watches every key: prefix must be true or false, and the key is the prefix');
     }
     return watch(this.#transport, `/v1/watch?${prefix ? 'prefix' : 'key'}=${escape(key)}`, { after }, signal);
   }
@@ -275,7 +282,7 @@ export class Client {
    * @returns {Promise<Lock>}
    */
   async lock(name, options = {}, ...surplus) {
-    return /** @type {Lock} */ (await acquire(this.#transport, name, lockOptions(options, surplus), true));
+    return this.#locks.lock(name, lockOptions(options, surplus));
   }
 
   /**
@@ -286,7 +293,7 @@ export class Client {
    * @returns {Promise<Lock | undefined>}
    */
   async tryLock(name, options = {}, ...surplus) {
-    return acquire(this.#transport, name, lockOptions(options, surplus), false);
+    return this.#locks.tryLock(name, lockOptions(options, surplus));
   }
 
   /**

@@ -1,5 +1,5 @@
 // A copy of the keys with a prefix. The changes are read in the background, also while the consumer is busy.
-import { setImmediate as nextIteration } from 'node:timers/promises';
+import { scheduler } from 'node:timers/promises';
 import { onAbort } from './abort.js';
 import { changesOf } from './data.js';
 import { CompactedError } from './errors.js';
@@ -96,7 +96,7 @@ class Mirror {
    */
   async next() {
     for (;;) {
-      await nextIteration(); // timers and sockets get their turn between two copies
+      await scheduler.yield(); // timers and sockets get their turn between two copies
       if (this.#isNew || this.#pending.length > 0) break;
       if (this.#ending) throw this.#ending.error;
       await new Promise((resolve) => (this.#wake = resolve));

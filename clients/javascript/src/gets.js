@@ -2,7 +2,7 @@
 //
 // It is sent after all of them have begun, so each is linearizable. It has one attempt. Every get that it does not
 // answer then sends a request of its own, and so has its own retries and errors.
-import timers from 'node:timers';
+import { scheduler } from 'node:timers/promises';
 import { onAbort } from './abort.js';
 import { readText } from './attempt.js';
 import { encode, entryOf, escape, textOf } from './data.js';
@@ -18,20 +18,17 @@ const KEY_LENGTH_MAX = 256;
 // A larger response is dropped unread, so that no get waits for the transfer of another one's value.
 const RESPONSE_BYTES_MAX = 1 << 20;
 // A longer value may be why a response was dropped.
-const VALUE_LENGTH_MAX = RESPONSE_BYTES_MAX / KEYS_MAX / 2;
+const VALUE_BYTES_MAX = RESPONSE_BYTES_MAX / KEYS_MAX / 2;
 // A longer value delays the others even in a response that fits.
-const SHARED_VALUE_LENGTH_MAX = 1 << 16;
+const SHARED_VALUE_BYTES_MAX = 1 << 16;
 // If more keys than this cannot share, no get tries it for a while.
 const UNSHARED_KEYS_MAX = 1024;
 const SUSPENSION_MS = 10_000;
 
-// The fake timers of a program's tests must not stop its gets.
-const { setImmediate } = timers;
-
 class Batch {
   isOpen = true;
   revision = 0;
-  /** The code of a failure that is no outage. @type {string | undefined} */
+  /** The code of a failure that a lone get may not have. @type {string | undefined} */
   refusal;
   /** @type {Timing} */
   timing = { waitedMs: 0 };
@@ -43,7 +40,7 @@ class Batch {
 
   /** @param {Transport} transport */
   constructor(transport) {
-    setImmediate(() => this.#send(transport));
+    scheduler.yield().then(() => this.#send(transport)); // the fake timers of a program's tests replace `setImmediate`
   }
 
   /**
@@ -75,7 +72,7 @@ class Batch {
       const request = { path: '/v1/txn', body, retries: false, read: readIfSmall, signal: this.#stop.signal };
       // Each get meets the failure again, if it concerns that get.
       reply = await transport.call(request, this.timing).catch((error) => {
-        if (error instanceof NotDoneError && !isOutage(error)) this.refusal = error.code;
+        if (error instanceof NotDoneError && (error.code === 'http' || !isOutage(error))) this.refusal = error.code;
         return undefined;
       });
       if (reply?.result === null) this.refusal = 'too_large';
@@ -88,6 +85,15 @@ class Batch {
 /** @type {(response: IncomingMessage) => Promise<Json | null>} */
 async function readIfSmall(response) {
   return JSON.parse((await readText(response, RESPONSE_BYTES_MAX)) || 'null');
+}
+
+/**
+ * Whether a value takes more than this in a response, where a character takes 1 to 6 bytes.
+ * @type {(found: Json, bytesMax: number) => boolean}
+ */
+function isLarger(found, bytesMax) {
+  const text = found.value ?? found.value_base64 ?? '';
+  return 6 * text.length > bytesMax && (text.length > bytesMax || Buffer.byteLength(JSON.stringify(text)) > bytesMax);
 }
 
 export class Gets {
@@ -118,9 +124,8 @@ export class Gets {
     if (answer?.answer === 'not_found') return undefined;
     if (answer?.answer !== 'found') return this.#getAlone(key, signal, batch);
     answer.key = key;
-    const entry = entryOf(answer, batch.revision);
-    if (entry.value.length > SHARED_VALUE_LENGTH_MAX) this.#exclude(key);
-    return entry;
+    if (isLarger(answer, SHARED_VALUE_BYTES_MAX)) this.#exclude(key);
+    return entryOf(answer, batch.revision);
   }
 
   /** @type {(key: string, signal?: AbortSignal, batch?: Batch) => Promise<Entry | undefined>} */
@@ -129,10 +134,9 @@ export class Gets {
     const isSuspect = batch?.refusal === 'too_large' || this.#unshared.has(key);
     try {
       const found = await find(this.#transport, `/v1/keys/${escape(key)}`, signal, batch && { ...batch.timing });
-      const entry = found && entryOf(found, found.revision);
-      if (entry && entry.value.length > (isSuspect ? VALUE_LENGTH_MAX : SHARED_VALUE_LENGTH_MAX)) this.#exclude(key);
+      if (found && isLarger(found, isSuspect ? VALUE_BYTES_MAX : SHARED_VALUE_BYTES_MAX)) this.#exclude(key);
       else this.#unshared.delete(key);
-      return entry;
+      return found && entryOf(found, found.revision);
     } catch (error) {
       if (error instanceof NotDoneError && error.code === 'forbidden') this.#exclude(key);
       throw error;

@@ -1,9 +1,6 @@
 // Leases that renew themselves, and the locks that rest on them.
-import { hostname } from 'node:os';
-import { checked } from './arguments.js';
-import { encode, escape, textOf } from './data.js';
-import { LockLostError, LostError, SynodError, UnavailableError } from './errors.js';
-import { Semaphore } from './semaphore.js';
+import { encode, textOf } from './data.js';
+import { LockLostError, LostError } from './errors.js';
 
 /** @typedef {import('./data.js').Condition} Condition */
 /** @typedef {import('./transport.js').Transport} Transport */
@@ -20,16 +17,9 @@ import { Semaphore } from './semaphore.js';
 /** @typedef {{ id: string, ttlMs: number, sent: number, strict?: boolean }} Granted */
 
 // Parts of the TTL. They leave time to try three nodes before the lease counts as lost, and time to stop after that.
-const RENEW_AFTER = 0.25;
+export const RENEW_AFTER = 0.25;
 const ATTEMPT = 0.2;
 const LOST_AFTER = 0.7;
-// The longest wait of one lock request. A paused node is noticed only after it.
-const POLL_MS_MAX = 5000;
-// The time to revoke the lease of a caller that has given up, which is enough to pass a silent node. Going on in the
-// background would keep the process alive.
-const WITHDRAWAL = { timeoutMs: 1000, attemptTimeoutMs: 500 };
-// The callers of one client that wait at the cluster for one lock. Each needs a connection.
-const WAITERS_MAX = 16;
 // A longer timer would fire at once.
 const TTL_MS_MAX = 2 ** 31 - 1;
 
@@ -80,7 +70,7 @@ export class Lease {
     this.#ended.abort();
     const timeoutMs = Math.min(this.#transport.timeoutMs, this.#ttlMs);
     if (this.#isStrict) await (this.#verdict ??= this.#releaseStrictly(timeoutMs, wasHeld));
-    else await revoke(this.#transport, this.id, { timeoutMs });
+    else await this.#transport.send({ ...revocation(this.id), timeoutMs }).catch(() => {});
   }
 
   /**
@@ -144,7 +134,7 @@ export class Lock extends Lease {
 }
 
 /** @type {(transport: Transport, ttlMs: number) => number} */
-function attemptMs(transport, ttlMs) {
+export function attemptMs(transport, ttlMs) {
   return Math.min(transport.attemptTimeoutMs, ATTEMPT * ttlMs);
 }
 
@@ -163,52 +153,7 @@ export async function grant(transport, prefix, ttlMs, signal) {
   return { id: textOf(result, 'id'), ttlMs, sent };
 }
 
-/** @type {(transport: Transport, lease: string, times: Partial<typeof WITHDRAWAL>) => Promise<void>} */
-async function revoke(transport, lease, times) {
-  const body = { then: [encode({ op: 'revoke', lease })] };
-  await transport.send({ path: '/v1/txn', body, ...times }).catch(() => {});
-}
-
-/** @type {(transport: Transport, name: string, options: LockOptions, waits: boolean) => Promise<Lock | undefined>} */
-export async function acquire(transport, name, options, waits) {
-  options = checked(options, 'ttlMs', 'holder', 'strict', 'signal');
-  if (!waits) return contend(transport, name, options, waits);
-  const turns = transport.lockTurns.get(name) ?? new Semaphore(WAITERS_MAX);
-  const turn = turns.acquire(options.signal);
-  transport.lockTurns.set(name, turns);
-  if (turn) await turn;
-  try {
-    return await contend(transport, name, options, waits);
-  } finally {
-    turns.release();
-    if (turns.isUnused) transport.lockTurns.delete(name);
-  }
-}
-
-/** @type {(transport: Transport, name: string, options: LockOptions, waits: boolean) => Promise<Lock | undefined>} */
-async function contend(transport, name, { ttlMs = 10_000, holder = hostname(), strict, signal }, waits) {
-  const path = `/v1/locks/${escape(name)}`;
-  const poll = waits ? Math.ceil(Math.min(RENEW_AFTER * ttlMs, POLL_MS_MAX)) : 0;
-  const times = { timeoutMs: poll + transport.timeoutMs, attemptTimeoutMs: poll + attemptMs(transport, ttlMs) };
-  let id, lock;
-  try {
-    do {
-      try {
-        id ??= (await grant(transport, `lock/${name}/`, ttlMs, signal)).id;
-        // Each request renews the lease, which keeps the place in the queue.
-        const body = encode({ lease: id, holder, wait_ms: poll, keep_place: waits });
-        const { result, sent } = await transport.send({ path, body, signal, waits, ...times });
-        if (result.held) lock = new Lock(transport, { id, ttlMs, sent, strict }, name, result.token);
-      } catch (error) {
-        signal?.throwIfAborted();
-        if (error instanceof SynodError && error.code === 'no_lease') {
-          id = undefined;
-          if (!waits) throw new UnavailableError(error.code, 'the lease expired during the wait for the lock');
-        } else if (!(waits && error instanceof UnavailableError)) throw error;
-      }
-    } while (waits && !lock);
-    return lock;
-  } finally {
-    if (id && !lock) await revoke(transport, id, WITHDRAWAL);
-  }
+/** @type {(lease: string) => import('./transport.js').Request} */
+export function revocation(lease) {
+  return { path: '/v1/txn', body: { then: [encode({ op: 'revoke', lease })] } };
 }

@@ -6,7 +6,6 @@ const TIMER_MS_MAX = 2 ** 31 - 1;
 
 /** Admits a fixed number of callers at once, and further ones in the order of their arrival. */
 export class Semaphore {
-  #places;
   #free;
   /** @type {Set<() => void>} */
   #waiting = new Set();
@@ -15,12 +14,7 @@ export class Semaphore {
 
   /** @param {number} places */
   constructor(places) {
-    this.#places = places;
     this.#free = places;
-  }
-
-  get isUnused() {
-    return this.#free === this.#places;
   }
 
   /**

@@ -47,6 +47,7 @@ import { Semaphore } from './semaphore.js';
  * @property {number} waitedMs For turns.
  */
 
+const OPTIONS = ['urls', 'secret', 'tls', 'timeoutMs', 'attemptTimeoutMs', 'onRetry', 'callsMax', 'turnTimeoutMs'];
 const DEFAULT_URLS = 'http://127.0.0.1:7501,http://127.0.0.1:7502,http://127.0.0.1:7503';
 // The cluster remembers an idempotency key for 60 s. A later retry could run the write again.
 const TIMEOUT_MS_MAX = 55_000;
@@ -64,8 +65,6 @@ export class Transport {
   #silentSince;
   #calls;
   #turnTimeoutMs;
-  /** The turns of each lock that has waiters. @type {Map<string, Semaphore>} */
-  lockTurns = new Map();
   /** When an ordinary call last got an answer. */
   #answered = 0;
   /**
@@ -78,7 +77,7 @@ export class Transport {
 
   /** @param {ClientOptions} [options] */
   constructor(options = {}) {
-    checked(options, 'urls', 'secret', 'tls', 'timeoutMs', 'attemptTimeoutMs', 'onRetry', 'callsMax', 'turnTimeoutMs');
+    options = checked(options, ...OPTIONS);
     const { secret, tls, timeoutMs = 10_000, attemptTimeoutMs = 2000, onRetry } = options;
     const callsMax = options.callsMax ?? 64;
     this.#turnTimeoutMs = options.turnTimeoutMs ?? Infinity;
@@ -220,7 +219,7 @@ function inForm(form, plain, ticket, deadline) {
 /** @type {(text: string) => URL} */
 function parseUrl(text) {
   if (text.includes('@')) throw new TypeError("a node's URL has no user or password: set SYNOD_SECRET");
-  if (!/^\s*https?:\/\/[^/?#][^?#]*$/.test(text)) {
+  if (!/^\s*https?:\/\/[^/?#][^?]*$/.test(text)) {
     throw new TypeError(`'${text}' is not a URL such as http://127.0.0.1:7501`);
   }
   return new URL(text);

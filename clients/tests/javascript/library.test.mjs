@@ -1,5 +1,6 @@
 // What is special to the JavaScript library, against scripted nodes.
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { getEventListeners, once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -7,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { json } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { setImmediate as nextIteration, setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
 import { Client, LockLostError } from '../../javascript/src/index.js';
 
 const PATIENT = { timeoutMs: 55_000, attemptTimeoutMs: 55_000 };
@@ -78,23 +80,35 @@ test('turns have limits', async (t) => {
   assert.throws(() => new Client(url, { callsMax: 0 }), RangeError);
 });
 
-test('surplus lock waiters stay in the client', async (t) => {
-  const paths = [];
-  const count = (path) => paths.filter((it) => it === path).length;
-  const opened = new AbortController();
-  const isOpen = once(opened.signal, 'abort');
-  const url = await node(t, async ({ url }) => {
-    paths.push(url);
-    if (url === '/v1/locks/a') await isOpen;
-    return SUCCESS;
+test('parked lock waiters leave with few connections', { timeout: 60_000 }, async (t) => {
+  const stop = new AbortController();
+  const sockets = new Set();
+  const joined = new Set();
+  let leases = 0;
+  let revoked = 0;
+  const server = createServer(async (request, response) => {
+    const body = await json(request);
+    sockets.add(request.socket);
+    if (request.url === '/v1/txn') revoked++;
+    if (request.url === '/v1/locks/a' && joined.add(body.lease).size === 100) stop.abort();
+    if (!body.wait_ms) response.end(JSON.stringify({ held: false, id: String(leases++) }));
   });
-  const client = new Client(url, PATIENT);
-  const jobs = Promise.all(times(40, () => client.withLock('a', { ttlMs: 600_000 }, () => {})));
-  while (count('/v1/locks/a') < 16) await sleep(1);
-  const leases = count('/v1/leases');
-  opened.abort();
-  await jobs;
-  assert.equal(leases, 16);
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close().closeAllConnections());
+  const client = new Client(`http://127.0.0.1:${server.address().port}`, { ...PATIENT, callsMax: 4 });
+  const options = { ttlMs: 600_000, signal: stop.signal };
+  await Promise.all(times(100, () => assert.rejects(client.lock('a', options), { name: 'AbortError' })));
+  assert.ok(revoked > 0 && sockets.size < 60, `${revoked} revocations on ${sockets.size} connections`);
+});
+
+test('fake timers at the import stop no get', { timeout: 60_000 }, async (t) => {
+  const program = `
+    import { mock } from 'node:test';
+    mock.timers.enable();
+    const { Client } = await import('${new URL('../../javascript/src/index.js', import.meta.url)}');
+    console.log((await new Client('${await node(t)}').get('a')).value);`;
+  const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '-e', program]);
+  assert.match(stdout, /blue/);
 });
 
 test('a secret file is found after chdir', async (t) => {
@@ -237,17 +251,37 @@ test('an entry stands only for its version', async (t) => {
   assert.deepEqual(sent.then, [{ op: 'put', key: 'a', value: 'new', lease: 'mine' }]);
 });
 
+test('harmless mistakes get one warning', async (t) => {
+  const url = await node(t);
+  const client = new Client(url, PATIENT);
+  const { mock } = t.mock.method(process, 'emitWarning', () => {});
+  for (const [message, call] of [
+    [/'timeout' is ignored: did you mean 'timeoutMs'/, () => new Client({ urls: url, timeout: 5 }).get('a')],
+    [/onRetry must be/, () => new Client(Object.create({ urls: url, onRetry: false })).get('a')],
+    [/tls must be/, () => new Client({ urls: url, tls: true }).get('a')],
+    [/second argument/, () => new Client({ urls: url }, { timeoutMs: 1 }).get('a')],
+    [/not AbortSignal/, () => client.get('a', AbortSignal.abort())],
+    [/deletePrefix/, () => client.delete('a', { prefix: true })],
+    [/every key/, () => client.watch('', { prefix: 'a' })],
+    [/not Number/, async () => (await client.lease(5000)).release()],
+    [/'ttl' is ignored/, () => client.withLock('a', { ttl: 5000 }, () => {})],
+  ]) {
+    mock.resetCalls();
+    await call();
+    await call();
+    assert.equal(mock.callCount(), 1, String(message));
+    assert.match(mock.calls[0].arguments[0], message);
+  }
+});
+
 test('wrong arguments are refused before a request', async (t) => {
   let requests = 0;
   const url = await node(t, () => ++requests && SUCCESS);
   const client = new Client(url);
   for (const [message, call] of [
-    [/unknown option 'url'/, () => new Client({ url })],
-    [/unknown option 'timeout'/, () => new Client({ urls: url, timeout: 5 })],
     [/urls must be/, () => new Client(7501)],
     [/given twice/, () => new Client(url, { urls: url, timeoutMs: 1 })],
     [/timeoutMs must be/, () => new Client(url, { timeoutMs: '1000' })],
-    [/not AbortSignal/, () => client.get('a', AbortSignal.abort())],
     [/signal must be/, () => client.get('a', { signal: new AbortController() })],
     [/not Number/, () => client.put('a', 'b', 5000)],
     [/unknown option 'ttl'/, () => client.compareAndSet('a', 'b', { version: 0, ttl: 5 })],
@@ -256,10 +290,8 @@ test('wrong arguments are refused before a request', async (t) => {
     [/not undefined/, () => client.deletePrefix()],
     [/ttlMs must be/, () => client.expire('a')],
     [/not Array/, () => client.txn([])],
-    [/prefix must be/, () => client.watch('', { prefix: 'a' })],
     [/not Function/, () => client.watch('a', () => {})],
     [/for await/, () => client.follow('a', {}, () => {})],
-    [/not Number/, () => client.lease(5000)],
     [/only `withLock`/, () => client.lock('a', {}, () => {})],
     [/options and a function/, () => client.withLock('a', () => {})],
   ]) {

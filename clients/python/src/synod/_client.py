@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 from ._data import Entry, Event, Holder, If, Op, Snapshot, TxnResult
 from ._errors import LockHeldError, SynodError
 from ._keys import Keys, Listing
-from ._lease import BaseLease, Keeper, acquire, new_lease
+from ._lease import BaseLease, Keeper, new_lease
+from ._lock import acquire
 from ._settings import Settings
 from ._threads import ThreadRuntime, run
 from ._transport import Transport

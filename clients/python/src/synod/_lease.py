@@ -1,15 +1,14 @@
-"""Leases that renew themselves, and the locks that rest on them."""
+"""Leases that renew themselves."""
 
 from __future__ import annotations
 
 import math
 import os
-import socket
 import threading
 import time
 
-from ._data import If, Json, escape, field, milliseconds, text_of
-from ._errors import LockHeldError, LockLostError, NotDoneError, SynodError, UnavailableError
+from ._data import If, Json, field, milliseconds, text_of
+from ._errors import LockLostError, NotDoneError, SynodError
 from ._runtime import CLEANUP_SECONDS_MAX
 from ._transport import Request, Transport
 
@@ -17,8 +16,6 @@ from ._transport import Request, Transport
 RENEW_AFTER = 0.25
 ATTEMPT = 0.2
 LOST_AFTER = 0.7
-# The longest wait of one lock request, in seconds. A paused node is noticed only after it.
-POLL_MAX = 5.0
 
 
 class Keeper:
@@ -121,7 +118,9 @@ async def grant(transport: Transport, prefix: str, ttl: float, deadline: float |
     return text_of(reply.json, "id"), reply.sent
 
 
-async def revoke(transport: Transport, lease: str, ttl: float, fence: If | None = None) -> Json | None:
+async def revoke(
+    transport: Transport, lease: str, ttl: float, fence: If | None = None, *, needs_turn: bool = False
+) -> Json | None:
     """Revokes a lease, even if the client is closed. The reply, if there is one, says whether `fence` still held."""
     actions = [{"op": "revoke", **field("lease", lease)}]
     body = {"if": [fence.json], "then": actions, "else": actions} if fence else {"then": actions}
@@ -129,7 +128,7 @@ async def revoke(transport: Transport, lease: str, ttl: float, fence: If | None 
     # A second run would find the fence broken by the first.
     request = Request("POST", "/v1/txn", body, once=fence is not None, deadline=deadline)
     try:
-        return (await transport.send_now(request)).json
+        return (await (transport.send(request) if needs_turn else transport.send_now(request))).json
     except SynodError as error:
         if error.code != "closed":
             return None
@@ -144,62 +143,3 @@ async def revoke(transport: Transport, lease: str, ttl: float, fence: If | None 
 async def new_lease(transport: Transport, prefix: str, ttl: float) -> Keeper:
     lease, sent = await grant(transport, prefix, ttl, None)
     return Keeper(transport, lease, ttl, sent, If(field("lease", lease)))
-
-
-async def acquire(
-    transport: Transport, name: str, ttl: float, holder: str | None, wait: float | None, is_strict: bool
-) -> tuple[Keeper, int]:
-    """Waits for a lock, and returns it with its token."""
-    wait = math.inf if wait is None else wait
-    if math.isnan(wait):
-        raise ValueError("wait is a number of seconds, or None")
-    if wait <= 0:
-        return await contend(transport, name, ttl, holder, None, is_strict)
-    until = time.monotonic() + wait
-    with transport.lock_turns().entered(name) as turn:
-        if turn:
-            await turn.wait(wait)
-        # Without a turn, one last request tells a taken lock from an outage.
-        return await contend(transport, name, ttl, holder, until, is_strict)
-
-
-async def contend(
-    transport: Transport, name: str, ttl: float, holder: str | None, until: float | None, is_strict: bool
-) -> tuple[Keeper, int]:
-    """Waits in the cluster's queue. If `until` is None, it tries once."""
-    options = {"holder": socket.gethostname() if holder is None else holder, "keep_place": until is not None}
-    until = until or -math.inf
-    # The last request of a limited wait gets the time of one attempt. Without a wait, the client's timeout applies.
-    deadline = until + transport.settings.attempt_timeout if math.isfinite(until) else None
-    path = "/v1/locks/" + escape(name)
-    lease = None
-    try:
-        while True:
-            error: SynodError
-            try:
-                lease = lease or (await grant(transport, f"lock/{name}/", ttl, deadline))[0]
-                # Each request renews the lease, which keeps the place in the queue.
-                poll = max(0, min(RENEW_AFTER * ttl, POLL_MAX, until - time.monotonic()))
-                body = {**field("lease", lease), **options, "wait_ms": math.ceil(poll * 1000)}
-                request = Request("POST", path, body, is_long_poll=poll > 0)
-                request.deadline = min(time.monotonic() + poll + transport.settings.timeout, deadline or math.inf)
-                request.attempt_timeout = poll + attempt_timeout(transport, ttl)
-                reply = await transport.send_now(request)
-                if reply.json["held"]:
-                    token = reply.json["token"]
-                    fence = If.version("lock/" + name, token)
-                    return Keeper(transport, lease, ttl, reply.sent, fence, is_strict), token
-                error = LockHeldError("lock_held", f"the lock {name!r} is taken")
-            except UnavailableError as failure:
-                error = failure
-            except NotDoneError as failure:
-                if failure.code != "no_lease":
-                    raise
-                lease = None
-                error = UnavailableError(failure.code, "the lease expired during the wait for the lock")
-            if time.monotonic() >= until:
-                raise error
-    except BaseException as failure:
-        if lease and not isinstance(failure, GeneratorExit):  # a coroutine that is being destroyed cannot await
-            await transport.runtime.clean_up(revoke(transport, lease, ttl), CLEANUP_SECONDS_MAX)
-        raise

@@ -8,6 +8,7 @@ import math
 import os
 import re
 import ssl
+import warnings
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -62,7 +63,8 @@ class Settings:
         if not (0 < timeout <= TIMEOUT_MAX and attempt_timeout > 0 and (turn_timeout is None or turn_timeout > 0)):
             raise ValueError(f"timeouts must be positive, and timeout at most {TIMEOUT_MAX:g} s")
         if on_retry and (not callable(on_retry) or inspect.iscoroutinefunction(on_retry)):
-            raise TypeError("on_retry must be an ordinary function, which is not awaited")
+            warnings.warn("on_retry is ignored: it must be an ordinary function, which is not awaited", stacklevel=3)
+            on_retry = None
         if urls is None:
             urls = os.environ.get("SYNOD_URLS") or DEFAULT_URLS
         self.nodes = [Node(url) for url in (urls.split(",") if isinstance(urls, str) else urls)]
@@ -71,7 +73,9 @@ class Settings:
         has_tls = any(node.has_tls for node in self.nodes)
         # gevent and truststore replace the class `ssl.SSLContext`, so a context need not be an instance of it.
         if tls is not None and (tls or has_tls) and not hasattr(tls, "wrap_socket"):
-            raise TypeError("tls must be an ssl.SSLContext; URLs with https:// turn TLS on")
+            if has_tls:
+                raise TypeError("tls must be an ssl.SSLContext, or None for the defaults")
+            warnings.warn("tls is ignored: it must be an ssl.SSLContext, and only https:// turns TLS on", stacklevel=3)
         self.timeout = timeout
         self.attempt_timeout = attempt_timeout
         self.on_retry = on_retry

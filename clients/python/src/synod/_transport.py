@@ -14,10 +14,11 @@ from dataclasses import dataclass
 
 from ._data import Json
 from ._errors import CompactedError, NotDoneError, SynodError, UnavailableError, UnknownOutcomeError
+from ._line import Lines
 from ._retry import Form, Result, State, next_step, transient
 from ._runtime import Flag, Message, NotSentError, Response, Runtime
 from ._settings import Settings
-from ._turns import LockTurns, Turns
+from ._turns import Turns
 
 TICKET_SECONDS_MAX = 30.0
 NETWORK_ERRORS = (OSError, json.JSONDecodeError, UnicodeDecodeError)
@@ -81,7 +82,7 @@ class Transport:
     def _begin_process(self) -> None:
         self.runtime = self._new_runtime(self.settings.calls_max)
         self._turns = Turns(self.settings.calls_max, self.runtime.flag)
-        self._lock_turns = LockTurns(self.runtime.flag)
+        self._lines = Lines(self.runtime.flag)
         self._tickets: deque[Ticket] = deque()  # the newest last; each write takes one, and returns at most one
         self._pid = os.getpid()
 
@@ -116,9 +117,9 @@ class Transport:
         self._forget_parent()
         return await self._retry(request, request.deadline or time.monotonic() + self.settings.timeout)
 
-    def lock_turns(self) -> LockTurns:
+    def lines(self) -> Lines:
         self._forget_parent()
-        return self._lock_turns
+        return self._lines
 
     def leave(self, node: int, error: SynodError | None = None) -> None:
         """Makes later requests begin at another node."""

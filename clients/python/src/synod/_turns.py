@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import contextlib
 import threading
 from collections import OrderedDict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 from ._runtime import Flag
-
-# The callers of one client that wait at the cluster for one lock. Each needs a connection.
-LOCK_WAITERS_MAX = 16
 
 
 class Turns:
@@ -38,27 +34,3 @@ class Turns:
                 first, flag = self._waiting.popitem(last=False)
                 self.running.add(first)
                 flag.set()
-
-
-class LockTurns:
-    """The turns of each lock that has waiters."""
-
-    def __init__(self, new_flag: Callable[[], Flag]) -> None:
-        self._new_flag = new_flag
-        self._mutex = threading.RLock()
-        self._by_name: dict[str, Turns] = {}
-
-    @contextlib.contextmanager
-    def entered(self, name: str) -> Iterator[Flag | None]:
-        """Yields the result of `Turns.enter`."""
-        call = object()
-        with self._mutex:
-            turns = self._by_name.setdefault(name, Turns(LOCK_WAITERS_MAX, self._new_flag))
-            turn = turns.enter(call)
-        try:
-            yield turn
-        finally:
-            with self._mutex:
-                turns.leave(call)
-                if not turns.running:
-                    del self._by_name[name]

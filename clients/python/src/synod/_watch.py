@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import time
+import warnings
 
 from ._data import Event, Json, Snapshot, changes_of, escape
 from ._errors import CompactedError, NotDoneError, UnavailableError
@@ -107,8 +108,8 @@ class Stream:
 
 class Watch:
     def __init__(self, transport: Transport, key: str | bytes, is_prefix: bool, after: int | None) -> None:
-        if is_prefix and isinstance(is_prefix, str | bytes) and not key:  # it would watch every key
-            raise TypeError("prefix is True or False: pass the prefix itself as the key")
+        if is_prefix and isinstance(is_prefix, str | bytes) and not key:
+            warnings.warn("this watches every key: prefix is True or False, and the key is the prefix", stacklevel=3)
         self._closed = transport.closed
         self._stream = Stream(transport, f"{'prefix' if is_prefix else 'key'}={escape(key)}")
         self._after = after

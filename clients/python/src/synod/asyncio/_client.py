@@ -10,12 +10,13 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from .._data import Entry, Event, Snapshot
 from .._errors import LockHeldError, SynodError
 from .._keys import Keys, Listing
-from .._lease import BaseLease, Keeper, acquire, new_lease
+from .._lease import BaseLease, Keeper, new_lease
+from .._lock import acquire
 from .._settings import Settings
 from .._transport import Transport
 from .._watch import Follower, Watch
 from ._gets import Gets
-from ._items import Items
+from ._items import Items, async_generator_function
 from ._runtime import TaskRuntime
 
 if TYPE_CHECKING:
@@ -50,16 +51,19 @@ class Client(Keys):
         """Reads a key, now or as it was at the revision `at`. Returns None if it does not exist."""
         return await (self._gets.get(key) if key and at is None else super().get(key, at=at))
 
+    @async_generator_function
     def list(
         self, prefix: str | bytes = "", *, limit: int | None = None, at: int | None = None
     ) -> AsyncGenerator[Entry, None]:
         """Yields the keys with a prefix in order, or the first `limit` of them, at the current revision or at `at`."""
         return Items(Listing(self._transport, prefix, limit, at))
 
+    @async_generator_function
     def watch(self, key: str | bytes, *, prefix: bool = False, after: int | None = None) -> AsyncGenerator[Event, None]:
         """Yields every change of a key, or of the keys with that prefix, once and in order, through any outage."""
         return Items(Watch(self._transport, key, prefix, after))
 
+    @async_generator_function
     def follow(self, prefix: str | bytes) -> AsyncGenerator[Snapshot, None]:
         """Yields a copy of the keys with a prefix, now and after each change. A slow loop skips outdated copies."""
         return Items(Follower(self._transport, prefix))

@@ -10,9 +10,9 @@ import asyncio
 import time
 
 from .._data import Entry, Json, entry_of, field
-from .._errors import NotDoneError, UnavailableError
+from .._errors import NotDoneError, SynodError, UnavailableError
 from .._keys import find
-from .._transport import Request, Transport
+from .._transport import Request, Transport, encode_json
 
 KEYS_MAX = 64
 # A longer key may be too long for the node, which would refuse the whole transaction.
@@ -20,9 +20,9 @@ KEY_LENGTH_MAX = 256
 # A larger response is dropped unread, so that no get waits for the transfer of another one's value.
 RESPONSE_BYTES_MAX = 1 << 20
 # A longer value may be why a response was dropped.
-VALUE_LENGTH_MAX = RESPONSE_BYTES_MAX // KEYS_MAX // 2
+VALUE_BYTES_MAX = RESPONSE_BYTES_MAX // KEYS_MAX // 2
 # A longer value delays the others even in a response that fits.
-SHARED_VALUE_LENGTH_MAX = 1 << 16
+SHARED_VALUE_BYTES_MAX = 1 << 16
 # If more keys than this cannot share, no get tries it for a while.
 UNSHARED_KEYS_MAX = 1024
 SUSPENSION_SECONDS = 10.0
@@ -36,7 +36,7 @@ class Batch:
         self.loop = asyncio.get_running_loop()
         self.is_open = True
         self.revision = 0
-        self.refusal: str | None = None  # the code of a failure that is no outage
+        self.refusal: str | None = None  # the code of a failure that a lone get may not have
         self._transport = transport
         self._actions: list[Json] = []
         self._answers: list[asyncio.Future[Json | None]] = []
@@ -75,7 +75,7 @@ class Batch:
     def _on_done(self, task: asyncio.Task[None]) -> None:
         running.remove(task)
         error = None if task.cancelled() else task.exception()  # each get meets it again, if it concerns that get
-        if isinstance(error, NotDoneError) and not isinstance(error, UnavailableError):
+        if isinstance(error, SynodError) and (error.code == "http" or not isinstance(error, UnavailableError)):
             self.refusal = error.code
         self._dismiss()
 
@@ -107,10 +107,9 @@ class Gets:
             raise
         if answer and answer["answer"] == "found":
             answer |= action  # for its key
-            entry = entry_of(answer, batch.revision)
-            if len(entry.value) > SHARED_VALUE_LENGTH_MAX:
+            if is_larger(answer, SHARED_VALUE_BYTES_MAX):
                 self._exclude(key)
-            return entry
+            return entry_of(answer, batch.revision)
         if answer and answer["answer"] == "not_found":
             return None
         return await self._get_alone(key, batch)
@@ -125,12 +124,11 @@ class Gets:
             if error.code == "forbidden":
                 self._exclude(key)
             raise
-        entry = entry_of(found, found["revision"]) if found else None
-        if entry and len(entry.value) > (VALUE_LENGTH_MAX if is_suspect else SHARED_VALUE_LENGTH_MAX):
+        if found and is_larger(found, VALUE_BYTES_MAX if is_suspect else SHARED_VALUE_BYTES_MAX):
             self._exclude(key)
         else:
             self._unshared.discard(key)
-        return entry
+        return entry_of(found, found["revision"]) if found else None
 
     def _exclude(self, key: str | bytes) -> None:
         self._unshared.add(key)
@@ -140,3 +138,9 @@ class Gets:
     def _suspend(self) -> None:
         self._unshared.clear()
         self._suspended_until = time.monotonic() + SUSPENSION_SECONDS
+
+
+def is_larger(found: Json, bytes_max: int) -> bool:
+    """Whether a value takes more than this in a response, where a character takes 1 to 6 bytes."""
+    text = found.get("value") or found.get("value_base64", "")
+    return 6 * len(text) > bytes_max and (len(text) > bytes_max or len(encode_json(text).encode()) > bytes_max)

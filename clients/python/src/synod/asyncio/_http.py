@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
+import socket
 import ssl
 from collections.abc import Callable
 from typing import cast
@@ -53,7 +54,7 @@ class Connection(asyncio.BufferedProtocol):
         """Waits until the connection opens, or its buffer grows. With a timeout of 0, the loop polls it once."""
         if self._error:
             raise self._error
-        if self._is_paused and self._transport:
+        if self._is_paused and self._transport and self._socket():
             self._is_paused = False
             self._transport.resume_reading()
         self._waits_until = self._loop.time() + timeout
@@ -64,14 +65,12 @@ class Connection(asyncio.BufferedProtocol):
 
     def is_ready(self) -> bool:
         """Whether the connection is open and has sent everything. A refusal can arrive before that."""
-        return bool(
-            self._transport and not self._transport.is_closing() and not self._transport.get_write_buffer_size()
-        )
+        return bool(self._transport and self._socket() and not self._transport.get_write_buffer_size())
 
     def is_quiet(self) -> bool:
         # The loop may not have run since the node closed the connection.
-        socket = self._transport.get_extra_info("socket") if self._transport and self.is_ready() else None
-        return bool(socket and not self.buffer and not is_readable(socket.fileno()))
+        sock = self._socket()
+        return bool(sock and self.is_ready() and not self.buffer and not is_readable(sock.fileno()))
 
     def interrupt(self) -> None:
         self.close()
@@ -104,6 +103,12 @@ class Connection(asyncio.BufferedProtocol):
         self._error = self._error or exc or EndOfStreamError()
         self._set_timer(math.inf)
         self._wake(self._error)
+
+    def _socket(self) -> socket.socket | None:
+        """In Python 3.10, a TLS transport loses its socket before `connection_lost`, and its methods then fail."""
+        if self._error or not self._transport or self._transport.is_closing():
+            return None
+        return cast("socket.socket | None", self._transport.get_extra_info("socket"))
 
     def _wake(self, error: Exception | None) -> None:
         if self._waiter is None or self._waiter.done():

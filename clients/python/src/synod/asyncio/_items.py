@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
+import inspect
 import types
-from collections.abc import AsyncGenerator
-from typing import Any, Protocol, TypeVar
+from collections.abc import AsyncGenerator, Callable
+from typing import Any, Protocol, TypeVar, cast
 
 # How long a watch keeps its connection after a cancellation. A later step connects again, and misses nothing.
 LINGER_SECONDS = 1.0
 
 T_co = TypeVar("T_co", covariant=True)
+F = TypeVar("F", bound=Callable[..., object])
 
 
 class Source(Protocol[T_co]):
@@ -95,3 +98,29 @@ class Items(AsyncGenerator[T_co, None]):
         if self._opening:
             self._opening.cancel()
         self._source.close()
+
+
+class ItemsFunction:
+    """A method that returns `Items`. Decorators and mocks recognize it with `inspect.isasyncgenfunction`."""
+
+    def __init__(self, function: Callable[..., object]) -> None:
+        functools.update_wrapper(self, function)
+        self._function = function
+        self.__code__ = function.__code__.replace(co_flags=function.__code__.co_flags | inspect.CO_ASYNC_GENERATOR)
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        return types.FunctionType
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._function, name)
+
+    def __get__(self, instance: object, owner: type | None = None) -> object:
+        return self if instance is None else types.MethodType(self, instance)
+
+    def __call__(self, *arguments: object, **options: object) -> object:
+        return self._function(*arguments, **options)
+
+
+def async_generator_function(function: F) -> F:
+    return cast(F, ItemsFunction(function))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import ssl
 import time
 
@@ -26,6 +27,12 @@ class TaskRuntime:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._jobs: set[asyncio.Task[object]] = set()
         self._cleanups: set[asyncio.Task[object]] = set()
+
+    def __del__(self) -> None:
+        """The loop would keep the connections of a client that is dropped without `close`."""
+        if self._loop:
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                self._loop.call_soon_threadsafe(self._pool.close)
 
     async def request(
         self, node: Node, tls: ssl.SSLContext | None, message: Message, patience: float, deadline: float

@@ -1,0 +1,7 @@
+module workload
+
+go 1.23
+
+require synod.invalid/synod v0.9.0
+
+replace synod.invalid/synod => ../../../go
