@@ -7,6 +7,8 @@ import { Client } from '../../clients/javascript/src/index.js';
 
 const KEYS = Array.from({ length: 256 }, (_, number) => `bench/${number}`);
 const VALUE = 'x'.repeat(256);
+// A load runs for so long before it is measured, because a call takes up to twice the CPU time until V8 has optimized it.
+const WARM_UP_SECONDS = 4;
 
 /** @type {(store: string, address: string) => Record<'put' | 'get', (key: string) => Promise<unknown>>} */
 function callsOf(store, address) {
@@ -29,16 +31,24 @@ const [store, address, load, tasks, seconds] = process.argv.slice(2);
 const calls = callsOf(store, address);
 await Promise.all(KEYS.map(calls.put));
 
+/** Returns the number of calls. @type {(span: number) => Promise<number>} */
+async function run(span) {
+  const until = performance.now() + span * 1000;
+  let done = 0;
+  async function repeat() {
+    while (performance.now() < until) {
+      await calls[load](KEYS[Math.floor(Math.random() * KEYS.length)]);
+      done++;
+    }
+  }
+  await Promise.all(Array.from({ length: Number(tasks) }, repeat));
+  return done;
+}
+
+await run(WARM_UP_SECONDS);
 const began = performance.now();
 const cpu = process.cpuUsage();
-let done = 0;
-async function repeat() {
-  while (performance.now() < began + seconds * 1000) {
-    await calls[load](KEYS[Math.floor(Math.random() * KEYS.length)]);
-    done++;
-  }
-}
-await Promise.all(Array.from({ length: Number(tasks) }, repeat));
+const done = await run(Number(seconds));
 const { user, system } = process.cpuUsage(cpu);
 console.log(`${(done * 1000) / (performance.now() - began)} ${(user + system) / done}`);
 process.exit(0);

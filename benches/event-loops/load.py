@@ -11,6 +11,8 @@ from typing import Any
 
 KEYS = [b"bench/%d" % number for number in range(256)]
 VALUE = b"x" * 256
+# A load runs for so long before it is measured, so that connections are open and the interpreter has adapted.
+WARM_UP_SECONDS = 1.0
 
 
 def client_of(store: str, address: str) -> Any:
@@ -36,12 +38,18 @@ async def repeat(client: Any, load: str, until: float) -> int:
     return calls
 
 
+async def run(client: Any, load: str, tasks: int, seconds: float) -> int:
+    until = time.monotonic() + seconds
+    return sum(await asyncio.gather(*(repeat(client, load, until) for _ in range(tasks))))
+
+
 async def main(store: str, address: str, load: str, tasks: str, seconds: str) -> None:
     async with client_of(store, address) as client:
         await asyncio.gather(*(client.put(key, VALUE) for key in KEYS))
+        await run(client, load, int(tasks), WARM_UP_SECONDS)
         began = time.monotonic()
         cpu = time.process_time()
-        calls = sum(await asyncio.gather(*(repeat(client, load, began + float(seconds)) for _ in range(int(tasks)))))
+        calls = await run(client, load, int(tasks), float(seconds))
         print(calls / (time.monotonic() - began), (time.process_time() - cpu) * 1e6 / calls)
 
 

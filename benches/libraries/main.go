@@ -20,6 +20,9 @@ import (
 
 const keys = 1024
 
+// A load runs for so long before it is measured, so that connections are open and the heap has its size.
+const warmUp = time.Second
+
 var value = strings.Repeat("x", 256)
 
 func check(err error) {
@@ -111,6 +114,7 @@ func main() {
 	db := open(os.Args[1], strings.Split(os.Args[2], ","))
 	fill(ctx, db)
 	operations := operationsOf(ctx, db, os.Args[3], must(strconv.Atoi(os.Args[4])))
+	repeat(operations, time.Now().Add(warmUp))
 
 	start := time.Now()
 	latencies := repeat(operations, start.Add(must(time.ParseDuration(os.Args[5]))))
