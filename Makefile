@@ -47,6 +47,8 @@
 ## Other checks
 ##   make mutants [SAMPLE=n] [SEED=n] [SINCE=commit]    plant bugs in src/paxos, and fail if its unit tests miss one
 ##   make test-interface                                compare the public Rust interface with that of the last release; needs Python
+##   make test-released-libraries                       the library tests of every release with today's libraries, and a workload beside the last one
+##   make test-oldest-python                            the Python library on its oldest version, from `.ci/install oldest-python`
 ##   make test-unit PACKAGES="gateway node" [FILTER=word]   the unit tests of these packages of src/
 ##   make lint-apps                                     Ruff, ESLint and RuboCop on the job applications of test-clients
 ##   make scripts                                       record the golden scripts again; review the diff
@@ -110,6 +112,7 @@ APP_LINTERS = $(CURDIR)/target/app-linters
 GENERATORS = $(CURDIR)/target/generators
 # What checks and packages the libraries in clients/.
 CLIENT_TOOLS = $(CURDIR)/target/client-tools
+OLDEST_PYTHON_TOOLS = $(CURDIR)/target/oldest-python-tools
 # Make splits paths at spaces, so a rule that installs into one of these folders could delete another one.
 PLAIN_PATH = $(if $(word 2,$(CURDIR)),$(error this target needs a clone at a path without spaces))
 
@@ -259,12 +262,31 @@ test-members:
 test-recipes:
 	$(TEST) --test all recipes:: -- --ignored --test-threads=4
 
-.PHONY: test-libraries lint-clients client-packages
+.PHONY: test-libraries test-released-libraries test-oldest-python lint-clients client-packages
 # The scenario mostly waits, so the other tests run beside it.
 test-libraries: $(CLIENT_TOOLS)/installed
 	$(TEST) --test all --no-run
 	BUILT=$(TESTED) CLIENT_TOOLS=$(CLIENT_TOOLS) $(CLIENT_TOOLS)/python/bin/python -B -m pytest -q -p no:cacheprovider \
 		--timeout 600 -n 3 --dist loadfile $(if $(FILTER),-k '$(FILTER)') clients/tests
+
+test-released-libraries: $(CLIENT_TOOLS)/installed
+	$(TEST) --test all --no-run
+	tests/upgrade/libraries $(CLIENT_TOOLS) $(TESTED) all-tests beside
+
+# The pinned FastAPI does not install on that Python.
+test-oldest-python: $(OLDEST_PYTHON_TOOLS)/installed
+	$(TEST) --test all --no-run
+	BUILT=$(TESTED) $(OLDEST_PYTHON_TOOLS)/bin/python -B -m pytest -q -p no:cacheprovider --timeout 600 \
+		-k 'not [go] and not [javascript] and not fastapi' $(patsubst %,clients/tests/test_%.py,asyncio blocking calls fixture requests retries shared_gets)
+
+$(OLDEST_PYTHON_TOOLS)/installed: clients/tools/requirements.txt target/oldest-python/installed
+	$(PLAIN_PATH)
+	target/oldest-python/bin/python -m venv --clear $(OLDEST_PYTHON_TOOLS)
+	$(OLDEST_PYTHON_TOOLS)/bin/pip install --quiet --no-cache-dir --disable-pip-version-check -c $< pytest pytest-timeout
+	touch $@
+
+target/oldest-python/installed:
+	@echo "the oldest Python is missing: run .ci/install oldest-python" >&2; exit 1
 
 lint-clients: $(CLIENT_TOOLS)/installed $(CLIENT_TOOLS)/staticcheck
 	clients/tools/lint $(CLIENT_TOOLS)
