@@ -27,7 +27,7 @@
 ##   make test-slow                                     the slowest tests of units, boundaries and refusals, and the examples in rustdoc
 ##   make lessons                                       test the shrinker, and that the simulator notices the rule of every lesson
 ##   make soak [SEEDS=2000]                             the simulator with seeds 1 to SEEDS
-##   make model                                         the model checker: over 20 million states
+##   make model                                         the model checker with over 20 million states, and the explorer with 300,000 seeds
 ##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
 ##   make test-cost [RECORD=1]                          fail if a command's instructions differ by 5% from the record; needs valgrind
 ##   make test-upgrade [UPGRADE_FROM=0.7.0]             upgrade a cluster of each release under load; run the last release's libraries and recipes
@@ -45,10 +45,12 @@
 ##   make test-prometheus [PROMETHEUS=prometheus]       evaluate the dashboard and alert queries
 ##
 ## Other checks
-##   make mutants [SAMPLE=n] [SEED=n] [SINCE=commit]    plant bugs in src/paxos, and fail if its unit tests miss one
+##   make mutants [SAMPLE=n] [SEED=n] [SINCE=commit]    plant bugs in src/paxos, and fail if its tests miss one
 ##   make test-interface                                compare the public Rust interface with that of the last release; needs Python
 ##   make test-released-libraries                       the library tests of every release with today's libraries, and a workload beside the last one
 ##   make test-oldest-python                            the Python library on its oldest version, from `.ci/install oldest-python`
+##   make test-model                                    the model checker's small worlds; both searches must notice broken rules
+##   make test-checker                                  the unit tests of the linearizability checker
 ##   make test-unit PACKAGES="gateway node" [FILTER=word]   the unit tests of these packages of src/
 ##   make lint-apps                                     Ruff, ESLint and RuboCop on the job applications of test-clients
 ##   make scripts                                       record the golden scripts again; review the diff
@@ -224,7 +226,7 @@ torture: build
 # simulator and the lab, whose unit tests are left to test-all.
 test: export RUST_TEST_THREADS ?= $(shell expr 3 '*' "$$(getconf _NPROCESSORS_ONLN)")
 test:
-	$(TEST) --no-fail-fast $(PRODUCT) --lib --examples --test all
+	$(TEST) --no-fail-fast $(PRODUCT) --lib --examples --test all --test explore
 
 test-all: test
 	$(MAKE) -j1 test-unit PACKAGES="workload sim lab" test-members test-recipes test-libraries test-generated test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
@@ -392,8 +394,16 @@ $(APP_LINTERS)/installed: $(wildcard tests/redis/clients/lint/*)
 sim: build
 	@$(SYNOD) sim $(if $(SEED),--seed $(SEED),--duration $(or $(DURATION),60s)) $(FLAGS)
 
+# These select the packages of `make test`, so that they share its build.
 model:
-	MODEL=all $(TEST) --test model -- --nocapture
+	MODEL=all SEEDS=300000 SEED= $(TEST) $(PRODUCT) --test model --test explore -- --include-ignored --nocapture
+
+.PHONY: test-model test-checker
+test-model:
+	$(TEST) $(PRODUCT) --test model --test explore -- --include-ignored --skip lemmas_hold
+
+test-checker:
+	@$(MAKE) --no-print-directory test-unit PACKAGES=workload FILTER=check::
 
 .PHONY: mutants
 mutants:

@@ -12,6 +12,9 @@
 //! * `chosen-needs-quorum`: An entry is chosen once a quorum has accepted it at this ballot, durably.
 //! * `one-entry-per-ballot`: `open` keeps the one entry of a slot until it is chosen, and a retry sends the same bytes.
 //!
+//! So every quorum of disks has what a leader has counted a quorum for: its promise (`every-quorum-has-promise`), and
+//! each chosen entry, as chosen or at a ballot no lower than the one that chose it (`every-quorum-has-chosen`).
+//!
 //! Not here: durability, time, elections (`election`), the clients that wait for an entry.
 
 pub(crate) use super::promises::QuorumReport;

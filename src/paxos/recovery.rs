@@ -8,6 +8,8 @@
 //!   that no other answer calls outdated.
 //! * `recover-before-votes`: The node votes again after it has stored the highest promise and the highest votes of the
 //!   answers, and has stored as chosen every entry that they know to be chosen.
+//! * `recovered-disk-has-chosen`: A restart after the recovery reports every entry that was chosen before the loss.
+//! * `every-quorum-knows-loss`: After the recovery, every quorum has another node whose disk names the new incarnation.
 //!
 //! Not here: how the loss is noticed and the incarnation chosen (`machine`), what peers answer (`replica`).
 

@@ -1,4 +1,6 @@
 //! The replica as an acceptor: promises, votes and refusals, and the failure and restart of the acceptor.
+//! Invariant:
+//! * `last-record-is-chosen`: Once a node knows a slot to be chosen, the slot's last record in its log holds that entry.
 
 use super::slow_disk::VoteLag;
 use super::{AcceptorState, DiskClaim, Proposer, Replica, Thresholds};

@@ -1,10 +1,9 @@
 //! Tests of whole replicas.
 //!
 //! * `cluster` runs several replicas, and `checker` checks the invariants after each of their steps.
-//! * `under_faults` drives a cluster with seeded random faults.
 //! * `single` gives one replica hand-made messages. The other modules play chosen schedules on a cluster.
 //!
-//! All seeds are fixed, so that `make mutants` gives the same verdict every time.
+//! Not here: random schedules (`tests/explore`).
 
 mod catch_up;
 mod checker;
@@ -16,7 +15,6 @@ mod reads;
 mod recovery;
 mod replication;
 mod single;
-mod under_faults;
 
 use super::*;
 use crate::election::Timing;

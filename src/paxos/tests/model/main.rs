@@ -51,7 +51,7 @@ fn now() -> Instant {
     Instant::now()
 }
 
-/// Worlds for `make test`: seconds.
+/// Worlds for `make test-model`: seconds.
 fn small_worlds() -> Vec<World> {
     vec![
         World { leads: true, ..World::new("two slots, a leader from the beginning", 2) },
