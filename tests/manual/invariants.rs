@@ -184,6 +184,7 @@ fn every_test_script_check_and_lesson_of_the_register_exists() {
     let is_test = |name: &str| tests.contains(name);
     let folders = ["tests/scripts", "tests/scripts/old_versions"];
     let is_script = |name: &str| folders.iter().any(|folder| exists(&format!("{folder}/{name}.script")));
+    let explorer: String = sources(&["src/paxos/tests/explore"]).iter().map(read).collect();
     let rows = register();
     for Row { name, noticed_by, .. } in &rows {
         assert!(!noticed_by.is_empty(), "{name}: what notices that it is broken?");
@@ -193,6 +194,11 @@ fn every_test_script_check_and_lesson_of_the_register_exists() {
         let (has_check, has_lesson) = (noticed_by.contains("simulator"), noticed_by.contains("lesson"));
         assert_eq!(has_check, checks().contains(name.as_str()), "{name}: the simulator");
         assert_eq!(has_lesson, LESSONS.iter().any(|lesson| lesson.name == *name), "{name}: the lesson");
+        assert_eq!(noticed_by.contains("explorer"), explorer.contains(&format!("\"{name}: ")), "{name}: the explorer");
+    }
+    // Shorter names with an underscore are fields and modules.
+    for test in quoted(&read("docs/internals/safety.md")).filter(|text| text.matches('_').count() > 1) {
+        assert!(is_test(test) || is_script(test), "safety.md: there is no test or script {test}");
     }
     let page = read("docs/internals/invariants.md");
     let (_, mistakes) = page.split_once("\n## Mistakes").expect("a list of mistakes");

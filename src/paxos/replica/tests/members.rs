@@ -30,6 +30,13 @@ fn recovered_voter_helps_to_replace_a_dead_one() {
 }
 
 #[test]
+fn switch_writes_the_watermark() {
+    let mut cluster = Cluster::led(small_window());
+    change(&mut cluster, &[1, 2], &[3]);
+    assert_eq!([1, 2].map(|id| cluster.node(id).durable.learner().chosen_upto()), [Slot(3); 2]);
+}
+
+#[test]
 fn removed_leader_is_replaced_at_once() {
     let mut cluster = Cluster::led(Config { read_lease_ppm: Some(200), ..small_window() });
     change(&mut cluster, &[2, 3], &[]);

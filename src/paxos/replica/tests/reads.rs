@@ -123,6 +123,21 @@ fn lease_blocks_rivals_until_it_expires() {
     cluster.elect(2);
 }
 
+/// The lost incarnation may have gone on running, and granting leases, until the witnesses heard of the new one.
+#[test]
+fn lease_wait_begins_again_after_a_recovery() {
+    let mut cluster = with_leases();
+    cluster.lose_state(3, 0);
+    cluster.skip(LEASE);
+    cluster.settle();
+    assert!(cluster[3].votes());
+    cluster.inject(2, 3, prepare(ballot(2, 2)));
+    assert_eq!(cluster[3].promised(), ballot(1, 1));
+    cluster.skip(LEASE);
+    cluster.inject(2, 3, prepare(ballot(2, 2)));
+    assert_eq!(cluster[3].promised(), ballot(2, 2));
+}
+
 #[test]
 fn campaign_waits_for_a_dead_leaders_lease() {
     let mut cluster = with_leases();
