@@ -134,8 +134,7 @@ impl Acceptor {
         }
         self.promised = ballot;
         self.log_time = self.log_time.max(entry.stamp);
-        let (entry, is_copy) = (entry.clone(), false);
-        self.hold(slot, Vote { ballot, entry, is_copy });
+        self.hold(slot, Vote { ballot, entry: entry.clone(), is_copy: false });
         Ok(Change::New)
     }
 
@@ -192,13 +191,13 @@ impl Acceptor {
         }
         self.promised = self.promised.max(ballot); // `accepting-raises-promise`
         self.log_time = self.log_time.max(entry.stamp);
-        let (entry, is_copy) = (entry.clone(), true);
-        self.hold(slot, Vote { ballot, entry, is_copy });
+        self.hold(slot, Vote { ballot, entry: entry.clone(), is_copy: true });
         true
     }
 
     fn hold(&mut self, slot: Slot, vote: Vote) {
-        let (ballot, promised) = (vote.ballot, self.promised);
+        let ballot = vote.ballot;
+        let promised = self.promised;
         assert!(ballot <= promised, "accepting-raises-promise: slot {slot} accepted at {ballot}, promised {promised}");
         self.bytes += vote.entry.body.len();
         if let Some(before) = self.accepted.insert(slot, vote) {

@@ -118,11 +118,13 @@ impl Election {
     pub fn follow(&mut self, ballot: Ballot, now: Time) -> bool {
         let is_news = self.following != Some(ballot);
         self.following = Some(ballot);
-        match is_news {
-            true => self.heard = Heard::new(now),
-            false => self.heard.hear(now),
+        if is_news {
+            self.heard = Heard::new(now);
+        } else {
+            self.heard.hear(now);
         }
-        (self.tries, self.ballot_sync) = (0, Duration::ZERO);
+        self.tries = 0;
+        self.ballot_sync = Duration::ZERO;
         self.wait_for_leader(self.heard.at());
         is_news
     }
@@ -139,7 +141,8 @@ impl Election {
     pub fn lead(&mut self, ballot: Ballot, now: Time) {
         self.following = Some(ballot);
         self.heard = Heard::new(now);
-        (self.tries, self.ballot_sync) = (0, Duration::ZERO);
+        self.tries = 0;
+        self.ballot_sync = Duration::ZERO;
         self.set_deadline(Time(u64::MAX));
     }
 

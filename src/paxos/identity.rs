@@ -196,7 +196,9 @@ mod tests {
 
     #[test]
     fn only_the_newest_stored_incarnation_counts() {
-        let (a, b, c) = (NodeId(1), NodeId(2), NodeId(3));
+        let a = NodeId(1);
+        let b = NodeId(2);
+        let c = NodeId(3);
         let incarnation = |generation, token| Incarnation { generation, token };
         let vote = |incarnation, list: &[(NodeId, u32)]| Voter { incarnation, generations: list.into() };
         let mut known = Incarnations::new(a, incarnation(1, 10));
@@ -226,7 +228,8 @@ mod tests {
 
     #[test]
     fn new_incarnation_clears_the_highest_vote() {
-        let (a, b) = (NodeId(1), NodeId(2));
+        let a = NodeId(1);
+        let b = NodeId(2);
         let incarnation = |generation| Incarnation { generation, token: 7 };
         let mut known = Incarnations::new(a, incarnation(1));
         known.know(b, incarnation(1));

@@ -173,7 +173,8 @@ mod tests {
     fn witnesses_intersect_every_quorum() {
         for members in 1..=9_usize {
             let membership = Membership::founding((1..=members as u16).map(NodeId));
-            let (quorum, witnesses) = (membership.quorum(), membership.witnesses());
+            let quorum = membership.quorum();
+            let witnesses = membership.witnesses();
             // Among the `members - 1` peers, the witnesses overlap the other members of any quorum. Any two sets of
             // witnesses overlap, too.
             assert!(quorum - 1 + witnesses > members - 1, "{members} members");

@@ -321,9 +321,10 @@ impl fmt::Display for Note {
             Note::Follows { ballot } => write!(f, "follower of {}, ballot={ballot}", ballot.node),
             Note::StepsDown { ballot, reason } => write!(f, "steps down, ballot={ballot}: {reason}"),
             Note::LostElection { ballot, reason, backoff, in_pre_vote, tries } => {
-                match in_pre_vote {
-                    true => write!(f, "pre-vote failed,")?,
-                    false => write!(f, "election lost, ballot={ballot}")?,
+                if *in_pre_vote {
+                    write!(f, "pre-vote failed,")?;
+                } else {
+                    write!(f, "election lost, ballot={ballot}")?;
                 }
                 write!(f, " tries={tries} backoff={}ms: {reason}", backoff.as_millis())
             }

@@ -57,10 +57,12 @@ impl Promises {
         if !follows {
             return false; // an earlier part was lost, and the next attempt resends all parts
         }
-        let (is_last, attempt) = (part.is_last, part.attempt);
+        let is_last = part.is_last;
+        let attempt = part.attempt;
         parts.push(part);
         if is_last {
-            let (began, first) = (parts[0].attempt, parts[0].first);
+            let began = parts[0].attempt;
+            let first = parts[0].first;
             assert!(
                 (began, first) == (attempt, self.from_slot),
                 "promise-is-one-moment: attempt {attempt} of {from} began as attempt {began} at slot {first}"
@@ -103,7 +105,8 @@ impl Promises {
             for part in parts {
                 report.promised = report.promised.max(part.ballot);
                 if part.chosen_upto > report.chosen_upto {
-                    (report.chosen_upto, report.chosen_upto_at) = (part.chosen_upto, Some(*node));
+                    report.chosen_upto = part.chosen_upto;
+                    report.chosen_upto_at = Some(*node);
                 }
                 part.accepted.iter().for_each(|accepted| report.add(accepted, rules));
             }

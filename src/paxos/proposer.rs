@@ -178,7 +178,8 @@ impl Phase2 {
             return None;
         }
         let open = self.open.get_mut(&slot)?;
-        (self.sent_upto, open.sent_at) = (slot, now);
+        self.sent_upto = slot;
+        open.sent_at = now;
         Some((slot, open.entry.clone()))
     }
 

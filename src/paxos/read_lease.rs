@@ -105,8 +105,11 @@ impl Grants {
 
     /// Grants the leader of `ballot` a lease from now on. True for the first lease at this ballot.
     pub fn grant(&mut self, ballot: Ballot) -> bool {
-        let Some(clock) = self.clock.filter(|_| !self.length.is_zero()) else {
-            // Either leases are off, or the clock has not been read yet and every PREPARE is blocked anyway.
+        if self.length.is_zero() {
+            return false;
+        }
+        let Some(clock) = self.clock else {
+            // The clock has not been read yet, so every PREPARE is blocked anyway.
             return false;
         };
         let until = clock + self.length;
@@ -137,8 +140,7 @@ impl Grants {
             return None;
         }
         let (Some(clock), Some(bound_until)) = (self.clock, self.bound_until) else {
-            let (holder, left) = (None, self.length);
-            return Some(BlockingReadLease { holder, left });
+            return Some(BlockingReadLease { holder: None, left: self.length });
         };
         let others = self.to.iter().filter(|(node, _)| **node != asker);
         let others = others.map(|(node, grant)| (grant.until, Some(*node)));

@@ -308,7 +308,8 @@ mod tests {
 
     #[test]
     fn overlapping_pauses_end_independently() {
-        let (ms, second) = (Time::from_millis, Duration::from_secs(1));
+        let ms = Time::from_millis;
+        let second = Duration::from_secs(1);
         for (long, short) in [(Pauser::Peer, Pauser::Own), (Pauser::Own, Pauser::Peer)] {
             let mut heard = Heard::new(ms(100));
             heard.allow_silence(long, ms(100), 2 * second);
@@ -358,7 +359,8 @@ mod tests {
 
     #[test]
     fn quorum_times_out_with_its_oldest_answer() {
-        let (ms, timeout) = (Time::from_millis, Duration::from_millis(100));
+        let ms = Time::from_millis;
+        let timeout = Duration::from_millis(100);
         let members = Membership::founding((1..=5).map(NodeId));
         let mut heard = LastHeard::all(&members, ms(10));
         assert_eq!(heard.quorum_until(&members, timeout), ms(110));

@@ -29,7 +29,8 @@ impl Time {
 /// The first of some deadlines. It compiles to a fraction of the instructions of `flatten().min()`.
 #[inline]
 pub fn earliest<const N: usize>(deadlines: [Option<Time>; N]) -> Option<Time> {
-    let (mut first, mut is_any) = (Time(u64::MAX), false);
+    let mut first = Time(u64::MAX);
+    let mut is_any = false;
     for deadline in &deadlines {
         first = first.min(deadline.unwrap_or(Time(u64::MAX)));
         is_any |= deadline.is_some();
@@ -99,7 +100,8 @@ impl SuspendDetector {
         let Some((earlier, earlier_clock)) = self.last.replace((now, clock)) else {
             return false;
         };
-        let (awake, passed) = (now.since(earlier), clock.since(earlier_clock));
+        let awake = now.since(earlier);
+        let passed = clock.since(earlier_clock);
         // Allow a quarter more, because the simulator runs the two clocks at different rates.
         if passed <= awake + awake / 4 + SUSPEND_MIN {
             return false;
@@ -133,7 +135,8 @@ mod tests {
 
     #[test]
     fn a_suspend_is_detected_when_only_one_clock_advances() {
-        let (at, boot) = (Time::from_millis, |ms: u64| Boottime(ms * 1_000_000));
+        let at = Time::from_millis;
+        let boot = |ms: u64| Boottime(ms * 1_000_000);
         let mut suspends = SuspendDetector::default();
         assert!(!suspends.read(at(10), boot(70_000)), "the clocks have different origins");
         assert!(!suspends.read(at(20), boot(70_160)), "the process waited between the readings");

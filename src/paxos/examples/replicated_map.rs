@@ -149,8 +149,14 @@ struct Cluster {
 
 impl Cluster {
     fn new(seed: u64) -> Cluster {
-        let (random, running, disks) = (fastrand::Rng::with_seed(seed), BTreeMap::new(), BTreeMap::new());
-        Cluster { now: Time::ZERO, random, running, disks, network: Vec::new(), lost_messages: 0 }
+        Cluster {
+            now: Time::ZERO,
+            random: fastrand::Rng::with_seed(seed),
+            running: BTreeMap::new(),
+            disks: BTreeMap::new(),
+            network: Vec::new(),
+            lost_messages: 0,
+        }
     }
 
     fn start(&mut self, id: NodeId) {

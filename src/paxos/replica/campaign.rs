@@ -23,10 +23,7 @@ impl Replica {
             // can lead, this one could not serve either.
             return self.election.wait_for_leader(now);
         }
-        let reason = match self.lose_silent_leader(out) {
-            true => "the leader is silent",
-            false => "no leader is heard",
-        };
+        let reason = if self.lose_silent_leader(out) { "the leader is silent" } else { "no leader is heard" };
         if let Some(left) = self.own_lease_left() {
             // The leader that was heard last may still read by its lease, and a quorum is probably bound by it, too.
             return self.election.campaign_after(now, left);
@@ -215,8 +212,7 @@ impl Replica {
     pub(super) fn resend_campaign(&self, node: NodeId, out: &mut Outbox) {
         match &self.proposer {
             Proposer::PreCandidate(ask) => {
-                let (attempt, highest) = (ask.attempt, self.highest_seen);
-                out.send(node, Message::PreVote { attempt, highest });
+                out.send(node, Message::PreVote { attempt: ask.attempt, highest: self.highest_seen });
             }
             Proposer::Candidate { phase1, .. } if phase1.is_durable => {
                 let message = Message::Prepare {
@@ -239,7 +235,8 @@ impl Replica {
         let Proposer::Candidate { phase1, .. } = &self.proposer else {
             return;
         };
-        let (attempt, from_slot) = (phase1.attempt, phase1.from_slot);
+        let attempt = phase1.attempt;
+        let from_slot = phase1.from_slot;
         for part in self.promise_parts(ballot, attempt, from_slot) {
             self.add_promise(now, self.config.node, part, out);
         }
@@ -282,11 +279,13 @@ impl Replica {
         let Proposer::Candidate { phase1, .. } = &mut self.proposer else {
             return false;
         };
-        let is_whole = self.config.membership.has(phase1.promised_by(), from);
-        let forgotten = self.incarnations.highest_vote(from).filter(|_| is_whole);
-        let Some((ballot, slot)) = forgotten.filter(|(ballot, slot)| !phase1.remembers(from, *ballot, *slot)) else {
+        let Some((ballot, slot)) = self.incarnations.highest_vote(from) else {
             return false;
         };
+        let is_whole = self.config.membership.has(phase1.promised_by(), from);
+        if !is_whole || phase1.remembers(from, ballot, slot) {
+            return false;
+        }
         phase1.forget(&self.config.membership, from);
         if let Some(incarnation) = self.incarnations.note_forgetful(from) {
             let message = Message::Forgotten { incarnation, ballot, slot };

@@ -50,7 +50,8 @@ impl CatchUp {
     pub(super) fn add_source(&mut self, node: NodeId, config: u64) {
         self.ahead.insert(node, config);
         if self.request.is_none_or(|asked| !self.ahead.contains_key(&asked.peer)) {
-            (self.request, self.preferred) = (None, Some(node));
+            self.request = None;
+            self.preferred = Some(node);
         }
     }
 
@@ -87,7 +88,8 @@ impl Replica {
         self.on_watermark(now, from, ballot, chosen_upto, out);
         self.digests.on_peer_digest(from, applied, digest);
         self.digests.on_quorum_digest(agreed, agreed_digest);
-        let (sent_after, confirmed) = (Time::from_millis(echo_ms), Duration::from_millis(confirmed_ms.into()));
+        let sent_after = Time::from_millis(echo_ms);
+        let confirmed = Duration::from_millis(confirmed_ms.into());
         let clock = self.suspends.with_suspends(now);
         // An echo from the future comes from before a restart, when this node's clock had a different origin.
         if confirmed_ms != u32::MAX && echo_ms != 0 && sent_after <= clock {
@@ -134,9 +136,10 @@ impl Replica {
     /// then those after a gap, from the highest down to the first one already known. It stops there because thousands
     /// of votes may wait after a gap, and scanning them all for each message would stall the node.
     fn learn_proven_votes(&mut self, ballot: Ballot, upto: Slot) {
-        let (AcceptorState::Up(acceptor), learner) = (&self.acceptor, &mut self.learner) else {
+        let AcceptorState::Up(acceptor) = &self.acceptor else {
             return;
         };
+        let learner = &mut self.learner;
         let is_proven = |vote: &Vote| vote.ballot == ballot || !self.config.rules.compare_ballots;
         while let next = learner.chosen_upto().next()
             && let Some(vote) = acceptor.vote(next).filter(|vote| next <= upto && is_proven(vote))
@@ -164,7 +167,8 @@ impl Replica {
         if self.catch_up.request.is_none_or(|asked| asked.peer != from) {
             return false;
         }
-        (self.catch_up.request, self.catch_up.is_installing) = (None, true);
+        self.catch_up.request = None;
+        self.catch_up.is_installing = true;
         match &self.proposer {
             Proposer::Leader(_) => self.step_down(now, "it is so far behind that it needs a snapshot".into(), out),
             Proposer::Candidate { .. } | Proposer::PreCandidate(_) => {
@@ -197,7 +201,8 @@ impl Replica {
         let want = self.learner.observed_upto().min(self.fetch_limit());
         let have = self.learner.chosen_upto();
         if have >= want {
-            (self.catch_up.request, self.catch_up.is_logged) = (None, false);
+            self.catch_up.request = None;
+            self.catch_up.is_logged = false;
             return;
         }
         if self.is_backlogged() {
@@ -226,7 +231,8 @@ impl Replica {
         self.catch_up.empty_answers += 1;
         let mut pause = Duration::ZERO;
         if self.catch_up.empty_answers >= self.sources().len() {
-            (self.catch_up.empty_answers, pause) = (0, self.config.timing.heartbeat);
+            self.catch_up.empty_answers = 0;
+            pause = self.config.timing.heartbeat;
         }
         if let Some(asked) = &mut self.catch_up.request {
             asked.until = now + pause;
@@ -268,7 +274,9 @@ impl Replica {
 
     /// The chosen entries from `first` on, as many as fit one message.
     pub(super) fn entries_in_memory(&self, first: Slot, last: Slot) -> Vec<Entry> {
-        let (mut entries, mut bytes, mut slot) = (Vec::new(), 0, first);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        let mut slot = first;
         while slot <= last
             && let Some(entry) = self.learner.entry(slot)
             && (entries.is_empty() || bytes + entry.body.len() <= self.config.part_bytes)

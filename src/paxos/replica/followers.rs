@@ -94,7 +94,8 @@ impl Followers {
     }
 
     pub(super) fn on_ack(&mut self, now: Time, from: NodeId, ack: &HeartbeatAck) {
-        let (peer, mark) = (self.peers.entry(from).or_default(), self.proposed.mark_of(ack.round));
+        let peer = self.peers.entry(from).or_default();
+        let mark = self.proposed.mark_of(ack.round);
         // Extra heartbeats between large entries repeat the round's number. Their answers account for entries that the
         // mark does not, and so underestimate the capacity. Until the next mark, the estimate may therefore only rise.
         let known_bytes = if mark.round > peer.marked_round { 0 } else { peer.capacity_bytes };

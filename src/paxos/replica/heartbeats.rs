@@ -20,7 +20,10 @@ impl Replica {
     /// As [`Replica::begin_round`], for reads. Their rounds may follow each other closely, and then most of them ask only
     /// a quorum. To the other peers this is the same as a lost heartbeat.
     pub fn begin_read_round(&mut self, now: Time, out: &mut Outbox) -> Option<u64> {
-        let (true, Proposer::Leader(leader)) = (self.may_confirm_reads(), &mut self.proposer) else {
+        if !self.may_confirm_reads() {
+            return None;
+        }
+        let Proposer::Leader(leader) = &mut self.proposer else {
             return None;
         };
         let asked = leader.schedule.begin_read_round(now, &leader.rounds, leader.phase2.open_size().0 > 0);
@@ -29,16 +32,21 @@ impl Replica {
 
     /// `asked`: the members that get a heartbeat; `None`: all.
     fn begin_round_with(&mut self, now: Time, asked: Option<VoterSet>, out: &mut Outbox) -> Option<u64> {
-        let (votes, clock, may_confirm) = (self.votes(), self.grants.clock(), self.may_confirm_reads());
+        let votes = self.votes();
+        let clock = self.grants.clock();
+        let may_confirm = self.may_confirm_reads();
         let Proposer::Leader(leader) = &mut self.proposer else {
             return None;
         };
         // Repeating the last round's number keeps the followers from campaigning, but confirms no new read.
         let begun = may_confirm.then(|| leader.rounds.begin(now, clock));
-        let (round, ballot) = (leader.rounds.last(), leader.phase2.ballot);
+        let round = leader.rounds.last();
+        let ballot = leader.phase2.ballot;
         if asked.is_none() {
             leader.schedule.on_full_round(now, round);
-            begun.inspect(|round| leader.followers.on_full_round(*round));
+            if let Some(begun) = begun {
+                leader.followers.on_full_round(begun);
+            }
         }
         if votes {
             leader.heard.hear(self.config.node, now);
@@ -60,9 +68,10 @@ impl Replica {
         // Until everything that phase 1 reported is chosen, the watermark may lack writes that the previous leader
         // acknowledged.
         let is_recovered = self.learner.chosen_upto() >= leader.phase2.recovery_upto;
-        let begun = leader.rounds.confirmed_begun().filter(|_| is_recovered);
+        let begun = if is_recovered { leader.rounds.confirmed_begun() } else { None };
         let confirmed = begun.map(|begun| now.since(begun).as_millis());
-        let ((applied, digest), (agreed, agreed_digest)) = (self.digests.newest(), self.digests.agreed());
+        let (applied, digest) = self.digests.newest();
+        let (agreed, agreed_digest) = self.digests.agreed();
         let heartbeat = Heartbeat {
             ballot: leader.phase2.ballot,
             round: leader.rounds.last(),
@@ -149,9 +158,12 @@ impl Replica {
         let Proposer::Leader(leader) = &self.proposer else {
             return true;
         };
-        let has_room = |node: &NodeId| match *node == self.config.node {
-            true => self.space.left_bytes() >= bytes,
-            false => leader.followers.has_room(*node, bytes),
+        let has_room = |node: &NodeId| {
+            if *node == self.config.node {
+                self.space.left_bytes() >= bytes
+            } else {
+                leader.followers.has_room(*node, bytes)
+            }
         };
         let membership = &self.config.membership;
         let with_room = membership.voters().iter().filter(|node| has_room(node)).count();

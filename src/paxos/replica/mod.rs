@@ -197,7 +197,7 @@ impl Replica {
             claims: DiskClaims::default(),
             backlog: Backlog::default(),
             may_vote: false,
-            named: Some(config.incarnation).filter(|_| config.membership.contains(config.node)),
+            named: config.membership.contains(config.node).then_some(config.incarnation),
             recovered_in: None,
             last_slot: None,
             recovery: None,
@@ -582,7 +582,8 @@ impl Replica {
     /// Asserts the invariants that are visible in the state of the three roles.
     pub fn check(&self) {
         self.learner.check();
-        let (chosen, recorded) = (self.learner.chosen_upto(), self.recorded_upto);
+        let chosen = self.learner.chosen_upto();
+        let recorded = self.recorded_upto;
         assert!(chosen >= recorded, "watermarks-never-fall: chosen up to {chosen}, and the log says {recorded}");
         if let Proposer::Leader(leader) = &self.proposer {
             let ballot = leader.phase2.ballot;

@@ -85,9 +85,6 @@ impl Replica {
         }
         let vote = self.acceptor()?.vote(slot)?.clone();
         let Vote { ballot, entry, is_copy } = vote;
-        Some(match is_copy {
-            true => Write::Copied { slot, ballot, entry },
-            false => Write::Accepted { slot, ballot, entry },
-        })
+        Some(if is_copy { Write::Copied { slot, ballot, entry } } else { Write::Accepted { slot, ballot, entry } })
     }
 }

@@ -21,7 +21,10 @@ impl Replica {
     /// Replaces the incarnation in the [`Config`](super::Config) of a node that has never been a member of a cluster. It has
     /// nothing to recover.
     pub fn replace_first_incarnation(&mut self, incarnation: Incarnation) {
-        (self.config.incarnation, self.named) = (incarnation, self.named.and(Some(incarnation)));
+        self.config.incarnation = incarnation;
+        if self.named.is_some() {
+            self.named = Some(incarnation);
+        }
         self.begin_incarnation(incarnation);
     }
 
@@ -32,8 +35,8 @@ impl Replica {
 
     /// The configuration in which the current incarnation has recovered. The record may not be durable yet.
     pub fn recovered_in(&self) -> Option<u64> {
-        let closing = self.recovery.as_ref().filter(|recovery| recovery.stage == Stage::Closing);
-        closing.map(|_| self.config.membership.number).or(self.recovered_in)
+        let is_closing = self.recovery.as_ref().is_some_and(|recovery| recovery.stage == Stage::Closing);
+        if is_closing { Some(self.config.membership.number) } else { self.recovered_in }
     }
 
     /// The progress of the recovery, for status output.
@@ -44,7 +47,8 @@ impl Replica {
 
     /// This node has lost its durable state. It drops all claims that were not sent, and stops leading.
     pub fn on_state_lost(&mut self, now: Time, out: &mut Outbox) {
-        (self.may_vote, self.recovery) = (false, None);
+        self.may_vote = false;
+        self.recovery = None;
         self.claims.retain(|_| false);
         match self.proposer {
             Proposer::Leader(_) => self.step_down(now, "its memory is lost".into(), out),
@@ -143,7 +147,8 @@ impl Replica {
     /// Stores what enough peers have reported (`recover-before-votes`). Waits while the acceptor is down or the disk
     /// has no space.
     fn apply_answers(&mut self, now: Time, out: &mut Outbox) {
-        let (members, rules) = (&self.config.membership, self.config.rules);
+        let members = &self.config.membership;
+        let rules = self.config.rules;
         let report = self.recovery.as_ref().and_then(|recovery| recovery.report(members, rules));
         let Some(report) = report.filter(|report| self.acceptor().is_some() && self.has_room_for_all(report)) else {
             return;
@@ -180,8 +185,7 @@ impl Replica {
             return 0;
         };
         let mut copied = 0;
-        for (slot, (ballot, entry)) in &report.accepted {
-            let (slot, ballot) = (*slot, *ballot);
+        for (&slot, &(ballot, ref entry)) in &report.accepted {
             if !self.learner.knows(slot) && acceptor.copy(slot, ballot, entry) {
                 let entry = entry.clone();
                 self.space.take_unchecked(&entry);
@@ -232,7 +236,8 @@ impl Replica {
     pub(super) fn on_recovered(&mut self, out: &mut Outbox) {
         let stage = self.recovery.as_ref().map(|recovery| recovery.stage);
         assert!(stage == Some(Stage::Closing), "recover-before-votes: a recovery ends at {stage:?}");
-        (self.recovery, self.recovered_in) = (None, Some(self.config.membership.number));
+        self.recovery = None;
+        self.recovered_in = Some(self.config.membership.number);
         self.grants.restart(); // an earlier incarnation may have granted leases
         out.note(Note::Recovered { incarnation: self.incarnations.own(), promised: self.promised() });
     }

@@ -34,11 +34,11 @@ impl Replica {
         }
         self.yield_to(now, ballot, out);
         for promise in self.promise_parts(ballot, attempt, from_slot) {
-            let (to, message) = (from, Message::Promise(promise));
+            let message = Message::Promise(promise);
             if self.config.rules.sync_before_promise {
-                self.run_after_sync(DiskClaim::Send { to, message }, out);
+                self.run_after_sync(DiskClaim::Send { to: from, message }, out);
             } else {
-                out.send(to, message);
+                out.send(from, message);
             }
         }
     }
@@ -91,7 +91,9 @@ impl Replica {
             voter: self.voter(),
             accepted: Vec::new(),
         };
-        let (mut parts, mut open, mut bytes) = (Vec::new(), part(from_slot), 0);
+        let mut parts = Vec::new();
+        let mut open = part(from_slot);
+        let mut bytes = 0;
         for reported in self.reported_from(from_slot.max(self.learner.chosen_upto().next())) {
             if bytes > 0 && bytes + reported.entry.body.len() > self.config.part_bytes {
                 let next = part(open.last.next());

@@ -137,7 +137,10 @@ impl Cluster {
     /// Replaces the node's log with a snapshot and a checkpoint.
     pub(super) fn compact(&mut self, id: u16) {
         let Node { replica, disk, configurations, unsynced, .. } = self.node(id);
-        let Some(state) = replica.hard_state().filter(|_| unsynced.is_empty()) else { return };
+        if !unsynced.is_empty() {
+            return;
+        }
+        let Some(state) = replica.hard_state() else { return };
         let reported = replica.promise_parts(state.promised, 1, Slot(1)).into_iter().flat_map(|part| part.accepted);
         disk.snapshot = (state.chosen_upto, configurations.clone());
         disk.records = vec![Write::Promised(state.promised), Write::Used(state.used)];
@@ -375,7 +378,10 @@ impl Cluster {
     /// Tells `to` which configuration `from` is in, unless that is the founding one.
     pub(super) fn announce(&mut self, from: u16, to: u16, is_new: bool) {
         let announcement = self.nodes[&from].configurations.current().map(|current| current.announcement());
-        if let Some(announcement) = announcement.filter(|_| from != to && self.is_connected(from, to)) {
+        if from != to
+            && self.is_connected(from, to)
+            && let Some(announcement) = announcement
+        {
             self.step(to, |replica, now, out| replica.on_announcement(now, NodeId(from), &announcement, is_new, out));
         }
     }

@@ -79,7 +79,9 @@ fn full_leader_hands_over_to_a_node_with_space() {
 fn backlogged_node_drops_entries_but_answers_heartbeats() {
     let mut cluster = Cluster::led(Config { backlog_bytes: 1000, ..config(3) });
     cluster.node(2).holds_syncs = true;
-    (0..20).for_each(|_| cluster.commit(1, b"abc"));
+    for _ in 0..20 {
+        cluster.commit(1, b"abc");
+    }
     let vote_bytes = crate::RECORD_BYTES + 3 + size_of::<(u64, DiskClaim)>();
     assert!((1000..1000 + vote_bytes + crate::RECORD_BYTES).contains(&cluster[2].backlog_bytes()));
     cluster.cut_off = vec![3];

@@ -12,7 +12,9 @@ fn chosen_at_third_ballot(slot: u64) -> Cluster {
     for (leader, promisers, body) in [(1, [2, 3], b"x"), (2, [3, 4], b"y")] {
         cluster.campaign(leader);
         promisers.into_iter().for_each(|peer| cluster.deliver(&[leader, peer, leader]));
-        (0..slot).for_each(|_| _ = cluster.propose(leader, entry(body)));
+        for _ in 0..slot {
+            cluster.propose(leader, entry(body));
+        }
     }
     cluster.inject(1, 5, accept(ballot(1, 1), slot, b"x"));
     cluster.network.clear();

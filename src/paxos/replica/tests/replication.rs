@@ -109,7 +109,9 @@ fn acceptor_without_ballots_keeps_its_first_vote() {
 fn consecutive_votes_share_one_message() {
     let mut cluster = Cluster::led(config(3));
     cluster.node(2).holds_syncs = true;
-    (0..4).for_each(|_| _ = cluster.propose(1, entry(b"a")));
+    for _ in 0..4 {
+        cluster.propose(1, entry(b"a"));
+    }
     cluster.network.retain(|packet| packet.to == 2 && packet.message.slot() != Some(Slot(3)));
     cluster.settle();
     cluster.sync(2);
@@ -155,7 +157,9 @@ fn peer_vote_postpones_the_resend_of_later_slots() {
 #[test]
 fn one_resend_is_limited_to_four_megabytes() {
     let mut cluster = Cluster::led(config(2));
-    (0..6).for_each(|_| _ = cluster.propose(1, entry(&MEGABYTE)));
+    for _ in 0..6 {
+        cluster.propose(1, entry(&MEGABYTE));
+    }
     cluster.network.clear();
     cluster.link_up(1, 2);
     assert_eq!(cluster.take("ACCEPT").len(), 4);
@@ -190,7 +194,9 @@ fn heartbeats_are_interleaved_with_large_transfers() {
 #[test]
 fn parts_in_flight_fill_half_the_backlog() {
     let mut cluster = Cluster::led(config(2));
-    (0..6).for_each(|_| _ = cluster.propose(1, Entry { kind: EntryKind::Part, ..entry(&MEGABYTE) }));
+    for _ in 0..6 {
+        cluster.propose(1, Entry { kind: EntryKind::Part, ..entry(&MEGABYTE) });
+    }
     assert_eq!(cluster.take("ACCEPT").len(), 4);
 }
 

@@ -71,7 +71,8 @@ fn heartbeat(n1: &mut Replica, now: Time, out: &mut Outbox) -> Heartbeat {
 
 #[test]
 fn watermark_scan_stops_at_a_known_slot() {
-    let (mut n2, mut out) = (replica(2), Outbox::default());
+    let mut n2 = replica(2);
+    let mut out = Outbox::default();
     let mut accept = |n2: &mut Replica, slot, chosen_upto| {
         let message = Message::Accept {
             ballot: ballot(1, 1),
@@ -376,7 +377,8 @@ fn empty_answers_slow_down_fetches() {
             _ => None,
         })
     };
-    let (mut rounds, mut now) = (0, MS(100));
+    let mut rounds = 0;
+    let mut now = MS(100);
     let mut peer = asked(&mut out);
     // Both peers answer at once that they have nothing.
     while now < MS(350) {

@@ -61,7 +61,8 @@ pub(crate) fn check_node<'a>(node: &Node, said: impl Iterator<Item = &'a Envelop
         let words = format!("{} {words}", node.id);
         broken.push(Broken { check, words });
     };
-    let (on_disk, promised) = (node.promised, node.replica.promised());
+    let on_disk = node.promised;
+    let promised = node.replica.promised();
     if promised < on_disk {
         is_broken(Check::Promise, format!("promises {promised} only; its disk says {on_disk}"));
     }
@@ -80,7 +81,8 @@ pub(crate) fn check_node<'a>(node: &Node, said: impl Iterator<Item = &'a Envelop
             Message::Accept { ballot, slot, entry, .. } => {
                 let before = proposed.insert((*ballot, *slot), entry).filter(|before| *before != entry);
                 if let Some(before) = before {
-                    let (one, other) = (name(before), name(entry));
+                    let one = name(before);
+                    let other = name(entry);
                     is_broken(
                         Check::OneEntry,
                         format!("proposes {one} and {other} for slot {slot} at ballot {ballot}"),

@@ -81,7 +81,9 @@ pub(crate) fn observe(
             | Write::Recovered { .. } => None,
         }));
     }
-    met.extend(after.replica.recovered_in().map(|_| Event::RecoversLostDisk));
+    if after.replica.recovered_in().is_some() {
+        met.insert(Event::RecoversLostDisk);
+    }
     met.extend(said.iter().filter_map(|envelope| match &envelope.message {
         // The promise is the one on disk, and this process has not promised anything itself.
         Message::Nack { promised, .. } if before.crashes > 0 && before.promised == *promised => {

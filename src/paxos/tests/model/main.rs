@@ -36,7 +36,8 @@ use world::World;
 /// Visits all states of `world`, without a violation. Returns their number and the events that occurred.
 fn visit(world: World) -> (usize, Coverage) {
     let begun = now();
-    let (name, mut space) = (world.name, Space::new(world, &Check::ALL));
+    let name = world.name;
+    let mut space = Space::new(world, &Check::ALL);
     let Found { states, depth, violation } = space.search();
     if let Some(violation) = violation {
         panic!("{name}:\n{}", trace::describe(&mut space, &violation));
@@ -82,7 +83,8 @@ fn small_worlds() -> Vec<World> {
 
 #[test]
 fn invariants_hold_in_every_reachable_state() {
-    let (mut worlds, mut least) = (small_worlds(), 1_000_000);
+    let mut worlds = small_worlds();
+    let mut least = 1_000_000;
     match std::env::var("MODEL").as_deref() {
         Err(_) => {}
         Ok("all") => {
@@ -94,7 +96,8 @@ fn invariants_hold_in_every_reachable_state() {
             return all.filter(|world| world.name.contains(words)).for_each(|world| drop(visit(world)));
         }
     }
-    let (mut all, mut met) = (0, Coverage::new());
+    let mut all = 0;
+    let mut met = Coverage::new();
     for world in worlds {
         let (states, coverage) = visit(world);
         all += states;
@@ -163,7 +166,8 @@ fn messages_without_effect_change_no_outcome() {
         assert!(found.violation.is_none());
         (found.states, space.outcomes())
     };
-    let ((few, without), (many, with)) = (outcomes(true), outcomes(false));
+    let (few, without) = outcomes(true);
+    let (many, with) = outcomes(false);
     assert_eq!(without, with, "votes, and entries considered chosen");
     assert!(few * 10 < many, "{few} states without these messages, {many} with them");
 }
@@ -210,7 +214,8 @@ fn broken_rules_yield_shortest_counterexamples() {
         Lesson { check: Check::Order, ..lesson("apply-without-holes", 4, 100, |world| World { slots: 2, ..world }) },
     ];
     for Lesson { world, check, steps, states_max } in lessons {
-        let (rule, mut space) = (world.name, Space::new(world, &[check]));
+        let rule = world.name;
+        let mut space = Space::new(world, &[check]);
         let found = space.search();
         let Some(violation) = found.violation else {
             panic!("{rule} is broken, and {} states do not show it", found.states);

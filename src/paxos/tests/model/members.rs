@@ -48,12 +48,15 @@ pub(crate) fn incarnation(generation: u32) -> Incarnation {
 }
 
 fn configuration(number: u64, first: Slot, voters: &[u16], generations: Generations) -> Arc<Configuration> {
-    let member = |(id, generation): (u16, u32)| match voters.contains(&id) {
-        true => Member {
-            incarnation: Some(incarnation(generation)),
-            ..Member::new(NodeId(id), String::new(), MemberRole::Voter)
-        },
-        false => Member::new(NodeId(id), String::new(), MemberRole::Learner),
+    let member = |(id, generation): (u16, u32)| {
+        if voters.contains(&id) {
+            Member {
+                incarnation: Some(incarnation(generation)),
+                ..Member::new(NodeId(id), String::new(), MemberRole::Voter)
+            }
+        } else {
+            Member::new(NodeId(id), String::new(), MemberRole::Learner)
+        }
     };
     let members = (1..).zip(generations).map(member).collect();
     Arc::new(Configuration { number, first, members })

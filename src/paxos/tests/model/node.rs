@@ -182,8 +182,7 @@ impl Node {
                 self.replica.propose(NOW, entry, &mut self.out);
             }
             Step::Announced(from, first) => {
-                let (number, none) = (OLD + 1, Announcement::default());
-                let next = Announcement { number, first, ..none };
+                let next = Announcement { number: OLD + 1, first, ..Announcement::default() };
                 self.replica.on_announcement(NOW, from, &next, false, &mut self.out);
             }
             Step::Erase => self.erase(world),
@@ -235,7 +234,8 @@ impl Node {
 
     /// A leader or candidate first becomes a follower. Each change takes one deadline.
     fn campaign(&mut self) {
-        (self.ballots, self.watermark_sent) = (self.ballots + 1, Slot::ZERO);
+        self.ballots += 1;
+        self.watermark_sent = Slot::ZERO;
         if self.replica.role() != Role::Follower {
             self.replica.on_deadline(NOW, &mut self.out);
         }
@@ -267,7 +267,8 @@ impl Node {
     }
 
     fn erase(&mut self, world: &World) {
-        (self.generations, self.promised) = ([0; 3], Ballot::ZERO);
+        self.generations = [0; 3];
+        self.promised = Ballot::ZERO;
         self.generations[self.index()] = 1;
         self.recovered = replica(self.id, world);
         self.recovered.begin_incarnation(incarnation(1));
@@ -283,7 +284,9 @@ impl Node {
         self.replica.follow(NOW, &self.configurations, &mut Outbox::default());
         self.out = Outbox::default();
         self.replica.start(NOW);
-        (self.applied_upto, self.skipped, self.watermark_sent) = (Slot::ZERO, None, Slot::ZERO);
+        self.applied_upto = Slot::ZERO;
+        self.skipped = None;
+        self.watermark_sent = Slot::ZERO;
     }
 
     /// The machine's part in a change of members, after it has applied an entry.
@@ -294,7 +297,8 @@ impl Node {
         self.configurations.advance(slot);
         if self.replica.follow(NOW, &self.configurations, &mut self.out) {
             let current = self.configurations.current().cloned().expect("it has switched");
-            (self.announced, self.watermark_sent) = (Some(current.first), Slot::ZERO);
+            self.announced = Some(current.first);
+            self.watermark_sent = Slot::ZERO;
             for member in &current.members {
                 self.know(member.node, member.incarnation.unwrap_or_default().generation);
             }
@@ -337,7 +341,8 @@ impl Node {
                     if let Message::Heartbeat(heartbeat) = &message {
                         self.watermark_sent = self.watermark_sent.max(heartbeat.chosen_upto);
                     }
-                    let (from, generation) = (self.id, self.generations[usize::from(self.id.0) - 1]);
+                    let from = self.id;
+                    let generation = self.generations[usize::from(self.id.0) - 1];
                     said.push(Envelope { from, to, generation, message });
                 }
                 Output::Note(_) | Output::Refuse { .. } => {}

@@ -106,16 +106,21 @@ impl Space {
 
     /// Visits all states, or stops at the first violation.
     pub(crate) fn search(&mut self) -> Found {
-        let (mut depth, mut level_ends, mut at, mut steps) = (0, self.states.len(), 0, Vec::new());
+        let mut depth = 0;
+        let mut level_ends = self.states.len();
+        let mut at = 0;
+        let mut steps = Vec::new();
         while at < self.states.len() {
             if at == level_ends {
-                (depth, level_ends) = (depth + 1, self.states.len());
+                depth += 1;
+                level_ends = self.states.len();
             }
             let state = self.states[at];
             self.steps(state, &mut steps);
             for (n, step, next) in &steps {
                 if let Some(broken) = self.follow(at, *n, *next) {
-                    let (path, last) = (self.path(at), (*n, *step));
+                    let path = self.path(at);
+                    let last = (*n, *step);
                     let violation = Some(Violation { path, last, broken });
                     return self.found(depth + 1, violation);
                 }
