@@ -63,9 +63,13 @@ impl FromStr for Point {
 /// writes ` UTC` for `Z`.
 fn parse_date(text: &str) -> Option<SystemTime> {
     let text = text.to_ascii_uppercase().replace(" UTC", "Z");
-    let (local, zone) = text.split_at_checked(text.len().checked_sub(if text.ends_with('Z') { 1 } else { 6 })?)?;
+    let (local, zone) = text.split_at(text.rfind(['Z', '+', '-', ' '])?);
     let local = humantime::parse_rfc3339(&format!("{}Z", local.replacen(' ', "T", 1))).ok()?;
-    let &[sign, h1, h2, b':', m1, m2] = zone.as_bytes() else { return (zone == "Z").then_some(local) };
+    let [sign, h1, h2, m1, m2] = match *zone.as_bytes() {
+        [sign, h1, h2, b':', m1, m2] | [sign, h1, h2, m1, m2] => [sign, h1, h2, m1, m2],
+        [sign, h1, h2] => [sign, h1, h2, b'0', b'0'],
+        _ => return (zone == "Z").then_some(local),
+    };
     let number = |high: u8, low: u8| Some(char::from(high).to_digit(10)? * 10 + char::from(low).to_digit(10)?);
     let (hours, minutes) = (number(h1, h2).filter(|it| *it < 24)?, number(m1, m2).filter(|it| *it < 60)?);
     let offset = Duration::from_secs(u64::from(hours * 60 + minutes) * 60);
@@ -94,6 +98,10 @@ mod tests {
             ("2026-01-31T13:00:00 01:00", noon(0)),
             ("2026-01-31 07:00:00.001-05:00", noon(1)),
             ("2026-01-31 12:00:00.871 UTC", noon(871)),
+            ("2026-01-31T13:00:00+0100", noon(0)),
+            ("2026-01-31 07:00:00.001-05", noon(1)),
+            ("2026-01-31T13:00:00+1", None),
+            ("2026-01-31 12:00:00", None),
             ("2026-01-31T12:00:00", None),
             ("2026-01-31T12:00:00+25:00", None),
             ("2026-02-30T12:00:00Z", None),
