@@ -7,7 +7,7 @@ use crate::context::Context;
 use crate::host::Node;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::json;
+use serde_json::{Value, json};
 use synod_paxos::{Health, Message, Replica, Slot};
 use synod_proto::wire::Frame;
 use synod_proto::wire::frame::{self, CHOSEN_CHUNK_BYTES};
@@ -40,16 +40,25 @@ pub(super) fn show(out: &mut Vec<u8>, json: bool, context: &Context<'_>, node: &
         "applied": fingerprint(state.applied()),
         "before": fingerprint(from.prev()),
     });
-    reply::show(out, json, &view);
-    if let Some(frame) = chosen_frame(machine.replica(), from, last.min(state.applied())) {
-        // Base64 needs no escaping, and searching it for special characters would cost more than all the rest.
-        let (head, tail) = if json { (",\"frame\":\"", "\"}\n") } else { ("frame ", "\n") };
-        out.truncate(out.len() - if json { "}\n".len() } else { 0 });
-        let text = STANDARD.encode(frame);
-        out.reserve(head.len() + text.len() + tail.len() + "OK\n".len());
-        [head, &text, tail].iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
+    match chosen_frame(machine.replica(), from, last.min(state.applied())) {
+        Some(frame) => show_with_frame(out, json, &view, &STANDARD.encode(frame)),
+        None => reply::show(out, json, &view),
     }
     reply::ok(out, "");
+}
+
+/// Writes the view with one more field. Base64 needs no escaping, and searching it for special characters would cost more
+/// than all the rest.
+fn show_with_frame(out: &mut Vec<u8>, json: bool, view: &Value, base64: &str) {
+    let (head, tail) = if json {
+        let fields = view.as_object().into_iter().flatten().map(|(name, value)| format!("\"{name}\":{value},"));
+        (format!("{{{}\"frame\":\"", String::from_iter(fields)), "\"}\n")
+    } else {
+        reply::show(out, json, view);
+        ("frame ".into(), "\n")
+    };
+    out.reserve(head.len() + base64.len() + tail.len() + "OK\n".len());
+    [&head, base64, tail].iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
 }
 
 /// A CHOSEN frame with as many of these entries as fit. `None`: there are none, or the first has left the cache.
