@@ -13,7 +13,7 @@
 
 use super::issue::{Authority, Pair};
 use crate::cluster_list::ClusterList;
-use crate::file_replace::Replacement;
+use crate::file_replace::{Replacement, directory_of};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::{Value, json};
@@ -494,7 +494,14 @@ fn at(path: &Path) -> impl Fn(io::Error) -> CertsError {
 }
 
 fn make_directory(path: &Path) -> Result<(), CertsError> {
-    DirBuilder::new().mode(0o755).create(path).map_err(at(path))
+    DirBuilder::new().mode(0o755).create(path).map_err(at(path))?;
+    sync_name(path);
+    Ok(())
+}
+
+/// Makes the name of a new file durable. Some file systems cannot sync a directory.
+fn sync_name(path: &Path) {
+    let _ = File::open(directory_of(path)).and_then(|directory| directory.sync_all());
 }
 
 /// Makes a directory with everything that `fill` writes, or leaves nothing.
@@ -511,6 +518,7 @@ fn create_whole(path: &Path, fill: impl FnOnce(&Path) -> Result<(), CertsError>)
     if made.is_err() {
         let _ = fs::remove_dir_all(&temporary); // the first error is the one to report
     }
+    sync_name(path);
     made
 }
 
@@ -525,7 +533,9 @@ fn write(path: &Path, text: &str, mode: u32) -> Result<(), CertsError> {
     let mut options = OpenOptions::new();
     let file = options.write(true).create_new(true).mode(mode).open(path);
     let write = |mut file: File| file.write_all(text.as_bytes()).and_then(|()| file.sync_all());
-    file.and_then(write).map_err(at(path))
+    file.and_then(write).map_err(at(path))?;
+    sync_name(path);
+    Ok(())
 }
 
 /// Writes a file that may exist, and then keeps its owner and mode. Readers find the old text or the new one.
