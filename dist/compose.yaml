@@ -101,7 +101,7 @@ services:
     <<: *command
     profiles: [archive]
     entrypoint: [synod]
-    command: [archive, /var/lib/synod/archive, "--keep=${ARCHIVE_KEEP:-14d}"]
+    command: [archive, /var/lib/synod/archive, "--keep=${ARCHIVE_KEEP:-}"]
     healthcheck: # a subfolder gets a file at least once a minute. Without a check, `up --wait` of Compose 2 fails
       test: [CMD-SHELL, "find /var/lib/synod/archive -maxdepth 1 -name '*Z-*' -mmin -5 | grep -q ."]
       interval: 5s

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 use synod_command::console::{counted, print_error, print_note};
 use synod_command::text::escape;
+use synod_engine::archive::is_misdated;
 use synod_engine::kv::item::Summary;
 use synod_engine::salvage::{
     AfterGap, Coverage, OnDamage, Options, RestorePoint, SalvageError, Salvaged, Source, Span, Target, describe_gaps,
@@ -126,13 +127,19 @@ fn from_directories(
     output: &mut BackupFile,
     progress: &mut Progress,
 ) -> Outcome<Report> {
-    let mut salvaged = match read(args, target, progress) {
-        Ok(salvaged) => salvaged,
+    let (mut salvaged, later_ms) = match read(args, target, progress) {
+        Ok(read) => read,
         Err(error) => {
             print_error(&error.to_string());
             return Ok(Err(code(&error)));
         }
     };
+    if let Some((entry_ms, file_ms)) = later_ms.zip(last_modified_ms(&args.data_dirs))
+        && is_misdated(entry_ms, file_ms)
+    {
+        print_error(&archive::misdated(salvaged.state.revision(), entry_ms));
+        return Ok(Err(exit::NOT_DONE));
+    }
     let summary = salvaged.state.summary();
     let written = write(output, &summary, progress, |file, path| salvaged.write(file, path))?;
     Ok(written.map(|written| Report {
@@ -227,7 +234,19 @@ fn create_output(args: &SalvageArgs) -> Result<BackupFile, FileError> {
     BackupFile::create(target, args.force)
 }
 
-fn read(args: &SalvageArgs, target: Option<Target>, progress: &mut Progress) -> Result<Salvaged, SalvageError> {
+/// The Unix time at which a file in these directories was last written.
+fn last_modified_ms(directories: &[PathBuf]) -> Option<u64> {
+    let files = directories.iter().filter_map(|directory| directory.read_dir().ok()).flatten().flatten();
+    let last = files.filter_map(|file| file.metadata().ok()?.modified().ok()).max()?;
+    Some(last.duration_since(UNIX_EPOCH).ok()?.as_millis() as u64)
+}
+
+/// Also returns the Unix time of the entry before which a time in `--at` has stopped it.
+fn read(
+    args: &SalvageArgs,
+    target: Option<Target>,
+    progress: &mut Progress,
+) -> Result<(Salvaged, Option<u64>), SalvageError> {
     let directories: Vec<Disk> = args.data_dirs.iter().map(Disk::read_only).collect();
     let options = Options {
         after_gap: args.after_gap.map(|action| match action {
@@ -239,11 +258,13 @@ fn read(args: &SalvageArgs, target: Option<Target>, progress: &mut Progress) -> 
     let on_damage = if args.past_damage { OnDamage::ReadPast } else { OnDamage::Refuse };
     let span = target.map_or(Span::Newest, Span::UpTo);
     progress.show_now("reading the data directories");
+    let mut later_ms = None;
     let salvaged = salvage_span(&directories, &options, on_damage, span, &mut |_, replay| {
+        later_ms = replay.later_ms;
         progress.show(|| format!("applied slot {}", replay.state.applied()));
     });
     progress.end();
-    salvaged
+    Ok((salvaged?, later_ms))
 }
 
 /// Has `fill` write the state with this summary, and completes the backup.

@@ -6,8 +6,10 @@ use crate::support::archiver::{Archiver, check, files};
 use crate::support::redis::{REDIS_FLAGS, Redis};
 use crate::support::run::{Ran, Run, synod};
 use crate::support::{TestCluster, directory, http_get, start_cluster};
+use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// Returns the revision.
 fn put(cluster: &TestCluster, key: &str, value: &str) -> String {
@@ -28,6 +30,20 @@ fn export(cluster: &TestCluster) -> String {
     cluster.synod(["export", "--timeout=30s"]).run().ok().stdout
 }
 
+/// Whether an archiver has told node 1 since its start that the archive is up to date.
+fn has_confirmed(cluster: &TestCluster) -> bool {
+    let (_, metrics) = http_get(cluster.debug_address(1), "/metrics", "localhost");
+    metrics.lines().find_map(|line| line.strip_prefix("synod_archive_timestamp_seconds ")).unwrap() != "0"
+}
+
+/// Restarts the only node, with a directory that `fill` creates.
+fn replace_directory(cluster: &mut TestCluster, fill: impl FnOnce(&Path)) {
+    cluster.kill_node(1);
+    fs::remove_dir_all(cluster.data_dir(1)).unwrap();
+    fill(&cluster.data_dir(1));
+    cluster.start_node(1).unwrap();
+}
+
 #[test]
 fn the_moment_before_a_mistake_is_restored_from_either_source() {
     let mut cluster = start_cluster(1, &REDIS_FLAGS);
@@ -45,8 +61,7 @@ fn the_moment_before_a_mistake_is_restored_from_either_source() {
     cluster.synod(["undo", "7", "--dry-run"]).run().shows(1, "docs/archive.md");
     cluster.synod(["backup"]).arg(place.path().join("later.snap")).run().ok();
     archiver.stop();
-    let (_, metrics) = http_get(cluster.debug_address(1), "/metrics", "localhost");
-    assert_ne!(metrics.lines().find_map(|line| line.strip_prefix("synod_archive_timestamp_seconds ")).unwrap(), "0");
+    assert!(has_confirmed(&cluster));
     let mut late = cluster.synod(["archive", "--exit-with-parent"]);
     cluster.kill_all();
     let late = late.arg(&root).stdin(std::process::Stdio::null()).run();
@@ -61,14 +76,56 @@ fn the_moment_before_a_mistake_is_restored_from_either_source() {
         let history = synod(["history", "list", flag]).arg(&source).run().ok().stdout;
         assert_eq!(history, "1\tput\tlist\t\t(list)\n7\tdel\tlist\n");
         let change = synod(["history", "string", "--from", &good, "--output=json", flag]).arg(&source).run().json();
-        let before =
-            humantime::parse_rfc3339(change["time"].as_str().unwrap()).unwrap() - std::time::Duration::from_millis(1);
+        let before = humantime::parse_rfc3339(change["time"].as_str().unwrap()).unwrap() - Duration::from_millis(1);
         for at in [&good, &humantime::format_rfc3339_millis(before).to_string()] {
             assert_eq!(salvage(&["--at", at, flag], &source).ok().stdout, expected, "{flag} {at}");
         }
         salvage(&["--at", "8", flag], &source).reports(3, "the last point that can be restored is revision 7 (");
         salvage(&["--at", "1h", flag], &source).reports(3, "the first point that can be restored is revision 0 (");
+        if flag == "--data-dir" {
+            // The files now say that the entries existed long before their dates.
+            for file in fs::read_dir(&source).unwrap() {
+                fs::File::open(file.unwrap().path()).unwrap().set_modified(before - Duration::from_secs(3600)).unwrap();
+            }
+            let before = humantime::format_rfc3339_millis(before).to_string();
+            salvage(&["--at", &before, flag], &source).reports(3, "a clock was wrong");
+        }
     }
+}
+
+#[test]
+fn archiver_takes_a_backup_after_a_missing_file() {
+    let mut cluster = start_cluster(1, &[]);
+    let root = directory();
+    for value in ["lost-value", "later"] {
+        let archiver = Archiver::start(&mut cluster, root.path(), &[]);
+        put(&cluster, "k", value);
+        archiver.stop();
+    }
+    let has_value = |file: &PathBuf| String::from_utf8_lossy(&fs::read(file).unwrap()).contains("lost-value");
+    fs::remove_file(files(root.path(), "log").into_iter().find(has_value).unwrap()).unwrap();
+    salvage(&["--archive"], root.path()).reports(6, "is missing");
+
+    let archiver = Archiver::start(&mut cluster, root.path(), &[]);
+    cluster.wait_for("a new backup is stored", |_| files(root.path(), "snap").len() == 2);
+    assert!(archiver.stop().contains("a file is missing"));
+    salvage(&["--archive"], root.path()).reports(0, "is missing").shows(0, "\"later\"");
+}
+
+#[test]
+fn empty_cluster_does_not_hide_an_earlier_one() {
+    let mut cluster = start_cluster(1, &[]);
+    let root = directory();
+    let archiver = Archiver::start(&mut cluster, root.path(), &[]);
+    put(&cluster, "k", "only in the log");
+    archiver.stop();
+    replace_directory(&mut cluster, |_| {});
+    Archiver::start(&mut cluster, root.path(), &[]).stop();
+
+    let refused = salvage(&["--archive"], root.path()).reports(3, "the newest cluster is empty");
+    let choices = refused.stderr.lines().filter_map(|line| line.strip_prefix("  --archive ")?.split("   (").next());
+    let exports = Vec::from_iter(choices.map(|folder| salvage(&["--archive"], folder.as_ref()).ok().stdout));
+    assert!(exports[0].contains("only in the log") && exports[1].is_empty(), "{exports:?}");
 }
 
 mod slow {
@@ -77,7 +134,6 @@ mod slow {
     use crate::support::process::Process;
     use crate::support::run::{at_terminal, lines_of, with_path};
     use crate::support::{PATIENCE, TLS, client};
-    use std::fs;
     use std::process::Command;
 
     #[test]
@@ -205,14 +261,6 @@ mod slow {
         assert!(export(&cluster).contains(r#"["old","new"]"#));
     }
 
-    /// Restarts the only node, with a directory that `fill` creates.
-    fn replace_directory(cluster: &mut TestCluster, fill: impl FnOnce(&Path)) {
-        cluster.kill_node(1);
-        fs::remove_dir_all(cluster.data_dir(1)).unwrap();
-        fill(&cluster.data_dir(1));
-        cluster.start_node(1).unwrap();
-    }
-
     #[test]
     #[ignore = "slow: make test-slow"]
     fn a_restart_from_an_old_copy_is_named() {
@@ -230,6 +278,7 @@ mod slow {
         // These take slots and no revisions, so that only the digest shows the loss.
         (0..5).for_each(|_| drop(cluster.synod(["del", "absent"]).run()));
         Archiver::start(&mut cluster, root.path(), &[]).stop();
+        assert!(!has_confirmed(&cluster), "the alert must fire");
 
         check(root.path()).shows(1, "restarted from old copies");
         let flags = ["--at", &revision, "--archive"];
@@ -259,10 +308,51 @@ mod slow {
         let backups = files(root.path(), "snap");
         let archiver = Archiver::start(&mut cluster, root.path(), &["--keep=1s", "--backup-every=1s"]);
         cluster.wait_for("a folder is deleted", |_| !backups[1].parent().unwrap().exists());
-        archiver.stop();
+        assert!(archiver.stop().contains(&format!("deleting {}", backups[1].parent().unwrap().display())));
         check(root.path()).shows(1, "a restored or new cluster");
         salvage(&["--at", &old, "--archive"], root.path()).shows(0, "\"old cluster\"");
         salvage(&["--archive"], root.path()).reports(0, "a restored or new cluster").shows(0, "\"new cluster\"");
+    }
+
+    #[test]
+    #[ignore = "slow: make test-slow"]
+    #[cfg(target_os = "linux")]
+    fn full_disk_keeps_its_reserve_until_a_folder_expires() {
+        let mut cluster = start_cluster(1, &[]);
+        let mut client = client(&cluster.addresses(), PATIENCE);
+        let place = directory();
+        let mut unshare = with_path("unshare");
+        let script = r#"mount -t tmpfs -o size=4m none "$0" && echo mounted && exec cat"#;
+        unshare.args(["--map-root-user", "--mount", "sh", "-c", script]).arg(place.path());
+        let mut holder = Process(unshare.stdin(std::process::Stdio::piped()).start());
+        if lines_of(holder.0.stdout.take().unwrap()).recv_timeout(PATIENCE).is_err() {
+            return eprintln!("skipped: this test needs the right to mount a file system");
+        }
+        let root = PathBuf::from(format!("/proc/{}/root{}/log", holder.0.id(), place.path().display()));
+        let mut write = |count| {
+            for _ in 0..count {
+                client.put("page", vec![b'v'; 100_000]).unwrap();
+            }
+        };
+
+        let archiver = Archiver::start(&mut cluster, &root, &[]);
+        write(25);
+        archiver.stop();
+        let archiver = Archiver::start(&mut cluster, &root, &["--backup-every=2s"]);
+        cluster.wait_for("a second backup is stored", |_| files(&root, "snap").len() >= 2);
+        archiver.stop();
+        write(20);
+        put(&cluster, "last", "write");
+
+        let mut stalled = cluster.synod(["archive", "--exit-with-parent"]);
+        stalled.arg(&root).run().reports(3, "the disk is too full");
+        let disk = rustix::fs::statvfs(&root).unwrap();
+        assert!(disk.f_bavail >= disk.f_blocks / 20, "{} of {} blocks are free", disk.f_bavail, disk.f_blocks);
+
+        // Every backup is younger than --keep at the archive's end, so only the node's time can make a folder expire.
+        let archiver = Archiver::start(&mut cluster, &root, &["--keep=10s"]);
+        assert!(archiver.stop().contains("deleting"));
+        salvage(&["--archive"], &root).shows(0, "\"last\"");
     }
 
     #[test]

@@ -7,6 +7,7 @@
 
 use crate::support::archiver::{check, files};
 use crate::support::directory;
+use crate::support::ports::Ports;
 use crate::support::run::{Ran, Run, synod};
 use std::fs;
 use std::path::PathBuf;
@@ -114,6 +115,31 @@ fn a_backup_is_pending_for_only_a_day() {
     let next_day = file.file_name().unwrap().to_str().unwrap().replace("20261231T", "20270101T");
     fs::rename(&file, file.with_file_name(next_day)).unwrap();
     check(&archive.root).shows(6, "has failed for a day");
+}
+
+#[test]
+fn time_before_a_misdated_entry_is_refused() {
+    let archive = Archive::new();
+    let time = "--at=2026-12-31T05:32:03.900Z";
+    archive.salvage(&[time]).shows(0, "reached revision 12 (");
+    // The files now say that the last entry existed an hour before its date.
+    for file in files(&archive.root, "log") {
+        fs::rename(&file, file.with_file_name(file.file_name().unwrap().to_str().unwrap().replace("T05", "T04")))
+            .unwrap();
+    }
+    archive.salvage(&[time]).reports(3, "the entry after revision 12 is dated 2026-12-31T05:32:0");
+    archive.salvage(&["--at=12"]).ok();
+}
+
+#[test]
+fn archiver_on_another_machine_is_kept_out() {
+    let archive = Archive::new();
+    fs::create_dir(archive.root.join("unfinished.tmp")).unwrap();
+    let lock = fs::File::create(archive.root.join("unfinished.tmp/lock")).unwrap();
+    lock.lock().unwrap();
+    let nowhere = Ports::reserve();
+    let endpoints = format!("--endpoints={}", nowhere.address(1));
+    archive.synod(&["archive", "archive", "--exit-with-parent", &endpoints]).reports(3, "another archiver");
 }
 
 #[test]

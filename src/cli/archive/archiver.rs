@@ -6,7 +6,8 @@
 use super::backups::Backups;
 use super::catalog::Finding;
 use super::feed::{Feed, now};
-use super::retention;
+use super::files;
+use super::retention::Retention;
 use super::writer::{self, Writer};
 use crate::cli::progress::Progress;
 use crate::cli::{Global, Output, exit};
@@ -17,7 +18,7 @@ use std::time::{Duration, Instant};
 use synod_client::ClusterId;
 use synod_command::console::{print_note, report};
 use synod_command::text::escape;
-use synod_engine::archive::{Head, Link};
+use synod_engine::archive::{Head, Link, has_recent_gap};
 use synod_paxos::Slot;
 
 /// Time between the beginnings of two rounds. The nodes' caches must hold the entries of this time.
@@ -40,6 +41,8 @@ struct Archiver<'a> {
     /// The members' addresses in the last round. They lead to the cluster after all endpoints have been replaced.
     members: Vec<String>,
     backups: Backups,
+    /// `None`: nothing is deleted.
+    retention: Option<Retention>,
     /// Since when the nodes that answer have been unable to continue the log.
     gap_since: Option<Instant>,
     /// The last warning of the current stall. `None`: there is no stall.
@@ -59,32 +62,27 @@ enum RoundError {
 pub(super) fn run(
     global: &Global,
     root: &Path,
-    keep: Duration,
+    keep: Option<Duration>,
     backup_every: Duration,
     is_stopped: &AtomicBool,
 ) -> io::Result<u8> {
-    let _lock = writer::lock(root)?;
-    let retention = retention::start(root.into(), keep)?;
+    let _locks = writer::lock(root)?;
+    let writer = Writer::resume(root)?;
+    let retention = Retention::start(root, keep, writer.as_ref().map_or(0, |writer| writer.stored.unix_ms))?;
     let mut archiver = Archiver {
         global,
         root,
         backup_every,
-        writer: Writer::resume(root)?,
+        writer,
         feed: None,
         members: Vec::new(),
         backups: Backups::new(root),
+        retention,
         gap_since: None,
         warned_at: None,
         progress: Progress::new(global),
     };
-    let mut retained_at = 0;
     loop {
-        if let Some(Writer { stored, .. }) = &archiver.writer
-            && stored.unix_ms != retained_at
-            && retention.try_send(stored.unix_ms).is_ok()
-        {
-            retained_at = stored.unix_ms;
-        }
         let began = now();
         // One more round follows the signal, so that the archive has every write from before it.
         let is_last = is_stopped.load(Ordering::Relaxed);
@@ -113,21 +111,27 @@ impl Archiver<'_> {
             self.backups.begin(self.known_cluster(writer)?, writer)?;
         }
         let age = Duration::from_millis(writer.end.unix_ms.abs_diff(writer.began_unix_ms));
-        // The alert must fire if the log has no backup before it, or if backups keep failing.
-        if has_new_file && (writer.has_backup() || (writer.name.link == Link::Continued && age < self.backup_every)) {
+        // The alert must fire if no backup leads to the log's end, if backups keep failing, and for a while after a gap.
+        let is_protected = writer.is_restorable && (writer.has_backup() || age < self.backup_every);
+        if has_new_file && is_protected && !has_recent_gap(&files::folders(self.root)?, writer.end.unix_ms) {
             self.feed = self.feed.take().and_then(|mut feed| feed.confirm().ok().map(|()| feed));
         }
-        if age >= self.backup_every && writer.has_backup() && !is_last {
+        if (age >= self.backup_every || !writer.is_restorable) && writer.has_backup() && !is_last {
+            let is_broken = !writer.is_restorable;
             self.finish_file_if(|_| true)?;
-            let begin = |old: Writer| Writer::begin(self.root, old.name.cluster_id, Link::Continued, old.end);
-            self.writer = self.writer.take().map(begin).transpose()?;
+            self.writer = self.writer.take().map(|old| old.continue_in_new_folder(self.root)).transpose()?;
+            if is_broken {
+                self.note("warning: a file is missing or damaged, so a new backup is taken; --check names the file");
+            }
         }
         Ok(())
     }
 
     /// Does a round with the node of the last one, or else with any other.
     fn catch_up(&mut self) -> io::Result<()> {
-        if let Some(mut feed) = self.feed.take().filter(|_| self.writer.is_some()) {
+        if let Some(mut feed) = self.feed.take()
+            && self.writer.is_some()
+        {
             match self.round(&mut feed, Link::Continued) {
                 Ok(()) => {
                     self.feed = Some(feed);
@@ -165,11 +169,16 @@ impl Archiver<'_> {
                 Err(RoundError::Break(link)) => breaks.push((link, feed)),
             }
         }
-        let mut may_wait = || !reasons.is_empty() && self.gap_since.get_or_insert_with(now).elapsed() < GAP_PATIENCE;
-        let found = breaks.into_iter().min_by_key(|(link, _)| *link == Link::Gap);
-        let Some((link, mut feed)) = found.filter(|(link, _)| *link != Link::Gap || !may_wait()) else {
+        let Some((link, mut feed)) = breaks.into_iter().min_by_key(|(link, _)| *link == Link::Gap) else {
             return Err(io::Error::other(reasons.join("; ")));
         };
+        // A member that has not answered may still have the entries.
+        if link == Link::Gap && !reasons.is_empty() {
+            let since = *self.gap_since.get_or_insert_with(now);
+            if since.elapsed() < GAP_PATIENCE {
+                return Err(io::Error::other(reasons.join("; ")));
+            }
+        }
         self.begin_history(link, feed.head(Slot::ZERO)?)?;
         Ok(feed)
     }
@@ -179,6 +188,10 @@ impl Archiver<'_> {
     fn round(&mut self, feed: &mut Feed, unproven: Link) -> Result<(), RoundError> {
         let known = self.writer.as_ref().map_or(Slot::ZERO, |writer| writer.end.slot);
         let head = feed.head(known).map_err(RoundError::Node)?;
+        // The age of folders counts from this answer and not from the last file, or a full disk would stop the time.
+        if let Some(retention) = &mut self.retention {
+            retention.advance(head.applied.unix_ms);
+        }
         let writer = self.writer.as_mut().ok_or(RoundError::Break(Link::New))?;
         match head.link_to(writer.name.cluster_id, &writer.end).unwrap_or(unproven) {
             Link::Continued => self.members = head.members,
@@ -190,6 +203,7 @@ impl Archiver<'_> {
             let frame = feed.frame(next, head.applied.slot).map_err(RoundError::Node)?;
             let (frame, after) = frame.ok_or(RoundError::Break(Link::Gap))?;
             if let Err(error) = writer.write(bytes, &frame) {
+                let _ = writer.finish_file(); // it saves the earlier rounds if it can, and the first error says more
                 self.writer = None;
                 return Err(RoundError::Disk(error));
             }
@@ -222,7 +236,11 @@ impl Archiver<'_> {
 
     fn finish_backup(&mut self) {
         self.progress.end();
-        match (self.backups.finish(self.writer.as_ref()), self.global.output) {
+        let finished = self.backups.finish(self.writer.as_ref());
+        if let Some(writer) = &mut self.writer {
+            writer.is_restorable |= finished.is_ok();
+        }
+        match (finished, self.global.output) {
             (Ok((written, path)), Output::Text) => report(written.as_line(&path).as_bytes()),
             (Ok((written, path)), Output::Json) => report(escape::json_line(written.as_json(&path)).as_bytes()),
             (Err(error), _) => self.note(&format!("warning: the backup has failed, and will be tried again: {error}")),
@@ -259,7 +277,7 @@ impl Archiver<'_> {
     /// Says where the archive ends. Fails unless it restores every write from before the last round.
     fn end(&mut self, stepped: io::Result<()>) -> io::Result<u8> {
         self.progress.end();
-        let writer = Writer::resume(self.root)?.filter(|it| it.has_backup() || it.name.link == Link::Continued);
+        let writer = Writer::resume(self.root)?.filter(|writer| writer.is_restorable);
         match &writer {
             Some(writer) => print_note(format_args!("the archive ends at {}", writer.stored.point())),
             None => print_note("the archive has no backup that leads to the latest writes"),

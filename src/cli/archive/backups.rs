@@ -1,7 +1,8 @@
 //! Takes the backup of each folder, on a thread, so that the copying of the log never pauses for it.
 
 use super::feed::now;
-use super::writer::{Writer, publish};
+use super::files::check_space;
+use super::writer::{Writer, publish, remove_all};
 use crate::cli::backup_file::Written;
 use crate::cli::{Global, backup};
 use std::io;
@@ -33,8 +34,9 @@ impl Backups {
         if self.running.is_none() && now() >= self.not_before {
             let floor = writer.end.slot;
             let temporary = self.temporary.clone();
-            let thread =
-                thread::Builder::new().name("backup".into()).spawn(move || backup::store(&global, floor, temporary))?;
+            let thread = thread::Builder::new()
+                .name("backup".into())
+                .spawn(move || backup::store(&global, floor, temporary, check_space))?;
             self.running = Some((thread, writer.folder.join(BACKUP_NAME)));
         }
         Ok(())
@@ -50,6 +52,7 @@ impl Backups {
         let (thread, path) = self.running.take().expect("a backup has ended");
         let written = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         if writer.is_none_or(|writer| !path.starts_with(&writer.folder)) {
+            remove_all(&self.temporary)?;
             return Err(io::Error::other("the log was interrupted during the backup"));
         }
         let published = written.and_then(|written| publish(&self.temporary, &path).map(|()| (written, path)));

@@ -110,7 +110,7 @@ impl History {
     fn add_backup(&mut self, root: &Path, folder: &FolderName, is_last: bool) {
         let path = folder.path(root).join(BACKUP_NAME);
         if path.exists() {
-            return match Backup::open(path, folder) {
+            return match Backup::open(root, folder) {
                 Ok(backup) => self.backups.push(backup),
                 Err(finding) => self.unusable.push(finding),
             };
@@ -191,7 +191,8 @@ impl History {
 }
 
 impl Backup {
-    pub(super) fn open(path: PathBuf, folder: &FolderName) -> Result<Backup, Finding> {
+    pub(super) fn open(root: &Path, folder: &FolderName) -> Result<Backup, Finding> {
+        let path = folder.path(root).join(BACKUP_NAME);
         let file = File::open(&path).map_err(|error| Finding::of_file(&path, &error))?;
         let header = SnapshotReader::over(file, &path.to_string_lossy())?.header().clone();
         if ![0, folder.cluster_id].contains(&header.cluster_id) {

@@ -1,17 +1,21 @@
 //! `synod archive --check`: reads every file, replays the whole log, and prints what can be restored.
 
 use super::catalog::{Catalog, Finding, History, Kind, LogFile};
+use super::files::check_space;
 use super::replay::walk;
 use crate::cli::progress::Progress;
 use crate::cli::{Global, Output, exit};
 use serde_json::{Value, json};
+use std::fs::File;
 use std::io;
 use std::ops::ControlFlow;
 use std::path::Path;
-use synod_command::console::print;
+use synod_command::console::{print, print_note};
 use synod_command::text::escape;
+use synod_engine::archive::UNFINISHED_NAME;
 use synod_engine::salvage::RestorePoint;
 use synod_proto::kv::details::format_date;
+use synod_proto::wire::frame::CHOSEN_CHUNK_BYTES;
 
 /// Runs the command and returns the exit code.
 pub(super) fn run(global: &Global, root: &Path) -> io::Result<u8> {
@@ -29,8 +33,17 @@ pub(super) fn run(global: &Global, root: &Path) -> io::Result<u8> {
         }
     }
     progress.end();
+    // A stalled archive has no gap yet. A copy lacks this directory, and needs no space.
+    if let Ok(Err(error)) =
+        File::open(root.join(UNFINISHED_NAME)).map(|directory| check_space(&directory, CHOSEN_CHUNK_BYTES as u64))
+    {
+        print_note(format_args!("warning: the archiver may have stalled: {error}"));
+    }
     let code = if ranges.is_empty() { exit::DAMAGED } else { Finding::code(&findings) };
     text.extend(findings.iter().map(|finding| format!("{}\n", finding.words)));
+    if findings.iter().any(|finding| finding.kind == Kind::OtherCluster) {
+        text += "if you have replaced a cluster on purpose, move the subfolders with its id to another folder\n";
+    }
     if code == exit::DONE {
         text += "the archive has no gap and no damage\n";
     }

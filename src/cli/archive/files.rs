@@ -1,8 +1,9 @@
-//! Listing the directories of an archive.
+//! The directories of an archive, and the space on its disk.
 
 use std::path::Path;
 use std::{fs, io};
-use synod_engine::archive::FolderName;
+use synod_engine::archive::{FolderName, LogName, reserve_bytes};
+use synod_proto::units::round_size;
 
 /// The names in a directory, in no order.
 pub(super) fn names(directory: &Path) -> io::Result<Vec<String>> {
@@ -15,6 +16,33 @@ pub(super) fn folders(root: &Path) -> io::Result<Vec<FolderName>> {
     let mut folders = Vec::from_iter(names(root)?.iter().filter_map(|name| FolderName::parse(name)));
     folders.sort_by_key(|folder| folder.unix_ms);
     Ok(folders)
+}
+
+/// The log files of a folder, in no order.
+pub(super) fn logs(folder: &Path) -> io::Result<Vec<LogName>> {
+    Ok(Vec::from_iter(names(folder)?.iter().filter_map(|name| LogName::parse(name))))
+}
+
+/// Makes the names in a directory durable.
+pub(super) fn sync(directory: &Path) -> io::Result<()> {
+    fs::File::open(directory).and_then(|directory| directory.sync_all()).map_err(cannot("sync", directory))
+}
+
+/// Fails if writing `bytes` more to the disk of this file would use its reserve.
+pub(super) fn check_space(file: &fs::File, bytes: u64) -> io::Result<()> {
+    // Some network file systems report no size.
+    let Some(disk) = rustix::fs::fstatvfs(file).ok().filter(|disk| disk.f_blocks > 0) else { return Ok(()) };
+    let reserve = reserve_bytes(disk.f_blocks.saturating_mul(disk.f_frsize));
+    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+    if free >= reserve.saturating_add(bytes) {
+        return Ok(());
+    }
+    let [free, reserve, bytes] = [free, reserve, bytes].map(round_size);
+    let words = format!(
+        "the disk is too full for {bytes} more: it has {free} free, of which the archiver leaves {reserve} to others; \
+         enlarge the disk, or lower --keep"
+    );
+    Err(io::Error::new(io::ErrorKind::StorageFull, words))
 }
 
 /// Adds the operation and the path to an error.

@@ -1,6 +1,6 @@
 //! `synod archive`: copies the log of a running cluster into files that never change, from which any moment can be restored.
 //!
-//! * `files`: the directories.
+//! * `files`: the directories, and the free space.
 //! * Writing. `feed`: entries from a node. `writer`: entries into files. `backups`: the backup of each folder.
 //!   `retention`: deletes old folders. `archiver`: the loop around them.
 //! * Reading. `catalog`: what the names say. `replay`: applies the files. `point`: the state at a target. `check`: `--check`.
@@ -20,7 +20,7 @@ mod retention;
 mod writer;
 
 pub(super) use catalog::{Catalog, Finding};
-pub(super) use point::{Restored, restore};
+pub(super) use point::{Restored, misdated, restore};
 pub(super) use replay::walk;
 
 use super::Global;
@@ -30,7 +30,7 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use synod_command::console::signals;
-use synod_proto::units::parse_positive_duration;
+use synod_proto::units::{UnitError, parse_positive_duration};
 
 /// Copy the log into a folder continuously; `salvage` restores any moment from it
 ///
@@ -41,9 +41,9 @@ pub(super) struct ArchiveArgs {
     /// The archive; it is created if it does not exist
     #[arg(value_name = "FOLDER")]
     folder: PathBuf,
-    /// Delete the files that are needed only for moments older than this
-    #[arg(long, value_name = "TIME", default_value = "14d", value_parser = parse_positive_duration)]
-    keep: Duration,
+    /// Delete the files that are needed only for moments older than this [default: 14d, or longer if the archive was kept longer]
+    #[arg(long, value_name = "TIME", value_parser = parse_keep)]
+    keep: Option<Keep>,
     /// Time between two backups. A restore replays at most this much of the log
     #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_positive_duration)]
     backup_every: Duration,
@@ -53,6 +53,13 @@ pub(super) struct ArchiveArgs {
     /// Stop when standard input closes
     #[arg(long, hide = true)]
     exit_with_parent: bool,
+}
+
+/// The value of `--keep`. `None`: it is empty, because a service has passed a variable that is not set.
+type Keep = Option<Duration>;
+
+fn parse_keep(text: &str) -> Result<Keep, UnitError> {
+    if text.is_empty() { Ok(None) } else { parse_positive_duration(text).map(Some) }
 }
 
 /// Runs the command and returns the exit code.
@@ -69,5 +76,5 @@ pub(super) fn run(global: &Global, args: &ArchiveArgs) -> io::Result<u8> {
             is_stopped.store(true, Ordering::Relaxed);
         })?;
     }
-    archiver::run(global, &args.folder, args.keep, args.backup_every, &is_stopped)
+    archiver::run(global, &args.folder, args.keep.flatten(), args.backup_every, &is_stopped)
 }

@@ -5,11 +5,13 @@ use super::replay::{Halt, load_before, play};
 use crate::cli::exit;
 use crate::cli::progress::Progress;
 use std::ops::ControlFlow;
-use synod_engine::archive::choose_history;
+use std::slice;
+use synod_engine::archive::{choose_history, may_stop_too_early};
 use synod_engine::kv::State;
 use synod_engine::salvage::{Nearest, Replay, RestorePoint, Target};
 use synod_engine::storage::snapshot::Header;
 use synod_paxos::Slot;
+use synod_proto::kv::details::format_date;
 
 /// An exit code, and the message for it.
 type Refusal = (u8, String);
@@ -29,21 +31,53 @@ pub(in crate::cli) fn restore(
     findings: &mut Vec<Finding>,
     progress: &mut Progress,
 ) -> Result<Restored, Refusal> {
-    let index = choose(&catalog.histories, target)?;
-    let history = &catalog.histories[index];
+    let restored = restore_from(&catalog.histories, target, findings, progress)?;
+    if target.is_none() && restored.state.summary().keys == 0 {
+        check_earlier_clusters(&catalog.histories, progress)?;
+    }
+    Ok(restored)
+}
+
+/// The newest cluster is empty. If an earlier one has keys, the empty one was probably initialized after their loss.
+fn check_earlier_clusters(histories: &[History], progress: &mut Progress) -> Result<(), Refusal> {
+    let newest = histories.last().expect("a catalog has a history");
+    let has_keys = |history: &&History| match restore_from(slice::from_ref(history), None, &mut Vec::new(), progress) {
+        Ok(restored) => restored.state.summary().keys > 0,
+        Err(_) => !history.backups.is_empty(), // damage may hide them
+    };
+    let mut others = histories.iter().filter(|history| history.name.cluster_id != newest.name.cluster_id);
+    let Some(earlier) = others.rfind(has_keys) else { return Ok(()) };
+    let words = format!(
+        "the newest cluster is empty, but an earlier one has keys; choose one:\n  --archive {}   (the earlier one, up to {})\n  \
+         --archive {}   (the empty one)",
+        earlier.path.display(),
+        earlier.end(),
+        newest.path.display()
+    );
+    Err((exit::NOT_DONE, words))
+}
+
+fn restore_from(
+    histories: &[History],
+    target: Option<Target>,
+    findings: &mut Vec<Finding>,
+    progress: &mut Progress,
+) -> Result<Restored, Refusal> {
+    let index = choose(histories, target)?;
+    let history = &histories[index];
     let loaded = load_before(history, target, findings, progress);
     // The first backup after the target and after `slot`, or else that of a later history.
     let next_backup = |slot: Slot| {
         let own = history.backups.iter().filter(|backup| backup.slot() > slot);
         let is_later = |point: &RestorePoint| target.is_some_and(|target| target.precedes(*point));
-        let others = catalog.histories[index + 1..].iter().flat_map(|history| &history.backups);
+        let others = histories[index + 1..].iter().flat_map(|history| &history.backups);
         own.map(|backup| backup.point).filter(is_later).chain(others.map(|backup| backup.point)).next()
     };
     let wanted = target.map_or("the end of the archive".into(), |target| target.to_string());
     let out_of_reach =
         |before, slot| format!("{wanted} is out of reach: {}", Nearest { before, after: next_backup(slot) });
     let Some((backup, state)) = loaded else {
-        let before = catalog.histories[..index].iter().rfind(|history| !history.backups.is_empty()).map(History::end);
+        let before = histories[..index].iter().rfind(|history| !history.backups.is_empty()).map(History::end);
         let is_damaged = history.backups.is_empty() || findings.iter().any(|finding| finding.kind == Kind::Damaged);
         return Err((if is_damaged { exit::DAMAGED } else { exit::NOT_DONE }, out_of_reach(before, Slot::ZERO)));
     };
@@ -53,6 +87,12 @@ pub(in crate::cli) fn restore(
         Err(Halt::Passed(error)) => return Err((exit::NOT_DONE, error.to_string())),
         Err(Halt::Damage(finding, good)) => {
             return Err((exit::DAMAGED, format!("{}; {}", finding.words, out_of_reach(Some(good), backup.slot()))));
+        }
+    }
+    if let (Some(Target::Date(target_ms)), Some(entry_ms)) = (target, replay.later_ms) {
+        let logs = Vec::from_iter(history.logs.iter().map(|log| log.name));
+        if may_stop_too_early(&logs, replay.state.applied(), target_ms, entry_ms) {
+            return Err((exit::NOT_DONE, misdated(replay.state.revision(), entry_ms)));
         }
     }
     let end = history.end_from(backup);
@@ -72,4 +112,13 @@ fn choose(histories: &[History], target: Option<Target>) -> Result<usize, Refusa
         let words = format!("several histories have a {target}; give --at a time, or choose one:");
         (exit::NOT_DONE, words + &String::from_iter(flags))
     })
+}
+
+/// Why a time is refused, if the entry after `revision` is dated well after its file.
+pub(in crate::cli) fn misdated(revision: u64, entry_ms: u64) -> String {
+    format!(
+        "a clock was wrong, so later writes may belong to that time: the entry after revision {revision} is dated {}, well \
+         after its file was written; find the revision with `synod history`, and give that to --at",
+        format_date(entry_ms)
+    )
 }

@@ -3,12 +3,16 @@
 //! `archive-files-never-change`: A file or folder is written elsewhere and synced, and only then gets its name. Each log
 //! file begins where the one before it ends. So a crash loses only the unfinished file, and the names say where to resume.
 
-use super::files::{self, cannot};
+use super::catalog::Backup;
+use super::files::{self, cannot, check_space};
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use synod_engine::archive::{BACKUP_NAME, FolderName, Link, LogName, MAGIC, Position, UNFINISHED_NAME, is_file_due};
+use synod_command::console::print_note;
+use synod_engine::archive::{
+    BACKUP_NAME, FolderName, Link, LogName, MAGIC, Position, UNFINISHED_NAME, is_file_due, joins_up,
+};
 use synod_engine::storage::identity::IDENTITY_NAME;
 use synod_engine::storage::{Disk, Files};
 
@@ -24,12 +28,14 @@ pub(super) struct Writer {
     pub(super) end: Position,
     /// Bytes of the frames up to `end`. Later ones have no known digest yet, so no file can end with them.
     pub(super) frame_bytes: u64,
+    /// Whether a backup and the files after it lead to `stored`.
+    pub(super) is_restorable: bool,
     temporary: PathBuf,
     file: Option<File>,
 }
 
 /// Creates the archive if necessary, and keeps other archivers out while the result is open.
-pub(super) fn lock(root: &Path) -> io::Result<File> {
+pub(super) fn lock(root: &Path) -> io::Result<Vec<File>> {
     let name = root.display();
     if root.join(IDENTITY_NAME).exists() || root.file_name().and_then(|it| FolderName::parse(it.to_str()?)).is_some() {
         let words = format!("{name} is a data directory or a part of an archive; name another folder");
@@ -37,13 +43,27 @@ pub(super) fn lock(root: &Path) -> io::Result<File> {
     }
     let directory =
         Disk::new(root).create_directory().and_then(|()| File::open(root)).map_err(cannot("create", root))?;
+    let taken = || io::Error::other(format!("another archiver is writing to {name}"));
     directory.try_lock().map_err(|error| match error {
-        TryLockError::WouldBlock => io::Error::other(format!("another archiver is writing to {name}")),
+        TryLockError::WouldBlock => taken(),
         TryLockError::Error(error) => cannot("lock", root)(error),
     })?;
-    remove_all(&root.join(UNFINISHED_NAME))?;
-    create_directory(&root.join(UNFINISHED_NAME))?;
-    Ok(directory)
+    let mut locks = vec![directory];
+    let unfinished = root.join(UNFINISHED_NAME);
+    create_directory(&unfinished)?;
+    // Archivers of release 0.8.0 lock only the directory. On NFS, only the lock of a file reaches other machines.
+    let file = private_file().open(unfinished.join("lock")).map_err(TryLockError::Error);
+    match file.and_then(|file| file.try_lock().map(|()| file)) {
+        Ok(file) => locks.push(file),
+        Err(TryLockError::WouldBlock) => return Err(taken()),
+        Err(TryLockError::Error(error)) => {
+            print_note(format_args!("warning: archivers on other machines are not kept out of {name}: {error}"))
+        }
+    }
+    for name in files::names(&unfinished)?.iter().filter(|name| name.ends_with(".tmp")) {
+        remove_all(&unfinished.join(name))?;
+    }
+    Ok(locks)
 }
 
 impl Writer {
@@ -57,6 +77,7 @@ impl Writer {
             stored: end,
             end,
             frame_bytes: 0,
+            is_restorable: false,
             temporary,
             file: None,
         })
@@ -64,11 +85,15 @@ impl Writer {
 
     /// Continues the newest folder. `None`: there is none, or it has lost its log.
     pub(super) fn resume(root: &Path) -> io::Result<Option<Writer>> {
-        let Some(name) = files::folders(root)?.pop() else { return Ok(None) };
-        let files = files::names(&name.path(root))?;
-        let ends = Vec::from_iter(files.iter().filter_map(|file| Some(LogName::parse(file)?.end)));
-        let span = ends.iter().min().zip(ends.iter().max());
-        span.map(|(first, last)| Writer::new(root, name, first.unix_ms, *last)).transpose()
+        let folders = files::folders(root)?;
+        let Some(&name) = folders.last() else { return Ok(None) };
+        let ends = Vec::from_iter(files::logs(&name.path(root))?.iter().map(|log| log.end));
+        let Some((first, last)) = ends.iter().min().zip(ends.iter().max()) else { return Ok(None) };
+        // The last archiver may have ended between a rename and its sync.
+        files::sync(root)?;
+        files::sync(&name.path(root))?;
+        let writer = Writer::new(root, name, first.unix_ms, *last)?;
+        Ok(Some(Writer { is_restorable: is_restorable(root, &folders)?, ..writer }))
     }
 
     /// Begins a folder, with a file that has no entries and names the position.
@@ -83,6 +108,12 @@ impl Writer {
         Ok(writer)
     }
 
+    /// Begins a folder that continues this one, whose file must be finished.
+    pub(super) fn continue_in_new_folder(self, root: &Path) -> io::Result<Writer> {
+        let writer = Writer::begin(root, self.name.cluster_id, Link::Continued, self.end)?;
+        Ok(Writer { is_restorable: self.is_restorable, ..writer })
+    }
+
     pub(super) fn has_backup(&self) -> bool {
         self.folder.join(BACKUP_NAME).exists()
     }
@@ -90,7 +121,11 @@ impl Writer {
     /// Writes a frame `ahead` bytes after the end. It counts only after [`Writer::advance`].
     pub(super) fn write(&mut self, ahead: u64, frame: &[u8]) -> io::Result<()> {
         let offset = MAGIC.len() as u64 + self.frame_bytes + ahead;
-        self.file().and_then(|file| file.write_all_at(frame, offset)).map_err(cannot("write to", &self.temporary))
+        let written = self.file().and_then(|file| {
+            check_space(file, frame.len() as u64)?;
+            file.write_all_at(frame, offset)
+        });
+        written.map_err(cannot("write to", &self.temporary))
     }
 
     /// The next `bytes` of frames lead to `end`.
@@ -110,8 +145,12 @@ impl Writer {
 
     fn finish_into(&mut self, folder: &Path) -> io::Result<()> {
         let length = MAGIC.len() as u64 + self.frame_bytes;
+        let is_empty = self.frame_bytes == 0;
         let synced = self.file().and_then(|file| {
             file.set_len(length)?;
+            if is_empty {
+                check_space(file, length)?;
+            }
             file.write_all_at(MAGIC, 0)?;
             file.sync_all()
         });
@@ -125,16 +164,38 @@ impl Writer {
     }
 
     fn file(&mut self) -> io::Result<&File> {
-        let create = || OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&self.temporary);
+        let create = || private_file().truncate(true).open(&self.temporary);
         let file = self.file.take().map_or_else(create, Ok)?;
         Ok(self.file.insert(file))
     }
 }
 
+/// Whether the newest backup leads to the end of the log. A copy of an archive may lack files.
+fn is_restorable(root: &Path, folders: &[FolderName]) -> io::Result<bool> {
+    let mut logs = Vec::new();
+    for folder in folders.iter().rev() {
+        logs.extend(files::logs(&folder.path(root))?);
+        if let Ok(backup) = Backup::open(root, folder) {
+            logs.sort();
+            return Ok(joins_up(backup.slot(), &logs));
+        }
+        if folder.link != Link::Continued {
+            break;
+        }
+    }
+    Ok(false)
+}
+
+fn private_file() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).truncate(false).mode(0o600);
+    options
+}
+
 /// Renames what has been synced, and makes the new name durable.
 pub(super) fn publish(from: &Path, to: &Path) -> io::Result<()> {
-    let parent = to.parent().expect("it is inside the archive");
-    fs::rename(from, to).and_then(|()| File::open(parent)?.sync_all()).map_err(cannot("create", to))
+    fs::rename(from, to).map_err(cannot("create", to))?;
+    files::sync(to.parent().expect("it is inside the archive"))
 }
 
 /// Does not create parents: if the archive itself is gone, its disk may have been unmounted.
@@ -145,9 +206,11 @@ fn create_directory(path: &Path) -> io::Result<()> {
     }
 }
 
-pub(super) fn remove_all(directory: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(directory) {
+/// Removes a file or a directory, if it exists.
+pub(super) fn remove_all(path: &Path) -> io::Result<()> {
+    let removed = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+    match removed {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(cannot("delete", directory)),
+        removed => removed.map_err(cannot("delete", path)),
     }
 }

@@ -90,7 +90,11 @@ struct PartialFile {
     /// Bytes received so far.
     length: u64,
     restarts: u32,
+    check_space: SpaceCheck,
 }
+
+/// Fails if this number of bytes may not be added to the disk of the file.
+type SpaceCheck = fn(&std::fs::File, u64) -> io::Result<()>;
 
 /// Runs the command and returns the exit code.
 ///
@@ -161,9 +165,10 @@ pub fn run(global: &Global, args: &BackupArgs) -> io::Result<u8> {
 }
 
 /// Stores a backup of `floor` or a later slot at `path`, and prints nothing.
-pub(super) fn store(global: &Global, floor: Slot, path: PathBuf) -> io::Result<Written> {
+pub(super) fn store(global: &Global, floor: Slot, path: PathBuf, check_space: SpaceCheck) -> io::Result<Written> {
     let failed = |error: FileError| io::Error::other(error.to_string());
-    let mut copy = PartialFile::new(BackupFile::create(backup_file::Target::File(path), true).map_err(failed)?);
+    let output = BackupFile::create(backup_file::Target::File(path), true).map_err(failed)?;
+    let mut copy = PartialFile { check_space, ..PartialFile::new(output) };
     let (offer, endpoint) = match fetch(global, &mut copy, Wanted { floor, stranded: None })? {
         Ok(fetched) => fetched,
         Err(CopyError::Failed(failure)) => return Err(failed(failure.into())),
@@ -397,7 +402,7 @@ fn now() -> Instant {
 
 impl PartialFile {
     fn new(output: BackupFile) -> PartialFile {
-        PartialFile { output, offer: None, length: 0, restarts: 0 }
+        PartialFile { output, offer: None, length: 0, restarts: 0, check_space: |_, _| Ok(()) }
     }
 
     /// Keeps the bytes received so far if the offer is of the same file, and starts again if not.
@@ -423,6 +428,8 @@ impl PartialFile {
         if crc32fast::hash(bytes) != crc {
             return Err(CopyError::Source(format!("the piece at offset {offset} arrived damaged")));
         }
+        let missing = self.offer.map_or(0, |offer| offer.bytes.saturating_sub(offset));
+        (self.check_space)(&self.output.file, missing).map_err(|source| self.failed("write to", source))?;
         let written = self.output.file.write_all_at(&mut [IoSlice::new(bytes)], offset);
         written.map_err(|source| self.failed("write to", source))?;
         self.length += bytes.len() as u64;

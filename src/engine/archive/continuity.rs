@@ -1,6 +1,7 @@
 //! Whether a node's log continues an archive, and where a log file ends.
 
-use super::names::{Link, Position};
+use super::names::{FolderName, Link, LogName, Position};
+use synod_paxos::Slot;
 
 /// A file with entries is finished after this time. With the wait for a silent node, a write is stored within 15 s.
 const FILE_MS: u64 = 10_000;
@@ -8,6 +9,8 @@ const FILE_MS: u64 = 10_000;
 const EMPTY_FILE_MS: u64 = 60_000;
 /// A file is also finished at this size, because after a crash its entries must still be in the nodes' caches.
 const FILE_BYTES: u64 = 8 << 20;
+/// After a gap, the archive does not count as up to date for this time. The alert needs 5 minutes to fire.
+const GAP_ALERT_MS: u64 = 15 * 60_000;
 
 /// What a node that is up to date says about its log.
 #[derive(Clone, Debug)]
@@ -49,4 +52,16 @@ pub fn is_file_due(stored: &Position, end: &Position, frame_bytes: u64) -> bool 
         0 => age_ms >= EMPTY_FILE_MS,
         bytes => age_ms >= FILE_MS || bytes >= FILE_BYTES,
     }
+}
+
+/// Whether these files, in the order of their slots, have every slot from a backup to their end.
+pub fn joins_up(backup: Slot, logs: &[LogName]) -> bool {
+    let extend = |reached: Slot, log: &LogName| (log.first <= reached.next()).then(|| reached.max(log.end.slot));
+    logs.iter().try_fold(backup, extend).is_some()
+}
+
+/// Whether the log has broken off shortly before the Unix time `now_ms`, so that the alert must fire.
+pub fn has_recent_gap(folders: &[FolderName], now_ms: u64) -> bool {
+    let mut gaps = folders.iter().filter(|folder| matches!(folder.link, Link::Gap | Link::Rewound));
+    gaps.any(|gap| gap.unix_ms.abs_diff(now_ms) < GAP_ALERT_MS)
 }

@@ -5,6 +5,7 @@
 use crate::salvage::RestorePoint;
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use synod_paxos::Slot;
 use synod_proto::kv::details::format_date;
 use synod_proto::kv::{Moment, Point};
@@ -63,6 +64,15 @@ pub struct LogName {
     pub end: Position,
 }
 
+/// The name of an empty file, which records the `--keep` of a run. The one with the highest serial number counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct KeepName {
+    /// One more than that of the record before it.
+    pub serial: u32,
+    /// The duration, in whole seconds.
+    pub keep: Duration,
+}
+
 impl Link {
     fn name(self) -> &'static str {
         match self {
@@ -114,6 +124,20 @@ impl LogName {
         };
         let parsed = LogName { first: Slot(count(first)?), end };
         ((1..=end.slot.0 + 1).contains(&parsed.first.0) && parsed.to_string() == name).then_some(parsed)
+    }
+}
+
+impl KeepName {
+    /// `None`: this is not the name of a record.
+    pub fn parse(name: &str) -> Option<KeepName> {
+        let (serial, seconds) = name.strip_suffix("s.keep")?.split_once('-')?;
+        Some(KeepName { serial: serial.parse().ok()?, keep: Duration::from_secs(seconds.parse().ok()?) })
+    }
+}
+
+impl fmt::Display for KeepName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:04}-{}s.keep", self.serial, self.keep.as_secs())
     }
 }
 

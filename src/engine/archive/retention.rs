@@ -1,10 +1,14 @@
-//! Which folders no moment within `--keep` needs.
+//! Which folders no moment within `--keep` needs, and how much of the disk stays free.
 //!
 //! `archive-keeps-a-backup`: A folder is deleted only if a later folder of the same cluster has an intact backup that is
 //! itself older than `--keep`. So a new, empty cluster never pushes out the last folder of the one that it replaces.
 
 use super::names::FolderName;
 use std::time::Duration;
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+/// The least that a run without `--keep` keeps.
+pub const KEEP_DEFAULT: Duration = DAY.saturating_mul(14);
 
 /// Folders of one cluster that may be deleted, if the backup in `base` is intact.
 #[derive(Debug, PartialEq, Eq)]
@@ -34,4 +38,23 @@ pub fn expired(
         }
     }
     expired
+}
+
+/// What a run without `--keep` keeps of an archive that ends at the Unix time `end_ms`. `recorded`: the last `--keep`.
+///
+/// `None`: it keeps everything. An archiver with that duration would have deleted a folder at least a day before the end,
+/// so the archive is a long-term copy, or was kept longer by a release that recorded nothing.
+pub fn implied_keep(
+    recorded: Option<Duration>,
+    folders: &[FolderName],
+    end_ms: u64,
+    backup_ms: impl Fn(&FolderName) -> Option<u64>,
+) -> Option<Duration> {
+    let keep = recorded.unwrap_or_default().max(KEEP_DEFAULT);
+    expired(folders, end_ms, keep.saturating_add(DAY), backup_ms).is_empty().then_some(keep)
+}
+
+/// What the archiver leaves free on a disk of this size, which it may share with nodes.
+pub fn reserve_bytes(disk_bytes: u64) -> u64 {
+    (disk_bytes / 20).min(1 << 30)
 }

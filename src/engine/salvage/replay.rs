@@ -53,8 +53,8 @@ pub struct Replay {
     target: Option<Target>,
     /// The latest date so far, in Unix milliseconds; 0: none. The dates of entries can fall.
     unix_ms: u64,
-    /// Whether an entry was left out because it is dated after the target.
-    has_seen_later: bool,
+    /// The Unix time of the entry that was left out because it is dated after the target, in milliseconds.
+    pub later_ms: Option<u64>,
     /// The changes of the last entry are those after this revision.
     revision_before: u64,
 }
@@ -89,12 +89,12 @@ impl Replay {
             state.revision_max = revision;
         }
         let RestorePoint { revision, unix_ms } = RestorePoint::of(&state);
-        Replay { state, may_lack_entries: false, target, unix_ms, has_seen_later: false, revision_before: revision }
+        Replay { state, may_lack_entries: false, target, unix_ms, later_ms: None, revision_before: revision }
     }
 
     /// Whether no further entry may be applied.
     pub fn is_done(&self) -> bool {
-        self.has_seen_later || self.target == Some(Target::Revision(self.state.revision()))
+        self.later_ms.is_some() || self.target == Some(Target::Revision(self.state.revision()))
     }
 
     /// Whether the state is that of the target, if no entry follows.
@@ -118,7 +118,7 @@ impl Replay {
         if let Some(target @ Target::Date(date)) = self.target
             && date < unix_ms
         {
-            self.has_seen_later = true;
+            self.later_ms = Some(unix_ms);
             let nearest = Nearest { before: None, after: Some(RestorePoint { unix_ms, ..before }) };
             return if self.unix_ms == 0 { Err(SalvageError::OutOfReach { target, nearest }) } else { Ok(()) };
         }
