@@ -9,6 +9,8 @@ mod disasters;
 mod failed_restore;
 mod founding;
 pub(crate) mod members;
+#[cfg(target_os = "linux")]
+mod power_cut;
 mod remote;
 mod rust_client;
 mod salvage;
