@@ -10,6 +10,7 @@ use crate::access::Right;
 use synod_proto::kv::txn::{Description, Operation};
 use synod_proto::kv::{Action, Condition, LeaseQuery, Op, Query, Txn};
 use synod_proto::wire::RequestOp;
+use synod_redis::leader_load;
 
 /// Calls `check` for each right that a request needs, until one is denied.
 pub(crate) fn of_request<'a, E>(op: &'a RequestOp, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>) -> Result<(), E> {
@@ -58,7 +59,10 @@ fn of_write<'a, E>(op: &'a Op, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>
         // The answer to a settled write may show a value.
         Op::Open | Op::Settle => check(Right::WriteSome),
         Op::Close | Op::Program(_) | Op::Effects(_) => Ok(()),
-        Op::Load(load) => check(Right::Write(&load.key)),
+        Op::Load(load) => {
+            check(Right::Write(&load.key))?;
+            leader_load::source(load).map_or(Ok(()), |(key, _)| check(Right::Write(key)))
+        }
         Op::Put { key, value: _, if_absent: _, want_previous: _ }
         | Op::Del { key, want_previous: _ }
         | Op::Cas { key, expect: _, value: _, want_previous: _ } => check(Right::Write(key)),

@@ -13,7 +13,7 @@
 //! 3. [`spec`] describes a command, [`table`] finds it, and `commands` implements it, with one module for each type.
 //!    [`lua`] runs scripts.
 //! 4. [`layout`]: how each type is stored in an ordered map. This is a data format. [`dump`] hides it from `export` and
-//!    `import`, and [`rdb`] reads and writes values in the format of Redis.
+//!    `import`, and [`rdb`] reads and writes values in the format of Redis. A [`leader_load`] is a step of `import`.
 //! 5. [`reply`], [`error`], [`event`], [`number`] and [`glob`]: replies, error texts, keyspace notifications, numbers and
 //!    patterns, all as in the version of Redis that [`info`] names.
 //!
@@ -36,6 +36,7 @@ pub mod glob;
 pub mod info;
 pub mod key_cursors;
 pub mod layout;
+pub mod leader_load;
 pub mod lua;
 pub mod number;
 pub mod options;

@@ -22,12 +22,14 @@ use std::collections::VecDeque;
 use synod_engine::connections::{Refusal, Role};
 use synod_engine::input::TurnInput;
 use synod_engine::snapshots::transfer::Remote;
+use synod_proto::kv::Op;
 use synod_proto::kv::query::PAGE_BYTES_MAX;
 use synod_proto::versions::Capability;
 use synod_proto::wire::frame::{FRAME_BYTES_MAX, FrameType, Header, LONG_FRAME_BYTES_MAX, REQUEST_FRAME_BYTES_MAX};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::transfer::OFFSET_OF_RECEIPT;
 use synod_proto::wire::{Code, Frame, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Served, Transfer, frame};
+use synod_redis::leader_load;
 
 #[derive(Debug)]
 struct BinarySession {
@@ -296,6 +298,7 @@ impl BinarySession {
             return Step::Taken;
         }
         self.version_zero.on_request(id, &mut request);
+        translate_leader_load(context, &mut request.op);
         self.version_3.iter_mut().for_each(|client| client.on_request(id, &request.op));
         if is_page(&request.op) {
             self.pages.push(id);
@@ -305,6 +308,19 @@ impl BinarySession {
         audit::deletion(context, &request.op);
         context.admit(id, request, cost);
         Step::Taken
+    }
+}
+
+/// Turns a [`leader_load`] into its program. One that is invalid or forbidden stays a load, and is refused as such.
+fn translate_leader_load(context: &Context<'_>, request: &mut RequestOp) {
+    if let RequestOp::WriteOnce { valid_until, op: Op::Load(load) } = &*request
+        && request.check().is_ok()
+        && context.authorize_request(request).is_ok()
+    {
+        let user = context.shared.users.as_ref().and_then(|users| users.user(&context.client.identity));
+        if let Some(program) = leader_load::program(load, user.map(|user| user.name.clone())) {
+            *request = RequestOp::WriteOnce { valid_until: *valid_until, op: Op::Program(program.encode()) };
+        }
     }
 }
 
@@ -331,8 +347,10 @@ mod tests {
     use crate::testing::{Bench, frames, request};
     use std::time::Duration;
     use synod_engine::kv::testing::put_of;
-    use synod_proto::kv::{Query, Range};
-    use synod_proto::wire::{Code, Frame, Outcome, RequestOp, frame};
+    use synod_paxos::{LogTime, Slot};
+    use synod_proto::kv::{Load, Op, Query, Range, SessionRef, Ttl};
+    use synod_proto::wire::{Code, Frame, Outcome, Request, RequestOp, frame};
+    use synod_redis::leader_load;
 
     const USERS: &str = "alice no-secret read\nroot no-secret admin\n";
 
@@ -386,6 +404,28 @@ mod tests {
             before(&mut bench, id);
             bench.send(id, &debug(""));
             assert!(matches!(frames(bench.output(id))[..], [(_, Frame::Error { .. })]));
+        }
+    }
+
+    #[test]
+    fn move_needs_the_right_to_write_both_keys() {
+        let mut bench = Bench::new(Some("shop no-secret read write=shop/\n"));
+        for (from, to, is_allowed) in [("shop/a", "shop/b", true), ("a", "shop/b", false), ("shop/a", "b", false)] {
+            let id = bench.connect(Port::Binary, "shop");
+            let load = Load {
+                key: to.into(),
+                kind: leader_load::MOVE,
+                continues: Some(leader_load::VERSION),
+                if_absent: false,
+                ttl: Ttl::Never,
+                elements: vec![(from.into(), vec![0; 8].into())],
+            };
+            let op = RequestOp::WriteOnce { valid_until: LogTime(1), op: Op::Load(load.into()) };
+            let request =
+                Request { deadline_ms: 0, session: SessionRef { id: 1, opened: Slot::ZERO }, number: 1, low: 1, op };
+            bench.send(id, &frame::encode_to_bytes(&Frame::Request(request), 7));
+            let passed = Vec::from_iter(bench.requests().iter().map(|(_, op)| op.name()));
+            assert_eq!(passed, Vec::from_iter(is_allowed.then_some("program")), "{from} to {to}");
         }
     }
 

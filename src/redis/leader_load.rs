@@ -1,0 +1,90 @@
+//! *Leader loads*: the steps of `synod import` that depend on what a key holds when the leader runs them.
+//!
+//! A client sends one as a [`Load`] that continues [`VERSION`], and its node turns it into a program. No key ever has that
+//! version. So a node before 0.9.0 changes nothing and answers *exists* or *not found*, and the client can do without.
+//!
+//! The kind of a hash, set or sorted set adds the elements that the key lacks, and that of a list pushes all of them at the
+//! right end. The other kinds are below.
+
+use crate::DATE_MS_MAX;
+use crate::dump::Element;
+use crate::layout::Kind;
+use crate::program::{Body, Program, RedisUnit};
+use crate::rights::User;
+use bytes::Bytes;
+use std::num::NonZeroU64;
+use synod_proto::kv::command::KEY_BYTES_MAX;
+use synod_proto::kv::{Load, Ttl};
+
+/// The version that marks a leader load.
+pub const VERSION: NonZeroU64 = NonZeroU64::MAX;
+/// Pushes the elements of a list at its left end, one after the other.
+pub const PUSH_LEFT: u8 = 128;
+/// Moves another key to this one, with the load's TTL. The only element has that key, and the version that it must have.
+pub const MOVE: u8 = 129;
+/// Answers with the memory of the key, as the quota counts it.
+pub const MEASURE: u8 = 130;
+
+/// The key that a valid [`MOVE`] removes, and its version.
+pub fn source(load: &Load) -> Option<(&Bytes, u64)> {
+    let [(key, version)] = &load.elements[..] else { return None };
+    let version = u64::from_be_bytes(version[..].try_into().ok()?);
+    let is_move = load.continues == Some(VERSION) && load.kind == MOVE;
+    (is_move && (1..=KEY_BYTES_MAX).contains(&key.len())).then_some((key, version))
+}
+
+/// The transaction that runs `load` for a user who may write its key and its [`source`]. `None`: it is no leader load.
+pub fn program(load: &Load, user_name: Option<String>) -> Option<Program> {
+    if load.continues != Some(VERSION) {
+        return None;
+    }
+    let watched = Vec::from_iter(source(load).map(|(key, version)| (key.clone(), version)));
+    let writable = watched.iter().map(|(key, _)| key).chain([&load.key]).cloned().collect();
+    let commands = match load.kind {
+        MOVE => move_commands(load, source(load)?.0),
+        MEASURE => vec![vec!["MEMORY".into(), "USAGE".into(), load.key.clone()]],
+        _ => add_commands(load)?,
+    };
+    Some(Program {
+        user: user_name.map(|name| User { name, readable: Vec::new(), writable }),
+        units: vec![RedisUnit { db: 0, body: Body::Transaction { watched, commands } }],
+        ..Program::default()
+    })
+}
+
+/// The TTL is set before the rename, so that it cannot reach a key that stays.
+fn move_commands(load: &Load, source: &Bytes) -> Vec<Vec<Bytes>> {
+    let expire = match load.ttl {
+        Ttl::Never | Ttl::Keep => vec!["PERSIST".into(), source.clone()],
+        Ttl::After(ms) => vec!["PEXPIRE".into(), source.clone(), ms.to_string().into()],
+        Ttl::At(ms) => vec!["PEXPIREAT".into(), source.clone(), ms.min(DATE_MS_MAX).to_string().into()],
+    };
+    let rename = if load.if_absent { "RENAMENX" } else { "RENAME" };
+    vec![expire, vec![rename.into(), source.clone(), load.key.clone()], vec!["DEL".into(), source.clone()]]
+}
+
+fn add_commands(load: &Load) -> Option<Vec<Vec<Bytes>>> {
+    let (name, kind) = match Kind::from_tag(load.kind) {
+        Some(Kind::Hash) => {
+            let set = |(field, value)| vec!["HSETNX".into(), load.key.clone(), field, value];
+            return Some(load.elements.iter().cloned().map(set).collect());
+        }
+        Some(Kind::Set) => ("SADD", Kind::Set),
+        Some(Kind::SortedSet) => ("ZADD", Kind::SortedSet),
+        Some(Kind::List) => ("RPUSH", Kind::List),
+        None if load.kind == PUSH_LEFT => ("LPUSH", Kind::List),
+        Some(Kind::Stream) | None => return None,
+    };
+    let mut words = vec![name.into(), load.key.clone()];
+    words.extend((kind == Kind::SortedSet).then(|| "NX".into()));
+    for (subkey, value) in &load.elements {
+        match Element::read(kind, subkey, value) {
+            Some(Element::Item(item)) => words.push(Bytes::copy_from_slice(item)),
+            Some(Element::Scored(member, score)) => {
+                words.extend([format!("{score:?}").into(), Bytes::copy_from_slice(member)]);
+            }
+            _ => {} // each member of a sorted set comes twice, once for each index
+        }
+    }
+    Some(vec![words])
+}
