@@ -254,9 +254,13 @@ mod slow {
         site.run("sync in app/ --delete").shows(2, "not in this sparse checkout");
         site.remove("in/eu/b");
         site.run("sync in/eu app/eu/ --delete").ok();
-        site.write(".git/index", "damaged");
-        site.run("sync in app/ --delete").shows(2, "`git ls-files` fails");
         assert_eq!(site.keys(), "app/eu/a app/us/a");
+
+        // Git leaves its sparse-checkout file behind.
+        git("sparse-checkout disable");
+        site.remove("in/us/a");
+        site.write(".git/index", "damaged");
+        site.run("sync in app/ --delete").shows(0, "delete\tapp/us/a");
     }
 
     #[test]
@@ -274,6 +278,20 @@ mod slow {
         site.run(&format!("put other {}", "x".repeat(100_000))).ok();
         (1501..2100).for_each(|number| site.remove(&format!("new/{number}")));
         site.run(line).shows(0, "added 1500, changed 0 and deleted 1 in 2 revisions");
+    }
+
+    #[test]
+    #[ignore = "make test-slow"]
+    fn renamed_files_keep_a_key_at_a_full_quota() {
+        let site = Site::with_flags(&["--quota", "1MiB", "--redis-listen", REDIS_ADDRESS], &[]);
+        for (folder, bytes) in [("first/old", 300), ("second/new", 290)] {
+            (0..1500).for_each(|number| site.write(&format!("{folder}/{number}"), vec![0; bytes]));
+        }
+        site.run("sync first app/ --split").ok();
+        // This goes past the quota, into its reserve.
+        let fill = "#!lua flags=allow-oom\nreturn redis.call('setrange', 'other', 370000, 'x')";
+        assert_eq!(Redis::connect(site.cluster.redis_address(1)).call(&["EVAL", fill, "0"]), ":370001");
+        site.run("sync second app/ --split --delete --timeout 3s").shows(0, "added 1500, changed 0 and deleted 1500");
     }
 
     #[test]

@@ -37,18 +37,9 @@ pub(super) fn check_empty(folder: &EmptyFolder, deleted: &[&[u8]]) -> Result<(),
 /// Refuses to delete a key whose file a sparse checkout has left out. `deleted` is sorted.
 pub(super) fn check_sparse(folder: &Path, prefix: &[u8], deleted: &[&[u8]]) -> Result<(), String> {
     let real = folder.canonicalize().unwrap_or_default();
-    let Some(repository) = real.ancestors().map(|above| above.join(".git")).find(|git| git.exists()) else {
+    let is_in_repository = real.ancestors().any(|above| above.join(".git").exists());
+    let Some(files) = is_in_repository.then(|| tracked_files(folder)).flatten() else {
         return Ok(());
-    };
-    let files = match tracked_files(folder) {
-        Some(files) => files,
-        None if repository.join("info/sparse-checkout").exists() => {
-            return Err(format!(
-                "this checkout seems to be sparse, and `git ls-files` fails in it, so keys of files that were only left out \
-                 could be deleted. {OVERRIDE}"
-            ));
-        }
-        None => return Ok(()),
     };
     let mut skipped = files.split(|byte| *byte == 0).filter_map(|line| line.strip_prefix(b"S "));
     match skipped.find(|path| deleted.binary_search(&&[prefix, path].concat()[..]).is_ok()) {

@@ -1,10 +1,11 @@
 //! `synod sync`: makes a prefix equal to a folder, by default in one conditional transaction.
 //!
 //! * `folder`: reads the files. `plan`: what happens to each key.
-//! * `checkout`: notices files that git has left out. `writes`: the transactions.
+//! * `checkout`: notices files that git has left out. `writes`: the transactions. `moves`: renamed files.
 
 mod checkout;
 mod folder;
+mod moves;
 mod plan;
 mod writes;
 
@@ -99,7 +100,7 @@ pub(in crate::cli) fn run(global: &Global, args: &SyncArgs) -> io::Result<u8> {
     let mut written = Written::default();
     let outcome = match reason_to_stop(args, &steps, planned)? {
         Some(outcome) => Ok(outcome),
-        None => writes::write(&mut client, writes, &mut written).map(|is_complete| match is_complete {
+        None => writes::write(&mut client, &writes, &mut written).map(|is_complete| match is_complete {
             true => Outcome::Written,
             false => Outcome::Differs("one of these keys has changed meanwhile; repeat the command to compare again"),
         }),

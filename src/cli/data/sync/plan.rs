@@ -28,7 +28,7 @@ pub(super) struct Step {
     /// The version that a write requires; 0: the key is absent.
     pub(super) version: u64,
     /// The values before and after a write. Both are empty if nothing is written.
-    old: Bytes,
+    pub(super) old: Bytes,
     pub(super) new: Bytes,
 }
 

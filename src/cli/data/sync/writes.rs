@@ -1,6 +1,9 @@
 //! Writes the steps of a sync, in as few conditional transactions as possible.
 
+use super::moves;
 use super::plan::{Step, Verdict};
+use bytes::Bytes;
+use std::collections::{BTreeSet, VecDeque};
 use synod_client::Cause;
 use synod_client::blocking::{Client, Error};
 use synod_proto::kv::command::VALUE_BYTES_MAX;
@@ -17,10 +20,10 @@ pub(super) struct Written {
 
 /// Refuses writes that do not fit into one revision.
 pub(super) fn check_size(writes: &[&Step]) -> Result<(), String> {
-    if first_batch(writes).len() == writes.len() {
+    let bytes: usize = writes.iter().map(|step| step.new.len()).sum();
+    if fits_one_revision(writes.len(), bytes) {
         return Ok(());
     }
-    let bytes: usize = writes.iter().map(|step| step.new.len()).sum();
     Err(format!(
         "this change of {} keys and {bytes} bytes is too large for one revision, which holds {ACTIONS_MAX} keys and {} MiB. \
          Add --split to write it in several, if readers may see a part of it",
@@ -30,23 +33,27 @@ pub(super) fn check_size(writes: &[&Step]) -> Result<(), String> {
 }
 
 /// Writes all steps. Returns false if it has stopped because a key has changed since it was read.
-pub(super) fn write(client: &mut Client, mut writes: Vec<&Step>, written: &mut Written) -> Result<bool, Error> {
-    let is_split = first_batch(&writes).len() < writes.len();
+pub(super) fn write(client: &mut Client, writes: &[&Step], written: &mut Written) -> Result<bool, Error> {
+    let mut groups = VecDeque::from_iter(writes.iter().map(|step| vec![*step]));
+    let is_split = check_size(writes).is_err();
     if is_split {
         // A renamed file gets its new key before it loses the old one.
-        writes.sort_by_key(|step| step.verdict == Verdict::Delete);
+        groups.make_contiguous().sort_by_key(|group| group[0].verdict == Verdict::Delete);
     }
-    let mut may_free_first = is_split && writes.iter().map(|step| step.growth_bytes()).sum::<i64>() < 0;
-    while written.keys < writes.len() {
-        let batch = first_batch(&writes[written.keys..]);
-        match client.txn(transaction(batch)) {
+    let mut may_free_first = is_split && growth_bytes(writes) < 0;
+    while !groups.is_empty() {
+        let count = fitting_groups(&groups);
+        let batch = Vec::from_iter(groups.range(..count).flatten().copied());
+        match client.txn(transaction(&batch)) {
             Ok(done) if done.held => {
+                groups.drain(..count);
                 written.keys += batch.len();
                 written.revisions.push(done.revision);
             }
             Ok(_) => return Ok(false),
             Err(Error::NotDone(failure)) if may_free_first && failure.cause == Cause::Code(Code::NoSpace) => {
-                writes[written.keys..].sort_by_key(|step| step.growth_bytes());
+                let left = groups.iter().flatten().map(|step| &step.key).collect();
+                groups = freeing_first(writes, &left);
                 may_free_first = false;
             }
             Err(error) => return Err(error),
@@ -55,14 +62,33 @@ pub(super) fn write(client: &mut Client, mut writes: Vec<&Step>, written: &mut W
     Ok(true)
 }
 
-/// The first writes that fit into one revision. Any single file does.
-fn first_batch<'a>(writes: &'a [&'a Step]) -> &'a [&'a Step] {
+/// The writes of the keys that are `left`, beginning with those that free the most. Both keys of a renamed file are in one group.
+fn freeing_first<'a>(writes: &[&'a Step], left: &BTreeSet<&Bytes>) -> VecDeque<Vec<&'a Step>> {
+    let mut groups = moves::groups(writes);
+    groups.iter_mut().for_each(|group| group.retain(|step| left.contains(&step.key)));
+    groups.retain(|group| !group.is_empty());
+    groups.sort_by_key(|group| growth_bytes(group));
+    groups.into()
+}
+
+fn growth_bytes(steps: &[&Step]) -> i64 {
+    steps.iter().map(|step| step.growth_bytes()).sum()
+}
+
+/// How many of the first groups fit into one revision. Any single group does, because it has at most one file.
+fn fitting_groups(groups: &VecDeque<Vec<&Step>>) -> usize {
+    let mut keys = 0;
     let mut bytes = 0;
-    let fitting = writes.iter().take(ACTIONS_MAX).take_while(|step| {
-        bytes += step.new.len();
-        bytes <= VALUE_BYTES_MAX
+    let fitting = groups.iter().take_while(|group| {
+        keys += group.len();
+        bytes += group.iter().map(|step| step.new.len()).sum::<usize>();
+        fits_one_revision(keys, bytes)
     });
-    &writes[..fitting.count()]
+    fitting.count()
+}
+
+fn fits_one_revision(keys: usize, bytes: usize) -> bool {
+    keys <= ACTIONS_MAX && bytes <= VALUE_BYTES_MAX
 }
 
 /// The writes, on the condition that none of their keys has changed. A new TTL or lease also changes a key's version.
