@@ -5,7 +5,7 @@ use super::exit;
 use super::restore::{as_json, as_words, code};
 use serde_json::{Value, json};
 use std::fmt;
-use std::fs::{self, OpenOptions};
+use std::fs::{self, OpenOptions, TryLockError};
 use std::io::{self, IsTerminal};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -134,7 +134,7 @@ impl BackupFile {
         let disk = Disk::new(directory.as_deref().unwrap_or(Path::new(".")));
         let path = disk.path(&temporary);
         let file = match target {
-            Target::File(_) => disk.create(&temporary),
+            Target::File(_) => take_temporary(&disk, &temporary),
             // Other users share this directory, so an existing file must not be opened. Without a name, the file
             // disappears with this process.
             Target::Stdout => {
@@ -217,6 +217,18 @@ impl BackupFile {
         self.is_published = true;
         Ok(self.disk.sync_directory().map_err(failed)?)
     }
+}
+
+/// Opens and empties a temporary file, unless another command is writing it. If two shared it, one could give the final name to
+/// the other's unfinished file.
+fn take_temporary(disk: &Disk, name: &str) -> io::Result<fs::File> {
+    let mut options = OpenOptions::new();
+    let file = options.read(true).write(true).create(true).truncate(false).mode(0o600).open(disk.path(name))?;
+    // Not every file system has locks. The file has lost this name if the other command has just finished.
+    if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) || !disk.is_named(name, &file) {
+        return Err(io::Error::other("another command is writing a backup with this name"));
+    }
+    file.set_len(0).map(|()| file)
 }
 
 impl Drop for BackupFile {
