@@ -9,6 +9,7 @@
 mod collections;
 
 use super::collection_lines::Lines;
+use super::data::hints::other_database;
 use super::data::history;
 use super::data::show::{show_error, show_failure};
 use super::data::spool::Spool;
@@ -31,6 +32,7 @@ use synod_command::render::{put_bytes, quote};
 use synod_command::text::escape;
 use synod_engine::kv::Expiry;
 use synod_engine::kv::Lifetime;
+use synod_engine::kv::databases;
 use synod_engine::kv::item::Item;
 use synod_engine::storage::snapshot::SnapshotReader;
 use synod_engine::storage::{Failure, backup};
@@ -239,6 +241,7 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> io:
     };
     let (header, wants_all) = (reader.header().clone(), wanted.is_empty());
     let (mut keys, mut is_complete) = (0_u64, false);
+    let mut namesakes = BTreeMap::new();
     print_with(|out| {
         let changed = |what: String| io::Error::other(format!("the backup cannot be read a second time: {what}"));
         let mut collection = None::<Lines>;
@@ -254,6 +257,9 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> io:
                     let ttl_ms = deadline.map(|deadline| deadline.0.saturating_sub(header.summary.log_time.0));
                     let is_wanted = ttl_ms != Some(0) && key.starts_with(prefix) && (wants_all || wanted.remove(key));
                     keys += u64::from(is_wanted);
+                    if let Some(name) = wanted.get(databases::split(key).1) {
+                        namesakes.extend(other_database(name, key).map(|hint| (name.clone(), hint)));
+                    }
                     is_wanted.then_some(ttl_ms)
                 };
                 if let Some(ended) = collection.take_if(|_| !matches!(item, Item::Element { .. })) {
@@ -291,6 +297,7 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> io:
     summarize(keys, prefix, &format!("{}{}", header.summary.revision, restore::taken_words(&header)));
     for key in &wanted {
         print_error(&format!("the backup has no key {}", quote(key)));
+        namesakes.get(key).into_iter().for_each(|hint| print_error(hint));
     }
     Ok(if wanted.is_empty() { exit::DONE } else { exit::NO })
 }

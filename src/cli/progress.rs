@@ -3,6 +3,7 @@
 use super::{Global, Output};
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
+use synod_command::console::print_error;
 
 /// Time between two updates of the line.
 const PERIOD: Duration = Duration::from_millis(200);
@@ -44,6 +45,12 @@ impl Progress {
         if std::mem::take(&mut self.is_on_line) {
             write("\r\x1b[K");
         }
+    }
+
+    /// Prints a message in place of the line, whichever `Progress` has shown that.
+    pub(super) fn print_error(&self, words: &str) {
+        self.eraser()();
+        print_error(words);
     }
 
     /// Returns what erases the line from another thread.

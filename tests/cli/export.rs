@@ -2,12 +2,10 @@
 
 use crate::support::run::{self, Run};
 use crate::support::{PATIENCE, TestCluster, client, start_cluster};
-use std::io::{self, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::io::Write;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::thread;
 
 /// More keys than fit into one transaction.
 const KEYS: usize = 1_200;
@@ -213,34 +211,30 @@ fn collections_move_from_a_redis_dump_through_exports_and_backups() {
 }
 
 #[test]
-fn an_import_stops_if_another_client_changes_a_collection_between_two_parts() {
+fn import_into_a_cache_warns() {
+    let cluster = start_cluster(1, &["--evict", "db=1"]);
+    let import = |lines: &[&str]| command(&cluster, &["import", "-"]).run_with(lines.join("\n")).ok().stderr;
+    let lasting = r#"{"key":"a","value":"1"}"#;
+    assert_eq!(import(&[lasting]), "");
+    let said = import(&[
+        r#"{"key":"__db1__:a","value":"1"}"#,
+        lasting,
+        r#"{"key":"__db1__:b","type":"set","elements":["a"]}"#,
+    ]);
+    assert!(said.contains("2 keys went into the cache \"db=1\""), "{said}");
+}
+
+#[test]
+fn key_of_another_database_is_suggested() {
     let cluster = start_cluster(1, &[]);
     let folder = tempfile::tempdir().expect("a directory");
-    let items = vec!["\"\""; 100_000].join(",");
-    let list = format!(r#"{{"key":"queue","type":"list","elements":[{items}]}}"#);
-    // The list overtakes the first string. Both strings wait for it, and are never sent.
-    let lines = [r#"{"key":"s","value":"1"}"#, &list, r#"{"key":"queue","value":"1"}"#];
-    let file = write(folder.path(), "list.jsonl", &lines.join("\n"));
-    let mut other = client(&cluster.addresses(), PATIENCE);
-    // A proxy puts the key before it passes on anything that the import sends.
-    let proxy = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let (address, node) = (proxy.local_addr().expect("it is bound").to_string(), cluster.address(1));
-    thread::spawn(move || -> io::Result<()> {
-        let (mut near, mut far) = (proxy.accept()?.0, TcpStream::connect(node)?);
-        let (mut replies, mut back) = (far.try_clone()?, near.try_clone()?);
-        thread::spawn(move || io::copy(&mut replies, &mut back));
-        let mut bytes = vec![0; 1 << 20];
-        while let count @ 1.. = near.read(&mut bytes)? {
-            other.put("queue", "text").map_err(io::Error::other)?;
-            far.write_all(&bytes[..count])?;
-        }
-        Ok(())
-    });
-    let error = run::synod(["--endpoints", &address, "import", &file]).run().shows(3, "").stderr;
-    for words in ["another client has changed a collection", "\"queue\" is incomplete", "--from-line 1 "] {
-        assert!(error.contains(words), "{error}");
-    }
-    assert_eq!(synod(&cluster, &["get", "queue"]).1, "text\n");
+    let file = write(folder.path(), "lines", r#"{"key":"__db3__:l","value":"1"}"#);
+    let backup = folder.path().join("backup").display().to_string();
+    let hint = "its name for --key is \"__db3__:l\"";
+    command(&cluster, &["import", "--key", "l", &file]).run().reports(1, hint);
+    command(&cluster, &["import", "--key", "__db3__:l", &file]).run().ok();
+    command(&cluster, &["backup", &backup]).run().ok();
+    command(&cluster, &["export", "--backup", &backup, "--key", "l"]).run().reports(1, hint);
 }
 
 #[test]

@@ -40,10 +40,20 @@ fn merge_only_adds() {
         let expected = fill(&cluster, &mut redis, &merged);
         fill(&cluster, &mut redis, "SET same 1; HSET h b 2 c 2; SADD s b c; ZADD z 2 b 2 c; RPUSH l b c; EXPIRE h 999");
         let ran = cluster.synod(["import", "--merge", "--list-end", end, "-"]).run_with(&saved);
-        ran.shows(0, "imported 7 lines, kept 1 existing key, merged 7 elements");
+        let errors = ran.shows(0, "imported 7 lines, kept 1 existing key, merged 7 elements").stderr;
+        let named = errors.lines().filter_map(|line| line.split_once("left out 1 saved value of ")?.1.get(..3));
+        assert_eq!(Vec::from_iter(named), ["\"h\"", "\"z\""], "{errors}");
         assert_eq!(redis.ask("PERSIST h"), ":1", "the hash has kept its TTL");
         assert_eq!(export(&cluster, ""), expected);
     }
+}
+
+#[test]
+fn intact_collections_are_not_named() {
+    let (cluster, mut redis) = start();
+    let saved = fill(&cluster, &mut redis, "HSET h a 1; SADD s a; ZADD z 1 a");
+    let ran = cluster.synod(["--output", "json", "import", "--merge", "-"]).run_with(&saved).ok();
+    assert_eq!((&ran.json()["partly_merged"], &*ran.stderr), (&json!(0), ""));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! `make test-upgrade` runs it. It is no part of `make test`, because it compiles the releases first.
 
 mod builds;
+mod import;
 mod queue;
 #[path = "../support/mod.rs"]
 mod support;

@@ -1,7 +1,8 @@
-//! Hints for keys that look like prefixes, and for prefixes that look like patterns.
+//! Hints for keys that look like prefixes or lie in another database, and for prefixes that look like patterns.
 
 use synod_command::console::print_error;
 use synod_command::{DataCommand, render};
+use synod_engine::kv::databases;
 
 /// A hint for a command whose only key looks like a prefix or a pattern.
 pub(in crate::cli) fn prefix_hint(command: &DataCommand) -> Option<String> {
@@ -23,4 +24,16 @@ pub(in crate::cli) fn pattern_hint(prefix: &[u8]) -> Option<String> {
 /// Explains why no key was found, if the prefix looks like a pattern.
 pub(in crate::cli) fn explain_no_key(prefix: &[u8]) {
     pattern_hint(prefix).inspect(|hint| print_error(&format!("no key was found: {hint}")));
+}
+
+/// A hint if `stored` is the key that Redis clients of another database know as `wanted`.
+pub(in crate::cli) fn other_database(wanted: &[u8], stored: &[u8]) -> Option<String> {
+    let (database, name) = databases::split(stored);
+    (database > 0 && name == wanted).then(|| {
+        format!(
+            "database {database} has a key {}; its name for --key is {}",
+            render::quote(name),
+            render::quote(stored)
+        )
+    })
 }

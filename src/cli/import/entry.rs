@@ -115,6 +115,9 @@ impl Entry {
     fn of_object(mut object: Map<String, Value>, line: &str) -> Result<Entry, String> {
         let names = object.len();
         IGNORED.iter().for_each(|name| _ = object.swap_remove(*name));
+        if let Some(other) = object.swap_remove("type").filter(|name| name != "string") {
+            return Err(format!("`type` is {other}, but only a string has a `value`; a collection has `elements`"));
+        }
         let entry = Entry {
             key: take_bytes(&mut object, "key")?,
             content: Content::String(take_bytes(&mut object, "value")?),
@@ -237,6 +240,7 @@ mod tests {
             (r#"{"key":"a","value":""}"#, &b"a"[..], &b""[..], Ttl::Never),
             (r#" { "value" : "\"b\":\u00fc\\", "key" : "k:" } "#, b"k:", "\"b\":ü\\".as_bytes(), Ttl::Never),
             (r#"{"key_base64":"/wA=","value_base64":"","ttl_ms":7}"#, b"\xff\0", b"", Ttl::After(7)),
+            (r#"{"key":"a","type":"string","value":"1"}"#, b"a", b"1", Ttl::Never),
             (r#"{"key":"a","value":"1","ttl_ms":7.0}"#, b"a", b"1", Ttl::After(7)),
             (r#"{"key":"a","value":"1","version":4,"created":2,"ttl_ms":null}"#, b"a", b"1", Ttl::Never),
         ] {
@@ -263,6 +267,7 @@ mod tests {
             (r#"{"key":"k","value_base64":"v w"}"#, "`value_base64` is not base64"),
             (r#"{"key":"k","value_base64":"dg"}"#, "`value_base64` is not base64"),
             (r#"{"key":"k","value":5}"#, r#"write "5""#),
+            (r#"{"key":"k","type":"list","value":"v"}"#, "a collection has `elements`"),
             (r#"{"key":"k","value":null}"#, "`value` is not a string"),
             (r#"{"key":"k","value":"v","tll_ms":5}"#, "the name `tll_ms` is unknown"),
             (r#"{"key":"k","value":"v","ttl_ms":0}"#, "`ttl_ms` is 0, not"),

@@ -8,17 +8,23 @@
 //!
 //! * `input`: the entries of a file or stream. `document`: those of a JSON document. `entry`: one of them.
 //! * `foreign`: the formats of other programs. `rdb`: Redis dumps. `writer`: writes in flight.
-//! * `merge`: adding to collections that exist. `advice`: the commands that the import suggests.
+//! * `loads`: the parts of a collection. `large`: writing one of several parts. `merge`: adding to collections that exist.
+//! * `requests`: the requests of the last two. `advice`: the commands that the import suggests. `cache`: keys that may be evicted.
 
 mod advice;
+mod cache;
 mod document;
 mod entry;
 mod foreign;
 mod input;
+mod large;
+mod loads;
 mod merge;
 mod rdb;
+mod requests;
 mod writer;
 
+use super::data::hints::other_database;
 use super::progress::Progress;
 use super::{Global, Output, exit};
 use crate::cli::data::show::show_failure;
@@ -28,7 +34,7 @@ use bytes::Bytes;
 use clap::Args;
 use entry::Entry;
 use input::Input;
-use merge::{Conflict, ListEnd, Merged, Merger};
+use merge::{ListEnd, Merged, Merger};
 use serde_json::json;
 use std::ffi::OsString;
 use std::fs::File;
@@ -129,9 +135,10 @@ pub fn run(global: &Global, args: &ImportArgs) -> io::Result<u8> {
     };
     let unit = input.unit();
     let mut writer = if args.merge { Writer::for_merge(global)? } else { Writer::new(global, args.if_absent)? };
-    let mut merger = args.merge.then(|| Merger::new(global, args.list_end)).transpose()?;
+    let mut merger = args.merge.then(|| Merger::new(global, args)).transpose()?;
     let open_line = on_interrupt(Advice::new(global, args), args.from_line, progress.eraser())?;
-    let written = write(&mut input, args, &mut writer, &mut merger, |done, line| {
+    let mut namesake = None;
+    let written = write(&mut input, args, (&mut writer, &mut merger), &mut namesake, |done, line| {
         open_line.store(line, Ordering::SeqCst);
         progress.show(|| match total {
             Some(total) => format!("{done} of {total} {unit}s"),
@@ -150,7 +157,11 @@ pub fn run(global: &Global, args: &ImportArgs) -> io::Result<u8> {
         input.warnings(args.file.is_dir()).iter().for_each(|warning| print_error(warning));
     }
     let merged = merger.map(Merger::close).unwrap_or_default();
+    writer.cache.warn();
     let code = conclude(global, args, &writer, &merged, unit, stopped);
+    if let Some(hint) = namesake.filter(|_| writer.written() + writer.kept() + merged.entries() == 0) {
+        print_error(&hint);
+    }
     let Changes { revisions, prefix, collections } = writer.close();
     let collections = collections + merged.collections;
     if let (Some(prefix), Ok(mut client)) = (prefix, global.client())
@@ -211,12 +222,12 @@ fn on_interrupt(
 }
 
 /// Writes the entries. Returns once all of them are written, or none can follow. `show` receives the number of finished
-/// entries, and the first line that may not be written.
+/// entries, and the first line that may not be written. `namesake` gets a hint if another database has the name of `--key`.
 fn write(
     input: &mut Input,
     args: &ImportArgs,
-    writer: &mut Writer,
-    merger: &mut Option<Merger>,
+    (writer, merger): (&mut Writer, &mut Option<Merger>),
+    namesake: &mut Option<String>,
     mut show: impl FnMut(u64, u64),
 ) -> io::Result<Option<Stopped>> {
     let mut next = args.from_line;
@@ -230,6 +241,9 @@ fn write(
         match input.next(args.from_line) {
             Ok(None) => break,
             Ok(Some((number, entry))) => {
+                if let Some(key) = args.key.as_ref().filter(|_| namesake.is_none()) {
+                    *namesake = other_database(key.as_bytes(), &entry.key);
+                }
                 match (args.select(entry), merger.as_mut()) {
                     (Some(entry), Some(merger)) => merger.add(writer, number, entry)?,
                     (Some(entry), None) => writer.add(number, entry)?,
@@ -273,7 +287,6 @@ fn conclude(
         words += &format!(", merged {}", counted(merged.elements, "element"));
     }
     warn_of(writer.skipped());
-    warn_of_conflicts(merged, &Advice::new(global, args));
     let Some(Stopped { line, why }) = stopped else {
         let output = match global.output {
             Output::Json => {
@@ -281,6 +294,7 @@ fn conclude(
                 if args.merge {
                     object["merged_elements"] = merged.elements.into();
                     object["not_merged"] = merged.conflict_count.into();
+                    object["partly_merged"] = merged.differing_count.into();
                 }
                 format!("{object}\n")
             }
@@ -304,7 +318,7 @@ fn conclude(
             exit::USAGE
         }
     };
-    for key in writer.incomplete() {
+    if let Some(key) = writer.incomplete() {
         let advice = match (args.if_absent, args.merge) {
             (true, _) => "; delete it before you continue",
             (_, true) => "; if it is a stream, delete it before you continue",
@@ -318,7 +332,7 @@ fn conclude(
             quote(key)
         ));
     }
-    let is_changed = written + kept + merged.elements > 0 || !writer.incomplete().is_empty();
+    let is_changed = written + kept + merged.elements > 0 || writer.incomplete().is_some();
     match (writer.failure().is_some_and(End::is_maybe_done) || is_changed, line) {
         (true, Some(line)) => print_error(&format!("{words}; {}", Advice::new(global, args).to_continue(line))),
         (true, None) => print_error(&format!("{words} from it; delete what was imported before you import a new dump")),
@@ -336,19 +350,5 @@ fn warn_of(skipped: &Skipped) {
     }
     if !skipped.keys.is_empty() {
         print_error("to add those elements, use --merge --key KEY: see docs/client.md#merging-collections");
-    }
-}
-
-fn warn_of_conflicts(merged: &Merged, advice: &Advice) {
-    for (key, conflict) in &merged.conflicts {
-        print_error(&format!("cannot merge {}: {conflict}", quote(key)));
-        if *conflict == Conflict::NoListEnd {
-            print_error(&advice.to_name_list_end(key));
-        }
-        print_error(&advice.to_rename(key));
-    }
-    let unnamed = merged.conflict_count - merged.conflicts.len() as u64;
-    if unnamed > 0 {
-        print_error(&format!("cannot merge {} either", counted(unnamed, "further key")));
     }
 }

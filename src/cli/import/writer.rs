@@ -3,31 +3,28 @@
 //! Transactions that are in flight together may run in any order, so no two of them have a key in common: the last entry
 //! of a key counts, or with `--if-absent` the first.
 //!
-//! A collection is written alone, and a large one in several parts, one after another. Other clients see a valid
-//! collection after each part. If one of them changes it, the next part fails: it could contradict that change, and leave
-//! a sorted set with two scores for one member.
+//! A collection is written alone. One that needs several writes waits until nothing is in flight ([`large`]).
 //!
 //! Collections overtake the strings that wait for their transaction to fill, because the types alternate in a Redis dump.
 
+use super::cache::Cache;
 use super::entry::{Entry, unix_ms};
+use super::large::{self, Replacer};
+use super::loads::{BATCH_BYTES, Loads, has_indexed_load};
+use super::requests::refusal;
 use crate::cli::Global;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::num::NonZeroU64;
-use std::ops::Range;
 use std::time::Duration;
 use synod_client::options::CLOSE_TIMEOUT;
-use synod_client::{Cause, ClientMachine, Completion, End, Failure, Pool};
-use synod_proto::kv::elements::{ELEMENTS_BYTES_MAX, ELEMENTS_MAX, Load};
-use synod_proto::kv::{Action, Answer, Condition, Op, Query, Ttl, Txn};
+use synod_client::{ClientMachine, Completion, End, Pool};
+use synod_proto::kv::{Action, Answer, Condition, Load, Op, Query, Ttl, Txn};
 use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, RequestOp, Served};
-use synod_redis::dump::{Content, in_write_order};
+use synod_redis::dump::Content;
 use synod_redis::layout::Kind;
 
-/// Bytes of keys and values in a transaction. A single entry may be larger.
-const BATCH_BYTES: usize = 256 << 10;
 /// Bytes of keys and values in flight, beyond which nothing is added.
 const IN_FLIGHT_BYTES: usize = 4 << 20;
 /// Lines by which collections may overtake a string. An interrupted import repeats them.
@@ -35,7 +32,7 @@ const OVERTAKING_LINES_MAX: u64 = 10_000;
 /// A key that expires within this time may be gone before it is written, also by a cluster's clock that is ahead.
 const EXPIRES_SOON_MS: u64 = 60_000;
 /// Maximum number of skipped collections whose names are remembered.
-pub(super) const SKIPPED_NAMES_MAX: usize = 10_000;
+const SKIPPED_NAMES_MAX: usize = 10_000;
 
 /// The collections that `--if-absent` has left out. One new element creates a key again, so these may be a large loss.
 #[derive(Debug, Default)]
@@ -62,10 +59,6 @@ struct Batch {
     line: u64,
     entries: Vec<Entry>,
     bytes: usize,
-    /// Of a collection: the elements that are in flight, counted [`in_write_order`]. Those before them are written.
-    ranks: Range<usize>,
-    /// The version that its last part has given the collection.
-    version: Option<NonZeroU64>,
     /// The outcome of its transaction is unknown, and being settled.
     is_unknown: bool,
 }
@@ -76,6 +69,8 @@ pub(super) struct Writer {
     client: usize,
     timeout: Duration,
     limits: Limits,
+    replacer: Replacer,
+    pub(super) cache: Cache,
     /// The strings of the next transaction.
     next: Batch,
     /// Transactions in flight, by token.
@@ -90,8 +85,8 @@ pub(super) struct Writer {
     changes: Changes,
     /// The first line that is not written, and why an entry could not be written. Then no other transaction begins.
     failed: Option<(u64, End)>,
-    /// Collections of which only some parts may be written.
-    incomplete: Vec<Bytes>,
+    /// The collection of which only some parts may be written.
+    incomplete: Option<Bytes>,
 }
 
 /// How entries are written.
@@ -113,7 +108,7 @@ const WRITES_IN_FLIGHT: usize = 128;
 impl Changes {
     /// Notes a batch that is written completely, and the store's revision after it.
     fn add(&mut self, batch: &Batch, revision: u64) {
-        if batch.elements().is_some() {
+        if batch.is_collection() {
             self.collections += 1;
             return;
         }
@@ -131,64 +126,22 @@ impl Changes {
 }
 
 impl Batch {
-    /// The number of elements, if it is a collection.
-    fn elements(&self) -> Option<usize> {
-        match &self.entries.first()?.content {
-            Content::Collection(kind, elements) => Some(in_write_order(*kind, elements, 0).len()),
-            Content::String(_) => None,
-        }
+    fn is_collection(&self) -> bool {
+        self.entries.first().is_some_and(|entry| matches!(entry.content, Content::Collection(..)))
     }
 
-    /// Whether the answer says that the key exists, or that another client has changed a collection that can be merged.
-    fn is_left_to_merge(&self, answer: &Answer) -> bool {
-        let is_stream = matches!(self.entries[0].content, Content::Collection(Kind::Stream, _));
-        match answer {
-            Answer::Txn(answer) => !answer.held,
-            Answer::Exists { .. } | Answer::NotFound => self.version.is_none() || !is_stream,
-            _ => false,
+    /// The write of all its strings, or of its collection, which must fit one load.
+    fn op(&self, is_if_absent: bool) -> Op {
+        if let Some(load) = Loads::of(&self.entries[0]).next() {
+            return Op::Load(Box::new(Load { if_absent: is_if_absent, ..load }));
         }
-    }
-
-    /// Whether an element and its index together need [`Capability::IndexedLoads`].
-    fn has_indexed_load(&self) -> bool {
-        let Content::Collection(kind, tree) = &self.entries[0].content else { return false };
-        self.bytes > ELEMENTS_BYTES_MAX
-            && in_write_order(*kind, tree, 0).any(|(subkey, value, index)| {
-                subkey.len() + value.len() + index.map_or(0, |index| index.len()) > ELEMENTS_BYTES_MAX
-            })
-    }
-
-    /// The write of all its strings, or of the next part of its collection.
-    fn next_op(&mut self, is_if_absent: bool) -> Op {
-        let (entry, start) = (&self.entries[0], self.ranks.start);
-        let Content::Collection(kind, tree) = &entry.content else {
-            let conditions = self.entries.iter().filter(|_| is_if_absent);
-            let conditions = conditions.map(|entry| Condition::absent(entry.key.clone()));
-            let puts = self.entries.iter().filter_map(|entry| match &entry.content {
-                Content::String(value) => Some(Action::put_with_ttl(entry.key.clone(), value.clone(), entry.ttl)),
-                Content::Collection(..) => None,
-            });
-            return Op::Txn(Box::new(Txn::when(conditions).then(puts)));
-        };
-        let (mut elements, mut bytes) = (Vec::new(), 0);
-        self.ranks.end = start;
-        for (subkey, value, index) in in_write_order(*kind, tree, start) {
-            bytes += subkey.len() + value.len() + index.as_ref().map_or(0, Vec::len);
-            if bytes > BATCH_BYTES && !elements.is_empty() || elements.len() + 2 > ELEMENTS_MAX {
-                break;
-            }
-            elements.push((Bytes::copy_from_slice(subkey), Bytes::copy_from_slice(value)));
-            elements.extend(index.map(|index| (index.into(), Bytes::new())));
-            self.ranks.end += 1;
-        }
-        Op::Load(Box::new(Load {
-            key: entry.key.clone(),
-            kind: *kind as u8,
-            continues: self.version,
-            if_absent: is_if_absent,
-            ttl: if start == 0 { entry.ttl } else { Ttl::Keep },
-            elements,
-        }))
+        let conditions = self.entries.iter().filter(|_| is_if_absent);
+        let conditions = conditions.map(|entry| Condition::absent(entry.key.clone()));
+        let puts = self.entries.iter().filter_map(|entry| match &entry.content {
+            Content::String(value) => Some(Action::put_with_ttl(entry.key.clone(), value.clone(), entry.ttl)),
+            Content::Collection(..) => None,
+        });
+        Op::Txn(Box::new(Txn::when(conditions).then(puts)))
     }
 }
 
@@ -202,6 +155,8 @@ impl Writer {
             client,
             timeout: global.timeout,
             limits: if is_if_absent { IF_ABSENT } else { OVERWRITE },
+            replacer: Replacer::new(global, is_if_absent)?,
+            cache: Cache::new(global)?,
             next: Batch::default(),
             open: BTreeMap::new(),
             open_keys: BTreeSet::new(),
@@ -212,7 +167,7 @@ impl Writer {
             existing: None,
             changes: Changes::default(),
             failed: None,
-            incomplete: Vec::new(),
+            incomplete: None,
         })
     }
 
@@ -253,9 +208,9 @@ impl Writer {
         self.failed.as_ref().map(|(_, end)| end)
     }
 
-    /// The collections that a failure has left half written.
-    pub(super) fn incomplete(&self) -> &[Bytes] {
-        &self.incomplete
+    /// The collection that a failure has left half written.
+    pub(super) fn incomplete(&self) -> Option<&Bytes> {
+        self.incomplete.as_ref()
     }
 
     /// Adds an entry. It is written with the next ones, at the latest by [`Writer::finish`].
@@ -302,24 +257,29 @@ impl Writer {
         if batch.entries.is_empty() {
             return Ok(());
         }
+        let is_large = Loads::of(&batch.entries[0]).nth(1).is_some();
         self.wait(|writer| {
             let bytes: usize = writer.open.values().map(|open| open.bytes).sum();
             let is_open = |entry: &Entry| writer.open_keys.contains(&entry.key);
-            let strings = writer.open.values().filter(|open| open.elements().is_none());
-            strings.count() < writer.limits.txns_in_flight
+            let strings = writer.open.values().filter(|open| !open.is_collection());
+            !is_large
+                && strings.count() < writer.limits.txns_in_flight
                 && writer.open.len() < WRITES_IN_FLIGHT
                 && (bytes == 0 || bytes + batch.bytes <= IN_FLIGHT_BYTES)
                 && !batch.entries.iter().any(is_open)
         })?;
         if self.failed.is_none()
-            && batch.has_indexed_load()
+            && has_indexed_load(&batch.entries[0])
             && let Some(end) = self.refusal_of_indexed_loads()?
         {
-            self.fail(&batch, end);
+            self.fail_at(batch.line, end);
         }
         if let Some((line, _)) = &mut self.failed {
             *line = batch.line.min(*line);
             return Ok(());
+        }
+        if is_large {
+            return self.write_large(&batch);
         }
         self.open_keys.extend(batch.entries.iter().map(|entry| entry.key.clone()));
         self.submit(batch);
@@ -327,8 +287,28 @@ impl Writer {
         self.turn(true)
     }
 
+    fn write_large(&mut self, batch: &Batch) -> io::Result<()> {
+        let entry = &batch.entries[0];
+        let can_merge = self.existing.is_some() && !matches!(entry.content, Content::Collection(Kind::Stream, _));
+        match self.replacer.write(entry)? {
+            large::Outcome::Written => self.on_written(batch, 0),
+            large::Outcome::Exists => self.on_existing(batch),
+            large::Outcome::Interrupted if can_merge => self.on_existing(batch),
+            large::Outcome::Interrupted => {
+                self.incomplete = Some(entry.key.clone());
+                let why = "another client has changed a collection while it was imported";
+                self.fail_at(batch.line, refusal(Code::Refused, why));
+            }
+            large::Outcome::Failed { end, is_incomplete } => {
+                self.incomplete = is_incomplete.then(|| entry.key.clone());
+                self.fail_at(batch.line, end);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns a refusal if the cluster lacks [`Capability::IndexedLoads`]. This is checked in advance, because the
-    /// cluster would refuse only the large part, after the collection's first part has already replaced the key.
+    /// cluster would refuse only the large part, perhaps after the collection's first part has replaced the key.
     fn refusal_of_indexed_loads(&mut self) -> io::Result<Option<End>> {
         self.wait(|writer| writer.open.is_empty())?;
         // The client knows the version once it is connected.
@@ -350,14 +330,14 @@ impl Writer {
             End::Done(_) => {
                 let detail = "a member of a sorted set, or the names of a pending stream entry, exceed 16 MiB: upgrade all \
                               nodes, and run `synod finish-upgrade`";
-                Some(End::NotDone(Failure { cause: Cause::Code(Code::NotSupported), tries: 1, detail: detail.into() }))
+                Some(refusal(Code::NotSupported, detail))
             }
         })
     }
 
     fn submit(&mut self, mut batch: Batch) {
         batch.is_unknown = false;
-        let op = RequestOp::Write(batch.next_op(self.limits.is_if_absent));
+        let op = RequestOp::Write(batch.op(self.limits.is_if_absent));
         self.token += 1;
         self.pool.submit(self.pool.now(), self.client, self.token, op, self.timeout);
         self.open.insert(self.token, batch);
@@ -386,33 +366,9 @@ impl Writer {
         match end {
             End::Done(Served::Done(done)) => match done.answer {
                 Answer::Never => return self.submit(batch),
-                _ if self.existing.is_some() && batch.is_left_to_merge(&done.answer) => {
-                    self.existing.get_or_insert_default().insert(batch.line, batch.entries[0].clone());
-                }
-                Answer::Txn(answer) if !answer.held => self.kept += batch.entries.len() as u64,
-                Answer::Exists { .. } if batch.version.is_none() => {
-                    self.kept += 1;
-                    match self.skipped.keys.len() < SKIPPED_NAMES_MAX {
-                        true => self.skipped.keys.push(batch.entries[0].key.clone()),
-                        false => self.skipped.unnamed += 1,
-                    }
-                }
-                Answer::NotFound if batch.entries[0].ttl != Ttl::Never => self.written += 1, // it has expired, or was deleted
-                Answer::Exists { .. } | Answer::NotFound => {
-                    let why = "another client has changed a collection while it was imported";
-                    self.fail(
-                        &batch,
-                        End::NotDone(Failure { cause: Cause::Code(Code::Refused), tries: 1, detail: why.into() }),
-                    );
-                }
-                _ if batch.elements().is_some_and(|all| batch.ranks.end < all) => {
-                    (batch.ranks.start, batch.version) = (batch.ranks.end, NonZeroU64::new(done.revision));
-                    return self.submit(batch);
-                }
-                _ => {
-                    self.written += batch.entries.len() as u64;
-                    self.changes.add(&batch, done.revision);
-                }
+                Answer::Txn(answer) if !answer.held => self.on_existing(&batch),
+                Answer::Exists { .. } => self.on_existing(&batch),
+                _ => self.on_written(&batch, done.revision),
             },
             End::Unknown(failure) if !batch.is_unknown => match self.pool.unknown_write(self.client, token) {
                 Some(write) => {
@@ -423,96 +379,43 @@ impl Writer {
                     self.open.insert(self.token, batch);
                     return;
                 }
-                None => self.fail(&batch, End::Unknown(failure)),
+                None => self.fail_at(batch.line, End::Unknown(failure)),
             },
-            End::NotDone(failure) if batch.is_unknown => self.fail(&batch, End::Unknown(failure)),
-            end => self.fail(&batch, end),
+            End::NotDone(failure) if batch.is_unknown => self.fail_at(batch.line, End::Unknown(failure)),
+            end => self.fail_at(batch.line, end),
         }
         batch.entries.iter().for_each(|entry| _ = self.open_keys.remove(&entry.key));
     }
 
-    fn fail(&mut self, batch: &Batch, end: End) {
-        let is_split = batch.elements().is_some_and(|all| batch.ranks.len() < all);
-        if is_split && (batch.ranks.start > 0 || end.is_maybe_done()) {
-            self.incomplete.push(batch.entries[0].key.clone());
+    /// `revision` counts only for strings.
+    fn on_written(&mut self, batch: &Batch, revision: u64) {
+        self.written += batch.entries.len() as u64;
+        self.changes.add(batch, revision);
+        batch.entries.iter().for_each(|entry| self.cache.count(&entry.key));
+    }
+
+    /// The batch has one entry, whose key exists and must not be overwritten.
+    fn on_existing(&mut self, batch: &Batch) {
+        let entry = &batch.entries[0];
+        if let Some(existing) = &mut self.existing {
+            existing.insert(batch.line, entry.clone());
+            return;
         }
-        self.fail_at(batch.line, end);
+        self.kept += 1;
+        if !batch.is_collection() {
+            return;
+        }
+        if self.skipped.keys.len() < SKIPPED_NAMES_MAX {
+            self.skipped.keys.push(entry.key.clone());
+        } else {
+            self.skipped.unnamed += 1;
+        }
     }
 
     /// Ends the import because the entry of this line could not be written.
     pub(super) fn fail_at(&mut self, line: u64, end: End) {
         if self.failed.as_ref().is_none_or(|(first, _)| line < *first) {
             self.failed = Some((line, end));
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use synod_engine::kv::Tree;
-    use synod_proto::kv::command::VALUE_BYTES_MAX;
-    use synod_proto::kv::effect::ELEMENT_BYTES_MAX;
-    use synod_redis::dump::{Builder, Element};
-    use synod_redis::layout::stream::{Group, Id, Pending};
-
-    fn built<'a>(kind: Kind, elements: impl Iterator<Item = Element<'a>>) -> Tree {
-        let mut builder = Builder::new(kind);
-        elements.for_each(|element| builder.add(&element).unwrap());
-        builder.finish().unwrap()
-    }
-
-    #[test]
-    fn a_collection_is_valid_after_each_of_its_parts() {
-        let names = [vec![b'a'; 100_000], vec![b'b'; 100_000], vec![b'c'; 1 << 20]];
-        let members = names.iter().map(|name| Element::Scored(name, -f64::from(name[0])));
-        let pending = (1..6).map(|id| {
-            let (delivered_ms, deliveries, owner) = (1, 1, &names[id % 2][..]);
-            Element::Pending(b"g", Id(id as u128), Pending { delivered_ms, deliveries, owner })
-        });
-        let stream = std::iter::once(Element::Group(b"g", Group::default())).chain(pending);
-        for (kind, whole) in
-            [(Kind::SortedSet, built(Kind::SortedSet, members)), (Kind::Stream, built(Kind::Stream, stream))]
-        {
-            let (key, content, ttl) = ("k".into(), Content::Collection(kind, whole.clone()), Ttl::Never);
-            let (mut batch, mut written) = (Batch::default(), Tree::default());
-            batch.entries.push(Entry { key, content, ttl });
-            while Some(batch.ranks.end) != batch.elements() {
-                batch.ranks.start = batch.ranks.end;
-                let op = RequestOp::Write(batch.next_op(false));
-                assert_eq!(op.check(), Ok(()));
-                let RequestOp::Write(Op::Load(load)) = op else { panic!() };
-                for (subkey, value) in &load.elements {
-                    written.insert(subkey, value);
-                }
-                let read = written.iter().filter_map(|(subkey, value)| Element::read(kind, subkey, value));
-                assert!(built(kind, read) == written, "{kind:?} {:?}", batch.ranks);
-            }
-            assert!(written == whole && batch.ranks.start > 1);
-        }
-    }
-
-    #[test]
-    fn the_largest_element_is_written_together_with_its_index() {
-        let large = vec![b'l'; ELEMENT_BYTES_MAX - 128];
-        let pending = Pending { delivered_ms: 1, deliveries: 1, owner: &large };
-        for (kind, elements) in [
-            (Kind::List, vec![Element::Item(&large), Element::Item(&large[..VALUE_BYTES_MAX])]),
-            (
-                Kind::SortedSet,
-                vec![Element::Scored(b"a", 1.0), Element::Scored(&large, 1.0), Element::Scored(b"z", 1.0)],
-            ),
-            (Kind::Stream, vec![Element::Group(b"g", Group::default()), Element::Pending(b"g", Id(1), pending)]),
-        ] {
-            let content = Content::Collection(kind, built(kind, elements.into_iter()));
-            let entry = Entry { key: "k".into(), content, ttl: Ttl::Never };
-            assert_eq!(entry.check(), Ok(()), "{kind:?}");
-            let mut batch = Batch { bytes: entry.value_bytes(), entries: vec![entry], ..Batch::default() };
-            assert_eq!(batch.has_indexed_load(), kind != Kind::List);
-            while Some(batch.ranks.end) != batch.elements() {
-                batch.ranks.start = batch.ranks.end;
-                assert_eq!(RequestOp::Write(batch.next_op(false)).check(), Ok(()), "{kind:?}");
-            }
         }
     }
 }

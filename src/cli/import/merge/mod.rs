@@ -1,7 +1,10 @@
 //! `import --merge`: adds saved elements to collections that are in use.
 //!
-//! Each part is computed from one page of the live collection, and is written on condition that the collection still has
-//! the version of that page. So a merge never overwrites what another client has written. It tries the part again instead.
+//! Each part is compared with a page of the live collection, which shows the saved values that must be left out. The leader
+//! then adds the elements that are still missing ([`leader_load`]), so other clients neither lose a write nor delay the merge.
+//!
+//! A node before 0.9.0 cannot do that. There, a part is written on condition that the collection still has the version of
+//! the page, and is tried again otherwise.
 //!
 //! Keys that do not exist go through the [`Writer`], which has many writes in flight. Lists never do, because a resumed import
 //! repeats the lines that were in flight.
@@ -12,23 +15,33 @@ mod part;
 
 pub(super) use part::ListEnd;
 
+use super::ImportArgs;
+use super::advice::Advice;
 use super::entry::Entry;
-use super::writer::{SKIPPED_NAMES_MAX, Writer};
+use super::requests::{LeaderAnswer, Requests, Stop, number, write};
+use super::writer::Writer;
 use crate::cli::Global;
+use crate::cli::progress::Progress;
 use bytes::Bytes;
-use part::Saved;
+use part::{Part, Saved};
 use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
-use synod_client::blocking::Client;
 use synod_client::{Cause, End};
+use synod_command::console::counted;
+use synod_command::render::quote;
 use synod_proto::kv::elements::{ElementPage, Load};
 use synod_proto::kv::txn::TTL_MS_MAX;
-use synod_proto::kv::{Answer, Op, Ttl};
-use synod_proto::wire::{Code, RequestOp, Served};
+use synod_proto::kv::{Answer, Ttl};
+use synod_proto::wire::{Code, RequestOp};
 use synod_redis::dump::Content;
 use synod_redis::layout::Kind;
+use synod_redis::leader_load;
 
+/// Bytes of elements in a part. It is large, so that most lists get all their saved elements or none.
+const PART_BYTES: usize = 1 << 20;
+/// Bytes in a part for an older node. It is small, because a part that comes too late still fills the log.
+const CONDITIONAL_PART_BYTES: usize = 64 << 10;
 /// The longest pause before a part is tried again, microseconds. It is random, so that it does not follow another client's rhythm.
 const RETRY_PAUSE_US_MAX: u64 = 10_000;
 /// A page begins this many elements early, because other clients may remove some before it is read.
@@ -36,7 +49,7 @@ const RANK_MARGIN: u64 = 8;
 
 /// Why a key cannot be merged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Conflict {
+enum Conflict {
     OtherType,
     OtherValue,
     Stream,
@@ -57,7 +70,7 @@ impl fmt::Display for Conflict {
             Conflict::Busy { added } => write!(
                 f,
                 "other clients kept changing it for the whole --timeout, so only {added} of its elements were added; \
-                 pause those clients while you merge, but a list would get those elements again"
+                 upgrade the nodes, or pause those clients while you merge, but a list would get those elements again"
             ),
         }
     }
@@ -71,9 +84,10 @@ pub(super) struct Merged {
     pub(super) elements: u64,
     /// The number of keys that lacked nothing.
     pub(super) complete: u64,
-    /// The number of keys that cannot be merged. `conflicts` names the first [`SKIPPED_NAMES_MAX`].
+    /// The number of keys that cannot be merged.
     pub(super) conflict_count: u64,
-    pub(super) conflicts: Vec<(Bytes, Conflict)>,
+    /// The number of collections that have kept another value or score than the saved one.
+    pub(super) differing_count: u64,
     /// The list that a failure may have left with only some of its saved elements.
     pub(super) incomplete_list: Option<Bytes>,
 }
@@ -87,21 +101,46 @@ impl Merged {
 /// Why the merge of a key has ended early.
 enum MergeError {
     Conflict(Conflict),
-    Request(End),
-    Io(io::Error),
+    Stop(Stop),
+}
+
+impl From<Stop> for MergeError {
+    fn from(stop: Stop) -> MergeError {
+        match stop {
+            Stop::Request(End::NotDone(failure)) if failure.cause == Cause::Code(Code::WrongType) => {
+                MergeError::Conflict(Conflict::OtherType)
+            }
+            stop => MergeError::Stop(stop),
+        }
+    }
 }
 
 /// Merges entries into a cluster, one at a time.
 pub(super) struct Merger {
-    client: Client,
+    requests: Requests,
+    advice: Advice,
+    progress: Progress,
     timeout: Duration,
     list_end: Option<ListEnd>,
     merged: Merged,
+    /// The saved elements of the current key that were left out for another value.
+    differing: u64,
+    /// Whether a node has not known leader loads.
+    has_older_node: bool,
 }
 
 impl Merger {
-    pub(super) fn new(global: &Global, list_end: Option<ListEnd>) -> io::Result<Merger> {
-        Ok(Merger { client: global.client()?, timeout: global.timeout, list_end, merged: Merged::default() })
+    pub(super) fn new(global: &Global, args: &ImportArgs) -> io::Result<Merger> {
+        Ok(Merger {
+            requests: Requests::new(global)?,
+            advice: Advice::new(global, args),
+            progress: Progress::new(global),
+            timeout: global.timeout,
+            list_end: args.list_end,
+            merged: Merged::default(),
+            differing: 0,
+            has_older_node: false,
+        })
     }
 
     pub(super) fn merged(&self) -> &Merged {
@@ -109,8 +148,6 @@ impl Merger {
     }
 
     pub(super) fn close(self) -> Merged {
-        // A session that is not closed expires, so failures do not matter.
-        let _ = self.client.close();
         self.merged
     }
 
@@ -144,32 +181,53 @@ impl Merger {
             Content::Collection(Kind::Stream, _) => Err(MergeError::Conflict(Conflict::Stream)),
             Content::Collection(kind, tree) => {
                 let list_end = self.list_end.unwrap_or(ListEnd::Right);
-                self.merge_collection(entry, Saved { kind: *kind, tree, list_end, ttl: entry.ttl, done: 0 })
+                self.merge_collection(
+                    entry,
+                    Saved { kind: *kind, tree, list_end, ttl: entry.ttl, done: 0, part_bytes: PART_BYTES },
+                )
             }
         };
         let has_added = self.merged.elements > elements_before;
+        self.name_left_out(&entry.key, &result);
         match result {
-            Ok(()) if has_added => self.merged.collections += 1,
-            Ok(()) => self.merged.complete += 1,
-            Err(MergeError::Conflict(conflict)) => {
-                self.merged.conflict_count += 1;
-                if self.merged.conflicts.len() < SKIPPED_NAMES_MAX {
-                    self.merged.conflicts.push((entry.key.clone(), conflict));
-                }
+            Ok(()) if has_added => {
+                self.merged.collections += 1;
+                writer.cache.count(&entry.key);
             }
-            Err(MergeError::Request(end)) => {
+            Ok(()) => self.merged.complete += 1,
+            Err(MergeError::Conflict(_)) => self.merged.conflict_count += 1,
+            Err(MergeError::Stop(Stop::Request(end))) => {
                 if is_list(entry) && (has_added || end.is_maybe_done()) {
                     self.merged.incomplete_list = Some(entry.key.clone());
                 }
                 writer.fail_at(line, end);
             }
-            Err(MergeError::Io(error)) => return Err(error),
+            Err(MergeError::Stop(Stop::Io(error))) => return Err(error),
         }
         Ok(())
     }
 
+    /// Names a key whose saved content is not all merged. That cannot wait for the end, because an interrupted import is
+    /// resumed after this key.
+    fn name_left_out(&mut self, key: &[u8], result: &Result<(), MergeError>) {
+        let differing = std::mem::take(&mut self.differing);
+        if let Err(MergeError::Conflict(conflict)) = result {
+            self.progress.print_error(&format!("cannot merge {}: {conflict}", quote(key)));
+            if *conflict == Conflict::NoListEnd {
+                self.progress.print_error(&self.advice.to_name_list_end(key));
+            }
+        } else if differing > 0 {
+            self.merged.differing_count += 1;
+            let values = counted(differing, "saved value");
+            self.progress.print_error(&format!("left out {values} of {}, where the key has another one", quote(key)));
+        } else {
+            return;
+        }
+        self.progress.print_error(&self.advice.to_rename(key));
+    }
+
     fn compare_string(&mut self, key: &Bytes, saved: &Bytes) -> Result<(), MergeError> {
-        match self.request(RequestOp::Get { key: key.clone() })? {
+        match self.requests.run(RequestOp::Get { key: key.clone() })?.answer {
             Answer::Found(live) if live.value == saved => Ok(()),
             _ => Err(MergeError::Conflict(Conflict::OtherValue)),
         }
@@ -184,6 +242,9 @@ impl Merger {
             let page = self.find_page(&entry.key, subkey, &mut rank)?;
             if let Some(live) = &page {
                 saved.ttl = live.page.ttl_ms.map_or(Ttl::Never, |ms| Ttl::After(ms.clamp(1, TTL_MS_MAX)));
+            }
+            if self.has_older_node {
+                saved.part_bytes = CONDITIONAL_PART_BYTES;
             }
             if let Some(count) = self.write_part(entry, &saved, page)? {
                 saved.done += count;
@@ -212,22 +273,61 @@ impl Merger {
             }
             Some(live) => saved.next_part(&live.page.elements, live.is_last),
         };
+        let added = if part.added == 0 { Some(0) } else { self.add_part(entry, saved, live.as_ref(), &part)? };
+        let Some(added) = added else { return Ok(None) };
+        self.merged.elements += added as u64;
+        self.differing += part.differing as u64;
+        if saved.kind != Kind::Set {
+            // Other clients have written these since the page was read.
+            self.differing += part.added.saturating_sub(added) as u64;
+        }
+        Ok(Some(part.added + part.present))
+    }
+
+    /// Returns the number of elements that the key has gained. `None`: as for [`Merger::write_part`].
+    fn add_part(
+        &mut self,
+        entry: &Entry,
+        saved: &Saved<'_>,
+        live: Option<&LivePage>,
+        part: &Part,
+    ) -> Result<Option<usize>, MergeError> {
         let load = Load {
             key: entry.key.clone(),
             kind: saved.kind as u8,
-            continues: live.as_ref().and_then(|live| NonZeroU64::new(live.page.version)),
+            continues: live.and_then(|live| NonZeroU64::new(live.page.version)),
             if_absent: true,
             ttl: if live.is_some() { Ttl::Keep } else { saved.ttl },
-            elements: part.elements,
+            elements: part.elements.clone(),
         };
-        if part.added > 0
-            && let Answer::Exists { .. } | Answer::NotFound =
-                self.request(RequestOp::Write(Op::Load(Box::new(load))))?
-        {
-            return Ok(None);
+        // Only a plain load can give a new key its TTL.
+        if live.is_none() {
+            if self.write_if_unchanged(load.clone())? {
+                return Ok(Some(part.added));
+            }
+            if is_list(entry) && saved.done == 0 && self.list_end.is_none() {
+                return Ok(None);
+            }
         }
-        self.merged.elements += part.added as u64;
-        Ok(Some(part.added + part.present))
+        if !self.has_older_node {
+            let is_left = is_list(entry) && saved.list_end == ListEnd::Left;
+            let kind = if is_left { leader_load::PUSH_LEFT } else { load.kind };
+            match self.requests.ask_leader(Load { kind, ..load.clone() })? {
+                LeaderAnswer::Replies(replies) => {
+                    if let Some(added) = replies.iter().map(number).sum::<Option<u64>>() {
+                        return Ok(Some(if is_list(entry) { part.added } else { added as usize }));
+                    }
+                }
+                LeaderAnswer::OlderNode => self.has_older_node = true,
+                // The limits of Redis commands do not apply to a plain load, which also names the cause of other refusals.
+                LeaderAnswer::Refused(_) | LeaderAnswer::Changed => {}
+            }
+        }
+        Ok(self.write_if_unchanged(load)?.then_some(part.added))
+    }
+
+    fn write_if_unchanged(&mut self, load: Load) -> Result<bool, Stop> {
+        Ok(matches!(self.requests.run(write(load))?.answer, Answer::Written { .. }))
     }
 
     /// Finds the page on which `subkey` is or would be. The search begins at `rank`, and leaves it near that place.
@@ -239,7 +339,7 @@ impl Merger {
         let mut step_back = RANK_MARGIN;
         let mut has_advanced = false;
         while let Answer::Elements(page) =
-            self.request(RequestOp::Elements { key: key.clone(), version, rank: *rank })?
+            self.requests.run(RequestOp::Elements { key: key.clone(), version, rank: *rank })?.answer
         {
             version = page.version;
             let length = page.elements.len() as u64;
@@ -257,16 +357,6 @@ impl Merger {
             }
         }
         Ok(None)
-    }
-
-    fn request(&mut self, op: RequestOp) -> Result<Answer, MergeError> {
-        match self.client.run(op).map_err(MergeError::Io)? {
-            End::Done(Served::Done(done)) => Ok(done.answer),
-            End::NotDone(failure) if failure.cause == Cause::Code(Code::WrongType) => {
-                Err(MergeError::Conflict(Conflict::OtherType))
-            }
-            end => Err(MergeError::Request(end)),
-        }
     }
 }
 

@@ -5,11 +5,8 @@ use clap::ValueEnum;
 use synod_engine::kv::Tree;
 use synod_proto::kv::Ttl;
 use synod_proto::kv::elements::ELEMENTS_MAX;
-use synod_redis::dump::in_write_order;
+use synod_redis::dump::{Indexed, in_write_order};
 use synod_redis::layout::{Kind, list};
-
-/// Bytes of elements in a part, unless it has only one. It is small because a part that comes too late still fills the log.
-const PART_BYTES: usize = 64 << 10;
 
 /// An end of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -38,6 +35,8 @@ pub(super) struct Saved<'a> {
     pub(super) ttl: Ttl,
     /// The number of elements that were added, or that the live collection already had.
     pub(super) done: usize,
+    /// Bytes of elements in a part, unless it has only one.
+    pub(super) part_bytes: usize,
 }
 
 /// One write of a merge.
@@ -49,6 +48,8 @@ pub(super) struct Part {
     pub(super) added: usize,
     /// The number of saved elements that it passes over, because the live collection has them.
     pub(super) present: usize,
+    /// The number of those that have another value or score there.
+    pub(super) differing: usize,
     bytes: usize,
 }
 
@@ -75,10 +76,13 @@ impl Saved<'_> {
         let mut part = Part::default();
         for (subkey, value, index) in in_write_order(self.kind, self.tree, self.done) {
             match live.binary_search_by(|(other, _)| other[..].cmp(subkey)) {
-                Ok(_) => part.present += 1,
+                Ok(place) => {
+                    part.present += 1;
+                    part.differing += usize::from(live[place].1 != value);
+                }
                 Err(place) => {
                     let may_be_on_next_page = place == live.len() && !is_last;
-                    if may_be_on_next_page || !part.try_add(subkey, value, index) {
+                    if may_be_on_next_page || !self.try_add(&mut part, (subkey, value, index)) {
                         break;
                     }
                 }
@@ -97,25 +101,23 @@ impl Saved<'_> {
         for number in self.done..self.tree.len() {
             let rank = if is_left { self.tree.len() - 1 - number } else { number };
             let (_, value) = self.tree.ranks(rank..rank + 1).next().expect("the rank is below the length");
-            if !part.try_add(&position, value, None) {
+            if !self.try_add(&mut part, (&position, value, None)) {
                 break;
             }
             position = beside(&position);
         }
         part
     }
-}
 
-impl Part {
     /// Returns `false` if the part is full.
-    fn try_add(&mut self, subkey: &[u8], value: &[u8], index: Option<Vec<u8>>) -> bool {
-        self.bytes += subkey.len() + value.len() + index.as_ref().map_or(0, Vec::len);
-        if self.added > 0 && (self.bytes > PART_BYTES || self.elements.len() + 2 > ELEMENTS_MAX) {
+    fn try_add(&self, part: &mut Part, (subkey, value, index): Indexed<'_>) -> bool {
+        part.bytes += subkey.len() + value.len() + index.as_ref().map_or(0, Vec::len);
+        if part.added > 0 && (part.bytes > self.part_bytes || part.elements.len() + 2 > ELEMENTS_MAX) {
             return false;
         }
-        self.elements.push((Bytes::copy_from_slice(subkey), Bytes::copy_from_slice(value)));
-        self.elements.extend(index.map(|index| (index.into(), Bytes::new())));
-        self.added += 1;
+        part.elements.push((Bytes::copy_from_slice(subkey), Bytes::copy_from_slice(value)));
+        part.elements.extend(index.map(|index| (index.into(), Bytes::new())));
+        part.added += 1;
         true
     }
 }

@@ -1,0 +1,69 @@
+//! Counts the imported keys that lie in a cache, where the leader may evict them even before the import ends.
+
+use crate::cli::Global;
+use bytes::Bytes;
+use std::io;
+use std::thread::{self, JoinHandle};
+use synod_client::blocking::Client;
+use synod_client::status::StatusView;
+use synod_command::console::{counted, print_error};
+use synod_command::render::quote;
+use synod_engine::machine::CachePrefix;
+use synod_proto::wire::{RequestOp, Served};
+
+pub(super) struct Cache {
+    /// Asks a node for its `--evict`, on a thread, so that no write waits for that. `None`: it has ended.
+    question: Option<JoinHandle<Vec<CachePrefix>>>,
+    /// The keys that were written before it ended, which takes at most one timeout.
+    uncounted: Vec<Bytes>,
+    /// Each prefix, with the number of written keys in it.
+    prefixes: Vec<(CachePrefix, u64)>,
+}
+
+impl Cache {
+    pub(super) fn new(global: &Global) -> io::Result<Cache> {
+        let client = global.client()?;
+        let question = thread::Builder::new().name("cache".into()).spawn(|| ask(client))?;
+        Ok(Cache { question: Some(question), uncounted: Vec::new(), prefixes: Vec::new() })
+    }
+
+    /// Notes a key that was written.
+    pub(super) fn count(&mut self, key: &Bytes) {
+        self.uncounted.push(key.clone());
+        if self.question.as_ref().is_none_or(JoinHandle::is_finished) {
+            self.catch_up();
+        }
+    }
+
+    pub(super) fn warn(&mut self) {
+        if !self.uncounted.is_empty() {
+            self.catch_up();
+        }
+        for (prefix, keys) in self.prefixes.iter().filter(|(_, keys)| *keys > 0) {
+            print_error(&format!(
+                "warning: {} went into the cache {}, where keys are evicted when the quota fills up, also during an import; \
+                 if you need them all, restart the nodes without that --evict and import again",
+                counted(*keys, "key"),
+                quote(prefix.to_string().as_bytes())
+            ));
+        }
+    }
+
+    fn catch_up(&mut self) {
+        if let Some(question) = self.question.take() {
+            self.prefixes = question.join().unwrap_or_default().into_iter().map(|prefix| (prefix, 0)).collect();
+        }
+        for key in self.uncounted.drain(..) {
+            if let Some((_, keys)) = self.prefixes.iter_mut().find(|(prefix, _)| key.starts_with(prefix.as_bytes())) {
+                *keys += 1;
+            }
+        }
+    }
+}
+
+/// The result is also empty if no node answers, or the user may not read all keys.
+fn ask(mut client: Client) -> Vec<CachePrefix> {
+    let Ok(Served::Status(text)) = client.call(RequestOp::Status) else { return Vec::new() };
+    let status = StatusView::from_json(&serde_json::from_str(&text).unwrap_or_default());
+    status.evict.iter().filter_map(|prefix| prefix.parse().ok()).collect()
+}

@@ -1,0 +1,198 @@
+//! Writes a collection that needs several loads, so that its key has either its old content or all of the new one.
+//!
+//! The loads go to a *staging key*, which the leader then moves to the real one. The staging key expires if the import dies.
+//! It can also be evicted or deleted, so each load and the move require the version that the last load has given it.
+//!
+//! Where that is impossible, the loads go to the key itself, after a warning. Other clients then see a valid collection
+//! after each load. If one of them changes it, the next load fails: it could contradict that change, and leave a sorted set
+//! with two scores for one member.
+
+use super::entry::Entry;
+use super::loads::Loads;
+use super::requests::{LeaderAnswer, Requests, Stop, number, refusal, write};
+use crate::cli::Global;
+use crate::cli::progress::Progress;
+use bytes::Bytes;
+use std::io;
+use std::num::NonZeroU64;
+use synod_client::{Cause, End};
+use synod_command::render::quote;
+use synod_engine::kv::Tree;
+use synod_proto::kv::command::KEY_BYTES_MAX;
+use synod_proto::kv::elements::elements_bytes;
+use synod_proto::kv::txn::TTL_MS_MAX;
+use synod_proto::kv::{Answer, Load, Op, Ttl};
+use synod_proto::wire::{Code, RefusalCause, RequestOp};
+use synod_redis::leader_load;
+
+/// A staging key outlives the two timeouts of a load and its settling by this much.
+const SPARE_TTL_MS: u64 = 10_000;
+const OLDER_NODE: &str = "a node runs a release before 0.9.0";
+
+/// How the write of a collection has ended.
+pub(super) enum Outcome {
+    Written,
+    /// The key exists, and must not be overwritten.
+    Exists,
+    /// Another client has changed the key between two loads in place.
+    Interrupted,
+    Failed {
+        end: End,
+        /// Whether the key may have only some of the loads.
+        is_incomplete: bool,
+    },
+}
+
+/// How the attempt with a staging key has ended.
+enum Staged {
+    Ended(Outcome),
+    /// The key is unchanged, and must be written in place for this reason.
+    Impossible(String),
+}
+
+/// Writes large collections, one at a time.
+pub(super) struct Replacer {
+    requests: Requests,
+    progress: Progress,
+    is_if_absent: bool,
+    /// Each load renews it.
+    staging_ttl: Ttl,
+}
+
+impl Replacer {
+    pub(super) fn new(global: &Global, is_if_absent: bool) -> io::Result<Replacer> {
+        let ttl_ms = (2 * global.timeout.as_millis() + u128::from(SPARE_TTL_MS)).min(TTL_MS_MAX.into());
+        Ok(Replacer {
+            requests: Requests::new(global)?,
+            progress: Progress::new(global),
+            is_if_absent,
+            staging_ttl: Ttl::After(ttl_ms as u64),
+        })
+    }
+
+    pub(super) fn write(&mut self, entry: &Entry) -> io::Result<Outcome> {
+        let mut is_incomplete = false;
+        let ended = self.stage_and_move(entry).and_then(|staged| match staged {
+            Staged::Ended(outcome) => Ok(outcome),
+            Staged::Impossible(why) => {
+                let key = quote(&entry.key);
+                self.progress.print_error(&format!(
+                    "warning: {why}, so {key} is written in place, and is incomplete if the import stops"
+                ));
+                self.write_in_place(entry, &mut is_incomplete)
+            }
+        });
+        match ended {
+            Ok(outcome) => Ok(outcome),
+            Err(Stop::Request(end)) => Ok(Outcome::Failed { end, is_incomplete }),
+            Err(Stop::Io(error)) => Err(error),
+        }
+    }
+
+    fn stage_and_move(&mut self, entry: &Entry) -> Result<Staged, Stop> {
+        let old_bytes = match self.requests.ask_leader(leader_load_of(entry, leader_load::MEASURE))? {
+            LeaderAnswer::Replies(replies) => replies.first().and_then(number),
+            LeaderAnswer::OlderNode => return Ok(Staged::Impossible(OLDER_NODE.into())),
+            LeaderAnswer::Refused(error) => return Err(Stop::Request(refusal(Code::Refused, error))),
+            LeaderAnswer::Changed => return Err(lost(entry)),
+        };
+        if self.is_if_absent && old_bytes.is_some() {
+            return Ok(Staged::Ended(Outcome::Exists));
+        }
+        let staging_key = staging_key(&entry.key);
+        let mut loads = Loads::of(entry);
+        let mut version = None;
+        while let Some(load) = loads.next() {
+            let load = Load { key: staging_key.clone(), continues: version, ttl: self.staging_ttl, ..load };
+            let end = match self.requests.run(write(load)) {
+                Ok(done) if matches!(done.answer, Answer::Written { .. }) => {
+                    version = NonZeroU64::new(done.revision);
+                    continue;
+                }
+                Ok(_) => return Err(lost(entry)),
+                Err(Stop::Request(end)) => end,
+                Err(stop) => return Err(stop),
+            };
+            let End::NotDone(failure) = &end else { return Err(Stop::Request(end)) };
+            let Cause::Code(code @ (Code::NoSpace | Code::Forbidden)) = failure.cause else {
+                return Err(Stop::Request(end));
+            };
+            if code == Code::Forbidden {
+                return Ok(Staged::Impossible(format!("you may not write {}", quote(&staging_key))));
+            }
+            self.remove(staging_key)?;
+            // The refused load may have nearly fitted, but the later ones need the space of the old content. Without it,
+            // writing in place would destroy that content and then fail too.
+            let fits_alone = old_bytes.is_some_and(|freed| loads.map(|load| usage(&load)).sum::<u64>() <= freed);
+            let is_quota = RefusalCause::of(code, &failure.detail) == Some(RefusalCause::OverQuota);
+            if is_quota && fits_alone && version.is_some() {
+                return Ok(Staged::Impossible("the quota has no space for both the old and the new content".into()));
+            }
+            return Err(Stop::Request(end));
+        }
+        self.move_staged(entry, staging_key, version.map_or(0, NonZeroU64::get))
+    }
+
+    fn move_staged(&mut self, entry: &Entry, staging_key: Bytes, version: u64) -> Result<Staged, Stop> {
+        let elements = vec![(staging_key.clone(), Bytes::copy_from_slice(&version.to_be_bytes()))];
+        let load = Load { if_absent: self.is_if_absent, elements, ..leader_load_of(entry, leader_load::MOVE) };
+        let why = match self.requests.ask_leader(load)? {
+            LeaderAnswer::Replies(replies) => {
+                return match replies.get(1).map(|renamed| &renamed[..]) {
+                    Some(b"+OK\r\n" | b":1\r\n") => Ok(Staged::Ended(Outcome::Written)),
+                    Some(b":0\r\n") => Ok(Staged::Ended(Outcome::Exists)),
+                    _ if matches!(entry.ttl, Ttl::At(_)) => Ok(Staged::Ended(Outcome::Written)), // it has expired
+                    _ => Err(lost(entry)),
+                };
+            }
+            LeaderAnswer::Changed => return Err(lost(entry)),
+            LeaderAnswer::Refused(error) => format!("the leader refuses to rename a key ({error})"),
+            LeaderAnswer::OlderNode => OLDER_NODE.into(),
+        };
+        self.remove(staging_key).map(|()| Staged::Impossible(why))
+    }
+
+    fn remove(&mut self, key: Bytes) -> Result<(), Stop> {
+        self.requests.run(RequestOp::Write(Op::Del { key, want_previous: false })).map(drop)
+    }
+
+    fn write_in_place(&mut self, entry: &Entry, is_incomplete: &mut bool) -> Result<Outcome, Stop> {
+        let mut version = None;
+        for load in Loads::of(entry) {
+            let ended = self.requests.run(write(Load { continues: version, if_absent: self.is_if_absent, ..load }));
+            *is_incomplete |= !matches!(ended, Err(Stop::Request(End::NotDone(_))));
+            let done = ended?;
+            match done.answer {
+                Answer::Exists { .. } if version.is_none() => return Ok(Outcome::Exists),
+                Answer::NotFound if entry.ttl != Ttl::Never => break, // it has expired, or was deleted
+                Answer::Exists { .. } | Answer::NotFound => return Ok(Outcome::Interrupted),
+                _ => version = NonZeroU64::new(done.revision),
+            }
+        }
+        Ok(Outcome::Written)
+    }
+}
+
+fn leader_load_of(entry: &Entry, kind: u8) -> Load {
+    Load { key: entry.key.clone(), kind, continues: None, if_absent: false, ttl: entry.ttl, elements: Vec::new() }
+}
+
+/// It begins with the key, so that the same rights cover it. It is the same in each run, so that a repeated import replaces
+/// what a killed one has left. The checksum tells long keys apart, which lose their end.
+fn staging_key(key: &[u8]) -> Bytes {
+    let suffix = format!(".synod-import-{:08x}", crc32fast::hash(key));
+    [&key[..key.len().min(KEY_BYTES_MAX - suffix.len())], suffix.as_bytes()].concat().into()
+}
+
+/// What the elements of a load add to the data, as the quota counts it.
+fn usage(load: &Load) -> u64 {
+    elements_bytes(&load.elements) as u64 + Tree::ELEMENT_OVERHEAD_BYTES * load.elements.len() as u64
+}
+
+fn lost(entry: &Entry) -> Stop {
+    let (key, staging_key) = (quote(&entry.key), quote(&staging_key(&entry.key)));
+    let why = format!(
+        "{key} is unchanged, because its new content in {staging_key} was evicted, deleted or changed, or has expired"
+    );
+    Stop::Request(refusal(Code::Refused, why))
+}

@@ -1,0 +1,124 @@
+//! Cuts a collection into the loads that write it. The collection is valid after each of them.
+
+use super::entry::Entry;
+use bytes::Bytes;
+use synod_proto::kv::Ttl;
+use synod_proto::kv::elements::{ELEMENTS_BYTES_MAX, ELEMENTS_MAX, Load};
+use synod_redis::dump::{Content, Indexed, in_write_order};
+
+/// Bytes of keys and values in one write. A single string or element may be larger.
+pub(super) const BATCH_BYTES: usize = 256 << 10;
+
+/// The loads of an entry; none for a string. The first one has the TTL. The caller sets their conditions.
+pub(super) struct Loads<'a> {
+    entry: &'a Entry,
+    /// The number of elements in earlier loads, counted [`in_write_order`].
+    done: usize,
+}
+
+impl Loads<'_> {
+    pub(super) fn of(entry: &Entry) -> Loads<'_> {
+        Loads { entry, done: 0 }
+    }
+}
+
+impl Iterator for Loads<'_> {
+    type Item = Load;
+
+    fn next(&mut self) -> Option<Load> {
+        let Content::Collection(kind, tree) = &self.entry.content else { return None };
+        let ttl = if self.done == 0 { self.entry.ttl } else { Ttl::Keep };
+        let mut elements = Vec::new();
+        let mut bytes = 0;
+        for element in in_write_order(*kind, tree, self.done) {
+            bytes += element_bytes(&element);
+            if bytes > BATCH_BYTES && !elements.is_empty() || elements.len() + 2 > ELEMENTS_MAX {
+                break;
+            }
+            let (subkey, value, index) = element;
+            elements.push((Bytes::copy_from_slice(subkey), Bytes::copy_from_slice(value)));
+            elements.extend(index.map(|index| (index.into(), Bytes::new())));
+            self.done += 1;
+        }
+        if elements.is_empty() {
+            return None;
+        }
+        Some(Load { key: self.entry.key.clone(), kind: *kind as u8, continues: None, if_absent: false, ttl, elements })
+    }
+}
+
+/// Whether an element and its index together need [`IndexedLoads`](synod_proto::versions::Capability::IndexedLoads).
+pub(super) fn has_indexed_load(entry: &Entry) -> bool {
+    let Content::Collection(kind, tree) = &entry.content else { return false };
+    entry.value_bytes() > ELEMENTS_BYTES_MAX
+        && in_write_order(*kind, tree, 0).any(|element| element_bytes(&element) > ELEMENTS_BYTES_MAX)
+}
+
+fn element_bytes((subkey, value, index): &Indexed<'_>) -> usize {
+    subkey.len() + value.len() + index.as_ref().map_or(0, Vec::len)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::import::requests::write;
+    use synod_engine::kv::Tree;
+    use synod_proto::kv::command::VALUE_BYTES_MAX;
+    use synod_proto::kv::effect::ELEMENT_BYTES_MAX;
+    use synod_redis::dump::{Builder, Element};
+    use synod_redis::layout::Kind;
+    use synod_redis::layout::stream::{Group, Id, Pending};
+
+    fn built<'a>(kind: Kind, elements: impl Iterator<Item = Element<'a>>) -> Tree {
+        let mut builder = Builder::new(kind);
+        elements.for_each(|element| builder.add(&element).unwrap());
+        builder.finish().unwrap()
+    }
+
+    #[test]
+    fn a_collection_is_valid_after_each_of_its_parts() {
+        let names = [vec![b'a'; 100_000], vec![b'b'; 100_000], vec![b'c'; 1 << 20]];
+        let members = names.iter().map(|name| Element::Scored(name, -f64::from(name[0])));
+        let pending = (1..6).map(|id| {
+            let (delivered_ms, deliveries, owner) = (1, 1, &names[id % 2][..]);
+            Element::Pending(b"g", Id(id as u128), Pending { delivered_ms, deliveries, owner })
+        });
+        let stream = std::iter::once(Element::Group(b"g", Group::default())).chain(pending);
+        for (kind, whole) in
+            [(Kind::SortedSet, built(Kind::SortedSet, members)), (Kind::Stream, built(Kind::Stream, stream))]
+        {
+            let (key, content, ttl) = ("k".into(), Content::Collection(kind, whole.clone()), Ttl::Never);
+            let entry = Entry { key, content, ttl };
+            let mut written = Tree::default();
+            for (number, load) in Loads::of(&entry).enumerate() {
+                assert_eq!(write(load.clone()).check(), Ok(()));
+                for (subkey, value) in &load.elements {
+                    written.insert(subkey, value);
+                }
+                let read = written.iter().filter_map(|(subkey, value)| Element::read(kind, subkey, value));
+                assert!(built(kind, read) == written, "{kind:?} {number}");
+            }
+            assert!(written == whole && Loads::of(&entry).count() > 1);
+        }
+    }
+
+    #[test]
+    fn the_largest_element_is_written_together_with_its_index() {
+        let large = vec![b'l'; ELEMENT_BYTES_MAX - 128];
+        let pending = Pending { delivered_ms: 1, deliveries: 1, owner: &large };
+        for (kind, elements) in [
+            (Kind::List, vec![Element::Item(&large), Element::Item(&large[..VALUE_BYTES_MAX])]),
+            (
+                Kind::SortedSet,
+                vec![Element::Scored(b"a", 1.0), Element::Scored(&large, 1.0), Element::Scored(b"z", 1.0)],
+            ),
+            (Kind::Stream, vec![Element::Group(b"g", Group::default()), Element::Pending(b"g", Id(1), pending)]),
+        ] {
+            let content = Content::Collection(kind, built(kind, elements.into_iter()));
+            let entry = Entry { key: "k".into(), content, ttl: Ttl::Never };
+            assert_eq!(entry.check(), Ok(()), "{kind:?}");
+            assert_eq!(has_indexed_load(&entry), kind != Kind::List);
+            Loads::of(&entry).for_each(|load| assert_eq!(write(load).check(), Ok(()), "{kind:?}"));
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! The requests that an import sends one at a time, because each depends on the answer before it.
+
+use crate::cli::Global;
+use bytes::Bytes;
+use std::io;
+use synod_client::blocking::{Client, Settled};
+use synod_client::{Cause, End, Failure};
+use synod_proto::kv::{Answer, Done, Load, Op};
+use synod_proto::wire::{Code, RequestOp, Served};
+use synod_redis::leader_load;
+use synod_redis::program::Outcome;
+
+/// Why a request has no answer.
+pub(super) enum Stop {
+    Request(End),
+    Io(io::Error),
+}
+
+/// How a [`leader_load`] has ended. Only with `Replies` can it have changed anything.
+pub(super) enum LeaderAnswer {
+    /// The reply of each of its commands, in RESP.
+    Replies(Vec<Bytes>),
+    /// The key to move no longer has its version.
+    Changed,
+    /// The error of a limit for Redis commands, or of a full quota or disk.
+    Refused(String),
+    /// The node does not know leader loads.
+    OlderNode,
+}
+
+/// A client that connects at its first request.
+pub(super) struct Requests(Client);
+
+impl Requests {
+    pub(super) fn new(global: &Global) -> io::Result<Requests> {
+        global.client().map(Requests)
+    }
+
+    /// Runs a request. A write whose outcome is unknown is settled, and sent again if it has not run.
+    pub(super) fn run(&mut self, op: RequestOp) -> Result<Done, Stop> {
+        loop {
+            let end = match self.0.run(op.clone()).map_err(Stop::Io)? {
+                End::Done(Served::Done(done)) => return Ok(done),
+                end => end,
+            };
+            match self.0.unknown_write().map(|write| self.0.settle(write)) {
+                Some(Ok(Settled::Done(done))) => return Ok(done),
+                Some(Ok(Settled::Never)) => {}
+                Some(Err(_)) | None => return Err(Stop::Request(end)),
+            }
+        }
+    }
+
+    /// Sends `load` as a leader load.
+    pub(super) fn ask_leader(&mut self, load: Load) -> Result<LeaderAnswer, Stop> {
+        let outcome = match self.run(write(Load { continues: Some(leader_load::VERSION), ..load }))?.answer {
+            Answer::Exists { .. } | Answer::NotFound => return Ok(LeaderAnswer::OlderNode),
+            Answer::Program(reply) => Outcome::decode_all(&reply).ok().and_then(|mut outcomes| outcomes.pop()),
+            _ => None,
+        };
+        match outcome {
+            Some(Outcome::Committed(replies)) => Ok(LeaderAnswer::Replies(replies)),
+            Some(Outcome::Aborted) => Ok(LeaderAnswer::Changed),
+            Some(Outcome::Reply(error)) => {
+                Ok(LeaderAnswer::Refused(String::from_utf8_lossy(&error).trim_start_matches('-').trim_end().into()))
+            }
+            _ => {
+                let detail = "the leader's answer to a write was lost".into();
+                Err(Stop::Request(End::Unknown(Failure { cause: Cause::Protocol, tries: 1, detail })))
+            }
+        }
+    }
+}
+
+pub(super) fn write(load: Load) -> RequestOp {
+    RequestOp::Write(Op::Load(Box::new(load)))
+}
+
+/// The number in a reply. `None`: it is an error, a status or null.
+pub(super) fn number(reply: &Bytes) -> Option<u64> {
+    str::from_utf8(reply).ok()?.strip_prefix(':')?.trim_end().parse().ok()
+}
+
+/// A failure that the import has found itself.
+pub(super) fn refusal(code: Code, detail: impl Into<String>) -> End {
+    End::NotDone(Failure { cause: Cause::Code(code), tries: 1, detail: detail.into() })
+}

@@ -1,0 +1,30 @@
+//! Today's `synod import` with a node of the last release that knows no leader loads.
+
+use super::builds::{Build, Release};
+use super::support::redis::Redis;
+use super::support::run::Run;
+use super::support::start_cluster_of;
+use serde_json::json;
+use synod_lab::cluster::local::REDIS_ADDRESS;
+
+#[test]
+fn import_works_with_a_node_of_0_8() {
+    let release = Build::release(Release::named("0.8.0"));
+    let cluster = start_cluster_of(&release.synodd, 1, &["--redis-listen", REDIS_ADDRESS]);
+    let mut redis = Redis::connect(cluster.redis_address(1));
+    let import =
+        |flags: &[&str], lines: &str| cluster.synod(["--timeout", "30s", "import", "-"]).args(flags).run_with(lines);
+    let fields = Vec::from_iter((0..600).map(|field| json!([field.to_string(), "x".repeat(1000)])));
+    let hash = json!({ "key": "h", "type": "hash", "elements": fields });
+    redis.ask("SET h old");
+    import(&[], &hash.to_string()).reports(0, "\"h\" is written in place");
+    assert_eq!(["HLEN h", "DBSIZE"].map(|line| redis.ask(line)), [":600", ":1"]);
+
+    for line in ["HDEL h 1 2", "HSET h 3 live", "RPUSH l live"] {
+        redis.ask(line);
+    }
+    let list = json!({ "key": "l", "type": "list", "elements": ["a", "b"] });
+    import(&["--merge", "--list-end", "left"], &format!("{hash}\n{list}"))
+        .reports(0, "left out 1 saved value of \"h\"");
+    assert_eq!(["HLEN h", "HSTRLEN h 3", "LPOS l b", "LLEN l"].map(|line| redis.ask(line)), [":600", ":4", ":1", ":3"]);
+}
