@@ -1,0 +1,47 @@
+//! A proxy between a command and its cluster, which lets a test act at an exact point of the command's work.
+
+use crate::support::read_some;
+use std::io::{self, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+use std::thread;
+
+/// Runs before any bytes pass, in either direction, and holds up all connections meanwhile. It gets the number of bytes
+/// that the nodes have sent so far.
+type Hook = Box<dyn FnMut(usize) + Send>;
+
+struct Shared {
+    hook: Hook,
+    bytes_from_nodes: usize,
+}
+
+/// Returns the address of a proxy to the first of these nodes that accepts a connection.
+pub(super) fn start(nodes: Vec<SocketAddr>, hook: impl FnMut(usize) + Send + 'static) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("it is bound").to_string();
+    let shared = Arc::new(Mutex::new(Shared { hook: Box::new(hook), bytes_from_nodes: 0 }));
+    thread::spawn(move || -> io::Result<()> {
+        loop {
+            let (command, node) = (listener.accept()?.0, TcpStream::connect(&nodes[..])?);
+            relay(command.try_clone()?, node.try_clone()?, false, shared.clone());
+            relay(node, command, true, shared.clone());
+        }
+    });
+    address
+}
+
+fn relay(mut from: TcpStream, mut to: TcpStream, is_from_node: bool, shared: Arc<Mutex<Shared>>) {
+    thread::spawn(move || {
+        let mut bytes = vec![0; 64 << 10];
+        while let Ok(count @ 1..) = read_some(&mut from, &mut bytes) {
+            if let Ok(Shared { hook, bytes_from_nodes }) = shared.lock().as_deref_mut() {
+                *bytes_from_nodes += if is_from_node { count } else { 0 };
+                hook(*bytes_from_nodes);
+            }
+            if to.write_all(&bytes[..count]).is_err() {
+                break;
+            }
+        }
+        to.shutdown(Shutdown::Both)
+    });
+}

@@ -1,0 +1,94 @@
+//! `synod import` of a collection that needs several loads, beside other clients and at a full quota.
+
+use super::site::{Site, hash_line, keys_of};
+use crate::support::run::Run;
+use crate::support::secured::Secured;
+use serde_json::json;
+
+const IMPORT: &str = "exec synod import new.jsonl";
+
+/// `new.jsonl` has a hash of three loads.
+fn start(flags: &[&str]) -> Site {
+    let site = Site::start(1, flags);
+    site.write("new.jsonl", &hash_line(600, "n"));
+    site
+}
+
+#[test]
+fn large_import_finishes_beside_a_writer() {
+    let mut site = start(&[]);
+    let mut other = site.redis();
+    other.ask("HSET k/hash visits 0");
+    other.ask("EXPIRE k/hash 999");
+    let halted = site.halt(IMPORT);
+    assert_eq!(other.ask("HINCRBY k/hash visits 1"), ":1");
+    assert_eq!(halted.finish(), (Some(0), "imported 1 line\n".into()));
+    assert_eq!(["HLEN k/hash", "TTL k/hash", "DBSIZE"].map(|line| other.ask(line)), [":600", ":-1", ":1"]);
+}
+
+#[test]
+fn lost_staging_key_leaves_the_old_content() {
+    let mut site = start(&[]);
+    let mut other = site.redis();
+    other.ask("SET k/hash old");
+    let halted = site.halt(IMPORT);
+    site.run("synod del --prefix k/hash. --yes").shows(0, "removed 1");
+    let (code, output) = halted.finish();
+    assert!(code == Some(3) && output.contains("\"k/hash\" is unchanged"), "{output}");
+    assert_eq!(site.run("synod list --values").stdout, "k/hash\told\n");
+}
+
+#[test]
+fn if_absent_keeps_a_key_created_meanwhile() {
+    let mut site = start(&[]);
+    let halted = site.halt(&format!("{IMPORT} --if-absent"));
+    site.redis().ask("SET k/hash other");
+    assert!(halted.finish().1.contains("kept 1 existing key"));
+    assert_eq!(["TTL k/hash", "DBSIZE"].map(|line| site.redis().ask(line)), [":-1", ":1"]);
+}
+
+#[test]
+fn staging_stays_within_the_users_prefix() {
+    let secured = Secured::start(1, &["shop write=__db3__:k"], &[]);
+    let key = format!("__db3__:{}", "k".repeat(1016));
+    let line = json!({ "key": key, "type": "list", "ttl_ms": 900_000, "elements": vec!["x".repeat(200_000); 2] });
+    let ran = secured.synod("shop", "--timeout 30s import -").run_with(line.to_string()).ok();
+    assert_eq!(ran.stderr, "");
+    let stat = secured.synod("shop", &format!("--output json stat {key}")).run().ok().json();
+    assert!(stat["ttl_ms"].as_u64().is_some_and(|ms| (600_000..=900_000).contains(&ms)), "{stat}");
+}
+
+#[test]
+fn merge_finishes_beside_a_client_that_never_pauses() {
+    let mut site = Site::start(1, &[]);
+    let mut other = site.redis();
+    let gate = site.gate(move |_| {
+        for line in ["RPUSH l live", "HINCRBY h visits 1", "ZINCRBY z 1 live", "SMOVE s a b", "SADD s a"] {
+            other.ask(line);
+        }
+    });
+    let lines = [
+        r#"{"key":"l","type":"list","elements":["a","b"]}"#,
+        r#"{"key":"h","type":"hash","elements":[["a","1"]]}"#,
+        r#"{"key":"z","type":"zset","elements":[["a","-inf"],["b","1e300"]]}"#,
+        r#"{"key":"s","type":"set","elements":["b"]}"#,
+    ];
+    let mut merge = site.shell(&format!("synod --endpoints {gate} import --merge --list-end left -"));
+    assert_eq!(merge.run_with(lines.join("\n")).shows(0, "merged 6 elements").stderr, "");
+    let found = ["LPOS l b", "LPOS l a RANK 2", "HLEN h", "ZRANK z b"].map(|line| site.redis().ask(line));
+    assert_eq!(found, [":1", "$-1", ":2", ":2"]);
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "make test-slow"]
+    fn collection_is_replaced_in_place_if_both_do_not_fit() {
+        let site = start(&["--quota", "1MiB"]);
+        site.import(&hash_line(600, "o"));
+        site.run(&format!("{IMPORT} --timeout 3s")).reports(0, "\"k/hash\" is written in place");
+        assert!(site.keys("synod export") == keys_of(&hash_line(600, "n")));
+        assert_eq!(site.redis().ask("DBSIZE"), ":1");
+    }
+}
