@@ -271,9 +271,11 @@ test-libraries: $(CLIENT_TOOLS)/installed
 	BUILT=$(TESTED) CLIENT_TOOLS=$(CLIENT_TOOLS) $(CLIENT_TOOLS)/python/bin/python -B -m pytest -q -p no:cacheprovider \
 		--timeout 600 -n 3 --dist loadfile $(if $(FILTER),-k '$(FILTER)') clients/tests
 
+# The libraries first came with 0.6.0.
 test-released-libraries: $(CLIENT_TOOLS)/installed
 	$(TEST) --test all --no-run
-	tests/upgrade/libraries $(CLIENT_TOOLS) $(TESTED) all-tests beside
+	tests/upgrade/libraries $(CLIENT_TOOLS) $(TESTED) beside \
+		$$(awk '$$2 == "0.6.0", 0 { print "tests-of-" $$2 }' tests/upgrade/releases)
 
 # The pinned FastAPI does not install on that Python.
 test-oldest-python: $(OLDEST_PYTHON_TOOLS)/installed
