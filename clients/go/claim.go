@@ -25,13 +25,6 @@ const rechecksPerPoll = 32
 func (c *Client) waitInLine(ctx context.Context, name string, options LockOptions) (*Lock, error) {
 	w := c.lockTurns.enter(name)
 	defer c.lockTurns.leave(w)
-	if w.joinTurn != nil {
-		select {
-		case <-w.joinTurn:
-		case <-ctx.Done():
-			return nil, canceled(ctx)
-		}
-	}
 	return c.claim(ctx, name, options, w)
 }
 
@@ -47,6 +40,13 @@ func (c *Client) claim(ctx context.Context, name string, options LockOptions, w 
 		}
 	}()
 	for {
+		if w != nil && w.joinTurn != nil {
+			select {
+			case <-w.joinTurn:
+			case <-ctx.Done():
+				return nil, canceled(ctx)
+			}
+		}
 		if err = nil; id == "" {
 			id, _, err = c.grant(ctx, "lock/"+name+"/", ttl)
 		}
@@ -85,20 +85,16 @@ func (c *Client) ask(ctx context.Context, name, holder, id string, ttl time.Dura
 		poll = pollOf(ttl)
 	}
 	body := object{"holder": holder, "wait_ms": milliseconds(poll), "keep_place": w != nil}
-	r := request{
+	return c.send(ctx, request{
 		path:           "/v1/locks/" + url.PathEscape(name),
 		body:           body.with("lease", id).encode(),
 		waits:          poll > 0,
 		timeout:        poll + c.config.Timeout,
 		attemptTimeout: poll + c.attemptTimeout(ttl),
-	}
-	if w.needsTurn() {
-		return c.call(ctx, r)
-	}
-	return c.send(ctx, r)
+	})
 }
 
-// awaitPollTurn returns when the waiter may poll, or should ask again.
+// awaitPollTurn returns when the waiter may poll, or must repeat its join.
 func (c *Client) awaitPollTurn(ctx context.Context, w *waiter, lease parkedLease) {
 	if w.mayPoll() {
 		return
@@ -108,6 +104,7 @@ func (c *Client) awaitPollTurn(ctx context.Context, w *waiter, lease parkedLease
 	case <-w.pollTurn:
 	case <-ctx.Done():
 	case <-time.After(pollOf(lease.ttl) * time.Duration(1+length/rechecksPerPoll)):
+		c.lockTurns.beginJoin(w)
 	}
 }
 

@@ -71,7 +71,7 @@ type waiter struct {
 func (w *waiter) mayPoll() bool { return w != nil && w.joinTurn == nil && w.pollTurn.hasCome() }
 
 // needsTurn reports whether a request needs a turn among the client's calls, because it has none in the line.
-func (w *waiter) needsTurn() bool { return w != nil && w.joinTurn == nil && !w.pollTurn.hasCome() }
+func (w *waiter) needsTurn() bool { return w != nil && !w.joinTurn.hasCome() && !w.pollTurn.hasCome() }
 
 type parkedLease struct {
 	id      string
@@ -99,6 +99,12 @@ func (l *lockTurns) enter(name string) *waiter {
 		w.joinTurn = line.joins.enter()
 	}
 	return w
+}
+
+func (l *lockTurns) beginJoin(w *waiter) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	w.joinTurn = l.byName[w.name].joins.enter()
 }
 
 func (l *lockTurns) endJoin(w *waiter) {

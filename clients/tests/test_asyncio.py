@@ -295,8 +295,9 @@ async def test_limits_of_turns():
             assert await client.put("k", "") == 1
 
 
+@pytest.mark.parametrize("closes", [False, True])
 @in_loop
-async def test_parked_waiters_leave_with_few_connections(cluster):
+async def test_parked_waiters_leave_with_few_connections(cluster, monkeypatch, closes):
     cluster.write({"op": "put", "key": "lock/crowded", "value": ""})
     with Link(cluster) as link:
         async with Client(link.urls, calls_max=4, attempt_timeout=20) as client:
@@ -304,6 +305,10 @@ async def test_parked_waiters_leave_with_few_connections(cluster):
             await until(lambda: len(cluster.read("lock-queue/crowded")) == 100)
             with pytest.raises(synod.LockHeldError):
                 await client.lock("crowded", wait=0.1)
+            if closes:
+                monkeypatch.setattr("synod.asyncio._runtime.CLEANUP_SECONDS_MAX", PATIENCE)
+                await client.close()
+                assert not cluster.read("lock-queue/crowded")
             await asyncio.gather(*map(cancel, waiters))
             await until(lambda: not cluster.read("lock-queue/crowded"))
     assert len(link.accepted) < 60

@@ -71,7 +71,7 @@ export class Waiter {
   /** @param {Line} line */
   constructor(line) {
     this.line = line;
-    if (line.length++ >= DIRECT_MAX) this.joinTurn = new Turn(line.joins);
+    if (line.length++ >= DIRECT_MAX) this.beginJoin();
     this.pollTurn = new Turn(line.polls);
   }
 
@@ -84,7 +84,11 @@ export class Waiter {
     return (this.joinTurn ?? this.pollTurn).isGranted;
   }
 
-  onJoined() {
+  beginJoin() {
+    this.joinTurn = new Turn(this.line.joins);
+  }
+
+  endJoin() {
     this.joinTurn?.end();
     this.joinTurn = undefined;
   }
@@ -114,7 +118,7 @@ export class Lines {
   /** @type {(name: string, waiter: Waiter) => void} */
   leave(name, waiter) {
     this.#parked.delete(waiter);
-    waiter.joinTurn?.end();
+    waiter.endJoin();
     waiter.pollTurn.end();
     if (--waiter.line.length === 0) this.#byName.delete(name);
   }

@@ -40,7 +40,6 @@ export class Locks {
     for (;;) {
       const waiter = this.#lines.enter(name);
       try {
-        if (waiter.joinTurn) await waiter.joinTurn.wait(options.signal);
         return /** @type {Lock} */ (await this.#claim(name, options, waiter));
       } catch (error) {
         options.signal?.throwIfAborted();
@@ -63,18 +62,19 @@ export class Locks {
     try {
       do {
         try {
+          if (waiter?.joinTurn) await waiter.joinTurn.wait(signal);
           id ??= (await grant(transport, `lock/${name}/`, ttlMs, signal)).id;
           // Each request renews the lease, which keeps the place in the queue.
           const poll = waiter?.mayPoll ? pollMs : 0;
           const body = encode({ lease: id, holder, wait_ms: poll, keep_place: Boolean(waiter) });
           const times = { timeoutMs: poll + transport.timeoutMs, attemptTimeoutMs: poll + attemptMs(transport, ttlMs) };
-          const request = { path, body, signal, waits: poll > 0, ...times };
-          const { result, sent } = await (needsTurn(waiter) ? transport.call(request) : transport.send(request));
+          const { result, sent } = await transport.send({ path, body, signal, waits: poll > 0, ...times });
           if (result.held) return (lock = new Lock(transport, { id, ttlMs, sent, strict }, name, result.token));
-          waiter?.onJoined();
+          waiter?.endJoin();
           if (waiter && !waiter.mayPoll) {
             this.#lines.park(waiter, id, ttlMs, sent);
             await waiter.pollTurn.wait(signal, pollMs * (1 + waiter.line.length / RECHECKS_PER_POLL));
+            if (!waiter.mayPoll) waiter.beginJoin();
           }
         } catch (error) {
           signal?.throwIfAborted();
@@ -94,12 +94,7 @@ export class Locks {
   /** @type {(lease: string, waiter?: Waiter) => Promise<unknown>} */
   #withdraw(lease, waiter) {
     const request = { ...revocation(lease), ...WITHDRAWAL };
-    if (!needsTurn(waiter)) return this.#transport.send(request);
+    if (!waiter || waiter.hasTurn) return this.#transport.send(request);
     return this.#transport.call({ ...request, signal: AbortSignal.timeout(WITHDRAWAL.timeoutMs) });
   }
-}
-
-/** @type {(waiter?: Waiter) => boolean} */
-function needsTurn(waiter) {
-  return waiter !== undefined && !waiter.hasTurn;
 }

@@ -133,11 +133,8 @@ async def revoke(
         if error.code != "closed":
             return None
         has_not_run = isinstance(error, NotDoneError)
-    spare = transport.reopened()
-    try:
-        return await revoke(spare, lease, ttl, fence if has_not_run else None)
-    finally:
-        await spare.close()
+    async with transport.reopened() as spare:
+        return await revoke(spare, lease, ttl, fence if has_not_run else None, needs_turn=True)
 
 
 async def new_lease(transport: Transport, prefix: str, ttl: float) -> Keeper:

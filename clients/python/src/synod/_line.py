@@ -34,8 +34,10 @@ class Waiter:
 
     def __init__(self, line: Line) -> None:
         self.line = line
-        self.must_join = line.length >= DIRECT_MAX
-        self.join_turn = line.joins.enter(self) if self.must_join else None
+        self.must_join = False
+        self.join_turn: Flag | None = None
+        if line.length >= DIRECT_MAX:
+            self.begin_join()
         self.poll_turn = line.polls.enter(self)
         line.length += 1
 
@@ -46,7 +48,11 @@ class Waiter:
         """Without a turn in the line, a request needs one among the client's calls."""
         return is_granted(self.join_turn if self.must_join else self.poll_turn)
 
-    def on_joined(self) -> None:
+    def begin_join(self) -> None:
+        self.must_join = True
+        self.join_turn = self.line.joins.enter(self)
+
+    def end_join(self) -> None:
         self.must_join = False
         self.line.joins.leave(self)
 
@@ -83,6 +89,13 @@ class Lines:
                 waiter.leave()
                 if not waiter.line.length:
                     del self._by_name[name]
+
+    def wake_all(self) -> None:
+        """Lets each waiter notice that the client is closed, and give up its place."""
+        with self._mutex:
+            for line in self._by_name.values():
+                line.joins.admit_all()
+                line.polls.admit_all()
 
     def park(self, lease: str, renewed: float, interval: float) -> bool:
         """Returns whether the caller must start the job that calls `take_due`."""

@@ -61,11 +61,11 @@ class Claim:
     async def run(self) -> tuple[Keeper, int]:
         waiter = self.waiter
         lease = None
-        if waiter and waiter.join_turn:
-            # Without a turn, one last request tells a taken lock from an outage.
-            await waiter.join_turn.wait(self._left())
         try:
             while True:
+                if waiter and waiter.must_join and waiter.join_turn:
+                    # Without a turn, one last request tells a taken lock from an outage.
+                    await waiter.join_turn.wait(self._left())
                 try:
                     lease = lease or (await grant(self.transport, f"lock/{self.name}/", self.ttl, self._deadline()))[0]
                     reply = await self._ask(lease)
@@ -84,7 +84,7 @@ class Claim:
                     return Keeper(self.transport, lease, self.ttl, reply.sent, fence, self.is_strict), token
                 if not waiter or self._left() <= 0:
                     raise LockHeldError("lock_held", f"the lock {self.name!r} is taken")
-                waiter.on_joined()
+                waiter.end_join()
                 await self._park(waiter, lease, reply.sent)
         except BaseException as failure:
             if lease and not isinstance(failure, GeneratorExit):  # a coroutine that is being destroyed cannot await
@@ -118,7 +118,7 @@ class Claim:
         return await (self.transport.send(request) if self._needs_turn() else self.transport.send_now(request))
 
     async def _park(self, waiter: Waiter, lease: str, renewed: float) -> None:
-        """Returns when the waiter may poll, or should ask again."""
+        """Returns when the waiter may poll, or must repeat its join."""
         if not waiter.poll_turn or waiter.poll_turn.is_set():
             return
         self._parked_lease = lease
@@ -126,6 +126,8 @@ class Claim:
             self.transport.runtime.spawn(renew_parked(self.transport))
         recheck = self._poll_max() * (1 + waiter.line.length / RECHECKS_PER_POLL)
         await waiter.poll_turn.wait(min(recheck, self._left()))
+        if not waiter.may_poll():
+            waiter.begin_join()
 
 
 async def renew_parked(transport: Transport) -> None:

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import math
 import os
 import random
 import ssl
+import threading
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 
 from ._data import Json
@@ -84,6 +86,9 @@ class Transport:
         self._turns = Turns(self.settings.calls_max, self.runtime.flag)
         self._lines = Lines(self.runtime.flag)
         self._tickets: deque[Ticket] = deque()  # the newest last; each write takes one, and returns at most one
+        self._spare: Transport | None = None
+        self._spare_users = 0
+        self._spare_mutex = threading.RLock()
         self._pid = os.getpid()
 
     def _forget_parent(self) -> None:
@@ -131,10 +136,24 @@ class Transport:
     async def close(self) -> None:
         self._forget_parent()
         self.closed.set()
+        self._lines.wake_all()
         await self.runtime.close()
 
-    def reopened(self) -> Transport:
-        return Transport(self.settings, self._new_runtime, self._node)
+    @contextlib.asynccontextmanager
+    async def reopened(self) -> AsyncIterator[Transport]:
+        """Stands in for a closed transport. Concurrent callers share one, so that they also share its connections."""
+        with self._spare_mutex:
+            spare = self._spare = self._spare or Transport(self.settings, self._new_runtime, self._node)
+            self._spare_users += 1
+        try:
+            yield spare
+        finally:
+            with self._spare_mutex:
+                self._spare_users -= 1
+                if is_last := not self._spare_users:
+                    self._spare = None
+            if is_last:
+                await spare.close()
 
     async def _await_turn(self, request: Request, turn: Flag) -> None:
         began = time.monotonic()

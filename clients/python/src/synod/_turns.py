@@ -34,3 +34,9 @@ class Turns:
                 first, flag = self._waiting.popitem(last=False)
                 self.running.add(first)
                 flag.set()
+
+    def admit_all(self) -> None:
+        """Ends all waits, whatever the limit."""
+        with self._mutex:
+            for flag in self._waiting.values():
+                flag.set()
