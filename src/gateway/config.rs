@@ -5,6 +5,7 @@
 //! Not here: the flags that it comes from, with their defaults (`synod_node::flags`), and the configuration that earlier
 //! releases exported ([`released`](crate::released)).
 
+pub use crate::queue_prefix::QueuePrefix;
 pub use synod_proto::wire::members::split_port;
 
 use crate::access::Password;
@@ -82,6 +83,7 @@ pub struct Config {
     pub redis_steps: u64,
     pub redis_scripts: bool,
     pub redis_flush: bool,
+    pub redis_redeliver: Vec<QueuePrefix>,
     pub redis_plaintext: bool,
     /// `None`: Redis clients sign in only with secrets and certificates.
     pub redis_password: Option<Password>,
@@ -158,6 +160,7 @@ impl Config {
             redis_steps: synod_engine::program::UNIT_STEPS,
             redis_scripts: true,
             redis_flush: true,
+            redis_redeliver: Vec::new(),
             redis_plaintext: false,
             redis_password: None,
             http_hosts: Vec::new(),

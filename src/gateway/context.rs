@@ -323,6 +323,7 @@ impl Context<'_> {
         view.cpu_us = Some(micros(usage.cpu_time));
         view.resident_bytes = usage.resident_bytes;
         view.redis_refusal = monitor.metrics.limit_refusals.last(self.now);
+        view.redis_redeliver = self.shared.config.redis_redeliver.iter().map(ToString::to_string).collect();
         view.plain_ports = Port::plaintext(&self.shared.config);
         view.redis_password_problem = self.shared.password_problem();
         let mut status = view.to_json();

@@ -29,10 +29,19 @@ use synod_engine::machine::Machine;
 use synod_paxos::time::Time;
 use synod_redis::slow_log::SlowEntry;
 
+/// The id of [`Front::own_session`]. The ids of connections never get this high.
+pub const OWN_SESSION: u64 = (1 << 40) - 1;
+
 /// The state that the sessions of a front share, and its work in each turn.
 pub trait Front: Any + Debug {
     /// The session for a new connection.
     fn open(&mut self, shared: &Shared, port: Port, client: &mut Client, now: Time) -> Box<dyn ProtocolSession>;
+
+    /// The session for the front's own requests, which has no socket and all rights. It is opened when [`Front::on_turn`]
+    /// first names [`OWN_SESSION`].
+    fn own_session(&self) -> Option<Box<dyn ProtocolSession>> {
+        None
+    }
 
     /// Something has happened in the gateway.
     fn on_event(&mut self, event: Event<'_>);

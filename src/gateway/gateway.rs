@@ -8,7 +8,7 @@ use crate::config::Config;
 use crate::driver::{Driver, Lingering};
 use crate::faults::Faults;
 use crate::first_line::Foreign;
-use crate::front::{Event, Front};
+use crate::front::{Event, Front, OWN_SESSION};
 use crate::host::{Action, Node};
 use crate::kept_replies::RELEASE_ID;
 use crate::limits::{CLIENT_OUTPUT_LOW_BYTES, NO_DESCRIPTORS, READ_BUDGET_BYTES, USER_TIMEOUT};
@@ -408,6 +408,12 @@ impl Gateway {
             self.keep_port(port, is_open, now);
         }
         for id in self.front.on_turn(&mut self.shared, node, now) {
+            if id == OWN_SESSION
+                && self.table.client(id).is_none()
+                && let Some(session) = self.front.own_session()
+            {
+                self.add(Client::new(id, None, Buffers::default()), None, session, now);
+            }
             self.step(id, now, |driver| {
                 driver.session.on_notice(&mut driver.context);
                 driver.resume();

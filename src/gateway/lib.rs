@@ -94,6 +94,7 @@ mod kept_replies;
 mod local_client;
 mod port;
 mod protocols;
+mod queue_prefix;
 mod redactor;
 mod reply_size;
 mod rights;

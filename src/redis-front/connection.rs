@@ -2,6 +2,7 @@
 //! the requests that they lead to, one at a time.
 
 use crate::count_exchange::Exchange;
+use crate::deliveries::Receipt;
 use crate::limits::{REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE};
 use crate::port::RedisFront;
 use crate::questions::{self, Question};
@@ -36,6 +37,8 @@ pub(crate) struct RedisSession {
     /// The bytes that the current operation has reserved for its reply. It is `None` until a reservation succeeds, and
     /// until then no attempt has reached the machine.
     reserved_bytes: Option<usize>,
+    /// How many bytes the client had sent when it got its last unconfirmed job. It has read the job if it sends more.
+    job_position: Option<u64>,
 }
 
 /// A connection of the Sentinel port, which the node answers without the cluster.
@@ -45,7 +48,7 @@ pub(crate) struct SentinelSession(pub(crate) Sentinel);
 impl RedisSession {
     pub(crate) fn new(profile: Profile, now: Time) -> RedisSession {
         let (commands, cluster, waited) = (CommandProcessor::of(profile), LocalClient::default(), Duration::ZERO);
-        RedisSession { commands, cluster, active_at: now, waited, reserved_bytes: None }
+        RedisSession { commands, cluster, active_at: now, waited, reserved_bytes: None, job_position: None }
     }
 
     /// When a client that holds memory for a large request must have sent more of it.
@@ -86,10 +89,24 @@ impl RedisSession {
                 // A shorter stall has left the request most of its time, so it does not explain a refusal.
                 let has_stalled = context.stall() >= front(context).shared.timeout() / 2;
                 self.commands.set_outage(has_stalled || self.cluster.has_lost_leader());
-                return run(context, |_, _, inner| self.commands.on_outcome(outcome, inner));
+                let ask = run(context, |_, _, inner| self.commands.on_outcome(outcome, inner));
+                if let Some(receipt) = self.commands.delivered.take() {
+                    self.on_job(context, receipt);
+                }
+                return ask;
             }
         }
         None
+    }
+
+    /// A job was written to the output. If the client has already gone, nothing confirms its receipt.
+    #[cold]
+    fn on_job(&mut self, context: &mut Context<'_>, receipt: Receipt) {
+        let Context { client, front, now, .. } = context;
+        if !client.has_hung_up && !client.has_input_ended {
+            front.downcast::<RedisFront>().shared.deliveries.on_reply(client.id, receipt, *now);
+            self.job_position = Some(client.buffers.received());
+        }
     }
 
     /// Reserves memory for the reply, and admits the request. A read reserves none: it is checked against the size of
@@ -160,6 +177,11 @@ impl ProtocolSession for RedisSession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         self.active_at = context.now;
         if self.commands.is_waiting() {
+            // Other commands confirm nothing, because RQ sends several before it starts the job.
+            let received = context.client.buffers.received();
+            if self.job_position.take_if(|at| received > *at && self.commands.is_blocked()).is_some() {
+                context.front.downcast::<RedisFront>().shared.deliveries.confirm(context.client.id);
+            }
             if self.is_abandoned(context.client) {
                 context.close();
             }
@@ -259,6 +281,9 @@ impl ProtocolSession for RedisSession {
     }
 
     fn on_close(&mut self, context: &mut Context<'_>) {
+        if context.client.unsent_bytes() > 0 || self.commands.drop_cause().is_some() {
+            context.front.downcast::<RedisFront>().shared.deliveries.abandon(context.client.id);
+        }
         self.commands.close(&mut front(context).shared);
         context.release(self.cluster.release(Occasion::ConnectionCloses));
         if let Some((id, request)) = self.cluster.close(context.shared.config.request_timeout) {

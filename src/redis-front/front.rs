@@ -1,5 +1,6 @@
 //! What the gateway and the event loop call: new connections, the work of each turn, and messages of peers.
 
+use super::clerk::Clerk;
 use super::connection::{RedisSession, SentinelSession, describe_clients};
 use super::count_exchange::{Link, Peers};
 use super::port::RedisFront;
@@ -12,7 +13,7 @@ use synod_engine::connections::Peer;
 use synod_engine::machine::Machine;
 use synod_engine::program::{Clocks, Executor};
 use synod_gateway::config::Config;
-use synod_gateway::front::{Client, Counts, Event, Front, ProtocolSession, Shared, Table};
+use synod_gateway::front::{Client, Counts, Event, Front, OWN_SESSION, ProtocolSession, Shared, Table};
 use synod_gateway::{Action, Node, Port};
 use synod_paxos::NodeId;
 use synod_paxos::time::{Time, earliest};
@@ -27,6 +28,7 @@ impl RedisFront {
         front.configure(&gateway.config);
         front.facts.run_id = gateway.random_id();
         front.shared.process = process;
+        front.shared.deliveries.run = front.facts.run_id as u64;
         front.shared.subscribers.exchange.start(front.facts.run_id as u64 | 1);
         front
     }
@@ -41,11 +43,18 @@ impl RedisFront {
         self.shared.subscribers.exchange.on_report(peer, report, now);
     }
 
+    /// The node is about to shut down, and hands out no more jobs. Returns until when it must serve the workers that have
+    /// just got one. `None`: there are none.
+    pub fn drain(&mut self, now: Time) -> Option<Time> {
+        self.shared.deliveries.drain(self.shared.waiters.has_attempts(), now)
+    }
+
     fn configure(&mut self, config: &Config) {
         self.shared.timeout = Some(config.redis_timeout);
         self.shared.unit_bytes = Some(config.redis_bytes);
         self.shared.refuses_scripts = !config.redis_scripts;
         self.shared.refuses_flush = !config.redis_flush;
+        self.shared.deliveries.queues.clone_from(&config.redis_redeliver);
         self.shared.runner.unit_steps = config.redis_steps;
         self.shared.burst_bytes_max = config.buffer_bytes / 2;
         self.shared.requests.buffer_bytes = Some(config.buffer_bytes);
@@ -71,6 +80,10 @@ impl Front for RedisFront {
         self.shared.counts.connections += 1;
         client.buffers.keep_input();
         Box::new(RedisSession::new(profile.at_node(node, client.local), now))
+    }
+
+    fn own_session(&self) -> Option<Box<dyn ProtocolSession>> {
+        Some(Box::new(Clerk::default()))
     }
 
     fn on_event(&mut self, event: Event<'_>) {
@@ -100,6 +113,13 @@ impl Front for RedisFront {
             gateway.actions.push(Action::Send(link, 0, Box::new(Frame::Subscribers(Box::new(report)))));
         }
         self.send_claims(gateway, node);
+        let deliveries = &mut self.shared.deliveries;
+        if !deliveries.queues.is_empty() {
+            deliveries.on_turn(gateway, node, now);
+            if !deliveries.writes.is_empty() {
+                sessions.push(OWN_SESSION);
+            }
+        }
         if !sessions.is_empty() {
             self.observe(gateway, node.machine, now);
         }
@@ -114,7 +134,8 @@ impl Front for RedisFront {
     }
 
     fn deadline(&self) -> Option<Time> {
-        earliest([self.shared.waiters.claims.deadline(), self.shared.subscribers.exchange.deadline()])
+        let shared = &self.shared;
+        earliest([shared.waiters.claims.deadline(), shared.subscribers.exchange.deadline(), shared.deliveries.look_at])
     }
 
     fn take_killed(&mut self) -> Option<u64> {

@@ -8,6 +8,7 @@
 //! * [`session`]: one connection: its order, transactions, blocked command, subscriptions and settings.
 //! * [`run`]: data commands as requests to the cluster. [`keyspace`]: commands on all keys, page by page.
 //! * [`shared`]: what the connections of a node share: `waiters`, [`subscribers`], `trackers` and [`scripts`].
+//! * `deliveries`: which popped jobs have reached their workers. `clerk` confirms those, and returns the others.
 //! * `count_table`, `count_exchange`: the numbers of subscribers, and how nodes keep each other informed of them.
 //! * [`channels`], [`notifications`]: channel names and keyspace notifications. [`questions`]: what a node asks its peers.
 //! * `clients`: the ids of connections, and which of them a CLIENT command concerns.
@@ -21,11 +22,13 @@
 
 pub mod channels;
 mod claims;
+mod clerk;
 mod clients;
 pub mod command;
 mod connection;
 mod count_exchange;
 mod count_table;
+mod deliveries;
 mod front;
 pub mod keyspace;
 mod limits;

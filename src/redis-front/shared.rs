@@ -2,6 +2,7 @@
 
 use super::clients::{self, Action, ClientInfo, ClientQuestion};
 use super::count_exchange::Stepped;
+use super::deliveries::Deliveries;
 use super::error::Error;
 use super::keyspace::Cursors;
 use super::questions::{self, Question};
@@ -53,6 +54,7 @@ pub struct Shared {
     pub(crate) requests: RequestMemory,
     pub(crate) subscribers: Subscribers,
     pub(super) waiters: Waiters,
+    pub(crate) deliveries: Deliveries,
     pub(super) slow_log: SlowLog,
     /// The units that were refused at a limit in this step of a connection. The owner takes them out.
     pub(super) refusals: Vec<Refusal>,
@@ -136,7 +138,11 @@ impl Shared {
             || self.subscribers.exchange.is_due(self.now)
             || !self.tracking.is_empty()
                 && (self.trackers.is_behind(state) || self.trackers.flushes_after != state.applied())
-            || self.waiters.is_due(state)
+            || self.must_try_waiters(state)
+    }
+
+    fn must_try_waiters(&self, state: &State) -> bool {
+        self.waiters.is_due(state) && !self.deliveries.withholds_jobs()
     }
 
     /// Distributes messages and tries blocked commands. `scratch` makes a view of `state` whose changes are
@@ -161,7 +167,7 @@ impl Shared {
             }
             noticed.extend(self.trackers.advance(state));
         }
-        if self.waiters.is_due(state) {
+        if self.must_try_waiters(state) {
             noticed.extend(self.waiters.advance(state, &mut scratch(), &mut self.runner.executor));
         }
         noticed.extend(self.signals.keys());

@@ -154,6 +154,10 @@ impl Waiters {
         }
     }
 
+    pub(super) fn has_attempts(&self) -> bool {
+        !self.attempts.is_empty()
+    }
+
     pub(super) fn take_verdict(&mut self, connection: u64) -> Option<Verdict> {
         self.verdicts.remove(&connection)
     }

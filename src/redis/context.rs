@@ -17,6 +17,7 @@ use crate::spec::Spec;
 use crate::tracking::{self, Accesses};
 use bytes::Bytes;
 use std::ops::{Bound, ControlFlow, Range};
+use std::sync::LazyLock;
 use std::time::Duration;
 use synod_engine::kv::Tree;
 use synod_engine::program::{Allowance, BYTES_PER_STEP, Found, Stop, Timer, Value, View, Visitor};
@@ -191,6 +192,15 @@ impl<'a> CommandContext<'a> {
     /// Why the unit has been halted, if it has.
     pub fn halted(&self) -> Option<&Halt> {
         self.halt.as_ref()
+    }
+
+    /// Runs `step` on behalf of the node, and not of the user.
+    pub(crate) fn with_all_rights<T>(&mut self, step: impl FnOnce(&mut Self) -> T) -> T {
+        static OF_NODE: LazyLock<Program> = LazyLock::new(Program::default);
+        let of_user = std::mem::replace(&mut self.program, &OF_NODE);
+        let result = step(self);
+        self.program = of_user;
+        result
     }
 
     /// The program that runs.

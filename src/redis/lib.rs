@@ -57,6 +57,7 @@ pub mod tracking;
 
 pub use commands::expiry::{DATE_MS_MAX, TimeUnit};
 pub use commands::keyspace::{ScanOptions, check_flush};
+pub use commands::receipts;
 pub use commands::strings::{SetCondition, SetOptions};
 pub use executor::Executor;
 pub use key_cursors::cursor_after;

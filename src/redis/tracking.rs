@@ -4,6 +4,7 @@
 //! [`OBSERVE`] and [`REPORT`], whose reply lists them: for each stored key, its flags (u8), its length (u16) and its bytes.
 //! The reply is null if there are too many.
 
+use crate::commands::receipts::REQUEUE;
 use crate::context::CommandContext;
 use crate::error::Error;
 use crate::event::Event;
@@ -79,9 +80,12 @@ impl Access<'_> {
     }
 }
 
-/// The spec of one of this module's commands. Any other command gets the error `unknown`.
+/// The spec of one of this module's commands, or of [`REQUEUE`]. Any other command gets the error `unknown`.
 #[cold]
 pub(crate) fn find(words: &[Bytes], unknown: Error) -> Result<&'static Spec, Error> {
+    if matches!(words, [name, _] if name == REQUEUE.name) {
+        return Ok(&REQUEUE);
+    }
     [&OBSERVE, &REPORT, &FLUSHED].into_iter().find(|spec| words == [spec.name]).ok_or(unknown)
 }
 

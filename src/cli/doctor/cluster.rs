@@ -10,7 +10,7 @@ use crate::cli::quota::Usage;
 use crate::cli::{status, verify};
 use std::collections::BTreeSet;
 use synod_client::probe::NoStatus;
-use synod_client::status::{GuessedLink, VoterCode};
+use synod_client::status::{GuessedLink, StatusView, VoterCode};
 use synod_proto::units::round_size;
 
 /// A node that lacks more slots will be busy for a while to catch up.
@@ -43,6 +43,7 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
         findings.extend(memory(&members));
         findings.extend(small_quota(&members));
         findings.extend(eviction(&facts));
+        findings.extend(queues(&members));
         findings.extend(differences(nodes, &facts));
         findings.extend(now.problem.as_ref().map(|problem| {
             let text = format!("sync times, round trips and clocks are missing: {problem}");
@@ -282,6 +283,22 @@ fn eviction(facts: &[&Facts]) -> Option<Finding> {
     })
 }
 
+/// Voters with different `--redis-redeliver`. A read replica beside the application needs none.
+fn queues(members: &[&Facts]) -> Option<Finding> {
+    let voters = members.iter().map(|node| &node.status).filter(|status| !status.is_learner());
+    let describe = |status: &StatusView| {
+        let prefixes = BTreeSet::from_iter(status.redis_redeliver.iter().map(|prefix| format!("{prefix:?}")));
+        if prefixes.is_empty() { "none".into() } else { Vec::from_iter(prefixes).join(", ") }
+    };
+    if BTreeSet::<String>::from_iter(voters.clone().map(describe)).len() < 2 {
+        return None;
+    }
+    let each = Vec::from_iter(voters.map(|status| format!("n{} has {}", status.id, describe(status))));
+    let text = format!("the voters disagree on --redis-redeliver: {}", each.join("; "));
+    let advice = "restart them with the same flag: a node protects only the queues that its own flag names";
+    Some(Finding::change("redeliver", text, advice))
+}
+
 /// What should be equal on all nodes.
 fn differences(nodes: &[Node], facts: &[&Facts]) -> Vec<Finding> {
     let builds: BTreeSet<&str> = facts.iter().filter_map(|node| node.build.as_deref()).collect();
@@ -324,7 +341,7 @@ mod tests {
     use super::*;
     use serde_json::json;
     use std::time::Duration;
-    use synod_client::status::{Damage, StatusView};
+    use synod_client::status::Damage;
 
     fn millis(count: u64) -> Duration {
         Duration::from_millis(count)
@@ -423,6 +440,20 @@ mod tests {
         assert_eq!(with_third("follower", 6 << 30), []);
         assert_eq!(with_third("follower", u64::MAX), []);
         assert_eq!(with_third("learner", 48 << 20), []);
+    }
+
+    #[test]
+    fn only_voters_must_agree_on_their_queues() {
+        let with_third = |role: &str, prefixes: &[&str]| {
+            findings(|all| {
+                all.iter_mut().for_each(|node| node.status.redis_redeliver = vec!["a".into(), "b".into()]);
+                all[2].status.redis_redeliver = prefixes.iter().map(ToString::to_string).collect();
+                all[2].status.role = role.into();
+            })
+        };
+        assert_eq!(with_third("follower", &[]), [(Level::Change, "redeliver", None)]);
+        assert_eq!(with_third("follower", &["b", "a"]), []);
+        assert_eq!(with_third("learner", &[]), []);
     }
 
     #[test]

@@ -226,6 +226,8 @@ pub struct StatusView {
     pub plain_ports: Vec<String>,
     /// A warning if the Redis password is short, or has no user. Only for admins.
     pub redis_password_problem: Option<String>,
+    /// The values of its `--redis-redeliver`. Only for users who may read all keys.
+    pub redis_redeliver: Vec<String>,
     /// The last Redis command or script that it refused at a limit. Only for admins.
     pub redis_refusal: Option<String>,
     /// The beginning of the SHA-256 of the users file in force, or `off`. `None` in 0.1.0.

@@ -57,7 +57,7 @@ impl Buffers {
     }
 
     /// The position of the end of the input among all bytes of the connection.
-    pub(crate) fn received(&self) -> u64 {
+    pub fn received(&self) -> u64 {
         self.received
     }
 

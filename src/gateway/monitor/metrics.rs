@@ -82,6 +82,8 @@ pub struct Metrics {
     pub(crate) archive_unix_s: u64,
     /// Keys that this node has evicted as the leader.
     pub(crate) evicted_keys: u64,
+    /// Jobs that this node has returned to their queues.
+    pub returned_jobs: u64,
 }
 
 /// The arrival of a request, for the measurement of its latency.

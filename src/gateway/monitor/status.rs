@@ -74,7 +74,8 @@ pub(crate) fn view(
 }
 
 /// Fields for users who may read all keys, and so could count them anyway.
-const SIZES: [&str; 6] = ["keys", "data_bytes", "quota_used_bytes", "expiring_keys", "evict", "evicted_keys"];
+const SIZES: [&str; 7] =
+    ["keys", "data_bytes", "quota_used_bytes", "expiring_keys", "evict", "evicted_keys", "redis_redeliver"];
 /// Fields that need the monitor right: other counts, and what names files.
 const DIAGNOSTIC: [&str; 6] = ["history_used_bytes", "sessions", "watches", "leases", "client_records", "damage"];
 /// Fields that are derived from keys and values. They need the monitor right, and the right to read all keys.

@@ -30,7 +30,7 @@ use synod_engine::machine::CachePrefix;
 use synod_engine::machine::io::CLOCK_RATE_BOUND_PPM;
 use synod_engine::program::{UNIT_BYTES, UNIT_STEPS};
 use synod_engine::version::VERSION;
-use synod_gateway::config::REDIS_TIMEOUT;
+use synod_gateway::config::{QueuePrefix, REDIS_TIMEOUT};
 use synod_proto::units;
 use synod_redis_front::session::TIMEOUT_MAX;
 
@@ -76,6 +76,11 @@ pub struct Arguments {
     #[arg(long, env = "SYNOD_REDIS_FLUSH", value_name = "on|off", default_value = "on", value_parser = ["on", "off"], hide_possible_values = true)]
     pub redis_flush: String,
 
+    /// Treat the lists with this prefix, or those of the Redis database db=N, as job queues: a job that a worker is fetching
+    /// when its node fails returns to its queue, and may run twice. Can be repeated. Keep it equal on all voters [default: no job returns]
+    #[arg(long, env = "SYNOD_REDIS_REDELIVER", value_name = "PREFIX|db=N", value_delimiter = ',')]
+    pub redis_redeliver: Vec<QueuePrefix>,
+
     /// Let Redis and Sentinel clients sign in without TLS. Anyone who can watch the network then sees their passwords and
     /// data. Needs --users, and all other ports still require TLS
     #[arg(long, env = "SYNOD_REDIS_PLAINTEXT", value_parser = BoolishValueParser::new())]
@@ -114,6 +119,7 @@ impl Arguments {
             redis_timeout: REDIS_TIMEOUT,
             redis_bytes: UNIT_BYTES,
             redis_flush: "on".into(),
+            redis_redeliver: Vec::new(),
             redis_plaintext: false,
             redis_password_file: None,
             history_bytes: None,

@@ -134,8 +134,10 @@ pub struct Server {
     users: Option<UsersFile>,
     /// SIGHUP asks for the users file to be read again.
     must_take_users: bool,
-    /// When the node was first asked to shut down.
+    /// When the shutdown began.
     ending_since: Option<Time>,
+    /// Until when the shutdown waits for the workers that have just got jobs.
+    drains_until: Option<Time>,
 }
 
 /// Why the sockets could not be set up.
@@ -225,6 +227,7 @@ impl Server {
             users: users_file,
             must_take_users: false,
             ending_since: None,
+            drains_until: None,
         })
     }
 
@@ -254,15 +257,25 @@ impl Server {
         self.ending_since
     }
 
-    /// Begins a clean shutdown, as SIGTERM does.
+    /// Begins a clean shutdown, as SIGTERM does. A node that has just handed out jobs first drains.
     pub fn end(&mut self, why: &str) {
-        if self.ending_since.is_none() {
-            log::info!("ending: {why}");
-            self.connections.refuse_clients();
-            self.gateway.end();
-            self.ending_since = Some(self.read_clock());
-            self.inputs.push(Input::Shutdown.into());
+        if self.ending_since.is_some() || self.drains_until.is_some() {
+            return;
         }
+        log::info!("ending: {why}");
+        let now = self.read_clock();
+        self.drains_until = self.gateway.front::<RedisFront>().drain(now);
+        match self.drains_until {
+            Some(until) => log::info!("handing out no more jobs, and serving their workers for {:?}", until.since(now)),
+            None => self.shut_down(now),
+        }
+    }
+
+    fn shut_down(&mut self, now: Time) {
+        self.connections.refuse_clients();
+        self.gateway.end();
+        self.ending_since = Some(now);
+        self.inputs.push(Input::Shutdown.into());
     }
 
     /// The executor for the machine, with this computer's clocks.
@@ -310,6 +323,9 @@ impl Server {
             self.read_clients(machine);
         }
         let now = self.clock;
+        if self.drains_until.take_if(|until| *until <= now).is_some() {
+            self.shut_down(now);
+        }
         self.on_timers(machine, now);
         self.with_node(machine, |gateway, node| gateway.on_turn(node, now));
         self.keep_certificates(now);
@@ -428,6 +444,7 @@ impl Server {
         let own = [
             self.timers.next(),
             self.gateway.deadline(),
+            self.drains_until,
             self.connections.dials_at(),
             self.listeners.resumes_at(),
             self.delayed.next(),

@@ -182,6 +182,11 @@ impl Batch {
         self.run.version2 = watched.map(version2::State::new);
     }
 
+    /// Sets the entries with which the pop in this batch asks for a receipt.
+    pub(crate) fn set_receipt_requests(&mut self, requests: Vec<(Bytes, Bytes)>) {
+        self.run.program.scripts = requests;
+    }
+
     /// Names the client in the batch's programs.
     pub(crate) fn set_client(&mut self, address: Bytes) {
         self.run.program.client = Some(address);

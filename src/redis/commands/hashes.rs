@@ -32,7 +32,7 @@ pub(super) static COMMANDS: &[Spec] = &[
 ];
 
 /// Returns the number of new fields.
-fn set(cx: &mut CommandContext<'_>, args: &[Bytes], name: &str) -> Result<usize, Error> {
+pub(super) fn set(cx: &mut CommandContext<'_>, args: &[Bytes], name: &str) -> Result<usize, Error> {
     let (pairs, []) = args[1..].as_chunks() else {
         return Err(Error::arity(name));
     };

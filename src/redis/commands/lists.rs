@@ -2,6 +2,7 @@
 
 use super::common::End::{self, First, Last};
 use super::common::{self, MultiPop, element, open};
+use super::receipts;
 use crate::context::{CommandContext, Key};
 use crate::error::{self, Error};
 use crate::event::Event;
@@ -13,7 +14,7 @@ use crate::spec::{self, BLOCKING, DENY_OOM, Keys, ONE_KEY, READ, Spec, TWO_KEYS,
 use bytes::Bytes;
 use synod_engine::kv::Tree;
 
-const ENDS: [&str; 2] = ["left", "right"];
+pub(super) const ENDS: [&str; 2] = ["left", "right"];
 
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
@@ -41,7 +42,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     spec("rpushx", -3, WRITE | DENY_OOM, ONE_KEY, |cx, args| push_if_present(cx, args, Last), "Adds elements at the back of a list that exists"),
 ];
 
-fn push(cx: &mut CommandContext<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
+pub(super) fn push(cx: &mut CommandContext<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
     push_all(cx, &key, &args[1..], end).map(Reply::count)
 }
@@ -120,6 +121,9 @@ fn blocking_pop(cx: &mut CommandContext<'_>, args: &[Bytes], end: End) -> Result
         return Ok(common::or_block(cx, args, Reply::NullArray));
     };
     let mut reply = pop_up_to(cx, &key, end, 1)?;
+    if let [Reply::Bulk(element)] = &reply[..] {
+        receipts::issue(cx, (name, end), element, None)?;
+    }
     reply.insert(0, Reply::Bulk(name.clone()));
     Ok(Reply::Array(reply))
 }
@@ -133,7 +137,11 @@ fn blmove(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 }
 
 fn blocking_move(cx: &mut CommandContext<'_>, args: &[Bytes], from: End, to: End) -> Result<Reply, Error> {
-    move_element(cx, common::before_timeout(args)?, from, to).map(|reply| common::or_block(cx, args, reply))
+    let reply = move_element(cx, common::before_timeout(args)?, from, to)?;
+    if let Reply::Bulk(element) = &reply {
+        receipts::issue(cx, (&args[0], from), element, Some(&args[1]))?;
+    }
+    Ok(common::or_block(cx, args, reply))
 }
 
 fn move_element(cx: &mut CommandContext<'_>, names: &[Bytes], from: End, to: End) -> Result<Reply, Error> {
@@ -244,7 +252,7 @@ fn linsert(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
     Ok(Reply::count(length + 1))
 }
 
-fn lrem(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn lrem(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let count = number::integer(&args[1])?;
     let (key, list) = open(cx, &args[0], List)?;
     let ranks =

@@ -9,6 +9,7 @@ mod keys;
 pub(crate) mod keyspace;
 mod lcs;
 mod lists;
+pub mod receipts;
 mod scan;
 mod serialize;
 mod server;

@@ -113,6 +113,8 @@ pub(super) const METRICS: &[Metric] = &[
     Labelled("synod_connections", "kind", connections, "Open connections, by kind."),
     Both("redis_commands", "synod_redis_commands_total", |_, now| now.redis_counts.commands,
         "Commands from Redis clients."),
+    Both("redis_returned_jobs", "synod_redis_returned_jobs_total", |all, _| all.returned_jobs,
+        "Jobs that may not have reached a worker, and that this node has returned to their queues."),
     DebugPort("redis_limit_refusals", |all, _| all.limit_refusals.counts().map(|(_, count)| count).sum()),
     Labelled("synod_redis_limit_refusals_total", "flag", |now| rows(now.metrics.limit_refusals.counts()),
         "Redis commands, transactions and scripts that were refused at a limit, by its flag."),

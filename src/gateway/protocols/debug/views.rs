@@ -230,6 +230,7 @@ pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
         "redis_timeout": format_duration(config.redis_timeout),
         "redis_scripts": config.redis_scripts,
         "redis_flush": config.redis_flush,
+        "redis_redeliver": Vec::from_iter(config.redis_redeliver.iter().map(ToString::to_string)),
         "redis_advertise": config.redis_listen.as_ref().map(|_| &config.redis_advertise.store),
         "sentinel_listen": config.sentinel_listen,
         "tls_ca": files.map(|files| text(&files.ca)),

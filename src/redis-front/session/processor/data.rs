@@ -101,9 +101,19 @@ impl CommandProcessor {
         if self.tracking.is_on() && !command.spec.is_write() {
             self.tracking.on_command(command, self.db, context);
         }
-        command.lend(|command| self.batch.add(self.db, &command));
-        self.replies.push(Pending::Attempt);
+        let timeout = context.shared.timeout();
+        let (receipt, requests) = context.shared.deliveries.issue(self.db, command, timeout).unzip();
+        self.receipt = receipt;
+        self.add_attempt(requests.unwrap_or_default());
         self.begin_batch(context)
+    }
+
+    fn add_attempt(&mut self, receipt_requests: Vec<(Bytes, Bytes)>) {
+        if let Some(command) = self.blocking.attempt() {
+            command.lend(|command| self.batch.add(self.db, &command));
+            self.batch.set_receipt_requests(receipt_requests);
+            self.replies.push(Pending::Attempt);
+        }
     }
 
     pub(super) fn exec(&mut self, context: &mut ProcessorContext<'_>) -> Option<Ask> {
@@ -243,7 +253,16 @@ impl CommandProcessor {
             (Pending::Attempt, EndedRef::Program(OutcomeRef::Blocked(words))) => {
                 self.blocking.wait_again(words.map(Bytes::copy_from_slice).collect(), &mut self.replies, context)
             }
+            // The receipt may be what has failed, as beyond the quota. Workers must still be able to empty their queues.
+            (Pending::Attempt, EndedRef::Program(OutcomeRef::Reply([b'-', ..]))) if self.receipt.is_some() => {
+                self.receipt = None;
+                self.add_attempt(Vec::new());
+            }
             (Pending::Attempt, ended) => {
+                if self.blocking.is_write() && matches!(ended, EndedRef::Program(_)) {
+                    context.shared.deliveries.handed_out_at = Some(context.now);
+                    self.delivered = self.receipt;
+                }
                 self.blocking.end(context.shared);
                 self.replies.write_ended(ended, context);
             }

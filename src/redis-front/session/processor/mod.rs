@@ -20,6 +20,7 @@ use super::tracking::Tracking;
 use super::transaction::Transaction;
 use super::watches::Watches;
 use crate::command::table::LastRow;
+use crate::deliveries::Receipt;
 use crate::error::Error;
 use crate::keyspace::Task;
 use crate::questions::Question;
@@ -59,6 +60,10 @@ pub struct CommandProcessor {
     /// When the batch is given up.
     deadline: Time,
     work: Work,
+    /// The receipt that the last attempt of a blocked command has asked for.
+    receipt: Option<Receipt>,
+    /// The receipt of the job that the last step has written. The owner takes it out.
+    pub(crate) delivered: Option<Receipt>,
 
     profile: Profile,
     replies: Replies,

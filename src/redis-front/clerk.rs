@@ -1,0 +1,126 @@
+//! A session without a socket, which makes the writes of [`deliveries`]. They are all safe to repeat.
+
+use crate::deliveries;
+use crate::port::RedisFront;
+use bytes::Bytes;
+use std::time::Duration;
+use synod_gateway::Node;
+use synod_gateway::config::QueuePrefix;
+use synod_gateway::front::{Client, Context, Cost, LocalClient, LocalStep, Pressure, ProtocolSession, Step, Task};
+use synod_paxos::time::Time;
+use synod_proto::kv::{Answer, Done, Op};
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Outcome, Reply, RequestOp, Served};
+use synod_redis::encoded::{OutcomeRef, Outcomes};
+use synod_redis::program::Program;
+use synod_redis::rights::User;
+use synod_redis::{database, receipts};
+
+/// Maximum number of writes in one request.
+const WRITES_MAX: usize = 1_024;
+/// The pause after a request has failed.
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+
+/// The front's own session. It gets a notice in each turn in which writes are due.
+#[derive(Debug, Default)]
+pub(crate) struct Clerk {
+    cluster: LocalClient,
+    retry_at: Time,
+}
+
+impl Clerk {
+    fn follow(&mut self, context: &mut Context<'_>, next: LocalStep) {
+        match next {
+            LocalStep::Ask(id, request) => context.admit(id, request, Cost { has_memory: true, ..Cost::SMALL }),
+            LocalStep::Wait => {}
+            LocalStep::End(Outcome::Done(Served::Done(Done { answer: Answer::Program(reply), .. }))) => {
+                note_outcomes(context, &reply);
+                self.on_notice(context);
+            }
+            LocalStep::End(_) => self.retry_at = context.now + RETRY_AFTER,
+        }
+    }
+}
+
+impl ProtocolSession for Clerk {
+    fn on_notice(&mut self, context: &mut Context<'_>) {
+        let RedisFront { shared, cluster, .. } = context.front.downcast();
+        if self.cluster.is_busy() || context.now < self.retry_at || shared.deliveries.writes.is_empty() {
+            return;
+        }
+        let units = Vec::from_iter(shared.deliveries.writes.iter().take(WRITES_MAX).cloned());
+        let user = units.iter().any(deliveries::is_return).then(|| user_of(&shared.deliveries.queues));
+        let task = Task::Request(RequestOp::Write(Op::Program(Program { units, user, ..Program::default() }.encode())));
+        let timeout = shared.timeout();
+        self.cluster.set_cluster(*cluster);
+        let next = self.cluster.begin(context.clocks(), task, timeout, || context.shared.random_id());
+        self.follow(context, next);
+    }
+
+    fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
+        let next = self.cluster.on_reply(context.clocks(), request, reply);
+        self.follow(context, next);
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        self.cluster.deadline()
+    }
+
+    fn on_deadline(&mut self, context: &mut Context<'_>, _: &Node<'_>) {
+        self.cluster.set_cluster(context.front.downcast::<RedisFront>().cluster);
+        let next = self.cluster.on_deadline(context.clocks());
+        self.follow(context, next);
+    }
+
+    fn on_input(&mut self, _: &mut Context<'_>, _: &Node<'_>) -> Step {
+        Step::NeedsInput
+    }
+
+    fn must_pause(&self, _: &Client, _: Pressure) -> bool {
+        false
+    }
+
+    fn is_waiting(&self, _: &Client) -> bool {
+        self.cluster.is_busy()
+    }
+
+    fn refusal(&self, _: ErrorCode, _: &str) -> Bytes {
+        Bytes::new()
+    }
+}
+
+/// Drops the writes that have run. A receipt whose write has failed stays in the store, where a later sweep finds it.
+fn note_outcomes(context: &mut Context<'_>, reply: &[u8]) {
+    let shared = &mut context.front.downcast::<RedisFront>().shared;
+    let mut returned = 0;
+    for outcome in Outcomes::of(reply).into_iter().flatten().flatten() {
+        shared.deliveries.writes.pop_front();
+        let reply = match outcome {
+            OutcomeRef::Committed(mut replies) => {
+                replies.next().inspect(|reply| returned += u64::from(reply == b":1\r\n"))
+            }
+            OutcomeRef::Reply(reply) => Some(reply),
+            _ => None,
+        };
+        if let Some([b'-', error @ ..]) = reply {
+            let line = format!("a job stays in __popped__ for now: {}", error.trim_ascii().escape_ascii());
+            context.shared.monitor.warn("receipt", context.now, &line);
+            shared.deliveries.back_off(context.now);
+        }
+    }
+    if returned > 0 {
+        context.shared.monitor.metrics.returned_jobs += returned;
+        log::warn!("jobs that may not have reached a worker have returned to their queues: {returned}");
+    }
+}
+
+/// Receipts are data that a client may have written, so jobs return with rights for the queues only.
+fn user_of(queues: &[QueuePrefix]) -> User {
+    let mut writable = Vec::new();
+    for db in 0..database::COUNT {
+        writable.push(database::stored_key(db, &receipts::KEY));
+        let prefixes = queues.iter().filter_map(|queue| queue.within(db));
+        writable.extend(prefixes.map(|prefix| Bytes::from([database::prefix(db), prefix].concat())));
+    }
+    User { name: "--redis-redeliver".into(), readable: Vec::new(), writable }
+}

@@ -1,0 +1,194 @@
+//! Which popped jobs have reached their workers (`--redis-redeliver`), and the drain before a clean stop.
+//!
+//! `unconfirmed-job-returns`: the pop of a job stores a [receipt](receipts), and only the node that has seen the worker go
+//! on deletes it. Any node returns the jobs whose receipts are overdue. So a node that is dead, paused, cut off or in doubt
+//! has nothing to do, and no node needs to detect that another has failed.
+//!
+//! A job counts as delivered when its connection asks for the next one, or stays open for long enough. A connection that
+//! closes may belong to redis-cli, which has its job, or to Celery, which drops a job if it cannot record it over a
+//! second connection. So closing confirms a job only while this node knows of no recent failure.
+//!
+//! Not here: the writes that follow from this (`clerk`).
+
+use crate::run::RedisCommand;
+use bytes::Bytes;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+use synod_gateway::config::QueuePrefix;
+use synod_gateway::front::Shared;
+use synod_gateway::{Node, Port};
+use synod_paxos::time::Time;
+use synod_redis::program::{Body, RedisUnit};
+use synod_redis::{database, receipts};
+
+/// A worker has its job if it stays connected for `--redis-timeout` and this time. By then, the write with which it
+/// records the job has ended.
+const SILENCE: Duration = Duration::from_secs(5);
+/// A receipt is due this long after that silence, which leaves time for the reply and the confirmation.
+const CONFIRMING: Duration = Duration::from_secs(10);
+/// For this long after a failure, a load balancer may still send a worker's other connections to the failed node.
+const SUSPICION: Duration = Duration::from_secs(60);
+/// A node drains if it has handed out a job within this time.
+const RECENT: Duration = Duration::from_secs(1);
+/// How long a drain takes. It must leave time for the confirmations that follow [`GRACE`].
+const DRAIN: Duration = Duration::from_millis(1_500);
+/// The silence that is enough during a drain, and the time to notice closed connections after a stall.
+const GRACE: Duration = Duration::from_millis(700);
+/// A look that is this late shows a stall of this node.
+const STALL: Duration = Duration::from_secs(1);
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The time between two searches for overdue receipts.
+const SWEEP_EVERY: Duration = Duration::from_secs(1);
+/// The same after one of them could not be returned.
+const SWEEP_BACKOFF: Duration = Duration::from_secs(10);
+/// Blocked commands wait while more writes than this are due, so that confirmations cannot fall behind the pops.
+const WRITES_MAX: usize = 4_096;
+
+/// A receipt that this node has asked for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Receipt {
+    db: u8,
+    number: u64,
+}
+
+/// The jobs that this node hands out.
+#[derive(Debug, Default)]
+pub(crate) struct Deliveries {
+    pub(crate) queues: Vec<QueuePrefix>,
+    /// Differs for every start of a node.
+    pub(crate) run: u64,
+    issued: u64,
+    /// By connection: the receipts whose replies were queued, and when.
+    unconfirmed: BTreeMap<u64, Vec<(Receipt, Time)>>,
+    /// The confirmations and returns that the clerk has yet to make.
+    pub(crate) writes: VecDeque<RedisUnit>,
+    /// When a blocked command last took something, with or without a receipt.
+    pub(crate) handed_out_at: Option<Time>,
+    /// `None`: there are no queues, or the first look is yet to come.
+    pub(crate) look_at: Option<Time>,
+    sweep_at: Time,
+    /// The connections to the other voters at the last look.
+    links: Vec<u64>,
+    /// A connection that closes does not confirm a job that it got before this time.
+    suspicious_until: Time,
+    is_draining: bool,
+}
+
+impl Deliveries {
+    /// The receipt for an attempt of a blocked command if it needs one, and the entries with which its program asks for it.
+    pub(crate) fn issue(
+        &mut self,
+        db: u8,
+        command: &RedisCommand,
+        timeout: Duration,
+    ) -> Option<(Receipt, Vec<(Bytes, Bytes)>)> {
+        if self.queues.is_empty() || !matches!(command.spec.name, "blpop" | "brpop" | "blmove" | "brpoplpush") {
+            return None;
+        }
+        self.issued += 1;
+        let id = receipts::id(self.run, self.issued);
+        let prefixes = self.queues.iter().filter_map(|queue| queue.within(db));
+        let mut requests = Vec::new();
+        for list in command.spec.keys(&command.words).iter() {
+            if prefixes.clone().any(|prefix| list.key.starts_with(prefix)) {
+                requests.push(receipts::request(list.key, &id, timeout + SILENCE + CONFIRMING));
+            }
+        }
+        (!requests.is_empty()).then_some((Receipt { db, number: self.issued }, requests))
+    }
+
+    /// A connection has been sent a job.
+    pub(crate) fn on_reply(&mut self, connection: u64, receipt: Receipt, now: Time) {
+        self.unconfirmed.entry(connection).or_default().push((receipt, now));
+    }
+
+    /// A connection has asked for another job after it got its last.
+    pub(crate) fn confirm(&mut self, connection: u64) {
+        for (receipt, _) in self.unconfirmed.remove(&connection).unwrap_or_default() {
+            self.writes.push_back(receipt.confirmation(self.run));
+        }
+    }
+
+    /// The jobs of a connection may not have reached its client, so they must return.
+    pub(crate) fn abandon(&mut self, connection: u64) {
+        self.unconfirmed.remove(&connection);
+    }
+
+    /// Whether blocked commands must wait, even if there is something to take.
+    pub(crate) fn withholds_jobs(&self) -> bool {
+        self.is_draining || self.writes.len() > WRITES_MAX
+    }
+
+    /// Hands out no more jobs. Returns until when the workers need this node. `is_popping`: a pop is under way.
+    pub(crate) fn drain(&mut self, is_popping: bool, now: Time) -> Option<Time> {
+        self.is_draining = true;
+        let is_recent = self.handed_out_at.is_some_and(|at| now.since(at) < RECENT);
+        (is_popping || is_recent || !self.unconfirmed.is_empty() || !self.writes.is_empty()).then(|| now + DRAIN)
+    }
+
+    /// A write has failed, and would probably fail again.
+    pub(crate) fn back_off(&mut self, now: Time) {
+        self.sweep_at = now + SWEEP_BACKOFF;
+    }
+
+    /// Does what is due in a turn of a node that has queues.
+    pub(crate) fn on_turn(&mut self, gateway: &Shared, node: &Node<'_>, now: Time) {
+        let due_at = self.look_at.unwrap_or(now);
+        if now < due_at {
+            return;
+        }
+        let has_stalled = now.since(due_at) >= STALL;
+        if self.has_lost_voters(node, now) || has_stalled {
+            self.suspicious_until = now + SUSPICION;
+        }
+        self.look_at = Some(now + if has_stalled { GRACE } else { LOOK_EVERY });
+        if !has_stalled {
+            self.judge_silent_workers(gateway, now);
+            self.sweep(node, now);
+        }
+    }
+
+    /// Whether a connection to a voter has closed since the last look, or a worker's write finds no majority now.
+    fn has_lost_voters(&mut self, node: &Node<'_>, now: Time) -> bool {
+        let voters = node.machine.replica().membership();
+        let peers = node.host.peers().values().filter(|peer| peer.is_up() && voters.contains(peer.node));
+        let before = std::mem::replace(&mut self.links, peers.filter_map(|peer| peer.outgoing).collect());
+        before.iter().any(|link| !self.links.contains(link))
+            || !self.unconfirmed.is_empty() && !node.machine.consensus().has_quorum(now)
+    }
+
+    fn judge_silent_workers(&mut self, gateway: &Shared, now: Time) {
+        let patience = if self.is_draining { GRACE } else { gateway.config.redis_timeout + SILENCE };
+        self.unconfirmed.retain(|connection, receipts| {
+            for (receipt, replied_at) in receipts.extract_if(.., |(_, at)| now.since(*at) >= patience) {
+                if gateway.connections(Port::Redis).contains(connection) || replied_at >= self.suspicious_until {
+                    self.writes.push_back(receipt.confirmation(self.run));
+                }
+            }
+            !receipts.is_empty()
+        });
+    }
+
+    /// Finds the overdue receipts. This node's data may be old, but the leader checks each one again.
+    fn sweep(&mut self, node: &Node<'_>, now: Time) {
+        if now < self.sweep_at || self.writes.iter().any(is_return) {
+            return;
+        }
+        self.sweep_at = now + SWEEP_EVERY;
+        let mut view = node.machine.scratch(now);
+        for db in 0..database::COUNT {
+            self.writes.extend(receipts::overdue(&mut view, db).into_iter().map(|body| RedisUnit { db, body }));
+        }
+    }
+}
+
+impl Receipt {
+    fn confirmation(self, run: u64) -> RedisUnit {
+        RedisUnit { db: self.db, body: receipts::confirmation(&receipts::id(run, self.number)) }
+    }
+}
+
+/// Whether one of [`Deliveries::writes`] returns a job.
+pub(crate) fn is_return(write: &RedisUnit) -> bool {
+    matches!(write.body, Body::Transaction { .. })
+}
