@@ -30,7 +30,7 @@ use synod_engine::event::Event;
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{DamageFinding, Input, Machine, Memory, Note, Quota, RequestId};
 use synod_engine::storage::sim::{SimDisk, SimFile};
-use synod_gateway::{Node, Port};
+use synod_gateway::{Gateway, Node, Port};
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{Message, NodeId};
 use synod_proto::wire::frame::{self, FrameType};
@@ -167,6 +167,10 @@ impl SimEnvironment {
     pub(super) fn set_redis_timeout(&mut self, timeout: Duration) {
         self.gateway.gateway.configure(|config| config.redis_timeout = timeout);
         self.gateway.late_writes.redis_timeout = timeout;
+    }
+
+    pub(super) fn gateway(&mut self) -> &mut Gateway {
+        &mut self.gateway.gateway
     }
 
     pub(super) fn lift_reply_limit(&mut self) {

@@ -6,6 +6,7 @@
 mod builds;
 mod damage;
 mod exits;
+mod receipts;
 #[cfg(test)]
 mod tests;
 mod trial_restart;
@@ -34,6 +35,7 @@ use synod_engine::storage::sim::{Op as DiskOp, SimDisk};
 use synod_engine::storage::{DamageKind, Options};
 use synod_engine::thresholds::Thresholds;
 use synod_engine::turn::{Flow, Turn};
+use synod_gateway::config::QueuePrefix;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Start};
 
@@ -66,6 +68,9 @@ pub(super) struct SimNode {
     pub redis_timeout: Duration,
     /// Its `--evict`, which only the newest build has.
     pub evict: Vec<CachePrefix>,
+    /// Its `--redis-redeliver`, and whether its build is too old for that although it has the newest protocol.
+    pub queues: Vec<QueuePrefix>,
+    pub is_before_receipts: bool,
     /// As a leader, it cuts a longer batch into a chain.
     pub entry_bytes: usize,
     /// As a leader, it sends a heartbeat soon after a chosen entry.
@@ -161,6 +166,8 @@ impl SimNode {
             may_pause: false,
             redis_timeout: synod_redis_front::session::TIMEOUT,
             evict: Vec::new(),
+            queues: Vec::new(),
+            is_before_receipts: false,
             process: None,
             has_power: true,
             is_full: false,
@@ -345,6 +352,7 @@ impl SimNode {
         process.turn.limit_reply_room(shared.checks.borrow().reply_room.bytes);
         process.turn.set_byte_scale(self.byte_scale);
         process.turn.set_executor(process.env.executor());
+        self.set_up_queues(&mut process);
         let started = process.turn.start(&mut process.env);
         self.process = Some(process);
         self.busy_until = now;

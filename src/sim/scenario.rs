@@ -5,6 +5,8 @@
 //!
 //! Every node has a client of its own that reaches no other node, so its writes show whether the node serves.
 
+pub mod jobs;
+
 use super::client::SimClient;
 use super::connections::shown_by;
 use super::env::Arrival;

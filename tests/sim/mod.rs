@@ -1,6 +1,7 @@
 //! Simulated clusters under all faults, with a few fixed seeds and a new one in each run. `make sim` runs more.
 
 mod cache;
+mod jobs;
 mod lessons;
 mod liveness;
 mod playground;

@@ -24,7 +24,7 @@ fn healthy(nodes: usize, seed: u64) -> (Scenario, [NodeId; 3]) {
 }
 
 /// Sends lines, and returns all output up to their last reply in one line. `None`: the connection has closed, or is silent.
-fn talk(cluster: &mut Scenario, socket: Socket, lines: &str) -> Option<String> {
+pub(super) fn talk(cluster: &mut Scenario, socket: Socket, lines: &str) -> Option<String> {
     cluster.send(socket, format!("{}\nPING end\n", lines.replace(" | ", "\n")).as_bytes());
     let mut output = Vec::new();
     for _ in 0..4_000 {
@@ -42,7 +42,7 @@ fn talk(cluster: &mut Scenario, socket: Socket, lines: &str) -> Option<String> {
 }
 
 /// The same on a new connection.
-fn ask(cluster: &mut Scenario, node: NodeId, lines: &str) -> String {
+pub(super) fn ask(cluster: &mut Scenario, node: NodeId, lines: &str) -> String {
     let socket = cluster.connect(node, Port::Redis);
     talk(cluster, socket, lines).expect("the node answers")
 }

@@ -13,8 +13,8 @@ use synod_paxos::Slot;
 use synod_proto::kv::{Command, Effect, Op};
 use synod_proto::wire::Request;
 use synod_proto::wire::effect::EffectReader;
-use synod_redis::Executor;
 use synod_redis::program::{Body, Outcome, Program};
+use synod_redis::{Executor, receipts};
 
 /// The programs that nodes have sent.
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ impl Programs {
     pub(super) fn on_request(&mut self, request: &Request) {
         if let (Some(writer), Some(Op::Program(program))) = (request.writer(), request.op.write()) {
             let program = Program::decode(program).expect("a node has encoded it");
-            self.scripts.extend(program.scripts.iter().cloned());
+            self.scripts.extend(program.scripts.iter().filter(|(name, _)| !is_for_receipt(name)).cloned());
             self.sent.insert(name_of(writer, request.number), program);
         }
     }
@@ -63,7 +63,11 @@ impl Programs {
         let units = std::mem::take(&mut program.units).into_iter().zip(logged);
         let logged: Vec<Outcome>;
         (program.units, logged) = units.filter(|(_, outcome)| follows_from_keys(outcome)).unzip();
-        program.scripts = self.scripts.clone().into_iter().collect();
+        // An older leader ignores the request for a receipt.
+        let has_receipt =
+            effects.iter().any(|effect| effect.changed_key().is_some_and(|key| key.ends_with(&receipts::KEY)));
+        program.scripts.retain(|(name, _)| has_receipt && is_for_receipt(name));
+        program.scripts.extend(self.scripts.clone());
 
         let mut view = PlainView::new(before, Terms::seed_of(command));
         let outcomes = self.executor.run_program(&program, &mut view);
@@ -86,8 +90,12 @@ impl Programs {
     }
 }
 
+fn is_for_receipt(name: &[u8]) -> bool {
+    name.starts_with(receipts::REQUEST)
+}
+
 /// Whether this outcome depends only on the keys, so that a second run must repeat it. The other outcomes have no
-/// effect. They depend on the leader's space and speed, the scripts that it knows, the changes that it remembers, or
+/// effect. They depend on the leader's space and speed, the scripts and commands that it knows, the changes that it remembers, or
 /// the memory of the client's node.
 fn follows_from_keys(outcome: &Outcome) -> bool {
     match outcome {
@@ -95,7 +103,10 @@ fn follows_from_keys(outcome: &Outcome) -> bool {
             let is_at_limit = reply.ends_with(b"(--redis-steps)\r\n");
             !is_at_limit && !reply.starts_with(b"-OOM") && !reply.starts_with(b"-MISCONF")
         }
-        Outcome::Committed(_) | Outcome::Blocked(_) => true,
+        Outcome::Committed(replies) => {
+            !matches!(&replies[..], [reply] if reply.starts_with(b"-ERR unknown command 'synod."))
+        }
+        Outcome::Blocked(_) => true,
         Outcome::Aborted | Outcome::NeedsScript(_) | Outcome::NeedsSpace(_) => false,
     }
 }
