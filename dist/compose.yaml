@@ -18,6 +18,7 @@ x-environment: &environment
   SYNOD_API_LISTEN: 0.0.0.0:7501 # for the client libraries, and the key browser of the web UI
   # An empty variable counts as unset.
   SYNOD_EVICT: ${SYNOD_EVICT:-}
+  SYNOD_REDIS_REDELIVER: ${SYNOD_REDIS_REDELIVER:-}
   SYNOD_REDIS_TIMEOUT: ${SYNOD_REDIS_TIMEOUT:-}
   SYNOD_ENDPOINTS: synod-1:7001,synod-2:7001,synod-3:7001 # for `synod` inside a container
   TMPDIR: /var/lib/synod # on disk: a copy of a backup in a tmpfs would count towards the memory limit

@@ -78,6 +78,9 @@ redis:
   passwordSecret: ""
   # The key of the password in that Secret.
   passwordKey: password
+  # The lists that are job queues, whose jobs return if a node fails while a worker fetches them: prefixes or databases.
+  # For Celery, Sidekiq and RQ: [celery, "queue:", "rq:queue:"].
+  redeliver: []
 
 # The keys that are a cache, and may be deleted when memory runs short: prefixes or Redis databases, as in ["cache:", db=1].
 evict: []

@@ -74,6 +74,7 @@ fn redis_values_reach_the_nodes() {
     for (values, part) in [
         ("evict={cache:,db=1}", r#""SYNOD_EVICT", value: "cache:,db=1""#),
         ("evict=db=1", r#""SYNOD_EVICT", value: "db=1""#),
+        ("redis.redeliver={celery,queue:}", r#""SYNOD_REDIS_REDELIVER", value: "celery,queue:""#),
         ("env.SYNOD_REDIS_PLAINTEXT=false", r#""SYNOD_REDIS_PLAINTEXT", value: "false""#),
         ("redis.passwordKey=redis-password", r#"key: "redis-password""#),
         ("users=admin no-secret admin\ndefault no-secret write=app:", "write=app:"),

@@ -90,6 +90,9 @@ containers:
       {{- $_ := set $env "SYNOD_REDIS_PASSWORD_FILE" "/etc/synod/redis/password" }}
       {{- $_ := set $env "SYNOD_REDIS_PLAINTEXT" (dig "SYNOD_REDIS_PLAINTEXT" true $env) }}
       {{- end }}
+      {{- with join "," .Values.redis.redeliver }}
+      {{- $_ := set $env "SYNOD_REDIS_REDELIVER" . }}
+      {{- end }}
       {{- with join "," .Values.evict }}
       {{- $_ := set $env "SYNOD_EVICT" . }}
       {{- end }}
