@@ -1,7 +1,10 @@
 //! The three ways of docs/redis-failover.md, with the page's own commands and settings: `make test-clients`.
 
 use super::sharding::UNKNOWN_SERVER;
-use crate::support::failover::{Fault, Replica, VOTERS, ask, ask_on, documented, start_voters, wait_until_whole};
+use crate::support::failover::{
+    Fault, Replica, VOTERS, ask, ask_on, documented, documented_queues, start_voters, wait_for_receipts,
+    wait_until_whole,
+};
 use crate::support::jobs::{Access, Application, Library, PROGRESS_MAX};
 use crate::support::ports::Ports;
 use crate::support::process::Process;
@@ -74,29 +77,59 @@ fn through_a_replica_every_job_runs_once_while_leaders_are_killed_stopped_paused
     assert!(!members(&cluster).contains("read replica"));
 }
 
-#[test]
-#[ignore = "needs Celery, Sidekiq, BullMQ and RQ: make test-clients"]
-fn through_sentinel_jobs_keep_running_and_only_those_that_are_being_fetched_get_lost() {
-    const KILLS: usize = 3;
-    let mut cluster = start_voters(Path::new(SYNODD), &[]);
-    let access = Access::Sentinels(VOTERS.map(|id| cluster.sentinel_address(id)));
-    let mut applications = LIBRARIES.map(|library| Application::start(library, access));
-    fail_leaders(&mut cluster, &mut applications, &[Fault::Kill; KILLS]);
-
+/// Waits for the jobs in doubt, and checks that none is lost after this many kills.
+fn check_no_job_is_lost(cluster: &mut TestCluster, applications: &mut [Application], kills: usize) {
+    wait_for_receipts(cluster, 1);
+    wait_for_progress(cluster, applications, "after the jobs have returned");
     cluster.wait_for("the workers are done", |_| applications.iter().all(Application::is_done));
-    for application in &mut applications {
+    for application in applications {
         let (library, outcome) = (application.library, application.finish());
-        println!("{library:?} through Sentinel: {outcome:?}");
-        // These two fetch with BRPOP. Celery pops one job while it records another, and Sidekiq pops one in each thread.
-        let fetching = match library {
-            Library::Celery => 2,
-            Library::Sidekiq => 5,
-            _ => 0,
-        };
-        assert!(outcome.lost.len() <= KILLS * fetching, "{library:?}: {outcome:?}");
+        println!("{library:?}: {outcome:?}");
+        // Sidekiq pops in five threads. A kill can repeat the last two jobs of each, and the producer can resend one.
+        let fetching = if library == Library::Sidekiq { 5 } else { 1 };
+        assert!(outcome.lost.is_empty(), "{library:?}: {outcome:?}");
+        assert!(outcome.repeated.len() <= kills * (2 * fetching + 1), "{library:?}: {outcome:?}");
+        // Celery keeps the jobs that it had prefetched until its visibility timeout, and BullMQ until they count as stalled.
+        let may_wait = matches!(library, Library::Celery | Library::BullMq);
+        assert!(outcome.delayed.is_empty() || may_wait, "{library:?}: {outcome:?}");
         let may_exit = matches!(library, Library::Celery | Library::Rq); // also with Redis, and the manual says so
         assert!(outcome.worker_exits == 0 || may_exit, "{library:?}: {outcome:?}");
     }
+}
+
+#[test]
+#[ignore = "needs Celery, Sidekiq, BullMQ and RQ: make test-clients"]
+fn through_sentinel_no_job_is_lost_while_leaders_are_killed() {
+    const KILLS: usize = 3;
+    let mut cluster = start_voters(Path::new(SYNODD), &["--redis-redeliver", documented_queues()]);
+    let access = Access::Sentinels(VOTERS.map(|id| cluster.sentinel_address(id)));
+    let mut applications = LIBRARIES.map(|library| Application::start(library, access));
+    fail_leaders(&mut cluster, &mut applications, &[Fault::Kill; KILLS]);
+    check_no_job_is_lost(&mut cluster, &mut applications, KILLS);
+}
+
+#[test]
+#[ignore = "needs Celery, Sidekiq and RQ: make test-clients"]
+fn through_one_address_no_job_is_lost_while_that_node_is_killed() {
+    const KILLS: usize = 3;
+    let mut cluster = start_voters(Path::new(SYNODD), &["--redis-redeliver", documented_queues()]);
+    let access = Access::Address(cluster.redis_address(1));
+    let mut applications =
+        [Library::Celery, Library::Sidekiq, Library::Rq].map(|library| Application::start(library, access));
+    assert!(cluster.wait_until(PROGRESS_MAX, |_| applications.iter().all(Application::has_started)));
+    for _ in 0..KILLS {
+        // A slow link to the leader makes it likely that the kill comes between a pop and its reply.
+        wait_until_whole(&mut cluster);
+        cluster.synod(["members", "leader", "2"]).run().ok();
+        assert!(cluster.ask(1, "fault delay 2 100ms").unwrap().contains("delay"));
+        applications.iter().for_each(|application| application.set_paused(false));
+        cluster.rest(2 * RUN_UP);
+        Fault::Kill.begin(&mut cluster, 1);
+        Fault::Kill.end(&mut cluster, 1);
+        wait_for_progress(&mut cluster, &mut applications, "after a kill");
+    }
+    check_no_job_is_lost(&mut cluster, &mut applications, KILLS);
+    assert!(cluster.count_lines(&["have returned to their queues"]) > 0, "no kill has hit a pop");
 }
 
 /// Connects through the proxy until a node serves a write. Returns the connection, and that node.

@@ -7,6 +7,7 @@
 mod applications;
 mod failover;
 mod flush;
+mod jobs;
 mod one_redis;
 mod programs;
 mod recorded;

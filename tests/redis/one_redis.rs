@@ -12,7 +12,7 @@ use std::time::Duration;
 const APP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/redis/clients/apps/one_redis_app.py");
 const PASSWORD: &str = "correct-horse-battery";
 const QUOTA: &str = "2000000";
-/// The application's node, which is never killed: Celery loses the job that it is fetching when its connection breaks.
+/// The application's node, which is never killed, so that every job runs exactly once.
 const OWN_NODE: u16 = 1;
 /// Each leader evicts this many pages, which is twice the quota.
 const PAGES_PER_LEADER: u64 = 200;

@@ -1,5 +1,6 @@
 //! The setups of docs/redis-failover.md, run as the page has them, and the faults that they must survive.
 
+use super::jobs::PROGRESS_MAX;
 use super::process::Process;
 use super::redis::REDIS_FLAGS;
 use super::run::{Ran, Run, with_path};
@@ -21,6 +22,19 @@ const PAGES: &str =
 pub fn documented(comment: &str) -> &'static str {
     let (_, rest) = PAGES.split_once(&format!(" {comment}\n")).unwrap_or_else(|| panic!("no block has {comment:?}"));
     rest.split_once("```").expect("the block ends").0
+}
+
+/// The value of `--redis-redeliver` in the Redis guide.
+pub fn documented_queues() -> &'static str {
+    let mut lines = include_str!("../../docs/redis.md").lines();
+    lines.find_map(|line| line.strip_prefix("SYNOD_REDIS_REDELIVER=")).expect("the set-up has it")
+}
+
+/// Waits until no job is in doubt at a node, because all are confirmed or have returned to their queues.
+pub fn wait_for_receipts(cluster: &mut TestCluster, id: u16) {
+    let address = cluster.redis_address(id);
+    let is_settled = |_: &_| ask(address, "EXISTS __popped__").is_some_and(|reply| reply == ":0");
+    assert!(cluster.wait_until(PROGRESS_MAX, is_settled), "receipts are left");
 }
 
 /// Starts three voters with the timeout for job queues, and otherwise the timers that users get.

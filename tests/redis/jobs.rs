@@ -1,0 +1,102 @@
+//! The drain and `--redis-redeliver` at real nodes. `tests/sim/jobs.rs` has the cases that need time to pass.
+
+use crate::support::redis::Redis;
+use crate::support::run::Run;
+use crate::support::{SMALL, TLS, TestCluster, directory, http_get, start_cluster};
+use rustix::process::Signal;
+use synod_lab::cluster::local::REDIS_ADDRESS;
+
+const DRAINS: &str = "handing out no more jobs";
+const FLAGS: [&str; 4] = ["--redis-listen", REDIS_ADDRESS, "--redis-timeout", "40s"];
+
+fn start(flags: &[&str]) -> (TestCluster, Redis) {
+    let cluster = start_cluster(1, &[&FLAGS, flags].concat());
+    let redis = Redis::connect(cluster.redis_address(1));
+    (cluster, redis)
+}
+
+fn restart(cluster: &mut TestCluster, id: u16, flags: &[&str]) {
+    cluster.kill_node(id);
+    cluster.set_flags([&FLAGS, flags, &SMALL].concat().into_iter().map(String::from).collect());
+    cluster.start_node(id).unwrap();
+    cluster.wait_for_quorum(id);
+}
+
+#[test]
+fn only_a_node_with_a_recent_job_drains() {
+    let (mut cluster, mut redis) = start(&["--redis-redeliver", "jobs"]);
+    redis.ask("RPUSH jobs a b");
+    redis.ask("LPOP jobs");
+    assert!(cluster.signal(1, Signal::TERM) && cluster.wait_for_end(1).success());
+    assert_eq!(cluster.count_lines(&[DRAINS]), 0);
+
+    restart(&mut cluster, 1, &["--redis-redeliver", "jobs"]);
+    let mut worker = Redis::connect(cluster.redis_address(1));
+    assert_eq!(worker.ask("BLPOP jobs 0"), "*2");
+    assert!(cluster.signal(1, Signal::TERM) && cluster.wait_for_end(1).success());
+    cluster.wait_for_line(&[DRAINS]);
+}
+
+#[test]
+fn workers_go_on_without_space_for_receipts() {
+    let (mut cluster, mut redis) = start(&[]);
+    assert_eq!(redis.call(&["RPUSH", "jobs", "a", "b", &"c".repeat(200_000)]), ":3");
+    // With this reserve, the disk takes only writes that add nothing.
+    let reserve = (2 * cluster.status(1).unwrap()["free_bytes"].as_u64().unwrap()).to_string();
+    for (flag, value, refusal) in [("--quota", "64KiB", "-OOM"), ("--disk-reserve", reserve.as_str(), "-MISCONF")] {
+        restart(&mut cluster, 1, &["--redis-redeliver", "db=0", flag, value]);
+        let mut redis = Redis::connect(cluster.redis_address(1));
+        assert!(redis.ask("RPUSH jobs d").starts_with(refusal), "{flag}");
+        assert_eq!([redis.ask("BLPOP jobs 0"), redis.ask("EXISTS __popped__")], ["*2", ":0"], "{flag}");
+    }
+}
+
+#[test]
+fn workers_go_on_if_the_hash_has_another_type() {
+    let (_cluster, mut redis) = start(&["--redis-redeliver", "jobs"]);
+    redis.ask("SET __popped__ text");
+    redis.ask("RPUSH jobs a");
+    assert_eq!(redis.ask("BLPOP jobs 0"), "*2");
+    redis.ask("SET jobs text");
+    assert!(redis.ask("BLPOP jobs 0").starts_with("-WRONGTYPE"));
+}
+
+#[test]
+fn receipts_give_a_user_no_further_access() {
+    let directory = directory();
+    let [users, password] = ["users", "password"].map(|name| directory.path().join(name).display().to_string());
+    std::fs::write(&users, "admin no-secret admin\ndefault no-secret write=jobs\n").unwrap();
+    std::fs::write(&password, "correct-horse-battery").unwrap();
+    let login = [TLS, "--users", &users, "--redis-password-file", &password, "--redis-plaintext"];
+    let (cluster, mut redis) = start(&[&login[..], &["--redis-redeliver", "jobs"]].concat());
+    redis.ask("AUTH correct-horse-battery");
+    redis.ask("RPUSH jobs a");
+    assert_eq!(redis.ask("BLPOP jobs 0"), "*2");
+    assert!(cluster.synod(["list"]).run().ok().stdout.contains("__popped__"));
+    assert!(redis.ask("HGETALL __popped__").starts_with("-NOPERM"));
+    redis.ask("MULTI");
+    assert!(redis.ask("synod.requeue id").starts_with("-ERR unknown command"));
+}
+
+#[test]
+fn only_jobs_of_queues_return() {
+    let (mut cluster, mut redis) = start(&["--redis-redeliver", "jobs"]);
+    for (digit, head) in [("1", "0 left jobs"), ("2", "0 left private"), ("3", "no receipt")] {
+        let id = digit.repeat(32);
+        assert_eq!(redis.call(&["HSET", "__popped__", &id, head, &format!("{id}+"), "job"]), ":2");
+    }
+    cluster.wait_for_line(&["have returned to their queues: 1"]);
+    cluster.wait_for_line(&["a job stays in __popped__", "--redis-redeliver may not", "private"]);
+    assert_eq!(["LLEN jobs", "LLEN private", "HLEN __popped__"].map(|line| redis.ask(line)), [":1", ":0", ":4"]);
+    let metrics = http_get(cluster.debug_address(1), "/metrics", "localhost").1;
+    assert!(metrics.contains("\nsynod_redis_returned_jobs_total 1\n"), "{metrics}");
+}
+
+#[test]
+fn doctor_names_voters_whose_queues_differ() {
+    let mut cluster = start_cluster(3, &["--redis-redeliver", "celery,db=2"]);
+    restart(&mut cluster, 3, &["--redis-redeliver", "celery"]);
+    cluster.wait_for("doctor sees the difference", |cluster| {
+        cluster.synod(["doctor"]).run().stdout.contains(r#"n2 has "celery", "db=2"; n3 has "celery""#)
+    });
+}
