@@ -1,24 +1,45 @@
 //! What the failure of a leader costs an application: plain writes, Celery and Sidekiq, beside Redis with Sentinel.
 //!
-//! The subjects take turns, with one fault in each. Only the subject whose turn it is gets new jobs. *Gap*: the longest time
-//! in a turn without an acknowledged write, or without a job that has run.
+//! The subjects run at the same time, because they mostly wait. Each of their turns has one fault. *Gap*: the longest time in
+//! a turn without an acknowledged write, or without a job that has run.
+//!
+//! The last rows measure what `--redis-redeliver` costs without a fault.
 
-use crate::driver::{Driver, INTERRUPT, Row};
+use crate::conditions::Wrapper;
+use crate::driver::{Bound, Driver, INTERRUPT, Row};
 use crate::figure::{Figures, Spread};
 use crate::redis::ask;
 use crate::redis_server::connect;
 use crate::sentinel::RedisWithSentinel;
 use crate::settings::Settings;
-use crate::support::failover::{Fault, Replica, VOTERS, start_voters, wait_until_whole};
+use crate::support::failover::{
+    Fault, Replica, VOTERS, documented_queues, start_voters, wait_for_receipts, wait_until_whole,
+};
 use crate::support::jobs::{Access, Application, Library, PROGRESS_MAX};
 use crate::support::run::Run;
 use crate::support::{TestCluster, now};
+use std::io::{BufRead, BufReader, Write};
+use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::atomic::Ordering;
+use std::thread;
 use std::time::Duration;
 
 const LOADS: [Library; 3] = [Library::Writes, Library::Celery, Library::Sidekiq];
 /// How long a leader stays cut off. A killed one is started again once all loads have moved on.
 const CUT: Duration = Duration::from_secs(8);
+
+/// What is added to every sync during faults. With fast syncs, few faults come between a pop and its reply.
+const SLOW_SYNC: Duration = Duration::from_millis(2);
+const JOB_BYTES: usize = 1_000;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Setup {
+    Redeliver,
+    Sentinel,
+    Replica,
+    Redis,
+}
 
 enum Store {
     /// The clients use the replica if there is one, and otherwise the Sentinel ports.
@@ -27,9 +48,12 @@ enum Store {
 }
 
 impl Store {
-    fn synod(settings: &Settings, has_replica: bool) -> Store {
-        let mut cluster = start_voters(&settings.synodd(), &settings.flags(&[]));
-        let replica = has_replica.then(|| Replica::add(&mut cluster, &settings.synodd()));
+    fn start(settings: &Settings, setup: Setup, program: &Path, fault: Fault) -> Store {
+        if setup == Setup::Redis {
+            return Store::Redis(Box::new(RedisWithSentinel::start(program, fault)));
+        }
+        let mut cluster = start_synod(settings, program, setup == Setup::Redeliver);
+        let replica = (setup == Setup::Replica).then(|| Replica::add(&mut cluster, program));
         Store::Synod(Box::new(cluster), replica)
     }
 
@@ -95,7 +119,7 @@ impl Subject {
             self.applications.iter_mut().for_each(Application::supervise);
             match &mut self.store {
                 Store::Synod(cluster, _) => cluster.rest(step),
-                Store::Redis(_) => std::thread::sleep(step),
+                Store::Redis(_) => thread::sleep(step),
             }
         }
     }
@@ -140,9 +164,20 @@ impl Subject {
         }
     }
 
+    /// Waits until the jobs in doubt have returned, and the workers have gone on after that.
+    fn settle(&mut self) {
+        let leader = self.store.wait_until_whole();
+        if let Store::Synod(cluster, _) = &mut self.store {
+            wait_for_receipts(cluster, leader);
+        }
+        self.applications.iter().for_each(|application| application.set_paused(false));
+        let goals = self.applications.each_ref().map(Application::future_job);
+        self.supervise("all loads go on", |all| all.iter().zip(goals).all(|(load, goal)| load.has_reached(goal)));
+        self.applications.iter().for_each(|application| application.set_paused(true));
+    }
+
     /// Ends a load, and adds up its turns.
     fn figures(&mut self, load: usize) -> Figures {
-        self.store.wait_until_whole();
         self.supervise("the worker is done", |all| all[load].is_done());
         let (outcome, gaps) = (self.applications[load].finish(), Spread::from_iter(self.gaps[load].iter().copied()));
         Figures::of("median gap, s", gaps.median())
@@ -156,20 +191,88 @@ impl Subject {
     }
 }
 
-pub(crate) fn queues(settings: &Settings, driver: &mut Driver) {
-    let kills = settings.kills.unwrap_or(12);
-    for (fault, turns, name) in [(Fault::Kill, kills, "kills"), (Fault::Cut, kills.div_ceil(4), "partitions")] {
-        let redis = Store::Redis(Box::new(RedisWithSentinel::start(&settings.redis_server, fault)));
-        let mut subjects = [
-            ("Synod, replica", Subject::start(Store::synod(settings, true))),
-            ("Synod, Sentinel", Subject::start(Store::synod(settings, false))),
-            ("Redis, Sentinel", Subject::start(redis)),
-        ];
-        for _ in 0..turns {
-            subjects.iter_mut().for_each(|(_, subject)| subject.take_turn(fault));
+fn start_synod(settings: &Settings, synodd: &Path, redelivers: bool) -> TestCluster {
+    let flags: &[&str] = if redelivers { &["--redis-redeliver", documented_queues()] } else { &[] };
+    start_voters(synodd, &settings.flags(flags))
+}
+
+/// The figures of each load after all turns of one subject.
+fn suffer(settings: &Settings, setup: Setup, fault: Fault, turns: usize) -> [Figures; 3] {
+    let program = if setup == Setup::Redis { settings.redis_server.clone() } else { settings.synodd() };
+    let slow = Wrapper::slow_syncs(&program, SLOW_SYNC);
+    let mut subject = Subject::start(Store::start(settings, setup, &slow.path, fault));
+    (0..turns).for_each(|_| subject.take_turn(fault));
+    subject.settle();
+    [0, 1, 2].map(|load| subject.figures(load))
+}
+
+fn faults(settings: &Settings, driver: &mut Driver, (fault, turns, name): (Fault, usize, &str)) {
+    let setups = [
+        ("Synod, Sentinel, `--redis-redeliver`", Setup::Redeliver),
+        ("Synod, Sentinel", Setup::Sentinel),
+        ("Synod, replica", Setup::Replica),
+        ("Redis, Sentinel", Setup::Redis),
+    ];
+    let mut subjects = thread::scope(|scope| {
+        let runs = setups.map(|(name, setup)| (name, scope.spawn(move || suffer(settings, setup, fault, turns))));
+        runs.map(|(name, run)| (name, run.join().expect("the subject has ended").map(Some)))
+    });
+    let row = |(load, library)| Row { name: format!("{library:?}, {turns} {name}"), load, targets: &[] };
+    let rows = Vec::from_iter(LOADS.into_iter().enumerate().map(row));
+    let measured = driver.rows(1, &mut subjects, &rows, |all, load| all[*load].take().expect("there is one round"));
+    let lost = measured.iter().map(|row| row.spread("lost").max()).sum();
+    driver.check(format!("jobs and writes lost in {turns} {name}, with --redis-redeliver"), lost, Bound::AtMost(0.0));
+}
+
+/// Jobs per second of clients that each push a job and pop one, again and again.
+fn job_rate(address: SocketAddr, clients: usize, span: Duration) -> Figures {
+    let began = now();
+    let work = || {
+        let (socket, push) = (connect(address), format!("LPUSH queue:jobs {}\r\n", "x".repeat(JOB_BYTES)));
+        let mut replies = BufReader::new(&socket).lines().map(|line| line.expect("the node answers"));
+        let mut jobs = 0;
+        while now() < began + span {
+            for (command, first_line, lines) in [(push.as_str(), ':', 1), ("BRPOP queue:jobs 0\r\n", '*', 5)] {
+                (&socket).write_all(command.as_bytes()).expect("the node reads");
+                let line = replies.next().unwrap_or_default();
+                assert!(line.starts_with(first_line), "{line}");
+                replies.by_ref().take(lines - 1).for_each(drop);
+            }
+            jobs += 1;
         }
-        let row = |(load, library)| Row { name: format!("{library:?}, {turns} {name}"), load, targets: &[] };
-        let rows = Vec::from_iter(LOADS.into_iter().enumerate().map(row));
-        driver.rows(1, &mut subjects, &rows, |subject, load| subject.figures(*load));
+        jobs
+    };
+    let jobs: u32 = thread::scope(|scope| {
+        let workers = Vec::from_iter((0..clients).map(|_| scope.spawn(work)));
+        workers.into_iter().map(|worker| worker.join().expect("the client has ended")).sum()
+    });
+    Figures::of("jobs/s", f64::from(jobs) / (now() - began).as_secs_f64())
+}
+
+fn rates(settings: &Settings, driver: &mut Driver) {
+    for sync in [Duration::ZERO, SLOW_SYNC] {
+        let synodd = Wrapper::slow_syncs(&settings.synodd(), sync);
+        let mut subjects = [("with `--redis-redeliver`", true), ("without", false)]
+            .map(|(name, redelivers)| (name, start_synod(settings, &synodd.path, redelivers)));
+        let targets = &[("without", Bound::AtLeast(0.8))];
+        let name = |clients| format!("{} ms syncs, {clients} workers", sync.as_millis());
+        let rows = [1, settings.clients_or(16)].map(|load| Row { name: name(load), load, targets });
+        driver.rows(settings.rounds_or(5), &mut subjects, &rows, |cluster, clients| {
+            let leader = cluster.wait_for_leader();
+            job_rate(cluster.redis_address(leader), *clients, settings.span_or(1.0))
+        });
+    }
+}
+
+pub(crate) fn queues(settings: &Settings, driver: &mut Driver) {
+    let is_selected = |name: &str| settings.loads.is_empty() || settings.loads.iter().any(|load| load == name);
+    let kills = settings.kills.unwrap_or(20);
+    for load in [(Fault::Kill, kills, "kills"), (Fault::Cut, kills.div_ceil(10), "partitions")] {
+        if is_selected(load.2) {
+            faults(settings, driver, load);
+        }
+    }
+    if is_selected("rates") {
+        rates(settings, driver);
     }
 }

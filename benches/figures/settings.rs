@@ -60,7 +60,8 @@ pub(crate) struct Settings {
     /// disks, links: the stores beside Synod. `synod` alone: none
     #[arg(long, env = "STORES", value_delimiter = ' ', default_value = "etcd redis")]
     pub(crate) stores: Vec<Store>,
-    /// disks, links, libraries, event-loops, instructions: only these loads, such as `w64`, `HSET-16`, or `r1+w8` for a reader beside eight writers
+    /// disks, links, libraries, event-loops, instructions: only these loads, such as `w64`, `HSET-16`, or `r1+w8` for a reader beside eight writers.
+    /// queues: `kills`, `partitions` or `rates`
     #[arg(long, env = "LOADS", value_delimiter = ' ')]
     pub(crate) loads: Vec<String>,
     /// disks: milliseconds added to every sync
@@ -69,7 +70,7 @@ pub(crate) struct Settings {
     /// links: round trips between nodes, milliseconds
     #[arg(long, env = "LINKS", value_delimiter = ' ', default_value = "1 25 75")]
     pub(crate) links: Vec<u64>,
-    /// failover, queues: how often the leader is killed. queues also cuts it off a quarter as often
+    /// failover, queues: how often the leader is killed. queues also cuts it off a tenth as often
     #[arg(long, env = "KILLS")]
     pub(crate) kills: Option<usize>,
     /// members: changes of each kind
