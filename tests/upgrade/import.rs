@@ -24,7 +24,7 @@ fn import_works_with_a_node_of_0_8() {
         redis.ask(line);
     }
     let list = json!({ "key": "l", "type": "list", "elements": ["a", "b"] });
-    import(&["--merge", "--list-end", "left"], &format!("{hash}\n{list}"))
-        .reports(0, "left out 1 saved value of \"h\"");
+    let errors = import(&["--merge", "--list-end", "left"], &format!("{hash}\n{list}")).ok().stderr;
+    assert!(errors.contains("left out 1 saved value of \"h\"") && !errors.contains("in place"), "{errors}");
     assert_eq!(["HLEN h", "HSTRLEN h 3", "LPOS l b", "LLEN l"].map(|line| redis.ask(line)), [":600", ":4", ":1", ":3"]);
 }

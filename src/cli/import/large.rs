@@ -3,7 +3,7 @@
 //! The loads go to a *staging key*, which the leader then moves to the real one. The staging key expires if the import dies.
 //! It can also be evicted or deleted, so each load and the move require the version that the last load has given it.
 //!
-//! Where that is impossible, the loads go to the key itself, after a warning. Other clients then see a valid collection
+//! Where that is impossible, the loads go to the key itself, with a warning. Other clients then see a valid collection
 //! after each load. If one of them changes it, the next load fails: it could contradict that change, and leave a sorted set
 //! with two scores for one member.
 
@@ -74,13 +74,7 @@ impl Replacer {
         let mut is_incomplete = false;
         let ended = self.stage_and_move(entry).and_then(|staged| match staged {
             Staged::Ended(outcome) => Ok(outcome),
-            Staged::Impossible(why) => {
-                let key = quote(&entry.key);
-                self.progress.print_error(&format!(
-                    "warning: {why}, so {key} is written in place, and is incomplete if the import stops"
-                ));
-                self.write_in_place(entry, &mut is_incomplete)
-            }
+            Staged::Impossible(why) => self.write_in_place(entry, &why, &mut is_incomplete),
         });
         match ended {
             Ok(outcome) => Ok(outcome),
@@ -156,7 +150,7 @@ impl Replacer {
         self.requests.run(RequestOp::Write(Op::Del { key, want_previous: false })).map(drop)
     }
 
-    fn write_in_place(&mut self, entry: &Entry, is_incomplete: &mut bool) -> Result<Outcome, Stop> {
+    fn write_in_place(&mut self, entry: &Entry, why: &str, is_incomplete: &mut bool) -> Result<Outcome, Stop> {
         let mut version = None;
         for load in Loads::of(entry) {
             let ended = self.requests.run(write(Load { continues: version, if_absent: self.is_if_absent, ..load }));
@@ -166,8 +160,16 @@ impl Replacer {
                 Answer::Exists { .. } if version.is_none() => return Ok(Outcome::Exists),
                 Answer::NotFound if entry.ttl != Ttl::Never => break, // it has expired, or was deleted
                 Answer::Exists { .. } | Answer::NotFound => return Ok(Outcome::Interrupted),
-                _ => version = NonZeroU64::new(done.revision),
+                _ => {}
             }
+            // Only now is it certain that the key changes.
+            if version.is_none() {
+                let key = quote(&entry.key);
+                let words =
+                    format!("warning: {why}, so {key} is written in place, and is incomplete if the import stops");
+                self.progress.print_error(&words);
+            }
+            version = NonZeroU64::new(done.revision);
         }
         Ok(Outcome::Written)
     }
