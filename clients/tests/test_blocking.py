@@ -206,7 +206,9 @@ def test_responses_of_proxies(monkeypatch):
         scripted(b"HTTP/1.1 100 Continue\r\n\r\n" + last) as (url, _),
         synod.Client(url, attempt_timeout=10) as client,
     ):
-        assert [client.put("k", ""), client.put("k", ""), len(connections)] == [1, 1, 2]
+        assert [client.put("k", ""), client.put("k", "")] == [1, 1]
+    # The thread of an earlier test may still be trying to revoke its lease.
+    assert sum(url == "http://{}:{}".format(*address) for address, _ in connections) == 2
 
 
 def test_malformed_responses_are_retried():

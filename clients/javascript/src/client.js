@@ -83,11 +83,11 @@ export class Client {
    * @returns {Promise<number | undefined>}
    */
   async compareAndSet(key, value, options) {
+    const isTtl = (/** @type {[string, unknown]} */ [name, value]) => value && stemOf(name) === 'ttl';
+    const misspelled = 'ttlMs' in Object(options) ? undefined : Object.entries(Object(options)).find(isTtl);
+    if (misspelled) throw new TypeError(`unknown option '${misspelled[0]}': without ttlMs, the key would not expire`);
     const { version, ttlMs, lease, signal } = checked(options, 'version', 'ttlMs', 'lease', 'signal');
     checkType('version', version, 'Number');
-    const isTtl = (/** @type {[string, unknown]} */ [name, value]) => value && stemOf(name) === 'ttl';
-    const misspelled = 'ttlMs' in options ? undefined : Object.entries(options).find(isTtl);
-    if (misspelled) throw new TypeError(`unknown option '${misspelled[0]}': without ttlMs, the key would not expire`);
     // An entry that was read can stand for its version. Its `ttlMs` does not ask for a TTL.
     const expiry = 'revision' in options ? { lease } : { ttlMs, lease };
     const result = await this.txn({ if: [{ key, version }], then: [{ ...expiry, op: 'put', key, value }] }, { signal });
