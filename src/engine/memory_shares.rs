@@ -15,7 +15,7 @@ pub enum Share {
     Buffers,
     /// The default of `--queue-bytes`.
     Queues,
-    /// The default of `--cache-bytes`.
+    /// The default of `--log-cache-bytes`.
     LogCache,
     /// The default of `--history-bytes`.
     History,

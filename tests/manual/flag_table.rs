@@ -39,11 +39,15 @@ fn the_table_has_every_flag_with_its_default_and_no_other() {
     let mut documented = documented();
     let mut wrong = Vec::new();
     for flag in synod_node::help::definition().get_arguments().filter(|flag| !flag.is_hide_set()) {
-        let (name, default) = (format!("--{}", flag.get_long().expect("a long name")), default(flag));
-        match documented.remove(&name) {
-            None => wrong.push(format!("{name} is missing; its default is: {default}")),
-            Some(shown) if shown != default => wrong.push(format!("the default of {name} is {default}, not {shown}")),
-            Some(_) => {}
+        for name in flag.get_long_and_visible_aliases().expect("a long name") {
+            let (name, default) = (format!("--{name}"), default(flag));
+            match documented.remove(&name) {
+                None => wrong.push(format!("{name} is missing; its default is: {default}")),
+                Some(shown) if shown != default => {
+                    wrong.push(format!("the default of {name} is {default}, not {shown}"))
+                }
+                Some(_) => {}
+            }
         }
     }
     wrong.extend(documented.keys().map(|name| format!("{name} is not a flag of synodd")));

@@ -97,7 +97,8 @@ pub struct Arguments {
     pub history_bytes: Option<u64>,
 
     /// Treat the keys with this prefix, or those of the Redis database db=N, as a cache: the leader deletes some of them
-    /// whenever three quarters of the quota are used. Can be repeated. Keep it equal on all nodes [default: nothing is evicted]
+    /// whenever three quarters of the quota are used, or its disk can hold no more. Can be repeated. Keep it equal on all nodes
+    /// [default: nothing is evicted]
     #[arg(long, env = "SYNOD_EVICT", value_name = "PREFIX|db=N", value_delimiter = ',')]
     pub evict: Vec<CachePrefix>,
 
@@ -314,9 +315,9 @@ pub struct Flags {
     #[arg(long, env = "SYNOD_BUFFER_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
     pub buffer_bytes: Option<u64>,
 
-    /// Size of the cache of recent log entries, for peers that are catching up [default: 64MiB, at most 1/8 of the
-    /// memory]
-    #[arg(long, env = "SYNOD_CACHE_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
+    /// Size of the cache of recent log entries, for peers that are catching up. It has nothing to do with --evict
+    /// [default: 64MiB, at most 1/8 of the memory]
+    #[arg(long, visible_alias = "log-cache-bytes", env = "SYNOD_CACHE_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
     pub cache_bytes: Option<u64>,
 
     /// Keep running after SIGHUP even without TLS. With TLS, SIGHUP always reloads the certificates and users
