@@ -8,8 +8,8 @@
 //!   restart must not use an older state (`snapshot-covers-prefix` of `machine::snapshot`). That record must be synced,
 //!   too.
 //! * `log-reaches-older-snapshot`: The log reaches back to the older of two snapshots. So a start can use the older one
-//!   if the newer is damaged.
-//! * `full-disk-never-ends-node`: A full disk does not end the node here. First the spare file is removed, then the
+//!   if the newer is damaged. Only a lack of space ends that (`disk_space`).
+//! * `full-disk-never-ends-node`: A full disk does not end the node here. First the spare files are removed, then the
 //!   older snapshot; then the new one is postponed.
 //! * `snapshot-in-transfer-stays`: A snapshot that is being sent to a peer, and the log after it, are kept as long as
 //!   the disk's bound allows. Otherwise a node that loads more slowly than the log grows would never catch up.
@@ -28,11 +28,13 @@
 //! * [`transfer`]: files that are sent and fetched, with `pieces` and `fetched_file`. `exchange`: what a transfer needs
 //!   of this node's snapshots. `write`: a snapshot that is being written. `retired`: files that are not needed any
 //!   more. `repair`: damage in files is repaired from memory. `from_memory`: a backup while that is impossible.
+//!   `disk_space`: which files go when the disk is nearly full.
 //!
-//! `exchange` and `repair` add methods to `Snapshots`, because they also take, retire and name snapshots.
+//! `disk_space`, `exchange` and `repair` add methods to `Snapshots`, because they also take, retire and name snapshots.
 //!
 //! Not here: the content of a snapshot (`kv::snapshot`), its file (`storage::snapshot`), records (`machine::snapshot`).
 
+mod disk_space;
 mod exchange;
 mod fetched_file;
 mod from_memory;
@@ -55,6 +57,7 @@ use crate::storage::snapshot::{Header, SnapshotWriter, publish};
 use crate::storage::unit::Position;
 use crate::storage::{Failure, Files, Storage, StorageError, unless_missing};
 use crate::thresholds::Thresholds;
+use disk_space::DiskState;
 use from_memory::MemoryBackup;
 use repair::Repair;
 use retired::RetiredFiles;
@@ -90,6 +93,7 @@ pub(super) struct Snapshots<Fs: Files> {
     not_before: Time,
     write: Option<SnapshotWrite<Fs::File>>,
     retired: RetiredFiles<Fs::File>,
+    disk: DiskState,
     /// A start needs a snapshot of this slot or of a later one: the log may lack earlier entries.
     needed: Slot,
     transfer: SnapshotTransfer<Fs::File>,
@@ -183,6 +187,7 @@ impl<Fs: Files> Snapshots<Fs> {
             not_before: Time::ZERO,
             write: None,
             retired: RetiredFiles::new(unusable.into_iter().map(|info| info.slot)),
+            disk: DiskState::default(),
             needed,
             transfer: SnapshotTransfer::default(),
             replaced: Vec::new(),
@@ -236,6 +241,9 @@ impl<Fs: Files> Snapshots<Fs> {
         self.transfer.release_held(context.now);
         self.retire_discarded(context.storage.files());
         self.owed_bytes += appended;
+        if context.now >= self.disk.measure_at {
+            self.measure_disk(context)?;
+        }
         if !log_has_room {
             return self.make_room_for_log(context);
         }
@@ -255,16 +263,20 @@ impl<Fs: Files> Snapshots<Fs> {
             }
         }
         self.truncate_log(context);
-        let spare_bytes = if self.retired.has_room() { self.interval() } else { 0 };
+        let spare_bytes = if self.keeps_extra_files() { self.interval() } else { 0 };
         context.storage.wal_mut().keep_spares(spare_bytes);
         self.has_log_files = has_log_files(context.storage);
         Ok(())
     }
 
     /// Removes unneeded files while the log waits for disk space. All other work waits too, because
-    /// `named-snapshot-is-whole` needs a synced log.
+    /// `named-snapshot-is-whole` needs a synced log. So a snapshot that is being written could never end, and goes too.
     fn make_room_for_log(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
         self.set_room(false);
+        if let Some(write) = self.write.take() {
+            self.abandon(write.slot(), context);
+            self.not_before = context.now + SNAPSHOT_RETRY_AFTER;
+        }
         context.storage.wal_mut().keep_spares(0);
         if self.has_to_remove(context.storage) {
             self.remove_next(context)?;
@@ -305,13 +317,16 @@ impl<Fs: Files> Snapshots<Fs> {
 
     fn is_due(&mut self, context: &TurnContext<'_, Fs>) -> bool {
         let is_allowed = context.machine.identity().is_founded() && context.machine.consensus().is_sound();
-        if context.machine.state().snapshot_slot() <= self.newest_slot() || !is_allowed {
+        let slot = context.machine.state().snapshot_slot();
+        if slot <= self.newest_slot() || !is_allowed {
             self.is_requested = false;
             return false;
         }
         let grown = context.storage.wal().bytes_from(self.since) + (context.copied() - self.copied_at_begin);
-        let has_grown = grown >= self.interval() && !self.waits_for_peer(context);
-        context.now >= self.not_before && (self.is_requested || has_grown)
+        let relieves_disk = !self.retired.has_room() // `deletes-free-the-disk`
+            && self.expected_bytes(context.machine) < self.relief_bytes(slot, context);
+        let is_useful = (grown >= self.interval() || relieves_disk) && !self.waits_for_peer(context);
+        context.now >= self.not_before && (self.is_requested || is_useful)
     }
 
     /// `snapshot-in-transfer-stays`: whether the next snapshot waits because an existing one is being sent to a peer.
@@ -325,9 +340,13 @@ impl<Fs: Files> Snapshots<Fs> {
 
     fn begin_write(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
         let expected_bytes = self.expected_bytes(context.machine);
-        if !self.has_room_for(expected_bytes, context)? {
-            return self.make_room(context, expected_bytes);
+        let lacking_bytes = self.lacking_bytes(context.machine.state().snapshot_slot(), expected_bytes, context)?;
+        if lacking_bytes > 0 {
+            self.make_room(lacking_bytes, context);
+            return Ok(());
         }
+        self.disk.is_awaited = false;
+        self.disk.reused_bytes = self.retired.spare_bytes();
         let since = context.storage.wal().end().unwrap_or(self.since);
         let header = context.begin_snapshot();
         (self.is_requested, self.owed_bytes) = (false, 0);
@@ -347,36 +366,11 @@ impl<Fs: Files> Snapshots<Fs> {
         }
     }
 
+    /// The size of the next snapshot. The last one shows what collections and cached replies add, unless the data has shrunk.
     fn expected_bytes(&self, machine: &Machine) -> u64 {
         let state = machine.state();
         let overhead = KEY_OVERHEAD_BYTES * state.keys() as u64 + SESSION_OVERHEAD_BYTES * state.sessions() as u64;
-        self.newest_bytes().max(state.bytes() + overhead)
-    }
-
-    /// Whether the disk has space for a snapshot in addition to the reserve. The spare file counts as free space.
-    fn has_room_for(&self, bytes: u64, context: &TurnContext<'_, Fs>) -> Result<bool, Fatal> {
-        let files = context.storage.files();
-        let free = files.free_bytes();
-        let free = free.map_err(|source| failed(Failure::new("ask", files.directory(), source)))?;
-        let wanted = bytes.saturating_add(context.machine.settings().disk_reserve);
-        Ok(free.saturating_add(self.retired.spare_bytes()) >= wanted)
-    }
-
-    /// `full-disk-never-ends-node`: removes the spare file, or else the older of two snapshots. If only one is left,
-    /// the new one is postponed.
-    fn make_room(&mut self, context: &mut TurnContext<'_, Fs>, expected_bytes: u64) -> Result<(), Fatal> {
-        if self.retired.remove_spare() {
-            return Ok(());
-        }
-        if self.kept.len() > 1 {
-            self.retire_oldest(context);
-            return Ok(());
-        }
-        if self.not_before == Time::ZERO {
-            context.note(Note::SnapshotPutOff { bytes: expected_bytes });
-        }
-        self.not_before = context.now + SNAPSHOT_RETRY_AFTER;
-        Ok(())
+        self.newest_bytes().min(state.usage()).max(state.bytes() + overhead)
     }
 
     fn continue_write(
@@ -435,7 +429,9 @@ impl<Fs: Files> Snapshots<Fs> {
         self.not_before = Time::ZERO;
         let took = context.now.since(write.began());
         context.note(Note::SnapshotTaken { slot, bytes, took });
-        if self.kept.len() > 2 {
+        if !self.retired.has_room() {
+            self.drop_fallback(0, context); // `deletes-free-the-disk`
+        } else if self.kept.len() > 2 {
             self.retire_oldest(context);
         }
         self.retire_damaged(slot, context);
@@ -455,7 +451,8 @@ impl<Fs: Files> Snapshots<Fs> {
             self.request();
             return Ok(());
         }
-        self.make_room(context, 0)
+        self.make_room(0, context);
+        Ok(())
     }
 
     fn abandon(&mut self, slot: Slot, context: &mut TurnContext<'_, Fs>) {
@@ -504,7 +501,8 @@ impl<Fs: Files> Snapshots<Fs> {
         };
         let wal = context.storage.wal();
         let wanted = context.machine.snapshot_access().wanted_by_peers(context.now).unwrap_or(slot);
-        let segment = wal.first_to_keep(slot, wanted.min(slot), self.snapshot_bytes);
+        let extra_bytes = if self.keeps_extra_files() { self.snapshot_bytes } else { 0 };
+        let segment = wal.first_to_keep(slot, wanted.min(slot), extra_bytes);
         let is_kept_for_peer = wal.first_to_keep(slot, slot, 0) > segment;
         let is_truncated = segment <= wal.first_segment()
             || context.machine.snapshot_access().write_checkpoint(segment, slot, context.directives);

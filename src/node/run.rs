@@ -71,6 +71,10 @@ fn log_quota(machine: &Machine) {
 fn log_cache(machine: &Machine) {
     let state = machine.state();
     for prefix in machine.evictor().prefixes() {
+        if let Some(advice) = prefix.mistake() {
+            log::warn!("--evict {prefix} looks like a mistake, and is ignored: {advice}");
+            continue;
+        }
         let start = prefix.as_bytes();
         let keys = state.stored_from(start).take_while(|(key, _)| key.starts_with(start)).count();
         log::info!("--evict {prefix} covers {keys} of {} keys, which may be deleted near the quota", state.keys());

@@ -25,6 +25,7 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use synod_engine::machine::{Input, Machine, Settings, Status};
+use synod_engine::storage::Files;
 use synod_engine::storage::sim::SimDisk;
 use synod_gateway::Port;
 use synod_gateway::monitor::readiness::Readiness;
@@ -245,6 +246,22 @@ impl Scenario {
         let node = &mut self.world.cluster.nodes[place(node)];
         node.is_full = true;
         node.disk.set_capacity(node.disk.used_bytes() + bytes);
+    }
+
+    /// Makes the removals on all disks durable, which returns their space. A real file system does so every few seconds.
+    pub fn sync_directories(&mut self) {
+        for node in &self.world.cluster.nodes {
+            node.disk.sync_directory().expect("the disk works");
+        }
+    }
+
+    /// Sets `--segment-bytes` for the nodes that start from now on. The reserve and `--snapshot-bytes` follow it as by default.
+    pub fn set_segment_bytes(&mut self, bytes: u32) {
+        for node in &mut self.world.cluster.nodes {
+            node.segment_bytes = bytes;
+            node.snapshot_bytes = 4 * u64::from(bytes);
+            node.settings.disk_reserve = bytes.into();
+        }
     }
 
     /// Sets `--redis-timeout` for the nodes that start from now on.

@@ -1,6 +1,7 @@
 //! Simulated clusters under all faults, with a few fixed seeds and a new one in each run. `make sim` runs more.
 
 mod cache;
+mod full_disks;
 mod jobs;
 mod lessons;
 mod liveness;

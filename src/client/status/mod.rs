@@ -132,6 +132,10 @@ pub struct StatusView {
     pub guessed_links: Vec<GuessedLink>,
     /// Its `--disk-reserve`. `None` before 0.4.0.
     pub disk_reserve_bytes: Option<u64>,
+    /// The highest usage whose snapshots and log fit its disk. `None` before 0.9.0.
+    pub disk_capacity_bytes: Option<u64>,
+    /// If its disk is nearly full, the usage below which a snapshot frees it. 0 otherwise, or if deleting data cannot help.
+    pub disk_relief_bytes: u64,
     /// Whether it has not applied a chosen entry for seconds.
     pub lagging: bool,
     /// The lowest revision that it can show. `None` before 0.4.0.

@@ -3,7 +3,7 @@
 //! Not here: which component gets an input (`routing`).
 
 use super::admission::availability::Availability;
-use super::admission::capacity::{Capacity, Limits};
+use super::admission::capacity::{Capacity, DiskLimits, Limits};
 use super::applying::Applier;
 use super::batcher::Batcher;
 use super::bounds::Bounded;
@@ -45,6 +45,7 @@ pub struct Machine {
     pub(super) batcher: Batcher,
     pub(super) watches: Watches,
     pub(super) capacity: Capacity,
+    pub(crate) disk: DiskLimits,
     pub(super) reports: Reports,
     pub(super) leadership: Leadership,
     pub(super) standing: Standing,
@@ -66,6 +67,7 @@ impl Machine {
             batcher: Batcher::new(&settings),
             watches: Watches::new(settings.page_bytes, settings.election_timeout),
             capacity: Capacity::new(&settings),
+            disk: DiskLimits { data_bytes: u64::MAX, relief_bytes: 0 },
             reports: Reports::new(&settings),
             leadership: Leadership::new(settings.prefer_after, settings.election_timeout),
             standing: Standing::new(settings.election_timeout),
@@ -213,6 +215,18 @@ impl Machine {
     #[inline]
     pub fn evictor(&self) -> &Evictor {
         &self.clients.writes.evictor
+    }
+
+    /// What this node's disk can hold.
+    pub fn disk(&self) -> DiskLimits {
+        self.disk
+    }
+
+    /// An empty state to load a fetched snapshot into. It counts the cache as it grows, which spares a long pause later.
+    pub(crate) fn empty_state(&self) -> State {
+        let mut state = self.settings.empty_state();
+        state.set_cache(self.state.cache().prefixes.clone());
+        state
     }
 
     /// This node's estimate of the leader's log clock.

@@ -64,7 +64,7 @@ mod watches;
 mod work;
 
 pub use adjustment::Adjustment;
-pub use admission::capacity::Limits;
+pub use admission::capacity::{DiskLimits, Limits};
 pub use admission::delays::{QUEUE_WAIT_MAX, busy_for};
 pub use admission::memory::{Memory, is_quota_lowered};
 pub use admission::quota::{Quota, QuotaView};

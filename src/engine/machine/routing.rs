@@ -33,7 +33,7 @@ impl Machine {
         match adjustment {
             Adjustment::Executor(executor) => self.clients.runner.set_executor(executor),
             Adjustment::UnitBytes(bytes) => self.clients.set_unit_bytes(bytes),
-            Adjustment::Evict(prefixes) => self.clients.writes.evictor.set_prefixes(prefixes),
+            Adjustment::Evict(prefixes) => self.clients.writes.evictor.set_prefixes(prefixes, &mut self.state),
             Adjustment::HistoryBytes(bytes) => {
                 self.capacity.set_history_limit(bytes);
                 self.fit_memory();
@@ -439,11 +439,11 @@ impl Machine {
         }
     }
 
-    /// Proposes the evictions that the quota calls for. They go before the writes, which could otherwise fill the window.
+    /// Proposes the evictions that the quota or the disk calls for. They go before the writes, which could otherwise fill the window.
     #[inline(never)]
     fn evict(&mut self, now: Time) {
         let Role::Leader(ballot) = self.consensus.replica.role() else { return };
-        self.clients.writes.evictor.refresh(ballot, &self.state);
+        self.clients.writes.evictor.refresh(ballot, &self.state, self.disk.data_bytes);
         // A node that shuts down still serves the writes in its queue.
         let is_ending = self.is_ending() && !self.evictor().holds_writes();
         if Availability::of(&self.consensus, &self.state, is_ending).refusal().is_some() {

@@ -3,6 +3,7 @@
 mod chains;
 mod cluster;
 mod eviction;
+mod eviction_races;
 mod history;
 mod log_time;
 mod programs;

@@ -11,10 +11,11 @@ use super::{Snapshots, TurnContext, failed};
 use crate::fatal::Fatal;
 use crate::storage::snapshot::{publish, temporary_name};
 use crate::storage::{Damage, Failure, Files};
-use std::io::ErrorKind;
 use synod_paxos::time::{Time, earliest};
 use synod_paxos::{NodeId, Slot};
+use synod_proto::units::round_size;
 use synod_proto::wire::Transfer;
+use synod_proto::wire::transfer::OFFSET_OF_NO_BYTE;
 
 impl<Fs: Files> Snapshots<Fs> {
     /// A message about a snapshot's file.
@@ -28,7 +29,12 @@ impl<Fs: Files> Snapshots<Fs> {
         context: &mut TurnContext<'_, Fs>,
     ) -> Result<(), Fatal> {
         match (from, message) {
-            (_, Transfer::Ask { slot, offset, length }) => self.transfer.request(from, slot, offset, length),
+            (_, Transfer::Ask { slot, offset, length }) => {
+                if offset == OFFSET_OF_NO_BYTE && matches!(from, Remote::Peer(_)) {
+                    self.on_full_peer(slot, context.machine);
+                }
+                self.transfer.request(from, slot, offset, length);
+            }
             (Remote::Peer(from), Transfer::Offer { slot, bytes, content }) => {
                 let offer = Offer { slot, bytes, content };
                 if self.transfer.accept(from, offer, &mut context.transfer()) {
@@ -37,7 +43,10 @@ impl<Fs: Files> Snapshots<Fs> {
             }
             (Remote::Peer(from), Transfer::Chunk { slot, offset, crc, bytes }) => {
                 let piece = (offset, crc, &bytes);
-                if let Err(failure) = self.transfer.on_piece(from, slot, piece, &mut context.transfer()) {
+                // A piece that arrives before the space for it is freed counts as lost, and is requested again.
+                if let Err(failure) = self.transfer.on_piece(from, slot, piece, &mut context.transfer())
+                    && !(failure.is_no_space() && self.has_to_remove(context.storage))
+                {
                     return self.refuse_fetch(from, slot, failure, context);
                 }
             }
@@ -100,8 +109,8 @@ impl<Fs: Files> Snapshots<Fs> {
     }
 
     /// Creates the file for an accepted snapshot. A snapshot that is being written is abandoned, since it would be
-    /// older, and the spare file is removed. Nothing is fetched if the disk has no space for it in addition to the
-    /// reserve.
+    /// older, and the spare file is removed. Nothing is fetched if the disk has no space for it, even without
+    /// the fallback.
     pub(crate) fn begin_fetch(
         &mut self,
         from: NodeId,
@@ -113,17 +122,16 @@ impl<Fs: Files> Snapshots<Fs> {
             self.abandon(write.slot(), context);
         }
         self.retire_discarded(context.storage.files());
-        let has_room = self.has_room_for(offer.bytes, context)?;
+        let lacking_bytes = self.lacking_bytes(slot, offer.bytes, context)?;
         self.retired.remove_spare();
         self.retired.release_name(slot);
+        if lacking_bytes > 0 && !self.drop_fallback(lacking_bytes, context) {
+            let reason = format!("the disk lacks {} for it", round_size(lacking_bytes));
+            self.transfer.refuse(from, slot, reason, &mut context.transfer());
+            return Ok(());
+        }
         let (files, name) = (context.storage.files(), temporary_name(slot));
-        let made = if has_room {
-            let file = files.create(&name);
-            file.map_err(|source| Failure::new("create", files.path(&name), source))
-        } else {
-            Err(Failure::new("make room for", files.path(&name), ErrorKind::StorageFull.into()))
-        };
-        match made {
+        match files.create(&name).map_err(|source| Failure::new("create", files.path(&name), source)) {
             Ok(file) => self.transfer.begin(from, offer, file, &mut context.transfer()),
             Err(failure) => return self.refuse_fetch(from, slot, failure, context),
         }
@@ -131,7 +139,7 @@ impl<Fs: Files> Snapshots<Fs> {
     }
 
     /// Gives up a fetch whose file cannot be written because the disk is full or the file is gone. It is tried again
-    /// later. On a full disk, the older snapshot is removed first (`full-disk-never-ends-node`).
+    /// later. On a full disk, the fallback is removed first (`full-disk-never-ends-node`).
     fn refuse_fetch(
         &mut self,
         from: NodeId,
@@ -145,8 +153,8 @@ impl<Fs: Files> Snapshots<Fs> {
         let reason = failure.to_string();
         self.transfer.refuse(from, slot, reason, &mut context.transfer());
         self.retire_discarded(context.storage.files());
-        if failure.is_no_space() && self.kept.len() > 1 {
-            self.retire_oldest(context);
+        if failure.is_no_space() {
+            self.drop_fallback(0, context);
         }
         Ok(())
     }

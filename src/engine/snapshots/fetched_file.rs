@@ -97,7 +97,7 @@ impl<F: File> FetchedFile<F> {
             Stage::Syncing => {
                 let reader = SnapshotReader::open_with(files, &temporary_name(self.offer.slot), Retry::NoWait)?;
                 self.stage = if self.may_load {
-                    Stage::Loading(Box::new(Loading::of(reader, machine.settings().empty_state())))
+                    Stage::Loading(Box::new(Loading::of(reader, machine.empty_state())))
                 } else {
                     let checker = Checker::new(reader.header().summary);
                     Stage::Checking(Box::new((reader, checker)))

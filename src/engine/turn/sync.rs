@@ -18,6 +18,7 @@ use crate::limits::FREE_SPACE_EVERY;
 use crate::machine::Input;
 use crate::storage::Files;
 use std::time::Duration;
+use synod_paxos::Message;
 use synod_paxos::time::Time;
 
 impl<F: Files> Turn<F> {
@@ -100,20 +101,27 @@ impl<F: Files> Turn<F> {
     /// Reports the free space to the machine from time to time, and in every turn while it is low, because a leader
     /// must stop proposing before its proposals no longer fit into the log. The extra measurements are skipped while
     /// the log's existing segments can hold everything that this turn may propose.
+    ///
+    /// Between two reports, the replica only counts the space down, although the node reuses its files. So the next
+    /// report is also due when a fifth of the space above the reserve is counted as used, or none is left.
     pub(super) fn report_free_space(&mut self, now: Time) -> Result<(), Fatal> {
         let needed = self.machine.clients().proposable_bytes(self.inputs.iter().filter_map(TurnInput::as_machine))
             as u64
             + self.records.bytes();
         let is_well = !self.is_short && !self.storage.wal().is_refused();
-        if now < self.free_space_at && is_well && 2 * needed <= self.storage.wal().sure_bytes() {
+        let (replica, reserve) = (self.machine.replica(), self.machine.settings().disk_reserve);
+        let used = replica.free_bytes() - replica.left_bytes();
+        let is_due = now >= self.free_space_at || used >= replica.left_bytes().saturating_sub(reserve) / 4;
+        if !is_due && is_well && 2 * needed <= self.storage.wal().sure_bytes() {
             return Ok(());
         }
         let bytes = self.storage.wal().free_bytes().map_err(Fatal::Storage)?;
-        let bytes = bytes.saturating_sub(self.records.bytes());
-        self.snapshots.set_room(bytes >= 2 * self.machine.settings().disk_reserve);
+        let claimed = self.snapshots.claimed_bytes().min(bytes.saturating_sub(self.storage.wal().sure_bytes()));
+        let bytes = bytes.saturating_sub(claimed + self.records.bytes());
+        self.snapshots.set_room(bytes >= 2 * reserve);
         let is_short = bytes < 2 * self.proposal_bytes || self.storage.wal().is_refused();
         let was_short = std::mem::replace(&mut self.is_short, is_short);
-        if now >= self.free_space_at || was_short || self.is_short {
+        if is_due || was_short || self.is_short {
             self.free_space_at = now + FREE_SPACE_EVERY;
             self.inputs.insert(0, Input::FreeSpace { bytes }.into());
         }
@@ -136,6 +144,9 @@ impl<F: Files> Turn<F> {
             self.with_files(env, |turn, _| turn.has_room_for(needed).map(|fits| has_room = fits))?;
         }
         if !has_room {
+            if !is_stuck && self.storage.wal().is_refused() {
+                self.ask_for_snapshot(now);
+            }
             self.inputs.retain(|input| entry_bytes(input) == 0);
             // The disk may not be full: more may have arrived at once than a segment holds. The next turn measures the
             // free space.
@@ -147,6 +158,19 @@ impl<F: Files> Turn<F> {
             self.inputs.insert(is_reported.into(), Input::FreeSpace { bytes }.into());
         }
         Ok(())
+    }
+
+    /// `deletes-free-the-disk`: if the full log must drop entries that this node has requested, a snapshot may still fit.
+    #[cold]
+    fn ask_for_snapshot(&mut self, now: Time) {
+        let sender = self.inputs.iter().find_map(|input| match input.as_machine()? {
+            Input::Paxos { from, message: Message::Chosen { .. } } => Some(*from),
+            _ => None,
+        });
+        if let Some(peer) = sender {
+            let (snapshots, mut context) = self.snapshots_at(now);
+            snapshots.ask_for_offer(peer, &mut context);
+        }
     }
 
     /// Whether the log can take `bytes` more. With a slow disk, more records may be waiting than the existing segments

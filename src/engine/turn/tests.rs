@@ -20,6 +20,7 @@ use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Outcome, Record, Reply, Request, RequestOp, Served, Transfer, body};
 
 mod disk_faults;
+mod full_disk;
 mod garbage;
 mod lost_log;
 mod missing_files;

@@ -65,10 +65,11 @@ pub(crate) fn count_evictions(machine: &Machine, counted: &mut u64) {
 fn log_first_eviction(machine: &Machine) {
     let prefixes = Vec::from_iter(machine.evictor().prefixes().iter().map(ToString::to_string)).join(",");
     let (limit, node) = machine.limits().quota().lowest;
-    log::info!(
-        "begins to evict keys (--evict {prefixes}), to stay at 75% of the {} memory quota of {node}",
-        round_size(limit)
-    );
+    let level = match machine.disk().data_bytes {
+        disk if disk < limit / 4 * 3 => format!("the {} that its disk can hold", round_size(disk)),
+        _ => format!("75% of the {} memory quota of {node}", round_size(limit)),
+    };
+    log::info!("begins to evict keys (--evict {prefixes}), to stay at {level}");
 }
 
 #[cfg(test)]

@@ -240,8 +240,15 @@ impl Replica {
     }
 
     /// Free bytes on the disk, as [`Replica::set_free_bytes`] was last given them.
+    #[inline]
     pub fn free_bytes(&self) -> u64 {
         self.space.measured_bytes()
+    }
+
+    /// [`Replica::free_bytes`], less the entries that were written since.
+    #[inline]
+    pub fn left_bytes(&self) -> u64 {
+        self.space.left_bytes()
     }
 
     /// Whether this node may accept or learn in `slot` already ([`REACH_SLOTS`]).

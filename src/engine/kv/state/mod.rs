@@ -28,6 +28,7 @@ use crate::kv::data::timeline::Timeline;
 use crate::kv::digest::Digest;
 use crate::kv::history::changes::Recorded;
 use crate::kv::history::notices::{Notice, Notices};
+use crate::kv::store::cache_usage::CacheUsage;
 use crate::kv::store::{Store, Work};
 use bytes::Bytes;
 use chain::Chain;
@@ -255,6 +256,16 @@ impl State {
     /// Number of keys that expire.
     pub fn expiring_keys(&self) -> usize {
         self.store.expiring_keys()
+    }
+
+    /// The part of the usage that evictions can free.
+    pub(crate) fn cache(&self) -> &CacheUsage {
+        self.store.cache()
+    }
+
+    /// See [`Store::set_cache`].
+    pub(crate) fn set_cache(&mut self, prefixes: Vec<Vec<u8>>) {
+        self.store.set_cache(prefixes);
     }
 
     /// The keys of each database. Due keys count until an entry has removed them.

@@ -14,11 +14,13 @@
 //! * `draft`: what the effects of a program do to a key. `staged`: how they enter the map.
 //! * `update`: setting and removing one key, which all of these end in.
 //! * `expiries`: the keys in the order of their deadlines. `leases`: one deadline for many keys. `expire`: removing both.
-//! * `totals`: sums over all keys. [`databases`]: the prefixes that are counted separately. `calendar`: the dates of changes.
+//! * `totals`: sums over all keys. [`databases`], `cache_usage`: the prefixes that are counted separately.
+//! * `calendar`: the dates of changes.
 //! * `snapshot`: reading and loading the whole store. `cut`: the old versions that a snapshot still needs.
 //!
 //! Not here: sessions and repeated writes (`clients`).
 
+pub(super) mod cache_usage;
 pub(super) mod calendar;
 pub(super) mod clock;
 mod cut;
@@ -44,6 +46,7 @@ use crate::kv::history::old_values::{History, Version};
 use crate::kv::tables::key::Key;
 use crate::kv::tables::key_table::KeyTable;
 use crate::kv::tables::ordered_map::{OrderedMap, Place};
+use cache_usage::CacheUsage;
 use calendar::Calendar;
 use cut::MapCut;
 use databases::KeyCounts;
@@ -154,6 +157,20 @@ impl Store {
 
     pub(super) fn key_counts(&self) -> &KeyCounts {
         &self.totals.databases
+    }
+
+    pub(super) fn cache(&self) -> &CacheUsage {
+        &self.totals.cache
+    }
+
+    /// Counts the keys with these prefixes as the cache, from now on. This reads all keys.
+    pub(super) fn set_cache(&mut self, prefixes: Vec<Vec<u8>>) {
+        let mut cache = CacheUsage { prefixes, ..CacheUsage::default() };
+        if !cache.prefixes.is_empty() {
+            self.range((Bound::Unbounded, Bound::Unbounded))
+                .for_each(|(key, stored)| cache.count(key, stored, u64::wrapping_add));
+        }
+        self.totals.cache = cache;
     }
 
     /// Bytes of all keys and values.

@@ -1,9 +1,10 @@
 //! The sums over all keys of the map, which each change keeps up to date.
 
+use super::cache_usage::CacheUsage;
 use super::databases::{self, KeyCount, KeyCounts};
 use crate::kv::data::stored::Stored;
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Totals {
     /// Size of the keys, values and elements.
     pub(super) bytes: u64,
@@ -12,6 +13,7 @@ pub(super) struct Totals {
     /// The sum of their digests.
     pub(super) content: u64,
     pub(super) databases: KeyCounts,
+    pub(super) cache: CacheUsage,
 }
 
 impl Totals {
@@ -21,6 +23,7 @@ impl Totals {
         self.collections += u64::from(stored.collection().is_some());
         self.elements += elements;
         self.content = self.content.wrapping_add(stored.digest());
+        self.cache.count(key, stored, u64::wrapping_add);
         let count = self.database_of(key);
         count.keys += 1;
         count.expiring += u64::from(stored.expiry().is_some());
@@ -32,6 +35,7 @@ impl Totals {
         self.collections -= u64::from(stored.collection().is_some());
         self.elements -= elements;
         self.content = self.content.wrapping_sub(stored.digest());
+        self.cache.count(key, stored, u64::wrapping_sub);
         let count = self.database_of(key);
         count.keys -= 1;
         count.expiring -= u64::from(stored.expiry().is_some());

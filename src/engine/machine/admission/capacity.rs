@@ -54,6 +54,16 @@ pub struct Limits<'a> {
     state: &'a State,
 }
 
+/// What this node's disk can hold, by the last measurement.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct DiskLimits {
+    /// The highest usage whose snapshots and log fit the disk; `u64::MAX`: it was not measured.
+    pub data_bytes: u64,
+    /// The usage below which a snapshot frees a short disk; 0: the disk is not short, or deleting data cannot free it.
+    pub relief_bytes: u64,
+}
+
 /// The memory that a unit may take.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::machine) struct UnitMemories {

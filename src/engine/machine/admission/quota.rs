@@ -86,10 +86,15 @@ impl QuotaCheck<'_> {
         })
     }
 
+    /// The usage that counts. A lowered quota is what real memory can hold, so cached replies count against it too.
+    #[inline]
+    pub(in crate::machine) fn used_bytes(&self) -> u64 {
+        if self.limit.0.is_lowered() { self.state.usage() } else { self.state.data_usage() }
+    }
+
     fn check(&self, growth: u64, pending: u64, allowance: Allowance) -> Result<(), String> {
         let (limit, is_lowered, node) = (self.limit.0.bytes(), self.limit.0.is_lowered(), self.limit.1);
-        // A lowered quota is what real memory can hold, so cached replies count against it too.
-        let used = pending + if is_lowered { self.state.usage() } else { self.state.data_usage() };
+        let used = pending + self.used_bytes();
         let reserve = RESERVE_BYTES_MIN.max(limit / QUOTA_PER_RESERVE);
         let reserve = match allowance {
             Allowance::Quota => 0,

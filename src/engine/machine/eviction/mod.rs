@@ -1,11 +1,13 @@
-//! `--evict`: near the quota, a leader deletes keys that an operator has marked as a cache.
+//! `--evict`: near the quota or the limit of its disk, a leader deletes keys that an operator has marked as a cache.
 //!
 //! An eviction is an entry with one ordinary transaction of deletes. So followers need neither the flag nor a build that
 //! knows it. Invariants:
 //! * `evicts-only-the-cache`: An eviction names only keys below its leader's prefixes, and none that has a lease at the
 //!   eviction's place in the log. After its barrier, a leader knows all entries that can take effect before that place.
-//! * `cache-yields-first`: A write that does not fit the quota waits for evictions. It gets `no_space` only if no key is left
-//!   to evict, or if it exceeds the whole quota.
+//! * `cache-yields-first`: A write that does not fit the quota waits for evictions. It gets `no_space` only if it
+//!   would not fit beside an empty cache, and then nothing is evicted for it.
+//! * `cache-fits-the-disk`: The cache also yields when the usage exceeds what the leader's disk can hold. No write waits for
+//!   that, because deleted keys leave the disk only with later snapshots.
 //!
 //! Not here: which keys go (`victims`), the flag's values (`prefix`), and when a leader may propose (`batcher`).
 
@@ -48,6 +50,8 @@ pub struct Evictor {
     /// Limit for the names of the keys in one eviction.
     key_bytes_max: usize,
     evicted_keys: u64,
+    /// `cache-fits-the-disk`: the highest usage for this node's disk, bytes.
+    disk_level: u64,
     /// The ballot and the applied slot to which the following fields belong.
     ballot: Ballot,
     applied: Slot,
@@ -57,7 +61,7 @@ pub struct Evictor {
     forming: Option<Victims>,
     /// What the first write of the queue may add, if it waits for space.
     awaited_bytes: Option<u64>,
-    /// Whether a search has found no key.
+    /// Whether a complete search has found no key.
     is_exhausted: bool,
     relief: Relief,
 }
@@ -80,6 +84,7 @@ impl Evictor {
             cache: Cache::new(random),
             key_bytes_max,
             evicted_keys: 0,
+            disk_level: u64::MAX,
             ballot: Ballot::ZERO,
             applied: Slot::ZERO,
             open: VecDeque::new(),
@@ -90,7 +95,7 @@ impl Evictor {
         }
     }
 
-    /// The values of `--evict` in order, without those that another one covers.
+    /// The values of `--evict` in order, without those that another one covers. Mistakes are listed, but cover no key.
     pub fn prefixes(&self) -> &[CachePrefix] {
         &self.cache.prefixes
     }
@@ -100,13 +105,15 @@ impl Evictor {
         self.evicted_keys
     }
 
-    pub(super) fn set_prefixes(&mut self, mut prefixes: Vec<CachePrefix>) {
+    pub(super) fn set_prefixes(&mut self, mut prefixes: Vec<CachePrefix>, state: &mut State) {
         prefixes.sort();
         prefixes.dedup_by(|longer, shorter| shorter.covers(longer.as_bytes()));
+        let valid = prefixes.iter().filter(|prefix| prefix.mistake().is_none());
+        state.set_cache(valid.map(|prefix| prefix.as_bytes().to_vec()).collect());
         self.cache.prefixes = prefixes;
     }
 
-    pub(super) fn is_on(&self) -> bool {
+    pub(crate) fn is_on(&self) -> bool {
         !self.cache.prefixes.is_empty()
     }
 
@@ -131,7 +138,8 @@ impl Evictor {
     }
 
     /// Forgets what is outdated. A leader calls it before each batch.
-    pub(super) fn refresh(&mut self, ballot: Ballot, state: &State) {
+    pub(super) fn refresh(&mut self, ballot: Ballot, state: &State, disk_level: u64) {
+        self.disk_level = disk_level;
         let is_same_ballot = std::mem::replace(&mut self.ballot, ballot) == ballot;
         let is_same_state = std::mem::replace(&mut self.applied, state.applied()) == state.applied();
         if !is_same_ballot || !is_same_state {
@@ -164,7 +172,11 @@ impl Evictor {
                 // Open writes may add keys to the cache, or take less than their bound.
                 let is_final = self.open.is_empty() && backlog.open_cost.data_bytes == 0;
                 if let Some(bytes) = self.awaited_bytes.take_if(|_| is_final) {
-                    self.relief = Relief::Below(if self.is_exhausted { 0 } else { bytes });
+                    self.relief = match (self.is_exhausted, freed_bytes) {
+                        (true, _) => Relief::Below(0),
+                        (false, 0) => Relief::Below(bytes),
+                        (false, _) => Relief::Blocked, // the search goes on in the next turn
+                    };
                 }
                 return None;
             };
@@ -206,9 +218,11 @@ impl Evictor {
             return 0;
         }
         let quota = admission.quota.limit.0.bytes();
-        let awaited = self.awaited_bytes.filter(|bytes| *bytes <= quota).unwrap_or(0);
+        // Open writes count as other data until they are applied.
+        let other_data = admission.quota.used_bytes() - admission.quota.state.cache().bytes() + growth;
+        let awaited = self.awaited_bytes.filter(|bytes| other_data + bytes <= quota).unwrap_or(0);
         // The alerts begin at 80% of the quota, and count the cached replies too.
-        let level = quota - awaited.max(quota / 4);
+        let level = (quota - awaited.max(quota / 4)).min(self.disk_level);
         match (admission.quota.state.usage() + growth).saturating_sub(freed).saturating_sub(level) {
             0 => 0,
             excess => FREED_BYTES_MAX.min(excess + ADVANCE_BYTES_MAX.min(quota / QUOTA_PER_ADVANCE)),
@@ -220,8 +234,8 @@ impl Evictor {
             return None;
         }
         let victims = self.cache.choose(goal, state, |key| self.open.iter().any(|(_, open)| open.keys.contains(key)));
-        self.is_exhausted = victims.keys.is_empty();
-        (!self.is_exhausted).then_some(victims)
+        self.is_exhausted = victims.keys.is_empty() && !victims.is_cut_short;
+        (!victims.keys.is_empty()).then_some(victims)
     }
 
     fn command(&self, victims: &Victims, slot: Slot, now: LogTime) -> Command {

@@ -3,9 +3,12 @@
 //! The victims are the oldest writes in a random sample of the cache. The store cannot draw by prefix, so if the cache is a
 //! tiny part of all keys, a sweep in key order takes over. Reads are not tracked: a leader sees only some of them, and
 //! every read would pay for it.
+//!
+//! `keys-without-ttl-go-last`: Keys without a TTL are spared while they take at most half of the cache's bytes. Frameworks
+//! keep their tags in such keys, and cannot invalidate an entry whose tag is gone. Above half, they would crowd out the others.
 
 use super::prefix::CachePrefix;
-use crate::kv::{Key, Lifetime, State, Stored, key_usage};
+use crate::kv::{Key, State, Stored, key_usage};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
@@ -15,8 +18,8 @@ const SAMPLE_KEYS: usize = 48;
 const SAMPLED_PER_VICTIM: usize = 3;
 /// The most draws from all keys for one sample.
 const DRAWS_MAX: usize = 256;
-/// One sweep passes at most this many keys that have a lease.
-const LEASED_KEYS_MAX: usize = 4096;
+/// One sweep passes at most this many keys that must stay, which bounds the work of a turn.
+const PASSED_KEYS_MAX: usize = 8192;
 
 /// The keys that may be evicted.
 #[derive(Debug)]
@@ -43,6 +46,8 @@ pub(super) struct Victims {
     /// Their usage, as the quota counts it.
     pub(super) freed_bytes: u64,
     key_bytes: usize,
+    /// Whether the search has stopped at [`PASSED_KEYS_MAX`]. The next one continues it.
+    pub(super) is_cut_short: bool,
 }
 
 impl Cache {
@@ -57,7 +62,7 @@ impl Cache {
     /// Chooses keys up to `goal`, or as many as it finds.
     pub(super) fn choose(&mut self, goal: Goal, state: &State, is_spared: impl Fn(&Key) -> bool) -> Victims {
         let mut victims = Victims::default();
-        while !victims.reach(goal) {
+        while !victims.reach(goal) && state.cache().bytes() > 0 {
             let sample = self.sample(state);
             let before = victims.keys.len();
             let share = Goal { keys: goal.keys.min(before + sample.len() / SAMPLED_PER_VICTIM), ..goal };
@@ -81,7 +86,7 @@ impl Cache {
         let drawn = (0..DRAWS_MAX).filter_map(|_| state.draw(random.u64(..)));
         let mut sample = Vec::from_iter(drawn.filter(|(key, _)| self.covers(key)).take(SAMPLE_KEYS));
         sample.sort_by_cached_key(|(_, stored)| stored.version());
-        sample.retain(|(_, stored)| !has_lease(stored));
+        sample.retain(|(_, stored)| !must_stay(stored, state));
         sample
     }
 
@@ -89,13 +94,14 @@ impl Cache {
     fn sweep(&mut self, victims: &mut Victims, goal: Goal, state: &State, is_spared: impl Fn(&Key) -> bool) {
         let cursor = self.cursor.clone();
         let before_cursor = keys_from(b"", &self.prefixes, state).take_while(|(key, _)| *key < &cursor[..]);
-        let mut leased_keys = 0;
+        let mut passed_keys = 0;
         for (key, stored) in keys_from(&cursor, &self.prefixes, state).chain(before_cursor) {
-            if victims.reach(goal) || leased_keys == LEASED_KEYS_MAX {
+            victims.is_cut_short = passed_keys == PASSED_KEYS_MAX;
+            if victims.reach(goal) || victims.is_cut_short {
                 self.cursor = Bytes::copy_from_slice(key);
                 return;
-            } else if has_lease(stored) {
-                leased_keys += 1;
+            } else if must_stay(stored, state) {
+                passed_keys += 1;
             } else {
                 victims.add(key, stored, &is_spared);
             }
@@ -135,6 +141,10 @@ fn keys_from<'a>(
     })
 }
 
-fn has_lease(stored: &Stored) -> bool {
-    stored.lifetime().and_then(Lifetime::lease).is_some()
+/// `evicts-only-the-cache`, `keys-without-ttl-go-last`.
+fn must_stay(stored: &Stored, state: &State) -> bool {
+    match stored.lifetime() {
+        Some(lifetime) => lifetime.lease().is_some(),
+        None => state.cache().persistent <= state.cache().expiring,
+    }
 }

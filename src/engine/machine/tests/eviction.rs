@@ -9,24 +9,26 @@ use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_proto::wire::Code;
 
-const QUOTA: u64 = 1_000_000;
-const SOON: Duration = Duration::from_millis(5);
+pub(super) const QUOTA: u64 = 1_000_000;
+pub(super) const SOON: Duration = Duration::from_millis(5);
 
 /// A cluster in which only the leader has the flag.
-struct Store {
-    cluster: Cluster,
-    leader: NodeId,
+pub(super) struct Store {
+    pub(super) cluster: Cluster,
+    pub(super) leader: NodeId,
 }
 
 impl Store {
-    fn start(version: u16) -> Store {
+    pub(super) fn start(version: u16) -> Store {
+        Store::with_quota(version, QUOTA)
+    }
+
+    pub(super) fn with_quota(version: u16, bytes: u64) -> Store {
         let mut cluster = Cluster::start(&[version; 3]);
         cluster.leader();
-        cluster.adjust = |settings| {
-            settings.quota = Quota { bytes: QUOTA, is_explicit: true };
-            settings.batch_bytes = 8_000;
-        };
+        cluster.adjust = |settings| settings.batch_bytes = 8_000;
         for node in [1, 2, 3].map(NodeId) {
+            cluster.quotas.insert(node, Quota { bytes, is_explicit: true });
             cluster.stop_node(node);
             cluster.start_node(node, version);
             cluster.run(Duration::from_millis(200));
@@ -37,27 +39,31 @@ impl Store {
         Store { cluster, leader }
     }
 
-    fn write(&mut self, op: Op) -> Result<(), Code> {
+    pub(super) fn write(&mut self, op: Op) -> Result<(), Code> {
         let request = self.cluster.write(self.leader, op);
         self.cluster.run(SOON);
         answer(&self.cluster, request).map(drop)
     }
 
     /// Writes keys that each take about a hundredth of the quota.
-    fn fill(&mut self, prefix: &str, keys: usize) {
+    pub(super) fn fill(&mut self, prefix: &str, keys: usize) {
         (0..keys).for_each(|key| self.write(put_of(format!("{prefix}{key:03}"), vec![0; 9_800])).unwrap());
     }
 
-    fn state(&self) -> &State {
+    fn put_with_ttl(&mut self, key: String, bytes: usize) {
+        self.write(txn([Action::put_with_ttl(key, vec![0; bytes], Duration::from_secs(60))])).unwrap();
+    }
+
+    pub(super) fn state(&self) -> &State {
         self.cluster.machine(self.leader).state()
     }
 
-    fn count(&self, prefix: &str) -> usize {
+    pub(super) fn count(&self, prefix: &str) -> usize {
         self.state().stored_from(b"").filter(|(key, _)| key.starts_with(prefix.as_bytes())).count()
     }
 }
 
-fn txn(actions: impl IntoIterator<Item = Action>) -> Op {
+pub(super) fn txn(actions: impl IntoIterator<Item = Action>) -> Op {
     Op::Txn(Box::new(Txn::default().then(actions)))
 }
 
@@ -94,14 +100,69 @@ fn a_burst_waits_for_evictions_without_spinning() {
 }
 
 #[test]
-fn the_quota_refuses_writes_only_once_the_cache_is_empty() {
+fn a_write_that_cannot_fit_beside_the_other_data_evicts_nothing() {
     let mut store = Store::start(5);
     store.fill("cache:", 70);
     assert_eq!(store.write(put_of("large", vec![0; 600_000])), Ok(()), "it exceeds the free quarter");
-    assert!(store.count("cache:") > 10);
-    assert_eq!(store.write(put_of("second", vec![0; 600_000])), Err(Code::NoSpace));
+    let cached = store.count("cache:");
+    assert!(cached > 10);
+    assert_eq!(store.write(put_of("second", vec![0; 400_000])), Err(Code::NoSpace));
+    let request = store.cluster.write(store.leader, program("spread part 4"));
+    store.cluster.run(SOON);
+    assert!(reply(&store.cluster, request).contains("quota"));
+    assert_eq!(store.count("cache:"), cached);
+    assert_eq!(store.write(put_of("second", vec![0; 395_000])), Ok(()), "it needs the whole cache");
     assert_eq!(store.count("cache:"), 0);
-    store.fill("cache:", 50);
+}
+
+#[test]
+fn a_write_that_cannot_fit_beside_an_open_one_evicts_nothing() {
+    let mut store = Store::start(5);
+    store.fill("cache:", 10);
+    hold_votes(&mut store.cluster);
+    let requests = ["one", "two"].map(|key| store.cluster.write(store.leader, put_of(key, vec![0; 500_000])));
+    store.cluster.run(SOON);
+    store.cluster.release();
+    store.cluster.run(SOON);
+    assert_eq!(requests.map(|request| answer(&store.cluster, request).map(drop)), [Ok(()), Err(Code::NoSpace)]);
+    assert_eq!(store.count("cache:"), 10);
+}
+
+#[test]
+fn keys_without_a_ttl_stay_up_to_half_of_the_cache() {
+    let mut store = Store::start(5);
+    // A sample would misjudge their share, because most of it is in one key.
+    store.write(put_of("cache:tag-large", vec![0; 300_000])).unwrap();
+    store.write(txn((0..200).map(|tag| Action::put(format!("cache:tag{tag}"), "")))).unwrap();
+    (0..150).for_each(|page| store.put_with_ttl(format!("cache:page{page}"), 9_800));
+    assert_eq!(store.count("cache:tag"), 201);
+    assert!((35..42).contains(&store.count("cache:page")), "{}", store.count("cache:page"));
+}
+
+#[test]
+fn keys_without_a_ttl_do_not_crowd_out_the_others() {
+    let mut store = Store::start(5);
+    for key in 0..150 {
+        store.fill(&format!("cache:menu{key}/"), 1);
+        store.put_with_ttl(format!("cache:page{key}"), 9_800);
+    }
+    assert!(store.count("cache:page") >= 30, "{}", store.count("cache:page"));
+}
+
+#[test]
+fn the_flag_counts_the_keys_that_exist() {
+    let mut store = Store::start(5);
+    store.fill("cache:", 3);
+    store.put_with_ttl("cache:000".into(), 100);
+    store.write(program("add cache:list a")).unwrap();
+    store.write(program("add cache:list b")).unwrap();
+    store.fill("2", 1);
+    let counted = store.state().cache().clone();
+    assert_eq!(counted.expiring, 100 + 9 + 160);
+    let values = ["cache:", "2", "cache:0"].map(|value| value.parse().unwrap());
+    store.cluster.machine_mut(store.leader).adjust(Adjustment::Evict(values.into()));
+    assert_eq!(*store.state().cache(), counted);
+    assert_eq!(store.cluster.machine(store.leader).empty_state().cache().prefixes, counted.prefixes);
 }
 
 #[test]

@@ -140,6 +140,16 @@ impl<Fs: Files> Wal<Fs> {
         self.segments.values().map(|size| u64::from(*size)).sum()
     }
 
+    /// Bytes of the segments that a snapshot of `slot` replaces.
+    pub(crate) fn bytes_upto(&self, slot: Slot) -> u64 {
+        self.segments.range(..self.first_to_keep(slot, slot, 0)).map(|(_, size)| u64::from(*size)).sum()
+    }
+
+    /// Bytes of the spare segments.
+    pub(crate) fn spare_bytes(&self) -> u64 {
+        self.spares.count() * u64::from(self.segment_bytes)
+    }
+
     /// Bytes from `from`, or from the first segment if `from` was removed, to the end of the log.
     pub(crate) fn bytes_from(&self, from: Position) -> u64 {
         let Some(end) = self.end() else { return 0 };
@@ -197,12 +207,12 @@ impl<Fs: Files> Wal<Fs> {
     }
 
     fn has_too_many_spares(&self) -> bool {
-        self.spares.count() * u64::from(self.segment_bytes) > self.spares.bytes_max
+        self.spare_bytes() > self.spares.bytes_max
     }
 
     /// Whether a removed segment becomes a spare.
     fn is_reusable(&self, segment: u32) -> bool {
-        let spare_bytes = (self.spares.count() + 1) * u64::from(self.segment_bytes);
+        let spare_bytes = self.spare_bytes() + u64::from(self.segment_bytes);
         self.segments[&segment] == self.segment_bytes
             && !self.spares.is_damaged(segment)
             && spare_bytes <= self.spares.bytes_max

@@ -1,0 +1,110 @@
+//! Data fills the disks, and deleting it frees them: on every node, without a restart.
+
+use std::time::Duration;
+use synod::paxos::NodeId;
+use synod_gateway::Port;
+use synod_sim::Scenario;
+use synod_sim::scenario::{Served, Socket};
+
+const SECOND: Duration = Duration::from_secs(1);
+const SERVED_WITHIN: Duration = Duration::from_secs(10);
+const SEGMENT_BYTES: u64 = 64 << 10;
+const VALUE_BYTES: usize = 11_000;
+/// The free space of a disk before it is filled, bytes.
+const SMALL: u64 = 560 << 10;
+const LARGE: u64 = 1_100 << 10;
+const UNLIMITED: u64 = 1 << 40;
+
+/// Whether a command of the debug port succeeds.
+fn is_done(cluster: &mut Scenario, socket: Socket, line: &str) -> bool {
+    cluster.send(socket, format!("{line}\n").as_bytes());
+    for _ in 0..20_000 {
+        cluster.run_for(Duration::from_millis(1));
+        let reply = String::from_utf8(cluster.receive(socket)).unwrap();
+        if !reply.is_empty() {
+            return !reply.contains("ERR");
+        }
+    }
+    panic!("no reply to {line:.20}");
+}
+
+/// Lets a postponed snapshot be tried again, and the space of removed files return.
+fn wait(cluster: &mut Scenario) {
+    cluster.sync_directories();
+    cluster.run_for(SECOND);
+}
+
+/// Writes until the first node's disk is full and it is behind, or writes are refused. Then deletes all but a small key.
+fn fill_and_delete(seed: u64, free_bytes: [u64; 3]) {
+    let case = format!("seed {seed}, disks of {free_bytes:?}");
+    let mut cluster = Scenario::new(3, seed);
+    cluster.set_segment_bytes(SEGMENT_BYTES as u32);
+    cluster.run_for(2 * SECOND);
+    assert!(cluster.leader().is_some(), "{case}");
+    let nodes = cluster.ids();
+    nodes.iter().zip(free_bytes).for_each(|(node, bytes)| cluster.set_free_bytes(*node, bytes));
+    let socket = cluster.connect(NodeId(3), Port::Debug);
+    let (mut keys, mut refusals) = (Vec::new(), 0);
+    let is_full = |cluster: &Scenario| cluster.status(NodeId(1)).free_bytes < SEGMENT_BYTES;
+    let lag =
+        |cluster: &Scenario| cluster.status(NodeId(3)).applied.0.saturating_sub(cluster.status(NodeId(1)).applied.0);
+    while !is_full(&cluster) || refusals < 2 && (free_bytes[1] < UNLIMITED || lag(&cluster) < 10) {
+        let key = format!("data{}", keys.len());
+        if is_done(
+            &mut cluster,
+            socket,
+            &format!("put {key} {key}{}", "x".repeat(if keys.is_empty() { 3 } else { VALUE_BYTES })),
+        ) {
+            keys.push(key);
+            refusals = 0;
+        } else {
+            refusals += 1;
+            assert!(refusals < 10, "{case}: writes fail although n1 has space");
+            wait(&mut cluster);
+        }
+    }
+    eprintln!("{case}: {} keys, n1 is {} slots behind", keys.len(), lag(&cluster));
+
+    let deletes = Vec::from_iter(keys[1..].iter().map(|key| format!("del {key}"))).join("; ");
+    assert!(is_done(&mut cluster, socket, &format!("txn {deletes}")), "{case}: the deletes fail");
+    let is_freed = (0..15).any(|_| {
+        wait(&mut cluster);
+        for node in &nodes {
+            let machine = cluster.machine(*node).unwrap();
+            let (usage, relief_bytes) = (machine.state().usage(), machine.disk().relief_bytes);
+            eprintln!("{node}: usage {usage}, relief below {relief_bytes}, {} free", machine.replica().free_bytes());
+        }
+        let mut statuses = nodes.iter().map(|node| cluster.status(*node));
+        statuses.all(|status| status.free_bytes > 2 * SEGMENT_BYTES && status.bytes < SEGMENT_BYTES)
+    });
+    assert!(is_freed, "{case}: a disk stays full");
+    assert!(cluster.served(Served::ByAll, SERVED_WITHIN).is_some(), "{case}: writes do not return");
+
+    // The checker compares what each node reads back with what it has promised.
+    for node in &nodes {
+        cluster.kill(*node);
+        cluster.start(*node);
+    }
+    assert!(cluster.served(Served::ByAll, SERVED_WITHIN).is_some(), "{case}: not served after a restart");
+    assert!(cluster.command(NodeId(1), "get data0", SECOND).contains("data0xxx"), "{case}");
+}
+
+/// `SEEDS=50` runs so many.
+fn seeds() -> std::ops::Range<u64> {
+    0..std::env::var("SEEDS").map_or(1, |seeds| seeds.parse().expect("SEEDS is a number"))
+}
+
+#[test]
+fn deletes_free_equal_disks() {
+    seeds().for_each(|seed| fill_and_delete(seed, [SMALL; 3]));
+}
+
+#[test]
+fn deletes_free_a_node_that_cannot_log_them() {
+    seeds().for_each(|seed| fill_and_delete(seed, [SMALL, LARGE, LARGE]));
+}
+
+#[test]
+fn deletes_free_the_only_full_disk() {
+    seeds().for_each(|seed| fill_and_delete(seed, [SMALL, UNLIMITED, UNLIMITED]));
+}
