@@ -2,6 +2,7 @@
 
 use synod_client::status::StatusView;
 use synod_command::console::counted;
+use synod_engine::machine::CachePrefix;
 
 /// What to do about [`Eviction::Differs`].
 pub(super) const ADVICE: &str =
@@ -12,6 +13,8 @@ pub(super) const ADVICE: &str =
 pub(super) enum Eviction {
     Agreed(String),
     Differs(String),
+    /// A value is clearly not meant as a prefix. Holds the line, and what to do.
+    Mistake(String, String),
 }
 
 impl Eviction {
@@ -21,6 +24,9 @@ impl Eviction {
         let matters = |status: &&StatusView| !status.is_removed() && (!status.is_learner() || !status.evict.is_empty());
         let nodes = Vec::from_iter(statuses.filter(matters));
         let first = nodes.iter().find(|status| !status.evict.is_empty())?;
+        if let Some(mistake) = nodes.iter().find_map(|status| mistake(status)) {
+            return Some(mistake);
+        }
         if nodes.iter().all(|status| status.evict == first.evict) {
             let keys = counted(nodes.iter().filter_map(|status| status.evicted_keys).sum::<u64>(), "key");
             let names = Vec::from_iter(nodes.iter().map(|status| format!("n{}", status.id))).join(" ");
@@ -36,8 +42,17 @@ impl Eviction {
         match self {
             Eviction::Agreed(line) => format!("{line}\n"),
             Eviction::Differs(line) => format!("{line}\n-> {ADVICE}\n"),
+            Eviction::Mistake(line, advice) => format!("{line}\n-> {advice}\n"),
         }
     }
+}
+
+fn mistake(status: &StatusView) -> Option<Eviction> {
+    let advice_for = |value: &String| value.parse::<CachePrefix>().ok()?.mistake();
+    let (value, advice) = status.evict.iter().find_map(|value| Some((value, advice_for(value)?)))?;
+    // The builds that ignore such a value are those that report their disk's capacity.
+    let effect = if status.disk_capacity_bytes.is_some() { "ignores it" } else { "evicts the keys that begin with it" };
+    Some(Eviction::Mistake(format!("--evict {value} looks like a mistake; n{} {effect}", status.id), advice))
 }
 
 fn prefixes(status: &StatusView) -> String {
@@ -51,6 +66,15 @@ fn prefixes(status: &StatusView) -> String {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_mistake_says_what_its_node_does() {
+        let lines = |node| Eviction::of([StatusView::from_json(&node)].iter()).unwrap().lines();
+        let older = lines(json!({ "id": 1, "evict": ["2", "db=1"] }));
+        assert!(older.contains("n1 evicts the keys that begin with it\n-> write db=2"), "{older}");
+        assert!(lines(json!({ "id": 1, "evict": ["2"], "disk_capacity_bytes": 1 })).contains("n1 ignores it"));
+        assert!(lines(json!({ "id": 1, "evict": ["db=0:2"] })).starts_with("the cache is"));
+    }
 
     #[test]
     fn only_a_read_replica_may_lack_the_flag() {

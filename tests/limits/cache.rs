@@ -46,3 +46,17 @@ fn a_wrong_prefix_is_reported_before_its_node_leads() {
     cluster.synod(["status"]).run().shows(0, &wrong);
     cluster.synod(["doctor"]).run().shows(1, &wrong);
 }
+
+#[test]
+fn a_mistaken_value_deletes_nothing() {
+    let flags = ["--quota", "256KiB", "--redis-listen", REDIS_ADDRESS, "--evict", "db=1,2,db=0:3"];
+    let mut cluster = start_cluster(1, &[&flags[..], &["--log-cache-bytes", "1MiB"]].concat());
+    cluster.wait_for_line(&["--evict 2 looks like a mistake", "write db=2", "write db=0:2"]);
+    let mut redis = Redis::connect(cluster.redis_address(1));
+    redis.ask("SET 2-session alice");
+    redis.ask("SET 3-page home");
+    assert_eq!(redis.call(&["SET", "report", &"x".repeat(200_000)]), "+OK");
+    cluster.wait_for_status(1, |status| status["evicted_keys"] == 1);
+    cluster.synod(["get", "2-session"]).run().shows(0, "alice");
+    cluster.synod(["doctor"]).run().shows(1, "--evict 2 looks like a mistake; n1 ignores it");
+}

@@ -260,8 +260,8 @@ impl Diagnosis {
             },
             Diagnosis::DuplicateId { .. } => "stop both, keep both directories, and start only one of them. A further node needs its own id and a new directory".into(),
             Diagnosis::FullDisk { .. } => format!(
-                "free space outside the data directory, or enlarge the disk; no restart is needed. If `synod backup` fails \
-                 meanwhile, `synod salvage` can write a backup to another disk {}",
+                "free space outside the data directory, enlarge the disk, or delete as much data as `synod doctor` says; no \
+                 restart is needed. If `synod backup` fails meanwhile, `synod salvage` can write a backup to another disk {}",
                 see("A full disk")
             ),
             Diagnosis::Damage { has_peers: true, .. } => {

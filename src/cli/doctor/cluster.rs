@@ -2,9 +2,8 @@
 //!
 //! Not here: a machine before its first start ([`super::machine`]), and what to do about symptoms (`diagnosis`).
 
-use super::Finding;
+use super::{Finding, space};
 use crate::cli::cache::{self, Eviction};
-use crate::cli::diagnosis::disk_reserve;
 use crate::cli::observe::{Facts, Node, Observation};
 use crate::cli::quota::Usage;
 use crate::cli::{status, verify};
@@ -17,10 +16,6 @@ use synod_proto::units::round_size;
 const LAG_MAX: u64 = 1_000;
 /// More elections within 30 minutes raise the alert `SynodFrequentElections`.
 const RECENT_ELECTIONS_MAX: u64 = 6;
-/// Less free space than this gets a hint, so that the operator can act before writes are refused.
-const FREE_BYTES_LOW: u64 = 1 << 30;
-/// A node that could not measure its disk reports more than this.
-const FREE_BYTES_UNKNOWN: u64 = 1 << 62;
 /// A voter's quota gets a hint if another's is more than this many times as large.
 const QUOTA_RATIO_MAX: u64 = 2;
 
@@ -39,9 +34,14 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
         findings.extend(linked.iter().flat_map(|node| links(node, &linked)));
         findings.extend(members.iter().flat_map(|node| guessed_links(node)));
         findings.extend(lag(&members));
-        findings.extend(facts.iter().flat_map(|node| [sync(node), free_space(node)]).flatten());
+        // A node with a full disk may not have learned of the latest deletes.
+        let usage = members.iter().max_by_key(|node| node.status.applied).and_then(|node| node.status.quota_used_bytes);
+        findings
+            .extend(facts.iter().flat_map(|node| [sync(node), Some(space::free_space(&node.status, usage))]).flatten());
         findings.extend(memory(&members));
         findings.extend(small_quota(&members));
+        findings.extend(members.iter().filter_map(|node| space::small_disk(&node.status)));
+        findings.extend(members.iter().filter_map(|node| space::full_replica(&node.status)));
         findings.extend(eviction(&facts));
         findings.extend(queues(&members));
         findings.extend(differences(nodes, &facts));
@@ -238,20 +238,6 @@ fn sync(node: &Facts) -> Option<Finding> {
     at(node, vec![Finding::sync(median, p99)]).pop()
 }
 
-fn free_space(node: &Facts) -> Option<Finding> {
-    let free = node.status.free_bytes;
-    let text = format!("{} are free on its disk", round_size(free));
-    let finding = match free {
-        FREE_BYTES_UNKNOWN.. => {
-            Finding::hint("free_space", "the free space of its disk is unknown", "check it with df")
-        }
-        _ if free < disk_reserve(&node.status) => Finding::symptom("free_space", text),
-        ..FREE_BYTES_LOW => Finding::hint("free_space", text, "free up space before writes are refused"),
-        _ => Finding::fine("free_space", text),
-    };
-    at(node, vec![finding]).pop()
-}
-
 fn memory(facts: &[&Facts]) -> Option<Finding> {
     let usage = Usage::fullest(facts.iter().map(|node| &node.status))?;
     Some(match usage.is_high() {
@@ -280,6 +266,7 @@ fn eviction(facts: &[&Facts]) -> Option<Finding> {
     Some(match Eviction::of(facts.iter().map(|node| &node.status))? {
         Eviction::Agreed(line) => Finding::fine("evict", line),
         Eviction::Differs(line) => Finding::change("evict", line, cache::ADVICE),
+        Eviction::Mistake(line, advice) => Finding::change("evict", line, advice),
     })
 }
 
@@ -454,6 +441,46 @@ mod tests {
         assert_eq!(with_third("follower", &[]), [(Level::Change, "redeliver", None)]);
         assert_eq!(with_third("follower", &["b", "a"]), []);
         assert_eq!(with_third("learner", &[]), []);
+    }
+
+    #[test]
+    fn small_disk_of_a_voter_gets_a_hint() {
+        let with_third = |role: &str, bytes: u64| {
+            findings(|all| {
+                all[2].status.disk_capacity_bytes = Some(bytes);
+                all[2].status.role = role.into();
+            })
+        };
+        assert_eq!(with_third("follower", 999), [(Level::Hint, "small_disk", Some(3))]);
+        assert_eq!(with_third("follower", 1000), []);
+        assert_eq!(with_third("learner", 999), []);
+    }
+
+    #[test]
+    fn read_replica_above_its_quota_needs_a_change() {
+        let with_quota = |bytes: u64| {
+            findings(|all| {
+                all[2].status.own_quota_bytes = Some(bytes);
+                all[2].status.role = "learner".into();
+            })
+        };
+        assert_eq!(with_quota(798), [(Level::Change, "replica_quota", Some(3))]);
+        assert_eq!(with_quota(799), []);
+    }
+
+    #[test]
+    fn full_disk_counts_the_deletes_that_its_node_has_missed() {
+        let advice = |used_mib: u64| {
+            let mut all = [1, 2].map(node);
+            all[0].status.quota_used_bytes = Some(used_mib << 20);
+            let full = &mut all[1].status;
+            (full.applied, full.free_bytes) = (4_990, 0);
+            (full.quota_used_bytes, full.disk_relief_bytes) = (Some(90 << 20), 30 << 20);
+            let found = examined(all.map(Ok));
+            found.into_iter().find(|found| found.subject == "free_space" && found.node == Some(2)).unwrap().advice
+        };
+        assert!(advice(50).contains("delete about 20 MiB of data, or add 36 MiB"), "{}", advice(50));
+        assert_eq!(advice(30), "");
     }
 
     #[test]

@@ -10,6 +10,7 @@ mod clients;
 mod cluster;
 mod machine;
 mod network;
+mod space;
 
 use super::diagnosis::{self, Diagnosis};
 use super::observe::{Observation, observe};

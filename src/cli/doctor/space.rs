@@ -1,0 +1,62 @@
+//! Examines whether a running node has the disk space for the data, and a read replica the memory.
+
+use super::Finding;
+use crate::cli::diagnosis::disk_reserve;
+use synod_client::status::StatusView;
+use synod_proto::units::round_size;
+
+/// Less free space than this gets a hint, so that the operator can act before writes are refused.
+const FREE_BYTES_LOW: u64 = 1 << 30;
+/// A node that could not measure its disk reports more than this.
+const FREE_BYTES_UNKNOWN: u64 = 1 << 62;
+
+/// `usage` is that of the cluster's current data; `None`: the user may not see it.
+pub(super) fn free_space(status: &StatusView, usage: Option<u64>) -> Finding {
+    let (free, reserve) = (status.free_bytes, disk_reserve(status));
+    let text = format!("{} are free on its disk", round_size(free));
+    let mut finding = match free {
+        FREE_BYTES_UNKNOWN.. => {
+            Finding::hint("free_space", "the free space of its disk is unknown", "check it with df")
+        }
+        _ if free < reserve => Finding::symptom("free_space", text),
+        ..FREE_BYTES_LOW => Finding::hint("free_space", text, "free up space before writes are refused"),
+        _ => Finding::fine("free_space", text),
+    };
+    let excess = usage.unwrap_or(0).saturating_sub(status.disk_relief_bytes);
+    if excess > 0 && status.disk_relief_bytes > 0 {
+        let [delete, add] = [excess, excess.saturating_add(reserve)].map(round_size);
+        finding.advice = format!("for a snapshot that frees it, delete about {delete} of data, or add {add} of space");
+    }
+    finding.at(status.id.into())
+}
+
+/// Only a hint, because the data may never grow to the quota.
+pub(super) fn small_disk(status: &StatusView) -> Option<Finding> {
+    let (capacity, quota) = (status.disk_capacity_bytes?, status.quota_bytes?);
+    // A node that does not know its memory has no quota.
+    if status.is_learner() || capacity >= quota || quota == u64::MAX {
+        return None;
+    }
+    let [held, quota] = [capacity, quota].map(round_size);
+    let mut text = format!("its disk can hold about {held} of data, which is less than the memory quota of {quota}");
+    if let Some(used) = status.quota_used_bytes.filter(|used| *used > capacity) {
+        text += &format!("; the data already takes {}", round_size(used));
+    }
+    if !status.evict.is_empty() {
+        text += &format!("; while it leads, the cache gets only what the other data leaves of those {held}");
+    }
+    let advice = "enlarge the disk, or lower --quota, so that the disk cannot fill up (docs/sizing.md, \"Disk space\")";
+    Some(Finding::hint("small_disk", text, advice).at(status.id.into()))
+}
+
+/// The quota of a read replica limits no write, so nothing else keeps the data within its memory.
+pub(super) fn full_replica(status: &StatusView) -> Option<Finding> {
+    let (used, quota) = (status.quota_used_bytes?, status.own_quota_bytes?);
+    if !status.is_learner() || used <= quota {
+        return None;
+    }
+    let [used, quota] = [used, quota].map(round_size);
+    let text = format!("this read replica holds {used}, above its memory quota of {quota}, and may run out of memory");
+    let advice = "restart it with more memory or a higher --quota; the quota of a read replica limits no write";
+    Some(Finding::change("replica_quota", text, advice).at(status.id.into()))
+}
