@@ -77,6 +77,13 @@ fn laravel_with_a_backlog() {
 }
 
 #[test]
+#[ignore = "needs Symfony: make test-clients"]
+fn symfony_invalidates_the_tags_of_a_full_cache() {
+    let cache = ["--quota", "2MiB", "--evict", "db=1"];
+    run_on(crate::support::start_cluster(3, &[&REDIS_FLAGS[..], &cache].concat()), "symfony_app.php");
+}
+
+#[test]
 #[ignore = "needs redis-py: make test-clients"]
 fn redis_py_caches_and_sends_large_requests() {
     run_patiently("redis_py_app.py");
