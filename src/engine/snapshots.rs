@@ -287,6 +287,10 @@ impl<Fs: Files> Snapshots<Fs> {
     /// Sets whether the disk has space for spare files. They are removed before anything is refused for lack of space
     /// (`full-disk-never-ends-node`).
     pub(super) fn set_room(&mut self, has_room: bool) {
+        // A fast writer would use up the rest of the disk while a postponed snapshot waits, so it is tried again now.
+        if self.retired.has_room() && !has_room {
+            self.not_before = Time::ZERO;
+        }
         self.retired.set_room(has_room);
     }
 

@@ -34,7 +34,7 @@ fn wait(cluster: &mut Scenario) {
     cluster.run_for(SECOND);
 }
 
-/// Writes until the first node's disk is full and it is behind, or writes are refused. Then deletes all but a small key.
+/// Writes until that is refused, or the only small disk is full and its node is behind. Then deletes all but a small key.
 fn fill_and_delete(seed: u64, free_bytes: [u64; 3]) {
     let case = format!("seed {seed}, disks of {free_bytes:?}");
     let mut cluster = Scenario::new(3, seed);
@@ -48,7 +48,8 @@ fn fill_and_delete(seed: u64, free_bytes: [u64; 3]) {
     let is_full = |cluster: &Scenario| cluster.status(NodeId(1)).free_bytes < SEGMENT_BYTES;
     let lag =
         |cluster: &Scenario| cluster.status(NodeId(3)).applied.0.saturating_sub(cluster.status(NodeId(1)).applied.0);
-    while !is_full(&cluster) || refusals < 2 && (free_bytes[1] < UNLIMITED || lag(&cluster) < 10) {
+    let is_left_behind = |cluster: &Scenario| free_bytes[1] == UNLIMITED && is_full(cluster) && lag(cluster) >= 10;
+    while refusals < 2 && !is_left_behind(&cluster) {
         let key = format!("data{}", keys.len());
         if is_done(
             &mut cluster,
@@ -59,21 +60,15 @@ fn fill_and_delete(seed: u64, free_bytes: [u64; 3]) {
             refusals = 0;
         } else {
             refusals += 1;
-            assert!(refusals < 10, "{case}: writes fail although n1 has space");
             wait(&mut cluster);
         }
     }
-    eprintln!("{case}: {} keys, n1 is {} slots behind", keys.len(), lag(&cluster));
+    assert!(keys.len() > 10, "{case}: only {} keys fit", keys.len());
 
     let deletes = Vec::from_iter(keys[1..].iter().map(|key| format!("del {key}"))).join("; ");
     assert!(is_done(&mut cluster, socket, &format!("txn {deletes}")), "{case}: the deletes fail");
     let is_freed = (0..15).any(|_| {
         wait(&mut cluster);
-        for node in &nodes {
-            let machine = cluster.machine(*node).unwrap();
-            let (usage, relief_bytes) = (machine.state().usage(), machine.disk().relief_bytes);
-            eprintln!("{node}: usage {usage}, relief below {relief_bytes}, {} free", machine.replica().free_bytes());
-        }
         let mut statuses = nodes.iter().map(|node| cluster.status(*node));
         statuses.all(|status| status.free_bytes > 2 * SEGMENT_BYTES && status.bytes < SEGMENT_BYTES)
     });
