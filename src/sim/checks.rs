@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `messages`, `elections` | messages between nodes |
 //! | `acceptors` | the promises and votes in memory against those on disk |
+//! | `chosen` | that the disks would report each chosen entry after a restart |
 //! | `chains` | which chains take effect, and that no snapshot ends inside one |
 //! | `configurations` | who votes in which slot |
 //! | `replies`, `reads`, `outcomes` | replies to clients, and what clients conclude from them |
@@ -31,6 +32,7 @@
 
 mod acceptors;
 mod chains;
+mod chosen;
 mod configurations;
 mod costs;
 mod elections;
@@ -98,6 +100,10 @@ pub(super) struct Checks {
     slots: Vec<SlotState>,
     /// End of the chosen prefix.
     chosen_upto: Slot,
+    /// How often the votes at one ballot have chosen a slot, and what that number was when each node last lost its
+    /// durable state.
+    choices: u64,
+    choices_at_loss: BTreeMap<NodeId, u64>,
     configurations: Configurations,
     used: BTreeSet<Ballot>,
     /// Ballots that a node with an old copy has written as used a second time. It cannot know better until it meets a
@@ -125,6 +131,8 @@ pub(super) struct Checks {
     elections: Elections,
     time: TimeCheck,
     void_entries: u64,
+    /// The number of recoveries that have copied a chosen entry at a lower ballot than the one that chose it.
+    stale_copies: u64,
     chains: chains::ChainCounts,
     acknowledged: Acknowledged,
     asked_positions: AskedPositions,
@@ -162,6 +170,8 @@ struct DiskState {
     /// The last record of each slot: the ballot at which it was accepted (zero: learned), and the checksum of the
     /// entry.
     held: BTreeMap<Slot, (Ballot, u32)>,
+    /// The slots with a record that their entry is chosen. A later vote for that entry does not undo it.
+    learned: BTreeSet<Slot>,
     /// Whether the acceptor was compared with `held` since its last start and the last sync.
     is_compared: bool,
     /// See [`Checks::take_recovery`].
@@ -219,6 +229,8 @@ struct Votes {
     ballot: Ballot,
     crc: u32,
     votes: Vec<Vote>,
+    /// `Some(n)`: these votes have a quorum, and made the n-th choice of the run.
+    choice: Option<u64>,
 }
 
 /// A vote: the voter with its generation, and the generations of its peers that it knew.
@@ -276,6 +288,8 @@ impl Checks {
             disks: (0..nodes).map(|_| DiskState::default()).collect(),
             slots: Vec::new(),
             chosen_upto: Slot::ZERO,
+            choices: 0,
+            choices_at_loss: BTreeMap::new(),
             configurations: Configurations::new(nodes),
             used: BTreeSet::new(),
             reused: BTreeSet::new(),
@@ -295,6 +309,7 @@ impl Checks {
             elections: Elections::new(nodes),
             time: TimeCheck::new(nodes),
             void_entries: 0,
+            stale_copies: 0,
             chains: chains::ChainCounts::default(),
             acknowledged: Acknowledged::default(),
             asked_positions: AskedPositions::default(),
@@ -407,6 +422,7 @@ impl Checks {
         counts.marks("chains cut by a switch", self.chains.cut_by_switch);
         counts.marks("a user holds many replies", self.reply_room.large_shares);
         counts.marks("void entries", self.void_entries);
+        counts.marks("recovers a stale copy", self.stale_copies);
         counts.marks("clusters of version 2", u64::from(self.version() == 2));
         counts.marks("clusters of version 3", u64::from(self.version() >= 3));
     }
@@ -474,11 +490,9 @@ impl Checks {
     pub(crate) fn on_sync(&mut self, node: NodeId) -> CheckResult {
         self.disk_mut(node).is_compared = false;
         for record in std::mem::take(&mut self.disk_mut(node).appended) {
-            if let Record::Accepted { slot, ballot, entry } = &record {
-                let disk = self.disk_mut(node);
-                let promised = disk.promised;
-                let is_written_again = disk.held.get(slot) == Some(&(*ballot, entry.crc));
-                if *ballot < promised && !is_written_again {
+            if let Record::Accepted { slot, ballot, .. } = &record {
+                let promised = self.disk_mut(node).promised;
+                if *ballot < promised && !self.is_vote_on_disk(node, &record) {
                     let text = format!("{node} accepts slot {slot} at {ballot}, and has promised {promised}");
                     self.report("never-accept-below-promise", text)?;
                 }
@@ -492,15 +506,35 @@ impl Checks {
                     self.report("use-ballots-once", format!("{node} uses ballot {ballot} a second time"))?;
                 }
             }
-            if let Record::Recovered { config } = record {
-                let recovery = (self.incarnation_of(node), config);
-                // Each checkpoint repeats the record.
-                self.disk_mut(node).has_just_recovered |= self.recoveries.insert(recovery);
-                self.recovered(node);
-            }
             self.on_durable(node, &record)?;
+            match record {
+                Record::Accepted { slot, .. } | Record::Copied { slot, .. } | Record::Learned { slot, .. } => {
+                    self.check_quorums_have(slot)?;
+                }
+                Record::Recovered { config } => self.on_recovered(node, config)?,
+                _ => {}
+            }
         }
         Ok(())
+    }
+
+    /// The record that ends a recovery is durable. Each checkpoint repeats it.
+    fn on_recovered(&mut self, node: NodeId, config: u64) -> CheckResult {
+        self.recovered(node);
+        if !self.recoveries.insert((self.incarnation_of(node), config)) {
+            return Ok(());
+        }
+        self.disk_mut(node).has_just_recovered = true;
+        self.stale_copies += u64::from(self.has_stale_copy(node));
+        self.check_disk_has_chosen(node)
+    }
+
+    /// Whether a record repeats a vote or copy that is durable, as only a repair does.
+    pub(super) fn is_vote_on_disk(&self, node: NodeId, record: &Record) -> bool {
+        let (Record::Accepted { slot, ballot, entry } | Record::Copied { slot, ballot, entry }) = record else {
+            return false;
+        };
+        self.disks[usize::from(node.0) - 1].held.get(slot) == Some(&(*ballot, entry.crc))
     }
 
     /// The current incarnation of a node has recovered. An old copy of its directory may hold the same record from an
@@ -528,6 +562,7 @@ impl Checks {
             }
             Record::Learned { slot, entry } => {
                 disk.held.insert(*slot, (Ballot::ZERO, entry.crc));
+                disk.learned.insert(*slot);
             }
             Record::Copied { slot, ballot, entry } => {
                 disk.promised = disk.promised.max(*ballot);
@@ -564,11 +599,12 @@ impl Checks {
         let quorum = self.configurations.quorum(ballot);
         let voter = self.disk_mut(node);
         let (generation, knows) = (voter.incarnation.generation.max(1), Rc::clone(&voter.knows));
+        let choice = self.choices + 1;
         let disk = self.slot_mut(slot);
         let place = disk.votes.iter().position(|votes| votes.ballot == ballot);
         let place = place.unwrap_or_else(|| {
             let (crc, votes) = (entry.crc, Vec::new());
-            disk.votes.push(Votes { ballot, crc, votes });
+            disk.votes.push(Votes { ballot, crc, votes, choice: None });
             disk.votes.len() - 1
         });
         let votes = &mut disk.votes[place];
@@ -581,10 +617,12 @@ impl Checks {
             return Ok(()); // a restart reads its own votes again
         }
         votes.votes.push(Vote { node, generation, knows });
-        if !votes.hold(quorum) {
+        if votes.choice.is_some() || !votes.hold(quorum) {
             return Ok(());
         }
-        match &disk.chosen {
+        votes.choice = Some(choice);
+        self.choices = choice;
+        match self.chosen(slot) {
             Some((_, chosen)) if chosen.crc == entry.crc && chosen.body == entry.body => Ok(()),
             Some((earlier, chosen)) => {
                 let (chosen, entry) = (narrate::entry(chosen), narrate::entry(entry));
@@ -681,7 +719,7 @@ impl Checks {
                 return fail("synced-records-survive", text);
             }
         }
-        Ok(())
+        self.check_disk_has_chosen(node)
     }
 
     /// A node's directory was replaced by an old copy.
@@ -695,6 +733,7 @@ impl Checks {
         let written = self.disk_mut(node).written;
         *self.disk_mut(node) = DiskState { written, log_growth: LogGrowth::new(written), ..DiskState::default() };
         self.any_state_lost = true;
+        self.choices_at_loss.insert(node, self.choices);
         let incarnations = self.incarnations.get(&node).cloned().unwrap_or_default();
         self.lost_state.insert(node, incarnations);
         // Ballots without a proposal may be used again: no node has accepted anything at them.

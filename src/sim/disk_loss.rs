@@ -20,7 +20,7 @@ use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 
 /// Offset of the first unit in a segment.
-const UNITS_BEGIN: usize = 4096;
+pub(super) const UNITS_BEGIN: usize = 4096;
 /// Maximum number of reads that a transient error makes fail.
 const PASSING_READS_MAX: u64 = 10;
 
@@ -31,6 +31,8 @@ const BACK_US: u64 = 20_000;
 /// Longest time that this node and the leader are cut off from each other afterwards, and the other nodes from the
 /// leader, microseconds.
 const APART_US: u64 = 1_500_000;
+/// Approximate time until a deaf leader is replaced, microseconds.
+const REPLACED_WITHIN_US: u64 = 1_000_000;
 
 /// Whether one more node may lose its durable state.
 fn may_lose_disk(cluster: &Cluster, node: usize) -> bool {
@@ -44,8 +46,8 @@ fn may_lose_disk(cluster: &Cluster, node: usize) -> bool {
     is_well && cluster.are_founders_founded() && checks.intact_voters().into_iter().all(keeps_majority)
 }
 
-/// Flips a bit at rest, in the log or in the newest snapshot. If the node runs, its scrub must find it; if the node
-/// is down, its next start must. The last unit is spared: a start cannot tell damage there from a torn write.
+/// Flips a bit at rest, in the first or last segment or in the newest snapshot. If the node runs, its scrub must find it;
+/// if the node is down, its next start must. The last unit is spared: a start cannot tell damage there from a torn write.
 ///
 /// Half of the time the block becomes unreadable instead: for good, or for a few reads, which is no damage.
 pub(super) fn flip_bit_at_rest(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
@@ -59,10 +61,15 @@ pub(super) fn flip_bit_at_rest(cluster: &mut Cluster, node: usize, rng: &mut Rng
     let sim_node = &mut cluster.nodes[node];
     let names = sim_node.disk.list().unwrap_or_default();
     let newest = names.iter().rfind(|name| snapshot_of(name).is_some());
-    let oldest = names.iter().find(|name| name.ends_with(".log"));
+    // The open votes are in the last segment with units, and the repair must write them again.
+    let has_units = |name: &&String| {
+        segment_of(name)
+            .is_some_and(|segment| last_unit(segment, &sim_node.disk.contents(name).unwrap_or_default()) > 0)
+    };
+    let segment = if rng.bool() { names.iter().find(has_units) } else { names.iter().rfind(has_units) };
     let (Some(name), begin) = (match newest.filter(|_| is_of_snapshot) {
         Some(name) => (Some(name), 0),
-        None => (oldest, UNITS_BEGIN),
+        None => (segment, UNITS_BEGIN),
     }) else {
         return;
     };
@@ -168,8 +175,21 @@ pub(super) fn isolate_leader_with_one(cluster: &mut Cluster, beside: usize, rng:
     cluster.queue.push(at, loses);
 }
 
-/// Empties the directory of the node that alone heard the leader. It restarts soon, and the two stay cut off from
-/// each other.
+/// Makes the leader deaf, so that its successor chooses its open entries again at a higher ballot. `node` then loses its
+/// directory, and the old leader answers the recovery before it has caught up: with votes at the lower ballot.
+pub(super) fn leave_stale_witness(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
+    let Some(leader) = cluster.leader().filter(|leader| *leader != node) else {
+        return;
+    };
+    let at = cluster.time_within(REPLACED_WITHIN_US, rng) + Duration::from_micros(REPLACED_WITHIN_US);
+    for other in (0..cluster.nodes.len()).filter(|other| *other != leader) {
+        cluster.cut(other, leader, at + Duration::from_micros(APART_US));
+    }
+    cluster.queue.push(at, Event::LosesDirectory { node, leader, until: at });
+}
+
+/// Empties the directory of a node that has voted beside the leader. It restarts soon, and the two stay cut off from
+/// each other `until` then.
 pub(super) fn lose_vote(cluster: &mut Cluster, node: usize, leader: usize, until: Time) {
     if cluster.liveness_phase.is_some() || !cluster.nodes[node].is_up() || !may_lose_disk(cluster, node) {
         return;

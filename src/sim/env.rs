@@ -11,11 +11,12 @@ use super::gateway::SimGateway;
 use super::heap::Heap;
 use super::narrate;
 use super::network::Host;
-use super::node::Build;
+use super::node::{Build, LogChanges};
 use super::report::Violation;
 use super::shared::{Shared, counter_of};
 use super::sockets::{Out, Sockets, decode};
 use super::syncs::Syncs;
+use super::thresholds::Crossings;
 use super::transcript::LineKind;
 use super::users::{self, UsersVersion};
 use bytes::Bytes;
@@ -30,6 +31,7 @@ use synod_engine::event::Event;
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{DamageFinding, Input, Machine, Memory, Note, Quota, RequestId};
 use synod_engine::storage::sim::{SimDisk, SimFile};
+use synod_engine::turn::Turn;
 use synod_gateway::{Gateway, Node, Port};
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{Message, NodeId};
@@ -119,6 +121,9 @@ pub(super) struct SimEnvironment {
     clients: BTreeMap<u64, usize>,
     /// Files that the turn has reported as damaged or repaired. The machine may have forgotten them since.
     pub told_of: Vec<String>,
+    pub log_changes: LogChanges,
+    /// `None`: no threshold is lowered.
+    pub crossings: Option<Crossings>,
 }
 
 impl SimEnvironment {
@@ -161,6 +166,8 @@ impl SimEnvironment {
             changed_users: None,
             clients: BTreeMap::new(),
             told_of: Vec::new(),
+            log_changes: LogChanges::default(),
+            crossings: None,
         }
     }
 
@@ -370,6 +377,13 @@ impl SimEnvironment {
         own.map(|local| self.clock.when(local)).chain(self.slow.values().copied()).chain(self.syncs.ends_at()).min()
     }
 
+    /// Counts the lowered thresholds that the last turn has crossed.
+    pub(super) fn count_crossings(&mut self, turn: &Turn<SimDisk>, disk: &SimDisk) {
+        if let Some(crossings) = &mut self.crossings {
+            crossings.on_turn(turn, disk, &mut self.shared.counts.borrow_mut());
+        }
+    }
+
     fn local(&self) -> Time {
         self.clock.at(self.now)
     }
@@ -412,6 +426,11 @@ impl SimEnvironment {
         if inputs[first..].iter().filter_map(TurnInput::as_machine).any(changes_links) {
             self.shared.checks.borrow_mut().on_link_change(self.node);
         }
+        for input in &inputs[first..] {
+            if let (Some(crossings), Some(Input::LinkUp { peer })) = (&mut self.crossings, input.as_machine()) {
+                crossings.on_link_up(*peer, machine.replica());
+            }
+        }
     }
 
     fn take_frames(
@@ -430,6 +449,9 @@ impl SimEnvironment {
                 (Some(from), frame) => {
                     self.heard.insert(from, self.now);
                     self.check_features(role, from, &frame);
+                    if let Some(crossings) = &mut self.crossings {
+                        crossings.on_receive(from, &frame, machine.replica(), self.syncs.ends_at() > Some(self.now));
+                    }
                     if let Frame::Paxos(message) = &frame {
                         self.shared.checks.borrow_mut().on_receive(self.node, from, message);
                     }
@@ -529,6 +551,10 @@ impl SimEnvironment {
         if let Note::DamageFound(DamageFinding { file, .. }) | Note::DamageRepaired { file, .. } = note {
             self.told_of.push(file.clone());
         }
+        self.log_changes.on_note(note);
+        if let Some(crossings) = &mut self.crossings {
+            crossings.on_note(note);
+        }
         let local = self.local();
         let checked = self.shared.checks.borrow_mut().on_note(node, note, now, local);
         self.report(checked);
@@ -595,6 +621,9 @@ impl Environment<SimFile> for SimEnvironment {
         }
         if let Frame::Progress(progress) = &frame {
             self.report(self.quotas.check_report(self.node, progress.quota_bytes));
+        }
+        if let Some(crossings) = &mut self.crossings {
+            crossings.on_send(to, &frame);
         }
         self.sockets.send(to, request_id, &frame);
     }
@@ -669,9 +698,18 @@ impl Environment<SimFile> for SimEnvironment {
             let mut checks = self.shared.checks.borrow_mut();
             checks.on_proposal(*slot, entry, self.quotas.limit(), self.now);
         }
+        if self.shared.checks.borrow().is_vote_on_disk(self.node, record) {
+            self.shared.counts.borrow_mut().mark("writes a vote again");
+            if let Some(crossings) = &mut self.crossings {
+                crossings.on_rewrite();
+            }
+        }
     }
 
     fn appended(&mut self, records: &[Record]) {
+        if let Some(crossings) = &mut self.crossings {
+            crossings.on_append(records);
+        }
         self.shared.checks.borrow_mut().on_append(self.node, records);
     }
 

@@ -77,7 +77,7 @@ pub enum Fault {
     /// The leader reaches only clients, and all other nodes restart at once: they forget the leases that they granted.
     RestartAround,
     /// Only one node hears the leader, and then loses its directory: the leader has counted a vote that no node
-    /// remembers.
+    /// remembers. Or a node loses its directory while a replaced leader still has votes at its old ballot.
     LostVote,
     /// A node restarts as an older build with fewer features, or as the newest.
     OtherBuild,

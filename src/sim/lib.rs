@@ -28,7 +28,7 @@
 //! | `world`, `ending` | the event loop, and a run to its end |
 //! | `cluster`, `node_events`, `connections` | the nodes and their network, on which everything else acts |
 //! | `setup`, `shared` | what a seed draws of them; the checker, counters and transcript that all parts write to |
-//! | `thresholds` | the sizes that a seed lowers, so that small data takes the paths of large data |
+//! | `thresholds` | the sizes that a seed lowers, so that small data takes the paths of large data, and how often it does |
 //! | `node`, `env`, `clock` | one node with its disk, environment and clock |
 //! | `heap` | its real memory |
 //! | `sockets`, `gateway` | its connections with peers, and with clients |
@@ -131,6 +131,7 @@ pub use redis::CLIENTS_MAX as REDIS_CLIENTS_MAX;
 pub use report::{Report, Violation};
 pub use scenario::Scenario;
 pub use service::service_events;
+pub use thresholds::has_lowered_thresholds;
 pub use transcript::{Line, LineKind, Transcript, Transit};
 
 use std::any::Any;

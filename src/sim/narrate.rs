@@ -230,6 +230,8 @@ const NEWER_RULES: &[(&str, &str)] = &[
     ("change-needs-only-majority", "members are changed to replace dead machines, so a change must not wait for them"),
     ("repeat-learns-outcome", "a repeated HTTP write gets the response of its only run"),
     ("evicts-only-the-cache", "queues, sessions and locks rely on their keys, however full the cache is"),
+    ("every-quorum-has-chosen", "after a restart, a quorum that lacks a chosen entry can choose another one"),
+    ("recovered-disk-has-chosen", "a recovered node votes as if it had never lost its disk"),
 ];
 
 /// The rules of release 0.7.0. The length is part of a released type, so a new rule goes into `NEWER_RULES`.

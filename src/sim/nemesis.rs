@@ -20,6 +20,7 @@ use fastrand::Rng;
 use std::time::Duration;
 use synod_engine::machine::{Input, Quota};
 use synod_engine::storage::sim::{Fault as DiskFault, Op as DiskOp};
+use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
 
 /// Longest stall of a connection, microseconds: below the three seconds after which pings close it.
@@ -145,6 +146,10 @@ impl Nemesis {
                 bad_hello::greet_badly(cluster, kind, (node, other), rng)?;
             }
             Fault::RestartAround => restart_around_leader(cluster, rng),
+            // Lessons need the second form.
+            Fault::LostVote if cluster.options.rules == Rules::KEPT && rng.bool() => {
+                disk_loss::leave_stale_witness(cluster, other, rng);
+            }
             Fault::LostVote => disk_loss::isolate_leader_with_one(cluster, other, rng),
             Fault::Duel if node == other => {}
             Fault::Duel => {

@@ -1,6 +1,6 @@
 //! One node of a simulated cluster. Its disk and clocks outlive its process.
 //!
-//! Not here: its build (`builds`), damage to its files (`damage`), why its process ends (`exits`), and a restart on a
+//! Not here: its build (`builds`), damage to its files (`damage`), why its process ends (`exits`), and restarts on a
 //! copy of its directory (`trial_restart`).
 
 mod builds;
@@ -14,6 +14,7 @@ mod trial_restart;
 pub(super) use builds::Build;
 pub(super) use damage::{DirectoryCopy, FlippedBit};
 pub(super) use exits::{Exit, StopCause};
+pub(super) use trial_restart::LogChanges;
 
 use super::checks::KnownQuotas;
 use super::clock::Clock;
@@ -25,6 +26,7 @@ use super::report::Violation;
 use super::shared::Shared;
 use super::sockets::address_of;
 use super::syncs::DiskSpeed;
+use super::thresholds::Crossings;
 use builds::BUILDS;
 use std::time::Duration;
 use synod_engine::machine::{CachePrefix, Machine, Quota, Settings};
@@ -125,7 +127,8 @@ pub(super) struct SimNode {
     pub snapshot_bytes: u64,
     /// The thresholds of its next processes.
     pub thresholds: Thresholds,
-    pace: Pace,
+    /// The pace of the scrub in its next processes.
+    pub pace: Pace,
     /// Failed syncs and writes of the disk before this start.
     failed_before: (u64, u64),
 }
@@ -338,6 +341,9 @@ impl SimNode {
         // In one turn a node reads much less than a segment from a connection.
         process.env.read_bytes = self.segment_bytes as usize / 4;
         process.turn.set_thresholds(self.thresholds);
+        if self.thresholds != Thresholds::REAL {
+            process.env.crossings = Some(Crossings::new(self.thresholds, &self.disk));
+        }
         process.turn.gather_again_after(1);
         if self.never_blocks {
             process.turn.never_block();
@@ -381,6 +387,7 @@ impl SimNode {
         process.env.is_fetching = process.env.heap.is_some() && process.turn.storage_status().fetch.is_some();
         let ran = process.turn.run(&mut process.env);
         process.env.syncs.check_untouched(self.id)?;
+        process.env.count_crossings(&process.turn, &self.disk);
         let (worked, clock) =
             (std::mem::take(&mut process.env.worked), process.turn.machine().clients().service_clock());
         let is_announced = clock.paused(Time(u64::MAX)) > clock.paused(self.clock.at(now));

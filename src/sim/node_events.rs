@@ -103,7 +103,7 @@ impl Cluster {
                 self.nodes[node].forget_repaired_bit();
                 self.nodes[node].check_scrub()?;
             }
-            self.nodes[node].check_restart_after_recovery(&self.shared)?;
+            self.nodes[node].check_trial_restart(&self.shared)?;
             self.check_quorum(node)?;
             let checked = check_read_leases(&self.nodes, self.now);
             self.shared.checks.borrow().unless_ignored(checked)?;
@@ -117,8 +117,9 @@ impl Cluster {
     /// Arms the fault that stops a node while it fetches a snapshot.
     fn arm_stop_in_install(&mut self, node: usize) {
         let sim_node = &mut self.nodes[node];
-        let installs = sim_node.process.as_ref().is_some_and(|process| process.turn.storage_status().fetch.is_some());
-        if installs && let Some(nth) = sim_node.ends_in_install.take() {
+        let installs =
+            || sim_node.process.as_ref().is_some_and(|process| process.turn.storage_status().fetch.is_some());
+        if let Some(nth) = sim_node.ends_in_install.take_if(|_| installs()) {
             sim_node.disk.cut_power_after(nth);
             self.shared.counts.borrow_mut().mark("is to end while it fetches a snapshot");
         }

@@ -9,11 +9,12 @@ pub mod jobs;
 
 use super::client::SimClient;
 use super::connections::shown_by;
+use super::disk_loss::UNITS_BEGIN;
 use super::env::Arrival;
 use super::faults::FaultSet;
 use super::library::start_lanes;
 use super::network::{Conditions, Host};
-use super::node::StopCause;
+use super::node::{FlippedBit, StopCause};
 use super::options::Options;
 use super::prng::Prng;
 use super::queue::Queue;
@@ -23,13 +24,16 @@ use super::transcript::{Line, LineKind, Transcript};
 use super::world::World;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 use synod_engine::machine::{Input, Machine, Settings, Status};
 use synod_engine::storage::Files;
+use synod_engine::storage::scrub::Pace;
 use synod_engine::storage::sim::SimDisk;
+use synod_engine::thresholds::Thresholds;
 use synod_gateway::Port;
 use synod_gateway::monitor::readiness::Readiness;
-use synod_paxos::{MemberRole, NodeId, Role};
+use synod_paxos::{Configuration, MemberRole, NodeId, Role};
 use synod_proto::wire::members::NewMember;
 use synod_proto::wire::{Frame, MembersOp, MembersRequest, Request, RequestOp, frame};
 
@@ -37,6 +41,9 @@ use synod_proto::wire::{Frame, MembersOp, MembersRequest, Request, RequestOp, fr
 const NO_END: Duration = Duration::from_secs(86_400);
 /// Interval between two looks at a condition.
 const LOOK_EVERY: Duration = Duration::from_millis(1);
+/// A client that is served goes on writing while others wait, with pauses of up to this many microseconds. At its full pace,
+/// that would take most of a test's time.
+const SERVED_PAUSE_US: u64 = 50_000;
 
 /// A cluster under the control of a test.
 pub struct Scenario {
@@ -157,13 +164,24 @@ impl Scenario {
         let asked: Vec<usize> =
             (0..self.world.cluster.nodes.len()).filter(|node| self.world.cluster.nodes[*node].is_up()).collect();
         asked.iter().for_each(|client| start_lanes(&mut self.world.cluster, *client));
-        let took = self.run_until(limit, |scenario| {
-            let is_served = |client: &usize| scenario.world.cluster.clients[*client].served >= Some(begun);
-            match by {
+        let usual_pause_us = self.world.cluster.clients[0].mix.pause_us;
+        let took = loop {
+            let clients = &mut self.world.cluster.clients;
+            let is_served = |client: &usize| clients[*client].served >= Some(begun);
+            let is_done = match by {
                 Served::ByAny => asked.iter().any(is_served),
                 Served::ByAll => asked.iter().all(is_served),
+            };
+            let waited = self.world.cluster.now.since(begun);
+            if is_done || waited >= limit {
+                break is_done.then_some(waited);
             }
-        });
+            for client in clients.iter_mut().filter(|client| client.served >= Some(begun)) {
+                client.mix.pause_us = SERVED_PAUSE_US;
+            }
+            self.run_for(LOOK_EVERY);
+        };
+        self.world.cluster.clients.iter_mut().for_each(|client| client.mix.pause_us = usual_pause_us);
         self.stop_clients();
         took
     }
@@ -216,6 +234,12 @@ impl Scenario {
         self.world.cluster.end_process(place(node), StopCause::Killed);
     }
 
+    /// The power of a node fails, and the node starts again at once.
+    pub fn cut_power(&mut self, node: NodeId) {
+        self.world.cluster.end_process(place(node), StopCause::PowerLost);
+        self.start(node);
+    }
+
     /// Begins the clean shutdown of a node's machine, as SIGTERM does.
     pub fn stop(&mut self, node: NodeId) {
         self.deliver(node, Arrival::Input(Box::new(Input::Shutdown)));
@@ -264,6 +288,41 @@ impl Scenario {
         }
     }
 
+    /// Sets the size of a node's new log segments, and the growth of its log between two snapshots, from its next start on.
+    pub fn set_log_sizes(&mut self, node: NodeId, segment_bytes: u32, snapshot_bytes: u64) {
+        let node = &mut self.world.cluster.nodes[place(node)];
+        node.segment_bytes = segment_bytes;
+        node.snapshot_bytes = snapshot_bytes;
+    }
+
+    /// Changes the settings of the nodes that start from now on. Otherwise the seed draws their sizes.
+    pub fn change_settings(&mut self, change: impl Fn(&mut Settings)) {
+        self.world.cluster.nodes.iter_mut().for_each(|node| change(&mut node.settings));
+    }
+
+    /// Sets the thresholds of the nodes that start from now on.
+    pub fn set_thresholds(&mut self, thresholds: Thresholds) {
+        self.world.cluster.nodes.iter_mut().for_each(|node| node.thresholds = thresholds);
+    }
+
+    /// The nodes that start from now on scrub their files at this pace. Otherwise they never do.
+    pub fn set_scrub(&mut self, pace: Pace) {
+        self.world.cluster.nodes.iter_mut().for_each(|node| node.pace = pace);
+    }
+
+    /// Flips a bit in the first unit of a node's oldest segment.
+    ///
+    /// # Panics
+    /// If the node has no log.
+    pub fn damage_log(&mut self, node: NodeId) {
+        let node = &mut self.world.cluster.nodes[place(node)];
+        let mut names = node.disk.list().unwrap_or_default().into_iter();
+        let name = names.find(|name| name.ends_with(".log")).expect("the node has a log");
+        node.disk.flip_bit(&name, UNITS_BEGIN as u64, 0);
+        let byte = node.disk.byte(&name, UNITS_BEGIN as u64);
+        node.flipped_bit = Some(FlippedBit { name, offset: UNITS_BEGIN, byte, passes: node.scrub_passes() });
+    }
+
     /// Sets `--redis-timeout` for the nodes that start from now on.
     pub fn set_redis_timeout(&mut self, timeout: Duration) {
         (self.world.cluster.nodes.iter_mut()).for_each(|node| node.redis_timeout = timeout);
@@ -308,14 +367,23 @@ impl Scenario {
 
     /// Asks the leader to turn a voter into a read replica.
     pub fn demote(&mut self, node: NodeId) {
+        self.change_members((node, MemberRole::Learner), &[]);
+    }
+
+    /// Asks the leader to give one node a role, and to remove others.
+    pub fn change_members(&mut self, (node, role): (NodeId, MemberRole), remove: &[NodeId]) {
         let leader = self.leader().expect("the cluster has a leader");
-        let config = self.world.cluster.shared.checks.borrow().newest_configuration().number;
-        let add = vec![NewMember { node, address: format!("{node}:7001"), role: MemberRole::Learner }];
-        let change = MembersRequest { config, op: MembersOp::Change { add, remove: Vec::new() } };
+        let add = vec![NewMember { node, address: format!("{node}:7001"), role }];
+        let op = MembersOp::Change { add, remove: remove.to_vec() };
+        let change = MembersRequest { config: self.configuration().number, op };
         let request = Frame::Request(Request::without_session(RequestOp::Members(Box::new(change))));
-        let sent =
-            self.world.cluster.send_as_operator(place(leader), "a demotion", frame::encode_to_bytes(&request, 1));
+        let sent = self.world.cluster.send_as_operator(place(leader), "a change", frame::encode_to_bytes(&request, 1));
         self.check(sent);
+    }
+
+    /// The newest configuration that is chosen.
+    pub fn configuration(&self) -> Arc<Configuration> {
+        self.world.cluster.shared.checks.borrow().newest_configuration()
     }
 
     /// The true Unix time in milliseconds.
@@ -445,7 +513,12 @@ impl Scenario {
 
     /// Number of campaigns so far.
     pub fn campaigns(&self) -> u64 {
-        self.world.cluster.shared.counts.borrow().marked("campaigns")
+        self.count("campaigns")
+    }
+
+    /// How often the nodes have done this so far. `synod sim --seed N` prints the names of such events.
+    pub fn count(&self, event: &str) -> u64 {
+        self.world.cluster.shared.counts.borrow().marked(event)
     }
 }
 

@@ -1,12 +1,17 @@
 //! The lowered thresholds that a seed draws, like the knobs of FoundationDB's simulation.
 //!
 //! Each threshold is lowered by itself, because a low one can hide the path behind another. The service phase has the
-//! real ones, because it also checks how long requests take.
+//! real ones, because it also checks how long requests take. `crossings` counts which of them a run reaches.
+
+mod crossings;
+
+pub(super) use crossings::Crossings;
 
 use super::cluster::Cluster;
 use super::faults::FaultSet;
 use super::node::SimNode;
-use super::prng::Stream;
+use super::options::Options as RunOptions;
+use super::prng::{Prng, Stream};
 use fastrand::Rng;
 use std::ops::{RangeInclusive, Shl};
 use synod_engine::machine::Settings;
@@ -18,12 +23,19 @@ use synod_paxos::rules::Rules;
 /// The smallest segment that holds every entry of a run.
 const FIRST_SEGMENT_BYTES: u32 = 16 << 10;
 
-/// Lowers the thresholds in half of the runs that have all kinds of faults and keep all rules. No node has started yet.
+/// Whether a run lowers thresholds. Half of the runs that have all kinds of faults and keep all rules do.
+pub fn has_lowered_thresholds(options: &RunOptions) -> bool {
+    stream_if_lowered(options).is_some()
+}
+
+fn stream_if_lowered(options: &RunOptions) -> Option<Rng> {
+    let mut rng = Prng::new(options.seed).stream(Stream::Settings, 40, 0);
+    (options.faults == FaultSet::ALL && options.rules == Rules::KEPT && !rng.bool()).then_some(rng)
+}
+
+/// Lowers the thresholds, if the seed draws that. No node has started yet.
 pub(super) fn lower(cluster: &mut Cluster) {
-    let mut rng = cluster.prng.stream(Stream::Settings, 40, 0);
-    if cluster.options.faults != FaultSet::ALL || cluster.options.rules != Rules::KEPT || rng.bool() {
-        return;
-    }
+    let Some(mut rng) = stream_if_lowered(&cluster.options) else { return };
     let thresholds = draw(&cluster.nodes[0].settings, &mut rng);
     for node in &mut cluster.nodes {
         node.thresholds = thresholds;
@@ -41,7 +53,7 @@ pub(super) fn count_small_blocks(cluster: &Cluster) {
         let Ok(mut reader) = SnapshotReader::open(&disk, &snapshot_name(slot)) else { continue };
         let has_two_blocks = (0..2).all(|_| matches!(reader.next_block(), Ok(Some(_))));
         if has_two_blocks && reader.at() < BLOCK_BYTES as u64 {
-            cluster.shared.counts.borrow_mut().mark("small snapshot blocks");
+            cluster.shared.counts.borrow_mut().mark("over snapshot_block_bytes");
         }
     }
 }

@@ -35,7 +35,8 @@ impl Checks {
     /// Checks a replica that has started from a copy of a node's directory.
     pub(crate) fn check_restarted_copy(&self, node: NodeId, replica: &Replica) -> CheckResult {
         self.check_promise_is_kept(node, replica)?;
-        self.check_votes_are_kept(node, replica)
+        self.check_votes_are_kept(node, replica)?;
+        self.check_copy_has_chosen(node, replica)
     }
 
     fn check_promise_is_kept(&self, node: NodeId, replica: &Replica) -> CheckResult {

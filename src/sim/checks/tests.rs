@@ -175,3 +175,52 @@ fn the_log_of_a_node_that_keeps_up_does_not_grow_with_time() {
         assert!(most < written, "all that it wrote would be noticed");
     }
 }
+
+/// Three voters. n1 and [`NODE`] have chosen slot 1 at each of these ballots, and `NODE` has then lost its disk.
+fn with_a_lost_vote(ballots: &[Ballot]) -> Checks {
+    let (mut checks, entry) = (Checks::new(3), body::noop(LogTime(0)));
+    for (ballot, node) in ballots.iter().flat_map(|ballot| [(*ballot, NodeId(1)), (*ballot, NODE)]) {
+        checks.on_append(node, &[Record::Accepted { slot: Slot(1), ballot, entry: entry.clone() }]);
+        checks.on_sync(node).expect("a vote breaks no rule");
+    }
+    checks.on_disk_loss(NODE);
+    syncs(&mut checks, &[life(2)]);
+    checks
+}
+
+#[test]
+fn recovery_must_restore_a_chosen_entry_at_its_ballot_or_as_chosen() {
+    let (slot, entry) = (Slot(1), body::noop(LogTime(0)));
+    let [lower, chosen_at] = [1, 2].map(|round| Ballot { round, node: NodeId(1) });
+    let copy = |ballot| Record::Copied { slot, ballot, entry: entry.clone() };
+    let learned = Record::Learned { slot, entry: entry.clone() };
+    let other_entry = Record::Copied { slot, ballot: chosen_at, entry: body::noop(LogTime(1)) };
+    for (records, is_enough) in [
+        (vec![], false),
+        (vec![copy(lower)], false),
+        (vec![other_entry], false),
+        (vec![Record::ChosenUpto(slot)], false),
+        (vec![copy(chosen_at)], true),
+        (vec![copy(lower), Record::ChosenUpto(slot)], true),
+        (vec![learned, copy(lower)], true),
+        (vec![Record::Installed { slot }], true),
+    ] {
+        for (ignored, rule) in
+            [("", "recovered-disk-has-chosen"), ("recovered-disk-has-chosen", "every-quorum-has-chosen")]
+        {
+            let mut checks = with_a_lost_vote(&[lower, chosen_at]).ignoring(&[ignored.into()].into());
+            syncs(&mut checks, &records);
+            checks.on_append(NODE, &[Record::Recovered { config: 1 }]);
+            let broken = checks.on_sync(NODE).err().map(|violation| violation.rule);
+            assert_eq!(broken, (!is_enough).then_some(rule), "{records:?}");
+        }
+    }
+}
+
+#[test]
+fn a_vote_for_another_entry_must_not_leave_a_quorum_without_the_chosen_one() {
+    let mut checks = with_a_lost_vote(&[Ballot { round: 1, node: NodeId(1) }]);
+    let (ballot, entry) = (Ballot { round: 2, node: NodeId(3) }, body::noop(LogTime(1)));
+    checks.on_append(NodeId(1), &[Record::Accepted { slot: Slot(1), ballot, entry }]);
+    assert_eq!(checks.on_sync(NodeId(1)).expect_err("n1 and n3 lack it").rule, "every-quorum-has-chosen");
+}

@@ -225,6 +225,8 @@ pub const LESSONS: [Lesson; 29] = [
         faults: &[Fault::EmptyDirectory, Fault::CutOneWay, Fault::Kill, Fault::Loss],
         fault_seconds: 10,
         overlook: &[
+            "recovered-disk-has-chosen",
+            "every-quorum-has-chosen",
             "use-ballots-once",
             "log-time-never-falls",
             "promise-survives-restart",
