@@ -53,6 +53,7 @@
 ##   make test-checker                                  the unit tests of the linearizability checker
 ##   make test-unit PACKAGES="gateway node" [FILTER=word]   the unit tests of these packages of src/
 ##   make lint-apps                                     Ruff, ESLint and RuboCop on the job applications of test-clients
+##   make seeds                                         choose the simulator's seeds for `make test` again
 ##   make scripts                                       record the golden scripts again; review the diff
 ##   make learn-paxos                                   record the story and the lessons in docs/learn-paxos.html again
 ##   make redis-recordings [REDIS_SERVER=...]           record the answers of redis-server 7.2 again; review the diff
@@ -463,6 +464,11 @@ check-package:
 check-macos:
 	CC_aarch64_apple_darwin=true CXX_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true \
 		$(CARGO) check --locked --target aarch64-apple-darwin
+
+.PHONY: seeds
+seeds:
+	RECORD=1 $(TEST) --test all sim::seeds::
+	git --no-pager diff --stat tests/sim/seeds.txt
 
 scripts:
 	RECORD=1 $(TEST) --test all scripts::

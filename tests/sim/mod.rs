@@ -1,15 +1,19 @@
-//! Simulated clusters under all faults, with a few fixed seeds and a new one in each run. `make sim` runs more.
+//! Simulated clusters under all faults, with a few chosen seeds (`seeds`) and a new one in each run. `make sim` runs more.
 
 mod cache;
 mod full_disks;
 mod jobs;
 mod lessons;
 mod liveness;
+mod members;
+mod open_votes;
 mod playground;
 mod pubsub;
 mod read_leases;
 mod scripts;
+mod seeds;
 mod stalls;
+mod transfers;
 mod wake_ups;
 
 use std::collections::BTreeMap;
@@ -24,7 +28,7 @@ use synod_sim::{self as sim, Fault, FaultSet, Options, Report, Scenario, Transcr
 
 fn run(options: &Options) -> Report {
     let seed = options.seed;
-    eprintln!("seed {seed}: make sim SEED={seed}");
+    eprintln!("seed {seed}: {}", options.command());
     let report =
         sim::run(options, &Transcript::default()).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     eprintln!("seed {seed}: digest {:016x}", report.digest);
@@ -94,7 +98,9 @@ const EVENTS: &[&str] = &[
     "files deleted",
     "log zeroed",
     "restarts with copies",
-    "small snapshot blocks",
+    "truncates while behind",
+    "writes a vote again",
+    "over snapshot_block_bytes",
 ];
 
 /// The limits that every ordinary run must reach.
@@ -130,7 +136,7 @@ fn missed_limits(counts: &Counts) -> Vec<&'static str> {
 #[test]
 fn under_all_faults_no_rule_is_broken_and_every_request_is_served_in_the_end() {
     let soak = std::env::var("SEEDS").ok();
-    let seeds = soak.as_ref().map_or(2, |seeds| seeds.parse().expect("SEEDS is a number"));
+    let seeds = soak.as_ref().map_or(0, |seeds| seeds.parse().expect("SEEDS is a number"));
     let fresh = u64::from(fresh_seed());
     let mut total = Counts::default();
     let mut digests = BTreeMap::new();
@@ -263,25 +269,6 @@ fn after_every_refusal_on_every_port_a_connection_is_as_good_as_new() {
         missing(&total).is_empty()
     });
     assert!(is_covered, "these never happened: {:?}", missing(&total));
-}
-
-#[test]
-fn leases_end_whole_and_never_early_beside_programs_and_watches() {
-    let events = EVENTS.iter().filter(|event| event.contains("lease") && !event.contains("eviction"));
-    let mut total = Counts::default();
-    let is_reached = (2..=13).any(|seed| {
-        let options = Options {
-            leases: Some(true),
-            service: Some(false),
-            nodes: Some(3),
-            watchers: Some(1),
-            fault_duration: Duration::from_secs(8),
-            ..Options::new(seed)
-        };
-        total += &run(&options).counts;
-        events.clone().all(|event| total.marked(event) > 0)
-    });
-    assert!(is_reached, "{total:?}");
 }
 
 /// These seeds draw such small entries that most writes are chains, and an α that is about as long as one.

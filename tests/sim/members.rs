@@ -1,0 +1,91 @@
+//! A change with a new voter takes two configurations, and a voter may fail between them.
+
+use std::time::Duration;
+use synod_paxos::{Member, MemberRole, NodeId};
+use synod_sim::Scenario;
+use synod_sim::scenario::Served;
+
+const SECOND: Duration = Duration::from_secs(1);
+const PATIENCE: Duration = Duration::from_secs(20);
+/// Longer than a new voter needs to catch up, and to stay current for the three seconds before its promotion.
+const PROMOTED_WITHIN: Duration = Duration::from_secs(8);
+
+#[derive(Clone, Copy, Debug)]
+enum Failure {
+    Kill,
+    Partition,
+    HangingDisk,
+}
+
+/// The three old voters, by their place after the leader of the first step.
+const LEADER: usize = 0;
+const ONE: usize = 1;
+const OTHER: usize = 2;
+
+/// Repeats a change until it is chosen: the leader refuses it until the voters have reported their progress.
+fn request(cluster: &mut Scenario, add: (NodeId, MemberRole), remove: &[NodeId]) {
+    let before = cluster.configuration().number;
+    let is_chosen = (0..20).any(|_| {
+        cluster.change_members(add, remove);
+        cluster.run_until(SECOND / 2, |cluster| cluster.configuration().number > before).is_some()
+    });
+    assert!(is_chosen, "the leader refuses to add {add:?} and to remove {remove:?}");
+    cluster.run_for(SECOND / 2);
+}
+
+fn is_complete(cluster: &Scenario) -> bool {
+    !cluster.configuration().members.iter().any(Member::is_changing)
+}
+
+/// Three voters begin to add a fourth, and to remove some of themselves. The new node is down, so the change waits. One old
+/// voter then fails, and the new node starts.
+fn fail_between_the_steps(seed: u64, removed: &[usize], failing: usize, failure: Failure) {
+    let name = format!("seed {seed}, removed {removed:?}, {failure:?} of {failing}");
+    eprintln!("{name}");
+    let mut cluster = Scenario::new(4, seed);
+    cluster.run_for(SECOND);
+    assert!(cluster.served(Served::ByAll, PATIENCE).is_some(), "{name}");
+    let leader = cluster.leader().expect("there is no fault");
+    let [old @ .., new] = [0, 1, 2, 3].map(|next| NodeId((leader.0 - 1 + next) % 4 + 1));
+    request(&mut cluster, (new, MemberRole::Learner), &[]);
+    cluster.kill(new);
+    request(&mut cluster, (new, MemberRole::Voter), &Vec::from_iter(removed.iter().map(|place| old[*place])));
+    assert!(!is_complete(&cluster), "{name}: a node that is down has become a voter");
+
+    let hangs_for = SECOND + PROMOTED_WITHIN + SECOND;
+    match failure {
+        Failure::Kill => cluster.kill(old[failing]),
+        Failure::Partition => cluster.isolate(old[failing]),
+        Failure::HangingDisk => cluster.hang_disk(old[failing], hangs_for),
+    }
+    assert!(cluster.served(Served::ByAny, PATIENCE).is_some(), "{name}");
+    cluster.run_for(SECOND);
+    cluster.start(new);
+    let future_voters = 4 - removed.len();
+    let healthy = future_voters - usize::from(!removed.contains(&failing));
+    let is_finished = cluster.run_until(PROMOTED_WITHIN, is_complete).is_some();
+    assert_eq!(is_finished, 2 * healthy > future_voters, "{name}: change-needs-current-majority");
+    assert!(cluster.served(Served::ByAny, 3 * SECOND).is_some(), "{name}: the cluster has stopped");
+
+    cluster.heal();
+    cluster.start(old[failing]);
+    assert!(cluster.run_until(PATIENCE, is_complete).is_some(), "{name}: the change never finishes");
+    assert!(cluster.served(Served::ByAny, PATIENCE).is_some(), "{name}");
+}
+
+/// The future voters are the new node and the failing one, so they would have no quorum.
+#[test]
+fn change_waits_while_a_needed_voter_is_unhealthy() {
+    for (seed, failure) in (1..).zip([Failure::Kill, Failure::Partition, Failure::HangingDisk]) {
+        fail_between_the_steps(seed, &[LEADER, OTHER], ONE, failure);
+    }
+    fail_between_the_steps(4, &[ONE, OTHER], LEADER, Failure::Kill);
+}
+
+#[test]
+fn change_finishes_without_a_voter_that_it_does_not_need() {
+    fail_between_the_steps(5, &[ONE], ONE, Failure::Kill);
+    fail_between_the_steps(6, &[ONE], OTHER, Failure::Partition);
+    fail_between_the_steps(7, &[ONE], LEADER, Failure::Kill);
+    fail_between_the_steps(8, &[LEADER, ONE], ONE, Failure::HangingDisk);
+}
