@@ -32,7 +32,9 @@ const BACK_US: u64 = 20_000;
 /// leader, microseconds.
 const APART_US: u64 = 1_500_000;
 /// Approximate time until a deaf leader is replaced, microseconds.
-const REPLACED_WITHIN_US: u64 = 1_000_000;
+const REPLACED_WITHIN_US: u64 = 800_000;
+/// How long that leader stays deaf after the loss of the directory.
+const STALE_FOR: Duration = Duration::from_secs(3);
 
 /// Whether one more node may lose its durable state.
 fn may_lose_disk(cluster: &Cluster, node: usize) -> bool {
@@ -176,20 +178,23 @@ pub(super) fn isolate_leader_with_one(cluster: &mut Cluster, beside: usize, rng:
 }
 
 /// Makes the leader deaf, so that its successor chooses its open entries again at a higher ballot. `node` then loses its
-/// directory, and the old leader answers the recovery before it has caught up: with votes at the lower ballot.
+/// directory, and the old leader answers the recovery before it has caught up: with votes at the lower ballot. Meanwhile
+/// `node` is cut off from a third one, which could otherwise send it the chosen entries first.
 pub(super) fn leave_stale_witness(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
-    let Some(leader) = cluster.leader().filter(|leader| *leader != node) else {
-        return;
-    };
-    let at = cluster.time_within(REPLACED_WITHIN_US, rng) + Duration::from_micros(REPLACED_WITHIN_US);
-    for other in (0..cluster.nodes.len()).filter(|other| *other != leader) {
-        cluster.cut(other, leader, at + Duration::from_micros(APART_US));
+    let Some(leader) = cluster.leader() else { return };
+    let mut followers = Vec::from_iter((0..cluster.nodes.len()).filter(|other| *other != leader));
+    let turn = followers.iter().position(|follower| *follower == node).unwrap_or(0);
+    followers.rotate_left(turn);
+    let [node, third, ..] = followers[..] else { return };
+    let at = cluster.time_within(REPLACED_WITHIN_US / 2, rng) + Duration::from_micros(REPLACED_WITHIN_US);
+    for other in followers {
+        cluster.cut(other, leader, if other == node { at } else { at + STALE_FOR });
     }
-    cluster.queue.push(at, Event::LosesDirectory { node, leader, until: at });
+    let until = at + Duration::from_micros(REPLACED_WITHIN_US);
+    cluster.queue.push(at, Event::LosesDirectory { node, leader: third, until });
 }
 
-/// Empties the directory of a node that has voted beside the leader. It restarts soon, and the two stay cut off from
-/// each other `until` then.
+/// Empties the directory of a voter. It restarts soon, and stays cut off from `leader` `until` then.
 pub(super) fn lose_vote(cluster: &mut Cluster, node: usize, leader: usize, until: Time) {
     if cluster.liveness_phase.is_some() || !cluster.nodes[node].is_up() || !may_lose_disk(cluster, node) {
         return;
