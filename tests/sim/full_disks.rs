@@ -51,12 +51,9 @@ fn fill_and_delete(seed: u64, free_bytes: [u64; 3]) {
     let is_left_behind = |cluster: &Scenario| free_bytes[1] == UNLIMITED && is_full(cluster) && lag(cluster) >= 10;
     while refusals < 2 && !is_left_behind(&cluster) {
         let key = format!("data{}", keys.len());
-        if is_done(
-            &mut cluster,
-            socket,
-            &format!("put {key} {key}{}", "x".repeat(if keys.is_empty() { 3 } else { VALUE_BYTES })),
-        ) {
-            keys.push(key);
+        let put = format!("put {key} {key}{}", "x".repeat(if keys.is_empty() { 3 } else { VALUE_BYTES }));
+        keys.push(key); // a put that times out may still take effect
+        if is_done(&mut cluster, socket, &put) {
             refusals = 0;
         } else {
             refusals += 1;
