@@ -14,7 +14,8 @@
 //! completed; so one client at a time may complete its request, whose deadline still applies. At the limit, no other
 //! client is read, and no further one is chosen while replies alone fill it. A request of known length gets all its memory
 //! at once, and is then always read. That memory brings the sum near the limit, but only what has arrived brings it to the
-//! limit, so that slow uploads do not stop small requests. `waiting-client-is-read-again`: a client that waits for memory is read again when there is some.
+//! limit, so that slow uploads do not stop small requests. Near the limit, even a short unfinished request has a deadline,
+//! so that many of them cannot hold the memory for ever. `waiting-client-is-read-again`: a client that waits for memory is read again when there is some.
 //!
 //! Peers are always read, because their frames free memory. Each has its own limits, and their bytes count, too.
 
@@ -50,6 +51,18 @@ pub enum Pressure {
     High,
     /// They hold all of it.
     Full,
+}
+
+/// How much of its next request a client has sent.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Begun {
+    Nothing,
+    /// No more than a person would type. The client is read up to the limit, because the request may be nearly complete.
+    Short,
+    /// `missing`: the bytes of the rest; 0 if that is not known.
+    Long {
+        missing: usize,
+    },
 }
 
 /// The sums over all connections, and the clients that wait for memory.
@@ -123,7 +136,7 @@ impl Budget {
     }
 
     /// Whether the rest is reserved for small requests and for the one large request that may be completed.
-    fn is_nearly_full(&self) -> bool {
+    pub(crate) fn is_nearly_full(&self) -> bool {
         self.total() + self.held.unused + FRAME_BYTES_MAX >= self.bytes_max / 8 * 7
     }
 
@@ -161,15 +174,18 @@ impl Budget {
         (self.bytes_max / 4 * 3).saturating_sub(self.outgoing())
     }
 
-    /// How many bytes may be read from a client now. `missing`: the rest of its unfinished request, if it has one.
-    /// `None`: it waits for memory.
-    pub(crate) fn read_allowance(&mut self, id: u64, missing: Option<usize>) -> Option<usize> {
-        match missing {
-            Some(missing) if id == self.favoured => return Some(missing.max(SMALL_READ_BYTES)),
-            _ if self.is_full() => self.stall(id),
+    /// How many bytes may be read from a client now. `None`: it waits for memory.
+    pub(crate) fn read_allowance(&mut self, id: u64, begun: Begun) -> Option<usize> {
+        match begun {
             _ if !self.is_nearly_full() => return Some(READ_BUDGET_BYTES),
-            Some(_) => drop(self.unfinished.insert(id)),
-            None => return Some(SMALL_READ_BYTES),
+            Begun::Long { missing } if self.waits_for(id) => return Some(missing.max(SMALL_READ_BYTES)),
+            Begun::Long { .. } => drop(self.unfinished.insert(id)),
+            _ if !self.is_full() || self.waits_for(id) => return Some(SMALL_READ_BYTES),
+            Begun::Short => {
+                self.unfinished.insert(id);
+                self.stall(id);
+            }
+            Begun::Nothing => self.stall(id),
         }
         None
     }
@@ -182,13 +198,13 @@ impl Budget {
     /// Records whether a client is in the middle of sending a request.
     pub(crate) fn note_receiving(&mut self, id: u64, is_receiving: bool) {
         if id == self.favoured {
-            self.is_favoured_receiving = is_receiving;
+            self.is_favoured_receiving &= is_receiving;
         }
     }
 
-    /// Whether this client was the last that was allowed to complete a request near the limit.
-    pub(crate) fn is_favoured(&self, id: u64) -> bool {
-        id == self.favoured
+    /// Whether this is the one client that may complete its request now.
+    pub(crate) fn waits_for(&self, id: u64) -> bool {
+        id == self.favoured && self.is_favoured_receiving
     }
 
     /// Whether the next client may complete its request. A completed request counts like a reply until it is answered.
@@ -198,7 +214,7 @@ impl Budget {
 
     /// Number of clients that are not read because of the limit.
     pub(crate) fn stalled(&self) -> usize {
-        self.stalled.len() + self.unfinished.len()
+        self.stalled.union(&self.unfinished).count()
     }
 
     /// Removes a client that has closed.
@@ -220,6 +236,7 @@ impl Budget {
         let mut resumed = BTreeSet::new();
         if !self.is_full() {
             resumed.append(&mut self.stalled);
+            self.unfinished.retain(|id| !resumed.contains(id));
         }
         if !self.is_nearly_full() {
             resumed.append(&mut self.unfinished);

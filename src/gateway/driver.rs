@@ -199,10 +199,11 @@ impl Driver<'_> {
             return [Some(until), None, None, None];
         }
         let output = client.buffers.output_deadline();
-        // A Redis client may pause between two words of a command, unless other clients wait for it.
+        // A client may pause in a short line or between two words of a Redis command, unless others need its memory.
         let is_timed = || {
+            let budget = &self.context.shared.budget;
             client.buffers.input.len() > client.limits.typed_bytes
-                || (client.has_unfinished_request() && self.context.shared.budget.is_favoured(client.id))
+                || (self.is_receiving() && (budget.is_nearly_full() || budget.waits_for(client.id)))
         };
         let request = client.buffers.frame_deadline();
         [
@@ -211,6 +212,12 @@ impl Driver<'_> {
             output.and_then(|deadline| Some(deadline + self.session.reader_patience()?)),
             request.filter(|_| !client.is_paused && is_timed()),
         ]
+    }
+
+    /// Whether the session waits for the rest of a request.
+    fn is_receiving(&self) -> bool {
+        let client = &self.context.client;
+        client.buffers.held_bytes() > 0 && !client.is_paused && !self.session.holds_request()
     }
 
     /// The connection's time in the timer queue has come.
@@ -280,10 +287,10 @@ impl Driver<'_> {
         self.context.client.buffers.free_spent_input(); // a paused client is not settled
         self.count_memory();
         let deadline = earliest(self.deadlines());
+        let is_receiving = self.is_receiving();
         let Context { client, shared, now, .. } = &mut self.context;
         shared.timers.arm(client.id, &mut client.timer, deadline);
         forget_stalls(client, &**self.session, || shared.service_clock.read(*now));
-        let is_receiving = !client.is_paused && client.has_unfinished_request();
         shared.budget.note_receiving(client.id, is_receiving);
         // With earlier output, the write is pending already, or the socket reports when it accepts more.
         if !had_output && client.unsent_bytes() > 0 {

@@ -1,7 +1,7 @@
 //! The interface of the gateway, for the event loop and the simulator.
 
 use crate::access::{Right, Users};
-use crate::budget::{Budget, Held, Pressure};
+use crate::budget::{Begun, Budget, Held, Pressure};
 use crate::buffers::Buffers;
 use crate::client::{Client, State};
 use crate::config::Config;
@@ -309,13 +309,18 @@ impl Gateway {
 
     /// How many bytes may be read from a socket in this turn. `None`: it waits for memory, until an [`Action::Read`].
     pub fn read_allowance(&mut self, id: u64) -> Option<usize> {
-        let client = self.table.client(id)?;
+        let Connection { client, session } = self.table.get_mut(id)?;
         if client.buffers.has_space_for_rest() && client.buffers.unused_bytes() > 0 {
             return Some(client.buffers.missing().min(READ_BUDGET_BYTES));
         }
-        let missing = client.has_unfinished_request().then(|| client.buffers.missing());
+        let begun = match client.buffers.held_bytes() {
+            0 => Begun::Nothing,
+            _ if client.has_unfinished_request() => Begun::Long { missing: client.buffers.missing() },
+            _ if session.holds_request() => Begun::Nothing, // reading ahead of a blocked command frees no memory
+            _ => Begun::Short,
+        };
         let reserved = client.limits.reserved_read_bytes;
-        reserved.or_else(|| self.shared.budget.read_allowance(id, missing))
+        reserved.or_else(|| self.shared.budget.read_allowance(id, begun))
     }
 
     /// The owner has stopped reading a socket for this turn. `is_left`: the socket may have more.

@@ -7,7 +7,7 @@ mod output;
 
 pub use output::{Flush, Output};
 
-use crate::limits::{FRAME_PROGRESS_BYTES, FRAME_TIMEOUT, SLOW_READER_TIMEOUT, TYPED_BYTES_MAX};
+use crate::limits::{FRAME_PROGRESS_BYTES, FRAME_TIMEOUT, SLOW_READER_TIMEOUT};
 use bytes::BytesMut;
 use synod_paxos::time::Time;
 
@@ -47,6 +47,9 @@ impl Buffers {
 
     /// Appends received bytes.
     pub fn append(&mut self, bytes: &[u8]) {
+        if self.input.is_empty() {
+            self.unfinished_since = None; // each word of a Redis command has a deadline of its own
+        }
         // Memory for all of a long frame at once, so that its first bytes are not copied again with each read.
         let expected = if self.missing > 0 { self.missing } else { self.kept_bytes };
         self.input.reserve(bytes.len().max(expected));
@@ -66,7 +69,7 @@ impl Buffers {
     pub fn settle(&mut self, now: Time, missing: usize) {
         self.missing = missing;
         self.free_spent_input();
-        if self.input.is_empty() && self.parsed_bytes <= TYPED_BYTES_MAX {
+        if self.held_bytes() == 0 {
             self.unfinished_since = None;
         } else if self.unfinished_since.is_none() || self.received - self.unfinished_at >= FRAME_PROGRESS_BYTES as u64 {
             (self.unfinished_since, self.unfinished_at) = (Some(now), self.received);

@@ -41,10 +41,10 @@ fn many_words() -> Vec<u8> {
     resp(&[&["RPUSH", "k"], &[word.as_str(); 50][..]].concat())
 }
 
-fn begin(port: Port, write: Vec<u8>) -> (Bench, Vec<Upload>) {
+fn begin(port: Port, write: Vec<u8>, clients: usize) -> (Bench, Vec<Upload>) {
     let mut bench = Bench::with(None, |config| config.api_listen = Some(String::new()));
     let write = Bytes::from(write);
-    let uploads = (0..CLIENTS).map(|_| Upload { id: bench.connect(port, "alice"), rest: write.clone() }).collect();
+    let uploads = (0..clients).map(|_| Upload { id: bench.connect(port, "alice"), rest: write.clone() }).collect();
     (bench, uploads)
 }
 
@@ -63,7 +63,7 @@ fn turn(bench: &mut Bench, uploads: &mut [Upload], piece_bytes: usize, kept_byte
 fn slow_uploads_stay_within_the_limit_on_every_port() {
     for (port, write) in writes() {
         let length = write.len();
-        let (mut bench, mut uploads) = begin(port, write);
+        let (mut bench, mut uploads) = begin(port, write, CLIENTS);
         // The first pieces announce the size. Later ones bring all but the end.
         for kept_bytes in [length - 80_000, 1] {
             (0..100).for_each(|_| turn(&mut bench, &mut uploads, 20_000, kept_bytes));
@@ -95,21 +95,47 @@ fn slow_uploads_stay_within_the_limit_on_every_port() {
 
 #[test]
 fn commands_that_wait_for_a_slow_cluster_stop_further_uploads() {
-    let (mut bench, mut uploads) = begin(Port::Redis, resp(&["SET", "k", &"v".repeat(VALUE_BYTES)]));
+    let (mut bench, mut uploads) = begin(Port::Redis, resp(&["SET", "k", &"v".repeat(VALUE_BYTES)]), CLIENTS);
     (0..1_000).for_each(|_| turn(&mut bench, &mut uploads, 70_000, 0));
     let received = uploads.iter().filter(|upload| upload.rest.is_empty()).count();
     assert!((1..=BUDGET_BYTES / VALUE_BYTES + 1).contains(&received), "{received} commands");
 }
 
 #[test]
-fn a_pause_between_two_words_ends_a_connection_only_if_others_wait_for_it() {
+fn a_pause_between_two_words_ends_a_connection_only_near_the_limit() {
     for is_crowded in [false, true] {
-        let (mut bench, mut uploads) = begin(Port::Redis, many_words());
-        let uploads = &mut uploads[..1];
-        turn(&mut bench, uploads, 200_000, 0);
+        let (mut bench, mut uploads) = begin(Port::Redis, many_words(), 1);
+        turn(&mut bench, &mut uploads, 200_000, 0);
         bench.hold(if is_crowded { 5 << 20 } else { 0 });
-        (0..2).for_each(|_| turn(&mut bench, uploads, 1_000, 0));
+        (0..2).for_each(|_| turn(&mut bench, &mut uploads, 1_000, 0));
         bench.pass(FRAME_TIMEOUT);
         assert_eq!(bench.text(uploads[0].id).contains("not finished in time"), is_crowded);
     }
+}
+
+/// Clients whose short beginnings of a command fill the whole limit.
+fn filled_by_short_beginnings() -> (Bench, Vec<Upload>) {
+    let (mut bench, mut uploads) = begin(Port::Redis, resp(&["ECHO", &"v".repeat(60_000)]), 200);
+    (0..15).for_each(|_| turn(&mut bench, &mut uploads, usize::MAX, 10_000));
+    assert!(bench.gateway.budget().is_full());
+    (bench, uploads)
+}
+
+#[test]
+fn short_beginnings_that_fill_the_limit_are_completed() {
+    let (mut bench, mut uploads) = filled_by_short_beginnings();
+    let mut answered = 0;
+    for _ in 0..200 {
+        turn(&mut bench, &mut uploads, usize::MAX, 0);
+        answered += uploads.iter().filter(|upload| bench.output(upload.id).starts_with(b"$60000")).count();
+    }
+    assert_eq!(answered, uploads.len());
+}
+
+#[test]
+fn short_beginnings_that_fall_silent_do_not_hold_the_memory() {
+    let (mut bench, _) = filled_by_short_beginnings();
+    bench.pass(FRAME_TIMEOUT);
+    let next = bench.connect(Port::Redis, "alice");
+    assert!(bench.gateway.read_allowance(next).is_some());
 }
