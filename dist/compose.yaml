@@ -78,7 +78,8 @@ services:
           for folder in *Z-*-*; do id=$${folder#*-}; done
           if [ -d "$$folder" ]; then
             echo "$${id%-*}" >$$record
-            echo "ARCHIVE_DIR has an archive of cluster $${id%-*}. To begin with an empty store, first move it away." >&2
+            echo "ARCHIVE_DIR has an archive of cluster $${id%-*}. To begin with an empty store, move it away," \
+              "and run 'docker compose down --volumes'." >&2
           fi
         fi
         exec synod init --record=$$record --timeout=10m "$$@"
@@ -102,7 +103,7 @@ services:
     <<: *command
     profiles: [archive]
     entrypoint: [synod]
-    command: [archive, /var/lib/synod/archive, "--keep=${ARCHIVE_KEEP:-}"]
+    command: archive /var/lib/synod/archive ${ARCHIVE_KEEP:+--keep=}${ARCHIVE_KEEP:-}
     healthcheck: # a subfolder gets a file at least once a minute. Without a check, `up --wait` of Compose 2 fails
       test: [CMD-SHELL, "find /var/lib/synod/archive -maxdepth 1 -name '*Z-*' -mmin -5 | grep -q ."]
       interval: 5s

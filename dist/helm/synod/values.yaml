@@ -98,8 +98,8 @@ backup:
 archive:
   # Run `synod archive`, which copies the log continuously, so that any moment can be restored.
   enabled: false
-  # How far back the archive reaches, in days (14d) or hours (36h).
-  keep: 14d
+  # How far back the archive reaches, in days (14d) or hours (36h). Empty: 14 days, or what an earlier value has kept.
+  keep: ""
   # The chart creates a volume claim, which `helm uninstall` does not delete, unless you name an existing one.
   existingClaim: ""
   size: 50Gi

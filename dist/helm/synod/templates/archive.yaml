@@ -26,7 +26,7 @@ spec:
           resources:
             requests: { cpu: 50m, memory: 64Mi }
             limits: { memory: {{ .Values.memory }} }
-          command: [synod, archive, /archive, --keep={{ .Values.archive.keep | default "14d" }}]
+          command: [synod, archive, /archive{{ with .Values.archive.keep }}, --keep={{ . }}{{ end }}]
           env:
             {{- include "synod.clientEnv" . | nindent 12 }}
           volumeMounts:
