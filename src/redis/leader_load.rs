@@ -4,7 +4,7 @@
 //! version. So a node before 0.9.0 changes nothing and answers *exists* or *not found*, and the client can do without.
 //!
 //! The kind of a hash, set or sorted set adds the elements that the key lacks, and that of a list pushes all of them at the
-//! right end. The other kinds are below.
+//! right end. With a TTL, one more reply follows. The other kinds are below.
 
 use crate::DATE_MS_MAX;
 use crate::dump::Element;
@@ -43,7 +43,7 @@ pub fn program(load: &Load, user_name: Option<String>) -> Option<Program> {
     let commands = match load.kind {
         MOVE => move_commands(load, source(load)?.0),
         MEASURE => vec![vec!["MEMORY".into(), "USAGE".into(), load.key.clone()]],
-        _ => add_commands(load)?,
+        _ => add_commands(load)?.into_iter().chain(expire_if_new(load)).collect(),
     };
     Some(Program {
         user: user_name.map(|name| User { name, readable: Vec::new(), writable }),
@@ -61,6 +61,12 @@ fn move_commands(load: &Load, source: &Bytes) -> Vec<Vec<Bytes>> {
     };
     let rename = if load.if_absent { "RENAMENX" } else { "RENAME" };
     vec![expire, vec![rename.into(), source.clone(), load.key.clone()], vec!["DEL".into(), source.clone()]]
+}
+
+/// The key may have vanished since the client saw its TTL, and must not come back without one.
+fn expire_if_new(load: &Load) -> Option<Vec<Bytes>> {
+    let Ttl::After(ms) = load.ttl else { return None };
+    Some(vec!["PEXPIRE".into(), load.key.clone(), ms.to_string().into(), "NX".into()])
 }
 
 fn add_commands(load: &Load) -> Option<Vec<Vec<Bytes>>> {

@@ -98,6 +98,7 @@ impl Replacer {
         let mut version = None;
         while let Some(load) = loads.next() {
             let load = Load { key: staging_key.clone(), continues: version, ttl: self.staging_ttl, ..load };
+            let load_bytes = usage(&load);
             let end = match self.requests.run(write(load)) {
                 Ok(done) if matches!(done.answer, Answer::Written { .. }) => {
                     version = NonZeroU64::new(done.revision);
@@ -115,9 +116,10 @@ impl Replacer {
                 return Ok(Staged::Impossible(format!("you may not write {}", quote(&staging_key))));
             }
             self.remove(staging_key)?;
-            // The refused load may have nearly fitted, but the later ones need the space of the old content. Without it,
-            // writing in place would destroy that content and then fail too.
-            let fits_alone = old_bytes.is_some_and(|freed| loads.map(|load| usage(&load)).sum::<u64>() <= freed);
+            // What is not staged needs the space of the old content. Without it, writing in place could destroy that
+            // content and then fail too.
+            let missing_bytes = load_bytes + loads.map(|load| usage(&load)).sum::<u64>();
+            let fits_alone = old_bytes.is_some_and(|freed| missing_bytes <= freed);
             let is_quota = RefusalCause::of(code, &failure.detail) == Some(RefusalCause::OverQuota);
             if is_quota && fits_alone && version.is_some() {
                 return Ok(Staged::Impossible("the quota has no space for both the old and the new content".into()));

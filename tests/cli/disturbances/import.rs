@@ -79,8 +79,39 @@ fn merge_finishes_beside_a_client_that_never_pauses() {
     assert_eq!(found, [":1", "$-1", ":2", ":2"]);
 }
 
+#[test]
+fn merge_keeps_the_ttl_of_a_key_that_vanishes() {
+    let mut site = Site::start(1, &[]);
+    // The key comes and goes with each request, so in one of the runs it vanishes between the read and the write.
+    for mut is_present in [false, true] {
+        let mut other = site.redis();
+        other.ask("DEL h");
+        let gate = site.gate(move |_| {
+            is_present = !is_present;
+            if other.ask("HEXISTS h saved") == ":0" {
+                let lines: &[&str] = if is_present { &["HSET h live 1", "EXPIRE h 999"] } else { &["DEL h"] };
+                lines.iter().for_each(|line| drop(other.ask(line)));
+            }
+        });
+        let mut merge = site.shell(&format!("synod --endpoints {gate} import --merge -"));
+        let line = r#"{"key":"h","type":"hash","ttl_ms":999000,"elements":[["saved","1"]]}"#;
+        merge.run_with(line).shows(0, "1 element");
+        assert!(site.redis().ask("TTL h").starts_with(":9"));
+    }
+}
+
 mod slow {
     use super::*;
+
+    #[test]
+    #[ignore = "make test-slow"]
+    fn collection_that_cannot_fit_leaves_the_old_content() {
+        let site = start(&["--quota", "1MiB"]);
+        site.redis().ask("HSET k/hash precious 1");
+        site.write("new.jsonl", &hash_line(1_030, "n"));
+        site.run(&format!("{IMPORT} --timeout 3s")).reports(3, "quota");
+        assert_eq!(["HEXISTS k/hash precious", "DBSIZE"].map(|line| site.redis().ask(line)), [":1", ":1"]);
+    }
 
     #[test]
     #[ignore = "make test-slow"]

@@ -312,9 +312,11 @@ impl Merger {
         if !self.has_older_node {
             let is_left = is_list(entry) && saved.list_end == ListEnd::Left;
             let kind = if is_left { leader_load::PUSH_LEFT } else { load.kind };
-            match self.requests.ask_leader(Load { kind, ..load.clone() })? {
+            let ttl = if live.is_some() { saved.ttl } else { Ttl::Never };
+            match self.requests.ask_leader(Load { kind, ttl, ..load.clone() })? {
                 LeaderAnswer::Replies(replies) => {
-                    if let Some(added) = replies.iter().map(number).sum::<Option<u64>>() {
+                    let counts = replies.iter().rev().skip(usize::from(ttl != Ttl::Never));
+                    if let Some(added) = counts.map(number).sum::<Option<u64>>() {
                         return Ok(Some(if is_list(entry) { part.added } else { added as usize }));
                     }
                 }
