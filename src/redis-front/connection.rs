@@ -39,6 +39,8 @@ pub(crate) struct RedisSession {
     reserved_bytes: Option<usize>,
     /// How many bytes the client had sent when it got its last unconfirmed job. It has read the job if it sends more.
     job_position: Option<u64>,
+    /// The receipts of the jobs that are still in the output. Nothing confirms these.
+    unsent_jobs: Vec<Receipt>,
 }
 
 /// A connection of the Sentinel port, which the node answers without the cluster.
@@ -48,7 +50,15 @@ pub(crate) struct SentinelSession(pub(crate) Sentinel);
 impl RedisSession {
     pub(crate) fn new(profile: Profile, now: Time) -> RedisSession {
         let (commands, cluster, waited) = (CommandProcessor::of(profile), LocalClient::default(), Duration::ZERO);
-        RedisSession { commands, cluster, active_at: now, waited, reserved_bytes: None, job_position: None }
+        RedisSession {
+            commands,
+            cluster,
+            active_at: now,
+            waited,
+            reserved_bytes: None,
+            job_position: None,
+            unsent_jobs: Vec::new(),
+        }
     }
 
     /// When a client that holds memory for a large request must have sent more of it.
@@ -102,9 +112,9 @@ impl RedisSession {
     /// A job was written to the output. If the client has already gone, nothing confirms its receipt.
     #[cold]
     fn on_job(&mut self, context: &mut Context<'_>, receipt: Receipt) {
-        let Context { client, front, now, .. } = context;
+        let client = &context.client;
         if !client.has_hung_up && !client.has_input_ended {
-            front.downcast::<RedisFront>().shared.deliveries.on_reply(client.id, receipt, *now);
+            self.unsent_jobs.push(receipt);
             self.job_position = Some(client.buffers.received());
         }
     }
@@ -244,7 +254,16 @@ impl ProtocolSession for RedisSession {
     }
 
     fn follows_output(&self) -> bool {
-        self.commands.has_ended()
+        self.commands.has_ended() || !self.unsent_jobs.is_empty()
+    }
+
+    fn on_written(&mut self, context: &mut Context<'_>) {
+        let Context { client, front, now, .. } = context;
+        if client.unsent_bytes() == 0 {
+            for receipt in self.unsent_jobs.drain(..) {
+                front.downcast::<RedisFront>().shared.deliveries.on_reply(client.id, receipt, *now);
+            }
+        }
     }
 
     fn on_idle(&mut self) -> bool {
@@ -281,8 +300,11 @@ impl ProtocolSession for RedisSession {
     }
 
     fn on_close(&mut self, context: &mut Context<'_>) {
+        let deliveries = &mut context.front.downcast::<RedisFront>().shared.deliveries;
         if context.client.unsent_bytes() > 0 || self.commands.drop_cause().is_some() {
-            context.front.downcast::<RedisFront>().shared.deliveries.abandon(context.client.id);
+            deliveries.abandon(context.client.id);
+        } else {
+            deliveries.on_close(context.client.id, context.now);
         }
         self.commands.close(&mut front(context).shared);
         context.release(self.cluster.release(Occasion::ConnectionCloses));

@@ -14,9 +14,9 @@ use crate::run::RedisCommand;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
+use synod_gateway::Node;
 use synod_gateway::config::QueuePrefix;
 use synod_gateway::front::Shared;
-use synod_gateway::{Node, Port};
 use synod_paxos::time::Time;
 use synod_redis::program::{Body, RedisUnit};
 use synod_redis::{database, receipts};
@@ -26,6 +26,8 @@ use synod_redis::{database, receipts};
 const SILENCE: Duration = Duration::from_secs(5);
 /// A receipt is due this long after that silence, which leaves time for the reply and the confirmation.
 const CONFIRMING: Duration = Duration::from_secs(10);
+/// A worker that has closed its connection has its job, unless this node notices a failure within this time.
+const AFTER_CLOSE: Duration = Duration::from_secs(2);
 /// For this long after a failure, a load balancer may still send a worker's other connections to the failed node.
 const SUSPICION: Duration = Duration::from_secs(60);
 /// A node drains if it has handed out a job within this time.
@@ -51,6 +53,14 @@ pub(crate) struct Receipt {
     number: u64,
 }
 
+/// The jobs of one connection that are not confirmed yet.
+#[derive(Debug, Default)]
+struct Unconfirmed {
+    /// Each with the time at which its reply left this node.
+    receipts: Vec<(Receipt, Time)>,
+    closed_at: Option<Time>,
+}
+
 /// The jobs that this node hands out.
 #[derive(Debug, Default)]
 pub(crate) struct Deliveries {
@@ -58,8 +68,8 @@ pub(crate) struct Deliveries {
     /// Differs for every start of a node.
     pub(crate) run: u64,
     issued: u64,
-    /// By connection: the receipts whose replies were queued, and when.
-    unconfirmed: BTreeMap<u64, Vec<(Receipt, Time)>>,
+    /// By connection.
+    unconfirmed: BTreeMap<u64, Unconfirmed>,
     /// The confirmations and returns that the clerk has yet to make.
     pub(crate) writes: VecDeque<RedisUnit>,
     /// When a blocked command last took something, with or without a receipt.
@@ -99,14 +109,19 @@ impl Deliveries {
 
     /// A connection has been sent a job.
     pub(crate) fn on_reply(&mut self, connection: u64, receipt: Receipt, now: Time) {
-        self.unconfirmed.entry(connection).or_default().push((receipt, now));
+        self.unconfirmed.entry(connection).or_default().receipts.push((receipt, now));
     }
 
     /// A connection has asked for another job after it got its last.
     pub(crate) fn confirm(&mut self, connection: u64) {
-        for (receipt, _) in self.unconfirmed.remove(&connection).unwrap_or_default() {
+        for (receipt, _) in self.unconfirmed.remove(&connection).unwrap_or_default().receipts {
             self.writes.push_back(receipt.confirmation(self.run));
         }
+    }
+
+    /// A client has closed its connection.
+    pub(crate) fn on_close(&mut self, connection: u64, now: Time) {
+        self.unconfirmed.entry(connection).and_modify(|jobs| jobs.closed_at = Some(now));
     }
 
     /// The jobs of a connection may not have reached its client, so they must return.
@@ -159,9 +174,10 @@ impl Deliveries {
 
     fn judge_silent_workers(&mut self, gateway: &Shared, now: Time) {
         let patience = if self.is_draining { GRACE } else { gateway.config.redis_timeout + SILENCE };
-        self.unconfirmed.retain(|connection, receipts| {
-            for (receipt, replied_at) in receipts.extract_if(.., |(_, at)| now.since(*at) >= patience) {
-                if gateway.connections(Port::Redis).contains(connection) || replied_at >= self.suspicious_until {
+        self.unconfirmed.retain(|_, Unconfirmed { receipts, closed_at }| {
+            let is_gone = closed_at.is_some_and(|at| now.since(at) >= AFTER_CLOSE);
+            for (receipt, replied_at) in receipts.extract_if(.., |(_, at)| is_gone || now.since(*at) >= patience) {
+                if closed_at.is_none() || replied_at >= self.suspicious_until {
                     self.writes.push_back(receipt.confirmation(self.run));
                 }
             }

@@ -2,8 +2,9 @@
 
 use crate::support::redis::Redis;
 use crate::support::run::Run;
-use crate::support::{SMALL, TLS, TestCluster, directory, http_get, start_cluster};
+use crate::support::{SMALL, TLS, TestCluster, connect, directory, http_get, start_cluster};
 use rustix::process::Signal;
+use std::io::{Read, Write};
 use synod_lab::cluster::local::REDIS_ADDRESS;
 
 const DRAINS: &str = "handing out no more jobs";
@@ -27,6 +28,8 @@ fn only_a_node_with_a_recent_job_drains() {
     let (mut cluster, mut redis) = start(&["--redis-redeliver", "jobs"]);
     redis.ask("RPUSH jobs a b");
     redis.ask("LPOP jobs");
+    redis.ask("SET text 1");
+    assert!(redis.ask("BLPOP text 0").starts_with("-WRONGTYPE"));
     assert!(cluster.signal(1, Signal::TERM) && cluster.wait_for_end(1).success());
     assert_eq!(cluster.count_lines(&[DRAINS]), 0);
 
@@ -35,6 +38,19 @@ fn only_a_node_with_a_recent_job_drains() {
     assert_eq!(worker.ask("BLPOP jobs 0"), "*2");
     assert!(cluster.signal(1, Signal::TERM) && cluster.wait_for_end(1).success());
     cluster.wait_for_line(&[DRAINS]);
+}
+
+#[test]
+fn a_job_that_is_still_being_sent_keeps_its_receipt_in_a_drain() {
+    let (mut cluster, mut redis) = start(&["--redis-redeliver", "jobs"]);
+    assert_eq!(redis.call(&["RPUSH", "jobs", &"x".repeat(8 << 20)]), ":1");
+    let mut worker = connect(cluster.redis_address(1));
+    worker.write_all(b"BLPOP jobs 0\r\n").unwrap();
+    worker.read_exact(&mut [0]).unwrap();
+    assert!(cluster.signal(1, Signal::TERM) && cluster.wait_for_end(1).success());
+
+    restart(&mut cluster, 1, &[]);
+    assert_eq!(Redis::connect(cluster.redis_address(1)).ask("HLEN __popped__"), ":1");
 }
 
 #[test]

@@ -73,6 +73,22 @@ fn jobs_return_to_where_they_were() {
     assert_eq!(ask(&mut cluster, node, "SELECT 2 | LPOP jobs:stuck | EXISTS __popped__"), "+OK $1 f :0");
 }
 
+#[test]
+fn a_closed_connection_confirms_its_job_soon() {
+    let mut cluster = Scenario::new(3, 1);
+    cluster.set_redis_timeout(synod::redis::session::TIMEOUT);
+    cluster.set_redis_redeliver("jobs");
+    assert!(cluster.served(Served::ByAll, 10 * SECOND).is_some());
+    cluster.run_for(SECOND);
+    let node = cluster.leader().expect("a leader");
+    let worker = cluster.connect(node, Port::Redis);
+    talk(&mut cluster, worker, "RPUSH jobs a | BLPOP jobs 0").unwrap();
+    cluster.close(worker);
+    assert_eq!(ask(&mut cluster, node, "HLEN __popped__"), ":1");
+    cluster.run_for(3 * SECOND);
+    assert_eq!(ask(&mut cluster, node, "HLEN __popped__"), ":0");
+}
+
 mod slow {
     use super::*;
 

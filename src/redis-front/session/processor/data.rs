@@ -259,7 +259,8 @@ impl CommandProcessor {
                 self.add_attempt(Vec::new());
             }
             (Pending::Attempt, ended) => {
-                if self.blocking.is_write() && matches!(ended, EndedRef::Program(_)) {
+                let is_error = matches!(ended, EndedRef::Program(OutcomeRef::Reply([b'-', ..])));
+                if self.blocking.is_write() && matches!(ended, EndedRef::Program(_)) && !is_error {
                     context.shared.deliveries.handed_out_at = Some(context.now);
                     self.delivered = self.receipt;
                 }
