@@ -6,8 +6,9 @@
 //! `deletes-free-the-disk`: A short disk is freed once a snapshot of the data fits into its free space and the fallback.
 //! * A snapshot is due if it is much smaller than the files that it replaces. It needs no reserve, because the space
 //!   for votes is allocated within the log. Once it is durable, those files go at once.
-//! * The fallback's log goes earlier only if that lets a snapshot fit. Otherwise writes would use up its space, and
-//!   nearly all data would have to be deleted. The newest snapshot never goes before its successor is durable.
+//! * The fallback's log goes earlier only if that lets a snapshot fit, or if the disk has refused one that seemed to fit.
+//!   Otherwise writes would use up its space, and nearly all data would have to be deleted.
+//!   The newest snapshot never goes before its successor is durable.
 //! * A node whose log is full cannot learn of the deletes, so it asks a peer for a snapshot instead.
 //!
 //! This file extends [`Snapshots`], because it decides which of its files stay.
@@ -23,6 +24,9 @@ use synod_paxos::{NodeId, Slot};
 use synod_proto::units::round_size;
 use synod_proto::wire::Transfer;
 use synod_proto::wire::transfer::OFFSET_OF_NO_BYTE;
+
+/// The least that a snapshot on a short disk must free, unless a quarter of `--disk-reserve` is less.
+const RELIEF_BYTES_MIN: u64 = 4 << 20;
 
 /// What the snapshots remember about the disk.
 #[derive(Debug, Default)]
@@ -67,7 +71,8 @@ impl<Fs: Files> Snapshots<Fs> {
             return 0;
         }
         // Without the margins, each write would cause another snapshot.
-        self.replaced_bytes(slot, context.storage).saturating_sub(context.machine.settings().disk_reserve / 4) / 5 * 4
+        let margin = RELIEF_BYTES_MIN.min(context.machine.settings().disk_reserve / 4);
+        self.replaced_bytes(slot, context.storage).saturating_sub(margin) / 5 * 4
     }
 
     /// The free space of the disk. The spare snapshot file counts as free.
@@ -150,15 +155,19 @@ impl<Fs: Files> Snapshots<Fs> {
         // `directory-is-bounded`, solved for the data. A disk below that bound still holds a little.
         let data_bytes = (disk.saturating_sub(self.snapshot_bytes.saturating_mul(6)) / 4).max(disk / 16);
         let fitting_bytes = free.saturating_add(self.replaced_bytes(self.newest_slot(), context.storage));
-        let relief_bytes = self.relief_bytes(state.applied(), context).min(fitting_bytes);
+        // An ordinary snapshot fits beside the reserve.
+        let ordinary_bytes = if self.retired.has_room() { 0 } else { free.saturating_sub(reserve) };
+        let relief_bytes = self.relief_bytes(state.applied(), context).min(fitting_bytes).max(ordinary_bytes);
 
         let excess = if relief_bytes > 0 { state.usage().saturating_sub(relief_bytes) } else { 0 };
-        if excess > 0 && excess.abs_diff(self.disk.logged_excess) > excess / 8 {
+        if excess == 0 {
+            self.disk.logged_excess = 0;
+        } else if excess.abs_diff(self.disk.logged_excess) > excess / 8 {
             self.disk.logged_excess = excess;
             let [delete, add] = [excess, excess.saturating_add(reserve)].map(round_size);
             log::warn!("the disk is too full for a snapshot: delete about {delete} of data, or add {add} of space");
         }
-        let starves_cache = context.machine.evictor().is_on() && state.usage() - state.cache().bytes() > data_bytes;
+        let starves_cache = !state.cache().prefixes.is_empty() && state.usage() - state.cache().bytes() > data_bytes;
         if starves_cache && !self.disk.starves_cache {
             log::warn!(
                 "the cache keeps nothing while this node leads: the other data exceeds the {} that its disk can hold",

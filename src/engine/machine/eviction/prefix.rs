@@ -15,7 +15,7 @@ pub struct CachePrefix(String, Spelling);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Spelling {
     Plain,
-    /// After [`LITERAL`].
+    /// It would mean something else without [`LITERAL`].
     Literal,
     /// The operator has clearly meant something other than a prefix, so the value covers no key.
     Mistake,
@@ -61,7 +61,8 @@ impl FromStr for CachePrefix {
 
     fn from_str(text: &str) -> Result<CachePrefix, Self::Err> {
         let (text, spelling) = if let Some(literal) = text.strip_prefix(LITERAL) {
-            (literal, Spelling::Literal)
+            let is_ambiguous = advice(literal).is_some() || literal.to_ascii_lowercase().starts_with("db=");
+            (literal, if is_ambiguous { Spelling::Literal } else { Spelling::Plain })
         } else if let Some(db) = text.to_ascii_lowercase().strip_prefix("db=") {
             let db = db.parse().ok().filter(|db| (1..databases::COUNT).contains(db));
             let db = db.ok_or("the database must be 1 to 15; in database 0, name a prefix such as cache:")?;
@@ -133,6 +134,11 @@ mod tests {
                 assert!(forced.covers(key.as_bytes()) && forced.mistake().is_none(), "{text}");
             }
         }
+    }
+
+    #[test]
+    fn needless_literal_mark_is_dropped() {
+        assert_eq!("db=0:cache:".parse::<CachePrefix>(), "cache:".parse());
     }
 
     #[test]
