@@ -20,7 +20,7 @@ fn is_done(cluster: &mut Scenario, socket: Socket, line: &str) -> bool {
     cluster.send(socket, format!("{line}\n").as_bytes());
     for _ in 0..20_000 {
         cluster.run_for(Duration::from_millis(1));
-        let reply = String::from_utf8(cluster.receive(socket)).unwrap();
+        let reply = String::from_utf8(cluster.receive(socket)).expect("text");
         if !reply.is_empty() {
             return !reply.contains("ERR");
         }
