@@ -166,6 +166,16 @@ fn a_node_that_has_lost_only_its_log_uses_the_length_of_the_cluster_s_read_lease
     run(&Options::new(1_239_314_502));
 }
 
+/// Among all faults, a replaced leader seldom answers a recovery with its old votes.
+#[test]
+fn recovered_disks_hold_what_is_chosen() {
+    let faults = FaultSet::NONE.with(Fault::LostVote);
+    for seed in 1..=8 {
+        let fault_duration = Duration::from_secs(10);
+        run(&Options { faults, fault_duration, nodes: Some(3), service: Some(false), ..Options::new(seed) });
+    }
+}
+
 /// A node has just sent its snapshot to a peer when the TTL of a large value is renewed many times. The search begins at a seed
 /// that gets there.
 #[test]
