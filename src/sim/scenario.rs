@@ -161,6 +161,10 @@ impl Scenario {
     /// `limit`.
     pub fn served(&mut self, by: Served, limit: Duration) -> Option<Duration> {
         let begun = self.world.cluster.now;
+        // The nodes of a new cluster are about to start. Without them, no client would be asked.
+        if !self.world.cluster.nodes.iter().any(|node| node.is_up()) {
+            self.run_until(limit, |scenario| scenario.world.cluster.nodes.iter().all(|node| node.is_up()))?;
+        }
         let asked: Vec<usize> =
             (0..self.world.cluster.nodes.len()).filter(|node| self.world.cluster.nodes[*node].is_up()).collect();
         asked.iter().for_each(|client| start_lanes(&mut self.world.cluster, *client));

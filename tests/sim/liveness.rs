@@ -60,10 +60,7 @@ fn whoever_can_exchange_messages_with_a_majority_has_a_leader_within_two_seconds
 fn clusters_of_one_three_five_and_seven_serve_at_every_node_within_two_seconds() {
     for nodes in [1, 3, 5, 7] {
         for seed in 0..5 {
-            let mut cluster = Scenario::new(nodes, seed);
-            let all_run = |cluster: &Scenario| cluster.ids().into_iter().all(|node| cluster.machine(node).is_some());
-            let started = cluster.run_until(LEADER_WITHIN, all_run).expect("the nodes start at once");
-            let served = cluster.served(Served::ByAll, LEADER_WITHIN - started);
+            let served = Scenario::new(nodes, seed).served(Served::ByAll, LEADER_WITHIN);
             assert!(served.is_some(), "seed {seed}: not all of {nodes} nodes serve within 2 s");
         }
     }

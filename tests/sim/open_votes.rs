@@ -1,6 +1,7 @@
 //! A node removes log segments while some of its votes are open. No snapshot covers those, so the log must keep them.
 //!
-//! After each such removal, the simulator restarts a copy of the node's directory, and checks that it reports every vote.
+//! After a repair, and after a truncation behind a gap, the simulator restarts a copy of the node's directory, and checks that
+//! it reports every vote.
 
 use std::time::Duration;
 use synod_engine::storage::scrub::Pace;

@@ -161,9 +161,12 @@ fn chosen_seeds_take_every_path() {
     }
     let text = fs::read_to_string(FILE).expect("the file of seeds can be read");
     let mut total = Counts::default();
+    let mut digests = BTreeSet::new();
     for line in text.lines().filter(|line| !line.starts_with('#')) {
         let seed = line.split(' ').next().and_then(|seed| seed.parse().ok()).expect("a line begins with a seed");
-        total += &run(&options(seed)).counts;
+        let report = run(&options(seed));
+        assert!(digests.insert(report.digest), "two seeds are one run");
+        total += &report.counts;
     }
     let missed = missed(&total);
     assert!(missed.is_empty(), "the chosen seeds no longer reach {missed:?}: `make seeds` chooses them again");

@@ -24,14 +24,14 @@ impl LogChanges {
 }
 
 impl SimNode {
-    /// If the last turn has ended a recovery, or has removed segments while votes were open, checks what the node would
-    /// report after a power failure.
+    /// If the last turn has ended a recovery, or has removed segments in a repair or while it votes after a gap, checks
+    /// what the node would report after a power failure.
     pub(crate) fn check_trial_restart(&mut self, shared: &Shared) -> Result<(), Violation> {
         let Some(process) = &mut self.process else { return Ok(()) };
         let changes = std::mem::take(&mut process.env.log_changes);
         let replica = process.turn.machine().replica();
         let votes = || replica.acceptor().into_iter().flat_map(|acceptor| acceptor.votes_from(Slot::ZERO));
-        let is_behind = || votes().next().is_some_and(|(slot, _)| slot > replica.learner().chosen_upto().next());
+        let is_behind = || votes().any(|(slot, _)| slot > replica.learner().chosen_upto().next());
         let (moment, event) = if shared.checks.borrow_mut().take_recovery(self.id) {
             ("recovery", votes().any(|(_, vote)| vote.is_copy).then_some("restarts with copies"))
         } else if changes.is_repaired {
