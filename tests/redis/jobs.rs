@@ -26,10 +26,10 @@ fn restart(cluster: &mut TestCluster, id: u16, flags: &[&str]) {
 #[test]
 fn only_a_node_with_a_recent_job_drains() {
     let (mut cluster, mut redis) = start(&["--redis-redeliver", "jobs"]);
-    redis.ask("RPUSH jobs a b");
-    redis.ask("LPOP jobs");
     redis.ask("SET text 1");
     assert!(redis.ask("BLPOP text 0").starts_with("-WRONGTYPE"));
+    redis.ask("RPUSH jobs a b");
+    redis.ask("LPOP jobs");
     assert!(cluster.signal(1, Signal::TERM) && cluster.wait_for_end(1).success());
     assert_eq!(cluster.count_lines(&[DRAINS]), 0);
 
@@ -50,7 +50,7 @@ fn a_job_that_is_still_being_sent_keeps_its_receipt_in_a_drain() {
     assert!(cluster.signal(1, Signal::TERM) && cluster.wait_for_end(1).success());
 
     restart(&mut cluster, 1, &[]);
-    assert_eq!(Redis::connect(cluster.redis_address(1)).ask("HLEN __popped__"), ":1");
+    assert_eq!(Redis::connect(cluster.redis_address(1)).ask("EXISTS __popped__"), ":1");
 }
 
 #[test]

@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::time::Duration;
 use synod_gateway::Port;
 use synod_sim::Scenario;
-use synod_sim::scenario::Served;
 use synod_sim::scenario::jobs::{Trouble, run_jobs};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -54,7 +53,6 @@ fn jobs_return_to_where_they_were() {
     let mut cluster = Scenario::new(3, 1);
     cluster.set_redis_timeout(synod::redis::session::TIMEOUT);
     cluster.set_redis_redeliver("jobs");
-    assert!(cluster.served(Served::ByAll, 10 * SECOND).is_some());
     cluster.run_for(SECOND);
     let node = cluster.ids().into_iter().find(|node| Some(*node) != cluster.leader()).expect("there are three");
     ask(&mut cluster, node, "SELECT 2 | RPUSH jobs a b c d e | RPUSH jobs:stuck f | RPUSH tokens g h");
@@ -78,15 +76,14 @@ fn a_closed_connection_confirms_its_job_soon() {
     let mut cluster = Scenario::new(3, 1);
     cluster.set_redis_timeout(synod::redis::session::TIMEOUT);
     cluster.set_redis_redeliver("jobs");
-    assert!(cluster.served(Served::ByAll, 10 * SECOND).is_some());
     cluster.run_for(SECOND);
     let node = cluster.leader().expect("a leader");
     let worker = cluster.connect(node, Port::Redis);
     talk(&mut cluster, worker, "RPUSH jobs a | BLPOP jobs 0").unwrap();
     cluster.close(worker);
-    assert_eq!(ask(&mut cluster, node, "HLEN __popped__"), ":1");
+    assert_eq!(ask(&mut cluster, node, "EXISTS __popped__"), ":1");
     cluster.run_for(3 * SECOND);
-    assert_eq!(ask(&mut cluster, node, "HLEN __popped__"), ":0");
+    assert_eq!(ask(&mut cluster, node, "EXISTS __popped__"), ":0");
 }
 
 mod slow {

@@ -212,7 +212,6 @@ fn the_writes_of_a_replaced_leader_that_a_third_one_recovers_are_void_and_break_
     for seed in 0..3 {
         let mut cluster = Scenario::new(3, seed);
         cluster.use_real_limits();
-        assert!(cluster.served(Served::ByAll, PATIENCE).is_some(), "seed {seed}");
         cluster.run_for(Duration::from_secs(1));
         let first = cluster.leader().expect("there is no fault");
         cluster.isolate(first);

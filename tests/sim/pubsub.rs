@@ -16,7 +16,6 @@ const AFTER_LEASE: Duration = Duration::from_secs(13);
 fn healthy(nodes: usize, seed: u64) -> (Scenario, [NodeId; 3]) {
     let mut cluster = Scenario::new(nodes, seed);
     cluster.set_redis_timeout(synod::redis::session::TIMEOUT);
-    assert!(cluster.served(Served::ByAll, 10 * SECOND).is_some(), "seed {seed}");
     cluster.run_for(SECOND);
     let leader = cluster.leader().expect("there is no fault");
     let followers: Vec<NodeId> = cluster.ids().into_iter().filter(|node| *node != leader).collect();

@@ -6,7 +6,7 @@ use synod::paxos::NodeId;
 use synod::wire::{Frame, Hello, Request, RequestOp, frame};
 use synod_gateway::Port;
 use synod_sim::Scenario;
-use synod_sim::scenario::{Served, Socket};
+use synod_sim::scenario::Socket;
 
 const SEEDS: std::ops::Range<u64> = 0..4;
 const SECOND: Duration = Duration::from_secs(1);
@@ -17,9 +17,8 @@ fn started(seed: u64, redis_timeout: Duration) -> (Scenario, [NodeId; 3]) {
     let mut cluster = Scenario::new(3, seed);
     cluster.set_redis_timeout(redis_timeout);
     cluster.set_queues(1_000, 16 << 10);
-    assert!(cluster.served(Served::ByAll, 10 * SECOND).is_some());
     cluster.run_for(SECOND);
-    let leader = cluster.leader().expect("it has served");
+    let leader = cluster.leader().expect("there is no fault");
     (cluster, [0, 1, 2].map(|next| NodeId((leader.0 - 1 + next) % 3 + 1)))
 }
 

@@ -260,7 +260,7 @@ impl Diagnosis {
             },
             Diagnosis::DuplicateId { .. } => "stop both, keep both directories, and start only one of them. A further node needs its own id and a new directory".into(),
             Diagnosis::FullDisk { .. } => format!(
-                "free space outside the data directory, enlarge the disk, or delete as much data as `synod doctor` says; no \
+                "free space outside the data directory, enlarge the disk, or shrink the store by as much as `synod doctor` says; no \
                  restart is needed. If `synod backup` fails meanwhile, `synod salvage` can write a backup to another disk {}",
                 see("A full disk")
             ),

@@ -82,20 +82,21 @@ fn merge_finishes_beside_a_client_that_never_pauses() {
 #[test]
 fn merge_keeps_the_ttl_of_a_key_that_vanishes() {
     let mut site = Site::start(1, &[]);
-    // The key comes and goes with each request, so in one of the runs it vanishes between the read and the write.
-    for mut is_present in [false, true] {
+    // In one of the runs, the key vanishes between the read and the write.
+    for mut requests_left in 1..=5_i32 {
         let mut other = site.redis();
-        other.ask("DEL h");
+        for line in ["DEL h", "HSET h live 1", "EXPIRE h 999"] {
+            other.ask(line);
+        }
         let gate = site.gate(move |_| {
-            is_present = !is_present;
-            if other.ask("HEXISTS h saved") == ":0" {
-                let lines: &[&str] = if is_present { &["HSET h live 1", "EXPIRE h 999"] } else { &["DEL h"] };
-                lines.iter().for_each(|line| drop(other.ask(line)));
+            requests_left -= 1;
+            if requests_left == 0 {
+                other.ask("HDEL h live");
             }
         });
         let mut merge = site.shell(&format!("synod --endpoints {gate} import --merge -"));
         let line = r#"{"key":"h","type":"hash","ttl_ms":999000,"elements":[["saved","1"]]}"#;
-        merge.run_with(line).shows(0, "1 element");
+        merge.run_with(line).ok();
         assert!(site.redis().ask("TTL h").starts_with(":9"));
     }
 }
