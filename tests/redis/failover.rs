@@ -91,7 +91,9 @@ fn check_no_job_is_lost(cluster: &mut TestCluster, applications: &mut [Applicati
         assert!(outcome.repeated.len() <= kills * (2 * fetching + 1), "{library:?}: {outcome:?}");
         // Celery keeps the jobs that it had prefetched until its visibility timeout, and BullMQ until they count as stalled.
         let may_wait = matches!(library, Library::Celery | Library::BullMq);
-        assert!(outcome.delayed.is_empty() || may_wait, "{library:?}: {outcome:?}");
+        // RQ's child process has a connection of its own. If it dies of a kill, RQ keeps its job among the failed ones.
+        let failed_max = if library == Library::Rq { kills } else { 0 };
+        assert!(outcome.delayed.len() <= failed_max || may_wait, "{library:?}: {outcome:?}");
         let may_exit = matches!(library, Library::Celery | Library::Rq); // also with Redis, and the manual says so
         assert!(outcome.worker_exits == 0 || may_exit, "{library:?}: {outcome:?}");
     }
