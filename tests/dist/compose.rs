@@ -164,7 +164,10 @@ fn the_cluster_is_founded_once_is_restored_and_grows() {
 fn repair_a_queue(engine: &mut Engine<'_>, machine: &Host) {
     let mistake: [&[&str]; 3] =
         [&["RPUSH", "queue:mail", "old"], &["DEL", "queue:mail"], &["RPUSH", "queue:mail", "new"]];
-    assert_eq!(redis(machine, &engine.hosts["synod-1"], 7201, &mistake), [":1"; 3]);
+    // In a pipeline, the delete would share a revision with the next push, and leave no trace.
+    for command in mistake {
+        assert_eq!(redis(machine, &engine.hosts["synod-1"], 7201, &[command]), [":1"]);
+    }
     let mut revision = None;
     wait_until("the archive has the mistake", || {
         let (_, changes) = engine.run(documented("find a mistake with Compose"));
