@@ -118,6 +118,7 @@ impl From<Gist> for Says {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Head {
+    #[serde(deserialize_with = "json::time")]
     at_us: u64,
     event: String,
 }
@@ -147,7 +148,7 @@ struct Flat {
     dialled_by: Option<NodeId>,
     #[serde(skip_serializing_if = "Option::is_none")]
     frame: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "json::time")]
     delayed_us: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     says: Option<Says>,
@@ -161,7 +162,7 @@ struct Flat {
     records: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     up_to: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "json::time")]
     took_us: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     text: Option<String>,

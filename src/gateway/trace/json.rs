@@ -1,19 +1,17 @@
 //! What serde needs to know about the JSON of reports and traces.
 //!
-//! A report may come from another build or from a file, so [`read`] applies three rules to every field:
+//! A report may come from another build or from a file, so three rules apply to every field:
 //!
 //! * `null` counts as missing, and a missing field has its default. Unknown fields are ignored.
-//! * A field whose name ends in `_us` is at most [`TIME_MAX_US`], so arithmetic on times cannot overflow.
+//! * A field whose name ends in `_us` is read by [`time`], so arithmetic on times cannot overflow.
 //! * A value of the wrong type is an error that names the field and does not quote the value.
 //!
 //! Not here: the fields themselves (`event`, `report`, `joined`).
 
-use serde::de::value::{SeqDeserializer, StrDeserializer};
-use serde::de::{self, DeserializeOwned, DeserializeSeed, IntoDeserializer, MapAccess, Visitor};
+use serde::de::{self, DeserializeOwned};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 use std::borrow::Cow;
-use std::fmt;
 use synod_paxos::ballot::CONFIG_MAX;
 use synod_paxos::{Ballot, NodeId, Slot};
 
@@ -27,29 +25,15 @@ pub type Name = Cow<'static, str>;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a node report: {field} is not {expected}")]
 pub struct ReportError {
-    /// Name of the field, or of the whole.
+    /// The path of the field, such as `slots[0].votes`, or the name of the whole.
     pub field: String,
     /// What it should be.
     pub expected: String,
 }
 
 impl ReportError {
-    pub(super) fn new(field: &str, expected: impl fmt::Display) -> ReportError {
-        ReportError { field: field.into(), expected: expected.to_string() }
-    }
-
-    /// Names the field, unless an inner one is named already.
-    fn at(mut self, field: &str) -> ReportError {
-        if self.field.is_empty() {
-            self.field = field.into();
-        }
-        self
-    }
-}
-
-impl de::Error for ReportError {
-    fn custom<T: fmt::Display>(expected: T) -> ReportError {
-        ReportError::new("", expected)
+    pub(super) fn new(field: &str, expected: &str) -> ReportError {
+        ReportError { field: field.into(), expected: expected.into() }
     }
 }
 
@@ -65,107 +49,39 @@ pub(super) fn to_value(write: impl FnOnce(&mut String)) -> Value {
     serde_json::from_str(&text).expect("serde_json reads what it writes")
 }
 
-/// Reads `value` by the rules above. `name` stands for it in an error.
+/// Reads the object `value` by the rules above. `name` stands for it in an error.
 pub(super) fn read<T: DeserializeOwned>(name: &str, value: &Value) -> Result<T, ReportError> {
-    T::deserialize(Field { name, value }).map_err(|error| error.at(name))
+    if !value.is_object() {
+        return Err(ReportError::new(name, "an object"));
+    }
+    // This build writes `null` only for an `Option`, so its reports need no copy.
+    let result = serde_path_to_error::deserialize(value);
+    result.or_else(|_| serde_path_to_error::deserialize(&without_nulls(value))).map_err(|error| {
+        // serde's message begins with the value, which may be of any size.
+        let message = error.inner().to_string();
+        ReportError::new(&error.path().to_string(), message.rsplit(", expected ").next().unwrap_or_default())
+    })
 }
 
-/// A value with the name of its field.
-#[derive(Clone, Copy)]
-struct Field<'a> {
-    name: &'a str,
-    value: &'a Value,
-}
-
-fn require<T>(value: Option<T>, expected: &str) -> Result<T, ReportError> {
-    value.ok_or_else(|| ReportError::new("", expected))
-}
-
-impl<'de> Deserializer<'de> for Field<'de> {
-    type Error = ReportError;
-
-    /// A field of type [`Value`] is copied as it is.
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReportError> {
-        self.value.deserialize_any(visitor).map_err(de::Error::custom)
-    }
-
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReportError> {
-        visitor.visit_some(self)
-    }
-
-    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReportError> {
-        visitor.visit_bool(require(self.value.as_bool(), "true or false")?)
-    }
-
-    fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReportError> {
-        visitor.visit_u64(match self.name.ends_with("_us") {
-            true => require(time(self.value), "a time in microseconds")?,
-            false => require(self.value.as_u64(), "a whole number")?,
-        })
-    }
-
-    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReportError> {
-        visitor.visit_str(require(self.value.as_str(), "text")?)
-    }
-
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReportError> {
-        let items = require(self.value.as_array(), "a list")?.iter();
-        let list = visitor.visit_seq(SeqDeserializer::new(items.map(|value| Field { value, ..self })));
-        list.map_err(|error| error.at(&format!("an element of {}", self.name)))
-    }
-
-    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReportError> {
-        let rest = require(self.value.as_object(), "an object")?.iter();
-        visitor.visit_map(Fields { rest, current: self })
-    }
-
-    fn deserialize_struct<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value, ReportError> {
-        self.deserialize_map(visitor)
-    }
-
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReportError> {
-        visitor.visit_unit()
-    }
-
-    serde::forward_to_deserialize_any! {
-        i8 i16 i32 i64 u8 u16 u32 f32 f64 char str bytes byte_buf
-        unit unit_struct newtype_struct tuple tuple_struct enum identifier
+/// A copy without the fields that are `null`. The status is free-form JSON, and stays as it is.
+fn without_nulls(value: &Value) -> Value {
+    let copy = |(name, value): (&String, &Value)| {
+        (name.clone(), if name == "status" { value.clone() } else { without_nulls(value) })
+    };
+    match value {
+        Value::Array(items) => items.iter().map(without_nulls).collect(),
+        Value::Object(fields) => fields.iter().filter(|(_, value)| !value.is_null()).map(copy).collect(),
+        _ => value.clone(),
     }
 }
 
-impl<'de> IntoDeserializer<'de, ReportError> for Field<'de> {
-    type Deserializer = Self;
-
-    fn into_deserializer(self) -> Self {
-        self
+/// Reads a `u64` or an `Option<u64>` that is at most [`TIME_MAX_US`].
+pub(super) fn time<'de, D: Deserializer<'de>, T: From<u64> + Default>(from: D) -> Result<T, D::Error> {
+    match Option::<u64>::deserialize(from) {
+        Ok(None) => Ok(T::default()),
+        Ok(Some(time @ ..=TIME_MAX_US)) => Ok(time.into()),
+        _ => Err(de::Error::custom("a time in microseconds")),
     }
-}
-
-/// The fields of an object that are not `null`.
-struct Fields<'a> {
-    rest: serde_json::map::Iter<'a>,
-    current: Field<'a>,
-}
-
-impl<'de> MapAccess<'de> for Fields<'de> {
-    type Error = ReportError;
-
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, ReportError> {
-        let Some((name, value)) = self.rest.find(|(_, value)| !value.is_null()) else {
-            return Ok(None);
-        };
-        self.current = Field { name, value };
-        seed.deserialize(StrDeserializer::new(name)).map(Some)
-    }
-
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, ReportError> {
-        let field = self.current;
-        seed.deserialize(field).map_err(|error| error.at(field.name))
-    }
-}
-
-fn time(value: &Value) -> Option<u64> {
-    value.as_u64().filter(|time| *time <= TIME_MAX_US)
 }
 
 pub(super) fn node(value: &Value) -> Option<NodeId> {
@@ -239,7 +155,7 @@ impl Form for Vec<(NodeId, u64)> {
     }
 
     fn parse(value: &Value) -> Option<Self> {
-        let vote = |vote: &Value| Some((node(vote.get(0)?)?, time(vote.get(1)?)?));
+        let vote = |vote: &Value| Some((node(vote.get(0)?)?, time(vote.get(1).filter(|at_us| at_us.is_u64())?).ok()?));
         value.as_array()?.iter().map(vote).collect()
     }
 }
@@ -255,7 +171,7 @@ impl<T: Form> Form for Option<T> {
     }
 
     fn parse(value: &Value) -> Option<Self> {
-        T::parse(value).map(Some)
+        if value.is_null() { Some(None) } else { T::parse(value).map(Some) }
     }
 }
 

@@ -30,8 +30,10 @@ pub struct Report {
     #[serde(skip_serializing)]
     pub problem: Option<String>,
     /// Unix time of the report.
+    #[serde(deserialize_with = "json::time")]
     pub unix_us: u64,
     /// The same moment on the clock of all other times.
+    #[serde(deserialize_with = "json::time")]
     pub now_us: u64,
     /// The start of the process. Times of two starts cannot be compared.
     pub start: String,
@@ -40,6 +42,7 @@ pub struct Report {
     /// The object that `json status` shows.
     pub status: Value,
     /// The events reach back to this time.
+    #[serde(deserialize_with = "json::time")]
     pub events_from_us: u64,
     /// Events since the start of the node that are not in the report.
     pub events_missed: u64,
@@ -64,8 +67,10 @@ pub struct Report {
 #[serde(default)]
 pub struct Request {
     /// When it arrived.
+    #[serde(deserialize_with = "json::time")]
     pub at_us: u64,
     /// Time until the reply.
+    #[serde(deserialize_with = "json::time")]
     pub took_us: u64,
     /// Number of the connection.
     pub connection: u64,
@@ -116,15 +121,19 @@ pub struct SlotTimes {
     /// This node accepted it at a lower ballot first: a new leader has proposed it again.
     pub taken_over: bool,
     /// ACCEPT was sent (by the leader) or received.
+    #[serde(deserialize_with = "json::time")]
     pub accept_us: Option<u64>,
     /// The entry was synced on this node.
+    #[serde(deserialize_with = "json::time")]
     pub synced_us: Option<u64>,
     /// At the leader: when the ACCEPTED of each peer arrived.
     #[serde(with = "Form")]
     pub votes: Vec<(NodeId, u64)>,
     /// This node learned that the entry is chosen.
+    #[serde(deserialize_with = "json::time")]
     pub chosen_us: Option<u64>,
     /// This node applied it.
+    #[serde(deserialize_with = "json::time")]
     pub applied_us: Option<u64>,
 }
 

@@ -2,7 +2,7 @@
 
 use super::event::{Event, What};
 use super::joined::{Delivery, Message, Progress, Stage};
-use super::report::Request;
+use super::report::{Request, SlotTimes};
 use super::{Report, Trace};
 use serde_json::{Value, json};
 use synod_paxos::{NodeId, Slot};
@@ -45,17 +45,43 @@ fn a_text_that_is_no_report_is_refused_with_the_name_of_its_field() {
         (r#"{"node":0}"#, "node"),
         (r#"{"node":1,"events":{}}"#, "events"),
         (r#"{"node":1,"events":[{"event":"to","ballot":"7"}]}"#, "ballot"),
-        (r#"{"node":1,"slots":[{"votes":[3]}]}"#, "votes"),
-        (r#"{"node":1,"slots":[{"votes":[[3,288230376151711745]]}]}"#, "votes"),
+        (r#"{"node":1,"slots":[{"votes":[3]}]}"#, "slots[0].votes"),
+        (r#"{"node":1,"slots":[{"votes":[[3,288230376151711745]]}]}"#, "slots[0].votes"),
         (r#"{"node":1,"now_us":288230376151711745}"#, "now_us"),
         (r#"{"node":1,"events":[{"event":"new","at_us":-1}]}"#, "at_us"),
-        (r#"{"node":1,"slowest":[{"slot_times":{"chosen_us":1.5}}]}"#, "chosen_us"),
-        (r#"{"node":1,"requests":[{"forwarded_to":65536}]}"#, "forwarded_to"),
-        (r#"{"node":1,"requests":[{"key_base64":"?"}]}"#, "an element of requests"),
-        (r#"{"node":1,"sync_us":[1,2,3]}"#, "sync_us"),
+        (r#"{"node":1,"slowest":[{"slot_times":{"chosen_us":1.5}}]}"#, "slowest[0].slot_times.chosen_us"),
+        (r#"{"node":1,"requests":[{"forwarded_to":65536}]}"#, "requests[0].forwarded_to"),
+        (r#"{"node":1,"requests":[{"key_base64":"?"}]}"#, "requests[0]"),
+        (r#"{"node":1,"build":null,"sync_us":7}"#, "sync_us"),
     ] {
         let error = Report::from_json(&serde_json::from_str(text).unwrap()).expect_err(text);
         assert_eq!(error.field, field, "{text}: {error}");
+    }
+}
+
+#[test]
+fn error_does_not_quote_the_value() {
+    let error = Report::from_json(&json!({ "node": 1, "slots": "x, expected y" })).unwrap_err();
+    assert_eq!(error.to_string(), "not a node report: slots is not a sequence");
+}
+
+#[test]
+fn every_time_is_bounded() {
+    let all: Value = serde_json::from_str(THREE_NODES).unwrap();
+    let sent = json!({ "at_us": 1, "event": "to", "delayed_us": 1, "took_us": 1 });
+    let slots = [SlotTimes::default()];
+    let mut report = json!({ "slots": slots, "requests": [Request::default()], "events": [sent] });
+    for (name, value) in all["reports"][0].as_object().unwrap().iter().filter(|(_, value)| value.is_u64()) {
+        report[name] = value.clone();
+    }
+    assert!(Report::from_json(&report).is_ok());
+    for object in ["", "/slots/0", "/requests/0", "/events/0"] {
+        let names = report.pointer(object).unwrap().as_object().unwrap().keys();
+        for name in names.filter(|name| name.ends_with("_us")) {
+            let mut damaged = report.clone();
+            damaged.pointer_mut(object).unwrap()[name] = u64::MAX.into();
+            assert!(Report::from_json(&damaged).expect_err(name).field.ends_with(name));
+        }
     }
 }
 
