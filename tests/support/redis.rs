@@ -1,10 +1,11 @@
 //! What the tests of all Redis clients share.
 
 use super::TestCluster;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 use synod_lab::cluster::local::{REDIS_ADDRESS, SENTINEL_ADDRESS};
+use synod_redis::testing::Value;
 
 /// The flags that open the Redis and Sentinel ports.
 pub const REDIS_FLAGS: [&str; 4] = ["--redis-listen", REDIS_ADDRESS, "--sentinel-listen", SENTINEL_ADDRESS];
@@ -39,11 +40,14 @@ impl Restarts {
 }
 
 /// A connection to a Redis port. `call` and `ask` return only the first line of a reply.
-pub struct Redis(BufReader<TcpStream>);
+pub struct Redis {
+    stream: TcpStream,
+    unread: Vec<u8>,
+}
 
 impl Redis {
     pub fn connect(address: SocketAddr) -> Redis {
-        Redis(BufReader::new(super::connect(address)))
+        Redis { stream: super::connect(address), unread: Vec::new() }
     }
 
     pub fn call(&mut self, words: &[&str]) -> String {
@@ -52,13 +56,13 @@ impl Redis {
 
     /// The reply as it was sent.
     pub fn whole_reply(&mut self, words: &[&str]) -> String {
-        self.0.get_mut().write_all(resp(words).as_bytes()).expect("the connection is open");
+        self.stream.write_all(resp(words).as_bytes()).expect("the connection is open");
         self.reply()
     }
 
     /// The client's address, as the node sees it.
     pub fn address(&self) -> String {
-        self.0.get_ref().local_addr().expect("the connection is open").to_string()
+        self.stream.local_addr().expect("the connection is open").to_string()
     }
 
     pub fn ask(&mut self, line: &str) -> String {
@@ -66,18 +70,15 @@ impl Redis {
     }
 
     fn reply(&mut self) -> String {
-        let mut line = String::new();
-        self.0.read_line(&mut line).expect("the connection is open");
-        match (&line[..1], line[1..].trim_end().parse::<usize>()) {
-            ("$", Ok(bytes)) => {
-                let mut text = vec![0; bytes + 2];
-                self.0.read_exact(&mut text).expect("the connection is open");
-                line += &String::from_utf8_lossy(&text);
+        loop {
+            if let Some((_, length)) = Value::parse(&self.unread) {
+                return String::from_utf8_lossy(self.unread.drain(..length).as_slice()).into_owned();
             }
-            ("*", Ok(items)) => (0..items).for_each(|_| line += &self.reply()),
-            _ => {}
+            let mut chunk = [0; 1 << 16];
+            let count = self.stream.read(&mut chunk).expect("the connection is open");
+            assert!(count > 0, "the node has closed the connection");
+            self.unread.extend_from_slice(&chunk[..count]);
         }
-        line
     }
 }
 

@@ -13,15 +13,16 @@ pub enum Value {
 }
 
 impl Value {
-    /// The first reply in `bytes` and its length, if it is complete.
+    /// The first reply in `bytes` and its length, if it is complete. A malformed reply is returned as its first line.
     pub fn parse(bytes: &[u8]) -> Option<(Value, usize)> {
         let end = bytes.windows(2).position(|pair| pair == b"\r\n")?;
-        let line = std::str::from_utf8(&bytes[..end]).expect("a line is text");
-        let kind = line.chars().next().expect("a line has a kind");
+        let line = String::from_utf8_lossy(&bytes[..end]);
+        let mut chars = line.chars();
+        let kind = chars.next().unwrap_or_default();
         let mut length = end + 2;
-        let value = match (kind, line[1..].parse::<usize>()) {
-            ('$' | '=', Ok(count)) => {
-                let content = bytes.get(length..length + count)?.to_vec();
+        let value = match (kind, chars.as_str().parse::<u32>().map(|count| count as usize)) {
+            ('$' | '=', Ok(count)) if bytes.get(length + count..length + count + 2)? == b"\r\n" => {
+                let content = bytes[length..length + count].to_vec();
                 length += count + 2;
                 Value::Bulk(kind, content)
             }
@@ -34,9 +35,9 @@ impl Value {
                 }
                 Value::Many(kind, items)
             }
-            _ => Value::Line(line.to_string()),
+            _ => Value::Line(line.into_owned()),
         };
-        (length <= bytes.len()).then_some((value, length))
+        Some((value, length))
     }
 
     pub fn integer(&self) -> Option<i64> {

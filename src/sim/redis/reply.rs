@@ -1,6 +1,7 @@
 //! Replies in RESP2, and what RESP3 adds for the same commands. Its maps and pushes become arrays.
 
 use std::fmt;
+use synod_redis::testing::Value;
 
 /// Deepest nesting of arrays: the reply to an MGET within a transaction.
 const DEPTH_MAX: usize = 2;
@@ -29,40 +30,28 @@ impl Reply {
         Reply::Status("OK".into())
     }
 
-    /// Parses the first reply, and returns it with the rest of the input. No value that clients write contains a line
-    /// break.
+    /// Parses the first reply, and returns it with the rest of the input.
     pub(crate) fn parse(input: &str) -> Result<(Reply, &str), ParseError> {
-        Reply::parse_nested(input, 0)
+        let (value, length) = Value::parse(input.as_bytes()).ok_or(ParseError::Incomplete)?;
+        Ok((Reply::of(value, 0).ok_or(ParseError::Invalid)?, &input[length..]))
     }
 
-    fn parse_nested(input: &str, depth: usize) -> Result<(Reply, &str), ParseError> {
-        let (line, mut rest) = input.split_once("\r\n").ok_or(ParseError::Incomplete)?;
-        let (kind, text) = line.split_at_checked(1).ok_or(ParseError::Invalid)?;
-        let reply = match (kind, text.parse::<i64>()) {
-            ("+", _) => Reply::Status(text.into()),
-            ("-", _) => Reply::Error(text.into()),
-            (":", Ok(number)) => Reply::Number(number),
-            ("$" | "*", Ok(-1)) | ("_", _) => Reply::Null,
-            ("$", Ok(length)) => {
-                let value;
-                (value, rest) = rest.split_once("\r\n").ok_or(ParseError::Incomplete)?;
-                if usize::try_from(length) != Ok(value.len()) {
-                    return Err(ParseError::Invalid);
-                }
-                Reply::Bulk(value.into())
+    /// `None`: no simulated command has such a reply.
+    fn of(value: Value, depth: usize) -> Option<Reply> {
+        match value {
+            Value::Line(line) => match line.split_at_checked(1)? {
+                ("+", text) => Some(Reply::Status(text.into())),
+                ("-", text) => Some(Reply::Error(text.into())),
+                (":", number) => number.parse().ok().map(Reply::Number),
+                ("$" | "*", "-1") | ("_", _) => Some(Reply::Null),
+                _ => None,
+            },
+            Value::Bulk('$', bytes) => String::from_utf8(bytes).ok().map(Reply::Bulk),
+            Value::Many('*' | '>' | '%', items) if depth < DEPTH_MAX => {
+                items.into_iter().map(|item| Reply::of(item, depth + 1)).collect::<Option<_>>().map(Reply::Array)
             }
-            ("*" | ">" | "%", Ok(count @ 0..)) if depth < DEPTH_MAX => {
-                let mut items = Vec::new();
-                for _ in 0..count.saturating_mul(if kind == "%" { 2 } else { 1 }) {
-                    let item;
-                    (item, rest) = Reply::parse_nested(rest, depth + 1)?;
-                    items.push(item);
-                }
-                Reply::Array(items)
-            }
-            _ => return Err(ParseError::Invalid),
-        };
-        Ok((reply, rest))
+            Value::Bulk(..) | Value::Many(..) => None,
+        }
     }
 
     /// The first word of an error.

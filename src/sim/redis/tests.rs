@@ -121,7 +121,7 @@ fn a_reply_is_parsed_only_when_it_is_complete_and_valid() {
         assert_eq!(Reply::parse(&text[..end]), Err(ParseError::Incomplete), "{end}");
     }
     assert_eq!(Reply::parse(text).unwrap().0.to_string(), "[-5, [\"17\", nil], OK]");
-    for invalid in ["\r\n", "OK\r\n", ":x\r\n", "$3\r\n17\r\n", "*1\r\n*1\r\n*1\r\n"] {
+    for invalid in ["\r\n", "OK\r\n", ":x\r\n", "$1\r\n17\r\n", "$3\r\n17\r\n+OK\r\n", "*1\r\n*1\r\n*1\r\n:1\r\n"] {
         assert_eq!(Reply::parse(invalid), Err(ParseError::Invalid), "{invalid:?}");
     }
 }
