@@ -255,10 +255,14 @@ impl Context<'_> {
         }
     }
 
-    /// Logs that the client lacks a right.
+    /// Logs that the client lacks a right. A client without a user has also failed to sign in.
+    #[cold]
     pub fn log_denial(&mut self, denial: &str) {
         let line = format!("{}: {denial}", self.client.address());
         self.shared.monitor.warn("forbidden", self.now, &line);
+        if self.authorize(Right::User).is_err() {
+            self.shared.monitor.failed_sign_ins.add(self.client, denial, self.now);
+        }
     }
 
     /// Counts and logs a Redis command, transaction or script that was refused at a limit.

@@ -54,6 +54,11 @@ impl Port {
         plain.map(|(port, address)| format!("{address} ({port})")).collect()
     }
 
+    /// The port's name in the answer to `top`.
+    pub(crate) fn protocol(self) -> String {
+        if self == Port::Api { "http".into() } else { self.to_string().to_lowercase() }
+    }
+
     /// Whether TLS 1.2 is accepted, which some third-party clients need.
     pub fn accepts_tls_1_2(self) -> bool {
         matches!(self, Port::Api | Port::Redis | Port::Sentinel)

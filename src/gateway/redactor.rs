@@ -2,12 +2,16 @@
 //!
 //! Peers answer each other in full, so the node that the client is connected to redacts their answers too. It decodes them
 //! first, which drops any field of a request or a client that only a newer build knows.
+//!
+//! The patterns here name every field, so a new field does not compile until someone has decided who may see it. The
+//! status is the exception: its type belongs to another package, so [`status::hide_private`] lists the private fields.
 
 use crate::access::{Grant, Right};
 use crate::monitor::status;
 use crate::trace::Report;
-use crate::trace::event::What;
-use crate::views::top::TopView;
+use crate::trace::event::{Event, Frame, Says, What};
+use crate::trace::report::Request;
+use crate::views::top::{Backlog, ClientLoad, FailedSignIn, KeyLoad, SlowCommand, TopView};
 use serde_json::Value;
 use synod_proto::kv::Range;
 
@@ -29,33 +33,113 @@ impl Redactor {
     }
 
     pub(crate) fn report(&self, report: &mut Report) {
-        self.status(&mut report.status);
+        let Report {
+            status,
+            events,
+            requests,
+            slowest,
+            node: _,
+            problem: _,
+            unix_us: _,
+            now_us: _,
+            start: _,
+            build: _,
+            events_from_us: _,
+            events_missed: _,
+            slots: _,
+            sync_us: _,
+            rates: _,
+        } = report;
+        self.status(status);
         if self.reads_all_keys() {
             return;
         }
-        for request in report.requests.iter_mut().chain(&mut report.slowest) {
-            request.key.take_if(|key| !self.may(Right::Read(key)));
+        for request in requests.iter_mut().chain(slowest) {
+            let Request {
+                key,
+                at_us: _,
+                took_us: _,
+                connection: _,
+                request: _,
+                op: _,
+                keys: _,
+                outcome: _,
+                slot: _,
+                forwarded_to: _,
+                relay: _,
+                slot_times: _,
+            } = request;
+            self.hide_unreadable(key);
         }
-        // The checksum of an entry could confirm a guess of its value.
-        for event in &mut report.events {
-            if let What::Received(frame) | What::Sent(frame) | What::Dropped(frame, _) = &mut event.what {
-                frame.says.take_if(|says| says.checksum.is_some());
-            }
-        }
+        events.iter_mut().for_each(hide_checksum);
     }
 
     pub(crate) fn top(&self, top: &mut TopView) {
         if self.reads_all_keys() {
             return;
         }
-        top.keys.retain(|row| self.may(Right::Read(&row.key)));
-        for client in &mut top.clients {
-            client.last_key.take_if(|key| !self.may(Right::Read(key)));
+        let TopView {
+            clients,
+            client_sums,
+            keys,
+            slow_commands,
+            slow_readers,
+            failed_sign_ins,
+            window_us: _,
+            sample_us: _,
+            sampled_requests: _,
+        } = top;
+        keys.retain(|KeyLoad { key, reads: _, writes: _ }| self.may(Right::Read(key)));
+        for client in clients.iter_mut().chain(client_sums) {
+            let ClientLoad {
+                last_key,
+                address: _,
+                connections: _,
+                closed: _,
+                port: _,
+                user: _,
+                name: _,
+                requests: _,
+                bytes_in: _,
+                bytes_out: _,
+                last_op: _,
+            } = client;
+            self.hide_unreadable(last_key);
         }
         // The slow log does not record the database, so a prefix cannot be checked.
-        for command in &mut top.slow_commands {
-            command.script = None;
-            command.key = None;
+        for SlowCommand { script, key, address: _, user: _, command: _, runs: _, took_us: _ } in slow_commands {
+            *script = None;
+            *key = None;
         }
+        // These rows have nothing to hide.
+        for Backlog { address: _, user: _, name: _, unread_bytes: _, dropped_ms_ago: _ } in slow_readers {}
+        for FailedSignIn { host: _, port: _, attempts: _, reason: _, last_ms_ago: _ } in failed_sign_ins {}
+    }
+
+    fn hide_unreadable(&self, key: &mut Option<Vec<u8>>) {
+        key.take_if(|key| !self.may(Right::Read(key)));
+    }
+}
+
+/// The checksum of an entry could confirm a guess of its value.
+fn hide_checksum(Event { what, at_us: _ }: &mut Event) {
+    match what {
+        What::Received(frame) | What::Sent(frame) | What::Dropped(frame, _) => {
+            let Frame { says, peer: _, kind: _, ballot: _, slot: _, last_slot: _, request: _, place: _, delayed_us: _ } =
+                frame;
+            says.take_if(|says| {
+                let Says { checksum, granted: _, promised: _, reported: _, reported_slot: _, reported_ballot: _ } =
+                    says;
+                checksum.is_some()
+            });
+        }
+        What::Request { connection: _, request: _, op: _ }
+        | What::Reply { connection: _, request: _, outcome: _ }
+        | What::Synced { records: _, up_to: _, took_us: _ }
+        | What::LinkUp(_)
+        | What::LinkDown(_)
+        | What::Died(_)
+        | What::Note(_)
+        | What::Unknown(_) => {}
     }
 }

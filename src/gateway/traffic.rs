@@ -7,7 +7,7 @@
 //! So is the traffic of a connection's earlier users, because an HTTP proxy shares its connections among them.
 
 use crate::access::{Identity, Users};
-use crate::client::Client;
+use crate::client::{Client, State};
 use crate::port::Port;
 use crate::session::ProtocolSession;
 use crate::views::top::Backlog;
@@ -44,8 +44,8 @@ pub(crate) struct Source {
     pub(crate) name: Option<String>,
 }
 
-/// The traffic of an open connection in the window, or that of all closed ones of a source.
-#[derive(Debug)]
+/// The traffic of an open connection in the window, or that of several connections of a source.
+#[derive(Clone, Debug)]
 pub(crate) struct Row {
     pub(crate) source: Source,
     pub(crate) address: String,
@@ -54,6 +54,8 @@ pub(crate) struct Row {
     /// When that connection belonged to the source.
     pub(crate) period: Range<Time>,
     pub(crate) tally: Tally,
+    /// The number of open connections.
+    pub(crate) open: u64,
 }
 
 /// The window, and the connections that have closed in it.
@@ -98,30 +100,33 @@ impl Tally {
 }
 
 impl Source {
-    /// `None`: the connection has never asked for data, like those of probes and of `synod top` itself.
+    /// `None`: there is no socket, because another node has sent the command.
     fn of(client: &Client, user: Option<String>, name: Option<String>) -> Option<Source> {
-        Some(Source {
-            port: client.port.filter(|_| client.requests > 0 || client.has_watched)?,
-            host: Some(client.remote?.ip()),
-            user,
-            name,
-        })
+        Some(Source { port: client.port?, host: Some(client.remote?.ip()), user, name })
     }
 }
 
 impl Row {
-    /// The row of an open connection, unless it was idle throughout the window.
+    /// The row of a connection, unless its session has ended.
     pub(crate) fn of(client: &Client, session: &dyn ProtocolSession, users: Option<&Users>) -> Option<Row> {
+        if client.state != State::Open {
+            return None;
+        }
         let tally = Tally::total(client).combine(client.traffic_marks[0], u64::saturating_sub);
-        let tally = Some(tally).filter(|tally| *tally != Tally::default())?;
-        let source = Source::of(client, user_name(&client.identity, users), client_name(session))?;
         Some(Row {
-            source,
+            source: Source::of(client, user_name(&client.identity, users), client_name(session))?,
             address: client.address(),
             connection: client.id,
             period: client.user_since..FOREVER,
-            tally,
+            tally: if has_asked_for_data(client) { tally } else { Tally::default() },
+            open: 1,
         })
+    }
+
+    /// Adds the counts of another row of the same source.
+    pub(crate) fn add(&mut self, other: &Row) {
+        self.tally = self.tally.combine(other.tally, u64::saturating_add);
+        self.open += other.open;
     }
 }
 
@@ -150,6 +155,9 @@ impl Traffic {
 
     /// Moves the counts of a connection whose session ends to its source.
     pub(crate) fn on_close(&mut self, client: &mut Client, session: &dyn ProtocolSession, users: Option<&Users>) {
+        if !has_asked_for_data(client) {
+            return;
+        }
         let Some(source) = Source::of(client, user_name(&client.identity, users), client_name(session)) else { return };
         self.settle(source, client, Tally { closed: 1, ..Tally::total(client) }, FOREVER);
         client.requests = 0; // a lingering connection is not counted again
@@ -165,6 +173,9 @@ impl Traffic {
         new_bytes: usize,
         now: Time,
     ) {
+        if !has_asked_for_data(client) {
+            return;
+        }
         let Some(source) = Source::of(client, user_name(previous, users), None) else { return };
         let mut total = Tally::total(client);
         total.bytes_in = total.bytes_in.saturating_sub(new_bytes as u64);
@@ -193,8 +204,14 @@ impl Traffic {
             connection: closed.last_connection,
             period: closed.period.clone(),
             tally: closed.tallies[0],
+            open: 0,
         })
     }
+}
+
+/// Other connections cause no load worth showing. Those of probes and of `synod top` itself are examples.
+fn has_asked_for_data(client: &Client) -> bool {
+    client.requests > 0 || client.has_watched
 }
 
 /// Who a client is, and how much output waits for it.
@@ -244,6 +261,17 @@ mod tests {
                 assert_eq!(row.map_or(0, |row| row.tally.requests), requests, "at {now_s} s");
             }
         }
+    }
+
+    #[test]
+    fn silent_connection_counts_only_while_open() {
+        let mut silent = client(1, 0);
+        let row = Row::of(&silent, &Lingering, None).unwrap();
+        assert_eq!((row.open, row.tally), (1, Tally::default()));
+        let mut traffic = Traffic::default();
+        traffic.on_close(&mut silent, &Lingering, None);
+        silent.state = State::Lingering(FOREVER);
+        assert!(Row::of(&silent, &Lingering, None).is_none() && traffic.closed_rows().next().is_none());
     }
 
     #[test]

@@ -168,10 +168,18 @@ fn monitor_top(secured: &Secured, output: &str) -> Ran {
     as_monitor(secured, "top --once", &["--interval", "10ms", "--output", output])
 }
 
+fn has_line(ran: &Ran, parts: &[&str]) -> bool {
+    ran.stdout.lines().any(|line| parts.iter().all(|part| line.contains(part)))
+}
+
 #[track_caller]
 fn expect_line(ran: &Ran, parts: &[&str]) {
-    let has_all = |line: &str| parts.iter().all(|part| line.contains(part));
-    assert!(ran.stdout.lines().any(has_all), "no line has {parts:?}: {}", ran.text());
+    assert!(has_line(ran, parts), "no line has {parts:?}: {}", ran.text());
+}
+
+/// On a busy machine, a node may miss one run of `top`.
+fn await_top_line(secured: &Secured, parts: &[&str]) {
+    wait_for(&format!("top has a line with {parts:?}"), || has_line(&monitor_top(secured, "text"), parts));
 }
 
 /// Other keys are larger than each of the culprits.
@@ -235,18 +243,24 @@ fn lapsed_lease(secured: &Secured) {
     secured.synod("oncall", &format!("explain {lease}")).run().shows(0, "reached node 1");
 }
 
+/// Sends requests to the HTTP API of node 1, without a certificate.
+fn send_with_tls(secured: &Secured, requests: &[u8]) -> TcpStream {
+    let ca = secured.cluster.certificates().unwrap().files(&Holder::Node(NodeId(1))).ca;
+    let credentials = Credentials::load(&Files { ca, own: None }).unwrap();
+    let mut socket = connect(secured.cluster.api_address(1));
+    let mut session = Session::dial(&credentials, Expected::AnyNode { cluster: String::new() });
+    session.complete_handshake(&mut socket).unwrap();
+    session.write_vectored(&mut socket, &[IoSlice::new(requests)]).unwrap();
+    socket
+}
+
 /// The quiet user sends the last request on the shared connection.
 fn busy_user_behind_proxy(secured: &Secured) {
     let mut app = secured.redis("shop", 1);
     assert_eq!(app.ask("MSET visits 1 motd hello"), "+OK");
     let requests = [("shop", "visits", 50), ("mail", "motd", 1)]
         .map(|(user, key, count)| secured.request(user, &format!("GET /v1/keys/{key}")).encode().repeat(count));
-    let ca = secured.cluster.certificates().unwrap().files(&Holder::Node(NodeId(1))).ca;
-    let credentials = Credentials::load(&Files { ca, own: None }).unwrap();
-    let mut socket = connect(secured.cluster.api_address(1));
-    let mut session = Session::dial(&credentials, Expected::AnyNode { cluster: String::new() });
-    session.complete_handshake(&mut socket).unwrap();
-    session.write_vectored(&mut socket, &[IoSlice::new(&requests.concat())]).unwrap();
+    let _socket = send_with_tls(secured, &requests.concat());
     let mut top = Value::Null;
     wait_for("the last request is answered", || {
         top = monitor_top(secured, "json").json();
@@ -255,6 +269,67 @@ fn busy_user_behind_proxy(secured: &Secured) {
     let clients = top["clients"].as_array().unwrap().iter().filter(|client| client["port"] == "http");
     let rows = Value::from_iter(clients.map(|client| [client["user"].clone(), client["last_key"].clone()]));
     assert_eq!(rows, serde_json::json!([["shop", "visits"], ["mail", "motd"]]), "{top}");
+}
+
+/// Each connection of the pool sends fewer requests than each of the workers, and a node lists only 40 connections.
+fn busy_pool(secured: &Secured) {
+    let connect = |user: &str, name: &str, count: u16| {
+        Vec::from_iter((0..count).map(|index| {
+            let mut redis = secured.redis(user, 1 + index % 2);
+            assert_eq!(redis.call(&["CLIENT", "SETNAME", name]), "+OK");
+            redis
+        }))
+    };
+    let mut pool = connect("shop", "crawler", 100);
+    let mut workers = connect("mail", "worker", 8);
+    wait_for("top ranks the pool first", || {
+        for (connections, requests) in [(&mut pool, 1), (&mut workers, 4)] {
+            connections.iter_mut().for_each(|redis| (0..requests).for_each(|_| drop(redis.ask("GET item"))));
+        }
+        let first = &monitor_top(secured, "json").json()["client_sums"][0];
+        first["name"] == "crawler" && first["connections"] == 100 && first["last_key"] == "item"
+    });
+    await_top_line(secured, &[" 100  127.0.0.1 ", "shop", "\"crawler\"", " 1,2 "]);
+}
+
+/// An application still has a secret that the nodes no longer accept.
+fn outdated_secret(secured: &Secured) {
+    assert!(secured.redis("oncall", 1).ask("SET forbidden 1").starts_with("-NOPERM"));
+    let top = monitor_top(secured, "text").stdout;
+    assert!(!top.contains("fail to sign in"), "a user who lacks a right has signed in: {top}");
+
+    let directory = crate::support::directory();
+    let mut add = crate::support::run::synod(["user", "add", "old", "write", "--users"]);
+    let secret = add.arg(directory.path().join("users")).run().ok().stdout.trim().to_owned();
+    for node in [1, 2] {
+        let mut redis = Redis::connect(secured.cluster.redis_address(node));
+        assert!(redis.call(&["AUTH", &secret]).starts_with("-WRONGPASS"));
+    }
+    assert_ne!(secured.synod("shop", "get motd").env("SYNOD_SECRET", &secret).run().merged().0, Some(0));
+    let request = Request::new("GET /v1/keys/motd").headers([format!("Authorization: Bearer {secret}")]);
+    let _socket = send_with_tls(secured, &request.encode());
+    await_top_line(secured, &[" 2 ", " ago ", "127.0.0.1", "redis", " 1,2 ", "has this name and secret"]);
+    for port in ["binary", "http"] {
+        await_top_line(secured, &[" ago ", "127.0.0.1", port, "no user of this node has the client's secret"]);
+    }
+    assert!(!monitor_top(secured, "json").stdout.contains(&secret));
+}
+
+#[test]
+fn top_names_a_busy_pool_and_an_outdated_secret() {
+    let secured = Secured::start(2, &["shop write", "mail write", "oncall read monitor"], &[]);
+    busy_pool(&secured);
+    outdated_secret(&secured);
+}
+
+/// The leaked connections send nothing, and leave no place for CLIENT LIST.
+#[test]
+fn top_names_a_connection_leak() {
+    let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS, "--max-connections", "30"]);
+    let _leaked = [(); 30].map(|()| connect(cluster.redis_address(1)));
+    wait_for("top counts the idle connections", || {
+        has_line(&on_call(&cluster, "top --once", &["--interval", "10ms"]), &[" 0.0 ", " 30  127.0.0.1 ", "redis"])
+    });
 }
 
 #[test]

@@ -1,5 +1,8 @@
 //! Who causes the load: the busiest clients and keys, merged from the answers of all nodes to the debug command `top`.
 
+use super::cells::{ago, align, client_name, figure, key_suffix, sort_descending, word};
+use super::clients::Clients;
+use super::sign_ins::FailedSignIns;
 use crate::cli::Global;
 use crate::cli::observe::Observation;
 use serde_json::{Map, Value, json};
@@ -10,19 +13,19 @@ use std::time::Duration;
 use synod_client::probe::{DebugError, PROBE_TIMEOUT};
 use synod_command::console::counted;
 use synod_command::render::{put_bytes, quote};
-use synod_gateway::views::top::{Backlog, ClientLoad, SlowCommand, TopView};
+use synod_gateway::views::top::{Backlog, SlowCommand, TopView};
 use synod_proto::units::{round_duration, round_size};
 
-/// The text shows this many keys, clients by requests, and further clients by bytes.
+/// The text shows this many keys, slow commands and slow readers.
 const ROWS: usize = 4;
-/// Each table begins with this many columns of numbers.
+/// Each of these tables begins with this many columns of numbers.
 const NUMBER_COLUMNS: usize = 3;
 
 /// The busiest clients and keys of a cluster.
 #[derive(Debug, Default)]
 pub(in crate::cli) struct Busiest {
-    /// The clients of all nodes, in descending order of request rate.
-    clients: Vec<Client>,
+    clients: Clients,
+    failed_sign_ins: FailedSignIns,
     /// Each with the node that ran it, longest total time first.
     pub(in crate::cli) slow_commands: Vec<(u16, SlowCommand)>,
     /// Each with its node: connected ones first, and then the latest drops.
@@ -35,33 +38,6 @@ pub(in crate::cli) struct Busiest {
     sampled_per_s: f64,
     /// Why nodes are missing.
     problems: Vec<String>,
-}
-
-/// A client of one node.
-#[derive(Debug)]
-struct Client {
-    node: u16,
-    window: Duration,
-    load: ClientLoad,
-}
-
-impl Client {
-    fn per_s(&self, total: u64) -> f64 {
-        total as f64 / self.window.as_secs_f64()
-    }
-
-    /// The node's row, with rates in place of its totals.
-    fn to_json(&self) -> Value {
-        let mut row = at_node(self.node, json!(self.load));
-        let ClientLoad { requests, bytes_in, bytes_out, .. } = self.load;
-        if let Value::Object(fields) = &mut row {
-            for (name, total) in [("requests", requests), ("bytes_in", bytes_in), ("bytes_out", bytes_out)] {
-                fields.shift_remove(name);
-                fields.insert(format!("{name}_per_s"), self.per_s(total).into());
-            }
-        }
-        row
-    }
 }
 
 /// The sampled requests for one key.
@@ -101,8 +77,8 @@ impl Busiest {
         let view: TopView = serde_json::from_value(answer).map_err(|error| format!("malformed answer: {error}"))?;
         let window = Duration::from_micros(view.window_us.max(1));
         self.window = self.window.max(window);
-        self.clients.extend(view.clients.into_iter().map(|load| Client { node, window, load }));
-        sort_descending(&mut self.clients, |client| client.per_s(client.load.requests));
+        self.clients.add(node, window, view.clients, view.client_sums);
+        self.failed_sign_ins.add(node, view.failed_sign_ins);
         self.slow_commands.extend(view.slow_commands.into_iter().map(|row| (node, row)));
         self.slow_commands.sort_by_key(|(_, row)| Reverse(row.took_us));
         self.slow_readers.extend(view.slow_readers.into_iter().map(|row| (node, row)));
@@ -129,28 +105,21 @@ impl Busiest {
     pub(super) fn lines(&self) -> Vec<String> {
         let mut lines = self.problems.clone();
         // The rare tables come first, because a small terminal cuts off the end.
+        lines.extend(titled("clients that fail to sign in", self.failed_sign_ins.lines()));
         if !self.slow_commands.is_empty() {
             lines.extend([String::new(), "slow commands of the last minute".into()]);
             let heads = ["total", "runs", "mean", "address", "user", "command"];
-            lines.extend(align(heads, self.slow_commands.iter().take(ROWS).map(|(_, row)| slow_command_cells(row))));
+            let rows = self.slow_commands.iter().take(ROWS).map(|(_, row)| slow_command_cells(row));
+            lines.extend(align(heads, NUMBER_COLUMNS, rows));
         }
         if !self.slow_readers.is_empty() {
             lines.extend([String::new(), "clients that do not read their replies or messages".into()]);
             let heads = ["unread", "dropped", "node", "address", "user", "name"];
-            lines.extend(align(heads, self.slow_readers.iter().take(ROWS).map(slow_reader_cells)));
+            lines.extend(align(heads, NUMBER_COLUMNS, self.slow_readers.iter().take(ROWS).map(slow_reader_cells)));
         }
-        if !self.clients.is_empty() {
-            let window = round_duration(self.window);
-            lines.extend([String::new(), format!("busiest clients of the last {window}, by requests and by bytes")]);
-            let mut clients = Vec::from_iter(&self.clients);
-            if let Some(rest) = clients.get_mut(ROWS..) {
-                sort_descending(rest, |client| {
-                    client.per_s(client.load.bytes_in) + client.per_s(client.load.bytes_out)
-                });
-            }
-            let heads = ["requests/s", "in/s", "out/s", "address", "user", "name", "port", "node", "last request"];
-            lines.extend(align(heads, clients.into_iter().take(2 * ROWS).map(client_cells)));
-        }
+        let window = round_duration(self.window);
+        let title = format!("busiest clients of the last {window}, by requests, bytes and connections");
+        lines.extend(titled(&title, self.clients.lines()));
         if !self.keys.is_empty() {
             let sample = counted(self.sampled_requests, "request");
             lines.extend([String::new(), format!("busiest keys, in a sample of {sample}")]);
@@ -158,7 +127,7 @@ impl Busiest {
                 let share = format!("{}%", figure(100.0 * load.per_s / self.sampled_per_s));
                 [share, load.reads.to_string(), load.writes.to_string(), quote(key)]
             });
-            lines.extend(align(["share", "reads", "writes", "key"], rows));
+            lines.extend(align(["share", "reads", "writes", "key"], NUMBER_COLUMNS, rows));
         }
         lines
     }
@@ -173,13 +142,19 @@ impl Busiest {
             fields.insert("writes".into(), load.writes.into());
             fields
         });
-        output["clients"] = self.clients.iter().map(Client::to_json).collect();
+        self.clients.add_to(output);
         output["keys"] = keys.collect();
         output["sampled_requests"] = self.sampled_requests.into();
         output["problems"] = self.problems.clone().into();
+        output["failed_sign_ins"] = self.failed_sign_ins.to_json();
         output["slow_commands"] = self.slow_commands.iter().map(|(node, row)| at_node(*node, json!(row))).collect();
         output["slow_readers"] = self.slow_readers.iter().map(|(node, row)| at_node(*node, json!(row))).collect();
     }
+}
+
+/// A table below an empty line and its title. An empty table has neither.
+fn titled(title: &str, table: Vec<String>) -> Vec<String> {
+    if table.is_empty() { table } else { [vec![String::new(), title.into()], table].concat() }
 }
 
 fn cause(error: DebugError) -> String {
@@ -192,23 +167,6 @@ fn cause(error: DebugError) -> String {
 fn at_node(node: u16, mut row: Value) -> Value {
     row["node"] = node.into();
     row
-}
-
-fn client_cells(client: &Client) -> [String; 9] {
-    let load = &client.load;
-    let size = |bytes: u64| round_size(client.per_s(bytes).ceil() as u64);
-    let closed = if load.closed > 0 { format!(" ({} closed)", load.closed) } else { String::new() };
-    [
-        figure(client.per_s(load.requests)),
-        size(load.bytes_in),
-        size(load.bytes_out),
-        word(Some(&load.address)) + &closed,
-        word(load.user.as_deref()),
-        client_name(load.name.as_deref()),
-        word(Some(&load.port)),
-        client.node.to_string(),
-        word(load.last_op.as_deref()) + &key_suffix(load.last_key.as_deref()),
-    ]
 }
 
 fn slow_command_cells(row: &SlowCommand) -> [String; 6] {
@@ -227,7 +185,7 @@ fn slow_command_cells(row: &SlowCommand) -> [String; 6] {
 fn slow_reader_cells((node, row): &(u16, Backlog)) -> [String; 6] {
     [
         round_size(row.unread_bytes),
-        row.dropped_ms_ago.map_or("-".into(), |ms| format!("{} ago", round_duration(Duration::from_millis(ms)))),
+        row.dropped_ms_ago.map_or("-".into(), ago),
         node.to_string(),
         word(Some(&row.address)),
         word(row.user.as_deref()),
@@ -235,54 +193,19 @@ fn slow_reader_cells((node, row): &(u16, Backlog)) -> [String; 6] {
     ]
 }
 
-fn word(text: Option<&str>) -> String {
-    text.unwrap_or("-").escape_debug().to_string()
-}
-
-fn client_name(name: Option<&str>) -> String {
-    name.map_or("-".into(), |name| quote(name.as_bytes()))
-}
-
-fn key_suffix(key: Option<&[u8]>) -> String {
-    key.map(|key| format!(" {}", quote(key))).unwrap_or_default()
-}
-
-/// A table whose columns are as wide as their cells.
-fn align<const N: usize>(heads: [&str; N], rows: impl Iterator<Item = [String; N]>) -> Vec<String> {
-    let rows = Vec::from_iter([heads.map(String::from)].into_iter().chain(rows));
-    let pad = |(column, cell): (usize, &String)| {
-        let width = rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-        if column < NUMBER_COLUMNS { format!("{cell:>width$}  ") } else { format!("{cell:<width$}  ") }
-    };
-    rows.iter().map(|row| String::from_iter(row.iter().enumerate().map(pad)).trim_end().into()).collect()
-}
-
-/// A small figure keeps a decimal place, so that it does not read as zero.
-fn figure(value: f64) -> String {
-    if value < 9.95 { format!("{value:.1}") } else { format!("{value:.0}") }
-}
-
-fn sort_descending<T>(rows: &mut [T], measure: impl Fn(&T) -> f64) {
-    rows.sort_by(|one, other| measure(other).total_cmp(&measure(one)));
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     /// An answer with the fields of version 0.7.0.
-    fn answer(span_us: u64, clients: &[Value], keys: &Value) -> Value {
-        json!({ "window_us": span_us, "clients": clients, "sample_us": span_us, "sampled_requests": 1000, "keys": keys })
-    }
-
-    fn client(address: &str, requests: u64, bytes: u64) -> Value {
-        json!({ "address": address, "closed": 1, "port": "http", "requests": requests, "bytes_in": 0, "bytes_out": bytes })
+    fn answer(span_us: u64, keys: &Value) -> Value {
+        json!({ "window_us": span_us, "clients": [], "sample_us": span_us, "sampled_requests": 1000, "keys": keys })
     }
 
     #[test]
     fn misspelled_field_is_an_error() {
         let keys = json!([{ "key": "a", "read": 1, "writes": 0 }]);
-        let error = Busiest::default().add(1, answer(1, &[], &keys)).unwrap_err();
+        let error = Busiest::default().add(1, answer(1, &keys)).unwrap_err();
         assert!(error.contains("missing field `reads`"), "{error}");
     }
 
@@ -291,23 +214,13 @@ mod tests {
         let mut busiest = Busiest::default();
         let quiet = json!([{ "key": "quiet\u{1b}[2J", "reads": 1000, "writes": 0 }]);
         let hot = json!([{ "key_base64": "/w==", "reads": 100, "writes": 400 }]);
-        busiest.add(1, answer(9_000_000, &[], &quiet)).unwrap();
-        busiest.add(2, answer(1_000_000, &[], &hot)).unwrap();
+        busiest.add(1, answer(9_000_000, &quiet)).unwrap();
+        busiest.add(2, answer(1_000_000, &hot)).unwrap();
         let expected = r#"
 busiest keys, in a sample of 2000 requests
 share  reads  writes  key
   45%    100     400  "\xff"
   10%   1000       0  "quiet\x1b[2J""#;
         assert_eq!(busiest.lines().join("\n"), expected);
-    }
-
-    #[test]
-    fn rare_large_reader_is_listed() {
-        let mut clients = vec![client("10.0.0.1", 500, 5000); 3 * ROWS];
-        clients.push(client("10.0.0.9", 1, 60 << 20));
-        let mut busiest = Busiest::default();
-        busiest.add(1, answer(5_000_000, &clients, &json!([]))).unwrap();
-        let text = busiest.lines().join("\n");
-        assert!(text.contains("0.2   0 B  12 MiB  10.0.0.9 (1 closed)"), "{text}");
     }
 }

@@ -3,12 +3,16 @@
 //! One thread asks the nodes, another reads keys, and the main thread draws. So `q` works at once, also while a node does
 //! not answer.
 //!
-//! * `table`: the figures of the nodes. `busiest`: clients and keys. `screen`: the terminal.
+//! * `table`: the figures of the nodes. `screen`: the terminal.
+//! * `busiest`: the tables below the nodes, with `clients` and `sign_ins` for two of them, and `cells` for their text.
 //!
 //! Not here: the state of each node in detail ([`super::status`]), and advice ([`super::doctor`]).
 
 mod busiest;
+mod cells;
+mod clients;
 mod screen;
+mod sign_ins;
 mod table;
 
 use super::observe::{Observation, observe};
@@ -30,7 +34,8 @@ use table::Table;
 /// On a terminal, the table refreshes continuously. In a pipe, with --once or with --output json, it is printed once.
 /// Rates and mean latencies cover the time since the previous refresh. Clients cover the last 5 to 10 seconds, and keys
 /// are a sample of the latest requests in that time.
-/// Slow Redis commands, and clients that do not read, are listed too. With users, this requires the monitor right.
+/// A client's row sums its connections. Slow Redis commands are listed too, and so are clients that do not read or
+/// that fail to sign in. With users, this requires the monitor right.
 #[derive(Args, Clone, Debug)]
 pub struct TopArgs {
     /// Print one table and exit

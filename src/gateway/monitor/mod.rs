@@ -3,7 +3,7 @@
 //! * [`metrics`]: counters and histograms. [`event_log`]: the latest protocol events. `log_limiter`: rate limits for the
 //!   log. `unit_limits`: Redis units that were refused at a limit. `redis_counts`: the totals of the Redis front.
 //! * `elections`: how many there were lately. `quota_log`: when refusals at the quota begin and end.
-//! * `drops`: clients that the node has disconnected.
+//! * `drops`: clients that the node has disconnected. `sign_ins`: hosts that fail to sign in.
 //! * [`status`], [`readiness`]: the current state, for people and for probes.
 
 pub(crate) mod drops;
@@ -14,6 +14,7 @@ pub mod metrics;
 pub(crate) mod quota_log;
 pub mod readiness;
 pub(crate) mod redis_counts;
+mod sign_ins;
 pub mod status;
 pub(crate) mod unit_limits;
 
@@ -22,6 +23,7 @@ pub use log_limiter::LogLimiter;
 use crate::views::top::Backlog;
 use event_log::EventLog;
 use metrics::{Metrics, outcome_name};
+use sign_ins::FailedSignIns;
 use std::collections::VecDeque;
 use synod_engine::env::StorageStatus;
 use synod_engine::event::Event;
@@ -43,6 +45,7 @@ pub struct Monitor {
     pub storage: StorageStatus,
     /// The last clients that were dropped because they did not read, newest first.
     pub(crate) slow_readers: VecDeque<(Time, Backlog)>,
+    pub(crate) failed_sign_ins: FailedSignIns,
 }
 
 impl Monitor {

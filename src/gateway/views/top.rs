@@ -9,8 +9,12 @@ use serde::{Deserialize, Serialize};
 pub struct TopView {
     /// The time that `clients` covers.
     pub window_us: u64,
-    /// The clients with the most requests, and then those with the most bytes.
+    /// The connections with the most requests, and then those with the most bytes.
     pub clients: Vec<ClientLoad>,
+    /// The sums for each host, port, user and name, with the address and last request of the busiest connection. Those
+    /// with the most requests come first, then those with the most bytes, and then those with the most connections.
+    #[serde(default)]
+    pub client_sums: Vec<ClientLoad>,
     /// The time that `keys` covers.
     pub sample_us: u64,
     /// The number of requests in the sample that name a key.
@@ -23,14 +27,20 @@ pub struct TopView {
     /// Clients with much unread output, and those that were recently dropped for it.
     #[serde(default)]
     pub slow_readers: Vec<Backlog>,
+    /// The hosts that have recently failed to sign in, newest first.
+    #[serde(default)]
+    pub failed_sign_ins: Vec<FailedSignIn>,
 }
 
-/// An open connection, or the earlier connections of one host and user.
+/// An open connection, or several connections of one host and user.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ClientLoad {
     /// The host, and the port of an open connection.
     pub address: String,
+    /// The number of open connections.
+    #[serde(default)]
+    pub connections: u64,
     /// The number of closed connections.
     pub closed: u64,
     /// `binary`, `http`, `redis` or `debug`.
@@ -100,4 +110,20 @@ pub struct Backlog {
     pub unread_bytes: u64,
     /// `None`: the client is still connected.
     pub dropped_ms_ago: Option<u64>,
+}
+
+/// The failures of one host to sign in at one port.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FailedSignIn {
+    /// The IP address.
+    pub host: String,
+    /// The protocol, as in [`ClientLoad::port`].
+    pub port: String,
+    /// The number of denials.
+    pub attempts: u64,
+    /// The last denial, as the log has it. It contains no secret and no key.
+    pub reason: String,
+    /// The age of the last denial.
+    pub last_ms_ago: u64,
 }

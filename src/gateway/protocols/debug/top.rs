@@ -1,18 +1,19 @@
 //! `top`: the busiest clients and keys of this node, in the window of [`traffic`](crate::traffic).
-//! It also shows slow commands, and clients that do not read.
+//! It also shows slow commands, clients that do not read, and hosts that fail to sign in.
 
 use crate::context::Context;
-use crate::port::Port;
 use crate::trace::recorder::REQUESTS_MAX;
 use crate::trace::report::{Request, at_us, is_read};
-use crate::traffic::{Row, backlog};
+use crate::traffic::{Row, Source, Tally, backlog};
 use crate::views::top::{Backlog, ClientLoad, KeyLoad, SlowCommand, TopView};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The number of keys, of clients by requests, and of further clients by bytes.
+/// The number of keys, and of clients for each measure.
 const ROWS: usize = 20;
+/// What clients are ranked by, in this order.
+const MEASURES: [Measure; 3] = [|row| row.tally.requests, |row| row.tally.bytes(), |row| row.open];
 /// How long a slow command is shown.
 const SLOW_COMMAND_MS: u64 = 60_000;
 /// How long a dropped client is shown.
@@ -20,20 +21,27 @@ const DROPPED_FOR: Duration = Duration::from_secs(3600);
 /// A client with this much unread output is shown as a slow reader.
 const UNREAD_BYTES_MIN: usize = 1 << 20;
 
+type Measure = fn(&Row) -> u64;
+
 pub(super) fn view(context: &Context<'_>) -> TopView {
     let now_us = at_us(context.now);
     let start_us = at_us(context.shared.traffic.window_start());
     let mut sample = context.shared.monitor.event_log.recorder.requests();
     sample.retain(|request| answered_us(request) >= start_us);
     let sample_start_us = if sample.len() == REQUESTS_MAX { answered_us(&sample[0]) } else { start_us };
+    let mut connections = connections(context);
+    let sums = sum_by_source(&connections);
+    connections.retain(|row| row.tally != Tally::default());
     let mut view = TopView {
         window_us: now_us.saturating_sub(start_us),
-        clients: busiest_clients(context).into_iter().map(|row| client(row, &sample)).collect(),
+        clients: busiest(connections, &MEASURES[..2], &sample),
+        client_sums: busiest(sums, &MEASURES, &sample),
         sample_us: now_us.saturating_sub(sample_start_us),
         sampled_requests: sample.iter().filter_map(key_of).count() as u64,
         keys: busiest_keys(&sample),
         slow_commands: slow_commands(context),
         slow_readers: slow_readers(context),
+        failed_sign_ins: context.shared.monitor.failed_sign_ins.recent(context.now),
     };
     if let Some(redactor) = context.redactor() {
         redactor.top(&mut view);
@@ -54,23 +62,35 @@ fn key_of(request: &Request) -> Option<&[u8]> {
     request.key.as_deref().filter(|_| !is_for_lease(request))
 }
 
-fn busiest_clients(context: &Context<'_>) -> Vec<Row> {
+/// All open connections and the sums of the closed ones, in descending order of requests.
+fn connections(context: &Context<'_>) -> Vec<Row> {
     let users = context.shared.users.as_ref();
     let open = context.others.sorted().into_iter().filter_map(|other| Row::of(&other.client, &*other.session, users));
     let mut rows = Vec::from_iter(open.chain(context.shared.traffic.closed_rows()));
     rows.sort_by_key(|row| Reverse(row.tally.requests));
-    if let Some(rest) = rows.get_mut(ROWS..) {
-        rest.sort_by_key(|row| Reverse(row.tally.bytes()));
-    }
-    rows.truncate(2 * ROWS);
     rows
 }
 
+/// Each sum keeps the address and the connection of its first row.
+fn sum_by_source(rows: &[Row]) -> Vec<Row> {
+    let mut sums: BTreeMap<&Source, Row> = BTreeMap::new();
+    for row in rows {
+        sums.entry(&row.source).and_modify(|sum| sum.add(row)).or_insert_with(|| row.clone());
+    }
+    sums.into_values().collect()
+}
+
+/// The leading rows by the first measure, followed by the leading ones of the rest by the next measure, and so on.
+fn busiest(mut rows: Vec<Row>, measures: &[Measure], sample: &[Request]) -> Vec<ClientLoad> {
+    for (rank, measure) in measures.iter().enumerate() {
+        if let Some(rest) = rows.get_mut(rank * ROWS..) {
+            rest.sort_by_key(|row| Reverse(measure(row)));
+        }
+    }
+    rows.into_iter().take(measures.len() * ROWS).map(|row| client(row, sample)).collect()
+}
+
 fn client(row: Row, sample: &[Request]) -> ClientLoad {
-    let port = match row.source.port {
-        Port::Api => "http".into(),
-        port => port.to_string().to_lowercase(),
-    };
     // The time of an answer is the sum of two rounded figures, so it can be one microsecond early.
     let period = at_us(row.period.start).saturating_sub(1)..at_us(row.period.end).saturating_sub(1);
     let own =
@@ -79,8 +99,9 @@ fn client(row: Row, sample: &[Request]) -> ClientLoad {
     let last = own.max_by_key(|request| (key_of(request).is_some(), is_for_lease(request)));
     ClientLoad {
         address: row.address,
+        connections: row.open,
         closed: row.tally.closed,
-        port,
+        port: row.source.port.protocol(),
         user: row.source.user,
         name: row.source.name,
         requests: row.tally.requests,
