@@ -27,7 +27,7 @@ pub(crate) fn wrong_port(shared: &mut Shared, port: Port, remote: &str, foreign:
             "it has no Redis port: start it with --redis-listen".into()
         }
         _ if foreign == Foreign::Redis => format!("its Redis port is {redis}"),
-        _ if port == Port::Debug => "it takes lines of text, such as: help".into(),
+        _ if port == Port::Debug => "it takes lines of text in lower case, such as: help".into(),
         DebugListen::At(address) => format!("the debug port for text is {address}"),
         DebugListen::Off => "the debug port for text is off".into(),
     };

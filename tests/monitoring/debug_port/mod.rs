@@ -352,6 +352,19 @@ fn every_data_command_works_on_one_line() {
 }
 
 #[test]
+fn newcomer_gets_a_tip() {
+    let cluster = start_cluster(1, &[]);
+    let mut nc = Nc::connect(&cluster, 1);
+    for (line, tip) in [("set a 1", "try put KEY VALUE"), ("delete a", "try del KEY"), ("exit", "try quit")] {
+        assert!(nc.ask(line)[0].ends_with(tip), "{line}");
+    }
+    for first_line in ["PUT a 1\n", "HELP\n"] {
+        let reply = crate::support::exchange(cluster.debug_address(1), first_line);
+        assert!(reply.contains("in lower case"), "{reply}");
+    }
+}
+
+#[test]
 fn lines_may_end_in_crlf_and_invalid_ones_get_an_error() {
     let cluster = start_cluster(1, &[]);
     let mut nc = Nc::connect(&cluster, 1);

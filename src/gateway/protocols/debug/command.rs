@@ -364,6 +364,16 @@ fn wrong(verb: &str, words: &[OsString]) -> ParseError {
     }
 }
 
+/// The command to suggest for an unknown one.
+pub(super) fn instead_of(verb: &str) -> &'static str {
+    match verb {
+        "set" => "put KEY VALUE",
+        "delete" | "remove" | "rm" => "del KEY",
+        "exit" | "bye" => "quit",
+        _ => "help",
+    }
+}
+
 fn usage(form: &str) -> ParseError {
     ParseError::Usage { message: format!("write {form}") }
 }

@@ -221,7 +221,7 @@ impl Interpreter {
 
     fn refuse(&mut self, error: &ParseError) {
         let message = match error {
-            ParseError::UnknownCommand { .. } => format!("{error}; try help"),
+            ParseError::UnknownCommand { verb } => format!("{error}; try {}", command::instead_of(verb)),
             _ => error.to_string(),
         };
         reply::err(&mut self.out, error.code(), &message);
