@@ -263,9 +263,8 @@ impl Plan {
             }
             Step::Print(words) => {
                 let words: Result<Vec<_>, _> =
-                    words.iter().map(|word| worker.render(&mut self.generators, program, word)).collect();
+                    words.iter().map(|word| worker.printed(&mut self.generators, program, word)).collect();
                 let words = words.map_err(|why| self.script_error(program, id, why))?;
-                let words: Vec<_> = words.iter().map(|word| String::from_utf8_lossy(word)).collect();
                 self.action = Some(Action::Print(words.join(" ")));
                 Flow::Emit
             }

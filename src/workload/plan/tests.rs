@@ -164,6 +164,12 @@ fn a_script_does_one_line_after_the_other() {
     assert_eq!(world.now, Time::from_millis(8));
 }
 
+#[test]
+fn absent_value_is_printed() {
+    let world = world("get a\nprint a=$value\nput a 1\nget a\nprint a=$value");
+    assert_eq!(world.run_well().actions, ["a=(absent)", "a=1"]);
+}
+
 /// Five revisions after the beginning of a watch, `a` becomes `new`, or disappears if that is above 10.
 fn change_of_a(submission: &Submission, _: usize) -> Option<Ended> {
     let RequestOp::Watch { after, .. } = submission.op else {

@@ -273,6 +273,23 @@ impl Worker {
         Ok(Bytes::from(word))
     }
 
+    /// A word of `print`. A command could not use the value of an absent key, but a reader wants to see that it is absent.
+    pub(super) fn printed(
+        &mut self,
+        generators: &mut Generators,
+        program: &Program,
+        template: &Template,
+    ) -> Result<String, String> {
+        let mut word = Vec::new();
+        for part in &template.parts {
+            match part {
+                Part::Variable(slot) if matches!(self.variables[*slot], Datum::Absent) => word.extend(b"(absent)"),
+                _ => word.extend_from_slice(&self.part(generators, program, part)?),
+            }
+        }
+        Ok(String::from_utf8_lossy(&word).into_owned())
+    }
+
     fn part(&mut self, generators: &mut Generators, program: &Program, part: &Part) -> Result<Bytes, String> {
         Ok(match part {
             Part::Text(text) => text.clone(),
