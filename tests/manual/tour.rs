@@ -39,8 +39,8 @@ fn start(directory: &std::path::Path, node_flags: &[&str]) -> (Process, String, 
     for _ in 0..STARTS_MAX {
         let ports = Ports::reserve();
         let port = ports.base.to_string();
-        let mut launcher = run::synod(["cluster", "--nodes", "5", "--base-port", &port, "--data-dir"])
-            .arg(directory)
+        let mut launcher = run::synod(["cluster", "--nodes", "5", "--base-port", &port, "--data-dir", "data"])
+            .current_dir(directory)
             .args(["--", "--segment-bytes", "8MiB"])
             .args(support::LONG_ELECTION_TIMEOUT)
             .args(node_flags)
@@ -65,6 +65,7 @@ fn start(directory: &std::path::Path, node_flags: &[&str]) -> (Process, String, 
 /// Runs the tour with a pause before each command. Returns the standard output of each section, by its heading.
 fn play(pause: Duration, node_flags: &[&str]) -> BTreeMap<&'static str, String> {
     let directory = tempfile::tempdir().expect("the system has room for a directory");
+    let home = tempfile::tempdir().expect("the system has room for a directory");
     let (mut launcher, exports, log, _ports) = start(directory.path(), node_flags);
     let mut printed = BTreeMap::<_, String>::new();
     let mut restarted = None;
@@ -86,10 +87,13 @@ fn play(pause: Duration, node_flags: &[&str]) -> BTreeMap<&'static str, String> 
                 assert!(!is_of_start, "a start that succeeds shows no routine lines: {line}");
                 Some(line.split_once("to start it again: ")?.1.to_string())
             });
-            let node = Command::new("bash").args(["-c", &format!("exec {command}")]).stderr(Stdio::null()).spawn();
+            let mut terminal = Command::new("bash");
+            terminal.current_dir(home.path()).args(["-c", &format!("exec {command}")]);
+            let node = terminal.stderr(Stdio::null()).spawn();
             restarted = Some(Process(node.expect("bash runs")));
             let status = || Command::new("bash").args(["-c", &format!("{exports}\nsynod status")]).run().stdout;
             support::wait_for("the node comes back", || status().matches(" follower ").count() == 4);
+            assert!(!home.path().join("data").exists(), "the node has not found its data: {command}");
         }
     }
     assert!(restarted.is_some(), "the page kills a leader");
@@ -124,6 +128,14 @@ mod slow {
 
     /// Longer than the election timeout, so the nodes have reacted to a fault before the next command.
     const TYPING: Duration = Duration::from_secs(3);
+
+    #[test]
+    #[ignore = "make test-slow"]
+    fn acceptors_fail_at_random() {
+        let line = PAGE.lines().find(|line| line.contains("--acceptor-failures")).expect("the page has the command");
+        let ran = run::synod(line.split_whitespace().skip(1)).current_dir(env!("CARGO_MANIFEST_DIR")).run();
+        ran.shows(0, "linearizable").reports(0, "acceptor failed");
+    }
 
     #[test]
     #[ignore = "pauses before each command: make test-slow"]

@@ -47,6 +47,8 @@ const NODE_VARIABLES: [&str; 8] = [
     "SYNOD_REDIS_ADVERTISE",
     "SYNOD_STARTED_FILE",
 ];
+/// The flags of a node whose values are paths.
+const PATH_FLAGS: [&str; 6] = ["--data-dir", "--users", "--tls-ca", "--tls-cert", "--tls-key", "--redis-password-file"];
 
 /// The settings of a local cluster.
 #[derive(Clone, Debug)]
@@ -405,10 +407,17 @@ impl LocalCluster {
         Ok(())
     }
 
-    /// The shell command that starts node `id` manually, with the same ports and directory.
+    /// The shell command that starts node `id` manually, with the same ports and files, from any directory.
     pub(crate) fn command_line(&self, id: u16) -> String {
         let program = self.options.synodd.display().to_string();
-        let flags = self.flags(id);
+        let mut flags = self.flags(id);
+        for index in 1..flags.len() {
+            if PATH_FLAGS.contains(&flags[index - 1].as_str())
+                && let Ok(path) = std::path::absolute(&flags[index])
+            {
+                flags[index] = path.display().to_string();
+            }
+        }
         let words = iter::once(program.as_str()).chain(flags.iter().map(String::as_str));
         // Quoting fails only for a NUL byte, which no running program can have in its arguments.
         shlex::try_join(words).unwrap_or_default()
