@@ -80,7 +80,7 @@ services:
       - |
         [ -e certs ] || synod certs init --nodes 1=synod-1:7001,2=synod-2:7001,3=synod-3:7001 >/dev/null
         [ -s users ] || [ ! -e /out/node-1/users ] || cp /out/node-1/users users
-        [ -s users ] || printf '%s\n' 'admin no-secret admin' 'default no-secret write' >users
+        [ -s users ] || printf '%s\n' 'admin no-secret admin' 'default no-secret write monitor' >users
         chmod 644 users
         [ $$# = 0 ] || synod "$$@"
         for volume in /out/*; do

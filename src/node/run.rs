@@ -132,6 +132,12 @@ impl Node {
         if let Some(weakness) = config.redis_password.and_then(|password| password.weakness()) {
             log::warn!("{weakness}");
         }
+        if config.redis_password.is_some_and(|password| password.has_outer_space()) {
+            log::warn!(
+                "the Redis password begins or ends with a space or a line break, which clients must send too: remove it \
+                 unless you intend that"
+            );
+        }
         if config.allow_faults {
             let who = if config.users.is_some() { "admin" } else { "client" };
             log::warn!(

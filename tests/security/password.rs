@@ -87,6 +87,7 @@ fn plain_ports_and_a_short_password_are_reported() {
         cluster.wait_for_line(&[part]);
         assert!(doctor.contains(part), "{doctor}");
     }
+    cluster.wait_for_line(&["WARN", "password begins or ends with a space"]);
     let bundle = directory.path().join("bundle");
     cluster.synod(["bundle"]).arg(&bundle).run().ok();
     assert!(!fs::read_to_string(bundle).expect("a file").contains("hunter"));

@@ -73,8 +73,8 @@ redis:
   # Accept Redis clients on port 7201, and Sentinel clients on port 7301.
   enabled: false
   # The name of a Secret with a password, with which Redis and Sentinel clients sign in WITHOUT TLS, as the user `default`.
-  # All other ports still need tls.secret. Unless you give `users`, that user may read and write all keys, and the only
-  # other user is `admin`: clients with other certificates are locked out.
+  # All other ports still need tls.secret. Unless you give `users`, that user has the rights `write` and `monitor`, and the
+  # only other user is `admin`: clients with other certificates are locked out.
   passwordSecret: ""
   # The key of the password in that Secret.
   passwordKey: password

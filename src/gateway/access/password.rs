@@ -16,13 +16,18 @@ const SAFE_CHARACTERS_MIN: usize = 16;
 pub struct Password {
     pub(super) hash: SecretHash,
     is_short: bool,
+    has_outer_space: bool,
 }
 
 impl Password {
     /// Every byte counts, including quotes and white space.
     pub fn new(password: &[u8]) -> Password {
-        let characters = String::from_utf8_lossy(password).chars().count();
-        Password { hash: SecretHash::of_bytes(password), is_short: characters < SAFE_CHARACTERS_MIN }
+        let text = String::from_utf8_lossy(password);
+        Password {
+            hash: SecretHash::of_bytes(password),
+            is_short: text.chars().count() < SAFE_CHARACTERS_MIN,
+            has_outer_space: text.trim() != text,
+        }
     }
 
     /// Checks that the password has a user to sign in as.
@@ -32,8 +37,13 @@ impl Password {
         }
         Err(format!(
             "the Redis password is for the user {DEFAULT_USER}, who is not in the users file: run `synod user add \
-             {DEFAULT_USER} write --no-secret`"
+             {DEFAULT_USER} write monitor --no-secret`"
         ))
+    }
+
+    /// Whether it begins or ends with white space, which an editor may have left there.
+    pub fn has_outer_space(&self) -> bool {
+        self.has_outer_space
     }
 
     /// A warning if the password is easy to guess.
@@ -61,6 +71,15 @@ mod tests {
     fn length_is_counted_in_characters() {
         let is_weak = |characters| Password::new("ä".repeat(characters).as_bytes()).weakness().is_some();
         assert!(is_weak(15) && !is_weak(16));
+    }
+
+    #[test]
+    fn only_outer_space_is_suspicious() {
+        for (password, is_suspicious) in
+            [("a b", false), ("a ", true), ("a\n  ", true), ("\ta", true), ("a\u{a0}", true)]
+        {
+            assert_eq!(Password::new(password.as_bytes()).has_outer_space(), is_suspicious, "{password:?}");
+        }
     }
 
     #[test]

@@ -59,7 +59,7 @@ argocd.argoproj.io/compare-options: IgnoreExtraneous
 {{- .Values.users -}}
 {{- else if .Values.redis.passwordSecret -}}
 admin no-secret admin
-default no-secret write
+default no-secret write monitor
 {{ end -}}
 {{- end }}
 

@@ -7,7 +7,7 @@
 {{- fail "redis.passwordSecret needs tls.secret and tls.mode=require, or the other ports would stay open" }}
 {{- end }}
 {{- if not (regexMatch `(^|[\r\n])[^#\w]*default['"]?\s` $users) }}
-{{- fail "redis.passwordSecret needs the user default in the users file: run `synod user add default write --no-secret`" }}
+{{- fail "redis.passwordSecret needs the user default in the users file: run `synod user add default write monitor --no-secret`" }}
 {{- end }}
 {{- end }}
 {{- if kindIs "string" .Values.users }}
