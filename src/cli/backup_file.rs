@@ -1,10 +1,9 @@
 //! The output of `backup` and `salvage`. It is written under a temporary name, dated, synced and read back. Only then
 //! does it get its name, or go to standard output.
 
-use super::exit;
 use super::restore::{as_json, as_words, code};
+use super::{CliError, CliResult};
 use serde_json::{Value, json};
-use std::fmt;
 use std::fs::{self, OpenOptions, TryLockError};
 use std::io::{self, IsTerminal};
 use std::os::unix::fs::OpenOptionsExt;
@@ -18,15 +17,6 @@ use synod_proto::wire::transfer::CHUNK_BYTES;
 
 /// The file name that means standard output.
 const STDOUT: &str = "-";
-
-/// Why there is no file.
-#[derive(Debug)]
-pub(super) enum FileError {
-    /// The file cannot be written, or its contents are not the expected ones.
-    File(OpenError),
-    /// The name is in use by something that must not be replaced; the reason.
-    Taken(String),
-}
 
 /// Destination of a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,39 +43,19 @@ pub(super) struct Written {
     bytes: u64,
 }
 
-impl FileError {
-    /// Prints the error, and returns the exit code.
-    pub(super) fn report(&self) -> u8 {
-        print_error(&self.to_string());
-        match self {
-            FileError::Taken(_) => exit::NOT_DONE,
-            FileError::File(error) => code(error),
-        }
-    }
-}
-
-impl fmt::Display for FileError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            FileError::Taken(why) => f.write_str(why),
-            FileError::File(error) => write!(f, "{}", error.finding()),
-        }
-    }
-}
-
-impl From<Failure> for FileError {
-    fn from(failure: Failure) -> FileError {
-        FileError::File(failure.into())
-    }
+/// The file cannot be written, or its contents are not the expected ones.
+pub(super) fn file_error(error: impl Into<OpenError>) -> CliError {
+    let error = error.into();
+    CliError::new(code(&error), error.finding())
 }
 
 /// Determines the destination. Only a regular file is replaced, and only with `--force`. `command`: the
 /// subcommand, for messages.
-pub(super) fn target(file: &Path, force: bool, command: &str) -> Result<Target, FileError> {
+pub(super) fn target(file: &Path, force: bool, command: &str) -> CliResult<Target> {
     let name = file.display();
     if file == Path::new(STDOUT) {
         return match io::stdout().is_terminal() {
-            true => Err(FileError::Taken("a backup is binary: redirect the output to a file or a pipe".into())),
+            true => Err(CliError::not_done("a backup is binary: redirect the output to a file or a pipe")),
             false => Ok(Target::Stdout),
         };
     }
@@ -95,17 +65,17 @@ pub(super) fn target(file: &Path, force: bool, command: &str) -> Result<Target, 
     if found.is_symlink() {
         return match fs::canonicalize(file) {
             Ok(path) => target(&path, force, command),
-            Err(error) => Err(FileError::Taken(format!("{name} is a dangling symbolic link: {error}"))),
+            Err(error) => Err(CliError::not_done(format!("{name} is a dangling symbolic link: {error}"))),
         };
     }
     if !found.is_file() {
         let why =
             format!("{name} is not a regular file and is not replaced; `synod {command} - >{name}` writes into it");
-        return Err(FileError::Taken(why));
+        return Err(CliError::not_done(why));
     }
     match force {
         true => Ok(Target::File(file.to_owned())),
-        false => Err(FileError::Taken(format!("{name} exists; --force replaces it"))),
+        false => Err(CliError::not_done(format!("{name} exists; --force replaces it"))),
     }
 }
 
@@ -119,7 +89,7 @@ pub(super) fn report_on(file: &Path, words: &str) {
 
 impl BackupFile {
     /// Creates the temporary file. `force`: it may replace an existing one.
-    pub(super) fn create(target: Target, force: bool) -> Result<BackupFile, FileError> {
+    pub(super) fn create(target: Target, force: bool) -> CliResult<BackupFile> {
         let (directory, temporary) = match &target {
             Target::File(path) => {
                 let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -144,7 +114,7 @@ impl BackupFile {
             }
         };
         Ok(BackupFile {
-            file: file.map_err(|source| Failure::new("create", path, source))?,
+            file: file.map_err(|source| file_error(Failure::new("create", path, source)))?,
             target,
             disk,
             temporary,
@@ -166,17 +136,14 @@ impl BackupFile {
         })
     }
 
-    /// Completes the backup, which must be the snapshot of `slot` with the digest `content`. The outer error: standard
-    /// output cannot be written.
-    pub(super) fn finish(&mut self, slot: Slot, content: u64) -> io::Result<Result<Written, FileError>> {
-        let written = match self.verify(slot, content) {
-            Ok(written) => written,
-            Err(error) => return Ok(Err(FileError::File(error))),
-        };
-        Ok(match self.target.clone() {
-            Target::Stdout => self.print(written.bytes).map(|()| Ok(written))?,
-            Target::File(path) => self.publish(&path).map(|()| written),
-        })
+    /// Completes the backup, which must be the snapshot of `slot` with the digest `content`.
+    pub(super) fn finish(&mut self, slot: Slot, content: u64) -> CliResult<Written> {
+        let written = self.verify(slot, content).map_err(file_error)?;
+        match self.target.clone() {
+            Target::Stdout => self.print(written.bytes)?,
+            Target::File(path) => self.publish(&path)?,
+        }
+        Ok(written)
     }
 
     /// Dates the file, syncs it and reads all of it back.
@@ -209,13 +176,13 @@ impl BackupFile {
     }
 
     /// Renames the file to its final name, unless that name was taken in the meantime.
-    fn publish(&mut self, path: &Path) -> Result<(), FileError> {
+    fn publish(&mut self, path: &Path) -> CliResult<()> {
         target(path, self.force, "backup")?;
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let failed = |source| Failure::new("rename", path.display().to_string(), source);
+        let failed = |source| file_error(Failure::new("rename", path.display().to_string(), source));
         self.disk.rename(&self.temporary, &name).map_err(failed)?;
         self.is_published = true;
-        Ok(self.disk.sync_directory().map_err(failed)?)
+        self.disk.sync_directory().map_err(failed)
     }
 }
 
@@ -261,6 +228,7 @@ impl Written {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::Exit;
 
     #[test]
     fn only_a_regular_file_is_replaced_and_a_link_is_kept() {
@@ -269,14 +237,14 @@ mod tests {
         let file = path("file").canonicalize().unwrap_or_else(|_| path("file"));
         assert!(matches!(target(&file, false, "backup"), Ok(Target::File(found)) if found == file), "a new one");
         fs::write(&file, "").expect("written");
-        assert!(matches!(target(&file, false, "backup"), Err(FileError::Taken(_))));
+        assert_eq!(target(&file, false, "backup").unwrap_err().exit(), Exit::NotDone);
         std::os::unix::fs::symlink(&file, path("link")).expect("a link");
         std::os::unix::fs::symlink(path("nothing"), path("lost")).expect("a link");
         let real = file.canonicalize().expect("it is there");
         assert!(matches!(target(&path("link"), true, "backup"), Ok(Target::File(found)) if found == real));
         let _socket = std::os::unix::net::UnixListener::bind(path("socket")).expect("a socket");
         for other in [path("lost"), path("socket"), place.path().to_owned()] {
-            assert!(matches!(target(&other, true, "backup"), Err(FileError::Taken(_))), "{other:?}");
+            assert_eq!(target(&other, true, "backup").unwrap_err().exit(), Exit::NotDone, "{other:?}");
         }
     }
 }

@@ -2,14 +2,13 @@
 //!
 //! Not here: the files ([`synod_node::certs`]).
 
-use super::exit;
+use super::{CliError, CliResult, Exit};
 use clap::{Args, Subcommand};
 use std::fmt::Write;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use synod_client::tls::date;
-use synod_command::console::{print, print_error, print_note, report};
+use synod_command::console::{print, print_note, report};
 use synod_node::certs::{CertsError, Folder, Holder, parse_host};
 use synod_node::cluster_list::{ClusterList, split_port};
 
@@ -90,20 +89,17 @@ fn is_like_host_name(name: &str) -> bool {
     name.split('.').all(|label| !label.is_empty() && label.bytes().all(is_plain))
 }
 
-/// Runs the command and returns the exit code.
-pub fn run(args: &CertsArgs) -> io::Result<u8> {
+released!(pub fn run(args: &CertsArgs) => execute);
+
+pub(super) fn execute(args: &CertsArgs) -> CliResult {
     #[expect(clippy::disallowed_methods, reason = "certificates have dates")]
     let now = SystemTime::now();
-    match act(&args.action, now) {
-        Ok(text) => print(text.as_bytes()).map(|()| exit::DONE),
-        Err(error) => {
-            print_error(&error.to_string());
-            Ok(match error {
-                CertsError::Refused(_) => exit::USAGE,
-                CertsError::File { .. } => exit::NOT_DONE,
-            })
-        }
-    }
+    let text = act(&args.action, now).map_err(|error| match error {
+        CertsError::Refused(_) => CliError::usage(error),
+        CertsError::File { .. } => CliError::not_done(error),
+    })?;
+    print(text.as_bytes())?;
+    Ok(Exit::Done)
 }
 
 /// Returns what to do next.

@@ -1,6 +1,6 @@
 //! `synod check`: checks a history for linearizability, or converts it to another format.
 
-use super::exit::DONE;
+use super::{CliError, CliResult, Exit};
 use clap::Args;
 use std::fs::File;
 use std::io::{self, Read};
@@ -10,11 +10,6 @@ use synod_command::console::{print, print_error};
 use synod_command::text::{self, escape};
 use synod_workload::check::{Method, Verdict, check_by, edn, exit_code, verdict_json, verdict_text};
 use synod_workload::history::{History, ReadError};
-
-/// Exit code: a file cannot be read or written.
-const FILE: u8 = 2;
-/// Exit code: the input is not a history.
-const MALFORMED: u8 = 6;
 
 /// The beginning of a long input, which is parsed before the rest is read.
 const HEAD_BYTES: u64 = 1 << 20;
@@ -52,20 +47,27 @@ pub struct CheckArgs {
 
 /// Runs `synod check` and returns its exit code. `as_json`: print the verdict as one line of JSON.
 pub fn run(args: &CheckArgs, as_json: bool) -> u8 {
-    let text = match read(&args.file) {
-        Ok(text) => text,
-        Err(error) => return report_error(&args.file, &error),
-    };
+    execute(args, as_json).unwrap_or_else(CliError::report).code()
+}
+
+pub(super) fn execute(args: &CheckArgs, as_json: bool) -> CliResult {
+    let name = text::name(&args.file);
+    convert_or_check(args, as_json).or_else(|error| match error {
+        ReadError::Io(cause) if cause.kind() == io::ErrorKind::BrokenPipe => Ok(Exit::Done), // the reader has stopped
+        ReadError::Io(cause) => Err(CliError::usage(format!("{name}: {cause}"))),
+        ReadError::Malformed(lines) => Err(CliError::new(Exit::DAMAGED, format!("{name} is not a history:\n{lines}"))),
+    })
+}
+
+fn convert_or_check(args: &CheckArgs, as_json: bool) -> Result<Exit, ReadError> {
+    let text = read(&args.file)?;
     let input = text.as_bytes();
     if args.edn {
-        return convert(&args.file, edn::to_edn(input, io::stdout().lock()));
-    }
-    if args.jsonl {
-        return convert(&args.file, edn::to_jsonl(input, io::stdout().lock()));
-    }
-    match edn::read_either(input) {
-        Ok(history) => check_history(&history, args, as_json),
-        Err(error) => report_error(&args.file, &error),
+        edn::to_edn(input, io::stdout().lock()).map(|()| Exit::Done)
+    } else if args.jsonl {
+        edn::to_jsonl(input, io::stdout().lock()).map(|()| Exit::Done)
+    } else {
+        Ok(check_history(&edn::read_either(input)?, args, as_json))
     }
 }
 
@@ -99,28 +101,7 @@ fn read_from(input: impl Read) -> Result<String, ReadError> {
     decode(bytes)
 }
 
-fn convert(file: &Path, done: Result<(), ReadError>) -> u8 {
-    match done {
-        Ok(()) => DONE,
-        Err(ReadError::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => DONE, // the reader has stopped
-        Err(error) => report_error(file, &error),
-    }
-}
-
-fn report_error(file: &Path, error: &ReadError) -> u8 {
-    match error {
-        ReadError::Io(cause) => {
-            print_error(&format!("{}: {cause}", text::name(file)));
-            FILE
-        }
-        ReadError::Malformed(malformed) => {
-            print_error(&format!("{} is not a history:\n{malformed}", text::name(file)));
-            MALFORMED
-        }
-    }
-}
-
-fn check_history(history: &History, args: &CheckArgs, as_json: bool) -> u8 {
+fn check_history(history: &History, args: &CheckArgs, as_json: bool) -> Exit {
     let method = args.method.unwrap_or_else(|| Method::of(history));
     let verdict = check_by(method, history, args.max_time);
     let text = if as_json { escape::json_line(verdict_json(&verdict)) } else { verdict_text(&verdict, args.max_time) };
@@ -131,13 +112,13 @@ fn check_history(history: &History, args: &CheckArgs, as_json: bool) -> u8 {
     {
         print_error(&format!("{}: {error}", path.display()));
     }
-    exit_code(&verdict)
+    exit_code(&verdict).into()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::exit::{NO, UNKNOWN};
+    use crate::cli::exit::{DAMAGED, DONE, NO, UNKNOWN, USAGE};
 
     #[test]
     fn endless_input_that_is_no_history_is_refused_by_its_beginning() {
@@ -177,8 +158,8 @@ mod tests {
             (put.lines().next().unwrap_or_default(), 60, UNKNOWN),
             (&got(1), 60, DONE),
             (&got(1), 0, UNKNOWN),
-            (&format!("{put}nonsense"), 60, MALFORMED),
-            ("{:process 0}", 60, MALFORMED),
+            (&format!("{put}nonsense"), 60, DAMAGED),
+            ("{:process 0}", 60, DAMAGED),
         ];
         for (text, max_time, code) in table {
             std::fs::write(&file, text).unwrap();
@@ -191,6 +172,6 @@ mod tests {
         assert_eq!(run(&args(60), false), NO);
         assert!(std::fs::read_to_string(&svg).unwrap().ends_with("</svg>\n"));
         std::fs::remove_file(&file).unwrap();
-        assert_eq!(run(&args(60), false), FILE);
+        assert_eq!(run(&args(60), false), USAGE);
     }
 }

@@ -1,6 +1,6 @@
 //! `synod debug ID|leader COMMAND`: runs a command of the debug port on that node, from any machine.
 
-use super::{Global, Output, exit};
+use super::{CliError, CliResult, Exit, Global, Output, exit};
 use clap::Args;
 use serde_json::json;
 use std::ffi::OsString;
@@ -55,26 +55,14 @@ impl FromStr for NodeChoice {
     }
 }
 
-/// Runs the command and returns the exit code.
-pub fn run(global: &Global, args: &DebugArgs) -> io::Result<u8> {
-    let line = match line(&args.command, global.output) {
-        Ok(line) => line,
-        Err(words) => {
-            print_error(&words);
-            return Ok(exit::USAGE);
-        }
-    };
-    let found = match args.node {
-        NodeChoice::Id(id) => Ok(id),
+released!(pub fn run(global: &Global, args: &DebugArgs) => execute);
+
+pub(super) fn execute(global: &Global, args: &DebugArgs) -> CliResult {
+    let line = line(&args.command, global.output)?;
+    let node = NodeId(match args.node {
+        NodeChoice::Id(id) => id,
         NodeChoice::Leader => leader(global)?,
-    };
-    let node = match found {
-        Ok(id) => NodeId(id),
-        Err((words, code)) => {
-            print_error(words);
-            return Ok(code);
-        }
-    };
+    });
     let security = global.security()?;
     let may_change = may_change(&line);
     let reply = Survey::find(&global.endpoints, node, global.timeout, security)?.and_then(|port| match port.via() {
@@ -87,13 +75,13 @@ pub fn run(global: &Global, args: &DebugArgs) -> io::Result<u8> {
                 Ok(()) => {}
                 // The exit code reports what the command did, not whether the reply could be printed.
                 Err(error) if may_change => print_error(&format!("standard output cannot be written: {error}")),
-                Err(error) => return Err(error),
+                Err(error) => return Err(error.into()),
             }
-            Ok(exit::of_debug_reply(&end))
+            Ok(Exit::of_debug_reply(&end))
         }
         Err(error) if error.has_node_ended() && is_crash(&line) => {
             print_error(&format!("node {} has crashed, as requested", node.0));
-            Ok(exit::DONE)
+            Ok(Exit::Done)
         }
         Err(error) => {
             print_error(&error.to_string());
@@ -101,11 +89,11 @@ pub fn run(global: &Global, args: &DebugArgs) -> io::Result<u8> {
                 print_error(exit::CHECK_ENDPOINTS);
             }
             Ok(match error {
-                DebugError::NoSuchNode { .. } => exit::USAGE,
-                DebugError::SeveralClusters(_) => exit::PROTOCOL,
-                _ if error.is_refusal() => exit::NOT_DONE,
-                DebugError::NoReply { .. } if may_change => exit::UNKNOWN,
-                _ => exit::UNREACHABLE,
+                DebugError::NoSuchNode { .. } => Exit::Usage,
+                DebugError::SeveralClusters(_) => Exit::Protocol,
+                _ if error.is_refusal() => Exit::NotDone,
+                DebugError::NoReply { .. } if may_change => Exit::Unknown,
+                _ => Exit::Unreachable,
             })
         }
     }
@@ -139,7 +127,7 @@ fn may_change(line: &[u8]) -> bool {
 }
 
 /// The id of the leader. Waits for an election in progress, up to the timeout of an operation.
-fn leader(global: &Global) -> io::Result<Result<u16, (&'static str, u8)>> {
+fn leader(global: &Global) -> CliResult<u16> {
     #[expect(clippy::disallowed_methods, reason = "a command lives in real time")]
     let now = Instant::now;
     let until = now() + global.timeout;
@@ -147,28 +135,28 @@ fn leader(global: &Global) -> io::Result<Result<u16, (&'static str, u8)>> {
         let answers = global.survey(PROBE_TIMEOUT)?.statuses()?;
         let mut statuses = answers.iter().filter(|node| node.stray.is_none()).flat_map(NodeStatus::view);
         if let Some(leader) = statuses.find(|status| status.is_leader() && status.has_quorum) {
-            return Ok(Ok(leader.id));
+            return Ok(leader.id);
         }
         if now() >= until {
-            let (words, code) = match answers.iter().any(|node| node.answer.is_ok()) {
-                true => ("no node that answers is the leader: see `synod status`", exit::NOT_DONE),
-                false => ("no endpoint answers: check --endpoints or SYNOD_ENDPOINTS", exit::UNREACHABLE),
-            };
-            return Ok(Err((words, code)));
+            return Err(if answers.iter().any(|node| node.answer.is_ok()) {
+                CliError::not_done("no node that answers is the leader: see `synod status`")
+            } else {
+                CliError::new(Exit::Unreachable, "no endpoint answers: check --endpoints or SYNOD_ENDPOINTS")
+            });
         }
         std::thread::sleep(LEADER_LOOK);
     }
 }
 
 /// The line to send, with words quoted as in a shell.
-fn line(words: &[OsString], output: Output) -> Result<Vec<u8>, String> {
+fn line(words: &[OsString], output: Output) -> CliResult<Vec<u8>> {
     let mut line = match words {
         [whole] => whole.as_bytes().to_vec(),
         words => shlex::bytes::try_join(words.iter().map(|word| word.as_bytes()))
-            .map_err(|_| "a word contains a zero byte".to_string())?,
+            .map_err(|_| CliError::usage("a word contains a zero byte"))?,
     };
     if line.contains(&b'\n') {
-        return Err("a debug port command must be one line".into());
+        return Err(CliError::usage("a debug port command must be one line"));
     }
     if output == Output::Json && !line.starts_with(b"json ") {
         line.splice(0..0, *b"json ");
@@ -266,10 +254,10 @@ mod tests {
         let words = |words: &[&str]| words.iter().map(OsString::from).collect::<Vec<_>>();
         let text =
             |given: &[&str], output| line(&words(given), output).map(|line| String::from_utf8(line).expect("text"));
-        assert_eq!(text(&["status"], Output::Text), Ok("status".into()));
-        assert_eq!(text(&["get 'my key'"], Output::Text), Ok("get 'my key'".into()));
-        assert_eq!(text(&["get", "my key"], Output::Text), Ok("get 'my key'".into()));
-        assert_eq!(text(&["status"], Output::Json), Ok("json status".into()));
+        assert_eq!(text(&["status"], Output::Text).unwrap(), "status");
+        assert_eq!(text(&["get 'my key'"], Output::Text).unwrap(), "get 'my key'");
+        assert_eq!(text(&["get", "my key"], Output::Text).unwrap(), "get 'my key'");
+        assert_eq!(text(&["status"], Output::Json).unwrap(), "json status");
         assert!(text(&["status\nfault crash"], Output::Text).is_err());
     }
 

@@ -7,29 +7,33 @@ use synod_client::probe::ReplyEnd;
 use synod_client::{Cause, End, WrongCluster};
 use synod_command::{Class, render};
 
-/// Done; the answer is yes.
-pub const DONE: u8 = 0;
-/// Done; the answer is no: absent, mismatch, or an expectation that failed.
-pub const NO: u8 = 1;
-/// The command line, a script or an input file is wrong.
-pub const USAGE: u8 = 2;
-/// Certainly not done.
-pub const NOT_DONE: u8 = 3;
-/// Unknown: it may have taken effect, or may still do so.
-pub const UNKNOWN: u8 = 4;
-/// No endpoint could be reached; nothing was done.
-pub const UNREACHABLE: u8 = 5;
-/// The other side speaks another protocol or version or belongs to another cluster, or bytes are damaged; nothing was
-/// done.
-pub const PROTOCOL: u8 = 6;
-/// A file or the data of a node is damaged. The same code as [`PROTOCOL`].
-pub const DAMAGED: u8 = PROTOCOL;
-/// The command of `lock`, `lease run` or `watch` exists and cannot be run. Shells have the same code, and the next one.
-pub const CANNOT_RUN: u8 = 126;
-/// The command of `lock`, `lease run` or `watch` does not exist.
-pub const NOT_FOUND: u8 = 127;
-/// Interrupted; the outcome of operations in flight is unknown.
-pub const INTERRUPTED: u8 = 130;
+/// How a command ends. The codes from 0 to 6 are ordered by their numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Exit {
+    /// Done; the answer is yes.
+    Done,
+    /// Done; the answer is no: absent, mismatch, or an expectation that failed.
+    No,
+    /// The command line, a script or an input file is wrong.
+    Usage,
+    /// Certainly not done.
+    NotDone,
+    /// The operation may have taken effect, or may still do so.
+    Unknown,
+    /// No endpoint could be reached; nothing was done.
+    Unreachable,
+    /// The other side speaks another protocol or version or belongs to another cluster, or bytes are damaged; nothing
+    /// was done.
+    Protocol,
+    /// The command of `lock`, `lease run` or `watch` exists and cannot be run. Shells have the same code, and the next one.
+    CannotRun,
+    /// The command of `lock`, `lease run` or `watch` does not exist.
+    NotFound,
+    /// The outcome of operations in flight is unknown.
+    Interrupted,
+    /// Any other code of a child process. Only [`Exit::from`] makes it, so that each number has one variant.
+    Other(u8),
+}
 
 /// The next step if no endpoint answers.
 pub(super) const CHECK_ENDPOINTS: &str = "are the nodes up? Set their addresses with --endpoints or SYNOD_ENDPOINTS";
@@ -46,71 +50,162 @@ Exit codes:
   6    protocol, version or corruption error
   130  interrupted: the process is killed by the signal, which shells report as 130";
 
-/// The exit code of an operation.
+impl Exit {
+    /// A file or the data of a node is damaged.
+    pub(super) const DAMAGED: Exit = Exit::Protocol;
+
+    pub(super) fn code(self) -> u8 {
+        match self {
+            Exit::Done => DONE,
+            Exit::No => NO,
+            Exit::Usage => USAGE,
+            Exit::NotDone => NOT_DONE,
+            Exit::Unknown => UNKNOWN,
+            Exit::Unreachable => UNREACHABLE,
+            Exit::Protocol => PROTOCOL,
+            Exit::CannotRun => CANNOT_RUN,
+            Exit::NotFound => NOT_FOUND,
+            Exit::Interrupted => INTERRUPTED,
+            Exit::Other(code) => code,
+        }
+    }
+
+    /// The exit code of an operation.
+    pub(super) fn of(end: &End) -> Exit {
+        match end {
+            End::Done(served) if render::is_no(served) => Exit::No,
+            End::Done(_) => Exit::Done,
+            End::Unknown(_) => Exit::Unknown,
+            End::NotDone(failure) => match failure.cause {
+                Cause::Rejected(_) => Exit::No,
+                Cause::NoEndpoint => Exit::Unreachable,
+                Cause::Protocol | Cause::ClusterReplaced => Exit::Protocol,
+                Cause::Code(_)
+                | Cause::ConnectionLost
+                | Cause::Deadline
+                | Cause::TooManyOperations
+                | Cause::Closed
+                | Cause::Compacted
+                | Cause::LockLost
+                | Cause::LeaseLost => Exit::NotDone,
+            },
+        }
+    }
+
+    /// The exit code of an error that ended a command early: a flag that cannot be used, nodes that are not of the pinned
+    /// cluster, or a failure of this process.
+    pub(super) fn of_error(error: &io::Error) -> Exit {
+        if let Some(wrong) = error.get_ref().and_then(|cause| cause.downcast_ref::<WrongCluster>()) {
+            return if wrong.found.is_some() { Exit::Protocol } else { Exit::Unreachable };
+        }
+        match error.kind() {
+            io::ErrorKind::InvalidInput if error.get_ref().is_some() => Exit::Usage,
+            _ => Exit::NotDone,
+        }
+    }
+
+    /// The exit code that passes on the end of another command.
+    pub(super) fn of_process(status: ExitStatus) -> Exit {
+        match (status.code(), status.signal()) {
+            (Some(code), _) => u8::try_from(code).unwrap_or(u8::MAX).into(),
+            (None, signal) => Exit::of_signal(signal.unwrap_or_default()),
+        }
+    }
+
+    /// What shells report of a process that a signal has ended.
+    pub(super) fn of_signal(signal: i32) -> Exit {
+        u8::try_from(128 + signal).unwrap_or(u8::MAX).into()
+    }
+
+    /// The exit code if a command cannot be started.
+    pub(super) fn of_start(error: &io::Error) -> Exit {
+        match error.kind() {
+            io::ErrorKind::NotFound => Exit::NotFound,
+            _ => Exit::CannotRun,
+        }
+    }
+
+    /// The exit code of a reply of the debug port.
+    pub(super) fn of_debug_reply(end: &ReplyEnd) -> Exit {
+        match end {
+            ReplyEnd::Ok => Exit::Done,
+            ReplyEnd::Err { code, .. } => match Class::of_error_code(code) {
+                Class::Yes => Exit::Done,
+                Class::No => Exit::No,
+                Class::Invalid => Exit::Usage,
+                Class::NotDone => Exit::NotDone,
+                Class::Unknown => Exit::Unknown,
+            },
+        }
+    }
+}
+
+impl From<u8> for Exit {
+    fn from(code: u8) -> Exit {
+        match code {
+            DONE => Exit::Done,
+            NO => Exit::No,
+            USAGE => Exit::Usage,
+            NOT_DONE => Exit::NotDone,
+            UNKNOWN => Exit::Unknown,
+            UNREACHABLE => Exit::Unreachable,
+            PROTOCOL => Exit::Protocol,
+            CANNOT_RUN => Exit::CannotRun,
+            NOT_FOUND => Exit::NotFound,
+            INTERRUPTED => Exit::Interrupted,
+            _ => Exit::Other(code),
+        }
+    }
+}
+
+// The rest of this file is the released interface, which has the codes as numbers.
+
+pub const DONE: u8 = 0;
+pub const NO: u8 = 1;
+pub const USAGE: u8 = 2;
+pub const NOT_DONE: u8 = 3;
+pub const UNKNOWN: u8 = 4;
+pub const UNREACHABLE: u8 = 5;
+pub const PROTOCOL: u8 = 6;
+pub const DAMAGED: u8 = PROTOCOL;
+pub const CANNOT_RUN: u8 = 126;
+pub const NOT_FOUND: u8 = 127;
+pub const INTERRUPTED: u8 = 130;
+
 pub fn of(end: &End) -> u8 {
-    match end {
-        End::Done(served) if render::is_no(served) => NO,
-        End::Done(_) => DONE,
-        End::Unknown(_) => UNKNOWN,
-        End::NotDone(failure) => match failure.cause {
-            Cause::Rejected(_) => NO,
-            Cause::NoEndpoint => UNREACHABLE,
-            Cause::Protocol | Cause::ClusterReplaced => PROTOCOL,
-            Cause::Code(_)
-            | Cause::ConnectionLost
-            | Cause::Deadline
-            | Cause::TooManyOperations
-            | Cause::Closed
-            | Cause::Compacted
-            | Cause::LockLost
-            | Cause::LeaseLost => NOT_DONE,
-        },
-    }
+    Exit::of(end).code()
 }
 
-/// The exit code of an error that ended a command early: a flag that cannot be used, nodes that are not of the pinned
-/// cluster, or a failure of this process.
 pub fn of_error(error: &io::Error) -> u8 {
-    if let Some(wrong) = error.get_ref().and_then(|cause| cause.downcast_ref::<WrongCluster>()) {
-        return if wrong.found.is_some() { PROTOCOL } else { UNREACHABLE };
-    }
-    match error.kind() {
-        io::ErrorKind::InvalidInput if error.get_ref().is_some() => USAGE,
-        _ => NOT_DONE,
-    }
+    Exit::of_error(error).code()
 }
 
-/// The exit code that passes on the end of another command.
 pub fn of_process(status: ExitStatus) -> u8 {
-    match (status.code(), status.signal()) {
-        (Some(code), _) => u8::try_from(code).unwrap_or(u8::MAX),
-        (None, signal) => of_signal(signal.unwrap_or_default()),
-    }
+    Exit::of_process(status).code()
 }
 
-/// What shells report of a process that a signal has ended.
 pub fn of_signal(signal: i32) -> u8 {
-    u8::try_from(128 + signal).unwrap_or(u8::MAX)
+    Exit::of_signal(signal).code()
 }
 
-/// The exit code if a command cannot be started.
 pub fn of_start(error: &io::Error) -> u8 {
-    match error.kind() {
-        io::ErrorKind::NotFound => NOT_FOUND,
-        _ => CANNOT_RUN,
-    }
+    Exit::of_start(error).code()
 }
 
-/// The exit code of a reply of the debug port.
 pub fn of_debug_reply(end: &ReplyEnd) -> u8 {
-    match end {
-        ReplyEnd::Ok => DONE,
-        ReplyEnd::Err { code, .. } => match Class::of_error_code(code) {
-            Class::Yes => DONE,
-            Class::No => NO,
-            Class::Invalid => USAGE,
-            Class::NotDone => NOT_DONE,
-            Class::Unknown => UNKNOWN,
-        },
+    Exit::of_debug_reply(end).code()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_code_of_a_child_process_is_passed_on() {
+        for code in 0..=u8::MAX {
+            assert_eq!(of_process(ExitStatus::from_raw(i32::from(code) << 8)), code);
+        }
+        assert_eq!(Exit::of_process(ExitStatus::from_raw(0)), Exit::Done);
+        assert_eq!(Exit::of_signal(2), Exit::Interrupted);
     }
 }

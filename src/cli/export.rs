@@ -11,10 +11,10 @@ mod collections;
 use super::collection_lines::Lines;
 use super::data::hints::other_database;
 use super::data::history;
-use super::data::show::{show_error, show_failure};
+use super::data::show::{fail, show_error};
 use super::data::spool::Spool;
 use super::progress::Progress;
-use super::{Global, exit, restore};
+use super::{CliError, CliResult, Exit, Global, restore};
 use bytes::Bytes;
 use clap::Args;
 use collections::{Listed, Reader};
@@ -27,7 +27,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use synod_client::blocking::Client;
 use synod_client::{Cause, End};
-use synod_command::console::{counted, print, print_error, print_note, print_with};
+use synod_command::console::{counted, print_error, print_note, print_with};
 use synod_command::render::{put_bytes, quote};
 use synod_command::text::escape;
 use synod_engine::kv::Expiry;
@@ -59,15 +59,15 @@ pub struct ExportArgs {
     keys: Vec<OsString>,
 }
 
-/// Runs the command and returns the exit code.
-///
-/// # Errors
-/// The operating system failed this process, or standard output cannot be written.
-pub fn run(global: &Global, args: &ExportArgs) -> io::Result<u8> {
+released!(pub fn run(global: &Global, args: &ExportArgs) => execute);
+
+pub(super) fn execute(global: &Global, args: &ExportArgs) -> CliResult {
     let prefix = args.prefix.clone().unwrap_or_default().into_vec();
     if prefix.len() > KEY_BYTES_MAX {
-        print_error(&format!("the prefix has {} bytes, and the maximum is {KEY_BYTES_MAX}", prefix.len()));
-        return Ok(exit::USAGE);
+        return Err(CliError::usage(format!(
+            "the prefix has {} bytes, and the maximum is {KEY_BYTES_MAX}",
+            prefix.len()
+        )));
     }
     if let Some(file) = &args.backup {
         let keys = args.keys.iter().map(|key| key.clone().into_vec());
@@ -82,12 +82,10 @@ pub fn run(global: &Global, args: &ExportArgs) -> io::Result<u8> {
     let read = read(global, client, &prefix, at, &mut progress);
     progress.end();
     match read? {
-        Ok(export) => write(export, &prefix).map(|()| exit::DONE),
-        Err(end) => {
-            print(&show_failure(global, &end))?;
-            Ok(exit::of(&end))
-        }
+        Ok(export) => write(export, &prefix)?,
+        Err(end) => return fail(global, &end),
     }
+    Ok(Exit::Done)
 }
 
 /// The lines of each key.
@@ -231,14 +229,8 @@ fn summarize(keys: u64, prefix: &[u8], revision: &str) {
 }
 
 /// Prints the keys of a backup that begin with `prefix`, or only the `wanted` ones. Returns the exit code.
-fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> io::Result<u8> {
-    let mut reader = match open_verified(path) {
-        Ok(reader) => reader,
-        Err((code, message)) => {
-            print_error(&message);
-            return Ok(code);
-        }
-    };
+fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> CliResult {
+    let mut reader = open_verified(path)?;
     let (header, wants_all) = (reader.header().clone(), wanted.is_empty());
     let (mut keys, mut is_complete) = (0_u64, false);
     let mut namesakes = BTreeMap::new();
@@ -292,17 +284,17 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> io:
         Ok(())
     })?;
     if !is_complete {
-        return Ok(exit::DONE);
+        return Ok(Exit::Done);
     }
     summarize(keys, prefix, &format!("{}{}", header.summary.revision, restore::taken_words(&header)));
     for key in &wanted {
         print_error(&format!("the backup has no key {}", quote(key)));
         namesakes.get(key).into_iter().for_each(|hint| print_error(hint));
     }
-    Ok(if wanted.is_empty() { exit::DONE } else { exit::NO })
+    Ok(if wanted.is_empty() { Exit::Done } else { Exit::No })
 }
 
-fn open_verified(path: &Path) -> Result<SnapshotReader<File>, restore::Refusal> {
+fn open_verified(path: &Path) -> CliResult<SnapshotReader<File>> {
     let (file, name) = restore::open(path, "synod export --backup -")?;
     let again = file.try_clone().map_err(|source| Failure::new("read", name.clone(), source).into());
     let proven = again.and_then(|file| backup::prove(file, &name));

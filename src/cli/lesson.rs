@@ -1,11 +1,10 @@
 //! `synod lesson`: breaks one rule of the protocol and shows what goes wrong. Exit code 0 if it was shown, 1 if no
 //! check noticed.
 
-use super::exit;
+use super::{CliError, CliResult, Exit};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use std::io;
-use synod_command::console::{print, print_error};
+use synod_command::console::print;
 use synod_lab::playground::lesson::{Played, page};
 use synod_sim::lessons::{LESSONS, list};
 
@@ -23,25 +22,22 @@ pub struct LessonArgs {
     pub page: bool,
 }
 
-/// Runs the command and returns the exit code.
-pub fn run(args: &LessonArgs) -> io::Result<u8> {
+released!(pub fn run(args: &LessonArgs) => execute);
+
+pub(super) fn execute(args: &LessonArgs) -> CliResult {
     if args.name.is_none() && !args.page {
-        return print(list().as_bytes()).map(|()| exit::DONE);
+        print(list().as_bytes())?;
+        return Ok(Exit::Done);
     }
     let mut lessons = Vec::new();
     for lesson in LESSONS.iter().filter(|lesson| args.name.as_ref().is_none_or(|name| name == lesson.name)) {
-        match Played::new(lesson) {
-            Ok(played) => lessons.push(played),
-            Err(error) => {
-                print_error(&format!("the script of {} does not play: {error}", lesson.name));
-                return Ok(exit::NO);
-            }
-        }
+        let failed = |error| CliError::new(Exit::No, format!("the script of {} does not play: {error}", lesson.name));
+        lessons.push(Played::new(lesson).map_err(failed)?);
     }
     let text = match args.page {
         true => page(&lessons),
         false => lessons.iter().map(|played| played.story(args.whole)).collect(),
     };
     print(text.as_bytes())?;
-    Ok(if lessons.iter().all(Played::is_shown) { exit::DONE } else { exit::NO })
+    Ok(if lessons.iter().all(Played::is_shown) { Exit::Done } else { Exit::No })
 }

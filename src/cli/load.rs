@@ -1,6 +1,6 @@
 //! `synod run` and `synod bench`: run a script or a preset against a cluster and report the results.
 
-use super::{Global, Output, exit};
+use super::{CliError, CliResult, Exit, Global, Output};
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -120,41 +120,33 @@ fn preset_names() -> [PossibleValue; PRESETS.len()] {
     })
 }
 
-/// Runs `synod run` and returns the exit code.
-pub fn run(global: &Global, args: &RunArgs) -> io::Result<u8> {
+released!(pub fn run(global: &Global, args: &RunArgs) => execute);
+
+/// Runs `synod run`.
+pub(super) fn execute(global: &Global, args: &RunArgs) -> CliResult {
     let parameters = args.set.iter().cloned().collect();
-    match read(&args.file, &parameters) {
-        Ok(program) => run_program(global, program, &args.flags, None, None),
-        Err(words) => {
-            print_error(&words);
-            Ok(exit::USAGE)
-        }
-    }
+    run_program(global, read(&args.file, &parameters)?, &args.flags, None, None)
 }
 
-/// Runs `synod bench` and returns the exit code.
-pub fn bench(global: &Global, args: &BenchArgs) -> io::Result<u8> {
+released!(pub fn bench(global: &Global, args: &BenchArgs) => execute_bench);
+
+/// Runs `synod bench`.
+pub(super) fn execute_bench(global: &Global, args: &BenchArgs) -> CliResult {
     let preset = Preset::named(&args.preset).expect("clap lets only names of presets pass");
     if args.show {
         print(args.shown(preset).as_bytes())?;
-        return Ok(exit::DONE);
+        return Ok(Exit::Done);
     }
-    match script::parse(preset.script().as_bytes(), &args.parameters()) {
-        Ok(program) => {
-            // The keys of a recorded run begin with a new name.
-            if args.flags.history.is_none() && !args.flags.check {
-                print_note(format_args!("reads and writes only keys that begin with \"{KEY_PREFIX}\""));
-            }
-            if let Some(NodeId(id)) = unoptimized_node(global) {
-                print_note(format_args!("node {id} is not fully optimized; for real figures, run `make install`"));
-            }
-            run_program(global, program, &args.flags, None, None)
-        }
-        Err(error) => {
-            print_error(&format!("bench {}: {}", args.preset, error.kind));
-            Ok(exit::USAGE)
-        }
+    let program = script::parse(preset.script().as_bytes(), &args.parameters())
+        .map_err(|error| CliError::usage(format!("bench {}: {}", args.preset, error.kind)))?;
+    // The keys of a recorded run begin with a new name.
+    if args.flags.history.is_none() && !args.flags.check {
+        print_note(format_args!("reads and writes only keys that begin with \"{KEY_PREFIX}\""));
     }
+    if let Some(NodeId(id)) = unoptimized_node(global) {
+        print_note(format_args!("node {id} is not fully optimized; for real figures, run `make install`"));
+    }
+    run_program(global, program, &args.flags, None, None)
 }
 
 /// A node at the endpoints that is no release build. Older nodes do not say, and only an admin may ask.
@@ -199,12 +191,13 @@ impl BenchArgs {
 }
 
 /// Reads a script file.
-pub(super) fn read(file: &Path, parameters: &BTreeMap<String, String>) -> Result<Program, String> {
-    let text = text::read(file, SCRIPT_BYTES_MAX).map_err(|error| error.to_string())?;
+pub(super) fn read(file: &Path, parameters: &BTreeMap<String, String>) -> CliResult<Program> {
+    let text = text::read(file, SCRIPT_BYTES_MAX).map_err(CliError::usage)?;
     if text.trim().is_empty() {
-        return Err(format!("{}: the script is empty", text::name(file)));
+        return Err(CliError::usage(format!("{}: the script is empty", text::name(file))));
     }
-    script::parse(text.as_bytes(), parameters).map_err(|error| format!("{}: {error}", text::name(file)))
+    script::parse(text.as_bytes(), parameters)
+        .map_err(|error| CliError::usage(format!("{}: {error}", text::name(file))))
 }
 
 /// Runs a parsed script and prints the results; returns the exit code.
@@ -217,12 +210,9 @@ pub(super) fn run_program(
     flags: &RunFlags,
     nodes: Option<&mut dyn NodeControl>,
     stop: Option<&AtomicBool>,
-) -> io::Result<u8> {
+) -> CliResult {
     let is_recorded = flags.history.is_some() || flags.check;
-    if let Err(error) = check_program(&program, is_recorded, nodes.is_some()) {
-        print_error(&error.to_string());
-        return Ok(exit::USAGE);
-    }
+    check_program(&program, is_recorded, nodes.is_some()).map_err(CliError::usage)?;
     let mut options = global.options()?;
     options.reads_from = flags.reads_from;
     let seed = flags.seed.unwrap_or(options.seed % (SEED_MAX + 1));
@@ -243,16 +233,11 @@ pub(super) fn run_program(
         Some(stop) => runner::run(program, &settings, nodes, stop),
         None => runner::run(program, &settings, nodes, &*signals::interrupt_flag()?),
     };
-    let report = match ran {
-        // The end of the other program must not hide a failure of the script.
-        Ok(report) if stop.is_some() && report.stop.is_some() => Report { is_interrupted: false, ..report },
-        Ok(report) => report,
-        Err(RunError::Io(error)) => return Err(error),
-        Err(error) => {
-            print_error(&error.to_string());
-            return Ok(code_of_run_error(&error));
-        }
-    };
+    let mut report = ran.map_err(run_error)?;
+    // The end of the other program must not hide a failure of the script.
+    if stop.is_some() && report.stop.is_some() {
+        report.is_interrupted = false;
+    }
     let verdict = report.history.as_ref().map(|history| check::check(history, flags.check_time));
     // Expectations are not checked for a run that ended early.
     let unmet = match report.stop.is_some() || report.is_interrupted {
@@ -282,8 +267,8 @@ pub(super) fn run_program(
     }
     let code = code(&report, expects_results, !unmet.is_empty(), verdict.as_ref());
     // An interruption by the other program counts as a success, which an undecided check is not.
-    let failed_check = verdict.as_ref().map(check::exit_code).filter(|code| *code != exit::DONE);
-    Ok(if stop.is_some() && code == exit::INTERRUPTED { failed_check.unwrap_or(code) } else { code })
+    let failed_check = verdict.as_ref().map(check::exit_code).map(Exit::from).filter(|code| *code != Exit::Done);
+    Ok(if stop.is_some() && code == Exit::Interrupted { failed_check.unwrap_or(code) } else { code })
 }
 
 fn check_program(program: &Program, is_recorded: bool, has_nodes: bool) -> Result<(), ScriptError> {
@@ -332,17 +317,17 @@ fn json(report: &Report, seed: u64, unmet: &[String], verdict: Option<&Verdict>)
 
 /// The exit code: that of the first problem that applies. A script with expectations about results may expect
 /// operations to fail.
-fn code(report: &Report, expects_results: bool, is_unmet: bool, verdict: Option<&Verdict>) -> u8 {
+fn code(report: &Report, expects_results: bool, is_unmet: bool, verdict: Option<&Verdict>) -> Exit {
     if let Some(Verdict::Violation(..)) = verdict {
-        return exit::NO; // before everything else, even if the run was cut short
+        return Exit::No; // before everything else, even if the run was cut short
     }
     if report.is_interrupted {
-        return exit::INTERRUPTED;
+        return Exit::Interrupted;
     }
     match &report.stop {
-        Some(Stop::Unexpected { .. }) => return exit::NO,
-        Some(Stop::Script { .. } | Stop::Stuck { .. }) => return exit::USAGE,
-        Some(Stop::Action { .. }) => return exit::NOT_DONE,
+        Some(Stop::Unexpected { .. }) => return Exit::No,
+        Some(Stop::Script { .. } | Stop::Stuck { .. }) => return Exit::Usage,
+        Some(Stop::Action { .. }) => return Exit::NotDone,
         Some(Stop::Load { cause, .. }) => return code_of_cause(Some(*cause), false),
         None => {}
     }
@@ -351,26 +336,25 @@ fn code(report: &Report, expects_results: bool, is_unmet: bool, verdict: Option<
         return code_of_cause(report.summary.main_cause(), all.unknown > 0);
     }
     if is_unmet {
-        return exit::NO;
+        return Exit::No;
     }
-    verdict.map_or(exit::DONE, check::exit_code)
+    verdict.map(check::exit_code).map_or(Exit::Done, Exit::from)
 }
 
-/// The exit code of a run without a report.
-fn code_of_run_error(error: &RunError) -> u8 {
+fn run_error(error: RunError) -> CliError {
     match error {
-        RunError::Io(_) => exit::NOT_DONE,
-        RunError::Record(RecordError::Io(_)) => exit::USAGE, // the file could not be created, so nothing was sent
-        RunError::Broken(_) | RunError::Record(_) | RunError::Nodes(_) => exit::UNKNOWN,
+        RunError::Io(error) => CliError::Io(error),
+        RunError::Record(RecordError::Io(_)) => CliError::usage(error), // the file could not be created, so nothing was sent
+        RunError::Broken(_) | RunError::Record(_) | RunError::Nodes(_) => CliError::new(Exit::Unknown, error),
     }
 }
 
-fn code_of_cause(cause: Option<Cause>, is_maybe_done: bool) -> u8 {
+fn code_of_cause(cause: Option<Cause>, is_maybe_done: bool) -> Exit {
     match cause {
-        _ if is_maybe_done => exit::UNKNOWN,
-        Some(Cause::NoEndpoint) => exit::UNREACHABLE,
-        Some(Cause::Protocol) => exit::PROTOCOL,
-        _ => exit::NOT_DONE,
+        _ if is_maybe_done => Exit::Unknown,
+        Some(Cause::NoEndpoint) => Exit::Unreachable,
+        Some(Cause::Protocol) => Exit::Protocol,
+        _ => Exit::NotDone,
     }
 }
 

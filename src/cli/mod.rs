@@ -1,6 +1,7 @@
 //! The `synod` command: flags, exit codes, one module per subcommand.
 //!
-//! Results go to standard output, diagnostics to standard error. All subcommands use the exit codes of [`exit`].
+//! Results go to standard output, diagnostics to standard error. Each subcommand returns an exit code of [`exit`], or the
+//! error of `error`.
 //!
 //! * [`data`]: `put`, `get`, `del`, `cas`. [`debug`]: a node's debug port. [`status`]: all nodes in a table.
 //!   [`top`]: what they do now. [`doctor`]: what to change. [`verify`]: whether all nodes have the same state.
@@ -25,6 +26,9 @@
 //! * [`shell`]: a prompt for all commands. [`pages`]: completion scripts of shells, and manual pages.
 //! * [`user`]: the users file of nodes. `secret`: the secret of this program's user.
 //! * Elsewhere: [`synod_lab::cluster`] and [`synod_workload`] bring their own subcommands.
+
+#[macro_use]
+mod error;
 
 mod archive;
 mod args;
@@ -83,8 +87,10 @@ pub use global::{Global, Output};
 pub use tls::TlsFlags;
 
 use args::Command;
+use error::{CliError, CliResult};
+use exit::Exit;
 use std::ffi::OsString;
-use std::io;
+
 use std::process::ExitCode;
 use synod_command::DataCommand;
 use synod_command::console::{print_error, signals};
@@ -92,74 +98,70 @@ use synod_command::console::{print_error, signals};
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
     let words: Vec<OsString> = std::env::args_os().collect();
-    if let Some(code) = job::run_helper(&words) {
-        return ExitCode::from(code);
+    if let Some(exit) = job::run_helper(&words) {
+        return ExitCode::from(exit.code());
     }
     let cli = args::parse(&words).unwrap_or_else(|error| error.exit());
     args::mistyped_flags(&cli, &words).iter().for_each(|hint| print_error(hint));
-    let code = run(&cli).unwrap_or_else(|error| {
-        print_error(&error.to_string());
-        exit::of_error(&error)
-    });
+    let exit = run(&cli).unwrap_or_else(CliError::report);
     inherit::report(&cli.global);
-    if code == exit::INTERRUPTED {
+    if exit == Exit::Interrupted {
         signals::die();
     }
-    ExitCode::from(code)
+    ExitCode::from(exit.code())
 }
 
-fn run(cli: &Cli) -> io::Result<u8> {
+fn run(cli: &Cli) -> CliResult {
     if cli.global.output == Output::Json && cli.command.has_only_text() {
-        print_error("--output json: this command prints text only");
-        return Ok(exit::USAGE);
+        return Err(CliError::usage("--output json: this command prints text only"));
     }
     match &cli.command {
         Command::Data(command) => run_data(&cli.global, command, &cli.more),
-        Command::Stat(args) => data::stat::run(&cli.global, args),
-        Command::History(args) => data::history::run(&cli.global, args),
-        Command::Undo(args) => data::undo::run(&cli.global, args),
-        Command::Sync(args) => data::sync::run(&cli.global, args),
-        Command::Lock(args) => lock::run(&cli.global, args),
-        Command::Debug(args) => debug::run(&cli.global, args),
-        Command::Verify => verify::run(&cli.global),
-        Command::Inspect(args) => inspect::run(&cli.global, args),
-        Command::Backup(args) => backup::run(&cli.global, args),
-        Command::Archive(args) => archive::run(&cli.global, args),
-        Command::Restore(args) => restore::run(&cli.global, args),
-        Command::Salvage(args) => salvage::run(&cli.global, args),
-        Command::Export(args) => export::run(&cli.global, args),
-        Command::Import(args) => import::run(&cli.global, args),
-        Command::Status => status::run(&cli.global),
-        Command::Ready(args) => Ok(ready::run(&cli.global, args)),
-        Command::Top(args) => top::run(&cli.global, args),
-        Command::Trace(args) => trace::run(&cli.global, args),
-        Command::Explain(args) => explain::run(&cli.global, args),
-        Command::Doctor(args) => doctor::run(&cli.global, args),
-        Command::Du(args) => du::run(&cli.global, args),
-        Command::Bundle(args) => bundle::run(&cli.global, args),
-        Command::User(args) => user::run(&cli.global, args),
-        Command::Init(args) => init::run(&cli.global, args),
-        Command::Members(args) => members::run(&cli.global, args),
-        Command::Check(args) => Ok(check::run(args, cli.global.output == Output::Json)),
-        Command::Sim(args) => sim::run(args),
-        Command::Lesson(args) => lesson::run(args),
-        Command::Playground(args) => playground::run(args),
-        Command::Shell(args) => shell::run(&cli.global, args),
-        Command::Completions(args) => pages::completions(args),
-        Command::Man(args) => pages::man(args),
-        Command::Certs(args) => certs::run(args),
-        Command::Run(args) => load::run(&cli.global, args),
-        Command::Bench(args) => load::bench(&cli.global, args),
-        Command::Cluster(args) => cluster::run(&cli.global, args),
+        Command::Stat(args) => data::stat::execute(&cli.global, args),
+        Command::History(args) => data::history::execute(&cli.global, args),
+        Command::Undo(args) => data::undo::execute(&cli.global, args),
+        Command::Sync(args) => data::sync::execute(&cli.global, args),
+        Command::Lock(args) => lock::execute(&cli.global, args),
+        Command::Debug(args) => debug::execute(&cli.global, args),
+        Command::Verify => verify::execute(&cli.global),
+        Command::Inspect(args) => inspect::execute(&cli.global, args),
+        Command::Backup(args) => backup::execute(&cli.global, args),
+        Command::Archive(args) => archive::execute(&cli.global, args),
+        Command::Restore(args) => restore::execute(&cli.global, args),
+        Command::Salvage(args) => salvage::execute(&cli.global, args),
+        Command::Export(args) => export::execute(&cli.global, args),
+        Command::Import(args) => import::execute(&cli.global, args),
+        Command::Status => status::execute(&cli.global),
+        Command::Ready(args) => ready::execute(&cli.global, args),
+        Command::Top(args) => Ok(top::run(&cli.global, args)?.into()),
+        Command::Trace(args) => trace::execute(&cli.global, args),
+        Command::Explain(args) => explain::execute(&cli.global, args),
+        Command::Doctor(args) => doctor::execute(&cli.global, args),
+        Command::Du(args) => du::execute(&cli.global, args),
+        Command::Bundle(args) => bundle::execute(&cli.global, args),
+        Command::User(args) => user::execute(&cli.global, args),
+        Command::Init(args) => init::execute(&cli.global, args),
+        Command::Members(args) => members::execute(&cli.global, args),
+        Command::Check(args) => check::execute(args, cli.global.output == Output::Json),
+        Command::Sim(args) => sim::execute(args),
+        Command::Lesson(args) => lesson::execute(args),
+        Command::Playground(args) => playground::execute(args),
+        Command::Shell(args) => shell::execute(&cli.global, args),
+        Command::Completions(args) => pages::print_completions(args),
+        Command::Man(args) => pages::write_man(args),
+        Command::Certs(args) => certs::execute(args),
+        Command::Run(args) => load::execute(&cli.global, args),
+        Command::Bench(args) => load::execute_bench(&cli.global, args),
+        Command::Cluster(args) => cluster::execute(&cli.global, args),
     }
 }
 
 /// Runs a data command with a client of its own.
-fn run_data(global: &Global, command: &DataCommand, more: &data::MoreFlags) -> io::Result<u8> {
+fn run_data(global: &Global, command: &DataCommand, more: &data::MoreFlags) -> CliResult {
     let mut client = global.client()?;
-    let code = data::run_with(global, &mut client, command, more)?;
+    let exit = data::run_with(global, &mut client, command, more).or_else(CliError::report_unless_io)?;
     if let Err(error) = client.close() {
         print_error(&format!("the session could not be closed, and will expire: {error}"));
     }
-    Ok(code)
+    Ok(exit)
 }

@@ -76,7 +76,7 @@ pub(super) fn observe(global: &Global, events: usize) -> io::Result<Observation>
         Ok(reports) => {
             Ok(Observation { nodes: reports.list.iter().map(node_of).collect(), reports: Some(reports), problem: None })
         }
-        Err((problem, _)) => {
+        Err(error) => {
             let facts = |status| Facts { status: StatusView::from_json(&status), ..Facts::default() };
             let nodes = survey.statuses()?.into_iter().map(|node| Node {
                 name: match node.id {
@@ -88,7 +88,7 @@ pub(super) fn observe(global: &Global, events: usize) -> io::Result<Observation>
                     None => node.answer.map(facts).map_err(|why| why.to_string()),
                 },
             });
-            Ok(Observation { nodes: nodes.collect(), reports: None, problem: Some(problem) })
+            Ok(Observation { nodes: nodes.collect(), reports: None, problem: Some(error.to_string()) })
         }
     }
 }

@@ -3,7 +3,7 @@
 //! `make install` writes them to the usual directories.
 
 use super::args::definition;
-use super::{exit, help};
+use super::{CliError, CliResult, Exit, help};
 use clap::builder::{Resettable, StyledStr};
 use clap::{Args, Command};
 use clap_complete::Shell;
@@ -12,7 +12,7 @@ use clap_mangen::roff::{Roff, roman};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use synod_command::console::{print, print_error};
+use synod_command::console::print;
 
 const SECTION: &str = "1";
 const MANUAL: &str = "The manual is in /usr/share/doc/synod/docs or /usr/local/share/doc/synod/docs.";
@@ -36,33 +36,39 @@ pub struct ManArgs {
     pub dir: Option<PathBuf>,
 }
 
+released!(pub fn completions(args: &CompletionsArgs) => print_completions);
+
 /// Prints the completion script.
-pub fn completions(args: &CompletionsArgs) -> io::Result<u8> {
+pub(super) fn print_completions(args: &CompletionsArgs) -> CliResult {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut definition(), "synod", &mut script);
     print(&script)?;
-    Ok(exit::DONE)
+    Ok(Exit::Done)
 }
+
+released!(pub fn man(args: &ManArgs) => write_man);
 
 /// Prints one manual page, or writes all.
 ///
 /// # Errors
 /// Standard output or a file cannot be written.
-pub fn man(args: &ManArgs) -> io::Result<u8> {
+pub(super) fn write_man(args: &ManArgs) -> CliResult {
     let pages = definitions();
     if let Some(directory) = &args.dir {
         write_all(pages, directory).map_err(|error| {
             let words = format!("{}: {error}", directory.display());
             io::Error::new(error.kind(), words)
         })?;
-        return Ok(exit::DONE);
+        return Ok(Exit::Done);
     }
     let names = [args.page.clone(), format!("synod-{}", args.page)];
     match pages.into_iter().find(|page| names.contains(&name(page))) {
-        Some(page) => print(&render(page)?).map(|()| exit::DONE),
+        Some(page) => {
+            print(&render(page)?)?;
+            Ok(Exit::Done)
+        }
         None => {
-            print_error(&format!("there is no manual page {:?}; `synod --help` lists the commands", args.page));
-            Ok(exit::USAGE)
+            Err(CliError::usage(format!("there is no manual page {:?}; `synod --help` lists the commands", args.page)))
         }
     }
 }

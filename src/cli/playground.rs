@@ -1,10 +1,10 @@
 //! `synod playground`: serves the web UI over a simulated cluster, until Ctrl-C.
 
-use super::exit;
+use super::{CliError, CliResult};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use std::{io, panic};
-use synod_command::console::{print, print_error};
+use std::panic;
+use synod_command::console::print;
 use synod_lab::playground::server::Server;
 use synod_sim::lessons::LESSONS;
 
@@ -22,15 +22,13 @@ pub struct PlaygroundArgs {
     pub lesson: Option<String>,
 }
 
+released!(pub fn run(args: &PlaygroundArgs) => execute);
+
 /// Runs the command. It returns only if it cannot start.
-pub fn run(args: &PlaygroundArgs) -> io::Result<u8> {
-    let server = match Server::bind(args.port) {
-        Ok(server) => server,
-        Err(error) => {
-            print_error(&format!("cannot listen on 127.0.0.1:{}: {error}; choose another port with --port", args.port));
-            return Ok(exit::USAGE);
-        }
-    };
+pub(super) fn execute(args: &PlaygroundArgs) -> CliResult {
+    let server = Server::bind(args.port).map_err(|error| {
+        CliError::usage(format!("cannot listen on 127.0.0.1:{}: {error}; choose another port with --port", args.port))
+    })?;
     // With a rule switched off, a node may fail an assertion. The page reports it.
     panic::set_hook(Box::new(|_| {}));
     let place = args.lesson.as_ref().map_or(String::new(), |name| format!("#lesson/{name}"));

@@ -3,10 +3,9 @@
 //!
 //! Not here: how nodes collect the reports (`cluster::collector` in the gateway), and joining them ([`synod_gateway::trace`]).
 
-use super::{Global, exit};
+use super::{CliError, CliResult, Exit, Global, exit};
 use clap::Args;
 use serde_json::Value;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use synod_client::probe::{DebugError, PROBE_TIMEOUT, Survey};
@@ -40,30 +39,22 @@ pub(super) struct Reports {
     pub(super) viewpoint: NodeId,
 }
 
-/// An error message, and the exit code.
-pub(super) type Failure = (String, u8);
-
 impl ReportsFrom {
     /// One trace of all nodes.
-    pub(super) fn trace(&self, global: &Global) -> Result<Trace, Failure> {
-        match &self.from {
-            Some(file) => read(file).map_err(|words| (format!("{}: {words}", text::name(file)), exit::USAGE))?,
-            None => collect(global, &mut global.survey(PROBE_TIMEOUT).map_err(failure_of)?, EVENTS)?,
-        }
-        .join()
-        .map_err(|words| (words, exit::PROTOCOL))
+    pub(super) fn trace(&self, global: &Global) -> CliResult<Trace> {
+        let reports = match &self.from {
+            Some(file) => read(file).map_err(|words| CliError::usage(format!("{}: {words}", text::name(file))))?,
+            None => collect(global, &mut global.survey(PROBE_TIMEOUT)?, EVENTS)?,
+        };
+        Ok(Trace::join(&reports.parse()?, reports.viewpoint))
     }
 }
 
 impl Reports {
-    fn join(&self) -> Result<Trace, String> {
-        Ok(Trace::join(&self.parse()?, self.viewpoint))
-    }
-
     /// The reports as the library has them.
-    pub(super) fn parse(&self) -> Result<Vec<Report>, String> {
+    pub(super) fn parse(&self) -> CliResult<Vec<Report>> {
         let reports = self.list.iter().map(Report::from_json);
-        reports.collect::<Result<_, _>>().map_err(|error| error.to_string())
+        reports.collect::<Result<_, _>>().map_err(|error| CliError::new(Exit::Protocol, error))
     }
 }
 
@@ -76,12 +67,8 @@ pub(super) fn note_missing(trace: &Trace) {
     }
 }
 
-fn failure_of(error: io::Error) -> Failure {
-    (error.to_string(), exit::of_error(&error))
-}
-
 /// The reports of all members. Each has at most `events` events.
-pub(super) fn collect(global: &Global, survey: &mut Survey, events: usize) -> Result<Reports, Failure> {
+pub(super) fn collect(global: &Global, survey: &mut Survey, events: usize) -> CliResult<Reports> {
     let ask = |survey: &Survey, node, command: &str| {
         let mut port = survey.open(node)?;
         port.set_timeout(ANSWER_TIME.max(global.timeout))?;
@@ -102,7 +89,7 @@ pub(super) fn collect(global: &Global, survey: &mut Survey, events: usize) -> Re
             }
         };
         for missing in list.iter_mut().filter(|report| report["problem"].is_string()) {
-            survey.complete().map_err(failure_of)?;
+            survey.complete()?;
             if let Some(Ok(report)) = node_of(missing).map(|node| ask(survey, node, "report")) {
                 *missing = report;
             }
@@ -110,18 +97,18 @@ pub(super) fn collect(global: &Global, survey: &mut Survey, events: usize) -> Re
         return Ok(Reports { list, viewpoint });
     }
     if errors.is_empty() {
-        survey.complete().map_err(failure_of)?; // names the cluster that has answered instead of the pinned one
+        survey.complete()?; // names the cluster that has answered instead of the pinned one
     }
     let code = match errors.iter().any(DebugError::is_refusal) {
-        true => exit::NOT_DONE,
-        false => exit::UNREACHABLE,
+        true => Exit::NotDone,
+        false => Exit::Unreachable,
     };
     let mut problems: Vec<String> = errors.iter().map(DebugError::to_string).collect();
     problems.extend(survey.silent_endpoints());
     if errors.is_empty() {
         problems.push(exit::CHECK_ENDPOINTS.into());
     }
-    Err((format!("no node returned the reports: {}", problems.join("; ")), code))
+    Err(CliError::new(code, format!("no node returned the reports: {}", problems.join("; "))))
 }
 
 fn node_of(report: &Value) -> Option<NodeId> {

@@ -6,12 +6,11 @@
 
 use super::data_file::{self, DataFile};
 use super::restore_owner::Owner;
-use super::{Global, Output, exit};
+use super::{CliError, CliResult, Exit, Global, Output};
 use clap::Args;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 use synod_client::tls::date;
@@ -23,9 +22,6 @@ use synod_engine::storage::restore::{self, Restore, RestoreError};
 use synod_engine::storage::snapshot::Header;
 use synod_engine::storage::{Disk, Failure, OpenError, backup};
 use synod_proto::versions::Capability;
-
-/// An exit code and a message.
-pub(super) type Refusal = (u8, String);
 
 /// Create the data directories of a new cluster from a backup
 #[derive(Args, Debug)]
@@ -41,13 +37,13 @@ pub struct RestoreArgs {
     min_revision: Option<u64>,
 }
 
-/// Runs the command and returns the exit code.
-pub fn run(global: &Global, args: &RestoreArgs) -> io::Result<u8> {
+released!(pub fn run(global: &Global, args: &RestoreArgs) => execute);
+
+pub(super) fn execute(global: &Global, args: &RestoreArgs) -> CliResult {
     for directory in &args.data_dirs {
         // Any other error comes again when the directories are marked.
         if let Err(error @ RestoreError::Occupied { .. }) = restore::check(&Disk::new(directory)) {
-            print_error(&format!("{error}; nothing was created"));
-            return Ok(exit::NOT_DONE);
+            return Err(CliError::not_done(format!("{error}; nothing was created")));
         }
     }
     let mut targets = VecDeque::new();
@@ -57,10 +53,10 @@ pub fn run(global: &Global, args: &RestoreArgs) -> io::Result<u8> {
             if let Some(warning) = revision_warning(&header.summary, args.min_revision) {
                 print_error(&warning);
             }
-            Ok(exit::DONE)
+            Ok(Exit::Done)
         }
-        Err((code, message)) => {
-            print_error(&message);
+        Err(error) => {
+            let code = error.report();
             for target in targets.iter().filter(|target| target.restore.is_marked()) {
                 let directory = target.path.display();
                 print_error(&format!("no node starts on {directory} until the restore is repeated"));
@@ -71,20 +67,20 @@ pub fn run(global: &Global, args: &RestoreArgs) -> io::Result<u8> {
 }
 
 /// The exit code if the backup cannot be read or a directory cannot be written.
-pub(super) fn code(error: &OpenError) -> u8 {
+pub(super) fn code(error: &OpenError) -> Exit {
     match error {
-        OpenError::Damage(_) | OpenError::NewerFormat { .. } | OpenError::NewerRecord { .. } => exit::DAMAGED,
-        _ => exit::NOT_DONE,
+        OpenError::Damage(_) | OpenError::NewerFormat { .. } | OpenError::NewerRecord { .. } => Exit::DAMAGED,
+        _ => Exit::NotDone,
     }
 }
 
 /// Opens a backup; returns it and its name. `command`: the command line that reads one from standard input.
-pub(super) fn open(path: &Path, command: &str) -> Result<(File, String), Refusal> {
+pub(super) fn open(path: &Path, command: &str) -> CliResult<(File, String)> {
     if data_file::is_terminal(path) {
         let message = format!("a backup is binary: name a file, or pipe one into `{command}`");
-        return Err((exit::USAGE, message));
+        return Err(CliError::usage(message));
     }
-    let input = DataFile::open(path).map_err(|message| (exit::NOT_DONE, message))?;
+    let input = DataFile::open(path).map_err(CliError::not_done)?;
     let name = input.name.clone();
     if !input.is_backup() {
         let message = input.foreign_format(command);
@@ -93,14 +89,14 @@ pub(super) fn open(path: &Path, command: &str) -> Result<(File, String), Refusal
             (_, true) => format!("{name} is a file of a data directory, not a backup; `synod backup` writes one"),
             _ => format!("{name} is not a backup: it does not begin like a file that `synod backup` writes"),
         });
-        return Err((exit::DAMAGED, message));
+        return Err(CliError::new(Exit::DAMAGED, message));
     }
-    let file = input.into_file().map_err(|message| (exit::NOT_DONE, message))?;
+    let file = input.into_file().map_err(CliError::not_done)?;
     Ok((file, name))
 }
 
 /// After an error, `targets` has the directories that are not finished.
-fn restore<'a>(args: &'a RestoreArgs, targets: &mut VecDeque<Target<'a>>) -> Result<Header, Refusal> {
+fn restore<'a>(args: &'a RestoreArgs, targets: &mut VecDeque<Target<'a>>) -> CliResult<Header> {
     begin_all(&args.data_dirs, targets).map_err(target_refusal)?;
     let (file, name) = open(&args.backup, "synod restore - --data-dir DIR")?;
     let reopen = || {
@@ -162,20 +158,20 @@ impl Target<'_> {
     }
 }
 
-fn target_refusal(error: RestoreError) -> Refusal {
+fn target_refusal(error: RestoreError) -> CliError {
     match error {
         RestoreError::File(error) => refusal(error),
-        RestoreError::Occupied { .. } | RestoreError::OtherSnapshot(_) => (exit::NOT_DONE, error.to_string()),
+        RestoreError::Occupied { .. } | RestoreError::OtherSnapshot(_) => CliError::not_done(error),
     }
 }
 
 /// The next step that the error itself gives is for a node's directory, and does not fit a backup.
-pub(super) fn refusal(error: OpenError) -> Refusal {
+pub(super) fn refusal(error: OpenError) -> CliError {
     let next_step = match error {
         OpenError::Damage(_) => "; use another copy of it, or an older backup",
         _ => "",
     };
-    (code(&error), format!("{}{next_step}", error.finding()))
+    CliError::new(code(&error), format!("{}{next_step}", error.finding()))
 }
 
 /// A warning if every restore of this backup begins at the same revision.

@@ -3,16 +3,15 @@
 //! Not here: which entries are taken ([`synod_engine::salvage`], `archive`), and the output file (`backup_file`).
 
 use super::archive::{self, Catalog, Finding, Restored};
-use super::backup_file::{self, BackupFile, FileError, Written};
+use super::backup_file::{self, BackupFile, Written, file_error};
 use super::progress::Progress;
-use super::{Global, Output, exit, restore};
+use super::{CliError, CliResult, Exit, Global, Output, restore};
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 use std::fs::File;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
-use synod_command::console::{counted, print_error, print_note};
+use synod_command::console::{counted, print_note};
 use synod_command::text::escape;
 use synod_engine::archive::is_misdated;
 use synod_engine::kv::item::Summary;
@@ -76,29 +75,17 @@ The directories are only read, and no cluster is contacted. No acknowledged writ
   synod init --restored 1=db1:7001 2=db2:7001 3=db3:7001
 Keep the old nodes off. See docs/troubleshooting.md, \"A lost majority\". For --at and --archive, see docs/archive.md.";
 
-/// Runs the command and returns the exit code.
-///
-/// # Errors
-/// The operating system failed this process, or the backup cannot be written to standard output.
-pub fn run(global: &Global, args: &SalvageArgs) -> io::Result<u8> {
-    if let Some(why) = args.data_dirs.iter().find_map(|directory| check_directory(directory).err()) {
-        print_error(&why);
-        return Ok(exit::USAGE);
-    }
-    let mut output = match create_output(args) {
-        Ok(output) => output,
-        Err(error) => return Ok(error.report()),
-    };
+released!(pub fn run(global: &Global, args: &SalvageArgs) => execute);
+
+pub(super) fn execute(global: &Global, args: &SalvageArgs) -> CliResult {
+    args.data_dirs.iter().try_for_each(|directory| check_directory(directory))?;
+    let mut output = create_output(args)?;
     output.remove_on_signal()?;
     let mut progress = Progress::new(global);
     let target = args.at.map(target_of);
-    let report = match &args.archive {
+    let Report { text, mut json, reached, warnings } = match &args.archive {
         Some(folder) => from_archive(args, folder, target, &mut output, &mut progress)?,
         None => from_directories(args, target, &mut output, &mut progress)?,
-    };
-    let Report { text, mut json, reached, warnings } = match report {
-        Ok(report) => report,
-        Err(code) => return Ok(code),
     };
     json["time"] = (reached.unix_ms > 0).then(|| format_date(reached.unix_ms)).into();
     let words = match global.output {
@@ -107,7 +94,7 @@ pub fn run(global: &Global, args: &SalvageArgs) -> io::Result<u8> {
     };
     backup_file::report_on(&args.file, &words);
     warn(&warnings);
-    Ok(exit::DONE)
+    Ok(Exit::Done)
 }
 
 /// What the command prints about a backup that it has written.
@@ -118,36 +105,26 @@ struct Report {
     warnings: Vec<String>,
 }
 
-/// The inner error is the exit code of a refusal that was printed.
-type Outcome<T> = io::Result<Result<T, u8>>;
-
 fn from_directories(
     args: &SalvageArgs,
     target: Option<Target>,
     output: &mut BackupFile,
     progress: &mut Progress,
-) -> Outcome<Report> {
-    let (mut salvaged, later_ms) = match read(args, target, progress) {
-        Ok(read) => read,
-        Err(error) => {
-            print_error(&error.to_string());
-            return Ok(Err(code(&error)));
-        }
-    };
+) -> CliResult<Report> {
+    let (mut salvaged, later_ms) = read(args, target, progress)?;
     if let Some((entry_ms, file_ms)) = later_ms.zip(last_modified_ms(&args.data_dirs))
         && is_misdated(entry_ms, file_ms)
     {
-        print_error(&archive::misdated(salvaged.state.revision(), entry_ms));
-        return Ok(Err(exit::NOT_DONE));
+        return Err(CliError::not_done(archive::misdated(salvaged.state.revision(), entry_ms)));
     }
     let summary = salvaged.state.summary();
     let written = write(output, &summary, progress, |file, path| salvaged.write(file, path))?;
-    Ok(written.map(|written| Report {
+    Ok(Report {
         text: as_text(args, &salvaged, &written),
         json: as_json(args, &salvaged, &written),
         reached: RestorePoint::of(&salvaged.state),
         warnings: warnings(args, &salvaged),
-    }))
+    })
 }
 
 fn from_archive(
@@ -156,33 +133,23 @@ fn from_archive(
     target: Option<Target>,
     output: &mut BackupFile,
     progress: &mut Progress,
-) -> Outcome<Report> {
+) -> CliResult<Report> {
     let catalog = Catalog::read(folder)?;
     let mut findings = catalog.findings();
     let restored = archive::restore(&catalog, target, &mut findings, progress);
     progress.end();
-    let mut warnings = Vec::from_iter(findings.iter().map(|finding| finding.words.clone()));
-    let Restored { mut state, origin, complete_unix_ms } = match restored {
-        Ok(restored) => restored,
-        Err((code, words)) => {
-            warnings.retain(|warning| !words.contains(warning));
-            warn(&warnings);
-            print_error(&words);
-            return Ok(Err(code));
-        }
-    };
+    let warnings = Vec::from_iter(findings.iter().map(|finding| finding.words.clone()));
+    let Restored { mut state, origin, complete_unix_ms } = restored.inspect_err(|_| warn(&warnings))?;
     let reached = RestorePoint::of(&state);
     let written =
         write(output, &state.summary(), progress, |file, path| write_backup(&mut state, &origin, file, path))?;
-    Ok(written.map(|written| {
-        let complete = complete_unix_ms.map(format_date);
-        let mut text = format!("{}reached {reached}\n", written.as_line(&args.file));
-        text.extend(complete.iter().map(|time| format!("the archive ends at {time}: any later writes are missing\n")));
-        let mut json = written.as_json(&args.file);
-        json["archive_end"] = complete.into();
-        json["findings"] = findings.iter().map(Finding::as_json).collect();
-        Report { text, json, reached, warnings }
-    }))
+    let complete = complete_unix_ms.map(format_date);
+    let mut text = format!("{}reached {reached}\n", written.as_line(&args.file));
+    text.extend(complete.iter().map(|time| format!("the archive ends at {time}: any later writes are missing\n")));
+    let mut json = written.as_json(&args.file);
+    json["archive_end"] = complete.into();
+    json["findings"] = findings.iter().map(Finding::as_json).collect();
+    Ok(Report { text, json, reached, warnings })
 }
 
 fn warn(warnings: &[String]) {
@@ -201,9 +168,10 @@ pub(super) fn target_of(point: Point) -> Target {
 }
 
 /// Refuses a path that is no data directory, and suggests one inside it.
-pub(super) fn check_directory(path: &Path) -> Result<(), String> {
+pub(super) fn check_directory(path: &Path) -> CliResult<()> {
     let name = path.display();
-    let entries = std::fs::read_dir(path).map_err(|error| format!("cannot read the directory {name}: {error}"))?;
+    let entries = std::fs::read_dir(path)
+        .map_err(|error| CliError::usage(format!("cannot read the directory {name}: {error}")))?;
     let mut inside: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     if inside.iter().any(|path| path.ends_with(IDENTITY_NAME)) {
         return Ok(());
@@ -216,10 +184,10 @@ pub(super) fn check_directory(path: &Path) -> Result<(), String> {
         }
         None => String::new(),
     };
-    Err(format!("{name} is not a data directory: it has no file {IDENTITY_NAME}{hint}"))
+    Err(CliError::usage(format!("{name} is not a data directory: it has no file {IDENTITY_NAME}{hint}")))
 }
 
-fn create_output(args: &SalvageArgs) -> Result<BackupFile, FileError> {
+fn create_output(args: &SalvageArgs) -> CliResult<BackupFile> {
     let target = backup_file::target(&args.file, args.force, "salvage")?;
     if let backup_file::Target::File(path) = &target {
         let parent = std::path::absolute(path).ok().and_then(|path| path.parent()?.canonicalize().ok());
@@ -228,7 +196,7 @@ fn create_output(args: &SalvageArgs) -> Result<BackupFile, FileError> {
             |folder: &&PathBuf| parent.iter().zip(folder.canonicalize()).any(|(it, top)| it.starts_with(top));
         if let Some(directory) = args.data_dirs.iter().find(is_parent).or(args.archive.iter().find(is_above)) {
             let why = format!("{} must not change: write the backup to another directory", directory.display());
-            return Err(FileError::Taken(why));
+            return Err(CliError::not_done(why));
         }
     }
     BackupFile::create(target, args.force)
@@ -273,34 +241,35 @@ fn write(
     summary: &Summary,
     progress: &mut Progress,
     fill: impl FnOnce(File, &str) -> Result<(), Failure>,
-) -> Outcome<Written> {
+) -> CliResult<Written> {
     progress.show_now(&format!("writing and verifying {}", counted(summary.keys, "key")));
     let path = output.path();
     let file = output.file.try_clone().map_err(|source| Failure::new("write to", path.clone(), source));
-    let written = match file.and_then(|file| fill(file, &path)) {
-        Ok(()) => output.finish(summary.slot, summary.content),
-        Err(failure) => Ok(Err(failure.into())),
-    };
+    let filled = file.and_then(|file| fill(file, &path)).map_err(file_error);
+    let written = filled.and_then(|()| output.finish(summary.slot, summary.content));
     progress.end();
-    Ok(written?.map_err(|error| error.report()))
+    written
 }
 
-pub(super) fn code(error: &SalvageError) -> u8 {
-    match error {
-        SalvageError::Directory(OpenError::NoSnapshot { .. } | OpenError::Missing { .. })
-        | SalvageError::MixedClusters { .. }
-        | SalvageError::UnknownCluster { .. }
-        | SalvageError::Conflict { .. }
-        | SalvageError::CannotDecode { .. }
-        | SalvageError::Panic(_) => exit::DAMAGED,
-        SalvageError::Directory(error) => restore::code(error),
-        SalvageError::CannotSkip { .. } => exit::USAGE,
-        SalvageError::Changed(_)
-        | SalvageError::NeverJoined(_)
-        | SalvageError::Gap { .. }
-        | SalvageError::GapTooLong(_)
-        | SalvageError::OutOfReach { .. }
-        | SalvageError::NoData => exit::NOT_DONE,
+impl From<SalvageError> for CliError {
+    fn from(error: SalvageError) -> CliError {
+        let exit = match &error {
+            SalvageError::Directory(OpenError::NoSnapshot { .. } | OpenError::Missing { .. })
+            | SalvageError::MixedClusters { .. }
+            | SalvageError::UnknownCluster { .. }
+            | SalvageError::Conflict { .. }
+            | SalvageError::CannotDecode { .. }
+            | SalvageError::Panic(_) => Exit::DAMAGED,
+            SalvageError::Directory(error) => restore::code(error),
+            SalvageError::CannotSkip { .. } => Exit::Usage,
+            SalvageError::Changed(_)
+            | SalvageError::NeverJoined(_)
+            | SalvageError::Gap { .. }
+            | SalvageError::GapTooLong(_)
+            | SalvageError::OutOfReach { .. }
+            | SalvageError::NoData => Exit::NotDone,
+        };
+        CliError::new(exit, error)
     }
 }
 

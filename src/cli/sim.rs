@@ -3,7 +3,7 @@
 //! Before a seed runs, the command that replays it is printed; afterwards, the digest over all its events. A seed that
 //! fails is shrunk, and the smallest failing run is printed as a transcript, with the command that replays it.
 
-use super::exit;
+use super::{CliResult, Exit};
 use clap::Args;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -143,9 +143,10 @@ struct Sum {
     fewest: Option<u64>,
 }
 
-/// Runs the command and returns the exit code.
+released!(pub fn run(args: &SimArgs) => execute);
+
 #[expect(clippy::disallowed_methods, reason = "measures the speed of the simulator; no run depends on it")]
-pub fn run(args: &SimArgs) -> io::Result<u8> {
+pub(super) fn execute(args: &SimArgs) -> CliResult {
     let begun = Instant::now();
     let first = match args.seed.or(args.from) {
         Some(seed) => seed,
@@ -173,7 +174,7 @@ pub fn run(args: &SimArgs) -> io::Result<u8> {
         let sum = runs.sum.lock().unwrap_or_else(PoisonError::into_inner);
         runs.print_line(format_args!("{}", sum.words(begun.elapsed(), jobs.max(1))));
     }
-    Ok(if runs.has_failed.load(Ordering::Relaxed) { exit::NO } else { exit::DONE })
+    Ok(if runs.has_failed.load(Ordering::Relaxed) { Exit::No } else { Exit::Done })
 }
 
 fn work(args: &SimArgs, runs: &SeedRuns, is_late: impl Fn() -> bool) {

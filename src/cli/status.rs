@@ -3,10 +3,9 @@
 use super::cache::Eviction;
 use super::diagnosis::{self, STATUS_TIMEOUT};
 use super::quota::Usage;
-use super::{Global, Output, exit};
+use super::{CliResult, Exit, Global, Output};
 use serde_json::{Value, json};
 use std::fmt::Display;
-use std::io;
 use std::time::Duration;
 use synod_client::probe::{NoStatus, NodeStatus};
 use synod_client::status::StatusView;
@@ -19,11 +18,9 @@ const COLUMNS: [&str; 9] = ["id", "address", "role", "leader", "ballot", "applie
 /// The reply of one node.
 pub(super) type Answer = Result<StatusView, NoStatus>;
 
-/// Runs the command and returns the exit code.
-///
-/// # Errors
-/// The operating system failed this process, or standard output cannot be written.
-pub fn run(global: &Global) -> io::Result<u8> {
+released!(pub fn run(global: &Global) => execute);
+
+pub(super) fn execute(global: &Global) -> CliResult {
     let nodes = global.survey(STATUS_TIMEOUT)?.statuses()?;
     let own = nodes.iter().filter(|node| node.stray.is_none());
     let answers: Vec<Answer> = own.map(NodeStatus::view).collect();
@@ -47,11 +44,11 @@ pub fn run(global: &Global) -> io::Result<u8> {
     };
     print(text.as_bytes())?;
     Ok(if nodes.iter().all(|node| node.answer.is_err()) {
-        exit::UNREACHABLE
+        Exit::Unreachable
     } else if has_quorum(&answers) {
-        exit::DONE
+        Exit::Done
     } else {
-        exit::NO
+        Exit::No
     })
 }
 

@@ -6,11 +6,10 @@
 //!
 //! Not here: what nodes do by themselves when they differ (`paxos::digests`).
 
-use super::{Global, Output, exit};
+use super::{CliError, CliResult, Exit, Global, Output, exit};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io;
 use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT};
 use synod_client::status::StatusView;
 use synod_command::console::{print, print_error};
@@ -47,14 +46,15 @@ enum Finding {
     NoCommonSlot,
 }
 
-/// Runs the command and returns the exit code.
-pub fn run(global: &Global) -> io::Result<u8> {
+released!(pub fn run(global: &Global) => execute);
+
+pub(super) fn execute(global: &Global) -> CliResult {
     let mut survey = global.survey(PROBE_TIMEOUT)?;
     survey.complete()?;
-    let mut code = exit::DONE;
+    let mut code = Exit::Done;
     for stray in survey.stray_endpoints() {
         print_error(&format!("not compared: {stray}"));
-        code = exit::UNREACHABLE;
+        code = Exit::Unreachable;
     }
     // A silent endpoint is no failure by itself: its node may be reached in another way, or have been removed.
     for silent in survey.silent_endpoints() {
@@ -72,7 +72,7 @@ pub fn run(global: &Global) -> io::Result<u8> {
             Ok((node, port, status)) => {
                 for found in damage(&status) {
                     print_error(&format!("node {id} reports damage: {found}"));
-                    code = exit::DAMAGED;
+                    code = Exit::DAMAGED;
                 }
                 if let Some(slot) = node.diverged {
                     let reason = &status.diverged_reason;
@@ -84,18 +84,15 @@ pub fn run(global: &Global) -> io::Result<u8> {
             Err(error) => {
                 print_error(&format!("node {id} cannot be compared: {}", error.into_cause()));
                 missing.push(id);
-                code = code.max(exit::UNREACHABLE);
+                code = code.max(Exit::Unreachable);
             }
         }
     }
     let found = compare(&nodes, |node, slot| digest(ports.get_mut(&node.id).expect("every node has a port"), slot));
-    let found = match found {
-        Ok(found) => or_reported(found, &nodes),
-        Err(error) => {
-            print_error(&format!("a node stopped replying during the comparison: {error}"));
-            return Ok(exit::UNREACHABLE);
-        }
-    };
+    let found = found.map_err(|error| {
+        CliError::new(Exit::Unreachable, format!("a node stopped replying during the comparison: {error}"))
+    })?;
+    let found = or_reported(found, &nodes);
     let ids: Vec<u16> = nodes.iter().map(|node| node.id).collect();
     print(
         match global.output {
@@ -109,8 +106,8 @@ pub fn run(global: &Global) -> io::Result<u8> {
         .as_bytes(),
     )?;
     Ok(match found {
-        Finding::Differ { .. } => exit::NO,
-        Finding::NoCommonSlot => code.max(exit::UNREACHABLE),
+        Finding::Differ { .. } => Exit::No,
+        Finding::NoCommonSlot => code.max(Exit::Unreachable),
         Finding::Equal { .. } => code,
     })
 }

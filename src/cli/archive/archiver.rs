@@ -10,7 +10,7 @@ use super::files;
 use super::retention::Retention;
 use super::writer::{self, Writer};
 use crate::cli::progress::Progress;
-use crate::cli::{Global, Output, exit};
+use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -65,7 +65,7 @@ pub(super) fn run(
     keep: Option<Duration>,
     backup_every: Duration,
     is_stopped: &AtomicBool,
-) -> io::Result<u8> {
+) -> CliResult {
     let _locks = writer::lock(root)?;
     let writer = Writer::resume(root)?;
     let retention = Retention::start(root, keep, writer.as_ref().map_or(0, |writer| writer.stored.unix_ms))?;
@@ -275,15 +275,15 @@ impl Archiver<'_> {
     }
 
     /// Says where the archive ends. Fails unless it restores every write from before the last round.
-    fn end(&mut self, stepped: io::Result<()>) -> io::Result<u8> {
+    fn end(&mut self, stepped: io::Result<()>) -> CliResult {
         self.progress.end();
         let writer = Writer::resume(self.root)?.filter(|writer| writer.is_restorable);
         match &writer {
             Some(writer) => print_note(format_args!("the archive ends at {}", writer.stored.point())),
             None => print_note("the archive has no backup that leads to the latest writes"),
         }
-        stepped.map_err(|error| io::Error::other(format!("the latest writes may not be archived: {error}")))?;
-        Ok(if writer.is_some() { exit::DONE } else { exit::NOT_DONE })
+        stepped.map_err(|error| CliError::not_done(format!("the latest writes may not be archived: {error}")))?;
+        Ok(if writer.is_some() { Exit::Done } else { Exit::NotDone })
     }
 
     fn note(&mut self, words: &str) {

@@ -1,7 +1,7 @@
 //! What an archive holds and lacks, according to its names and the headers of its backups.
 
 use super::files;
-use crate::cli::exit;
+use crate::cli::Exit;
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io::{self, BufReader, ErrorKind};
@@ -279,13 +279,13 @@ impl Finding {
     }
 
     /// The exit code for the worst of these findings.
-    pub(in crate::cli) fn code(findings: &[Finding]) -> u8 {
+    pub(in crate::cli) fn code(findings: &[Finding]) -> Exit {
         let code = |finding: &Finding| match finding.kind {
-            Kind::Pending => exit::DONE,
-            Kind::Gap | Kind::OtherCluster | Kind::Rewound => exit::NO,
-            Kind::Missing | Kind::Damaged => exit::DAMAGED,
+            Kind::Pending => Exit::Done,
+            Kind::Gap | Kind::OtherCluster | Kind::Rewound => Exit::No,
+            Kind::Missing | Kind::Damaged => Exit::DAMAGED,
         };
-        findings.iter().map(code).max().unwrap_or(exit::DONE)
+        findings.iter().map(code).max().unwrap_or(Exit::Done)
     }
 
     pub(in crate::cli) fn as_json(&self) -> Value {

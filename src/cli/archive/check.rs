@@ -4,7 +4,7 @@ use super::catalog::{Catalog, Finding, History, Kind, LogFile};
 use super::files::check_space;
 use super::replay::walk;
 use crate::cli::progress::Progress;
-use crate::cli::{Global, Output, exit};
+use crate::cli::{CliResult, Exit, Global, Output};
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io;
@@ -18,7 +18,7 @@ use synod_proto::kv::details::format_date;
 use synod_proto::wire::frame::CHOSEN_CHUNK_BYTES;
 
 /// Runs the command and returns the exit code.
-pub(super) fn run(global: &Global, root: &Path) -> io::Result<u8> {
+pub(super) fn run(global: &Global, root: &Path) -> CliResult {
     let catalog = Catalog::read(root)?;
     let mut findings = catalog.findings();
     let mut progress = Progress::new(global);
@@ -39,12 +39,12 @@ pub(super) fn run(global: &Global, root: &Path) -> io::Result<u8> {
     {
         print_note(format_args!("warning: the archiver may have stalled: {error}"));
     }
-    let code = if ranges.is_empty() { exit::DAMAGED } else { Finding::code(&findings) };
+    let code = if ranges.is_empty() { Exit::DAMAGED } else { Finding::code(&findings) };
     text.extend(findings.iter().map(|finding| format!("{}\n", finding.words)));
     if findings.iter().any(|finding| finding.kind == Kind::OtherCluster) {
         text += "if you have replaced a cluster on purpose, move the subfolders with its id to another folder\n";
     }
-    if code == exit::DONE {
+    if code == Exit::Done {
         text += "the archive has no gap and no damage\n";
     }
     if global.output == Output::Json {
@@ -52,7 +52,8 @@ pub(super) fn run(global: &Global, root: &Path) -> io::Result<u8> {
             json!({ "ranges": ranges, "findings": Value::from_iter(findings.iter().map(Finding::as_json)) }),
         );
     }
-    print(text.as_bytes()).map(|()| code)
+    print(text.as_bytes())?;
+    Ok(code)
 }
 
 /// Verifies the checksums of all files. A replay skips some, such as those between damage and the next backup.

@@ -23,7 +23,7 @@ pub(super) use catalog::{Catalog, Finding};
 pub(super) use point::{Restored, misdated, restore};
 pub(super) use replay::walk;
 
-use super::Global;
+use super::{CliResult, Global};
 use clap::Args;
 use std::io;
 use std::path::PathBuf;
@@ -62,8 +62,7 @@ fn parse_keep(text: &str) -> Result<Keep, UnitError> {
     if text.is_empty() { Ok(None) } else { parse_positive_duration(text).map(Some) }
 }
 
-/// Runs the command and returns the exit code.
-pub(super) fn run(global: &Global, args: &ArchiveArgs) -> io::Result<u8> {
+pub(super) fn execute(global: &Global, args: &ArchiveArgs) -> CliResult {
     if args.check {
         return check::run(global, &args.folder);
     }

@@ -2,8 +2,8 @@
 
 use super::catalog::{Catalog, Finding, History, Kind};
 use super::replay::{Halt, load_before, play};
-use crate::cli::exit;
 use crate::cli::progress::Progress;
+use crate::cli::{CliError, CliResult, Exit};
 use std::ops::ControlFlow;
 use std::slice;
 use synod_engine::archive::{choose_history, may_stop_too_early};
@@ -12,9 +12,6 @@ use synod_engine::salvage::{Nearest, Replay, RestorePoint, Target};
 use synod_engine::storage::snapshot::Header;
 use synod_paxos::Slot;
 use synod_proto::kv::details::format_date;
-
-/// An exit code, and the message for it.
-type Refusal = (u8, String);
 
 pub(in crate::cli) struct Restored {
     pub(in crate::cli) state: State,
@@ -30,7 +27,7 @@ pub(in crate::cli) fn restore(
     target: Option<Target>,
     findings: &mut Vec<Finding>,
     progress: &mut Progress,
-) -> Result<Restored, Refusal> {
+) -> CliResult<Restored> {
     let restored = restore_from(&catalog.histories, target, findings, progress)?;
     if target.is_none() && restored.state.summary().keys == 0 {
         check_earlier_clusters(&catalog.histories, progress)?;
@@ -39,7 +36,7 @@ pub(in crate::cli) fn restore(
 }
 
 /// The newest cluster is empty. If an earlier one has keys, the empty one was probably initialized after their loss.
-fn check_earlier_clusters(histories: &[History], progress: &mut Progress) -> Result<(), Refusal> {
+fn check_earlier_clusters(histories: &[History], progress: &mut Progress) -> CliResult<()> {
     let newest = histories.last().expect("a catalog has a history");
     let has_keys = |history: &&History| match restore_from(slice::from_ref(history), None, &mut Vec::new(), progress) {
         Ok(restored) => restored.state.summary().keys > 0,
@@ -54,7 +51,7 @@ fn check_earlier_clusters(histories: &[History], progress: &mut Progress) -> Res
         earlier.end(),
         newest.path.display()
     );
-    Err((exit::NOT_DONE, words))
+    Err(CliError::not_done(words))
 }
 
 fn restore_from(
@@ -62,7 +59,7 @@ fn restore_from(
     target: Option<Target>,
     findings: &mut Vec<Finding>,
     progress: &mut Progress,
-) -> Result<Restored, Refusal> {
+) -> CliResult<Restored> {
     let index = choose(histories, target)?;
     let history = &histories[index];
     let loaded = load_before(history, target, findings, progress);
@@ -79,38 +76,45 @@ fn restore_from(
     let Some((backup, state)) = loaded else {
         let before = histories[..index].iter().rfind(|history| !history.backups.is_empty()).map(History::end);
         let is_damaged = history.backups.is_empty() || findings.iter().any(|finding| finding.kind == Kind::Damaged);
-        return Err((if is_damaged { exit::DAMAGED } else { exit::NOT_DONE }, out_of_reach(before, Slot::ZERO)));
+        return Err(CliError::new(
+            if is_damaged { Exit::DAMAGED } else { Exit::NotDone },
+            out_of_reach(before, Slot::ZERO),
+        ));
     };
     let mut replay = Replay::new(state, target);
     match play(history, &mut replay, progress, &mut |_, _| ControlFlow::Continue(())) {
         Ok(()) | Err(Halt::Cancelled) => {}
-        Err(Halt::Passed(error)) => return Err((exit::NOT_DONE, error.to_string())),
+        Err(Halt::Passed(error)) => return Err(CliError::not_done(error)),
         Err(Halt::Damage(finding, good)) => {
-            return Err((exit::DAMAGED, format!("{}; {}", finding.words, out_of_reach(Some(good), backup.slot()))));
+            findings.retain(|other| *other != finding); // the error reports it
+            return Err(CliError::new(
+                Exit::DAMAGED,
+                format!("{}; {}", finding.words, out_of_reach(Some(good), backup.slot())),
+            ));
         }
     }
     if let (Some(Target::Date(target_ms)), Some(entry_ms)) = (target, replay.later_ms) {
         let logs = Vec::from_iter(history.logs.iter().map(|log| log.name));
         if may_stop_too_early(&logs, replay.state.applied(), target_ms, entry_ms) {
-            return Err((exit::NOT_DONE, misdated(replay.state.revision(), entry_ms)));
+            return Err(CliError::not_done(misdated(replay.state.revision(), entry_ms)));
         }
     }
     let end = history.end_from(backup);
     if !replay.has_reached_target() && !matches!(target, Some(Target::Date(unix_ms)) if unix_ms <= end.unix_ms) {
-        return Err((exit::NOT_DONE, out_of_reach(Some(end), replay.state.applied())));
+        return Err(CliError::not_done(out_of_reach(Some(end), replay.state.applied())));
     }
     let complete_unix_ms = target.is_none().then_some(end.unix_ms);
     Ok(Restored { state: replay.state, origin: backup.header.clone(), complete_unix_ms })
 }
 
 /// The index of the history that has the target, or else of the one before the target.
-fn choose(histories: &[History], target: Option<Target>) -> Result<usize, Refusal> {
+fn choose(histories: &[History], target: Option<Target>) -> CliResult<usize> {
     let Some(target) = target else { return Ok(histories.len() - 1) };
     let spans = Vec::from_iter(histories.iter().map(|history| [history.beginning(), history.end()]));
     choose_history(&spans, target).map_err(|several| {
         let flags = several.iter().map(|index| format!("\n  --archive {}", histories[*index].path.display()));
         let words = format!("several histories have a {target}; give --at a time, or choose one:");
-        (exit::NOT_DONE, words + &String::from_iter(flags))
+        CliError::not_done(words + &String::from_iter(flags))
     })
 }
 

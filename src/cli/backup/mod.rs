@@ -11,9 +11,9 @@
 //! If the cluster is unavailable and a node is stranded, its memory may be the last copy of the data. The backup then has
 //! what that node has applied, and a warning says so.
 
-use super::backup_file::{self, BackupFile, FileError, Written};
+use super::backup_file::{self, BackupFile, Written, file_error};
 use super::diagnosis::is_stranded;
-use super::{Global, Output, exit};
+use super::{CliError, CliResult, Exit, Global, Output, exit};
 use bytes::Bytes;
 use clap::Args;
 use serde_json::Value;
@@ -96,22 +96,14 @@ struct PartialFile {
 /// Fails if this number of bytes may not be added to the disk of the file.
 type SpaceCheck = fn(&std::fs::File, u64) -> io::Result<()>;
 
-/// Runs the command and returns the exit code.
-///
-/// # Errors
-/// The operating system failed this process, or the backup cannot be written to standard output.
-pub fn run(global: &Global, args: &BackupArgs) -> io::Result<u8> {
-    let target = match backup_file::target(&args.file, args.force, "backup") {
-        Ok(target) => target,
-        Err(error) => return Ok(error.report()),
-    };
+released!(pub fn run(global: &Global, args: &BackupArgs) => execute);
+
+pub(super) fn execute(global: &Global, args: &BackupArgs) -> CliResult {
+    let target = backup_file::target(&args.file, args.force, "backup")?;
     let mut client = global.client()?;
     let end = last_slot(&mut client)?;
     client.close()?;
-    let refuse = |words: String| {
-        print_error(&words);
-        Ok(exit::of(&end))
-    };
+    let refuse = |words: String| Err(CliError::new(Exit::of(&end), words));
     let wanted = match (&end, end.failure().map(|failure| failure.cause)) {
         (End::Done(Served::Done(done)), _) => Wanted { floor: done.slot, stranded: None },
         (_, Some(Cause::Code(Code::Forbidden))) => {
@@ -128,24 +120,17 @@ pub fn run(global: &Global, args: &BackupArgs) -> io::Result<u8> {
             None => return refuse(format!("the cluster is unavailable: {end}; if that lasts, {SALVAGE}")),
         },
     };
-    let mut copy = match BackupFile::create(target, args.force) {
-        Ok(output) => PartialFile::new(output),
-        Err(error) => return Ok(error.report()),
-    };
+    let mut copy = PartialFile::new(BackupFile::create(target, args.force)?);
     copy.output.remove_on_signal()?;
     let (offer, endpoint) = match fetch(global, &mut copy, wanted)? {
         Ok(fetched) => fetched,
-        Err(CopyError::Failed(failure)) => return Ok(FileError::from(failure).report()),
+        Err(CopyError::Failed(failure)) => return Err(file_error(failure)),
         Err(CopyError::Source(reasons) | CopyError::Unable(reasons)) => {
             reasons.lines().for_each(print_error);
-            print_error(&format!("no node could provide a backup; {SALVAGE}"));
-            return Ok(exit::UNREACHABLE);
+            return Err(CliError::new(Exit::Unreachable, format!("no node could provide a backup; {SALVAGE}")));
         }
     };
-    let written = match copy.finish(offer)? {
-        Ok(written) => written,
-        Err(error) => return Ok(error.report()),
-    };
+    let written = copy.finish(offer)?;
     if let Some(NodeId(id)) = wanted.stranded {
         print_error(&format!(
             "warning: the cluster is unavailable, so this is the memory of node {id}, which cannot write its files. \
@@ -161,22 +146,22 @@ pub fn run(global: &Global, args: &BackupArgs) -> io::Result<u8> {
         Output::Text => written.as_line(&args.file),
     };
     backup_file::report_on(&args.file, &words);
-    Ok(exit::DONE)
+    Ok(Exit::Done)
 }
 
 /// Stores a backup of `floor` or a later slot at `path`, and prints nothing.
 pub(super) fn store(global: &Global, floor: Slot, path: PathBuf, check_space: SpaceCheck) -> io::Result<Written> {
-    let failed = |error: FileError| io::Error::other(error.to_string());
+    let failed = |error: CliError| io::Error::other(error.to_string());
     let output = BackupFile::create(backup_file::Target::File(path), true).map_err(failed)?;
     let mut copy = PartialFile { check_space, ..PartialFile::new(output) };
     let (offer, endpoint) = match fetch(global, &mut copy, Wanted { floor, stranded: None })? {
         Ok(fetched) => fetched,
-        Err(CopyError::Failed(failure)) => return Err(failed(failure.into())),
+        Err(CopyError::Failed(failure)) => return Err(failed(file_error(failure))),
         Err(CopyError::Source(reasons) | CopyError::Unable(reasons)) => {
             return Err(io::Error::other(reasons.trim_end().replace('\n', "; ")));
         }
     };
-    let written = copy.finish(offer)?.map_err(failed)?;
+    let written = copy.finish(offer).map_err(failed)?;
     let _ = send_receipt(global, &endpoint, offer.slot); // only a metric depends on it
     Ok(written)
 }
@@ -441,7 +426,7 @@ impl PartialFile {
     }
 
     /// Gives the file its name if it is the snapshot that was offered.
-    fn finish(&mut self, offer: Offer) -> io::Result<Result<Written, FileError>> {
+    fn finish(&mut self, offer: Offer) -> CliResult<Written> {
         self.output.finish(offer.slot, offer.content)
     }
 }

@@ -3,7 +3,6 @@ use serde_json::json;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use synod_engine::damage::UNWRITABLE;
-use synod_engine::storage::OpenError;
 use synod_paxos::{Incarnation, LogTime, Start};
 use synod_proto::wire::hello::{Base, NodeHello};
 use synod_proto::wire::{Frame, Hello, HelloKind, Outcome, Reply, frame};
@@ -80,7 +79,7 @@ fn a_backup_is_verified_before_it_is_renamed() {
     let (place, mut copy) = copy();
     assert!(copy.accept_offer(OFFER).is_ok() && put(&mut copy, 0, &[1; 300]).is_ok());
     let refused = copy.finish(OFFER);
-    assert!(matches!(refused, Ok(Err(FileError::File(OpenError::Damage(_))))));
+    assert_eq!(refused.unwrap_err().exit(), Exit::DAMAGED);
     drop(copy);
     assert_eq!(place.path().read_dir().map_or(1, Iterator::count), 0, "nothing is left");
 }

@@ -8,7 +8,7 @@ mod redact;
 
 use super::observe::observe;
 use super::reports::{BUNDLE_VERSION, EVENTS};
-use super::{Global, Output, doctor, exit};
+use super::{CliError, CliResult, Exit, Global, Output, doctor};
 use clap::Args;
 use redact::Names;
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
-use synod_command::console::{counted, print_error, print_note, report};
+use synod_command::console::{counted, print_note, report};
 use synod_command::text::escape;
 use synod_engine::version::VERSION;
 
@@ -35,12 +35,13 @@ pub struct BundleArgs {
     pub force: bool,
 }
 
-/// Runs the command and returns the exit code.
-pub fn run(global: &Global, args: &BundleArgs) -> io::Result<u8> {
+released!(pub fn run(global: &Global, args: &BundleArgs) => execute);
+
+pub(super) fn execute(global: &Global, args: &BundleArgs) -> CliResult {
     let now = observe(global, EVENTS)?;
     let Some(reports) = &now.reports else {
-        print_error(now.problem.as_deref().unwrap_or("no node has a report"));
-        return Ok(if now.is_any_up() { exit::NOT_DONE } else { exit::UNREACHABLE });
+        let exit = if now.is_any_up() { Exit::NotDone } else { Exit::Unreachable };
+        return Err(CliError::new(exit, now.problem.as_deref().unwrap_or("no node has a report")));
     };
     let mut count = 0;
     for node in &now.nodes {
@@ -65,8 +66,7 @@ pub fn run(global: &Global, args: &BundleArgs) -> io::Result<u8> {
             io::ErrorKind::AlreadyExists => "; --force replaces it",
             _ => "",
         };
-        print_error(&format!("{}: {error}{hint}", args.file.display()));
-        return Ok(exit::NOT_DONE);
+        return Err(CliError::not_done(format!("{}: {error}{hint}", args.file.display())));
     }
     if args.file != Path::new("-") {
         let file = args.file.display().to_string();
@@ -79,7 +79,7 @@ pub fn run(global: &Global, args: &BundleArgs) -> io::Result<u8> {
         };
         report(format!("{text}\n").as_bytes());
     }
-    Ok(exit::DONE)
+    Ok(Exit::Done)
 }
 
 /// Only the owner can read the file.

@@ -4,7 +4,7 @@
 
 use super::script::Processes;
 use crate::cli::job::{self, GRACE, Guarded, Limit};
-use crate::cli::{Global, exit};
+use crate::cli::{CliResult, Exit, Global};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -38,7 +38,7 @@ pub(super) fn run(
     line: &str,
     program: Option<Program>,
     is_temporary: bool,
-) -> io::Result<u8> {
+) -> CliResult {
     let mut guarded = Guarded::begin()?;
     let is_signalled = guarded.signals.flag();
     let code = match start_ready(args, is_temporary, || is_signalled.load(Ordering::SeqCst)) {
@@ -49,7 +49,7 @@ pub(super) fn run(
             processes.stop();
             code?
         }
-        Err(error) => report(&error),
+        Err(error) => report(&error).into(),
     };
     Ok(guarded.end().unwrap_or(code))
 }
@@ -78,7 +78,7 @@ fn run_both(
     command: &Command,
     program: Option<Program>,
     signals: &mut Catcher,
-) -> io::Result<u8> {
+) -> io::Result<Exit> {
     // A run must not pass because its expectations were skipped.
     let must_finish = program.as_ref().is_some_and(|it| it.expects_results() || !it.expectations.is_empty());
     let stop_script = signals.flag();
@@ -86,31 +86,31 @@ fn run_both(
     thread::scope(|scope| {
         let job = thread::Builder::new().name("command".into()).spawn_scoped(scope, || {
             let code = supervise(command, signals, &stop_command);
-            stop_script.fetch_or(code != exit::DONE || !must_finish, Ordering::SeqCst);
+            stop_script.fetch_or(code != Exit::Done || !must_finish, Ordering::SeqCst);
             code
         })?;
-        let script = program.map_or(Ok(exit::DONE), |it| processes.run_script(global, args, it, Some(&stop_script)));
+        let script = program.map_or(Ok(Exit::Done), |it| processes.run_script(global, args, it, Some(&stop_script)));
         let was_script_stopped = stop_script.load(Ordering::SeqCst);
-        let has_script_failed = !matches!(script, Ok(exit::DONE | exit::INTERRUPTED));
+        let has_script_failed = !matches!(script, Ok(Exit::Done | Exit::Interrupted));
         stop_command.store(has_script_failed, Ordering::SeqCst);
         while !job.is_finished() {
             processes.pump(POLL_INTERVAL).inspect_err(|_| stop_command.store(true, Ordering::SeqCst))?;
         }
         let code = job.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         Ok(match script? {
-            exit::DONE => code,
-            exit::INTERRUPTED if code != exit::DONE || !must_finish => {
+            Exit::Done => code,
+            Exit::Interrupted if code != Exit::Done || !must_finish => {
                 print_note("the command has ended, so the rest of the script was skipped");
                 code
             }
-            _ if was_script_stopped && code != exit::DONE => code,
+            _ if was_script_stopped && code != Exit::Done => code,
             failure => failure,
         })
     })
 }
 
 /// Runs the command until it exits or `stop` is set, and then ends all processes that it has started.
-fn supervise(command: &Command, signals: &mut Catcher, stop: &AtomicBool) -> u8 {
+fn supervise(command: &Command, signals: &mut Catcher, stop: &AtomicBool) -> Exit {
     let mut end = None;
     let ended = job::run(command, io::stdin(), signals, |progress| {
         if progress.status.is_some() || stop.load(Ordering::SeqCst) {
@@ -119,10 +119,10 @@ fn supervise(command: &Command, signals: &mut Catcher, stop: &AtomicBool) -> u8 
         let term_at = end.unwrap_or(Duration::MAX);
         Limit { term_at, kill_at: term_at.saturating_add(GRACE) }
     });
-    ended.map(exit::of_process).unwrap_or_else(|error| {
+    ended.map(Exit::of_process).unwrap_or_else(|error| {
         if end.is_none() {
             print_error(&format!("the command cannot be run: {error}"));
         }
-        exit::of_start(&error)
+        Exit::of_start(&error)
     })
 }

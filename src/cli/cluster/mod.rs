@@ -6,12 +6,10 @@ mod exec;
 mod script;
 
 use super::mistakes::CLUSTER_TIP;
-use super::{Global, exit, load};
+use super::{CliError, CliResult, Global, load};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use std::collections::BTreeMap;
-use std::io;
-use synod_command::console::print_error;
 use synod_command::render::quote;
 use synod_lab::cluster::run::{self, ClusterArgs};
 use synod_lab::cluster::temporary::{Directory, Reservation, stop_when_abandoned};
@@ -41,20 +39,12 @@ impl ClusterCommand {
     }
 }
 
-/// Runs the command and returns the exit code.
-pub(super) fn run(global: &Global, command: &ClusterCommand) -> io::Result<u8> {
+pub(super) fn execute(global: &Global, command: &ClusterCommand) -> CliResult {
     let mut args = command.args.clone();
     if let Some(word) = args.flags.first().filter(|word| !word.starts_with("--")) {
-        print_error(&format!("{} is not a flag of the nodes: {CLUSTER_TIP}", quote(word.as_bytes())));
-        return Ok(exit::USAGE);
+        return Err(CliError::usage(format!("{} is not a flag of the nodes: {CLUSTER_TIP}", quote(word.as_bytes()))));
     }
-    let program = match args.run.as_deref().map(|file| load::read(file, &BTreeMap::new())).transpose() {
-        Ok(program) => program,
-        Err(words) => {
-            print_error(&words);
-            return Ok(exit::USAGE);
-        }
-    };
+    let program = args.run.as_deref().map(|file| load::read(file, &BTreeMap::new())).transpose()?;
     let ports = (command.temporary && !command.has_port_flag).then(|| Reservation::new(args.nodes)).transpose()?;
     if let Some(ports) = &ports {
         args.base_port = ports.base_port;
@@ -67,7 +57,7 @@ pub(super) fn run(global: &Global, command: &ClusterCommand) -> io::Result<u8> {
     match (&command.exec, program) {
         (Some(line), program) => exec::run(global, &args, line, program, command.temporary),
         (None, Some(program)) => script::run(global, &args, program, command.temporary),
-        (None, None) if command.temporary => Ok(run::run_temporary(&args)),
-        (None, None) => Ok(run::run(&args)),
+        (None, None) if command.temporary => Ok(run::run_temporary(&args).into()),
+        (None, None) => Ok(run::run(&args).into()),
     }
 }

@@ -1,6 +1,6 @@
 //! `synod cluster --run FILE`: runs a script against a local cluster, whose nodes the script may kill and start.
 
-use crate::cli::{Global, load};
+use crate::cli::{CliError, CliResult, Exit, Global, load};
 use std::io;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -26,7 +26,7 @@ impl Processes {
         args: &ClusterArgs,
         program: Program,
         stop: Option<&AtomicBool>,
-    ) -> io::Result<u8> {
+    ) -> io::Result<Exit> {
         let mut global = global.clone();
         global.endpoints = self.cluster.endpoints().split(',').map(str::to_owned).collect();
         global.tls = self.cluster.security()?.into();
@@ -39,7 +39,7 @@ impl Processes {
             series: false,
             histogram: false,
         };
-        load::run_program(&global, program, &flags, Some(self), stop)
+        load::run_program(&global, program, &flags, Some(self), stop).or_else(CliError::report_unless_io)
     }
 
     /// Waits at most `wait` for log lines, and prints them.
@@ -89,7 +89,7 @@ impl NodeControl for Processes {
 }
 
 /// Starts the cluster, runs the script, stops the cluster; returns the exit code of the script.
-pub(super) fn run(global: &Global, args: &ClusterArgs, program: Program, is_temporary: bool) -> io::Result<u8> {
+pub(super) fn run(global: &Global, args: &ClusterArgs, program: Program, is_temporary: bool) -> CliResult {
     let start = if is_temporary { LocalCluster::start_fixture } else { LocalCluster::start };
     let started = options(args).and_then(start).and_then(|mut cluster| {
         cluster.set_temporary(is_temporary);
@@ -98,9 +98,9 @@ pub(super) fn run(global: &Global, args: &ClusterArgs, program: Program, is_temp
     });
     let mut processes = match started {
         Ok(cluster) => Processes { cluster, log: LogPrinter::default() },
-        Err(error) => return Ok(report(&error)),
+        Err(error) => return Ok(report(&error).into()),
     };
     let code = processes.run_script(global, args, program, None);
     processes.stop();
-    code
+    Ok(code?)
 }

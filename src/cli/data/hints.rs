@@ -12,6 +12,11 @@ pub(in crate::cli) fn prefix_hint(command: &DataCommand) -> Option<String> {
         DataCommand::Watch { key: Some(key), .. } => (key, "watch --prefix PREFIX"),
         _ => return None,
     };
+    key_hint(key, instead)
+}
+
+/// A hint for a key that looks like a prefix or a pattern. `instead`: the command to suggest.
+pub(super) fn key_hint(key: &[u8], instead: &str) -> Option<String> {
     let hint = || format!("{} names one key; for all keys with a prefix, use `synod {instead}`", render::quote(key));
     matches!(key.last(), Some(b'/' | b'*')).then(hint)
 }

@@ -1,11 +1,11 @@
 //! The recent past: `synod history`, which is a watch with an end, and `get --at`.
 
 use super::changes::Change;
-use super::hints::{pattern_hint, prefix_hint};
+use super::hints::{key_hint, pattern_hint};
 use super::requests::run_pages;
-use super::show::{refuse, show_error, show_reply};
+use super::show::{show_error, show_reply};
 use super::stored_history::Listing;
-use crate::cli::{Global, exit};
+use crate::cli::{CliError, CliResult, Exit, Global};
 use bytes::Bytes;
 use clap::Args;
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ use synod_client::blocking::{Client, Error, Watch};
 use synod_client::{End, Failure};
 use synod_command::console::{counted, print, print_all, print_error, print_note};
 use synod_command::request::watched;
-use synod_command::{DataCommand, Form, ParseError};
+use synod_command::{DataCommand, Form};
 use synod_paxos::Slot;
 use synod_proto::kv::{Answer, Done, Point, Query, Range, RangeContent};
 use synod_proto::wire::{RequestOp, Served};
@@ -59,22 +59,18 @@ pub(in crate::cli) struct HistoryArgs {
     data_dirs: Vec<PathBuf>,
 }
 
-/// Runs the command and returns the exit code.
-pub(in crate::cli) fn run(global: &Global, args: &HistoryArgs) -> io::Result<u8> {
+pub(in crate::cli) fn execute(global: &Global, args: &HistoryArgs) -> CliResult {
     let [key, prefix] = [&args.key, &args.prefix].map(|word| word.clone().map(|word| Bytes::from(word.into_vec())));
     let hint = prefix.as_deref().and_then(pattern_hint);
+    let hint = hint.or_else(|| key_hint(key.as_deref()?, "history --prefix PREFIX"));
     let prefix = prefix.or(key.is_none().then(Bytes::new));
     let watch = DataCommand::Watch { key, prefix, from: None, initial: false, debounce: None, command: Vec::new() };
-    let hint = hint.or_else(|| Some(prefix_hint(&watch)?.replace("`synod watch", "`synod history")));
-    let range = match watched(watch) {
-        Ok((range, _)) => range,
-        Err(error) => return refuse(&error),
-    };
+    let (range, _) = watched(watch)?;
     if args.archive.is_some() || !args.data_dirs.is_empty() {
         let mut listing = Listing::new(global, range, args.from, args.user.clone(), args.long);
         let code = match &args.archive {
             Some(folder) => listing.read_archive(folder)?,
-            None => listing.read_directories(&args.data_dirs),
+            None => listing.read_directories(&args.data_dirs)?,
         };
         return listing.finish(code, hint);
     }
@@ -86,16 +82,16 @@ pub(in crate::cli) fn run(global: &Global, args: &HistoryArgs) -> io::Result<u8>
     };
     if history.after > history.end {
         let words = format!("--from {} is in the future: the revision of the store is {}", history.after, history.end);
-        return refuse(&ParseError::usage(words));
+        return Err(CliError::usage(words));
     }
     match history.print_from_oldest(&mut client, &range) {
         Ok(()) => {
             let History { after, end, printed, .. } = history;
             print_note(format_args!("{} after revision {after}, up to {end}", counted(printed, "change")));
             hint.filter(|_| printed == 0).inspect(|hint| print_error(hint));
-            Ok(exit::DONE)
+            Ok(Exit::Done)
         }
-        Err(Error::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(exit::DONE),
+        Err(Error::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Exit::Done),
         Err(error) => show_error(global, error),
     }
 }
@@ -217,7 +213,7 @@ pub(in crate::cli) fn revision_of(client: &mut Client, point: Point, is_stale: b
 }
 
 /// Runs the request of a `get` at a revision. That is always a query, but one key is shown as without `--at`.
-pub(super) fn get(global: &Global, client: &mut Client, (op, form): (RequestOp, &Form), at: u64) -> io::Result<u8> {
+pub(super) fn get(global: &Global, client: &mut Client, (op, form): (RequestOp, &Form), at: u64) -> CliResult {
     let (op, is_single) = match op {
         RequestOp::Get { key } => (RequestOp::Query(Query::Keys(vec![key])), true),
         RequestOp::GetStale { key, at_least } => {
@@ -240,5 +236,6 @@ pub(super) fn get(global: &Global, client: &mut Client, (op, form): (RequestOp, 
         End::NotDone(failure) | End::Unknown(failure) => return show_error(global, Error::NotDone(failure)),
     };
     let (output, code) = show_reply(global, &form.read(served));
-    print(&output).map(|()| code)
+    print(&output)?;
+    Ok(code)
 }

@@ -1,8 +1,8 @@
 //! The `lease` commands that last: `keep-alive` until the lease is gone, and `run`.
 
-use super::show::{refuse, show_error, show_failure, show_reply};
+use super::show::{show_error, show_failure, show_reply};
 use crate::cli::job::Guarded;
-use crate::cli::{Global, exit};
+use crate::cli::{CliError, CliResult, Exit, Global};
 use bytes::Bytes;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -13,7 +13,7 @@ use synod_client::End;
 use synod_client::blocking::{Client, Error, Lease};
 use synod_client::lease::{Renewal, keep_alive};
 use synod_command::console::{print_error, report};
-use synod_command::{Form, LeaseReply, ParseError, Shape, lease_ttl};
+use synod_command::{Form, LeaseReply, Shape, lease_ttl};
 use synod_paxos::time::Time;
 use synod_platform::boottime;
 use synod_proto::units::format_duration;
@@ -27,7 +27,7 @@ const RUN_TTL_MIN: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// The operating system failed this process, or the client was interrupted.
-pub(super) fn keep(global: &Global, client: &mut Client, id: &Bytes) -> io::Result<u8> {
+pub(super) fn keep(global: &Global, client: &mut Client, id: &Bytes) -> CliResult {
     let sent = now();
     let first = client.run(keep_alive(id.clone()))?;
     let (ttl, code) = show(global, first);
@@ -52,14 +52,14 @@ pub(super) fn keep(global: &Global, client: &mut Client, id: &Bytes) -> io::Resu
             _ => {}
         }
     }
-    Err(io::ErrorKind::Interrupted.into())
+    Err(CliError::Io(io::ErrorKind::Interrupted.into()))
 }
 
 /// Shows the outcome of a renewal. Returns the lease's TTL if it was renewed, and the exit code.
-fn show(global: &Global, end: End) -> (Option<Duration>, u8) {
+fn show(global: &Global, end: End) -> (Option<Duration>, Exit) {
     let End::Done(served) = end else {
         report(&show_failure(global, &end));
-        return (None, exit::of(&end));
+        return (None, Exit::of(&end));
     };
     let reply = Form::KeepAlive.read(served);
     let (output, code) = show_reply(global, &reply);
@@ -74,20 +74,17 @@ fn show(global: &Global, end: End) -> (Option<Duration>, u8) {
 ///
 /// # Errors
 /// The operating system failed this process, and the command did not run.
-pub(super) fn run(global: &Global, client: &Client, ttl: &[u8], prefix: &[u8], words: &[Bytes]) -> io::Result<u8> {
-    let ttl = match lease_ttl(ttl) {
-        Ok(ttl) if ttl >= RUN_TTL_MIN => ttl,
-        Ok(_) => {
-            let shortest = format_duration(RUN_TTL_MIN);
-            return refuse(&ParseError::usage(format!("lease run needs a TTL of at least {shortest}")));
-        }
-        Err(error) => return refuse(&error),
-    };
+pub(super) fn run(global: &Global, client: &Client, ttl: &[u8], prefix: &[u8], words: &[Bytes]) -> CliResult {
+    let ttl = lease_ttl(ttl)?;
+    if ttl < RUN_TTL_MIN {
+        return Err(CliError::usage(format!("lease run needs a TTL of at least {}", format_duration(RUN_TTL_MIN))));
+    }
     let mut lease = match client.hold_lease(prefix, ttl) {
         Ok(lease) => lease,
         Err(Error::Unknown(failure)) => {
-            print_error(&format!("the command did not run, since the cluster does not answer: {failure}"));
-            return Ok(exit::NOT_DONE);
+            return Err(CliError::not_done(format!(
+                "the command did not run, since the cluster does not answer: {failure}"
+            )));
         }
         Err(error) => return show_error(global, error),
     };
@@ -101,16 +98,16 @@ pub(super) fn run(global: &Global, client: &Client, ttl: &[u8], prefix: &[u8], w
     let ran = lease.run(|held| guarded.run(&command, held, ttl));
     let code = ran.map(|code| revoke(lease, code, &guarded));
     guarded.end();
-    code
+    Ok(code?)
 }
 
 /// Revokes the lease after its command has ended. The command itself may have done so.
-fn revoke(lease: Lease, code: Option<u8>, guarded: &Guarded) -> u8 {
+fn revoke(lease: Lease, code: Option<Exit>, guarded: &Guarded) -> Exit {
     if let (Err(error), Some(_)) = (lease.revoke(), code) {
         let note = format!("the lease was not revoked, and will expire: {error}");
         guarded.notes.print_error(note);
     }
-    code.unwrap_or(exit::UNKNOWN)
+    code.unwrap_or(Exit::Unknown)
 }
 
 fn now() -> Time {

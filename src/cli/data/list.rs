@@ -3,10 +3,10 @@
 use super::flags::MoreFlags;
 use super::hints::explain_no_key;
 use super::requests::run_all;
-use super::show::{line, refuse, show_failure};
+use super::show::{fail, line};
 use super::spool::Spool;
 use super::text;
-use crate::cli::{Global, Output, exit};
+use crate::cli::{CliResult, Exit, Global, Output};
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
 use std::io::{self, Write};
@@ -32,12 +32,9 @@ pub(super) fn run(
     client: &mut Client,
     command: DataCommand,
     (more, at): (&MoreFlags, Option<u64>),
-) -> io::Result<u8> {
+) -> CliResult {
     let prefix = prefix_of(&command);
-    let range = match range_of(command) {
-        Ok(range) => range.with_types(),
-        Err(error) => return refuse(&error),
-    };
+    let range = range_of(command)?.with_types();
     let mut lines = Lines::new(&range, global.output);
     let read = match (&more.delimiter, range.limit) {
         (Some(delimiter), _) => {
@@ -49,21 +46,16 @@ pub(super) fn run(
         // the limit bounds their number.
         (None, _) => read_some(client, range, at, &mut lines)?,
     };
-    let code = match read {
-        Ok(revision) => {
-            let mut is_empty = false;
-            print_with(|out| lines.write(revision, out).map(|count| is_empty = count == 0))?;
-            if is_empty {
-                explain_no_key(&prefix);
-            }
-            exit::DONE
-        }
-        Err(end) => {
-            print(&show_failure(global, &end))?;
-            exit::of(&end)
-        }
+    let revision = match read {
+        Ok(revision) => revision,
+        Err(end) => return fail(global, &end),
     };
-    Ok(code)
+    let mut is_empty = false;
+    print_with(|out| lines.write(revision, out).map(|count| is_empty = count == 0))?;
+    if is_empty {
+        explain_no_key(&prefix);
+    }
+    Ok(Exit::Done)
 }
 
 fn prefix_of(list: &DataCommand) -> Bytes {
@@ -74,34 +66,23 @@ fn prefix_of(list: &DataCommand) -> Bytes {
 }
 
 /// Counts keys.
-pub(super) fn count(global: &Global, client: &mut Client, command: DataCommand, at: Option<u64>) -> io::Result<u8> {
+pub(super) fn count(global: &Global, client: &mut Client, command: DataCommand, at: Option<u64>) -> CliResult {
     let prefix = prefix_of(&command);
-    let range = match range_of(command) {
-        Ok(range) => range,
-        Err(error) => return refuse(&error),
-    };
-    let mut count = Count::new(range);
+    let mut count = Count::new(range_of(command)?);
     let counted =
         run_all(client, &mut count, |count| Some(count.next_op()?.at(at)), |count, served| Ok(count.receive(served)))?;
-    let (output, code) = match (counted, count.into_count()) {
-        (Ok(()), Some((keys, revision))) => {
-            if keys == 0 {
-                explain_no_key(&prefix);
-            }
-            let output = match global.output {
-                Output::Json => {
-                    let object = json!({ "outcome": "done", "answer": "page", "count": keys, "revision": revision });
-                    line(&object)
-                }
-                Output::Text => format!("{keys}\n").into_bytes(),
-            };
-            (output, exit::DONE)
-        }
-        (Err(end), _) => (show_failure(global, &end), exit::of(&end)),
-        (Ok(()), None) => unreachable!("a task without a next operation is complete"),
-    };
-    print(&output)?;
-    Ok(code)
+    if let Err(end) = counted {
+        return fail(global, &end);
+    }
+    let (keys, revision) = count.into_count().expect("a task without a next operation is complete");
+    if keys == 0 {
+        explain_no_key(&prefix);
+    }
+    print(&match global.output {
+        Output::Json => line(&json!({ "outcome": "done", "answer": "page", "count": keys, "revision": revision })),
+        Output::Text => format!("{keys}\n").into_bytes(),
+    })?;
+    Ok(Exit::Done)
 }
 
 type ReadResult = io::Result<Result<u64, synod_client::End>>;

@@ -29,15 +29,15 @@ mod watch;
 
 pub(super) use flags::MoreFlags;
 
-use super::{Global, exit};
+use super::{CliError, CliResult, Exit, Global};
 use hints::prefix_hint;
 use requests::run_pages;
-use show::{refuse, show_error, show_reply, show_undone};
+use show::{show_error, show_reply, show_undone};
 use std::io;
 use synod_client::blocking::Client;
 use synod_client::{End, Options};
 use synod_command::console::{print, print_error, report};
-use synod_command::{DataCommand, Form, LeaseCommand, ParseError, Part, Verb};
+use synod_command::{DataCommand, Form, LeaseCommand, Part, Verb};
 use synod_proto::kv::Point;
 use synod_proto::units::months_warning;
 use synod_proto::wire::RequestOp;
@@ -48,16 +48,11 @@ use synod_proto::wire::RequestOp;
 /// # Errors
 /// The operating system failed this process, or the result of a read cannot be written.
 pub fn run(global: &Global, client: &mut Client, command: &DataCommand) -> io::Result<u8> {
-    run_with(global, client, command, &MoreFlags::default())
+    run_with(global, client, command, &MoreFlags::default()).or_else(CliError::report_unless_io).map(Exit::code)
 }
 
 /// As [`run`], with the flags that only the command line has.
-pub(super) fn run_with(
-    global: &Global,
-    client: &mut Client,
-    command: &DataCommand,
-    more: &MoreFlags,
-) -> io::Result<u8> {
+pub(super) fn run_with(global: &Global, client: &mut Client, command: &DataCommand, more: &MoreFlags) -> CliResult {
     let mut command = command.clone();
     // `DataCommand` accepts only a revision for `--from`. So a time is taken out here, and put back once it has been
     // resolved to a revision.
@@ -68,37 +63,30 @@ pub(super) fn run_with(
                 *word = "0".into();
                 Some(time)
             }
-            Err(why) => return refuse(&ParseError::usage(format!("--from: {why}"))),
+            Err(why) => return Err(CliError::usage(format!("--from: {why}"))),
         },
         _ => None,
     };
-    match prepare(global, command) {
-        Ok(command) => {
-            let is_stale = matches!(command, DataCommand::Get { stale: true, .. });
-            match more.at.or(since).map(|point| history::revision_of(client, point, is_stale)).transpose() {
-                Ok(at) => run_prepared(global, client, command, (more, at)),
-                Err(error) => show_error(global, error),
-            }
-        }
-        Err(error) => {
-            print_error(&error);
-            Ok(exit::USAGE)
-        }
+    let command = prepare(global, command)?;
+    let is_stale = matches!(command, DataCommand::Get { stale: true, .. });
+    match more.at.or(since).map(|point| history::revision_of(client, point, is_stale)).transpose() {
+        Ok(at) => run_prepared(global, client, command, (more, at)),
+        Err(error) => show_error(global, error),
     }
 }
 
 /// Reads the files that the arguments name, and checks all arguments.
-fn prepare(global: &Global, mut command: DataCommand) -> Result<DataCommand, String> {
+fn prepare(global: &Global, mut command: DataCommand) -> CliResult<DataCommand> {
     if !global.literal {
-        files::fetch_values(&mut command)?;
+        files::fetch_values(&mut command).map_err(CliError::usage)?;
     }
-    files::fetch_transaction(&mut command, global.literal)?;
-    command.check().map_err(|error| error.to_string())?;
+    files::fetch_transaction(&mut command, global.literal).map_err(CliError::usage)?;
+    command.check()?;
     command.each_word(&mut |part, word| {
         if let Some(warning) = (part == Part::Time).then(|| months_warning(&String::from_utf8_lossy(word))).flatten() {
             print_error(&warning);
         }
-        Ok::<(), String>(())
+        CliResult::Ok(())
     })?;
     Ok(command)
 }
@@ -109,7 +97,7 @@ fn run_prepared(
     client: &mut Client,
     mut command: DataCommand,
     (more, at): (&MoreFlags, Option<u64>),
-) -> io::Result<u8> {
+) -> CliResult {
     if let (DataCommand::Watch { from, .. }, Some(revision)) = (&mut command, at) {
         *from = Some(revision.to_string().into());
     }
@@ -129,19 +117,19 @@ fn run_prepared(
         }
         command => {
             let hint = prefix_hint(&command).filter(|_| !global.literal);
-            let code = match (command.into_request(), at) {
-                (Ok((op, form)), Some(revision)) => history::get(global, client, (op, &form), revision)?,
-                (Ok((op, form)), None) => run_request(global, client, op, &form)?,
-                (Err(error), _) => return refuse(&error),
+            let (op, form) = command.into_request()?;
+            let code = match at {
+                Some(revision) => history::get(global, client, (op, &form), revision)?,
+                None => run_request(global, client, op, &form)?,
             };
-            hint.iter().filter(|_| code == exit::NO).for_each(|hint| print_error(hint));
+            hint.iter().filter(|_| code == Exit::No).for_each(|hint| print_error(hint));
             Ok(code)
         }
     }
 }
 
 /// Runs a command that is one operation.
-fn run_request(global: &Global, client: &mut Client, op: RequestOp, form: &Form) -> io::Result<u8> {
+fn run_request(global: &Global, client: &mut Client, op: RequestOp, form: &Form) -> CliResult {
     let is_write = matches!(op, RequestOp::Write(_) | RequestOp::FinishUpgrade);
     if op == RequestOp::FinishUpgrade {
         super::quota::warn_before_upgrade(global);
@@ -149,16 +137,15 @@ fn run_request(global: &Global, client: &mut Client, op: RequestOp, form: &Form)
     let end = match run_pages(client, op) {
         Ok(end) => end,
         Err(error) if is_write => {
-            print_error(&format!("unknown, it may or may not take effect: {error}"));
-            return Ok(exit::UNKNOWN);
+            return Err(CliError::new(Exit::Unknown, format!("unknown, it may or may not take effect: {error}")));
         }
-        Err(error) => return Err(error),
+        Err(error) => return Err(error.into()),
     };
     let (output, code) = match end {
         End::Done(served) => show_reply(global, &form.read(served)),
         end => {
             let write = client.unknown_write();
-            (show_undone(global, &end, write), exit::of(&end))
+            (show_undone(global, &end, write), Exit::of(&end))
         }
     };
     if is_write {

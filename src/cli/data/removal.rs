@@ -4,7 +4,7 @@ use super::hints::explain_no_key;
 use super::requests::run_all;
 use super::show::{confirm, line, show_failure};
 use super::undo;
-use crate::cli::{Global, Output, exit};
+use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use bytes::Bytes;
 use serde_json::json;
 use std::io::{self, IsTerminal, Write};
@@ -26,12 +26,11 @@ const SAMPLES_MAX: u32 = 5;
 ///
 /// # Errors
 /// The operating system failed this process before anything was removed.
-pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool) -> io::Result<u8> {
+pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool) -> CliResult {
     if !yes && !io::stdin().is_terminal() {
-        print_error(
+        return Err(CliError::usage(
             "cannot ask for confirmation because standard input is not a terminal; use --yes to delete without asking",
-        );
-        return Ok(exit::USAGE);
+        ));
     }
     let range = Range::of_prefix(prefix.clone());
     if !yes {
@@ -39,12 +38,11 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
             Ok(0) => {}
             Ok(keys) if is_wanted(keys, &prefix, &samples(client, &range)?)? => {}
             Ok(_) => {
-                print_error("nothing was removed");
-                return Ok(exit::NO);
+                return Err(CliError::new(Exit::No, "nothing was removed"));
             }
             Err(end) => {
                 report(&show_failure(global, &end));
-                return Ok(exit::of(&end));
+                return Ok(Exit::of(&end));
             }
         }
     }
@@ -71,18 +69,18 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
             if removed == 0 {
                 explain_no_key(&prefix);
             }
-            exit::DONE
+            Exit::Done
         }
         Ok(Err(end)) => {
             report(&show_failure(global, &end));
-            exit::of(&end)
+            Exit::of(&end)
         }
         Err(error) => {
             print_error(&format!("unknown, up to {KEYS_PER_TXN} more keys may be removed: {error}"));
-            exit::UNKNOWN
+            Exit::Unknown
         }
     };
-    if code != exit::DONE && removed > 0 {
+    if code != Exit::Done && removed > 0 {
         print_error(&format!("{} removed so far; repeat the command to remove the rest", counted(removed, "key")));
     }
     undo::offer(global, client, &prefix, revisions);

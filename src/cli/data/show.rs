@@ -4,23 +4,23 @@
 
 use super::text;
 use crate::cli::global::cluster_flags;
-use crate::cli::{Global, Output, exit};
+use crate::cli::{CliResult, Exit, Global, Output, exit};
 use serde_json::{Value, json};
 use std::io::{self, BufRead, Write};
 use synod_client::blocking::Error;
 use synod_client::{Cause, End, WriteId};
 use synod_command::console::{print, print_error};
 use synod_command::text::escape;
-use synod_command::{ParseError, Reply, render};
+use synod_command::{Reply, render};
 use synod_proto::wire::{Code, RefusalCause};
 
 /// The reply for standard output, and the exit code. Everything else goes to standard error.
-pub(super) fn show_reply(global: &Global, reply: &Reply) -> (Vec<u8>, u8) {
+pub(super) fn show_reply(global: &Global, reply: &Reply) -> (Vec<u8>, Exit) {
     let output = match global.output {
         Output::Json => line(&render::reply_json(reply)),
         Output::Text => text::reply(reply, global.raw),
     };
-    (output, if reply.no.is_some() { exit::NO } else { exit::DONE })
+    (output, if reply.no.is_some() { Exit::No } else { Exit::Done })
 }
 
 /// What standard output shows of an operation that is not done or unknown. The reason goes to standard error.
@@ -29,14 +29,19 @@ pub(in crate::cli) fn show_failure(global: &Global, end: &End) -> Vec<u8> {
 }
 
 /// Shows why a call of the library has failed, and returns the exit code.
-pub(in crate::cli) fn show_error(global: &Global, error: Error) -> io::Result<u8> {
+pub(in crate::cli) fn show_error(global: &Global, error: Error) -> CliResult {
     let end = match error {
         Error::NotDone(failure) => End::NotDone(failure),
         Error::Unknown(failure) => End::Unknown(failure),
-        Error::Io(error) => return Err(error),
+        Error::Io(error) => return Err(error.into()),
     };
-    print(&show_failure(global, &end))?;
-    Ok(exit::of(&end))
+    fail(global, &end)
+}
+
+/// Shows a read that is not done, and returns the exit code.
+pub(in crate::cli) fn fail(global: &Global, end: &End) -> CliResult {
+    print(&show_failure(global, end))?;
+    Ok(Exit::of(end))
 }
 
 /// As [`show_failure`], with the command that decides an unknown write.
@@ -79,11 +84,6 @@ pub(super) fn show_undone(global: &Global, end: &End, write: Option<WriteId>) ->
 
 pub(super) fn line(value: &Value) -> Vec<u8> {
     escape::json_line(value).into_bytes()
-}
-
-pub(super) fn refuse(error: &ParseError) -> io::Result<u8> {
-    print_error(&error.to_string());
-    Ok(exit::USAGE)
 }
 
 /// Asks at the terminal.

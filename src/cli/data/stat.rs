@@ -1,13 +1,12 @@
 //! `synod stat`: all that is known of a key, except its value.
 
 use super::changes::{malformed, with_provenance};
-use super::show::{line, refuse, show_error, show_reply};
-use crate::cli::{Global, Output, du, exit};
+use super::show::{line, show_error, show_reply};
+use crate::cli::{CliResult, Exit, Global, Output, du};
 use bytes::Bytes;
 use clap::Args;
 use serde_json::{Map, Value};
 use std::ffi::OsString;
-use std::io;
 use std::os::unix::ffi::OsStrExt;
 use synod_client::Cause;
 use synod_client::blocking::{Client, Error};
@@ -29,12 +28,9 @@ pub(in crate::cli) struct StatArgs {
     key: OsString,
 }
 
-/// Runs the command and returns the exit code.
-pub(in crate::cli) fn run(global: &Global, args: &StatArgs) -> io::Result<u8> {
+pub(in crate::cli) fn execute(global: &Global, args: &StatArgs) -> CliResult {
     let key = Bytes::copy_from_slice(args.key.as_bytes());
-    if let Err(error) = (DataCommand::Ttl { key: key.clone() }).check() {
-        return refuse(&error);
-    }
+    DataCommand::Ttl { key: key.clone() }.check()?;
     let mut client = global.client()?;
     let (done, entry) = match read(&mut client, Query::Range(Range::of_key(key).with_details())) {
         Ok(read) => read,
@@ -45,7 +41,8 @@ pub(in crate::cli) fn run(global: &Global, args: &StatArgs) -> io::Result<u8> {
         if global.output == Output::Text {
             print_error("the key is absent");
         }
-        return print(&output).map(|()| code);
+        print(&output)?;
+        return Ok(code);
     };
     let (details, entry) = entry.split_details().ok_or_else(malformed)?;
     let lease = match lease_of(&mut client, &entry, &details) {
@@ -57,7 +54,7 @@ pub(in crate::cli) fn run(global: &Global, args: &StatArgs) -> io::Result<u8> {
         Output::Text => text(&entry, &sizes, lease, &details),
         Output::Json => line(&with_provenance(json(&entry, &sizes, lease, done.revision), &details)),
     })?;
-    Ok(exit::DONE)
+    Ok(Exit::Done)
 }
 
 /// The entry that a query of one key finds, and the answer to give if there is none.

@@ -5,7 +5,7 @@
 use super::changes::Change;
 use crate::cli::archive::{Catalog, Finding, walk};
 use crate::cli::progress::Progress;
-use crate::cli::{Global, exit, salvage};
+use crate::cli::{CliResult, Exit, Global, salvage};
 use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -51,7 +51,7 @@ impl<'a> Listing<'a> {
     }
 
     /// Prints the changes in an archive, and returns the exit code.
-    pub(super) fn read_archive(&mut self, root: &Path) -> io::Result<u8> {
+    pub(super) fn read_archive(&mut self, root: &Path) -> CliResult {
         let catalog = Catalog::read(root)?;
         let mut findings = catalog.findings();
         let mut progress = Progress::new(self.global);
@@ -67,16 +67,13 @@ impl<'a> Listing<'a> {
         }
         progress.end();
         findings.iter().for_each(|finding| warn(&finding.words));
-        let is_damaged = self.end.is_none() || Finding::code(&findings) == exit::DAMAGED;
-        Ok(if is_damaged { exit::DAMAGED } else { exit::DONE })
+        let is_damaged = self.end.is_none() || Finding::code(&findings) == Exit::DAMAGED;
+        Ok(if is_damaged { Exit::DAMAGED } else { Exit::Done })
     }
 
     /// Prints the changes in data directories, and returns the exit code.
-    pub(super) fn read_directories(&mut self, paths: &[PathBuf]) -> u8 {
-        if let Some(why) = paths.iter().find_map(|path| salvage::check_directory(path).err()) {
-            print_error(&why);
-            return exit::USAGE;
-        }
+    pub(super) fn read_directories(&mut self, paths: &[PathBuf]) -> CliResult {
+        paths.iter().try_for_each(|path| salvage::check_directory(path))?;
         let disks = Vec::from_iter(paths.iter().map(Disk::read_only));
         let options = Options { after_gap: Some(AfterGap::Drop), ..Options::default() };
         let mut progress = Progress::new(self.global);
@@ -97,10 +94,7 @@ impl<'a> Listing<'a> {
                     }
                     since = Target::Revision(after.revision);
                 }
-                Err(error) => {
-                    print_error(&error.to_string());
-                    return salvage::code(&error);
-                }
+                Err(error) => return Err(error.into()),
             }
         };
         self.end = Some(RestorePoint::of(&salvaged.state));
@@ -108,13 +102,13 @@ impl<'a> Listing<'a> {
         if !salvaged.coverage.is_complete() {
             warn("the latest changes may be missing, because too few voters were read");
         }
-        if salvaged.damaged_logs.is_empty() { exit::DONE } else { exit::DAMAGED }
+        Ok(if salvaged.damaged_logs.is_empty() { Exit::Done } else { Exit::DAMAGED })
     }
 
     /// Prints the summary. `hint`: advice for the case that nothing was found.
-    pub(super) fn finish(self, code: u8, hint: Option<String>) -> io::Result<u8> {
+    pub(super) fn finish(self, code: Exit, hint: Option<String>) -> CliResult {
         match self.output {
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(exit::DONE),
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(Exit::Done),
             output => output?,
         }
         if let Some(end) = self.end {

@@ -14,7 +14,7 @@ mod space;
 
 use super::diagnosis::{self, Diagnosis};
 use super::observe::{Observation, observe};
-use super::{Global, Output, exit};
+use super::{CliResult, Exit, Global, Output};
 use clap::Args;
 use serde_json::{Value, json};
 use std::io;
@@ -137,11 +137,9 @@ impl Level {
     }
 }
 
-/// Runs the command and returns the exit code.
-///
-/// # Errors
-/// The operating system failed this process, or standard output cannot be written.
-pub fn run(global: &Global, args: &DoctorArgs) -> io::Result<u8> {
+released!(pub fn run(global: &Global, args: &DoctorArgs) => execute);
+
+pub(super) fn execute(global: &Global, args: &DoctorArgs) -> CliResult {
     let (findings, is_reached) = match &args.data_dir {
         Some(directory) => (machine::examine(directory), true),
         None => {
@@ -155,9 +153,9 @@ pub fn run(global: &Global, args: &DoctorArgs) -> io::Result<u8> {
     };
     print(text.as_bytes())?;
     Ok(match findings.iter().any(|finding| finding.level == Level::Change) {
-        _ if !is_reached => exit::UNREACHABLE,
-        true => exit::NO,
-        false => exit::DONE,
+        _ if !is_reached => Exit::Unreachable,
+        true => Exit::No,
+        false => Exit::Done,
     })
 }
 

@@ -10,17 +10,15 @@ mod summary;
 use super::data::hints::explain_no_key;
 use super::progress::Progress;
 use super::quota::Usage;
-use super::reports::Failure;
 use super::status::{cell, table};
-use super::{Global, Output, exit};
+use super::{CliError, CliResult, Exit, Global, Output};
 use clap::Args;
 use serde_json::json;
 use source::Source;
 use std::ffi::OsString;
-use std::io;
 use std::os::unix::ffi::OsStrExt;
 use summary::{Summary, remainder};
-use synod_command::console::{print, print_error};
+use synod_command::console::print;
 use synod_command::render::field;
 use synod_command::text::escape;
 use synod_gateway::views::sizes::{KeySize, SizesView, Sum};
@@ -47,30 +45,26 @@ pub(super) struct DuArgs {
     limit: u8,
 }
 
-/// Runs the command and returns the exit code.
-pub(super) fn run(global: &Global, args: &DuArgs) -> io::Result<u8> {
+pub(super) fn execute(global: &Global, args: &DuArgs) -> CliResult {
     let mut progress = Progress::new(global);
     let report = report(global, args, &mut progress);
     progress.end();
-    match report {
-        Ok(text) => print(text.as_bytes()).map(|()| exit::DONE),
-        Err((message, code)) => {
-            print_error(&message);
-            Ok(code)
-        }
-    }
+    print(report?.as_bytes())?;
+    Ok(Exit::Done)
 }
 
 /// The size of one key, or why it is not known.
-pub(super) fn of_key(global: &Global, key: &[u8]) -> Result<KeySize, String> {
-    let page = Source::open(global).and_then(|mut source| source.page(key, key, 1)).map_err(|(message, _)| message)?;
-    page.keys.into_iter().find(|found| found.key == key).ok_or_else(|| "the key has just changed".into())
+pub(super) fn of_key(global: &Global, key: &[u8]) -> CliResult<KeySize> {
+    let page = Source::open(global)?.page(key, key, 1)?;
+    page.keys.into_iter().find(|found| found.key == key).ok_or_else(|| CliError::not_done("the key has just changed"))
 }
 
-fn report(global: &Global, args: &DuArgs, progress: &mut Progress) -> Result<String, Failure> {
+fn report(global: &Global, args: &DuArgs, progress: &mut Progress) -> CliResult<String> {
     let prefix = args.prefix.as_deref().unwrap_or_default().as_bytes();
     if prefix.len() > KEY_BYTES_MAX {
-        return Err((format!("the prefix is longer than a key, which has at most {KEY_BYTES_MAX} bytes"), exit::USAGE));
+        return Err(CliError::usage(format!(
+            "the prefix is longer than a key, which has at most {KEY_BYTES_MAX} bytes"
+        )));
     }
     let mut source = Source::open(global)?;
     let usage = Usage::fullest(source.statuses());

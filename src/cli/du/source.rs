@@ -1,8 +1,6 @@
 //! The nodes that can measure the keys. If one fails, or runs a version without `du`, the next one continues.
 
-use crate::cli::reports::Failure;
-use crate::cli::{Global, exit};
-use std::io;
+use crate::cli::{CliError, CliResult, Exit, Global, exit};
 use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT};
 use synod_client::status::StatusView;
 use synod_command::console::print_note;
@@ -17,14 +15,13 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) fn open(global: &Global) -> Result<Source, Failure> {
-        let failure = |error: io::Error| (error.to_string(), exit::of_error(&error));
-        let mut survey = global.survey(PROBE_TIMEOUT).map_err(failure)?;
+    pub(super) fn open(global: &Global) -> CliResult<Source> {
+        let mut survey = global.survey(PROBE_TIMEOUT)?;
         let ids = survey.first_nodes();
         if ids.is_empty() {
-            survey.complete().map_err(failure)?; // names the cluster that has answered instead of the pinned one
+            survey.complete()?; // names the cluster that has answered instead of the pinned one
             let error = DebugError::NoEndpoint(survey.silent_endpoints().join("; "));
-            return Err((format!("{error}; {}", exit::CHECK_ENDPOINTS), exit::UNREACHABLE));
+            return Err(CliError::new(Exit::Unreachable, format!("{error}; {}", exit::CHECK_ENDPOINTS)));
         }
         let mut source = Source { nodes: Vec::new(), errors: Vec::new(), has_warned: false };
         for id in ids {
@@ -48,7 +45,7 @@ impl Source {
     }
 
     /// Measures up to `keys` keys with this prefix, from `start` on.
-    pub(super) fn page(&mut self, prefix: &[u8], start: &[u8], keys: usize) -> Result<SizesView, Failure> {
+    pub(super) fn page(&mut self, prefix: &[u8], start: &[u8], keys: usize) -> CliResult<SizesView> {
         while let Some((port, status)) = self.nodes.last_mut() {
             match port.json(&format!("du {} {} {keys}", quote(prefix), quote(start))) {
                 Ok(page) => {
@@ -60,7 +57,8 @@ impl Source {
                     }
                     let advances = |page: &SizesView| page.next.as_deref().is_none_or(|next| next > start);
                     let page = serde_json::from_value(page).ok().filter(advances);
-                    return page.ok_or_else(|| (format!("node {id} has sent malformed sizes"), exit::PROTOCOL));
+                    return page
+                        .ok_or_else(|| CliError::new(Exit::Protocol, format!("node {id} has sent malformed sizes")));
                 }
                 Err(error) => self.errors.push(error),
             }
@@ -69,7 +67,7 @@ impl Source {
         let mut reasons = Vec::from_iter(self.errors.iter().map(reason));
         reasons.dedup();
         let is_refused = self.errors.iter().any(DebugError::is_refusal);
-        Err((reasons.join("; "), if is_refused { exit::NOT_DONE } else { exit::UNREACHABLE }))
+        Err(CliError::new(if is_refused { Exit::NotDone } else { Exit::Unreachable }, reasons.join("; ")))
     }
 }
 

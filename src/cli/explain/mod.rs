@@ -5,14 +5,13 @@
 pub mod sentences;
 
 use super::reports::{ReportsFrom, note_missing};
-use super::{Global, Output, exit};
+use super::{CliResult, Exit, Global, Output};
 use crate::cli::explain::sentences::explain;
 use clap::Args;
 use serde_json::json;
 use std::ffi::OsString;
-use std::io;
 use std::os::unix::ffi::OsStrExt;
-use synod_command::console::{print, print_error};
+use synod_command::console::print;
 use synod_command::text::escape;
 
 /// Explain why the last write of KEY was slow, refused or unknown
@@ -27,15 +26,10 @@ pub struct ExplainArgs {
     pub reports: ReportsFrom,
 }
 
-/// Runs the command and returns the exit code.
-pub fn run(global: &Global, args: &ExplainArgs) -> io::Result<u8> {
-    let trace = match args.reports.trace(global) {
-        Ok(trace) => trace,
-        Err((words, code)) => {
-            print_error(&words);
-            return Ok(code);
-        }
-    };
+released!(pub fn run(global: &Global, args: &ExplainArgs) => execute);
+
+pub(super) fn execute(global: &Global, args: &ExplainArgs) -> CliResult {
+    let trace = args.reports.trace(global)?;
     note_missing(&trace);
     let key = args.key.as_ref().map(|key| key.as_bytes());
     let is_known = trace.requests.iter().any(|request| key.is_none() || request.key.as_deref() == key);
@@ -45,5 +39,5 @@ pub fn run(global: &Global, args: &ExplainArgs) -> io::Result<u8> {
         Output::Text => lines.join("\n"),
     };
     print(format!("{text}\n").as_bytes())?;
-    Ok(if is_known { exit::DONE } else { exit::NO })
+    Ok(if is_known { Exit::Done } else { Exit::No })
 }

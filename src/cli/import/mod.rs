@@ -26,7 +26,7 @@ mod writer;
 
 use super::data::hints::other_database;
 use super::progress::Progress;
-use super::{Global, Output, exit};
+use super::{CliError, CliResult, Exit, Global, Output};
 use crate::cli::data::show::show_failure;
 use crate::cli::data::undo;
 use advice::Advice;
@@ -105,34 +105,24 @@ Redis dumps, and etcd and Consul exports, are detected automatically:
   etcdctl get '' --prefix -w json | synod import -
   consul kv export | synod import -"#;
 
-/// Runs the command and returns the exit code.
-pub fn run(global: &Global, args: &ImportArgs) -> io::Result<u8> {
-    let refuse = |why: &dyn std::fmt::Display| {
-        print_error(&format!("{}: {why}; nothing was written", text::name(&args.file)));
-        Ok(exit::USAGE)
-    };
+released!(pub fn run(global: &Global, args: &ImportArgs) => execute);
+
+pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
+    let refuse = |why: String| CliError::usage(format!("{}: {why}; nothing was written", text::name(&args.file)));
+
     if args.new_key.as_ref().is_some_and(|key| !(1..=KEY_BYTES_MAX).contains(&key.len())) {
-        return refuse(&format!("--as takes a key of 1 to {KEY_BYTES_MAX} bytes"));
+        return Err(refuse(format!("--as takes a key of 1 to {KEY_BYTES_MAX} bytes")));
     }
     let mut progress = Progress::new(global);
-    let mut file = match open(&args.file) {
-        Ok(file) => file,
-        Err(error) => return refuse(&error),
-    };
+    let mut file = open(&args.file).map_err(|error| refuse(error.to_string()))?;
     let mut total = None;
     if args.file != Path::new("-") && file.metadata()?.is_file() {
         let checked = check(file.try_clone()?, args, &mut progress);
         progress.end();
-        match checked {
-            Ok(entries) => total = Some(entries),
-            Err(why) => return refuse(&why),
-        }
+        total = Some(checked.map_err(refuse)?);
         file.rewind()?;
     }
-    let mut input = match Input::new(file, args.skip_unsupported) {
-        Ok(input) => input,
-        Err(why) => return refuse(&why),
-    };
+    let mut input = Input::new(file, args.skip_unsupported).map_err(refuse)?;
     let unit = input.unit();
     let mut writer = if args.merge { Writer::for_merge(global)? } else { Writer::new(global, args.if_absent)? };
     let mut merger = args.merge.then(|| Merger::new(global, args)).transpose()?;
@@ -146,13 +136,8 @@ pub fn run(global: &Global, args: &ImportArgs) -> io::Result<u8> {
         });
     });
     progress.end();
-    let stopped = match written {
-        Ok(stopped) => stopped,
-        Err(error) => {
-            print_error(&format!("unknown, further lines may be written: {error}"));
-            return Ok(exit::UNKNOWN);
-        }
-    };
+    let stopped = written
+        .map_err(|error| CliError::new(Exit::Unknown, format!("unknown, further lines may be written: {error}")))?;
     if writer.written() > 0 || stopped.is_none() {
         input.warnings(args.file.is_dir()).iter().for_each(|warning| print_error(warning));
     }
@@ -276,7 +261,7 @@ fn conclude(
     merged: &Merged,
     unit: &str,
     stopped: Option<Stopped>,
-) -> u8 {
+) -> Exit {
     let written = writer.written() + merged.collections;
     let kept = writer.kept() + merged.complete + merged.conflict_count;
     let mut words = match kept {
@@ -306,16 +291,16 @@ fn conclude(
         }
         report(output.as_bytes());
         let lacks_key = args.key.is_some() && written + kept == 0;
-        return if lacks_key || merged.conflict_count > 0 { exit::NO } else { exit::DONE };
+        return if lacks_key || merged.conflict_count > 0 { Exit::No } else { Exit::Done };
     };
     let code = match writer.failure() {
         Some(end) => {
             report(&show_failure(global, end));
-            exit::of(end)
+            Exit::of(end)
         }
         None => {
             print_error(&format!("{}: {}", text::name(&args.file), why.unwrap_or_default()));
-            exit::USAGE
+            Exit::Usage
         }
     };
     if let Some(key) = writer.incomplete() {

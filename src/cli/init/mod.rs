@@ -7,19 +7,21 @@
 mod plan;
 mod record;
 
-use super::{Global, Output, exit};
+use super::{CliError, CliResult, Exit, Global, Output};
 use clap::Args;
 use plan::{Cluster, Named, Step, Terms};
 use record::Record;
 use serde_json::json;
-use std::io::{self, ErrorKind};
+use std::error::Error;
+use std::fmt::Display;
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use synod_client::blocking::Client;
 use synod_client::probe::Stream;
 use synod_client::source::Source;
 use synod_client::{ClusterId, Security};
-use synod_command::console::{counted, print_error, print_note, report};
+use synod_command::console::{counted, print_note, report};
 use synod_node::cluster_list::ClusterList;
 use synod_proto::kv::Range;
 use synod_proto::wire::hello::FEATURE_JOIN;
@@ -57,8 +59,7 @@ pub struct InitArgs {
 enum Setback {
     /// The next attempt may succeed.
     NotYet(String),
-    /// The exit code and the reason.
-    Final(u8, String),
+    Final(CliError),
 }
 
 /// One run of the command.
@@ -72,11 +73,11 @@ struct Init<'a> {
     has_reached_node: bool,
 }
 
-/// Runs the command and returns the exit code.
+released!(pub fn run(global: &Global, args: &InitArgs) => execute);
+
 #[expect(clippy::disallowed_methods, reason = "a tool's own deadline")]
-pub fn run(global: &Global, args: &InitArgs) -> io::Result<u8> {
-    let list = args.nodes.join(",").parse();
-    let list = list.map_err(|why: String| io::Error::new(ErrorKind::InvalidInput, why))?;
+pub(super) fn execute(global: &Global, args: &InitArgs) -> CliResult {
+    let list = args.nodes.join(",").parse().map_err(CliError::usage)?;
     global.security()?;
     let began = Instant::now();
     let patience = match global.has_timeout_flag {
@@ -85,11 +86,11 @@ pub fn run(global: &Global, args: &InitArgs) -> io::Result<u8> {
     };
     let mut init = Init { global, args, list, deadline: began + patience, authorised: None, has_reached_node: false };
     let mut noted = String::new();
-    let (code, reason) = loop {
+    loop {
         match init.attempt() {
             Ok((cluster, keys)) => return Ok(init.report(&cluster, keys)),
-            Err(Setback::Final(code, reason)) => break (code, reason),
-            Err(Setback::NotYet(reason)) if init.left().is_zero() => break init.timed_out(&reason),
+            Err(Setback::Final(error)) => return Err(error),
+            Err(Setback::NotYet(reason)) if init.left().is_zero() => return Err(init.timed_out(&reason)),
             Err(Setback::NotYet(reason)) if began.elapsed() >= QUIET && reason != noted => {
                 print_note(format_args!("waiting: {reason}"));
                 noted = reason;
@@ -98,9 +99,7 @@ pub fn run(global: &Global, args: &InitArgs) -> io::Result<u8> {
         }
         // Each attempt opens a connection to every node.
         std::thread::sleep(PAUSE.max(began.elapsed().min(STEP_TIMEOUT) / 20));
-    };
-    print_error(&reason);
-    Ok(code)
+    }
 }
 
 impl Init<'_> {
@@ -132,7 +131,7 @@ impl Init<'_> {
 
     /// The named nodes, and the connections to those that answer.
     fn connect(&mut self) -> Result<(Vec<Named>, Vec<Source>), Setback> {
-        let security = self.global.security().map_err(|error| refused(error.to_string()))?;
+        let security = self.global.security().map_err(refused)?;
         let (mut nodes, mut sources) = (Vec::new(), Vec::new());
         for member in self.list.members() {
             let hello = match Source::connect_with(&member.address, self.step_timeout(), security) {
@@ -142,7 +141,7 @@ impl Init<'_> {
                     Ok(hello)
                 }
                 Err(error) if Stream::is_refusal(&error) || error.kind() == ErrorKind::InvalidData => {
-                    return Err(Setback::Final(exit::PROTOCOL, format!("{}: {error}", member.address)));
+                    return Err(Setback::Final(CliError::new(Exit::Protocol, format!("{}: {error}", member.address))));
                 }
                 Err(error) => Err(error.to_string()),
             };
@@ -158,7 +157,7 @@ impl Init<'_> {
             Some(authorised) if authorised != id => {
                 let reason = "a data directory was replaced while this command ran: run `synod doctor`; if a node has only \
                               restarted, run this command again";
-                return Err(Setback::Final(exit::UNKNOWN, reason.into()));
+                return Err(unknown(reason));
             }
             Some(_) => {}
             None => {
@@ -180,7 +179,7 @@ impl Init<'_> {
             receivers.try_for_each(|(_, source)| send(source, &request))
         });
         sent.map_err(|setback| match setback {
-            Setback::Final(_, reason) => Setback::Final(exit::UNKNOWN, reason),
+            Setback::Final(error) => unknown(error),
             not_yet => not_yet,
         })
     }
@@ -208,10 +207,9 @@ impl Init<'_> {
             let reason = format!("{is_founded}, but {node} has not heard of it: check its log");
             return Err(Setback::NotYet(reason));
         }
-        let keys = self.count_keys(&cluster.addresses).map_err(|error| {
-            let reason = format!("{is_founded}, but does not serve: {error}; run `synod doctor`");
-            Setback::Final(exit::UNKNOWN, reason)
-        })?;
+        let keys = self
+            .count_keys(&cluster.addresses)
+            .map_err(|error| unknown(format!("{is_founded}, but does not serve: {error}; run `synod doctor`")))?;
         // Until then, a change of members would find its configuration outdated.
         while self.authorised == Some(cluster.id) && !sources.iter_mut().all(has_addresses) && !self.left().is_zero() {
             std::thread::sleep(PAUSE);
@@ -233,24 +231,22 @@ impl Init<'_> {
         }
     }
 
-    fn count_keys(&self, addresses: &[String]) -> Result<u64, String> {
-        let mut options = self.global.options().map_err(|error| error.to_string())?;
+    fn count_keys(&self, addresses: &[String]) -> Result<u64, Box<dyn Error>> {
+        let mut options = self.global.options()?;
         options.timeout = self.left().max(Duration::from_secs(1));
-        let security = self.global.security().map_err(|error| error.to_string())?;
-        let mut client =
-            Client::connect_with(addresses, options, security.clone()).map_err(|error| error.to_string())?;
-        client.count(Range::of_prefix("")).map_err(|error| error.to_string())
+        let mut client = Client::connect_with(addresses, options, self.global.security()?.clone())?;
+        Ok(client.count(Range::of_prefix(""))?)
     }
 
-    fn timed_out(&self, reason: &str) -> (u8, String) {
+    fn timed_out(&self, reason: &str) -> CliError {
         match (self.authorised, self.has_reached_node) {
-            (Some(_), _) => (exit::UNKNOWN, format!("{reason}; run this command again to finish")),
-            (None, true) => (exit::NOT_DONE, format!("nothing was changed: {reason}")),
-            (None, false) => (exit::UNREACHABLE, format!("nothing was changed: {reason}")),
+            (Some(_), _) => CliError::new(Exit::Unknown, format!("{reason}; run this command again to finish")),
+            (None, true) => CliError::not_done(format!("nothing was changed: {reason}")),
+            (None, false) => CliError::new(Exit::Unreachable, format!("nothing was changed: {reason}")),
         }
     }
 
-    fn report(&self, cluster: &Cluster, keys: u64) -> u8 {
+    fn report(&self, cluster: &Cluster, keys: u64) -> Exit {
         let (id, is_new) = (format!("{:016x}", cluster.id), self.authorised == Some(cluster.id));
         let slot = cluster.restored_slot();
         let nodes: Vec<u16> = cluster.members.iter().map(|node| node.0).collect();
@@ -279,12 +275,16 @@ impl Init<'_> {
             ),
         };
         report(format!("{line}\n").as_bytes());
-        exit::DONE
+        Exit::Done
     }
 }
 
-fn refused(reason: String) -> Setback {
-    Setback::Final(exit::NOT_DONE, reason)
+fn refused(reason: impl Display) -> Setback {
+    Setback::Final(CliError::not_done(reason))
+}
+
+fn unknown(reason: impl Display) -> Setback {
+    Setback::Final(CliError::new(Exit::Unknown, reason))
 }
 
 fn send(source: &mut Source, request: &InitRequest) -> Result<(), Setback> {

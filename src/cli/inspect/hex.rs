@@ -3,8 +3,9 @@
 //!
 //! The format is that of `protocol.md`: in each line the hex ends at two spaces, and the rest is a comment.
 
-use super::printer::{InspectError, Printer};
+use super::printer::Printer;
 use super::show;
+use crate::cli::{CliError, CliResult};
 use bytes::{Bytes, BytesMut};
 use serde_json::json;
 use std::io::{self, IoSlice};
@@ -24,10 +25,10 @@ const PATH: &str = "hex";
 struct HexBytes(Vec<u8>);
 
 /// Prints everything that the hex contains.
-pub(super) fn show_hex(hex: &str, printer: &mut Printer) -> Result<(), InspectError> {
-    let bytes = parse(hex).map_err(InspectError::Unknown)?;
+pub(super) fn show_hex(hex: &str, printer: &mut Printer) -> CliResult<()> {
+    let bytes = parse(hex).map_err(CliError::usage)?;
     let file = HexBytes(bytes);
-    let kind = Kind::of(&file, PATH).map_err(|failure| InspectError::Ended(failure.into()))?;
+    let kind = Kind::of(&file, PATH).map_err(CliError::usage)?;
     let Some(kind) = kind else {
         return show_message(file.0, printer);
     };
@@ -48,7 +49,7 @@ pub(super) fn show_hex(hex: &str, printer: &mut Printer) -> Result<(), InspectEr
 }
 
 /// Prints frames, a record or a body.
-fn show_message(bytes: Vec<u8>, printer: &mut Printer) -> Result<(), InspectError> {
+fn show_message(bytes: Vec<u8>, printer: &mut Printer) -> CliResult<()> {
     let unknown = match show_frames(&bytes, printer)? {
         Ok(()) => return Ok(()),
         Err(unknown) => unknown,
@@ -66,13 +67,11 @@ fn show_message(bytes: Vec<u8>, printer: &mut Printer) -> Result<(), InspectErro
         printer.begin_file(PATH, "body")?;
         return Ok(printer.fields(PATH, 0, "ENTRY", show::entry(&entry))?);
     }
-    Err(InspectError::Unknown(format!(
-        "neither a frame ({unknown}) nor a record nor a body nor the beginning of a file"
-    )))
+    Err(CliError::usage(format!("neither a frame ({unknown}) nor a record nor a body nor the beginning of a file")))
 }
 
 /// Prints consecutive frames. The inner error is the reason if the first one is not a frame.
-fn show_frames(bytes: &[u8], printer: &mut Printer) -> Result<Result<(), String>, InspectError> {
+fn show_frames(bytes: &[u8], printer: &mut Printer) -> CliResult<Result<(), String>> {
     let mut buffer = BytesMut::from(bytes);
     let mut offset = 0;
     while !buffer.is_empty() {

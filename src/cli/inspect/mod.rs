@@ -13,16 +13,15 @@ mod show;
 mod text;
 
 use super::data_file::{self, DataFile};
-use super::{Global, exit};
+use super::{CliError, CliResult, Exit, Global};
 use clap::Args;
-use printer::{InspectError, Printer};
+use printer::Printer;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use synod_command::console::print_error;
 use synod_command::text::TextFault;
 use synod_engine::storage::inspect::log::LogWalk;
-use synod_engine::storage::inspect::{self, Ended, Kind};
+use synod_engine::storage::inspect::{self, Kind};
 use synod_engine::storage::restore::MARKER_NAME;
 
 /// Size limit for hex on standard input, which is read into memory.
@@ -58,8 +57,9 @@ pub struct InspectArgs {
     count: bool,
 }
 
-/// Runs the command and returns the exit code.
-pub fn run(global: &Global, args: &InspectArgs) -> io::Result<u8> {
+released!(pub fn run(global: &Global, args: &InspectArgs) => execute);
+
+pub(super) fn execute(global: &Global, args: &InspectArgs) -> CliResult {
     if args.count {
         return count::run(&args.files, args.check, global.output);
     }
@@ -68,23 +68,15 @@ pub fn run(global: &Global, args: &InspectArgs) -> io::Result<u8> {
         Some(hex) => hex::show_hex(hex, &mut printer),
         None => args.files.iter().try_for_each(|path| show_path(path, &mut printer)),
     };
-    match shown.and_then(|()| printer.finish().map_err(InspectError::from)) {
-        Ok(()) if printer.damage > 0 => Ok(exit::DAMAGED),
-        Ok(()) => Ok(exit::DONE),
-        Err(InspectError::Ended(Ended::Unwanted(error))) if error.kind() == io::ErrorKind::BrokenPipe => Ok(exit::DONE),
-        Err(InspectError::Ended(Ended::Unwanted(error))) => Err(error),
-        Err(InspectError::Ended(Ended::Failed(failure))) => {
-            print_error(&failure.to_string());
-            Ok(exit::USAGE)
-        }
-        Err(InspectError::Unknown(words)) => {
-            print_error(&words);
-            Ok(exit::USAGE)
-        }
+    match shown.and_then(|()| printer.finish().map_err(CliError::Io)) {
+        Ok(()) if printer.damage > 0 => Ok(Exit::DAMAGED),
+        Ok(()) => Ok(Exit::Done),
+        Err(CliError::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Exit::Done),
+        Err(error) => Err(error),
     }
 }
 
-fn show_path(path: &Path, printer: &mut Printer) -> Result<(), InspectError> {
+fn show_path(path: &Path, printer: &mut Printer) -> CliResult<()> {
     if !data_file::is_stdin(path) && path.is_dir() {
         return show_directory(path, printer);
     }
@@ -94,15 +86,15 @@ fn show_path(path: &Path, printer: &mut Printer) -> Result<(), InspectError> {
         Err(words) => {
             return match path.is_file().then(|| open(path)) {
                 Some(Ok((file, Some(kind), name))) => show_file(&file, &name, kind, printer),
-                _ => Err(InspectError::Unknown(words)),
+                _ => Err(CliError::usage(words)),
             };
         }
     };
     let name = input.name.clone();
     if let Some(message) = input.foreign_format("synod inspect -") {
-        return Err(InspectError::Unknown(message));
+        return Err(CliError::usage(message));
     }
-    let unknown = InspectError::Unknown(match input.is_empty() {
+    let unknown = CliError::usage(match input.is_empty() {
         true => format!("{name} is empty"),
         false => format!("{name} is not a backup, a snapshot, a log segment or an IDENTITY file"),
     });
@@ -116,32 +108,32 @@ fn show_path(path: &Path, printer: &mut Printer) -> Result<(), InspectError> {
         }
     }
     let damaged_backup = input.is_backup().then_some(Kind::Snapshot);
-    let file = input.into_file().map_err(InspectError::Unknown)?;
-    let kind = Kind::of(&file, &name).map_err(|failure| InspectError::Ended(failure.into()))?;
+    let file = input.into_file().map_err(CliError::usage)?;
+    let kind = Kind::of(&file, &name).map_err(CliError::usage)?;
     show_file(&file, &name, kind.or(damaged_backup).ok_or(unknown)?, printer)
 }
 
-fn read_text(input: DataFile) -> Result<String, InspectError> {
+fn read_text(input: DataFile) -> CliResult<String> {
     let (name, mut bytes) = (input.name.clone(), Vec::new());
     let text = match input.into_reader().take(HEX_BYTES_MAX + 1).read_to_end(&mut bytes) {
         Err(error) => Err(TextFault::Io(error)),
         Ok(length) if length as u64 > HEX_BYTES_MAX => Err(TextFault::TooLong { bytes_max: HEX_BYTES_MAX }),
         Ok(_) => synod_command::text::decode(bytes),
     };
-    text.map_err(|cause| InspectError::Unknown(format!("{name} is neither a backup nor hex: {cause}")))
+    text.map_err(|cause| CliError::usage(format!("{name} is neither a backup nor hex: {cause}")))
 }
 
 /// Opens a file read-only and determines its kind.
-fn open(path: &Path) -> Result<(File, Option<Kind>, String), InspectError> {
+fn open(path: &Path) -> CliResult<(File, Option<Kind>, String)> {
     let name = path.display().to_string();
-    let file = File::open(path).map_err(|error| InspectError::Unknown(format!("{name}: {error}")))?;
-    let kind = Kind::of(&file, &name).map_err(|failure| InspectError::Ended(failure.into()))?;
+    let file = File::open(path).map_err(|error| CliError::usage(format!("{name}: {error}")))?;
+    let kind = Kind::of(&file, &name).map_err(CliError::usage)?;
     Ok((file, kind, name))
 }
 
 /// Prints one file. For a segment, it is not known whether it is the last of its log, so an invalid end counts as
 /// damage.
-fn show_file(file: &File, name: &str, kind: Kind, printer: &mut Printer) -> Result<(), InspectError> {
+fn show_file(file: &File, name: &str, kind: Kind, printer: &mut Printer) -> CliResult<()> {
     printer.begin_file(name, kind.name())?;
     let give = &mut |path: &str, offset, part| printer.part(path, offset, part);
     match kind {
@@ -157,8 +149,8 @@ fn show_file(file: &File, name: &str, kind: Kind, printer: &mut Printer) -> Resu
 }
 
 /// Prints a data directory: its files by name, its segments as one log.
-fn show_directory(path: &Path, printer: &mut Printer) -> Result<(), InspectError> {
-    let failed = |error: io::Error| InspectError::Unknown(format!("{}: {error}", path.display()));
+fn show_directory(path: &Path, printer: &mut Printer) -> CliResult<()> {
+    let failed = |error: io::Error| CliError::usage(format!("{}: {error}", path.display()));
     let mut names = Vec::new();
     for entry in fs::read_dir(path).map_err(failed)? {
         names.push(entry.map_err(failed)?.file_name());

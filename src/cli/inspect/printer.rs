@@ -1,8 +1,8 @@
 //! Writes the parts of files to standard output, as text or as JSON.
 
 use super::{show, text};
-use crate::cli::Output;
 use crate::cli::restore::{as_words, taken_words};
+use crate::cli::{CliError, Output};
 use serde_json::{Map, Value, json};
 use std::io::{self, BufWriter, Write};
 use synod_command::console::print_error;
@@ -18,13 +18,6 @@ pub(super) struct Printer {
     files: u64,
     parts: u64,
     pub(super) damage: u64,
-}
-
-/// Why a file was not shown.
-pub(super) enum InspectError {
-    Ended(Ended),
-    /// The kind of the file is unknown.
-    Unknown(String),
 }
 
 impl Printer {
@@ -116,14 +109,11 @@ impl Printer {
     }
 }
 
-impl From<Ended> for InspectError {
-    fn from(ended: Ended) -> InspectError {
-        InspectError::Ended(ended)
-    }
-}
-
-impl From<io::Error> for InspectError {
-    fn from(error: io::Error) -> InspectError {
-        InspectError::Ended(Ended::Unwanted(error))
+impl From<Ended> for CliError {
+    fn from(ended: Ended) -> CliError {
+        match ended {
+            Ended::Unwanted(error) => CliError::Io(error),
+            Ended::Failed(failure) => CliError::usage(failure),
+        }
     }
 }

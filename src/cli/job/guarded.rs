@@ -1,7 +1,7 @@
 //! A job whose limit is the time for which a lock or lease is certain to be held.
 
 use super::{Limit, Progress, SIGNALS};
-use crate::cli::exit;
+use crate::cli::Exit;
 use rustix::process::Signal;
 use std::io;
 use std::process::Command;
@@ -50,13 +50,13 @@ impl Guarded {
     }
 
     /// The exit code for a signal that was caught since the last look.
-    pub(in crate::cli) fn take_signal(&mut self) -> Option<u8> {
-        self.signals.take().first().map(|caught| exit::of_signal(caught.signal))
+    pub(in crate::cli) fn take_signal(&mut self) -> Option<Exit> {
+        self.signals.take().first().map(|caught| Exit::of_signal(caught.signal))
     }
 
     /// Lets signals end the process again, and writes the remaining messages. Returns the exit code for a signal that was
     /// caught since the last look.
-    pub(in crate::cli) fn end(mut self) -> Option<u8> {
+    pub(in crate::cli) fn end(mut self) -> Option<Exit> {
         self.signals.catch(false);
         let code = self.take_signal();
         let is_signalled = self.signals.flag().load(Ordering::SeqCst);
@@ -69,7 +69,7 @@ impl Guarded {
 
     /// Runs the command while the guard is held, and returns its exit code. `None`: the guard was lost, and the job was
     /// ended.
-    pub(in crate::cli) fn run(&mut self, command: &Command, held: &impl Guard, ttl: Duration) -> Option<u8> {
+    pub(in crate::cli) fn run(&mut self, command: &Command, held: &impl Guard, ttl: Duration) -> Option<Exit> {
         let mut is_lost = false;
         let ended = super::run(command, io::stdin(), &mut self.signals, |progress| {
             let now = boottime(); // read first, so that a pause makes the limit earlier and not later
@@ -83,11 +83,11 @@ impl Guarded {
         });
         match ended {
             _ if is_lost => None,
-            Ok(status) => Some(exit::of_process(status)),
+            Ok(status) => Some(Exit::of_process(status)),
             Err(error) => {
                 let program = command.get_program().display();
                 self.notes.print_error(format!("{program} cannot be run: {error}"));
-                Some(exit::of_start(&error))
+                Some(Exit::of_start(&error))
             }
         }
     }

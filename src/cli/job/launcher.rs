@@ -3,7 +3,7 @@
 //! This helps if `synod` and the supervisor are killed at once. A process can only ask for it itself, and safe Rust
 //! runs no code between `fork` and `exec`.
 
-use crate::cli::exit;
+use crate::cli::Exit;
 use rustix::process::{Pid, Signal, getppid};
 use std::ffi::OsString;
 use std::io;
@@ -23,16 +23,16 @@ pub(super) fn command(words: Vec<OsString>) -> io::Result<Command> {
 }
 
 /// Replaces this process by the command, with the arguments after [`FLAG`]. Returns an exit code if that fails.
-pub(super) fn main(arguments: &[OsString]) -> u8 {
+pub(super) fn main(arguments: &[OsString]) -> Exit {
     let [supervisor, program, arguments @ ..] = arguments else {
         print_error(&format!("{FLAG} is internal to `synod lock` and `synod watch`"));
-        return exit::USAGE;
+        return Exit::Usage;
     };
     let _ = platform::signal_when_parent_dies(Signal::KILL); // a last resort, which the job can do without
     if *supervisor != *Pid::as_raw(getppid()).to_string() {
-        return exit::CANNOT_RUN; // it has died already
+        return Exit::CannotRun; // it has died already
     }
     let error = Command::new(program).args(arguments).exec();
     print_error(&format!("{} cannot be run: {error}", program.display()));
-    exit::of_start(&error)
+    Exit::of_start(&error)
 }

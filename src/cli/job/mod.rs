@@ -21,6 +21,7 @@ mod tree;
 
 pub(super) use guarded::Guarded;
 
+use super::Exit;
 use channel::{Channel, Order, Report};
 use rustix::process::{Pid, Signal, getpgrp, kill_process};
 use rustix::termios::tcgetpgrp;
@@ -98,7 +99,7 @@ pub(super) fn run(
 }
 
 /// Runs this process as a supervisor or a launcher if its command line says so, and returns its exit code.
-pub(super) fn run_helper(words: &[OsString]) -> Option<u8> {
+pub(super) fn run_helper(words: &[OsString]) -> Option<Exit> {
     match words {
         [_, flag, arguments @ ..] if flag == supervisor::FLAG => Some(supervisor::main(arguments)),
         [_, flag, arguments @ ..] if flag == launcher::FLAG => Some(launcher::main(arguments)),

@@ -4,7 +4,7 @@
 use super::channel::{Channel, Order, Report};
 use super::tree::Tree;
 use super::{GRACE, Limit, SIGNALS, TICK, launcher};
-use crate::cli::exit;
+use crate::cli::Exit;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getppid, kill_process};
 use std::ffi::OsString;
@@ -22,17 +22,17 @@ pub(super) const FLAG: &str = "--supervise-job";
 
 /// Runs this process as a supervisor, with the arguments after [`FLAG`]. The exit code 0 tells `synod` that nothing is
 /// left to kill.
-pub(super) fn main(arguments: &[OsString]) -> u8 {
+pub(super) fn main(arguments: &[OsString]) -> Exit {
     let group = arguments.first().and_then(|group| group.to_str()?.parse().ok());
     match Supervisor::start(group.filter(|group| *group > 0).and_then(Pid::from_raw)) {
         Ok(Some(supervisor)) => supervisor.run(),
         Ok(None) => {}
         Err(error) => {
             print_error(&format!("{FLAG} got no job from `synod lock` or `synod watch`: {error}"));
-            return exit::USAGE;
+            return Exit::Usage;
         }
     }
-    exit::DONE
+    Exit::Done
 }
 
 struct Supervisor {

@@ -5,7 +5,7 @@
 mod owner;
 
 use super::job::Guarded;
-use super::{Global, data, exit};
+use super::{CliResult, Exit, Global, data};
 use clap::Args;
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
@@ -92,11 +92,13 @@ fn parse_keep(text: &str) -> Result<Duration, String> {
     }
 }
 
+released!(pub fn run(global: &Global, args: &LockArgs) => execute);
+
 /// Gets the lock, runs the command, and returns the exit code.
 ///
 /// # Errors
 /// The operating system failed this process, and the command did not run.
-pub fn run(global: &Global, args: &LockArgs) -> io::Result<u8> {
+pub(super) fn execute(global: &Global, args: &LockArgs) -> CliResult {
     let mut client = global.client()?;
     let mut guarded = Guarded::begin()?;
     client.interrupt_by(guarded.signals.flag());
@@ -112,7 +114,7 @@ pub fn run(global: &Global, args: &LockArgs) -> io::Result<u8> {
         (Err(Ok(once)), None) => {
             let owner = owner::of(&mut client, &key_of(args.name.as_bytes()));
             print_error(&format!("{owner}; the command did not run"));
-            if matches!(once, Once::Done) { exit::DONE } else { exit::NO }
+            if matches!(once, Once::Done) { Exit::Done } else { Exit::No }
         }
         (Err(Err(error)), None) => refuse(global, error),
     })
@@ -140,7 +142,7 @@ fn obtain(client: &mut Client, args: &LockArgs, notes: &Notes) -> Result<Once, E
 }
 
 /// Runs the command, releases or keeps the lock, and returns the exit code.
-fn hold(mut lock: Lock, global: &Global, args: &LockArgs, guarded: &mut Guarded) -> io::Result<u8> {
+fn hold(mut lock: Lock, global: &Global, args: &LockArgs, guarded: &mut Guarded) -> io::Result<Exit> {
     let mut command = Command::new(&args.command[0]);
     command
         .args(&args.command[1..])
@@ -148,7 +150,7 @@ fn hold(mut lock: Lock, global: &Global, args: &LockArgs, guarded: &mut Guarded)
         .env("SYNOD_TOKEN", lock.token().to_string())
         .env("SYNOD_OWNER", String::from_utf8_lossy(&lock.value()).as_ref());
     let code = lock.run(|held| guarded.run(&command, held, args.ttl))?;
-    let mut keep = args.keep.filter(|_| code == Some(exit::DONE));
+    let mut keep = args.keep.filter(|_| code == Some(Exit::Done));
     if guarded.was_interrupted && keep.take().is_some() {
         let note = "the command was interrupted, so the lock is not kept and the command may run again";
         guarded.notes.print_error(note);
@@ -158,14 +160,14 @@ fn hold(mut lock: Lock, global: &Global, args: &LockArgs, guarded: &mut Guarded)
         None => (lock.release(), "was not released, and will expire"),
     };
     let Some(code) = code else {
-        return Ok(exit::UNKNOWN);
+        return Ok(Exit::Unknown);
     };
     let notes = &guarded.notes;
     Ok(match ended {
         Ok(true) => code,
         Ok(false) => {
             notes.print_error("the lock was lost before the command ended, so another may have run at the same time");
-            exit::UNKNOWN
+            Exit::Unknown
         }
         Err(error) => {
             notes.print_error(format!("the lock {otherwise}: {error}"));
@@ -175,23 +177,23 @@ fn hold(mut lock: Lock, global: &Global, args: &LockArgs, guarded: &mut Guarded)
 }
 
 /// Reports that the cluster did not give the lock, and returns the exit code. The command has certainly not run.
-fn refuse(global: &Global, error: Error) -> u8 {
+fn refuse(global: &Global, error: Error) -> Exit {
     let end = match error {
         Error::NotDone(failure) => End::NotDone(failure),
         Error::Unknown(failure) => {
             print_error(&format!(
                 "the command did not run, since the cluster does not answer: {failure}. If the lock was created, it expires"
             ));
-            return exit::NOT_DONE;
+            return Exit::NotDone;
         }
         Error::Io(error) => {
             print_error(&error.to_string());
-            return exit::NOT_DONE;
+            return Exit::NotDone;
         }
     };
     data::show::show_failure(global, &end);
     match end.failure().map(|failure| failure.cause) {
-        Some(Cause::Code(Code::BadRequest | Code::TooLarge)) => exit::USAGE,
-        _ => exit::of(&end),
+        Some(Cause::Code(Code::BadRequest | Code::TooLarge)) => Exit::Usage,
+        _ => Exit::of(&end),
     }
 }

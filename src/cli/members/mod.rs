@@ -4,10 +4,9 @@
 
 mod show;
 
-use super::{Global, Output, diagnosis, exit};
+use super::{CliError, CliResult, Exit, Global, Output, diagnosis};
 use crate::cli::data::show::show_failure;
 use clap::{Args, Subcommand};
-use std::io;
 use std::time::{Duration, Instant};
 use synod_client::blocking::{Client, Error};
 use synod_client::{Cause, End, Failure};
@@ -183,23 +182,15 @@ fn member(view: &MembersView, node: NodeId) -> Option<&MemberView> {
     view.members.iter().find(|member| member.node == node)
 }
 
-/// Runs the command and returns the exit code.
-///
-/// # Errors
-/// The operating system failed this process, or the list cannot be written.
-pub fn run(global: &Global, args: &MembersArgs) -> io::Result<u8> {
+released!(pub fn run(global: &Global, args: &MembersArgs) => execute);
+
+pub(super) fn execute(global: &Global, args: &MembersArgs) -> CliResult {
     let action = args.action.as_ref().unwrap_or(&Action::List);
-    let mut op = match action.op().and_then(checked) {
-        Ok(op) => op,
-        Err(reason) => {
-            print_error(&reason);
-            return Ok(exit::USAGE);
-        }
-    };
+    let mut op = action.op().and_then(checked).map_err(CliError::usage)?;
     let mut client = global.client()?;
     let before = match client.members() {
         Ok(view) => view,
-        Err(Error::Io(error)) => return Err(error),
+        Err(Error::Io(error)) => return Err(error.into()),
         Err(Error::NotDone(failure) | Error::Unknown(failure)) => {
             let code = fail(global, End::NotDone(failure));
             diagnosis::note(global);
@@ -228,14 +219,14 @@ fn checked(op: MembersOp) -> Result<MembersOp, String> {
     checked.map(|()| op).map_err(|(_, reason)| reason)
 }
 
-fn list(global: &Global, view: &MembersView) -> io::Result<u8> {
+fn list(global: &Global, view: &MembersView) -> CliResult {
     let found = diagnosis::ask(global)?;
     let text = match global.output {
         Output::Json => escape::json_line(diagnosis::added_to(members_json(view), found.as_ref())),
         Output::Text => show::list(view) + &diagnosis::text(found.as_ref()),
     };
     print(text.as_bytes())?;
-    Ok(if view.leader.is_some() { exit::DONE } else { exit::NO })
+    Ok(if view.leader.is_some() { Exit::Done } else { Exit::No })
 }
 
 fn change(
@@ -244,7 +235,7 @@ fn change(
     before: &MembersView,
     op: &MembersOp,
     limit: Option<Duration>,
-) -> io::Result<u8> {
+) -> CliResult {
     client.interrupt_by(signals::interrupt_flag()?);
     let mut notes = Notes::new();
     let end = match client.change_members(before, op.clone(), limit, |view, reason| notes.show(op, view, reason)) {
@@ -258,21 +249,21 @@ fn change(
                 .as_bytes(),
             );
             show::warnings(op, before, &after).iter().for_each(print_note);
-            return Ok(exit::DONE);
+            return Ok(Exit::Done);
         }
         Err(Error::NotDone(failure)) => End::NotDone(failure),
         Err(Error::Unknown(failure)) => End::Unknown(failure),
         Err(Error::Io(error)) => {
             print_error(&format!("unknown, it may or may not take effect: {error}"));
             print_error(show::AFTER_UNKNOWN);
-            return Ok(if client.is_interrupted() { exit::INTERRUPTED } else { exit::UNKNOWN });
+            return Ok(if client.is_interrupted() { Exit::Interrupted } else { Exit::Unknown });
         }
     };
     Ok(fail(global, end))
 }
 
 /// Reports a request that was not done, or whose outcome is unknown. Returns the exit code.
-fn fail(global: &Global, end: End) -> u8 {
+fn fail(global: &Global, end: End) -> Exit {
     match &end {
         // These details say everything, including the next step.
         End::NotDone(Failure { cause: Cause::Code(Code::Refused | Code::NotSupported), detail, .. })
@@ -290,7 +281,7 @@ fn fail(global: &Global, end: End) -> u8 {
     if matches!(end, End::Unknown(_)) && global.output == Output::Text {
         print_error(show::AFTER_UNKNOWN);
     }
-    exit::of(&end)
+    Exit::of(&end)
 }
 
 /// The lines on standard error while a change is under way.

@@ -6,10 +6,9 @@
 //!
 //! It uses only debug commands that the nodes of an older release also know. They are the ones that get upgraded.
 
-use super::node::{self, Obstacle};
+use super::node::{self, obstacle};
 use crate::cli::diagnosis::disk_reserve;
-use crate::cli::{Global, exit};
-use std::io;
+use crate::cli::{CliError, CliResult, Exit, Global};
 use std::thread;
 use std::time::{Duration, Instant};
 use synod_client::probe::{DebugError, PROBE_TIMEOUT, Survey};
@@ -20,41 +19,42 @@ use synod_paxos::NodeId;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns the exit code.
-pub(super) fn wait(global: &Global, except: &[NodeId], required: &[NodeId]) -> io::Result<u8> {
+pub(super) fn wait(global: &Global, except: &[NodeId], required: &[NodeId]) -> CliResult {
     #[expect(clippy::disallowed_methods, reason = "a tool lives in real time")]
     let began = Instant::now();
     let mut reported = String::new();
     let ready = loop {
         let mut survey = global.survey(PROBE_TIMEOUT)?;
         survey.complete()?;
-        let obstacle = match check(&survey, except, required) {
+        let error = match check(&survey, except, required) {
             Ok(ready) => break ready,
-            Err(obstacle) => obstacle,
+            Err(error) => error,
         };
-        if !obstacle.can_pass() || began.elapsed() >= global.timeout {
-            print_error(&format!("not ready: {}", obstacle.reason));
-            return Ok(obstacle.code);
+        let can_pass = matches!(error.exit(), Exit::No | Exit::Unreachable);
+        if !can_pass || began.elapsed() >= global.timeout {
+            return Err(CliError::new(error.exit(), format!("not ready: {error}")));
         }
-        if obstacle.reason != reported {
-            print_error(&format!("waiting: {}", obstacle.reason));
-            reported = obstacle.reason;
+        let note = format!("waiting: {error}");
+        if note != reported {
+            print_error(&note);
+            reported = note;
         }
         thread::sleep(POLL_INTERVAL);
     };
     let other = if except.is_empty() { "" } else { " other" };
     report(format!("ok: all{other} {ready} are ready\n").as_bytes());
-    Ok(exit::DONE)
+    Ok(Exit::Done)
 }
 
 /// Returns who is ready: all "members", or only all "voters".
-fn check(survey: &Survey, except: &[NodeId], required: &[NodeId]) -> Result<&'static str, Obstacle> {
+fn check(survey: &Survey, except: &[NodeId], required: &[NodeId]) -> CliResult<&'static str> {
     let members = survey.members();
     if members.is_empty() {
         let reasons = [survey.silent_endpoints(), survey.stray_endpoints()].concat();
-        return Err(Obstacle { reason: format!("no member answers: {}", reasons.join("; ")), code: exit::UNREACHABLE });
+        return Err(CliError::new(Exit::Unreachable, format!("no member answers: {}", reasons.join("; "))));
     }
     if let Some(&node) = required.iter().find(|node| !members.contains(node)) {
-        return Err(DebugError::NoSuchNode { node, members }.into());
+        return Err(obstacle(DebugError::NoSuchNode { node, members }));
     }
     let mut ready = "members";
     for &node in members.iter().filter(|node| !except.contains(node) || required.contains(node)) {
@@ -67,25 +67,25 @@ fn check(survey: &Survey, except: &[NodeId], required: &[NodeId]) -> Result<&'st
             Some(Ok(Some(reason))) => {
                 let reason =
                     format!("node {0}: {reason}; it does not vote, so you may go on with --except {0}", node.0);
-                return Err(Obstacle { reason, code: exit::NO });
+                return Err(CliError::new(Exit::No, reason));
             }
             Some(Err(_)) | None => ready = "voters",
         }
     }
     // With a mistyped id, the caller would go on to restart some other node.
     match except.iter().find(|node| !members.contains(node)) {
-        Some(&node) => Err(DebugError::NoSuchNode { node, members }.into()),
+        Some(&node) => Err(obstacle(DebugError::NoSuchNode { node, members })),
         None if except.is_empty() => Ok(ready),
         None => check_space(survey, except).map(|()| ready),
     }
 }
 
 /// A node with a full disk is ready, but does not count towards the majority that a write needs.
-fn check_space(survey: &Survey, except: &[NodeId]) -> Result<(), Obstacle> {
+fn check_space(survey: &Survey, except: &[NodeId]) -> CliResult<()> {
     let members = survey.members();
     let remaining = members.iter().filter(|node| !except.contains(node) && !survey.learners().contains(node));
     let remaining = remaining.map(|node| Report::of(survey, *node));
-    let mut remaining = remaining.collect::<Result<Vec<_>, _>>()?;
+    let mut remaining = remaining.collect::<Result<Vec<_>, _>>().map_err(obstacle)?;
     let voters = remaining.first().and_then(|report| report.status.voters.as_ref());
     let voters = voters.map_or(members, |ids| ids.iter().copied().map(NodeId).collect()); // before 0.3.0, all members vote
     remaining.retain(|report| voters.contains(&report.node));
@@ -104,14 +104,14 @@ fn check_space(survey: &Survey, except: &[NodeId]) -> Result<(), Obstacle> {
     let leaving = voters.iter().filter(|node| except.contains(node));
     let have_writes_stopped = with_space + leaving.filter(has_space).count() < quorum;
     match remaining.iter().find(|report| report.is_full) {
-        Some(full) if !have_writes_stopped => Err(Obstacle {
-            reason: format!(
+        Some(full) if !have_writes_stopped => Err(CliError::new(
+            Exit::No,
+            format!(
                 "node {}: its free disk space is below --disk-reserve, so the restart would stop all writes; free space \
                  there first",
                 full.node.0
             ),
-            code: exit::NO,
-        }),
+        )),
         _ => Ok(()),
     }
 }

@@ -1,6 +1,6 @@
 //! Asks a node for `/readyz` or `/livez`, which need no certificate and no user.
 
-use crate::cli::{Global, exit};
+use crate::cli::{CliError, CliResult, Exit, Global};
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use synod_command::console::{print_error, report};
 const RESPONSE_BYTES_MAX: u64 = 16 << 10;
 
 /// Asks the default debug port of the node with this client address. Returns the exit code if a node answers there.
-pub(super) fn check_debug_port(global: &Global, endpoint: &str, path: &str) -> Option<u8> {
+pub(super) fn check_debug_port(global: &Global, endpoint: &str, path: &str) -> Option<Exit> {
     let mut address = endpoint.to_socket_addrs().ok()?.next()?;
     address.set_port(address.port().checked_add(DEBUG_PORT_OFFSET)?);
     // The default debug port listens only on loopback, whichever address of this machine the node has.
@@ -19,35 +19,28 @@ pub(super) fn check_debug_port(global: &Global, endpoint: &str, path: &str) -> O
         address.set_ip(Ipv4Addr::LOCALHOST.into());
     }
     print_error(&format!("asking the debug port {address} instead"));
-    Some(check(global, &address.to_string(), path)).filter(|code| matches!(*code, exit::DONE | exit::NO))
+    let code = check(global, &address.to_string(), path).unwrap_or_else(CliError::report);
+    Some(code).filter(|code| matches!(*code, Exit::Done | Exit::No))
 }
 
 /// Returns the exit code.
-pub(super) fn check(global: &Global, address: &str, path: &str) -> u8 {
-    let stream = match connect(address, global.timeout) {
-        Ok(stream) => stream,
-        Err(error) => {
-            print_error(&format!("{address}: {error}"));
-            return exit::UNREACHABLE;
-        }
-    };
+pub(super) fn check(global: &Global, address: &str, path: &str) -> CliResult {
+    let stream = connect(address, global.timeout)
+        .map_err(|error| CliError::new(Exit::Unreachable, format!("{address}: {error}")))?;
     let mut response = Vec::new();
     let ended = request(stream, path, global.timeout, &mut response);
     match (parse(&String::from_utf8_lossy(&response)), ended) {
         (Some((code, reason)), _) => {
             report(format!("{reason}\n").as_bytes());
-            code
+            Ok(code)
         }
         (None, Err(error)) if error.kind() == io::ErrorKind::WouldBlock => {
-            print_error(&format!("{address} did not answer within {:?}", global.timeout));
-            exit::UNREACHABLE
+            Err(CliError::new(Exit::Unreachable, format!("{address} did not answer within {:?}", global.timeout)))
         }
-        (None, _) => {
-            print_error(&format!(
-                "{address} does not serve {path}: give a node's --http-listen address or its debug port"
-            ));
-            exit::PROTOCOL
-        }
+        (None, _) => Err(CliError::new(
+            Exit::Protocol,
+            format!("{address} does not serve {path}: give a node's --http-listen address or its debug port"),
+        )),
     }
 }
 
@@ -74,12 +67,12 @@ fn request(mut stream: TcpStream, path: &str, timeout: Duration, response: &mut 
 }
 
 /// The exit code and the reason. `None`: this is not a node's response.
-fn parse(response: &str) -> Option<(u8, String)> {
+fn parse(response: &str) -> Option<(Exit, String)> {
     let (head, body) = response.split_once("\r\n\r\n")?;
     let reason = body.lines().next()?.replace(char::is_control, " ");
     match head.strip_prefix("HTTP/")?.split(' ').nth(1)? {
-        "200" if reason.starts_with("ok: ") => Some((exit::DONE, reason)),
-        "503" => Some((exit::NO, format!("not ready: {reason}"))),
+        "200" if reason.starts_with("ok: ") => Some((Exit::Done, reason)),
+        "503" => Some((Exit::No, format!("not ready: {reason}"))),
         _ => None,
     }
 }
@@ -91,8 +84,8 @@ mod tests {
     #[test]
     fn only_a_nodes_response_counts_as_ready() {
         let code = |response: &str| parse(response).map(|(code, _)| code);
-        assert_eq!(code("HTTP/1.1 200 OK\r\n\r\nok: it leads\n"), Some(exit::DONE));
-        assert_eq!(code("HTTP/1.1 503 Unavailable\r\n\r\nno leader\n"), Some(exit::NO));
+        assert_eq!(code("HTTP/1.1 200 OK\r\n\r\nok: it leads\n"), Some(Exit::Done));
+        assert_eq!(code("HTTP/1.1 503 Unavailable\r\n\r\nno leader\n"), Some(Exit::No));
         for other in ["", "HTTP/1.1 200 OK\r\n\r\n<html>", "HTTP/1.1 404 Not Found\r\n\r\nok: x"] {
             assert_eq!(code(other), None, "{other:?}");
         }

@@ -6,10 +6,9 @@ mod http;
 mod node;
 
 use super::global::parse_endpoint;
-use super::{Global, exit};
+use super::{CliError, CliResult, Global};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
-use synod_command::console::print_error;
 use synod_node::environment;
 use synod_paxos::NodeId;
 
@@ -53,17 +52,17 @@ impl ReadyArgs {
 
 /// Runs the command and returns the exit code.
 pub fn run(global: &Global, args: &ReadyArgs) -> u8 {
+    execute(global, args).unwrap_or_else(CliError::report).code()
+}
+
+pub(super) fn execute(global: &Global, args: &ReadyArgs) -> CliResult {
     let nodes = |ids: &[u16]| Vec::from_iter(ids.iter().copied().map(NodeId));
     let (property, path) = if args.live { ("alive", "/livez") } else { ("ready", "/readyz") };
-    let checked = if args.all {
+    if args.all {
         all::wait(global, &nodes(&args.except), &nodes(&args.require))
     } else if args.asks_endpoints {
         node::check_endpoints(global, property, path)
     } else {
-        Ok(http::check(global, &args.address, path))
-    };
-    checked.unwrap_or_else(|error| {
-        print_error(&error.to_string());
-        exit::of_error(&error)
-    })
+        http::check(global, &args.address, path)
+    }
 }

@@ -1,9 +1,8 @@
 //! Asks a node for its readiness through its client port, as `synod ready --endpoints` and `--all` do.
 
 use super::http;
-use crate::cli::{Global, exit};
+use crate::cli::{CliError, CliResult, Exit, Global};
 use serde_json::Value;
-use std::io;
 use synod_client::probe::{DebugError, DebugPort, ReplyEnd, Survey};
 use synod_command::console::{print_error, report};
 use synod_paxos::NodeId;
@@ -11,36 +10,21 @@ use synod_paxos::NodeId;
 /// The checks of `ready`, the most telling first.
 const CHECKS: [&str; 4] = ["alive", "has_joined", "has_quorum", "can_write"];
 
-/// Why a check fails.
-pub(super) struct Obstacle {
-    pub(super) reason: String,
-    /// The exit code if it stays.
-    pub(super) code: u8,
-}
-
-impl Obstacle {
-    pub(super) fn can_pass(&self) -> bool {
-        matches!(self.code, exit::NO | exit::UNREACHABLE)
-    }
-}
-
-impl From<DebugError> for Obstacle {
-    fn from(error: DebugError) -> Obstacle {
-        let code = match error {
-            DebugError::NoEndpoint(_) => exit::UNREACHABLE,
-            DebugError::NoSuchNode { .. } => exit::USAGE,
-            _ if error.is_refusal() => exit::NOT_DONE,
-            _ => exit::NO,
-        };
-        let reason = error.to_string();
-        Obstacle { reason, code }
-    }
+/// Why a node cannot be checked, with the exit code if that stays so.
+pub(super) fn obstacle(error: DebugError) -> CliError {
+    let exit = match error {
+        DebugError::NoEndpoint(_) => Exit::Unreachable,
+        DebugError::NoSuchNode { .. } => Exit::Usage,
+        _ if error.is_refusal() => Exit::NotDone,
+        _ => Exit::No,
+    };
+    CliError::new(exit, error)
 }
 
 /// Succeeds if `property`, which is `ready` or `alive`, holds for a node at the endpoints. Like any command, it needs only
 /// one of them. `path` asks the same over HTTP. Returns the exit code.
-pub(super) fn check_endpoints(global: &Global, property: &str, path: &str) -> io::Result<u8> {
-    let mut code = exit::UNREACHABLE;
+pub(super) fn check_endpoints(global: &Global, property: &str, path: &str) -> CliResult {
+    let mut code = Exit::Unreachable;
     for endpoint in &global.endpoints {
         let mut survey = Survey::begin(std::slice::from_ref(endpoint), global.timeout, global.security()?)?;
         let nodes = survey.first_nodes();
@@ -48,31 +32,31 @@ pub(super) fn check_endpoints(global: &Global, property: &str, path: &str) -> io
             print_error(&[survey.silent_endpoints(), survey.stray_endpoints()].concat().join("; "));
         }
         for node in nodes {
-            let Err(obstacle) = check(&survey, node, property) else {
+            let Err(error) = check(&survey, node, property) else {
                 report(format!("ok: node {} is {property}\n", node.0).as_bytes());
-                return Ok(exit::DONE);
+                return Ok(Exit::Done);
             };
-            code = obstacle.code;
-            if code == exit::NOT_DONE {
-                print_error(&obstacle.reason);
+            code = error.exit();
+            if code == Exit::NotDone {
+                print_error(&error.to_string());
                 code = http::check_debug_port(global, endpoint, path).unwrap_or(code);
             } else {
-                print_error(&format!("not {property}: {}", obstacle.reason));
+                print_error(&format!("not {property}: {error}"));
             }
-            if code == exit::DONE {
+            if code == Exit::Done {
                 return Ok(code);
             }
         }
     }
-    if code == exit::NOT_DONE {
+    if code == Exit::NotDone {
         print_error("`synod ready HOST:PORT` with the node's --http-listen address needs no certificate and no user");
     }
     Ok(code)
 }
 
-pub(super) fn check(survey: &Survey, node: NodeId, property: &str) -> Result<(), Obstacle> {
-    match why_not(property, survey.open(node)?)? {
-        Some(reason) => Err(Obstacle { reason: format!("node {}: {reason}", node.0), code: exit::NO }),
+pub(super) fn check(survey: &Survey, node: NodeId, property: &str) -> CliResult<()> {
+    match survey.open(node).and_then(|port| why_not(property, port)).map_err(obstacle)? {
+        Some(reason) => Err(CliError::new(Exit::No, format!("node {}: {reason}", node.0))),
         None => Ok(()),
     }
 }

@@ -18,7 +18,7 @@ pub use super::args::ShellArgs;
 
 use super::args::{self, Cli, Command};
 use super::inherit::{self, Report};
-use super::{Global, Output, data, exit};
+use super::{CliError, CliResult, Exit, Global, Output, data};
 use bytes::Bytes;
 use statement::{ReadError, Source, Statement};
 use std::ffi::OsString;
@@ -66,35 +66,36 @@ struct Shell<'a> {
 #[derive(Clone, Copy, Debug)]
 enum Ran {
     /// The exit code of its command.
-    Ended(u8),
+    Ended(Exit),
     /// It was refused, and the lines that follow may belong to it.
     Unclear,
     /// The end of the shell.
     Exit,
 }
 
+released!(pub fn run(global: &Global, args: &ShellArgs) => execute);
+
 /// Runs lines until the end of the input.
 ///
 /// # Errors
 /// The terminal or standard input cannot be read.
-pub fn run(global: &Global, args: &ShellArgs) -> io::Result<u8> {
+pub(super) fn execute(global: &Global, args: &ShellArgs) -> CliResult {
     if io::stdin().is_terminal() {
         return prompt::run(global, args.history.as_deref());
     }
     let lines = stream::utf8(io::stdin().lock()).map(Lines::new);
     match lines.and_then(|mut lines| run_script(&mut Shell::new(global, None), &mut lines)) {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-            print_error(&format!("{error}; the rest of the script was not run"));
-            Ok(exit::USAGE)
+            Err(CliError::usage(format!("{error}; the rest of the script was not run")))
         }
-        ended => ended,
+        ended => Ok(ended?),
     }
 }
 
 /// Runs the lines of a script. Returns the exit code of the last command that failed.
-fn run_script(shell: &mut Shell<'_>, source: &mut dyn Source) -> io::Result<u8> {
+fn run_script(shell: &mut Shell<'_>, source: &mut dyn Source) -> io::Result<Exit> {
     let invalid = |line, why: &str| io::Error::new(io::ErrorKind::InvalidData, format!("line {line}: {why}"));
-    let mut last_failure = exit::DONE;
+    let mut last_failure = Exit::Done;
     loop {
         let mut statement = Statement::default();
         let ran = match statement.read(source) {
@@ -106,12 +107,12 @@ fn run_script(shell: &mut Shell<'_>, source: &mut dyn Source) -> io::Result<u8> 
         match ran {
             Ran::Exit => return Ok(last_failure),
             Ran::Unclear => return Err(invalid(statement.line, "the next lines may belong to this command")),
-            Ran::Ended(exit::DONE) => {}
-            Ran::Ended(code) => {
-                if code != exit::NO {
-                    print_error(&format!("line {} ended with exit code {code}", statement.line));
+            Ran::Ended(Exit::Done) => {}
+            Ran::Ended(exit) => {
+                if exit != Exit::No {
+                    print_error(&format!("line {} ended with exit code {}", statement.line, exit.code()));
                 }
-                last_failure = code;
+                last_failure = exit;
             }
         }
     }
@@ -130,24 +131,23 @@ impl Shell<'_> {
             tokens => tokens,
         };
         let ran = match &arguments(tokens)[..] {
-            [] => Ok(Ran::Ended(exit::DONE)),
+            [] => Ok(Ran::Ended(Exit::Done)),
             [word] if word == "exit" || word == "quit" => Ok(Ran::Exit),
-            [word] if word == "help" || word == "?" => print(help().as_bytes()).map(|()| Ran::Ended(exit::DONE)),
+            [word] if word == "help" || word == "?" => {
+                print(help().as_bytes()).map(|()| Ran::Ended(Exit::Done)).map_err(CliError::Io)
+            }
             words => {
                 let line = [vec!["synod".into()], flags(self.global), words.to_vec()].concat();
                 match parse(tokens, &line) {
                     Ok(cli) => self.run_command(&cli, &line, statement.input.clone(), source),
-                    Err(exit::USAGE) if statement.input.is_none() && may_continue(words) => Ok(Ran::Unclear),
+                    Err(Exit::Usage) if statement.input.is_none() && may_continue(words) => Ok(Ran::Unclear),
                     Err(code) => Ok(Ran::Ended(code)),
                 }
             }
         };
-        ran.unwrap_or_else(|error| {
-            if error.kind() == io::ErrorKind::Interrupted {
-                return Ran::Ended(exit::INTERRUPTED);
-            }
-            print_error(&error.to_string());
-            Ran::Ended(exit::of_error(&error))
+        ran.unwrap_or_else(|error| match error {
+            CliError::Io(error) if error.kind() == io::ErrorKind::Interrupted => Ran::Ended(Exit::Interrupted),
+            error => Ran::Ended(error.report()),
         })
     }
 
@@ -158,7 +158,7 @@ impl Shell<'_> {
         line: &[OsString],
         input: Option<Vec<u8>>,
         source: &mut dyn Source,
-    ) -> io::Result<Ran> {
+    ) -> CliResult<Ran> {
         let input = match (reads_stdin(cli, line), input) {
             (true, None) if self.interrupt.is_none() => {
                 print_error(
@@ -175,10 +175,9 @@ impl Shell<'_> {
                 input => Some(input?),
             },
             (false, Some(_)) => {
-                print_error(
+                return Err(CliError::usage(
                     "the lines after << are standard input, which only a command with `-` reads; nothing was done",
-                );
-                return Ok(Ran::Ended(exit::USAGE));
+                ));
             }
             (_, input) => input,
         };
@@ -220,10 +219,9 @@ impl Shell<'_> {
     /// Runs a command as a process. Without `input`, it can read standard input only at a terminal.
     ///
     /// It stays with the cluster of `shared`, or else finds it.
-    fn run_process(&self, words: &[OsString], input: Option<Vec<u8>>, shared: Option<&Security>) -> io::Result<u8> {
+    fn run_process(&self, words: &[OsString], input: Option<Vec<u8>>, shared: Option<&Security>) -> CliResult {
         if words.iter().any(|word| word.as_encoded_bytes().contains(&0)) {
-            print_error("this command does not accept an argument with a zero byte");
-            return Ok(exit::USAGE);
+            return Err(CliError::usage("this command does not accept an argument with a zero byte"));
         }
         let stdin = match (&input, &self.interrupt) {
             (Some(_), _) => Stdio::piped(),
@@ -247,7 +245,7 @@ impl Shell<'_> {
         if let Some((unbound, cluster)) = unbound.zip(report.and_then(Report::cluster)) {
             unbound.share_cluster(cluster);
         }
-        Ok(exit::of_process(status))
+        Ok(Exit::of_process(status))
     }
 
     /// Whether Ctrl-C was pressed since the last call.
@@ -257,11 +255,8 @@ impl Shell<'_> {
 }
 
 /// Parses the command line of a statement with these words. Prints an error, or help, and returns its exit code.
-fn parse(tokens: &[Token], line: &[OsString]) -> Result<Cli, u8> {
-    let refuse = |why: String| {
-        print_error(&why);
-        exit::USAGE
-    };
+fn parse(tokens: &[Token], line: &[OsString]) -> Result<Cli, Exit> {
+    let refuse = |why: String| CliError::usage(why).report();
     let first = String::from_utf8_lossy(&tokens[0].bytes);
     if first.starts_with('-') && !["-h", "--help", "-V", "--version"].contains(&&*first) {
         return Err(refuse(format!("a line begins with a command, and flags such as {first} follow it")));
@@ -271,7 +266,7 @@ fn parse(tokens: &[Token], line: &[OsString]) -> Result<Cli, u8> {
     let parsed = args::parse(line).and_then(|cli| args::check_flags(&cli, &arguments(tokens)).map(|()| cli));
     let mut cli = parsed.map_err(|error| {
         let _ = error.print(); // the reader is gone
-        u8::try_from(error.exit_code()).unwrap_or(exit::USAGE)
+        u8::try_from(error.exit_code()).map_or(Exit::Usage, Exit::from)
     })?;
     if NOT_HERE.contains(&&*first) {
         return Err(refuse(format!("`synod {first}` cannot run in this shell; run it in a separate terminal")));

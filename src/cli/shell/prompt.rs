@@ -3,7 +3,7 @@
 use super::complete::Completion;
 use super::statement::{ReadError, Source, Statement};
 use super::{Ran, Shell};
-use crate::cli::{Global, exit};
+use crate::cli::{CliResult, Exit, Global};
 use rustix::termios::{QueueSelector, tcflush};
 use rustyline::error::ReadlineError;
 use rustyline::history::DefaultHistory;
@@ -25,7 +25,7 @@ const HISTORY_LINES_MAX: usize = 1_000;
 type LineEditor = Editor<Completion, DefaultHistory>;
 
 /// Reads and runs lines until Ctrl-D or `exit`.
-pub(super) fn run(global: &Global, history: Option<&OsStr>) -> io::Result<u8> {
+pub(super) fn run(global: &Global, history: Option<&OsStr>) -> CliResult {
     let mut shell = Shell::new(global, Some(signals::interrupts()?));
     let config = Config::builder()
         .completion_type(CompletionType::List)
@@ -47,7 +47,7 @@ pub(super) fn run(global: &Global, history: Option<&OsStr>) -> io::Result<u8> {
             Ok(true) => shell.run(&statement, &mut terminal),
             Ok(false) => Ran::Exit,
             Err(ReadError::Io(error)) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(ReadError::Io(error)) => return Err(error),
+            Err(ReadError::Io(error)) => return Err(error.into()),
             Err(ReadError::Syntax { why, .. }) => {
                 print_error(&why);
                 Ran::Unclear
@@ -58,9 +58,9 @@ pub(super) fn run(global: &Global, history: Option<&OsStr>) -> io::Result<u8> {
             terminal.drop_pending()?;
         }
         match ran {
-            Ran::Exit => return Ok(exit::DONE),
+            Ran::Exit => return Ok(Exit::Done),
             Ran::Unclear => terminal.drop_pending()?,
-            Ran::Ended(exit::NO) => print_note("(exit code 1: the answer is no)"),
+            Ran::Ended(Exit::No) => print_note("(exit code 1: the answer is no)"),
             Ran::Ended(_) => {}
         }
     }

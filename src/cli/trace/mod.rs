@@ -14,16 +14,15 @@ mod tests;
 mod text;
 
 use super::reports::{ReportsFrom, note_missing};
-use super::{Global, Output, exit};
+use super::{CliError, CliResult, Exit, Global, Output};
 use clap::Args;
 use scene::{Scene, time};
 use std::ffi::OsString;
 use std::fs;
-use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use synod_command::console::{print, print_error, print_note};
+use synod_command::console::{print, print_note};
 use synod_command::render::quote;
 use synod_command::text::escape;
 use synod_gateway::trace::Trace;
@@ -62,15 +61,10 @@ pub struct TraceArgs {
     pub reports: ReportsFrom,
 }
 
-/// Runs the command and returns the exit code.
-pub fn run(global: &Global, args: &TraceArgs) -> io::Result<u8> {
-    let trace = match args.reports.trace(global) {
-        Ok(trace) => trace,
-        Err((words, code)) => {
-            print_error(&words);
-            return Ok(code);
-        }
-    };
+released!(pub fn run(global: &Global, args: &TraceArgs) => execute);
+
+pub(super) fn execute(global: &Global, args: &TraceArgs) -> CliResult {
+    let trace = args.reports.trace(global)?;
     let (part, hidden) = match &args.key {
         None => {
             let span_us = Micros::try_from(args.last.as_micros()).unwrap_or(Micros::MAX);
@@ -81,14 +75,16 @@ pub fn run(global: &Global, args: &TraceArgs) -> io::Result<u8> {
             None => {
                 note_missing(&trace);
                 let key = quote(key.as_bytes());
-                print_error(&format!("the nodes remember no request for {key}; `synod explain` says how far back"));
-                return Ok(exit::NO);
+                return Err(CliError::new(
+                    Exit::No,
+                    format!("the nodes remember no request for {key}; `synod explain` says how far back"),
+                ));
             }
         },
     };
     if global.output == Output::Json {
         print(escape::json_line(part.to_json()).as_bytes())?;
-        return Ok(exit::DONE);
+        return Ok(Exit::Done);
     }
     let mut scene = Scene::of(&part);
     if args.svg.is_some() || args.mermaid {
@@ -113,7 +109,7 @@ pub fn run(global: &Global, args: &TraceArgs) -> io::Result<u8> {
             print(format!("{}\n", lines.join("\n")).as_bytes())?;
         }
     }
-    Ok(exit::DONE)
+    Ok(Exit::Done)
 }
 
 fn title(args: &TraceArgs) -> String {
@@ -123,14 +119,13 @@ fn title(args: &TraceArgs) -> String {
     }
 }
 
-fn write_picture(file: &Path, picture: &str) -> io::Result<u8> {
+fn write_picture(file: &Path, picture: &str) -> CliResult {
     if file == Path::new("-") {
         print(picture.as_bytes())?;
     } else if let Err(error) = fs::write(file, picture) {
-        print_error(&format!("{}: {error}", file.display()));
-        return Ok(exit::NOT_DONE);
+        return Err(CliError::not_done(format!("{}: {error}", file.display())));
     }
-    Ok(exit::DONE)
+    Ok(Exit::Done)
 }
 
 /// What the reader must know of the trace: its reach, the error of its clocks, and what is missing.

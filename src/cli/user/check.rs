@@ -2,7 +2,7 @@
 //!
 //! A member that does not answer fails the check, even a read replica: it would return with the users of its old file.
 
-use crate::cli::{Global, Output, exit};
+use crate::cli::{CliError, CliResult, Exit, Global, Output, exit};
 use serde_json::json;
 use std::fs::File;
 use std::io::{self, Read};
@@ -10,7 +10,7 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 use synod_client::probe::{NodeStatus, PROBE_TIMEOUT};
-use synod_command::console::{print, print_error};
+use synod_command::console::print;
 use synod_command::text::{self, escape};
 use synod_node::users_file::{self, FILE_BYTES_MAX};
 use synod_paxos::NodeId;
@@ -71,7 +71,7 @@ impl State {
 }
 
 /// Runs the command and returns the exit code.
-pub(super) fn run(global: &Global, path: &Path) -> io::Result<u8> {
+pub(super) fn run(global: &Global, path: &Path) -> CliResult {
     let bytes = read(path).map_err(|error| io::Error::other(format!("{}: {error}", text::name(path))))?;
     let (_, hash) = users_file::parse(path, bytes).map_err(io::Error::other)?;
     let patience = if global.has_timeout_flag { global.timeout } else { global.timeout.max(RELOAD_WAIT) };
@@ -89,8 +89,10 @@ pub(super) fn run(global: &Global, path: &Path) -> io::Result<u8> {
         if may_change && began.elapsed() < patience {
             thread::sleep(POLL_INTERVAL);
         } else if states.is_empty() {
-            print_error(&format!("no member answers: {}; {}", reasons.join("; "), exit::CHECK_ENDPOINTS));
-            return Ok(exit::UNREACHABLE);
+            return Err(CliError::new(
+                Exit::Unreachable,
+                format!("no member answers: {}; {}", reasons.join("; "), exit::CHECK_ENDPOINTS),
+            ));
         } else {
             return show(global.output, &states);
         }
@@ -114,7 +116,7 @@ fn state_of_member(node: NodeId, statuses: &[NodeStatus], hash: u64) -> State {
     worst.unwrap_or_else(|| State::Unknown("its address is not known".into()))
 }
 
-fn show(output: Output, states: &[(NodeId, State)]) -> io::Result<u8> {
+fn show(output: Output, states: &[(NodeId, State)]) -> CliResult {
     let is_confirmed = states.iter().all(|(_, state)| *state == State::Same);
     let text = match output {
         Output::Json => {
@@ -126,8 +128,7 @@ fn show(output: Output, states: &[(NodeId, State)]) -> io::Result<u8> {
     };
     print(text.as_bytes())?;
     if is_confirmed {
-        return Ok(exit::DONE);
+        return Ok(Exit::Done);
     }
-    print_error("not confirmed: a user or secret that you have removed may still have access");
-    Ok(exit::NO)
+    Err(CliError::new(Exit::No, "not confirmed: a user or secret that you have removed may still have access"))
 }

@@ -1,6 +1,6 @@
 //! Reads, locks and replaces the users file for `synod user`.
 
-use crate::cli::exit;
+use crate::cli::{CliError, CliResult};
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::Path;
@@ -17,38 +17,23 @@ const NEW_FILE_MODE: u32 = 0o644;
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 const LOCK_PAUSE: Duration = Duration::from_millis(10);
 
-/// Why nothing was changed.
-pub(super) struct Failure {
-    pub(super) words: String,
-    pub(super) code: u8,
-}
-
-/// The file cannot be read or written.
-pub(super) fn failed(words: impl Into<String>) -> Failure {
-    Failure { words: words.into(), code: exit::NOT_DONE }
-}
-
-/// What was asked for makes no sense.
-pub(super) fn wrong(words: impl Into<String>) -> Failure {
-    Failure { words: words.into(), code: exit::USAGE }
-}
-
 /// The text of the file, and the users in it.
-pub(super) fn read(path: &Path) -> Result<(String, Users), Failure> {
-    let text = text::read(path, FILE_BYTES_MAX).map_err(|error| failed(error.to_string()))?;
+pub(super) fn read(path: &Path) -> CliResult<(String, Users)> {
+    let text = text::read(path, FILE_BYTES_MAX).map_err(CliError::not_done)?;
     let users = text.parse::<Users>();
-    let users = users.map_err(|error| failed(format!("{}: {error}", text::name(path))))?;
+    let users = users.map_err(|error| CliError::not_done(format!("{}: {error}", text::name(path))))?;
     Ok((text, users))
 }
 
 /// Keeps other commands from changing the file until the result is dropped. The lock is on the directory, because each
 /// change replaces the file, and the first one creates it.
-pub(super) fn lock(path: &Path) -> Result<File, Failure> {
+pub(super) fn lock(path: &Path) -> CliResult<File> {
     if path == Path::new("-") {
-        return Err(wrong("standard input cannot be changed: give --users a file"));
+        return Err(CliError::usage("standard input cannot be changed: give --users a file"));
     }
     let directory = directory_of(path);
-    let cannot_lock = |why: String| failed(format!("cannot lock the directory {}: {why}", directory.display()));
+    let cannot_lock =
+        |why: String| CliError::not_done(format!("cannot lock the directory {}: {why}", directory.display()));
     let lock = File::open(&directory).map_err(|error| cannot_lock(error.to_string()))?;
     for _ in 0..LOCK_TIMEOUT.as_millis() / LOCK_PAUSE.as_millis() {
         match lock.try_lock() {
@@ -60,13 +45,13 @@ pub(super) fn lock(path: &Path) -> Result<File, Failure> {
     Err(cannot_lock(format!("another process has held its lock for {LOCK_TIMEOUT:?}; nothing was changed")))
 }
 
-pub(super) fn prepare(path: &Path, text: &str) -> Result<Replacement, Failure> {
+pub(super) fn prepare(path: &Path, text: &str) -> CliResult<Replacement> {
     // A prefix with a line break cannot be written on one line.
-    text.parse::<Users>().map_err(|error| wrong(format!("nodes would refuse the changed file: {error}")))?;
+    text.parse::<Users>().map_err(|error| CliError::usage(format!("nodes would refuse the changed file: {error}")))?;
     Replacement::prepare(path, text.as_bytes(), NEW_FILE_MODE).map_err(|error| unwritable(path, &error))
 }
 
-pub(super) fn commit(path: &Path, replacement: Replacement) -> Result<(), Failure> {
+pub(super) fn commit(path: &Path, replacement: Replacement) -> CliResult<()> {
     replacement.commit().map_err(|error| unwritable(path, &error))?;
     if let Ok(Err(why)) = fs::metadata(path).map(|status| check_mode(path, &status)) {
         print_error(&format!("nodes refuse {}: {why}", path.display()));
@@ -74,6 +59,6 @@ pub(super) fn commit(path: &Path, replacement: Replacement) -> Result<(), Failur
     Ok(())
 }
 
-fn unwritable(path: &Path, error: &io::Error) -> Failure {
-    failed(format!("{} cannot be written: {error}", path.display()))
+fn unwritable(path: &Path, error: &io::Error) -> CliError {
+    CliError::not_done(format!("{} cannot be written: {error}", path.display()))
 }

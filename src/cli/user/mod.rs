@@ -4,13 +4,13 @@ mod check;
 mod file;
 
 use super::global::cluster_flags;
-use super::{Global, Output, exit};
+use super::{CliError, CliResult, Exit, Global, Output};
 use clap::{Args, Subcommand};
-use file::{Failure, commit, failed, lock, prepare, read, wrong};
+use file::{commit, lock, prepare, read};
 use serde_json::json;
 use std::io;
 use std::path::{Path, PathBuf};
-use synod_command::console::{print, print_all, print_error, print_note, report};
+use synod_command::console::{print, print_all, print_note, report};
 use synod_command::text::{self, TextError, TextFault, escape};
 use synod_gateway::access::{Grant, SecretHash, User, UserLine, Users, edit};
 use synod_node::environment;
@@ -115,11 +115,9 @@ const SECRET_HELP: &str = "\
 The secret is printed to standard output and is not stored. `synod` reads it from
 SYNOD_SECRET, or from the file that SYNOD_SECRET_FILE names.";
 
-/// Runs the command and returns the exit code.
-///
-/// # Errors
-/// The file to list or check cannot be read, standard output cannot be written, or the system gives no random numbers.
-pub fn run(global: &Global, args: &UserArgs) -> io::Result<u8> {
+released!(pub fn run(global: &Global, args: &UserArgs) => execute);
+
+pub(super) fn execute(global: &Global, args: &UserArgs) -> CliResult {
     let (file, changed) = match &args.command {
         UserCommand::Add { name, rights, no_secret, file } => {
             let secret = (!no_secret).then(random_secret).transpose()?;
@@ -136,14 +134,12 @@ pub fn run(global: &Global, args: &UserArgs) -> io::Result<u8> {
         UserCommand::DropSecret { name, newer, file } => (file, drop_secret(&file.path, name, *newer)),
         UserCommand::Check { file } => return check::run(global, &file.path),
         UserCommand::List { file } => {
-            let (_, users) = read(&file.path).map_err(|failure| io::Error::other(failure.words))?;
-            return list(global.output, &users).map(|()| exit::DONE);
+            let (_, users) = read(&file.path).map_err(|error| io::Error::other(error.to_string()))?;
+            list(global.output, &users)?;
+            return Ok(Exit::Done);
         }
     };
-    if let Err(Failure { words, code }) = changed {
-        print_error(&words);
-        return Ok(code);
-    }
+    changed?;
     let path = file.path.to_string_lossy();
     let mut flags = cluster_flags(global);
     flags.push(format!("--users {}", shlex::try_quote(&path).unwrap_or_default()));
@@ -151,7 +147,7 @@ pub fn run(global: &Global, args: &UserArgs) -> io::Result<u8> {
         "copy the file to every node, and confirm that with: synod user check {}",
         flags.join(" ")
     ));
-    Ok(exit::DONE)
+    Ok(Exit::Done)
 }
 
 fn random_secret() -> io::Result<Secret> {
@@ -167,8 +163,8 @@ fn add(
     secret: Option<&Secret>,
     rights: &[Grant],
     show: impl FnOnce(&Secret) -> io::Result<()>,
-) -> Result<(), Failure> {
-    let user = User::new(name.to_owned(), secret.map(SecretHash::of), rights.to_vec()).map_err(wrong)?;
+) -> CliResult<()> {
+    let user = User::new(name.to_owned(), secret.map(SecretHash::of), rights.to_vec()).map_err(CliError::usage)?;
     let _lock = lock(path)?;
     let text = match text::read(path, FILE_BYTES_MAX) {
         Ok(text) if text.trim().is_empty() => text,
@@ -177,41 +173,41 @@ fn add(
             if users.iter().any(|user| user.name == name) {
                 let words =
                     format!("{name} is already in {}: use `synod user set-rights` or `add-secret`", path.display());
-                return Err(wrong(words));
+                return Err(CliError::usage(words));
             }
             text
         }
         Err(TextError { cause: TextFault::Io(error), .. }) if error.kind() == io::ErrorKind::NotFound => String::new(),
-        Err(error) => return Err(failed(error.to_string())),
+        Err(error) => return Err(CliError::not_done(error)),
     };
     let replacement = prepare(path, &edit::with_user(&text, &user))?;
     secret.map_or(Ok(()), show).map_err(|error| {
-        failed(format!("cannot write the secret to standard output: {error}; {name} was not added"))
+        CliError::not_done(format!("cannot write the secret to standard output: {error}; {name} was not added"))
     })?;
     commit(path, replacement)?;
     print_note(format_args!("added {}", describe(&user)));
     Ok(())
 }
 
-fn remove(path: &Path, name: &str) -> Result<(), Failure> {
+fn remove(path: &Path, name: &str) -> CliResult<()> {
     let _lock = lock(path)?;
     let (text, users) = read(path)?;
     let text = edit::without_user(&text, name).ok_or_else(|| no_such_user(path, name))?;
     if users.iter().count() == 1 {
         let words =
             format!("{name} is the last user. Nodes refuse a file without users, and {name} would stay: add another");
-        return Err(wrong(words));
+        return Err(CliError::usage(words));
     }
     commit(path, prepare(path, &text)?)?;
     print_note(format_args!("removed user {name}; each node closes the user's connections once it has this file"));
     Ok(())
 }
 
-fn set_rights(path: &Path, name: &str, rights: &[Grant]) -> Result<(), Failure> {
+fn set_rights(path: &Path, name: &str, rights: &[Grant]) -> CliResult<()> {
     let _lock = lock(path)?;
     let (text, mut line) = read_line(path, name)?;
     let before = rights_of(&line.user).join(", ");
-    line.user = User::new(name.to_owned(), line.user.secret, rights.to_vec()).map_err(wrong)?;
+    line.user = User::new(name.to_owned(), line.user.secret, rights.to_vec()).map_err(CliError::usage)?;
     commit(path, prepare(path, &edit::with_line(&text, &line))?)?;
     print_note(format_args!("changed {}", describe(&line.user)));
     print_note(format_args!("the previous rights were: {}", if before.is_empty() { "none" } else { &before }));
@@ -219,17 +215,22 @@ fn set_rights(path: &Path, name: &str, rights: &[Grant]) -> Result<(), Failure> 
 }
 
 /// Adds a secret, but only after it was printed.
-fn add_secret(path: &Path, name: &str, secret: &Secret, output: Output) -> Result<(), Failure> {
+fn add_secret(path: &Path, name: &str, secret: &Secret, output: Output) -> CliResult<()> {
     let _lock = lock(path)?;
     let (text, mut line) = read_line(path, name)?;
     match line.secrets().count() {
         0 => line.user.secret = Some(SecretHash::of(secret)),
         1 => line.new_secret = Some(SecretHash::of(secret)),
-        _ => return Err(wrong(format!("{name} already has two secrets: drop one with `synod user drop-secret`"))),
+        _ => {
+            return Err(CliError::usage(format!(
+                "{name} already has two secrets: drop one with `synod user drop-secret`"
+            )));
+        }
     }
     let replacement = prepare(path, &edit::with_line(&text, &line))?;
-    print_all(secret_line(output, name, Some(secret)).as_bytes())
-        .map_err(|error| failed(format!("cannot write the secret to standard output: {error}; it was not added")))?;
+    print_all(secret_line(output, name, Some(secret)).as_bytes()).map_err(|error| {
+        CliError::not_done(format!("cannot write the secret to standard output: {error}; it was not added"))
+    })?;
     commit(path, replacement)?;
     print_note(format_args!("added a secret for {name}"));
     if line.new_secret.is_some() {
@@ -241,11 +242,11 @@ fn add_secret(path: &Path, name: &str, secret: &Secret, output: Output) -> Resul
 }
 
 /// The last secret is never dropped, so repeating the command locks nobody out.
-fn drop_secret(path: &Path, name: &str, drops_newer: bool) -> Result<(), Failure> {
+fn drop_secret(path: &Path, name: &str, drops_newer: bool) -> CliResult<()> {
     let _lock = lock(path)?;
     let (text, mut line) = read_line(path, name)?;
     let Some(newer) = line.new_secret.take() else {
-        return Err(wrong(format!(
+        return Err(CliError::usage(format!(
             "{name} has no second secret: run `synod user add-secret` first, or remove the user"
         )));
     };
@@ -261,14 +262,14 @@ fn drop_secret(path: &Path, name: &str, drops_newer: bool) -> Result<(), Failure
 }
 
 /// The text of the file, and the line of one user.
-fn read_line(path: &Path, name: &str) -> Result<(String, UserLine), Failure> {
+fn read_line(path: &Path, name: &str) -> CliResult<(String, UserLine)> {
     let (text, users) = read(path)?;
     let line = users.lines().find(|line| line.user.name == name).ok_or_else(|| no_such_user(path, name))?;
     Ok((text, line.clone()))
 }
 
-fn no_such_user(path: &Path, name: &str) -> Failure {
-    wrong(format!("{} is not in {}", name.escape_debug(), path.display()))
+fn no_such_user(path: &Path, name: &str) -> CliError {
+    CliError::usage(format!("{} is not in {}", name.escape_debug(), path.display()))
 }
 
 fn rights_of(user: &User) -> Vec<String> {
@@ -346,7 +347,7 @@ mod tests {
         let path = directory.path().join("users");
         let secret = Secret::of_bits([7; 20]);
         let add = |name: &str, secret: Option<&Secret>, rights: &[&str]| {
-            add(&path, name, secret, &grants(rights), |_| Ok(())).map_err(|failure| (failure.code, failure.words))
+            add(&path, name, secret, &grants(rights), |_| Ok(())).map_err(|error| (error.exit(), error.to_string()))
         };
         add("alice", Some(&secret), &["read=app/", "write=my app/"]).unwrap();
         let commented = fs::read_to_string(&path).unwrap() + "# the operators\n";
@@ -359,15 +360,15 @@ mod tests {
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
 
         let twice = add("ops", None, &["read"]).unwrap_err();
-        assert!(twice.0 == exit::USAGE && twice.1.contains("already"), "{twice:?}");
-        assert!(remove(&path, "bob").is_err_and(|failure| failure.words.contains("bob is not in")));
+        assert!(twice.0 == Exit::Usage && twice.1.contains("already"), "{twice:?}");
+        assert!(remove(&path, "bob").is_err_and(|error| error.to_string().contains("bob is not in")));
         assert!(remove(&path, "ops").is_ok());
         assert_eq!(fs::read_to_string(&path).unwrap(), commented);
-        assert!(remove(&path, "alice").is_err_and(|failure| failure.words.contains("last user")));
+        assert!(remove(&path, "alice").is_err_and(|error| error.to_string().contains("last user")));
 
         fs::write(&path, "alice\n").unwrap();
         let broken = add("bob", None, &[]).unwrap_err();
-        assert!(broken.0 == exit::NOT_DONE && broken.1.contains("line 1: after alice"), "{broken:?}");
+        assert!(broken.0 == Exit::NotDone && broken.1.contains("line 1: after alice"), "{broken:?}");
     }
 
     #[test]

@@ -9,9 +9,9 @@ mod moves;
 mod plan;
 mod writes;
 
-use super::show::{confirm, line, refuse, show_error};
+use super::show::{confirm, line, show_error};
 use super::undo;
-use crate::cli::{Global, Output, exit};
+use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use clap::Args;
 use folder::EmptyFolder;
 use plan::{Step, Verdict};
@@ -21,7 +21,6 @@ use std::io::{self, IsTerminal, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use synod_client::blocking::Error;
-use synod_command::ParseError;
 use synod_command::console::{counted, print_error, print_note, print_with, report};
 use synod_command::render::{field, quote};
 use synod_proto::kv::Range;
@@ -70,21 +69,17 @@ enum Outcome {
     Differs(&'static str),
 }
 
-/// Runs the command and returns the exit code.
-pub(in crate::cli) fn run(global: &Global, args: &SyncArgs) -> io::Result<u8> {
+pub(in crate::cli) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
     let prefix = args.prefix.as_bytes();
     // The prefix `app` would also cover `apple/`, and an unset shell variable would cover every key.
     if !prefix.last().is_some_and(|last| b"/:.-_".contains(last)) {
         let words = format!("the prefix {} must end with a separator, as config/ or config: does", quote(prefix));
-        return refuse(&ParseError::usage(words));
+        return Err(CliError::usage(words));
     }
     if args.diff && global.output == Output::Json {
-        return refuse(&ParseError::usage("--diff prints text only, so leave out --output json"));
+        return Err(CliError::usage("--diff prints text only, so leave out --output json"));
     }
-    let mut folder = match folder::read(&args.folder, prefix) {
-        Ok(folder) => folder,
-        Err(words) => return refuse(&ParseError::usage(words)),
-    };
+    let mut folder = folder::read(&args.folder, prefix).map_err(CliError::usage)?;
     let empty_folders = std::mem::take(&mut folder.empty);
     let mut client = global.client()?;
     let steps = match client.scan(Range::of_prefix(prefix.to_vec()).with_details()) {
@@ -93,9 +88,7 @@ pub(in crate::cli) fn run(global: &Global, args: &SyncArgs) -> io::Result<u8> {
     };
     print_with(|out| steps.iter().try_for_each(|step| write_step(out, global, step, args.diff)))?;
     let writes = Vec::from_iter(steps.iter().filter(|step| step.is_write()));
-    if let Err(why) = check(args, &empty_folders, &writes) {
-        return refuse(&ParseError::usage(format!("nothing was changed: {why}")));
-    }
+    check(args, &empty_folders, &writes).map_err(|why| CliError::usage(format!("nothing was changed: {why}")))?;
     let planned = writes.len();
     let mut written = Written::default();
     let outcome = match reason_to_stop(args, &steps, planned)? {
@@ -108,11 +101,11 @@ pub(in crate::cli) fn run(global: &Global, args: &SyncArgs) -> io::Result<u8> {
     let code = match outcome {
         Ok(outcome) => {
             summarize(global, args, &steps, outcome, &written.revisions);
-            if matches!(outcome, Outcome::Differs(_)) { exit::NO } else { exit::DONE }
+            if matches!(outcome, Outcome::Differs(_)) { Exit::No } else { Exit::Done }
         }
         Err(Error::Io(error)) => {
             print_error(&format!("unknown, the sync may or may not take effect, and is safe to repeat: {error}"));
-            exit::UNKNOWN
+            Exit::Unknown
         }
         Err(error) => show_error(global, error)?,
     };

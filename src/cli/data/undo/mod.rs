@@ -11,8 +11,8 @@ mod writes;
 pub(in crate::cli) use offer::{offer, print_command};
 
 use super::history::{each_change, next_start, revision_of};
-use crate::cli::data::show::{confirm, line, refuse, show_error};
-use crate::cli::{Global, Output, exit};
+use crate::cli::data::show::{confirm, line, show_error};
+use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use bytes::Bytes;
 use clap::{ArgGroup, Args};
 use plan::{Plan, Step, Verdict};
@@ -25,7 +25,7 @@ use synod_client::Cause;
 use synod_client::blocking::{Client, Error};
 use synod_command::console::{counted, print, print_error, print_note, report};
 use synod_command::request::watched;
-use synod_command::{DataCommand, ParseError, render};
+use synod_command::{DataCommand, render};
 use synod_proto::kv::{Moment, Point, Range};
 use synod_proto::wire::Code;
 use writes::{Tally, Write, Writer, batches};
@@ -69,25 +69,21 @@ pub(in crate::cli) struct UndoArgs {
     yes: bool,
 }
 
-/// Runs the command and returns the exit code.
-pub(in crate::cli) fn run(global: &Global, args: &UndoArgs) -> io::Result<u8> {
+pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
     let [key, prefix] = [&args.key, &args.prefix].map(|word| word.clone().map(|word| Bytes::from(word.into_vec())));
     let prefix = prefix.or(key.is_none().then(Bytes::new));
     let watch = DataCommand::Watch { key, prefix, from: None, initial: false, debounce: None, command: Vec::new() };
-    let range = match watched(watch) {
-        Ok((range, _)) => range,
-        Err(error) => return refuse(&error),
-    };
+    let (range, _) = watched(watch)?;
     // A relative time means a later point on each run, so a second run could delete what the first has restored.
     if args.yes && !args.dry_run && matches!(args.to, Some(Point::Time(Moment::Ago(_)))) {
         let words = "--yes needs a revision or date, because a relative time drifts; --dry-run prints the revision";
-        return refuse(&ParseError::usage(words));
+        return Err(CliError::usage(words));
     }
     let asks = args.to.is_some() && !args.yes && !args.dry_run;
     if asks && !io::stdin().is_terminal() {
         let words =
             "cannot ask for confirmation because standard input is not a terminal; use --dry-run, and then --yes";
-        return refuse(&ParseError::usage(words));
+        return Err(CliError::usage(words));
     }
     let mut client = global.client()?;
     let to = match args.to.map(|point| revision_of(&mut client, point, false)).transpose() {
@@ -95,8 +91,7 @@ pub(in crate::cli) fn run(global: &Global, args: &UndoArgs) -> io::Result<u8> {
         Err(error) => return show_read_error(global, error),
     };
     let (steps, lost_up_to) = match read_steps(global, &mut client, (args, to), &range) {
-        Ok(Ok(read)) => read,
-        Ok(Err(words)) => return refuse(&ParseError::usage(words)),
+        Ok(read) => read?,
         Err(error) => {
             let is_forbidden = matches!(&error, Error::NotDone(it) if it.cause == Cause::Code(Code::Forbidden));
             let code = show_read_error(global, error);
@@ -113,8 +108,7 @@ pub(in crate::cli) fn run(global: &Global, args: &UndoArgs) -> io::Result<u8> {
     let (keys, transactions) = (counted(writes.len() as u64, "key"), batches.len());
     announce(&steps, to, lost_up_to, transactions);
     if asks && !writes.is_empty() && !confirm(&format!("Change {keys}?"))? {
-        print_error("nothing was changed");
-        return Ok(exit::NO);
+        return Err(CliError::new(Exit::No, "nothing was changed"));
     }
     let mut tally = Tally { skipped, ..Tally::default() };
     let on_skip = |key: &[u8], why: &str| report(&step_line(global, "skip", key, why));
@@ -124,9 +118,8 @@ pub(in crate::cli) fn run(global: &Global, args: &UndoArgs) -> io::Result<u8> {
     } else if let Err(error) = batches.into_iter().try_for_each(|batch| writer.write(batch)) {
         let (written, with) = (tally.written, to.map(|to| format!(" with --to {to}")).unwrap_or_default());
         print_error(&format!("the undo has stopped after {written} of {keys}; repeat the command{with} for the rest"));
-        return show_error(global, error).or_else(|error| {
-            print_error(&format!("unknown, the last transaction may or may not take effect: {error}"));
-            Ok(exit::UNKNOWN)
+        return show_error(global, error).map_err(|error| {
+            CliError::new(Exit::Unknown, format!("unknown, the last transaction may or may not take effect: {error}"))
         });
     }
     match global.output {
@@ -137,11 +130,11 @@ pub(in crate::cli) fn run(global: &Global, args: &UndoArgs) -> io::Result<u8> {
         }))),
         Output::Text => summarize(&tally, args.dry_run),
     }
-    Ok(if tally.skipped > 0 || lost_up_to.is_some() { exit::NO } else { exit::DONE })
+    Ok(if tally.skipped > 0 || lost_up_to.is_some() { Exit::No } else { Exit::Done })
 }
 
 /// Shows why the history cannot be read, and the next step if it is too short.
-fn show_read_error(global: &Global, error: Error) -> io::Result<u8> {
+fn show_read_error(global: &Global, error: Error) -> CliResult {
     let is_compacted = matches!(&error, Error::NotDone(failure) if failure.cause == Cause::Compacted);
     let code = show_error(global, error);
     if is_compacted {
@@ -159,12 +152,14 @@ fn read_steps(
     client: &mut Client,
     (args, to): (&UndoArgs, Option<u64>),
     range: &Range,
-) -> Result<Result<Steps, String>, Error> {
+) -> Result<CliResult<Steps>, Error> {
     let end = client.revision()?;
     let wanted = to.or(args.revisions.iter().map(|it| it.first - 1).min()).unwrap_or(end);
     let last = args.revisions.iter().map(|it| it.last).max().unwrap_or(end).max(wanted);
     if last > end {
-        return Ok(Err(format!("revision {last} is in the future: the revision of the store is {end}")));
+        return Ok(Err(CliError::usage(format!(
+            "revision {last} is in the future: the revision of the store is {end}"
+        ))));
     }
     let (mut after, mut attempt) = (wanted, 0);
     loop {

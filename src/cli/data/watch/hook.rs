@@ -5,7 +5,7 @@
 
 use crate::cli::data::changes::Change;
 use crate::cli::job::{self, Limit};
-use crate::cli::{Global, exit};
+use crate::cli::{CliError, CliResult, Exit, Global};
 use bytes::Bytes;
 use rustix::process::Signal;
 use std::cell::RefCell;
@@ -41,26 +41,25 @@ pub(super) struct Hook<'a> {
 
 impl Hook<'_> {
     /// `None`: there are no words.
-    pub(super) fn new(words: Vec<Bytes>, global: &Global) -> Option<Result<Hook<'_>, (String, u8)>> {
+    pub(super) fn new(words: Vec<Bytes>, global: &Global) -> CliResult<Option<Hook<'_>>> {
         let mut words = words.into_iter().map(|word| OsString::from_vec(word.into()));
-        let program = words.next()?;
+        let Some(program) = words.next() else { return Ok(None) };
         if !is_there(&program) {
-            return Some(Err((format!("{}: command not found", program.display()), exit::NOT_FOUND)));
+            return Err(CliError::new(Exit::NotFound, format!("{}: command not found", program.display())));
         }
-        Some(match Catcher::new(&job::SIGNALS) {
-            Ok(signals) => Ok(Hook { program, arguments: words.collect(), global, signals: RefCell::new(signals) }),
-            Err(error) => Err((format!("signals cannot be handled: {error}"), exit::NOT_DONE)),
-        })
+        let signals = Catcher::new(&job::SIGNALS)
+            .map_err(|error| CliError::not_done(format!("signals cannot be handled: {error}")))?;
+        Ok(Some(Hook { program, arguments: words.collect(), global, signals: RefCell::new(signals) }))
     }
 
     /// Runs the command for the last of `count` changes. If it fails, returns the exit code that passes this on.
-    pub(super) fn run(&self, last: &Change, count: u64) -> Option<u8> {
+    pub(super) fn run(&self, last: &Change, count: u64) -> Option<Exit> {
         let change = &last.change;
         let (what, code) = match self.status(last, count) {
             Ok(status) if status.success() => return None,
-            Ok(status) if status.signal() == Some(SIGINT) => return Some(exit::INTERRUPTED),
-            Ok(status) => (format!("ended with {status}"), exit::of_process(status)),
-            Err(error) => (format!("cannot be run: {error}"), exit::of_start(&error)),
+            Ok(status) if status.signal() == Some(SIGINT) => return Some(Exit::Interrupted),
+            Ok(status) => (format!("ended with {status}"), Exit::of_process(status)),
+            Err(error) => (format!("cannot be run: {error}"), Exit::of_start(&error)),
         };
         print_error(&format!(
             "{} {what}, for the change of {} at revision {}",

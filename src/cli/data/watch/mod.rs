@@ -12,8 +12,8 @@ mod present;
 
 use super::MoreFlags;
 use super::changes::Change;
-use crate::cli::data::show::{refuse, show_error};
-use crate::cli::{Global, Output, exit, inherit};
+use crate::cli::data::show::show_error;
+use crate::cli::{CliError, CliResult, Exit, Global, Output, inherit};
 use backlog::Backlog;
 use burst::Burst;
 use hook::Hook;
@@ -22,9 +22,9 @@ use std::io;
 use std::time::Duration;
 use synod_client::Cause;
 use synod_client::blocking::{Client, Error, Watch};
+use synod_command::DataCommand;
 use synod_command::console::{is_output_closed, print_all, print_error};
 use synod_command::request::watched;
-use synod_command::{DataCommand, ParseError};
 use synod_proto::kv::{KeyChange, Range};
 use synod_proto::units::parse_positive_duration;
 
@@ -62,46 +62,36 @@ enum Action<'a> {
 ///
 /// # Errors
 /// The operating system failed this process, or a change cannot be written.
-pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand, more: &MoreFlags) -> io::Result<u8> {
+pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand, more: &MoreFlags) -> CliResult {
     let DataCommand::Watch { initial, debounce, command: words, .. } = &mut command else {
-        return refuse(&ParseError::usage("this command is not a watch"));
+        return Err(CliError::usage("this command is not a watch"));
     };
     let (has_present, words) = (*initial, std::mem::take(words));
-    let quiet = match debounce.as_deref().map(parse_quiet).transpose() {
-        Ok(quiet) => quiet,
-        Err(error) => return refuse(&error),
-    };
-    let action = match Hook::new(words, global) {
-        None => Action::Print(global.output),
-        Some(Ok(hook)) => Action::Run(hook, quiet),
-        Some(Err((words, code))) => {
-            print_error(&words);
-            return Ok(code);
-        }
-    };
-    let (range, start) = match watched(command) {
-        Ok((range, Some(after))) => (range, Start::After(after)),
-        Ok((range, None)) if has_present => (range, Start::Present),
-        Ok((range, None)) => (range, Start::Now),
-        Err(error) => return refuse(&error),
+    let quiet = debounce.as_deref().map(parse_quiet).transpose()?;
+    let action = Hook::new(words, global)?.map_or(Action::Print(global.output), |hook| Action::Run(hook, quiet));
+    let (range, after) = watched(command)?;
+    let start = match after {
+        Some(after) => Start::After(after),
+        None if has_present => Start::Present,
+        None => Start::Now,
     };
     let sink = Sink { action, has_previous: more.prev, is_long: more.long };
     match begin(client, if more.prev { range.with_previous() } else { range }.with_details(), start) {
-        Ok(Ok((present, watch))) => {
+        Ok(begun) => {
+            let (present, watch) = begun?;
             inherit::report(global); // a watch usually ends by a signal
             sink.follow(global, client, present, watch)
         }
-        Ok(Err(refusal)) => refuse(&refusal),
         Err(error) => show_error(global, error),
     }
 }
 
-fn parse_quiet(word: &[u8]) -> Result<Duration, ParseError> {
+fn parse_quiet(word: &[u8]) -> CliResult<Duration> {
     let quiet = parse_positive_duration(&String::from_utf8_lossy(word));
-    quiet.map_err(|error| ParseError::usage(format!("--debounce: {error}")))
+    quiet.map_err(|error| CliError::usage(format!("--debounce: {error}")))
 }
 
-type Begun = Result<(Present, Watch), ParseError>;
+type Begun = CliResult<(Present, Watch)>;
 
 /// Begins the watch. Returns the current keys, too, if they come first.
 fn begin(client: &mut Client, range: Range, start: Start) -> Result<Begun, Error> {
@@ -112,7 +102,7 @@ fn begin(client: &mut Client, range: Range, start: Start) -> Result<Begun, Error
             let revision = client.revision()?;
             if after > revision {
                 let words = format!("--from {after} is in the future: the revision of the store is {revision}");
-                return Ok(Err(ParseError::usage(words)));
+                return Ok(Err(CliError::usage(words)));
             }
             Ok(Ok((Present::new(), client.watch(range, Some(after))?)))
         }
@@ -125,7 +115,7 @@ fn begin(client: &mut Client, range: Range, start: Start) -> Result<Begun, Error
 
 impl Sink<'_> {
     /// Handles the current keys and then every change, until one of them ends the command.
-    fn follow(&self, global: &Global, client: &Client, mut present: Present, mut watch: Watch) -> io::Result<u8> {
+    fn follow(&self, global: &Global, client: &Client, mut present: Present, mut watch: Watch) -> CliResult {
         let mut is_waiting = false;
         let backlog = Backlog::of(move |timeout| {
             let next = watch.next_within(timeout)?;
@@ -155,11 +145,11 @@ impl Sink<'_> {
                     }
                 }
                 Some(Err(error)) => return self.fail(global, error),
-                None if matches!(self.action, Action::Print(_)) && is_output_closed() => return Ok(exit::DONE),
+                None if matches!(self.action, Action::Print(_)) && is_output_closed() => return Ok(Exit::Done),
                 None => {}
             }
         }
-        Err(io::ErrorKind::Interrupted.into())
+        Err(CliError::Io(io::ErrorKind::Interrupted.into()))
     }
 
     /// The time of `--debounce`.
@@ -177,7 +167,7 @@ impl Sink<'_> {
         backlog: &Backlog,
         global: &Global,
         client: &Client,
-    ) -> io::Result<Option<u8>> {
+    ) -> CliResult<Option<Exit>> {
         let mut burst = Burst::of(change);
         let gather = |quiet| burst.gather(backlog, (quiet, LOOK), || client.is_interrupted());
         let ended = self.quiet().map(gather).and_then(Result::err);
@@ -193,7 +183,7 @@ impl Sink<'_> {
     }
 
     /// Says why the watch has ended, and what may work instead.
-    fn fail(&self, global: &Global, error: Error) -> io::Result<u8> {
+    fn fail(&self, global: &Global, error: Error) -> CliResult {
         let hint = match &error {
             Error::NotDone(failure) if global.output == Output::Text => match failure.cause {
                 Cause::Compacted if self.has_previous => Some("a watch without --prev may work"),
@@ -208,15 +198,15 @@ impl Sink<'_> {
     }
 
     /// Says how to continue after a command that failed, and passes on the exit code.
-    fn end(&self, code: u8, next_step: &str) -> u8 {
-        if matches!(self.action, Action::Run(..)) && code != exit::INTERRUPTED {
+    fn end(&self, code: Exit, next_step: &str) -> Exit {
+        if matches!(self.action, Action::Run(..)) && code != Exit::Interrupted {
             print_error(next_step);
         }
         code
     }
 
     /// Handles one change, or one burst. Returns an exit code if it was the last one.
-    fn take(&self, burst: &Burst) -> io::Result<Option<u8>> {
+    fn take(&self, burst: &Burst) -> io::Result<Option<Exit>> {
         let change = Change::decode(&burst.last, self.has_previous)?;
         let line = match &self.action {
             Action::Run(hook, _) => return Ok(hook.run(&change, burst.count)),
@@ -224,7 +214,7 @@ impl Sink<'_> {
         };
         match print_all(&line) {
             Ok(()) => Ok(None),
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Some(exit::DONE)),
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Some(Exit::Done)),
             Err(error) => Err(error),
         }
     }
