@@ -93,10 +93,10 @@ impl Feed {
 
 fn explain(error: DebugError) -> io::Error {
     io::Error::other(match &error {
-        DebugError::Refused { node, reason } if reason.starts_with("unknown_command") => {
+        DebugError::Refused { node, .. } if error.has_code("unknown_command") => {
             format!("node {}: an archive needs nodes of release 0.8.0 or later", node.0)
         }
-        DebugError::Refused { reason, .. } if reason.starts_with("forbidden") => {
+        _ if error.has_code("forbidden") => {
             format!("{error} (an archive contains all keys, so it requires the admin right)")
         }
         _ => error.to_string(),

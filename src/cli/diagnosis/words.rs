@@ -157,9 +157,8 @@ impl Diagnosis {
             ),
             Diagnosis::NoAnswer { .. } => "check --endpoints, and this command's flags for TLS and users".into(),
             Diagnosis::IdInUse { .. } => format!(
-                "start each such node with a new id and a new directory, and add it {}. To let it take over the id instead, \
-                 stop that member and keep its directory: one at a time, and only if a majority stays up",
-                see("Changing members")
+                "start each such node with a new id and a new directory, and add it {CHANGING_MEMBERS}. To let it take over the id instead, \
+                 stop that member and keep its directory: one at a time, and only if a majority stays up"
             ),
             Diagnosis::MixedFlags { listed } => format!("restart {} with --join in place of --cluster", and(listed)),
             Diagnosis::NodesMissing { missing, joins, has_begun } => format!(
@@ -184,31 +183,27 @@ impl Diagnosis {
             ),
             Diagnosis::WaitsForInit { list } => format!(
                 "if the cluster is new, run `synod init {list}`. If it had data, start the nodes with their old directories, \
-                 read replicas included, or else restore a backup on each {}",
-                see("Restoring")
+                 read replicas included, or else restore a backup on each {RESTORING}"
             ),
             Diagnosis::WaitsForInitRestored { list, .. } => format!("run `synod init --restored {list}`"),
             Diagnosis::PartialRestore { restored, empty } => format!(
                 "leave {} alone. Stop {}, and run `synod restore` there with the same backup, the same --min-revision and a new \
-                 directory {}",
+                 directory {RESTORING}",
                 and(restored),
-                and(empty),
-                see("Restoring")
+                and(empty)
             ),
             Diagnosis::DifferentBackups { .. } => format!(
                 "choose one backup. Stop the nodes that do not hold it, move their directories aside, and run `synod restore` \
-                 there with that backup and the same --min-revision {}",
-                see("Restoring")
+                 there with that backup and the same --min-revision {RESTORING}"
             ),
             Diagnosis::AllDataLost { copies } => format!(
                 "if a read replica or a former member still has its directory, start it. Otherwise {}",
                 copies.last_resort()
             ),
             Diagnosis::LostMajority { lost, copies, has_backups: true } => format!(
-                "to go back to the backup that {} hold, restore it on the other nodes too {}. To keep the later writes \
+                "to go back to the backup that {} hold, restore it on the other nodes too {RESTORING}. To keep the later writes \
                  instead, start with the old data if it still exists. Otherwise {}",
                 and(lost),
-                see("Restoring"),
                 copies.last_resort()
             ),
             Diagnosis::LostMajority { lost, copies, .. } => format!(
@@ -241,9 +236,8 @@ impl Diagnosis {
             ),
             Diagnosis::StrayBackup { nodes } => format!(
                 "to keep the cluster, stop {}, move the restored directory aside, and start again with an empty one. To go back \
-                 to the backup, restore it on all nodes {}",
-                and(nodes),
-                see("Restoring")
+                 to the backup, restore it on all nodes {RESTORING}",
+                and(nodes)
             ),
             Diagnosis::WrongName { node, name, is_restored: false } => {
                 format!("start {node} with --cluster-name {name} and a new directory")
@@ -283,8 +277,7 @@ impl Diagnosis {
             Diagnosis::Stranded { node, .. } => format!(
                 "do not stop {node} before `synod backup` has succeeded. If its disk or directory comes back, it exits for a \
                  restart. Otherwise start any voter that is down. If too few have intact \
-                 data, stop all nodes, keep their directories, and restore that backup as a new cluster {}",
-                see("Restoring")
+                 data, stop all nodes, keep their directories, and restore that backup as a new cluster {RESTORING}"
             ),
             Diagnosis::Diverged {
                 node,
@@ -362,10 +355,7 @@ impl Copies {
     fn last_resort(&self) -> String {
         let from = Vec::from_iter(BTreeSet::from_iter(self.found.keys().chain(&self.silent)));
         if from.is_empty() {
-            return format!(
-                "stop the nodes, move their directories aside, and restore a backup on each {}",
-                see("Restoring")
-            );
+            return format!("stop the nodes, move their directories aside, and restore a backup on each {RESTORING}");
         }
         let directories = if from.len() == 1 { "directory" } else { "directories" };
         format!(
@@ -377,13 +367,11 @@ impl Copies {
     }
 }
 
+const RESTORING: &str = "(docs/backup.md, \"Restoring\")";
+const CHANGING_MEMBERS: &str = "(docs/members.md, \"Changing members\")";
+
 fn see(section: &str) -> String {
-    let page = match section {
-        "Changing members" => "members",
-        "Restoring" => "backup",
-        _ => "troubleshooting",
-    };
-    format!("(docs/{page}.md, \"{section}\")")
+    format!("(docs/troubleshooting.md, \"{section}\")")
 }
 
 /// `n1, n2 and n3`.

@@ -5,7 +5,7 @@ use crate::cli::status::table;
 use synod_command::console::counted;
 use synod_command::render::{may_fail, role_name};
 use synod_paxos::{MemberRole, NodeId};
-use synod_proto::wire::members::{MemberView, PROBLEM_ELSEWHERE};
+use synod_proto::wire::members::MemberView;
 use synod_proto::wire::{MembersOp, MembersView};
 
 /// The next step after an unknown outcome.
@@ -132,11 +132,11 @@ pub(super) fn warnings(op: &MembersOp, before: &MembersView, after: &MembersView
                 }));
             }
             let added = add.iter().filter_map(|new| member(after, new.node));
-            let elsewhere = added.filter(|found| found.problem.starts_with(PROBLEM_ELSEWHERE));
-            lines.extend(elsewhere.map(|MemberView { node, address, problem, .. }| {
+            let elsewhere = added.filter_map(|found| Some((found, found.advertised_instead()?)));
+            lines.extend(elsewhere.map(|(MemberView { node, address, .. }, advertised)| {
                 format!(
-                    "note: {node} {problem} to clients, but its peers keep {address}. If clients cannot reach it there, \
-                     restart {node} with --advertise"
+                    "note: {node} advertises {advertised} to clients, but its peers keep {address}. If clients cannot reach it \
+                     there, restart {node} with --advertise"
                 )
             }));
             let unknown = remove.iter().filter(|node| member(before, **node).is_none());

@@ -17,9 +17,9 @@ pub(super) fn lines(scene: &Scene) -> Vec<String> {
     let lanes = scene.nodes.len() + 1;
     let width = (LANES_WIDTH / lanes).clamp(LANE_WIDTH.0, LANE_WIDTH.1);
     let names = scene.lanes();
-    let names = names.iter().map(|name| {
-        let short = name.strip_prefix("node ").map_or("cl".into(), |id| format!("n{id}"));
-        let name = if width > "clients".len() { name } else { &short };
+    let short_names = ["cl".into()].into_iter().chain(scene.nodes.iter().map(ToString::to_string));
+    let names = names.into_iter().zip(short_names).map(|(name, short)| {
+        let name = if width > "clients".len() { name } else { short };
         format!("{name:^width$}")
     });
     let mut lines = vec![format!("{:>TIME_WIDTH$}  {}", "ms", names.collect::<String>()).trim_end().to_owned()];

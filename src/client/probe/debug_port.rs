@@ -49,6 +49,11 @@ impl DebugError {
         }
     }
 
+    /// Whether the node has answered `ERR` with this code, such as `unknown_command`.
+    pub fn has_code(&self, code: &str) -> bool {
+        matches!(self, DebugError::Refused { reason, .. } if reason.split(':').next() == Some(code))
+    }
+
     /// The cause, without the node's id.
     pub fn into_cause(self) -> ContactError {
         match self {

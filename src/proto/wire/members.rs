@@ -107,6 +107,13 @@ pub struct MemberView {
     pub problem: String,
 }
 
+impl MemberView {
+    /// The address that a member advertises instead of its own, if its `problem` is that.
+    pub fn advertised_instead(&self) -> Option<&str> {
+        self.problem.strip_prefix(PROBLEM_ELSEWHERE)?.strip_prefix(' ')
+    }
+}
+
 impl MembersRequest {
     /// The request for the list.
     pub const LIST: MembersRequest = MembersRequest { config: 0, op: MembersOp::List };
