@@ -13,7 +13,6 @@ use super::data::hints::other_database;
 use super::data::history;
 use super::data::show::{fail, show_error};
 use super::data::spool::Spool;
-use super::progress::Progress;
 use super::{CliError, CliResult, Exit, Global, restore};
 use bytes::Bytes;
 use clap::Args;
@@ -27,7 +26,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use synod_client::blocking::Client;
 use synod_client::{Cause, End};
-use synod_command::console::{counted, print_error, print_note, print_with};
+use synod_command::console::{Progress, counted, print_error, print_note, print_with};
 use synod_command::render::{put_bytes, quote};
 use synod_command::text::escape;
 use synod_engine::kv::Expiry;
@@ -78,7 +77,7 @@ pub(super) fn execute(global: &Global, args: &ExportArgs) -> CliResult {
         Ok(at) => at,
         Err(error) => return show_error(global, error),
     };
-    let mut progress = Progress::new(global);
+    let mut progress = global.progress();
     let read = read(global, client, &prefix, at, &mut progress);
     progress.end();
     match read? {

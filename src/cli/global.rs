@@ -4,14 +4,18 @@ use super::tls::TlsFlags;
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 use std::ffi::OsString;
-use std::io;
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 use synod_client::blocking::Client;
 use synod_client::options::ENDPOINTS_DEFAULT;
 use synod_client::probe::{NoStatus, Survey};
 use synod_client::{Options, Security};
+use synod_command::console::Progress;
 use synod_node::environment;
 use synod_proto::units::parse_positive_duration;
+
+/// Time between two updates of a progress line.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Flags of all subcommands.
 #[derive(Args, Clone, Debug)]
@@ -87,6 +91,11 @@ impl Global {
     /// As [`Global::security`], or the system refuses a thread.
     pub fn survey(&self, timeout: Duration) -> io::Result<Survey> {
         Survey::begin(&self.endpoints, timeout.min(self.timeout), self.security()?)
+    }
+
+    /// A progress line, which is shown only at a terminal and not beside JSON.
+    pub(super) fn progress(&self) -> Progress {
+        Progress::new(io::stderr().is_terminal() && self.output == Output::Text, PROGRESS_INTERVAL)
     }
 
     /// The variables that lead another `synod` to the same cluster.

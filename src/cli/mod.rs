@@ -65,7 +65,6 @@ mod mistakes;
 mod observe;
 pub mod pages;
 pub mod playground;
-mod progress;
 mod quota;
 pub mod ready;
 pub mod reports;

@@ -4,14 +4,13 @@
 
 use super::archive::{self, Catalog, Finding, Restored};
 use super::backup_file::{self, BackupFile, Written, file_error};
-use super::progress::Progress;
 use super::{CliError, CliResult, Exit, Global, Output, restore};
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
-use synod_command::console::{counted, print_note};
+use synod_command::console::{Progress, counted, print_note};
 use synod_command::text::escape;
 use synod_engine::archive::is_misdated;
 use synod_engine::kv::item::Summary;
@@ -81,7 +80,7 @@ pub(super) fn execute(global: &Global, args: &SalvageArgs) -> CliResult {
     args.data_dirs.iter().try_for_each(|directory| check_directory(directory))?;
     let mut output = create_output(args)?;
     output.remove_on_signal()?;
-    let mut progress = Progress::new(global);
+    let mut progress = global.progress();
     let target = args.at.map(target_of);
     let Report { text, mut json, reached, warnings } = match &args.archive {
         Some(folder) => from_archive(args, folder, target, &mut output, &mut progress)?,

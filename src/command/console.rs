@@ -6,13 +6,16 @@
 //!
 //! * [`signals`]: ending a command by the signal that interrupted it.
 //! * [`Notes`]: diagnostics that do not block their author.
+//! * [`Progress`]: a line that shows how far a long command is.
 //!
 //! Not here: the log of a node (`node::logging`).
 
 mod notes;
+mod progress;
 pub mod signals;
 
 pub use notes::Notes;
+pub use progress::Progress;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::fmt::Display;

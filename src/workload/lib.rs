@@ -20,7 +20,6 @@ pub mod history;
 mod meter;
 pub mod plan;
 pub mod presets;
-mod progress;
 pub mod record;
 pub mod runner;
 pub mod script;

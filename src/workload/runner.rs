@@ -9,7 +9,6 @@ use super::generator::seeded;
 use super::history::History;
 use super::meter::{Costs, Meter};
 use super::plan::{Action, Ended, Kind, Plan, Stop, Submission};
-use super::progress::Progress;
 use super::record::{RecordError, Recorder};
 use super::script::Program;
 use super::script::program::LEADER;
@@ -21,11 +20,14 @@ use std::time::Duration;
 use synod_client::pool::{Completion, Pool};
 use synod_client::{ClientMachine, End, Options, Security};
 use synod_command::FaultCommand;
+use synod_command::console::{Progress, print_note};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::kv::KeyChanges;
 use synod_proto::wire::Served;
 
+/// Time between two updates of the progress line.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval of the periodic work: Ctrl-C, the progress line, the nodes' processes.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The same interval while a fault command is in progress, because the script waits for its reply.
@@ -125,6 +127,8 @@ struct Runner<'s, 'n> {
     /// The nodes that were killed as `leader` and are still down, the latest last.
     killed_leaders: Vec<NodeId>,
     progress: Progress,
+    /// When the progress line was last updated, and how many operations were done then.
+    last_progress: (Time, u64),
     /// The open operation of each worker.
     open: Vec<Option<InFlight>>,
     next_poll: Time,
@@ -169,7 +173,8 @@ pub fn run<'n>(
         fault_requests: FaultRequests::new(settings.security.clone()),
         nodes,
         killed_leaders: Vec::new(),
-        progress: Progress::new(settings.is_progress_shown),
+        progress: Progress::new(settings.is_progress_shown, PROGRESS_INTERVAL),
+        last_progress: (Time::ZERO, 0),
         open: Vec::new(),
         next_poll: Time::ZERO,
     };
@@ -251,7 +256,7 @@ impl Runner<'_, '_> {
                 let outcome = self.nodes.as_mut().map_or_else(not_owned, |nodes| nodes.start(node));
                 self.plan.on_action_done(worker, outcome);
             }
-            Action::Print(words) => self.progress.print(&words),
+            Action::Print(words) => self.print(&words),
         }
         Ok(())
     }
@@ -262,8 +267,7 @@ impl Runner<'_, '_> {
         nodes.iter_mut().filter(|node| ***node == LEADER).for_each(|node| **node = leader);
         // A script cannot know who wins an election, so this is no error.
         if matches!(&nodes[..], [node, peer] if node == peer) {
-            self.progress
-                .print(&format!("node {} is the leader itself, so the fault on its link is skipped", leader.0));
+            self.print(&format!("node {} is the leader itself, so the fault on its link is skipped", leader.0));
             self.plan.on_action_done(worker, Ok(()));
             return Ok(());
         }
@@ -271,7 +275,7 @@ impl Runner<'_, '_> {
             self.killed_leaders.push(leader);
         }
         let what = if let Action::Kill { .. } = action { "kill" } else { "fault" };
-        self.progress.print(&format!("{what}: the leader is node {}", leader.0));
+        self.print(&format!("{what}: the leader is node {}", leader.0));
         self.act(action, now)
     }
 
@@ -317,6 +321,25 @@ impl Runner<'_, '_> {
         Ok(())
     }
 
+    /// Prints a line above the progress line.
+    fn print(&mut self, words: &str) {
+        self.progress.end();
+        print_note(words);
+    }
+
+    fn show_progress(&mut self, now: Time) {
+        self.progress.show(|| {
+            let all = self.summary.all();
+            let (then, done_then) = std::mem::replace(&mut self.last_progress, (now, all.done));
+            let rate = (all.done - done_then) as f64 / now.since(then).as_secs_f64();
+            let seconds = now.since(Time::ZERO).as_secs_f64();
+            format!(
+                "{seconds:>6.1}s  {} done, {rate:.0}/s  {} not done  {} unknown",
+                all.done, all.not_done, all.unknown
+            )
+        });
+    }
+
     /// Periodic work: replies of debug ports, the nodes' processes, the progress line.
     fn poll(&mut self, now: Time) -> Result<(), RunError> {
         while let Some(reply) = self.fault_requests.next() {
@@ -328,7 +351,7 @@ impl Runner<'_, '_> {
         if let Some(nodes) = &mut self.nodes {
             nodes.poll().map_err(RunError::Nodes)?;
         }
-        self.progress.show(now, &self.summary);
+        self.show_progress(now);
         let span = if self.fault_requests.is_open() { REPLY_POLL_INTERVAL } else { POLL_INTERVAL };
         self.next_poll = now + span;
         Ok(())

@@ -9,14 +9,13 @@ use super::feed::{Feed, now};
 use super::files;
 use super::retention::Retention;
 use super::writer::{self, Writer};
-use crate::cli::progress::Progress;
 use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use synod_client::ClusterId;
-use synod_command::console::{print_note, report};
+use synod_command::console::{Progress, print_note, report};
 use synod_command::text::escape;
 use synod_engine::archive::{Head, Link, has_recent_gap};
 use synod_paxos::Slot;
@@ -80,7 +79,7 @@ pub(super) fn run(
         retention,
         gap_since: None,
         warned_at: None,
-        progress: Progress::new(global),
+        progress: global.progress(),
     };
     loop {
         let began = now();

@@ -3,14 +3,13 @@
 use super::catalog::{Catalog, Finding, History, Kind, LogFile};
 use super::files::check_space;
 use super::replay::walk;
-use crate::cli::progress::Progress;
 use crate::cli::{CliResult, Exit, Global, Output};
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io;
 use std::ops::ControlFlow;
 use std::path::Path;
-use synod_command::console::{print, print_note};
+use synod_command::console::{Progress, print, print_note};
 use synod_command::text::escape;
 use synod_engine::archive::UNFINISHED_NAME;
 use synod_engine::salvage::RestorePoint;
@@ -21,7 +20,7 @@ use synod_proto::wire::frame::CHOSEN_CHUNK_BYTES;
 pub(super) fn run(global: &Global, root: &Path) -> CliResult {
     let catalog = Catalog::read(root)?;
     let mut findings = catalog.findings();
-    let mut progress = Progress::new(global);
+    let mut progress = global.progress();
     let mut text = String::new();
     let mut ranges = Vec::new();
     for history in &catalog.histories {

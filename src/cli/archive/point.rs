@@ -2,10 +2,10 @@
 
 use super::catalog::{Catalog, Finding, History, Kind};
 use super::replay::{Halt, load_before, play};
-use crate::cli::progress::Progress;
 use crate::cli::{CliError, CliResult, Exit};
 use std::ops::ControlFlow;
 use std::slice;
+use synod_command::console::Progress;
 use synod_engine::archive::{choose_history, may_stop_too_early};
 use synod_engine::kv::State;
 use synod_engine::salvage::{Nearest, Replay, RestorePoint, Target};

@@ -3,8 +3,8 @@
 //! `replay-matches-digest`: At the end of each file, the state has the digest and the revision that a node had there.
 
 use super::catalog::{Backup, Finding, History, Kind, LogFile};
-use crate::cli::progress::Progress;
 use std::ops::ControlFlow;
+use synod_command::console::Progress;
 use synod_engine::archive::BACKUP_NAME;
 use synod_engine::kv::State;
 use synod_engine::salvage::{Replay, RestorePoint, SalvageError, Target};

@@ -4,12 +4,11 @@
 
 use super::changes::Change;
 use crate::cli::archive::{Catalog, Finding, walk};
-use crate::cli::progress::Progress;
 use crate::cli::{CliResult, Exit, Global, salvage};
 use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
-use synod_command::console::{counted, print_all, print_error, print_note};
+use synod_command::console::{Progress, counted, print_all, print_error, print_note};
 use synod_engine::salvage::{
     AfterGap, Nearest, OnDamage, Options, Replay, RestorePoint, SalvageError, Span, Target, salvage_span,
 };
@@ -54,7 +53,7 @@ impl<'a> Listing<'a> {
     pub(super) fn read_archive(&mut self, root: &Path) -> CliResult {
         let catalog = Catalog::read(root)?;
         let mut findings = catalog.findings();
-        let mut progress = Progress::new(self.global);
+        let mut progress = self.global.progress();
         self.note_beginning(catalog.histories[0].beginning());
         for history in &catalog.histories {
             self.end = Some(history.end());
@@ -76,7 +75,7 @@ impl<'a> Listing<'a> {
         paths.iter().try_for_each(|path| salvage::check_directory(path))?;
         let disks = Vec::from_iter(paths.iter().map(Disk::read_only));
         let options = Options { after_gap: Some(AfterGap::Drop), ..Options::default() };
-        let mut progress = Progress::new(self.global);
+        let mut progress = self.global.progress();
         let mut since = self.from.unwrap_or(Target::Revision(0));
         let salvaged = loop {
             progress.show_now("reading the data directories");

@@ -8,7 +8,6 @@ mod source;
 mod summary;
 
 use super::data::hints::explain_no_key;
-use super::progress::Progress;
 use super::quota::Usage;
 use super::status::{cell, table};
 use super::{CliError, CliResult, Exit, Global, Output};
@@ -18,7 +17,7 @@ use source::Source;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use summary::{Summary, remainder};
-use synod_command::console::print;
+use synod_command::console::{Progress, print};
 use synod_command::render::field;
 use synod_command::text::escape;
 use synod_gateway::views::sizes::{KeySize, SizesView, Sum};
@@ -46,7 +45,7 @@ pub(super) struct DuArgs {
 }
 
 pub(super) fn execute(global: &Global, args: &DuArgs) -> CliResult {
-    let mut progress = Progress::new(global);
+    let mut progress = global.progress();
     let report = report(global, args, &mut progress);
     progress.end();
     print(report?.as_bytes())?;

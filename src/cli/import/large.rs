@@ -11,11 +11,11 @@ use super::entry::Entry;
 use super::loads::Loads;
 use super::requests::{LeaderAnswer, Requests, Stop, number, refusal, write};
 use crate::cli::Global;
-use crate::cli::progress::Progress;
 use bytes::Bytes;
 use std::io;
 use std::num::NonZeroU64;
 use synod_client::{Cause, End};
+use synod_command::console::Progress;
 use synod_command::render::quote;
 use synod_engine::kv::Tree;
 use synod_proto::kv::command::KEY_BYTES_MAX;
@@ -64,7 +64,7 @@ impl Replacer {
         let ttl_ms = (2 * global.timeout.as_millis() + u128::from(SPARE_TTL_MS)).min(TTL_MS_MAX.into());
         Ok(Replacer {
             requests: Requests::new(global)?,
-            progress: Progress::new(global),
+            progress: global.progress(),
             is_if_absent,
             staging_ttl: Ttl::After(ttl_ms as u64),
         })

@@ -25,7 +25,6 @@ mod requests;
 mod writer;
 
 use super::data::hints::other_database;
-use super::progress::Progress;
 use super::{CliError, CliResult, Exit, Global, Output};
 use crate::cli::data::show::show_failure;
 use crate::cli::data::undo;
@@ -45,7 +44,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use synod_client::End;
-use synod_command::console::{counted, print_error, report, signals};
+use synod_command::console::{Progress, counted, print_error, report, signals};
 use synod_command::render::quote;
 use synod_command::text;
 use synod_proto::kv::command::KEY_BYTES_MAX;
@@ -113,7 +112,7 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
     if args.new_key.as_ref().is_some_and(|key| !(1..=KEY_BYTES_MAX).contains(&key.len())) {
         return Err(refuse(format!("--as takes a key of 1 to {KEY_BYTES_MAX} bytes")));
     }
-    let mut progress = Progress::new(global);
+    let mut progress = global.progress();
     let mut file = open(&args.file).map_err(|error| refuse(error.to_string()))?;
     let mut total = None;
     if args.file != Path::new("-") && file.metadata()?.is_file() {

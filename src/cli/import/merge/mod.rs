@@ -21,14 +21,13 @@ use super::entry::Entry;
 use super::requests::{LeaderAnswer, Requests, Stop, number, write};
 use super::writer::Writer;
 use crate::cli::Global;
-use crate::cli::progress::Progress;
 use bytes::Bytes;
 use part::{Part, Saved};
 use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
 use synod_client::{Cause, End};
-use synod_command::console::counted;
+use synod_command::console::{Progress, counted};
 use synod_command::render::quote;
 use synod_proto::kv::elements::{ElementPage, Load};
 use synod_proto::kv::txn::TTL_MS_MAX;
@@ -134,7 +133,7 @@ impl Merger {
         Ok(Merger {
             requests: Requests::new(global)?,
             advice: Advice::new(global, args),
-            progress: Progress::new(global),
+            progress: global.progress(),
             timeout: global.timeout,
             list_end: args.list_end,
             merged: Merged::default(),
