@@ -474,8 +474,10 @@ mod tests {
             let mut all = [1, 2].map(node);
             all[0].status.quota_used_bytes = Some(used_mib << 20);
             let full = &mut all[1].status;
-            (full.applied, full.free_bytes) = (4_990, 0);
-            (full.quota_used_bytes, full.disk_relief_bytes) = (Some(90 << 20), 30 << 20);
+            full.applied = 4_990;
+            full.free_bytes = 0;
+            full.quota_used_bytes = Some(90 << 20);
+            full.disk_relief_bytes = 30 << 20;
             let found = examined(all.map(Ok));
             found.into_iter().find(|found| found.subject == "free_space" && found.node == Some(2)).unwrap().advice
         };

@@ -12,7 +12,8 @@ const FREE_BYTES_UNKNOWN: u64 = 1 << 62;
 
 /// `usage` is that of the cluster's current data; `None`: the user may not see it.
 pub(super) fn free_space(status: &StatusView, usage: Option<u64>) -> Finding {
-    let (free, reserve) = (status.free_bytes, disk_reserve(status));
+    let free = status.free_bytes;
+    let reserve = disk_reserve(status);
     let text = format!("{} are free on its disk", round_size(free));
     let mut finding = match free {
         FREE_BYTES_UNKNOWN.. => {
@@ -32,7 +33,8 @@ pub(super) fn free_space(status: &StatusView, usage: Option<u64>) -> Finding {
 
 /// Only a hint, because the data may never grow to the quota.
 pub(super) fn small_disk(status: &StatusView) -> Option<Finding> {
-    let (capacity, quota) = (status.disk_capacity_bytes?, status.quota_bytes?);
+    let capacity = status.disk_capacity_bytes?;
+    let quota = status.quota_bytes?;
     // A node that does not know its memory has no quota.
     if status.is_learner() || capacity >= quota || quota == u64::MAX {
         return None;
@@ -51,7 +53,8 @@ pub(super) fn small_disk(status: &StatusView) -> Option<Finding> {
 
 /// The quota of a read replica limits no write, so nothing else keeps the data within its memory.
 pub(super) fn full_replica(status: &StatusView) -> Option<Finding> {
-    let (used, quota) = (status.quota_used_bytes?, status.own_quota_bytes?);
+    let used = status.quota_used_bytes?;
+    let quota = status.own_quota_bytes?;
     if !status.is_learner() || used <= quota {
         return None;
     }

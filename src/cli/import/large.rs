@@ -194,7 +194,8 @@ fn usage(load: &Load) -> u64 {
 }
 
 fn lost(entry: &Entry) -> Stop {
-    let (key, staging_key) = (quote(&entry.key), quote(&staging_key(&entry.key)));
+    let key = quote(&entry.key);
+    let staging_key = quote(&staging_key(&entry.key));
     let why = format!(
         "{key} is unchanged, because its new content in {staging_key} was evicted, deleted or changed, or has expired"
     );

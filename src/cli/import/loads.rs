@@ -80,14 +80,18 @@ mod tests {
         let names = [vec![b'a'; 100_000], vec![b'b'; 100_000], vec![b'c'; 1 << 20]];
         let members = names.iter().map(|name| Element::Scored(name, -f64::from(name[0])));
         let pending = (1..6).map(|id| {
-            let (delivered_ms, deliveries, owner) = (1, 1, &names[id % 2][..]);
+            let delivered_ms = 1;
+            let deliveries = 1;
+            let owner = &names[id % 2][..];
             Element::Pending(b"g", Id(id as u128), Pending { delivered_ms, deliveries, owner })
         });
         let stream = std::iter::once(Element::Group(b"g", Group::default())).chain(pending);
         for (kind, whole) in
             [(Kind::SortedSet, built(Kind::SortedSet, members)), (Kind::Stream, built(Kind::Stream, stream))]
         {
-            let (key, content, ttl) = ("k".into(), Content::Collection(kind, whole.clone()), Ttl::Never);
+            let key = "k".into();
+            let content = Content::Collection(kind, whole.clone());
+            let ttl = Ttl::Never;
             let entry = Entry { key, content, ttl };
             let mut written = Tree::default();
             for (number, load) in Loads::of(&entry).enumerate() {
