@@ -64,6 +64,8 @@ struct Finding {
     text: String,
     /// What to change. Empty if nothing.
     advice: String,
+    /// It is the diagnosis, and says only that some nodes do not answer.
+    is_node_down: bool,
 }
 
 impl Finding {
@@ -89,12 +91,13 @@ impl Finding {
             true => Level::Hint,
             false => Level::Change,
         };
-        Finding::new(level, "diagnosis", diagnosis.finding(), diagnosis.next_step())
+        let is_node_down = matches!(diagnosis, Diagnosis::NodeDown { .. });
+        Finding { is_node_down, ..Finding::new(level, "diagnosis", diagnosis.finding(), diagnosis.next_step()) }
     }
 
     fn new(level: Level, subject: &'static str, text: impl Into<String>, advice: impl Into<String>) -> Finding {
         let (text, advice) = (text.into(), advice.into());
-        Finding { level, subject, node: None, text, advice }
+        Finding { level, subject, node: None, text, advice, is_node_down: false }
     }
 
     /// Rates how long syncs take: the median, and the time that one in a hundred exceeds.
@@ -149,7 +152,7 @@ pub(super) fn execute(global: &Global, args: &DoctorArgs) -> CliResult {
     };
     let text = match global.output {
         Output::Json => escape::json_line(as_json(&findings)),
-        Output::Text => findings.iter().map(lines).collect(),
+        Output::Text => as_text(findings.clone()),
     };
     print(text.as_bytes())?;
     Ok(match findings.iter().any(|finding| finding.level == Level::Change) {
@@ -175,6 +178,19 @@ fn examine(global: &Global, now: &Observation) -> io::Result<Vec<Finding>> {
     Ok(findings)
 }
 
+/// A silent node is reported once: its own finding, which has the reason, comes last and gets the advice of the diagnosis.
+/// JSON keeps both findings, because programs look for their subjects.
+fn as_text(mut findings: Vec<Finding>) -> String {
+    let is_silent = |finding: &Finding| finding.subject == "nodes" && finding.level == Level::Change;
+    if let Some(last) = findings.iter().rposition(is_silent)
+        && let Some(diagnosis) = findings.pop_if(|finding| finding.is_node_down)
+    {
+        findings[last].advice = diagnosis.advice;
+        findings.sort_by_key(is_silent);
+    }
+    findings.iter().map(lines).collect()
+}
+
 /// The finding, and below it the advice.
 fn lines(finding: &Finding) -> String {
     let node = finding.node.map(|id| format!("node {id}: ")).unwrap_or_default();
@@ -196,4 +212,27 @@ fn as_json(findings: &[Finding]) -> Value {
         })
     });
     json!({ "findings": rows.collect::<Vec<Value>>() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use synod_paxos::NodeId;
+
+    #[test]
+    fn silent_node_is_reported_once() {
+        let silent = Finding::symptom("nodes", "node 3 does not answer: refused");
+        let other = Finding::change("faults", "faults: pause", "");
+        let down = Finding::diagnosis(Diagnosis::NodeDown { nodes: vec![NodeId(3)] });
+        let text = as_text(vec![silent.clone(), other, down.clone()]);
+        let advice = format!("        -> {}", down.advice);
+        assert_eq!(
+            Vec::from_iter(text.lines()),
+            ["change  faults: pause", "change  node 3 does not answer: refused", &advice]
+        );
+
+        // A node that stops during the examination has only the diagnosis, and other diagnoses have news of their own.
+        assert!(as_text(vec![down]).contains("there is no answer from n3"));
+        assert!(as_text(vec![silent, Finding::diagnosis(Diagnosis::NoLeader)]).contains("have no leader"));
+    }
 }
