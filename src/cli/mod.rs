@@ -25,6 +25,7 @@
 //!   [`playground`]: a simulated cluster in the browser.
 //! * [`shell`]: a prompt for all commands. [`pages`]: completion scripts of shells, and manual pages.
 //! * [`user`]: the users file of nodes. `secret`: the secret of this program's user.
+//! * `table`: aligned columns.
 //! * Elsewhere: [`synod_lab::cluster`] and [`synod_workload`] bring their own subcommands.
 
 #[macro_use]
@@ -75,6 +76,7 @@ mod secret;
 pub mod shell;
 pub mod sim;
 pub mod status;
+mod table;
 mod tls;
 pub mod top;
 pub mod trace;

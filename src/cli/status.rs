@@ -3,6 +3,7 @@
 use super::cache::Eviction;
 use super::diagnosis::{self, STATUS_TIMEOUT};
 use super::quota::Usage;
+use super::table::table;
 use super::{CliResult, Exit, Global, Output};
 use serde_json::{Value, json};
 use std::fmt::Display;
@@ -219,20 +220,6 @@ pub(super) fn users(answers: &[Answer]) -> Option<String> {
 pub(super) fn cell(values: impl IntoIterator<Item: Display>) -> String {
     let values = Vec::from_iter(values.into_iter().map(|value| value.to_string()));
     if values.is_empty() { "-".into() } else { values.join(",") }
-}
-
-/// Columns as wide as their widest cell; the last cell of a row may be wider.
-pub(super) fn table(rows: &[Vec<String>]) -> String {
-    let width = |column: usize| {
-        let cells = rows.iter().filter(|row| row.len() > column + 1).map(|row| row[column].chars().count());
-        cells.max().unwrap_or(0)
-    };
-    let widths: Vec<usize> = (0..rows[0].len()).map(width).collect();
-    let line = |row: &Vec<String>| {
-        let cells = row.iter().enumerate().map(|(column, cell)| format!("{cell:<width$}", width = widths[column]));
-        cells.collect::<Vec<_>>().join("  ").trim_end().to_string() + "\n"
-    };
-    rows.iter().map(line).collect()
 }
 
 #[cfg(test)]

@@ -9,7 +9,8 @@ mod summary;
 
 use super::data::hints::explain_no_key;
 use super::quota::Usage;
-use super::status::{cell, table};
+use super::status::cell;
+use super::table::table;
 use super::{CliError, CliResult, Exit, Global, Output};
 use clap::Args;
 use serde_json::json;

@@ -4,6 +4,7 @@ mod check;
 mod file;
 
 use super::global::cluster_flags;
+use super::table::table;
 use super::{CliError, CliResult, Exit, Global, Output};
 use clap::{Args, Subcommand};
 use file::{commit, lock, prepare, read};
@@ -319,13 +320,11 @@ fn list(output: Output, users: &Users) -> io::Result<()> {
             escape::json_line(json!({ "users": users.collect::<Vec<_>>() }))
         }
         Output::Text => {
-            let width = users.iter().map(|user| user.name.len()).max().unwrap_or(0);
             let row = |line: &UserLine| {
                 let login = ["certificate", "secret", "two-secrets"][line.secrets().count()];
-                let row = format!("{:<width$}  {login:<11}  {}", line.user.name, rights_of(&line.user).join("  "));
-                format!("{}\n", row.trim_end())
+                vec![line.user.name.clone(), format!("{login:<11}"), rights_of(&line.user).join("  ")]
             };
-            users.lines().map(row).collect()
+            table(&Vec::from_iter(users.lines().map(row)))
         }
     };
     print(text.as_bytes())
