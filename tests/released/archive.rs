@@ -77,7 +77,8 @@ fn a_missing_log_file_is_named() {
     let archive = Archive::new();
     fs::remove_file(archive.first_writes()).unwrap();
     check(&archive.root).shows(6, "is missing before");
-    archive.salvage(&[GOOD]).reports(6, "is missing before");
+    let refused = archive.salvage(&[GOOD]).reports(6, "is missing before");
+    assert_eq!(refused.stderr.matches("is missing before").count(), 1, "it is not also a warning: {refused:?}");
     archive.salvage(&[]).reports(0, "is missing before");
     archive.synod(&["history", "--archive=archive"]).reports(6, "is missing before").shows(6, "13\tput");
 }
