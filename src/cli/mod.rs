@@ -134,7 +134,7 @@ fn run(cli: &Cli) -> CliResult {
         Command::Import(args) => import::execute(&cli.global, args),
         Command::Status => status::execute(&cli.global),
         Command::Ready(args) => ready::execute(&cli.global, args),
-        Command::Top(args) => Ok(top::run(&cli.global, args)?.into()),
+        Command::Top(args) => top::execute(&cli.global, args),
         Command::Trace(args) => trace::execute(&cli.global, args),
         Command::Explain(args) => explain::execute(&cli.global, args),
         Command::Doctor(args) => doctor::execute(&cli.global, args),

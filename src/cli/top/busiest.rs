@@ -159,7 +159,7 @@ fn titled(title: &str, table: Vec<String>) -> Vec<String> {
 
 fn cause(error: DebugError) -> String {
     match error {
-        DebugError::Refused { reason, .. } if reason.starts_with("unknown_command") => "its version is too old".into(),
+        _ if error.has_code("unknown_command") => "its version is too old".into(),
         error => error.into_cause().to_string(),
     }
 }

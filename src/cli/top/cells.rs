@@ -1,5 +1,6 @@
 //! The cells and the layout of the tables below the nodes. Names come from clients, so all of them are escaped.
 
+use crate::cli::table;
 use std::time::Duration;
 use synod_command::render::quote;
 use synod_proto::units::round_duration;
@@ -35,12 +36,8 @@ pub(super) fn align<const N: usize>(
     number_columns: usize,
     rows: impl IntoIterator<Item = [String; N]>,
 ) -> Vec<String> {
-    let rows = Vec::from_iter([heads.map(String::from)].into_iter().chain(rows));
-    let pad = |(column, cell): (usize, &String)| {
-        let width = rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-        if column < number_columns { format!("{cell:>width$}  ") } else { format!("{cell:<width$}  ") }
-    };
-    rows.iter().map(|row| String::from_iter(row.iter().enumerate().map(pad)).trim_end().into()).collect()
+    let rows = [heads.map(String::from)].into_iter().chain(rows);
+    table::align(&Vec::from_iter(rows.map(Vec::from)), |column| column < number_columns)
 }
 
 pub(super) fn sort_descending<T>(rows: &mut [T], measure: impl Fn(&T) -> f64) {

@@ -16,7 +16,7 @@ mod sign_ins;
 mod table;
 
 use super::observe::{Observation, observe};
-use super::{Global, Output, exit};
+use super::{CliResult, Exit, Global, Output};
 pub(super) use busiest::Busiest;
 use clap::Args;
 use screen::Screen;
@@ -55,11 +55,9 @@ enum Event {
     Quit,
 }
 
-/// Runs the command and returns the exit code.
-///
-/// # Errors
-/// The operating system failed this process, or standard output cannot be written.
-pub fn run(global: &Global, args: &TopArgs) -> io::Result<u8> {
+released!(pub fn run(global: &Global, args: &TopArgs) => execute);
+
+pub(super) fn execute(global: &Global, args: &TopArgs) -> CliResult {
     let is_smart = std::env::var_os("TERM").is_some_and(|term| !term.is_empty() && term != "dumb");
     let is_live = !args.once && global.output == Output::Text && is_smart && io::stdout().is_terminal();
     match is_live {
@@ -68,7 +66,7 @@ pub fn run(global: &Global, args: &TopArgs) -> io::Result<u8> {
     }
 }
 
-fn print_once(global: &Global, interval: Duration) -> io::Result<u8> {
+fn print_once(global: &Global, interval: Duration) -> CliResult {
     let mut before = None;
     let mut now = observe(global, NO_EVENTS)?;
     if now.is_any_up() {
@@ -92,7 +90,7 @@ fn print_once(global: &Global, interval: Duration) -> io::Result<u8> {
 }
 
 /// Draws a table after each observation, until a key ends it.
-fn show(global: Global, interval: Duration) -> io::Result<u8> {
+fn show(global: Global, interval: Duration) -> CliResult {
     let (sender, events) = mpsc::channel();
     let screen = Screen::open()?;
     let quit = sender.clone();
@@ -106,7 +104,7 @@ fn show(global: Global, interval: Duration) -> io::Result<u8> {
         screen.draw(&lines)?;
         before = Some(now);
     }
-    Ok(before.as_ref().map_or(exit::DONE, code))
+    Ok(before.as_ref().map_or(Exit::Done, code))
 }
 
 fn lines(table: &Table<'_>, busiest: Option<&Busiest>) -> Vec<String> {
@@ -135,9 +133,9 @@ fn read_keys(events: &Sender<Event>) {
     }
 }
 
-fn code(now: &Observation) -> u8 {
+fn code(now: &Observation) -> Exit {
     match now.is_any_up() {
-        true => exit::DONE,
-        false => exit::UNREACHABLE,
+        true => Exit::Done,
+        false => Exit::Unreachable,
     }
 }

@@ -5,24 +5,19 @@
 use crate::cli::observe::{Facts, Node, Observation};
 use crate::cli::quota::Usage;
 use crate::cli::status;
+use crate::cli::table::align;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_command::console::counted;
 use synod_proto::units::{round_duration, round_size};
 
-/// The heads of the columns, which are all together narrower than 80 characters.
-const COLUMNS: [(&str, usize); 9] = [
-    ("node", 4),
-    ("role", 9),
-    ("requests/s", 10),
-    ("read", 6),
-    ("write", 6),
-    ("sync", 6),
-    ("queue", 5),
-    ("lag", 5),
-    ("free disk", 9),
-];
+/// The headings, which together are narrower than 80 characters. They are padded to the usual width of their cells, so
+/// that the columns of a live table keep still.
+const COLUMNS: [&str; 9] =
+    ["node", "role     ", "requests/s", "  read", " write", "  sync", "queue", "  lag", "free disk"];
+/// The only column without numbers.
+const ROLE_COLUMN: usize = 1;
 
 /// A counter that is not one of outcomes, in spite of its name.
 const NO_OUTCOME: &str = "requests_in_flight";
@@ -106,18 +101,23 @@ impl<'a> Table<'a> {
         }
         lines.extend(self.evictions());
         lines.push(String::new());
-        lines.push(row(COLUMNS.map(|(name, _)| name.to_owned())));
-        lines.extend(self.nodes.iter().map(|(node, figures)| match &node.answer {
-            Ok(facts) => self.node(facts, figures),
-            // `synod status` has the reason, which is longer than a line.
-            Err(_) => format!("      {} does not answer", node.name),
-        }));
+        lines.extend(self.node_lines());
         let notes = self.notes();
         if !notes.is_empty() {
             lines.push(String::new());
             lines.extend(notes);
         }
         lines
+    }
+
+    fn node_lines(&self) -> Vec<String> {
+        let mut rows = vec![COLUMNS.map(String::from).to_vec()];
+        rows.extend(self.nodes.iter().map(|(node, figures)| match &node.answer {
+            Ok(facts) => self.node(facts, figures),
+            // `synod status` has the reason, which is longer than a line.
+            Err(_) => vec![String::new(), format!("{} does not answer", node.name)],
+        }));
+        align(&rows, |column| column != ROLE_COLUMN)
     }
 
     fn cluster(&self) -> String {
@@ -153,9 +153,9 @@ impl<'a> Table<'a> {
         Some(format!("{keys} evicted{}", rate.map(|rate| format!(", now {rate:.0}/s")).unwrap_or_default()))
     }
 
-    fn node(&self, facts: &Facts, figures: &Figures) -> String {
+    fn node(&self, facts: &Facts, figures: &Figures) -> Vec<String> {
         let time = |time: Option<Duration>| time.map_or("-".into(), round_duration);
-        row([
+        vec![
             facts.status.id.to_string(),
             facts.status.role.clone(),
             figures.requests_per_s.map_or("-".into(), |rate| format!("{rate:.0}")),
@@ -165,7 +165,7 @@ impl<'a> Table<'a> {
             queue(facts).to_string(),
             self.lag(facts).to_string(),
             round_size(facts.status.free_bytes),
-        ])
+        ]
     }
 
     /// Slots by which the node is behind the furthest one.
@@ -219,15 +219,6 @@ fn sum(rates: impl Iterator<Item = f64>) -> f64 {
 /// Requests that wait at a node.
 fn queue(facts: &Facts) -> u64 {
     facts.status.queued_writes + facts.status.waiting_reads + facts.status.relays
-}
-
-/// The role is aligned to the left, all numbers to the right.
-fn row(cells: [String; COLUMNS.len()]) -> String {
-    let cells = cells.iter().zip(COLUMNS).map(|(cell, (name, width))| match name {
-        "role" => format!("{cell:<width$}"),
-        _ => format!("{cell:>width$}"),
-    });
-    cells.collect::<Vec<String>>().join("  ")
 }
 
 #[cfg(test)]
