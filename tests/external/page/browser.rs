@@ -130,6 +130,19 @@ impl Browser {
         self.call("Emulation.setDeviceMetricsOverride", metrics);
     }
 
+    /// With `RECORD` set, replaces the screenshot with this name in `docs`.
+    pub(super) fn screenshot(&mut self, name: &str) {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(name);
+        assert!(path.exists(), "the manual has no {name}");
+        if std::env::var_os("RECORD").is_none() {
+            return;
+        }
+        let screenshot = self.call("Page.captureScreenshot", json!({}));
+        let bytes = self.eval(&format!("Array.from(atob({}), (byte) => byte.charCodeAt(0))", screenshot["data"]));
+        let png: Vec<u8> = serde_json::from_value(bytes).expect("an image");
+        std::fs::write(path, png).expect("the image can be written");
+    }
+
     /// Presses and releases a key, such as `ArrowUp`, in the element that has the focus.
     pub(super) fn press_key(&mut self, key: &str) {
         for kind in ["keyDown", "keyUp"] {

@@ -209,7 +209,7 @@ fn operate(browser: &mut Browser, cluster: &TestCluster, cell: &str) {
             None => press(browser, step.trim_matches('*')),
         }
     }
-    if cell.ends_with('*') {
+    if cell.ends_with('*') && cell != "*Members*" {
         browser.wait_for("document.querySelector('#keys output.done') !== null");
     }
 }

@@ -3,7 +3,6 @@
 use super::browser::Browser;
 use super::{KEY, ask};
 use crate::support::redis::Redis;
-use crate::support::run::Run;
 use crate::support::{TestCluster, client, start_default_cluster};
 use serde_json::json;
 use std::process::{Command, Stdio};
@@ -13,7 +12,7 @@ use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 pub(super) const API: [&str; 2] = ["--api-listen", API_ADDRESS];
 const ROWS: &str = "[...document.querySelectorAll('#tree .name')].map((name) => name.textContent)";
 
-fn start(flags: &[&str]) -> (TestCluster, Browser) {
+pub(super) fn start(flags: &[&str]) -> (TestCluster, Browser) {
     let cluster = start_default_cluster(1, flags);
     let mut browser = Browser::start(&[]);
     browser.open(&format!("http://{}/#keys", cluster.nodes.debug_address(1)));
@@ -26,20 +25,20 @@ pub(super) fn rows_are(names: &[&str]) -> String {
     format!("JSON.stringify({ROWS}) === JSON.stringify({})", json!(names))
 }
 
-fn click_row(browser: &mut Browser, name: &str) {
+pub(super) fn click_row(browser: &mut Browser, name: &str) {
     let row =
         format!("[...document.querySelectorAll('#tree .name')].find((name) => name.textContent.startsWith({name:?}))");
     browser.wait_for(&format!("{row} !== undefined"));
     browser.eval(&format!("{row}.click()"));
 }
 
-fn click(browser: &mut Browser, id: &str) {
+pub(super) fn click(browser: &mut Browser, id: &str) {
     let button = format!("document.getElementById({id:?})");
     browser.wait_for(&format!("{button}.checkVisibility() && !{button}.disabled"));
     browser.eval(&format!("{button}.click()"));
 }
 
-fn wait_for_text(browser: &mut Browser, id: &str, text: &str) {
+pub(super) fn wait_for_text(browser: &mut Browser, id: &str, text: &str) {
     let element = format!("document.getElementById({id:?})");
     browser.wait_for(&format!(
         "{element}.checkVisibility() && ({element}.value ?? {element}.innerText).includes({text:?})"
@@ -75,6 +74,33 @@ fn sizes_lead_from_the_quota_warning_to_the_largest_key() {
     wait_for_text(&mut browser, "quota", "84%");
     ask(&mut cluster, "del app/<b>/big");
     browser.wait_for("document.getElementById('quota').hidden");
+}
+
+#[test]
+fn sizes_join_a_group_that_spans_two_pages() {
+    let (mut cluster, mut browser) = start(&API);
+    for batch in 0..202 {
+        let puts = Vec::from_iter((0..50).map(|at| format!("put <b>session{:05} v", batch * 50 + at)));
+        ask(&mut cluster, &format!("txn {}", puts.join("; ")));
+    }
+    ask(&mut cluster, "put zone 1");
+    click(&mut browser, "show-sizes");
+    wait_for_text(&mut browser, "sizes-bars", "<b>session (common prefix)\n10,100 keys");
+    wait_for_text(&mut browser, "sizes-bars", "In no folder");
+    browser.eval("document.querySelector('#sizes-bars button').click()");
+    wait_for_text(&mut browser, "sizes-title", "Sizes in <b>session");
+}
+
+#[test]
+fn a_member_appears_beside_the_keys_only_with_a_problem() {
+    let mut cluster = start_default_cluster(3, &API);
+    let mut browser = Browser::start(&[]);
+    browser.open(&format!("http://{}/#keys", cluster.nodes.debug_address(1)));
+    click(&mut browser, "show-members");
+    wait_for_text(&mut browser, "members", "Node 3");
+    browser.wait_for("!document.getElementById('holders').checkVisibility()");
+    cluster.nodes.kill_node(3);
+    wait_for_text(&mut browser, "unsettled-members", "Node 3");
 }
 
 #[test]
@@ -270,10 +296,11 @@ fn it_shows_who_holds_a_lock_who_waits_and_the_keys_of_a_lease() {
     }
     wait_for_text(&mut browser, "leases", "ann, 1 key");
     wait_for_text(&mut browser, "leases", "zoe, who waits");
-    for (mut contender, next) in contenders.into_iter().zip(["Held by zoe", "Held by bob", "No lock is held"]) {
+    for (mut contender, next) in contenders.into_iter().zip(["Held by zoe", "Held by bob", ""]) {
         assert!(contender.wait().expect("it ends").success());
-        wait_for_text(&mut browser, "locks", next);
+        browser.wait_for(&format!("document.getElementById('locks').textContent.includes({next:?})"));
     }
+    browser.wait_for("!document.getElementById('holders').checkVisibility()");
 
     ask(&mut cluster, "lease grant 1h --id web/1");
     ask(&mut cluster, "put address 10.0.0.1 --lease web/1");
@@ -283,22 +310,4 @@ fn it_shows_who_holds_a_lock_who_waits_and_the_keys_of_a_lease() {
     wait_for_text(&mut browser, "lease", "address");
     ask(&mut cluster, "lease revoke web/1");
     wait_for_text(&mut browser, "lease", "has ended");
-}
-
-#[test]
-fn the_history_shows_times_and_restores_a_version_with_its_expiry() {
-    let (cluster, mut browser) = start(&API);
-    let synod = |line: &str| cluster.synod(line.split(' ')).run().ok().stdout;
-    synod("put color red --ttl 1h");
-    synod("put color blue");
-    click_row(&mut browser, "color");
-    wait_for_text(&mut browser, "key-facts", " UTC");
-    click(&mut browser, "show-changes");
-    wait_for_text(&mut browser, "changes", " UTC");
-    browser.eval("document.querySelector('#changes button').click()");
-    click(&mut browser, "confirm-yes");
-    wait_for_text(&mut browser, "outcome", "Restored as version 3");
-    assert_eq!(synod("get color"), "red\n");
-    assert!(synod("ttl color").starts_with("5"));
-    assert_eq!(browser.complaints(), [""; 0]);
 }

@@ -34,7 +34,8 @@ fn an_admin_sees_the_cluster_and_a_user_only_their_keys() {
 
     browser.eval("location.hash = '#keys'");
     browser.wait_for(&rows_are(&["chair"]));
-    browser.wait_for("document.getElementById('locks').textContent === 'This needs the right to read lock/'");
+    browser.wait_for("document.getElementById('members').textContent");
+    assert_eq!(browser.eval("document.getElementById('holders').checkVisibility()"), false);
     browser.eval("document.querySelector('[role=treeitem]').click()");
     browser.type_into("value", "2");
     browser.eval("document.getElementById('save').click()");

@@ -2,10 +2,12 @@
 
 mod browser;
 mod foreign_sites;
+mod history;
 mod interfaces;
 mod keys;
 mod login;
 mod playground;
+mod screenshots;
 
 use crate::support::{TestCluster, start_default_cluster};
 use browser::Browser;
@@ -161,7 +163,48 @@ fn five_nodes_fit_a_laptop_and_the_tour_rescues_an_accepted_write() {
             .filter(([, b]) => a.left < b.right && b.left < a.right && a.top + 3 < b.bottom && b.top + 3 < a.bottom)
             .map(([other]) => [name, other]))";
     assert_eq!(browser.eval(overlaps), json!([]));
+    browser.eval(&format!("{buttons}[1].click()"));
+    browser.screenshot("page-election.png");
     assert_eq!(browser.complaints(), [""; 0]);
+}
+
+#[test]
+fn one_line_says_whether_the_cluster_is_healthy() {
+    let mut cluster = start_default_cluster(3, &["--allow-faults"]);
+    let mut browser = Browser::start(&[]);
+    open(&mut browser, &cluster, 1);
+    let mut wait_for_line = |pattern: &str| {
+        let line = "document.getElementById('health')";
+        browser.wait_for(&format!("{line}.checkVisibility() && /^{pattern}/.test({line}.textContent)"));
+    };
+    wait_for_line("Healthy: node . leads, and all 3 nodes are up");
+    cluster.nodes.kill_node(3);
+    wait_for_line("Needs attention: no answer from node 3.$");
+    cluster.nodes.kill_node(2);
+    wait_for_line("Unavailable: no answer from nodes 2 and 3; no quorum at node 1");
+    cluster.nodes.kill_node(1);
+    wait_for_line("Unknown");
+}
+
+#[test]
+fn a_phone_clips_no_time_label() {
+    let mut cluster = start_default_cluster(3, &["--allow-faults", "--election-timeout", "2s"]);
+    let mut browser = Browser::start(&[]);
+    browser.resize(390, 844);
+    open(&mut browser, &cluster, 1);
+    browser.wait_for("document.getElementById('map-caption').textContent.includes('leads at')");
+    for node in 1..=3 {
+        assert!(cluster.nodes.ask(node, "fault slow-sync 150ms 60s").is_ok());
+    }
+    let long_labels = "[...document.querySelectorAll('#drawing .tick')]
+        .filter((tick) => tick.textContent.endsWith('s')).map((tick) => tick.getBBox().x)";
+    let mut starts = json!([]);
+    assert!(cluster.wait_until(Duration::from_secs(60), |nodes| {
+        let is_written = nodes.ask(1, "put color blue").is_ok();
+        starts = browser.eval(long_labels);
+        is_written && starts != json!([])
+    }));
+    assert!(starts.as_array().expect("a list").iter().all(|x| x.as_f64() >= Some(0.0)), "{starts}");
 }
 
 #[test]

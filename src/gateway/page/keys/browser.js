@@ -130,6 +130,7 @@ async function followHolders(signal) {
       if (tree.rows.some((row) => row.entry?.expiresAt && row.entry.expiresAt < performance.now() + HOLDERS_MS)) wake();
     }
     showHolders();
+    showMembers();
     showTree();
     if (editor.key !== null) showEditor();
     await rest(REST_MS, signal);
@@ -159,7 +160,9 @@ function startKeys() {
   startTree();
   startEditor();
   startElements();
+  startChanges();
   startHolders();
+  startMembers();
   startSizes();
   byId("confirm-no").addEventListener("click", () => byId("confirm").close());
   byId("filter").addEventListener("input", () => {

@@ -1,16 +1,40 @@
 // Keys and values are bytes. Here they are strings with one character for each byte, which sort as the store sorts them.
 // They become text only to be shown, and nothing is lost on the way there and back.
 
-const toArray = (bytes) => Uint8Array.from(bytes, (byte) => byte.charCodeAt(0));
+/** A call takes a limited number of arguments. */
+const CHUNK_BYTES = 8_192;
+const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-const fromText = (text) =>
-  /[^\0-\x7f]/.test(text) ? Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join("") : text;
+/** @type {(bytes: string) => Uint8Array} */
+function toArray(bytes) {
+  const array = new Uint8Array(bytes.length);
+  for (let at = 0; at < bytes.length; at += 1) array[at] = bytes.charCodeAt(at);
+  return array;
+}
+
+/** @type {(text: string) => string} */
+function fromText(text) {
+  if (!/[^\0-\x7f]/.test(text)) return text;
+  const array = new TextEncoder().encode(text);
+  const chunks = [];
+  for (let at = 0; at < array.length; at += CHUNK_BYTES) chunks.push(String.fromCharCode.apply(null, array.subarray(at, at + CHUNK_BYTES)));
+  return chunks.join("");
+}
+
+/**
+ * Moves a position back to the start of the UTF-8 character that it is in, if it is in one.
+ * @type {(bytes: string, at: number) => number}
+ */
+function characterStart(bytes, at) {
+  const unfinished = /(?:[\xc2-\xf4]|[\xe0-\xf4][\x80-\xbf]|[\xf0-\xf4][\x80-\xbf]{2})$/.exec(bytes.slice(Math.max(0, at - 3), at));
+  return unfinished && /[\x80-\xbf]/.test(bytes.charAt(at)) ? at - unfinished[0].length : at;
+}
 
 /** The text in `bytes`, or null if they are not UTF-8. */
 function toText(bytes) {
   if (!/[\x80-\xff]/.test(bytes)) return bytes;
   try {
-    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(toArray(bytes));
+    return UTF8.decode(toArray(bytes));
   } catch {
     return null;
   }
@@ -28,6 +52,7 @@ const percentEncoded = (bytes) => bytes.replace(/[^\w.~-]/g, (byte) => `%${hexOf
 
 /** Controls, and characters that are invisible or change the direction of text. */
 const UNPRINTABLE = /[\p{Cc}\u200b\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff]/u;
+const UNPRINTABLE_IN_VALUE = new RegExp(`(?![\\n\\t])${UNPRINTABLE.source}`, "u");
 /** A backslash, a byte that is not printable ASCII, or what may be one character of UTF-8. */
 const SPECIAL = /[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][\x80-\xbf]{3}|[^ -[\]-~]/g;
 
@@ -36,6 +61,7 @@ const escaped = (bytes, keepsLines = false) =>
   bytes.replace(SPECIAL, (part) => {
     if (part === "\\") return "\\\\";
     if (part === "\n" && keepsLines) return part;
+    if (part.length === 1) return `\\x${hexOf(part)}`;
     const text = toText(part);
     return text !== null && !UNPRINTABLE.test(text) ? text : part.replace(/[^]/g, (byte) => `\\x${hexOf(byte)}`);
   });
@@ -63,7 +89,7 @@ const unescaped = (text) =>
 /** Whether a text area shows these bytes truly and gives them back unchanged. It would drop a carriage return. */
 function isPlain(bytes) {
   const text = toText(bytes);
-  return text !== null && !UNPRINTABLE.test(text.replace(/[\n\t]/g, ""));
+  return text !== null && !UNPRINTABLE_IN_VALUE.test(text);
 }
 
 const UNIT_MS = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 };

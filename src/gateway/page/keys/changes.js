@@ -2,11 +2,14 @@
 
 const CHANGES_SHOWN = 100;
 const CHANGES_ATTEMPTS = 6;
+/** The page gets to handle input at this interval while it compares values. */
+const COMPARING_MS = 30;
 
-function stateText(row) {
-  if (row === undefined || row.change === "delete") return make("i", {}, "absent");
-  return (row.type ?? "string") === "string" ? textIn(row, "value") : make("i", {}, row.type);
-}
+/**
+ * `reading`: identifies the last request. `read`: null until it has ended, and then the revision at its `end`, and whether the
+ * key `existed` there.
+ */
+const keyHistory = { reading: null, read: null };
 
 /**
  * @param {string | undefined} time in RFC 3339
@@ -53,18 +56,39 @@ function restoreButton(key, revision, previous) {
     const restore = () => attempt("outcome", "restored", () => restoreVersion(key, revision - 1, version));
     confirmThen({ verb: "Restore", what: `version ${previous.version}`, subject: key, effect }, restore);
   };
-  return make("button", { type: "button", class: "small", onclick }, "Restore…");
+  return make("button", { type: "button", class: "small", onclick }, `Restore version ${previous.version}…`);
 }
 
-/** The cells of the last changes in these revisions, newest first. */
+/**
+ * What a change did, in a few words and as a difference. The history keeps no elements, so a collection has only its type.
+ * @param {{ change: string, type?: string, previous?: object }} change
+ * @returns {{ words: string, difference: HTMLElement | null }}
+ */
+function effectOf(change) {
+  const states = [change.previous, change.change === "delete" ? undefined : change];
+  const [oldType, newType] = states.map((state) => state && (state.type ?? "string"));
+  const [before, after] = states.map((state) => (state && (state.type ?? "string") === "string" ? bytesOf(state, "value") : null));
+  const difference = before === after ? null : differenceView(before, after);
+  const noun = (type) => (type === "string" ? "" : ` the ${type}`);
+  if (!newType) return { words: `deleted${noun(oldType ?? "string")}`, difference };
+  if (!oldType) return { words: `created${noun(newType)}`, difference };
+  if (oldType !== newType) return { words: `replaced the ${oldType} with a ${newType}`, difference };
+  return { words: newType === "string" && before === after ? "kept the value" : `changed${noun(newType)}`, difference };
+}
+
+/** @type {(key: string, change: object) => HTMLElement} */
+function changeItem(key, change) {
+  const { words, difference } = effectOf(change);
+  const title = make("h4", {}, `Revision ${change.revision}: ${words}`);
+  const origin = make("p", { class: "about" }, [timeText(change.time), authorText(change)].filter(Boolean).join(", "));
+  return make("li", {}, make("header", {}, make("div", {}, title, origin), restoreButton(key, change.revision, change.previous)), difference);
+}
+
+/** The last changes in these revisions, newest first. */
 async function readChanges(key, after, end) {
   const rows = [];
   for await (const { revision, changes = [] } of watchEvents({ key, after, prev: true })) {
-    for (const change of changes) {
-      const facts = [revision, timeText(change.time), authorText(change)].filter(Boolean).join("\n");
-      const before = make("div", {}, stateText(change.previous), restoreButton(key, revision, change.previous));
-      rows.unshift([facts, before, stateText(change)]);
-    }
+    for (const change of changes) rows.unshift({ ...change, revision });
     rows.splice(CHANGES_SHOWN);
     if (revision >= end) return rows;
   }
@@ -75,7 +99,7 @@ async function recentChanges(key) {
   const { revision: end } = await listKeys({ ...rangeOfKey(key), count_only: true });
   for (let [after, tries] = [0, 0]; ; tries += 1) {
     try {
-      return { after, rows: await readChanges(key, after, end) };
+      return { after, end, rows: await readChanges(key, after, end) };
     } catch (error) {
       if (error.oldest === undefined || tries === CHANGES_ATTEMPTS) throw error;
       // A busy node keeps dropping its oldest changes, so each further attempt leaves more of them out.
@@ -86,23 +110,50 @@ async function recentChanges(key) {
 
 async function showChanges() {
   const { key } = editor;
+  hideChanges();
+  const reading = (keyHistory.reading = {});
+  byId("history").hidden = false;
   report("changes-note", "Reading…");
   try {
-    const { after, rows } = await recentChanges(key);
-    if (editor.key !== key) return;
-    const head = make("tr", {}, ...["revision", "before", "after"].map((title) => make("th", { scope: "col" }, title)));
-    const body = rows.map((cells) => make("tr", {}, ...cells.map((cell) => make("td", {}, cell))));
-    byId("changes").replaceChildren(make("table", {}, make("thead", {}, head), make("tbody", {}, ...body)));
-    byId("changes").hidden = rows.length === 0;
-    report("changes-note", rows.length < CHANGES_SHOWN ? `${counted(rows.length, "change")} after revision ${after}.` : `The last ${CHANGES_SHOWN} changes.`, "done");
+    const { after, end, rows } = await recentChanges(key);
+    let restedAt = performance.now();
+    for (const change of rows) {
+      if (keyHistory.reading !== reading) return;
+      byId("changes").append(changeItem(key, change));
+      if (performance.now() - restedAt < COMPARING_MS) continue;
+      await new Promise((resolve) => setTimeout(resolve));
+      restedAt = performance.now();
+    }
+    if (keyHistory.reading !== reading) return;
+    keyHistory.read = { end, existed: rows.length > 0 ? rows[0].change !== "delete" : Boolean(editor.entry) };
+    const all = `${counted(rows.length, "change")}${after === 0 ? "" : ` after revision ${after}`}`;
+    report("changes-note", rows.length < CHANGES_SHOWN ? all : `The last ${CHANGES_SHOWN} changes`, "done");
+    byId("history").scrollIntoView({ block: "nearest" });
   } catch (error) {
-    if (editor.key === key) report("changes-note", `No history: ${error.message}`, "failed");
+    if (keyHistory.reading === reading) report("changes-note", `Not read: ${error.message}`, "failed");
     if (error instanceof Refusal) throw error;
   }
 }
 
+/** The history stays as it was read, so that a key which changes often does not take it from its reader. */
+function offerNewerChanges() {
+  const { read } = keyHistory;
+  const { entry } = editor;
+  byId("newer-changes").hidden = read === null || (entry ? entry.version <= read.end : !read.existed);
+}
+
 function hideChanges() {
-  byId("changes").hidden = true;
+  Object.assign(keyHistory, { reading: null, read: null });
+  byId("history").hidden = true;
   byId("changes").replaceChildren();
   report("changes-note", "");
+  offerNewerChanges();
+}
+
+function startChanges() {
+  for (const id of ["show-changes", "newer-changes"]) byId(id).addEventListener("click", () => guarded(showChanges));
+  byId("hide-changes").addEventListener("click", () => {
+    hideChanges();
+    byId("show-changes").focus();
+  });
 }

@@ -8,9 +8,10 @@ const editor = { key: null, isNew: false, entry: undefined, isSaving: false, for
 /** Unsaved values by key, or under null for a new key: `{ text, form, version }`. They outlast the selection. */
 const drafts = new Map();
 
-/** Shows one of `nothing`, `editor` and `lease`. */
+/** Shows the part of the inspector that has this id. */
 function showInspector(part) {
-  for (const id of ["nothing", "editor", "lease", "sizes"]) byId(id).hidden = id !== part;
+  for (const element of byId("inspector").children) element.hidden = element.id !== part;
+  hideChanges();
   if (part !== "editor") Object.assign(editor, { key: null, isNew: false });
   if (part !== "lease") holders.inspected = null;
   showAddress();
@@ -25,7 +26,6 @@ async function inspectKey(key) {
   showInspector("editor");
   showValue();
   showElements();
-  hideChanges();
   if (key === null) return byId("key-input").focus();
   await guarded(loadKey);
   byId("inspector").scrollIntoView({ block: "nearest" });
@@ -43,7 +43,6 @@ async function loadKey() {
     // A later read that is still under way does not void this one: the next change needs the version that it has found.
     if (editor.key !== key || load < editor.loadShown) return;
     const isShown = editor.entry !== undefined && editor.entry?.version === entry?.version;
-    if (!isShown && editor.entry !== undefined) hideChanges();
     Object.assign(editor, { entry, loadShown: load });
     if (isShown || drafts.has(key)) showEditor();
     else showValue();
@@ -88,6 +87,9 @@ function factsOf({ type, value, version, created, expiresAt, lease, time, user }
   ];
 }
 
+/** @type {(fact: [string, string | HTMLElement]) => HTMLElement} */
+const factItem = ([name, value]) => make("div", {}, make("dt", {}, name), make("dd", {}, value));
+
 function showEditor() {
   const { key, entry, isNew, isSaving } = editor;
   const draft = drafts.get(key);
@@ -95,8 +97,9 @@ function showEditor() {
   say(byId("key-name"), isNew ? "New key" : escaped(key));
   byId("new-fields").hidden = !isNew;
   byId("show-changes").hidden = isNew;
+  offerNewerChanges();
   const absent = make("p", { class: "about" }, entry === null && !isNew ? "This key does not exist. Saving creates it." : "");
-  update(byId("key-facts"), [entry ? fieldList(factsOf(entry)) : absent]);
+  update(byId("key-facts"), [entry ? make("dl", {}, ...factsOf(entry).map(factItem)) : absent]);
   byId("ttl-actions").hidden = !entry;
   byId("persist").hidden = !entry?.expiresAt;
   byId("increment").hidden = Boolean(draft) || !/^-?\d{1,19}$/.test(entry?.value);
@@ -229,7 +232,6 @@ function startEditor() {
     showValue();
     byId("value").focus();
   });
-  byId("show-changes").addEventListener("click", () => guarded(showChanges));
   byId("delete").addEventListener("click", confirmDeletion);
   byId("new-key").addEventListener("click", () => {
     if (!drafts.has(null)) [byId("key-input").value, byId("lease-input").value] = [escaped(listing.prefix), ""];

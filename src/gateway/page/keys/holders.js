@@ -1,4 +1,4 @@
-// Who holds each lock and who waits for it; the leases, which can be granted, renewed and revoked; and the members.
+// Who holds each lock and who waits for it, and the leases, which can be granted, renewed and revoked.
 //
 // A lock is the key `lock/NAME`, and its lease is `lock/NAME/HEX`. A waiter is the key `lock-queue/NAME/HEX`, with a lease
 // of the same name. The value of each says who it is. Waiters are served in the order in which their keys were created.
@@ -10,7 +10,7 @@ const HOLDERS_MAX = 100;
 const WAITERS_MAX = 1_000;
 const WAITERS_SHOWN = 10;
 
-/** `inspected`: the id of the lease that the inspector shows. `problems`: why a list is not shown. */
+/** `inspected`: the id of the lease that the inspector shows. `problems`: the error for each list that is missing. */
 const holders = { locks: null, waiters: null, leases: null, members: null, problems: {}, inspected: null };
 
 /** The name of a lock, from the key of a waiter or from the id of a holder's lease. */
@@ -37,7 +37,7 @@ async function loadHolders() {
       [holders[name], holders.problems[name]] = [await load(), null];
     } catch (error) {
       if (!(error instanceof ApiError) || error.code === "no_answer") throw error;
-      [holders[name], holders.problems[name]] = [null, error.message];
+      [holders[name], holders.problems[name]] = [null, error];
     }
   }
   if (holders.inspected !== null) await loadLease();
@@ -80,28 +80,24 @@ const leaseItems = () =>
     titleOf(linkTo(lease.id, () => inspectLease(lease.id)), lease.expiresAt),
     make("p", { class: "about" }, [holderOfLease(lease), plural(lease.keyCount, "key"), `TTL ${timeLeft(lease.ttlMs)}`].filter(Boolean).join(", "))));
 
-const memberItems = ({ members, leader }) =>
-  members.map(({ id, address, role, target, problem }) => make("li", {},
-    make("div", { class: "title" }, `Node ${id}, ${address}`, make("span", {}, `${role}${id === leader ? ", leader" : ""}${target === role ? "" : ` → ${target}`}`)),
-    problem && make("p", { class: "about failed" }, problem)));
+/** @type {(id: string, items: HTMLElement[], notes: (string | false | undefined)[]) => void} */
+const fillList = (id, items, notes) => update(byId(id), [...items, ...notes.filter(Boolean).map((note) => make("li", { class: "about" }, note))]);
 
+/** A list that the user may not read is left out, like an empty one. The style sheet hides its panel. */
 function showHolders() {
-  const { locks, waiters, leases, members, problems } = holders;
-  const fillList = (id, items, notes) => update(byId(id), [...items, ...notes.filter(Boolean).map((note) => make("li", { class: "about" }, note))]);
+  const { locks, waiters, leases, problems } = holders;
+  const failure = (name) => problems[name]?.code !== "forbidden" && problems[name]?.message;
   const lockList = locks ? lockItems() : [];
   fillList("locks", lockList, [
-    problems.locks,
-    locks && lockList.length === 0 && "No lock is held.",
+    failure("locks"),
     locks?.next !== undefined && `These are the first ${locks.entries.length}. The folder ${LOCKS} has all.`,
-    locks && problems.waiters && `Waiters are not shown. ${problems.waiters}`,
+    lockList.length > 0 && problems.waiters && `Waiters are not shown. ${problems.waiters.message}`,
     waiters?.next !== undefined && `Some waiters are not shown. The folder ${WAITERS} has all.`,
   ]);
   fillList("leases", leases ? leaseItems() : [], [
-    problems.leases,
-    leases?.leases.length === 0 && (listing.prefix === "" ? "There are no leases." : "No lease has this prefix."),
+    failure("leases"),
     leases?.hasMore && `These are the first ${leases.leases.length}. Enter a prefix to see others.`,
   ]);
-  fillList("members", members ? memberItems(members) : [], [problems.members, members?.leader === null && "No leader has answered, so this may be outdated."]);
 }
 
 async function inspectLease(id) {
@@ -146,7 +142,8 @@ async function changeLease(output, done, work) {
 const grantLease = () =>
   changeLease("grant-outcome", "granted", async () => {
     const lease = await post("/leases", { ttl_ms: parseDuration(byId("lease-ttl").value), prefix_base64: btoa(listing.prefix) });
-    inspectLease(bytesOf(lease, "id"));
+    await inspectLease(bytesOf(lease, "id"));
+    report("lease-outcome", "Granted.", "done");
     return "Granted.";
   });
 
@@ -158,6 +155,11 @@ function confirmRevocation() {
 }
 
 function startHolders() {
+  byId("new-lease").addEventListener("click", () => {
+    report("grant-outcome", "");
+    showInspector("granting");
+    byId("lease-ttl").focus();
+  });
   onButtonOrEnter("grant", "lease-ttl", grantLease);
   const renew = async () => `Renewed for ${timeLeft((await callLease("PUT", holders.inspected)).ttl_ms)}.`;
   byId("renew").addEventListener("click", () => changeLease("lease-outcome", "renewed", renew));

@@ -40,7 +40,8 @@ function showCluster() {
   const cards = trace.nodes.map((node) => cardOf(node, leader));
   showCards(cards);
   drawMap(trace, leader, cards);
-  showQuota(trace.nodes.map((node) => node.status).filter((status) => status?.role !== "learner"));
+  const isQuotaHigh = showQuota(trace.nodes.map((node) => node.status).filter((status) => status?.role !== "learner"));
+  showHealth(trace, leader, isQuotaHigh);
 }
 
 function cardOf(node, leader) {

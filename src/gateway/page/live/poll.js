@@ -19,6 +19,7 @@ const clusterTab = {
   close() {
     poll.isOpen = false;
     byId("pause").hidden = true;
+    byId("health").hidden = true;
     clearTimeout(poll.timer);
   },
 };
@@ -95,6 +96,7 @@ function showViewpoint() {
 function showGone(error) {
   poll.failures += 1;
   showState(session.clusterName, "No answer", "gone");
+  sayHealth("Unknown", "this page cannot reach its node");
   if (poll.failures > 1 && !byId("gone").hidden) return;
   const others = (seen.trace?.nodes ?? []).filter((node) => node.id !== seen.trace.viewpoint && pageOf(node));
   const name = seen.trace ? `Node ${seen.trace.viewpoint}` : "This node";

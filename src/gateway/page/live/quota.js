@@ -9,12 +9,16 @@ function sizeText(bytes) {
   return `${number < 9.95 ? Math.round(number * 10) / 10 : Math.round(number)} ${unit}`;
 }
 
-/** `reports`: statuses of voters, or pages of sizes. They lack the figures unless the user may read all keys. */
+/**
+ * @param {object[]} reports statuses of voters, or pages of sizes. They lack the figures unless the user may read all keys.
+ * @returns {boolean} whether the warning is shown
+ */
 function showQuota(reports) {
   const percentOf = (report) => Math.floor((100 * report?.quota_used_bytes) / report?.quota_bytes);
   const [fullest] = reports.filter((report) => percentOf(report) >= QUOTA_WARN_PERCENT).sort((a, b) => percentOf(b) - percentOf(a));
   byId("quota").hidden = !fullest;
-  if (!fullest) return;
+  if (!fullest) return false;
   const quota = `the ${sizeText(fullest.quota_bytes)} memory quota of n${fullest.quota_node}`;
   say(byId("quota-figure"), `The data uses ${sizeText(fullest.quota_used_bytes)}, ${percentOf(fullest)}% of ${quota}.`);
+  return true;
 }

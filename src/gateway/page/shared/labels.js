@@ -9,7 +9,9 @@ const ABOUT_A_SLOT = new Set(["ACCEPT", "ACCEPTED", "FETCH", "CHOSEN"]);
 
 function columnsFor(width) {
   const isNarrow = width < 640;
-  const gutter = isNarrow ? 38 : 62;
+  // A time such as "+120 ms" needs more space than the number of a step.
+  const narrowGutter = scene.isStepped ? 38 : 52;
+  const gutter = isNarrow ? narrowGutter : 62;
   const corner = isNarrow ? gutter + (width - gutter) / (scene.nodes.length + 1) : CORNER_WIDTH;
   const step = (width - corner) / Math.max(1, scene.nodes.length);
   const x = new Map([[CLIENTS, (gutter + corner) / 2], ...scene.nodes.map((node, at) => [node, corner + step * (at + 0.5)])]);
