@@ -86,7 +86,7 @@ fn the_rescue_is_readable_and_marked() {
     let messages = list(&scene["messages"]);
     let promise = messages.iter().find(|message| message["kind"] == "PROMISE");
     let promise = promise.expect("node 2 has promised");
-    assert_eq!(promise["value"], "x=1 @1.1");
+    assert_eq!(promise["value"], "x=1 at 1.1");
     assert_eq!(promise["fields"][2], json!(["accepted", "slot 1: x=1 at 1.1"]));
     assert_eq!(
         promise["why"],
@@ -99,7 +99,7 @@ fn the_rescue_is_readable_and_marked() {
     let card = &scene["cards"][2];
     assert_eq!(card["facts"][0], json!(["promised", "2.3"]));
     assert_eq!(card["facts"][1], json!(["votes", "1 of 2, slot 1"]));
-    assert_eq!(card["rows"][0], json!({ "label": "slot 1", "text": "x=1 @2.3", "tone": "accepted" }));
+    assert_eq!(card["rows"][0], json!({ "label": "slot 1", "text": "x=1 at 2.3", "tone": "accepted" }));
 }
 
 #[test]
@@ -176,25 +176,26 @@ fn each_rule_of_the_story_mends_the_run_before_it() {
     let both = "Ann Bob";
     assert_eq!(Vec::from_iter(tickets), [both, "Bob", "", "Bob", both, "Bob", both, "Ann", both, "Bob", "Ann", "Ann"]);
 
-    // Bob's server proposes Ann, because the server that both majorities share has reported her.
+    // Bob's node proposes Ann, because the node that both majorities share has reported her.
     let adoption = &chapters[7];
     let majorities = json!([
         { "proposer": 1, "members": [1, 2], "tone": "Ann", "text": "This majority chose Ann at 1.1" },
         {
             "proposer": 3, "members": [2, 3], "tone": "promised",
-            "text": "This majority promised 1.3. Server 2 reported Ann at 1.1",
+            "text": "This majority promised 1.3. Node 2 reported Ann at 1.1",
         },
     ]);
     assert_eq!(adoption[1]["majorities"], majorities);
-    let (crashed, lost) = (&adoption[1]["servers"][0], &adoption[1]["messages"][1]);
+    let (crashed, lost) = (&adoption[1]["nodes"][0], &adoption[1]["messages"][1]);
     assert_eq!(json!([crashed["is_up"], crashed["acceptor"][0]]), json!([false, "voted Ann at 1.1"]));
     assert_eq!(json!([lost["to"], lost["text"], lost["state"]]), json!([3, "promise 1.1?", "lost"]));
-    assert_eq!(adoption[2]["servers"][2]["proposer"], json!(["Ann at 1.3", "1 vote"]));
+    assert!(list(&adoption[1]["messages"]).iter().any(|message| message["text"] == "promised; I voted Ann at 1.1"));
+    assert_eq!(adoption[2]["nodes"][2]["proposer"], json!(["Ann at 1.3", "1 vote"]));
     assert_eq!(adoption[3]["customers"][1]["state"], "refused");
 
     // The chapter that argues for rule 5 includes a rival vote, and every picture shows the majority that chose Ann.
     let why = &chapters[10];
-    let rivals = "This majority promised 2.3. Server 2 reported Ann at 2.1. Server 3 reported Bob at 1.3";
+    let rivals = "This majority promised 2.3. Node 2 reported Ann at 2.1. Node 3 reported Bob at 1.3";
     assert_eq!(why[1]["majorities"][1]["text"], rivals);
     assert!(why.iter().all(|picture| picture["majorities"][0]["text"] == "This majority chose Ann at 2.1"));
 
@@ -217,7 +218,7 @@ fn each_rule_of_the_story_mends_the_run_before_it() {
 fn the_log_chapter_shows_adoption_in_slot_2() {
     let catalog = get_catalog();
     let log = pictures(list(&catalog["story"]).last().expect("chapters"));
-    let data = Vec::from_iter(list(&log[2]["servers"]).iter().map(|node| &node["learner"]));
+    let data = Vec::from_iter(list(&log[2]["nodes"]).iter().map(|node| &node["learner"]));
     assert_eq!(data, ["x=1, y=2", "x=1", "x=1"], "the followers are one write behind");
 
     let quorums = json!([
@@ -225,7 +226,7 @@ fn the_log_chapter_shows_adoption_in_slot_2() {
         { "proposer": 3, "members": [2, 3], "tone": "chosen", "text": "This quorum chose y=2 at 2.3 for slot 2" },
     ]);
     assert_eq!(log[3]["majorities"], quorums);
-    assert_eq!(log[3]["servers"][1]["acceptor"], json!(["slot 1: x=1 at 1.1", "slot 2: y=2 at 2.3", "promised 2.3"]));
+    assert_eq!(log[3]["nodes"][1]["acceptor"], json!(["slot 1: x=1 at 1.1", "slot 2: y=2 at 2.3", "promised 2.3"]));
     let after_crash = &list(&log[3]["messages"])[list(&log[2]["messages"]).len()..];
     let texts = Vec::from_iter(after_crash.iter().map(|message| &message["text"]));
     assert_eq!(texts, ["PREPARE 2.3", "PROMISE; I voted y=2 at 1.1", "ACCEPT slot 2: y=2", "ACCEPTED slot 2"]);

@@ -20,10 +20,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use synod_paxos::Ballot;
 use synod_paxos::rules::Basics;
 
-/// The customers, and the servers that they ask.
+/// The customers, and the nodes that they ask.
 const CUSTOMERS: [(&str, u16); 2] = [("Ann", 1), ("Bob", 3)];
 
-/// What a chapter's pictures show under the servers.
+/// What a chapter's pictures show under the nodes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum View {
     /// The messages, in everyday words.
@@ -58,14 +58,13 @@ pub(super) fn chapter(script: &Script, view: View) -> Value {
     let mut chapter = script.outline();
     (chapter["pictures"], chapter["ends"]) = (recording::as_changes(&pictures), ends.into());
     chapter["has_votes"] = Terms::of(&stage, view).majority.into();
-    chapter["noun"] = if matches!(view, View::NamedMessages | View::Log) { "Node" } else { "Server" }.into();
     chapter
 }
 
 fn log_picture(stage: &Stage) -> Value {
     json!({
         "customers": [],
-        "servers": log::nodes(stage),
+        "nodes": log::nodes(stage),
         "majorities": log::quorums(stage.journal()),
         "messages": arrows(stage.journal(), log::label),
         "ballots": [],
@@ -73,27 +72,27 @@ fn log_picture(stage: &Stage) -> Value {
 }
 
 fn seat_picture(stage: &Stage, view: View) -> Value {
-    let (servers, terms) = (stage.roles(), Terms::of(stage, view));
+    let (nodes, terms) = (stage.roles(), Terms::of(stage, view));
     let customers = CUSTOMERS.map(|(name, id)| {
         let mut answers = stage.journal().messages.iter().filter(|answer| answer.from == id && answer.kind == "done");
-        // A customer without an answer is waiting if their server has campaigned, which it does only for them. A
+        // A customer without an answer is waiting if their node has campaigned, which it does only for them. A
         // successful write is answered without a value, and a retry is answered with the name of the seat's holder.
         let state = match answers.next_back() {
             Some(answer) if answer.value.as_ref().is_none_or(|holder| holder.contains(name)) => "booked",
             Some(_) => "refused",
-            None if servers.iter().any(|server| server.id.0 == id && server.has_campaigned) => "waiting",
+            None if nodes.iter().any(|node| node.id.0 == id && node.has_campaigned) => "waiting",
             None => "absent",
         };
-        json!({ "name": name, "server": id, "state": state })
+        json!({ "name": name, "node": id, "state": state })
     });
     let (messages, ballots) = match view {
-        View::Ballots => (Vec::new(), terms.ballots(stage.journal(), &servers)),
+        View::Ballots => (Vec::new(), terms.ballots(stage.journal(), &nodes)),
         _ => (arrows(stage.journal(), |message| terms.label(stage.journal(), message)), Vec::new()),
     };
     json!({
         "customers": customers,
-        "servers": Vec::from_iter(servers.iter().map(|server| terms.server(server))),
-        "majorities": terms.majorities(stage.journal(), &servers),
+        "nodes": Vec::from_iter(nodes.iter().map(|node| terms.node(node))),
+        "majorities": terms.majorities(stage.journal(), &nodes),
         "messages": messages,
         "ballots": ballots,
     })
@@ -115,9 +114,9 @@ fn arrows(journal: &Journal, label: impl Fn(&MessageRecord) -> Option<(&'static 
     drawn.collect()
 }
 
-/// The vote that a server reports when it promises `ballot`: its last one below that ballot.
-fn reported(server: &Roles, ballot: Ballot) -> Option<&(Ballot, String)> {
-    server.votes.iter().rfind(|(voted_at, _)| *voted_at < ballot)
+/// The vote that a node reports when it promises `ballot`: its last one below that ballot.
+fn reported(node: &Roles, ballot: Ballot) -> Option<&(Ballot, String)> {
+    node.votes.iter().rfind(|(voted_at, _)| *voted_at < ballot)
 }
 
 /// The name in a text such as `seat=Ann --if-absent`.
@@ -138,9 +137,9 @@ impl Terms {
     }
 
     /// The lines of each role.
-    fn server(&self, server: &Roles) -> Value {
-        let proposer = match &server.attempt {
-            None if server.has_campaigned && server.is_up => vec!["gave up".into()],
+    fn node(&self, node: &Roles) -> Value {
+        let proposer = match &node.attempt {
+            None if node.has_campaigned && node.is_up => vec!["gave up".into()],
             None => Vec::new(),
             Some((_, Progress::Promises(_))) if !self.basics.promises => Vec::new(),
             Some((ballot, Progress::Promises(count))) => vec![format!("ballot {ballot}"), counted(*count, "promise")],
@@ -149,22 +148,22 @@ impl Terms {
             }
             Some((ballot, Progress::Chosen(value))) => vec![self.proposal(value, ballot), "chosen".into()],
         };
-        let vote = match server.votes.last() {
+        let vote = match node.votes.last() {
             Some((ballot, value)) => format!("voted {}", self.proposal(value, ballot)),
             None => "no vote".into(),
         };
-        let has_promise = self.basics.promises && server.promised != Ballot::ZERO;
-        let acceptor = [Some(vote), has_promise.then(|| format!("promised {}", server.promised))];
+        let has_promise = self.basics.promises && node.promised != Ballot::ZERO;
+        let acceptor = [Some(vote), has_promise.then(|| format!("promised {}", node.promised))];
         json!({
-            "id": server.id.0, "is_up": server.is_up, "proposer": proposer,
+            "id": node.id.0, "is_up": node.is_up, "proposer": proposer,
             "acceptor": Vec::from_iter(acceptor.into_iter().flatten()),
-            "learner": format!("seat: {}", server.data.as_deref().and_then(name).unwrap_or("free")),
+            "learner": format!("seat: {}", node.data.as_deref().and_then(name).unwrap_or("free")),
         })
     }
 
-    /// For each proposer, the majority that it has reached last. Of three servers, that is the proposer itself and the
+    /// For each proposer, the majority that it has reached last. Of three nodes, that is the proposer itself and the
     /// first one to answer it.
-    fn majorities(&self, journal: &Journal, servers: &[Roles]) -> Vec<Value> {
+    fn majorities(&self, journal: &Journal, nodes: &[Roles]) -> Vec<Value> {
         let mut answers = BTreeMap::<u16, (Ballot, &MessageRecord)>::new();
         for answer in journal.messages.iter().filter(|_| self.majority) {
             let is_answer = matches!(&*answer.kind, "PROMISE" | "NACK")
@@ -181,7 +180,7 @@ impl Terms {
                 "ACCEPTED" => (name(value), format!("This majority chose {}", self.proposal(value, ballot))),
                 "NACK" => (Some("refused"), format!("{} did not get this majority", self.proposal(value, ballot))),
                 _ => {
-                    let members = servers.iter().filter(|server| members.contains(&server.id.0));
+                    let members = nodes.iter().filter(|node| members.contains(&node.id.0));
                     (None, format!("This majority promised {ballot}{}", self.reports(members, ballot)))
                 }
             };
@@ -190,31 +189,31 @@ impl Terms {
         answers.into_values().map(majority).collect()
     }
 
-    /// What these servers have reported with their promises of `ballot`, as further sentences.
-    fn reports<'a>(&self, servers: impl Iterator<Item = &'a Roles>, ballot: Ballot) -> String {
-        let report = |server: &Roles| {
-            let (voted_at, value) = reported(server, ballot)?;
-            Some(format!(". Server {} reported {}", server.id.0, self.proposal(value, voted_at)))
+    /// What these nodes have reported with their promises of `ballot`, as further sentences.
+    fn reports<'a>(&self, nodes: impl Iterator<Item = &'a Roles>, ballot: Ballot) -> String {
+        let report = |node: &Roles| {
+            let (voted_at, value) = reported(node, ballot)?;
+            Some(format!(". Node {} reported {}", node.id.0, self.proposal(value, voted_at)))
         };
-        servers.filter(|_| self.basics.adoption).filter_map(report).collect()
+        nodes.filter(|_| self.basics.adoption).filter_map(report).collect()
     }
 
     /// A row for each ballot that a majority has promised, from the lowest. The highest report comes first.
-    fn ballots(&self, journal: &Journal, servers: &[Roles]) -> Vec<Value> {
+    fn ballots(&self, journal: &Journal, nodes: &[Roles]) -> Vec<Value> {
         let mut promisers = BTreeMap::<Ballot, BTreeSet<u16>>::new();
         for promise in journal.messages.iter().filter(|message| message.kind == "PROMISE") {
             let Some(ballot) = promise.ballot else { continue };
             promisers.entry(ballot).or_default().extend([promise.from, promise.to]);
         }
         let row = |(ballot, ids): (Ballot, BTreeSet<u16>)| {
-            let asked = servers.iter().filter(|server| ids.contains(&server.id.0));
-            let reports = BTreeSet::from_iter(asked.filter_map(|server| reported(server, ballot)));
+            let asked = nodes.iter().filter(|node| ids.contains(&node.id.0));
+            let reports = BTreeSet::from_iter(asked.filter_map(|node| reported(node, ballot)));
             let reports = reports.into_iter().rev().map(|(voted_at, value)| self.proposal(value, voted_at));
-            let votes = servers.iter().filter(|server| server.votes.iter().any(|(at, _)| *at == ballot)).count();
+            let votes = nodes.iter().filter(|node| node.votes.iter().any(|(at, _)| *at == ballot)).count();
             json!({
                 "ballot": ballot.to_string(), "reports": Vec::from_iter(reports),
                 "name": journal.proposed(ballot, FIRST_SLOT).and_then(name),
-                "result": if 2 * votes > servers.len() { "chosen".into() } else { counted(votes, "vote") },
+                "result": if 2 * votes > nodes.len() { "chosen".into() } else { counted(votes, "vote") },
             })
         };
         promisers.into_iter().map(row).collect()
@@ -232,7 +231,7 @@ impl Terms {
             "ACCEPTED" if is_named => ("vote", format!("ACCEPTED {ballot}")),
             "PREPARE" => ("election", format!("promise {ballot}?")),
             "PROMISE" if !self.basics.adoption => ("election", "promised".into()),
-            "PROMISE" => match message.value.as_deref()?.split_once(" @") {
+            "PROMISE" => match message.value.as_deref()?.split_once(" at ") {
                 Some((value, voted_at)) => ("report", format!("promised; I voted {}", self.proposal(value, voted_at))),
                 None => ("election", "promised; no vote".into()),
             },

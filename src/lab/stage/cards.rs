@@ -136,7 +136,7 @@ fn row(node: &Node, replica: Option<&Replica>, slot: Slot) -> Row {
     let entry = learner.and_then(|learner| learner.entry(slot));
     let text = match (entry.or(vote.map(|(_, entry)| entry)), vote) {
         (Some(entry), Some((ballot, voted))) if voted == entry && ballot != Ballot::ZERO => {
-            format!("{} @{ballot}", value_of(entry))
+            format!("{} at {ballot}", value_of(entry))
         }
         (Some(entry), _) => value_of(entry),
         (None, _) if learner.is_some() => "in a snapshot".into(),

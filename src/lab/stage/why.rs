@@ -333,7 +333,7 @@ pub(super) fn listed(mut items: Vec<String>) -> Option<String> {
 
 /// What a message carries, for its arrow.
 pub(super) fn summary(message: &Message) -> Option<String> {
-    let reported = |vote: &AcceptedEntry| format!("{} @{}", value_of(&vote.entry), vote.ballot);
+    let reported = |vote: &AcceptedEntry| format!("{} at {}", value_of(&vote.entry), vote.ballot);
     match message {
         Message::Accept { entry, .. } => Some(value_of(entry)),
         Message::Promise(promise) => listed(promise.accepted.iter().map(reported).collect()).or(Some("nothing".into())),

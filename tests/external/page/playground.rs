@@ -207,9 +207,41 @@ fn the_skip_link_stays_in_the_lesson() {
 }
 
 #[test]
-fn the_first_lesson_says_how_to_begin_and_clips_no_timer() {
+fn the_story_and_the_lessons_share_their_title_and_type() {
     let mut playground = Playground::from_file();
+    let look = |playground: &mut Playground, title: &str, text: &str| {
+        playground.assert_shows("h1", "Paxos, one rule at a time");
+        playground.browser.eval(&format!(
+            "[{title:?}, {text:?}].map((selector) => document.querySelector(selector))
+                .map((it) => [getComputedStyle(it).font, it.getBoundingClientRect().x < 100])"
+        ))
+    };
+    let story = look(&mut playground, "#story-title", "#story-text p");
+    let captions = "[...document.querySelectorAll('#chapters .rule small')].map((it) => it.textContent).join()";
+    assert_eq!(playground.browser.eval(captions), "Rule 1,Rule 2,Rule 3,Rule 4,Rule 5");
     playground.select("scenario", "lesson/majority");
+    assert_eq!(look(&mut playground, "#title", "#intro p"), story);
+}
+
+#[test]
+fn a_lesson_shows_a_row_once_it_is_used() {
+    let mut playground = Playground::from_file();
+    let rows = "[...document.querySelectorAll('[data-node=\"3\"] dt')].map((it) => it.textContent).join()";
+    playground.select("scenario", "lesson/majority");
+    assert_eq!(playground.browser.eval(rows), "promised");
+    for _ in 0..3 {
+        playground.key("ArrowRight");
+    }
+    assert_eq!(playground.browser.eval(rows), "promised,votes,data,slot 1");
+    playground.select("scenario", "lesson/backoff");
+    playground.assert_shows("#nodes", " ms");
+}
+
+#[test]
+fn the_first_lesson_says_how_to_begin_and_clips_no_timer() {
+    let mut playground = Playground::start(&["--lesson", "majority"]);
+    playground.press("#offers", "Show all controls");
+    playground.assert_shows("#nodes", " ms");
     let clipped =
         "[...document.querySelectorAll('#nodes .facts dd')].filter((it) => it.scrollWidth > it.clientWidth).length";
     for width in [1280, 1100] {
@@ -226,18 +258,23 @@ fn the_first_lesson_says_how_to_begin_and_clips_no_timer() {
 fn chapters_are_links_messages_move_and_the_story_leads_to_the_first_exercise() {
     let mut playground = Playground::start(&[]);
     let open_chapter = |playground: &mut Playground, name: &str| {
-        playground.click(&format!("[...document.querySelectorAll('#chapters a')].find((it) => it.text === {name:?})"));
-        playground.browser.wait_for(&format!("document.querySelector('#chapters [aria-current]').text === {name:?}"));
+        playground.click(&format!(
+            "[...document.querySelectorAll('#chapters a')].find((it) => it.lastChild.textContent === {name:?})"
+        ));
+        playground
+            .browser
+            .wait_for(&format!("document.querySelector('#chapters [aria-current] span').textContent === {name:?}"));
     };
     open_chapter(&mut playground, "Adoption");
-    playground.assert_shows(".server.down .acceptor", "voted Ann");
+    playground.assert_shows(".node.down .acceptor", "voted Ann");
     playground.assert_shows("#exchange .lost", "lost");
     let moves_after_next = "document.getElementById('story-next').click();
         document.getElementById('exchange').getAnimations({ subtree: true }).length > 0";
     assert_eq!(playground.browser.eval(moves_after_next), false);
-    playground.assert_shows(".server:has(.shared) h3", "Server 2");
+    playground.assert_shows(".node:has(.shared) h3", "Node 2");
     playground.assert_shows(".majority.above", "chose Ann");
     playground.assert_shows(".majority.below", "2 reported Ann");
+    playground.browser.screenshot("page-playground.png");
     playground.set_motion("no-preference");
     assert_eq!(playground.browser.eval(moves_after_next), true);
     playground.browser.wait_for("document.getElementById('picture').ariaBusy === 'false'");
@@ -249,13 +286,13 @@ fn chapters_are_links_messages_move_and_the_story_leads_to_the_first_exercise() 
     open_chapter(&mut playground, "Why it works");
     playground.assert_shows("#ballots tr:has(.chosen)", "2.1no voteAnnchosen");
     open_chapter(&mut playground, "Words");
-    playground.assert_shows(".server h3", "Node 1");
+    playground.assert_shows(".node h3", "Node 1");
     playground.assert_shows("#exchange", "PREPARE 1.1");
     assert_eq!(playground.text("#ballots"), "");
     open_chapter(&mut playground, "A log");
     playground.key("ArrowRight");
     playground.browser.wait_for("document.getElementById('picture').ariaBusy === 'false'");
-    playground.assert_shows(".server .acceptor", "slot 1: x=1");
+    playground.assert_shows(".node .acceptor", "slot 1: x=1");
     playground.assert_shows("#exchange", "ACCEPTED slot 1");
     open_chapter(&mut playground, "Lessons");
     playground.browser.resize(360, 740);
@@ -368,7 +405,7 @@ fn the_keyboard_steps_explains_and_takes_another_course_on_a_phone_with_a_slow_l
     playground.assert_shows("#detail", "slot 1: x=1 at 1.1");
     playground.key("Enter");
     playground.assert_shows("#detail .why", "so it proposes it again");
-    playground.assert_shows("[data-node=\"3\"]", "x=1 @2.3");
+    playground.assert_shows("[data-node=\"3\"]", "x=1 at 2.3");
 
     // Node 2 crashes instead, and its promise is lost.
     playground.key("ArrowLeft");

@@ -18,6 +18,10 @@ const TITLES = {
   "Wait 10 ms": "Let 10 ms pass at all nodes, without delivering anything",
 };
 
+/** The position of the timer among a card's facts. */
+const TIMER_FACT = 2;
+
+const usedRows = new Set();
 let words = {};
 let pickedCard = null;
 
@@ -61,8 +65,27 @@ function showCluster() {
   showMessages(run, at, wordsFor(scenario));
 }
 
+/**
+ * A lesson's cards begin with few rows. A row appears once a node has something in it, and then stays. Timers always run, so
+ * only a lesson that lets time pass shows them.
+ * @param {object[]} cards
+ * @returns {object[]}
+ */
+function withUsedRows(cards) {
+  const { scenario, at } = course;
+  if (scenario.kind !== "lesson" || controls.showsAll) return cards;
+  if (at === 0) usedRows.clear();
+  for (const { facts, rows } of cards) {
+    facts.forEach(([, text], place) => text !== "–" && usedRows.add(`fact ${place}`));
+    rows.forEach(({ tone }, place) => tone !== "empty" && usedRows.add(`slot ${place}`));
+  }
+  if (!planOf(scenario).some((command) => /(^|; )wait /.test(command))) usedRows.delete(`fact ${TIMER_FACT}`);
+  const used = (kind, list) => list.filter((_, place) => usedRows.has(`${kind} ${place}`));
+  return cards.map((card) => ({ ...card, facts: used("fact", card.facts), rows: used("slot", card.rows) }));
+}
+
 function showNodes({ cards }) {
-  showCards(cards.map((card) => ({
+  showCards(withUsedRows(cards).map((card) => ({
     ...card, tone: card.role === "down" ? "down" : card.problem ? "warning" : card.role, actions: offered(card.moves).map(actionOf),
     rows: card.rows.map((row) => (row.text.startsWith("setup") ? { ...row, tone: `${row.tone} setup` } : row)),
   })));

@@ -9,7 +9,8 @@ const FREE_PLAY = [
 ];
 const GROUPS = { story: "Story", exercise: "Exercises", challenge: "Challenges", free: "Free play", script: "Loaded" };
 
-const STATE = `Paxos: ${RECORDING ? "recorded runs of " : ""}the real code, on a simulated network`;
+const TITLE = "Paxos, one rule at a time";
+const STATE = `${RECORDING ? "Recorded runs of the" : "The"} real code, on a simulated network`;
 
 let scriptBytesMax = 0;
 
@@ -61,11 +62,11 @@ const scenarioNamed = (id) => guide.scenarios.find((scenario) => scenario.id ===
 course.onChange = (problem) => {
   showText("problem", problem, "notice failed");
   if (problem && (course.scenario === null || isInStory())) {
-    showState("playground", problem, "gone");
+    showState(TITLE, problem, "gone");
     return;
   }
   if (problem) byId("problem").scrollIntoView({ block: "nearest" });
-  showState("playground", STATE, "paused");
+  showState(TITLE, STATE, "paused");
   const { scenario, at, commands } = course;
   const focused = document.activeElement;
   const wasPrimary = focused.matches(".primary");
@@ -128,9 +129,10 @@ function openLinked() {
 }
 
 async function start() {
-  showState("playground", "Loading…", "paused");
+  document.title = TITLE;
+  showState(TITLE, "Loading…", "paused");
   const catalog = RECORDING ?? await (await fetch("/catalog.json", { signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) })).json();
-  showState("playground", STATE, "paused");
+  showState(TITLE, STATE, "paused");
   ({ words, script_bytes_max: scriptBytesMax } = catalog);
   guide.scenarios = scenariosOf(catalog);
   startStory(catalog.story, guide.scenarios.filter(({ kind }) => kind === "lesson"), () => open(guide.scenarios[1]));

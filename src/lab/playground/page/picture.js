@@ -1,17 +1,17 @@
-// The story's picture: the customers, the servers inside their majorities, and their messages or a table of their ballots.
+// The story's picture: the customers, the nodes inside their majorities, and their messages or a table of their ballots.
 
 const CUSTOMER_STATES = { absent: "wants the seat", waiting: "is waiting", booked: "has a ticket", refused: "is too late" };
 /** How a chapter ends, by the number of tickets. */
 const OUTCOMES = [["The seat is not sold", "failed"], ["The seat is sold once", "done"], ["The seat is sold twice", "failed"]];
-/** How far an arrow reaches. A lost one passes the middle server, so that it does not seem to end there. */
+/** How far an arrow reaches. A lost one passes the middle node, so that it does not seem to end there. */
 const REACH = { unsent: "0%", flying: "70%", lost: "80%", arrived: "100%" };
 const MOVE_MS = 600;
 
 /** Counts the pictures that were asked for, so that an older one stops moving. */
 let pictureTicket = 0;
 
-/** A name stays in one line with its ballot, and a server with its number. */
-const unbroken = (text) => text.replaceAll(" at ", "\u00a0at\u00a0").replaceAll("Server ", "Server\u00a0");
+/** A name stays in one line with its ballot, and a node with its number. */
+const unbroken = (text) => text.replaceAll(" at ", "\u00a0at\u00a0").replaceAll("Node ", "Node\u00a0");
 
 /** Stresses the values in a text: a customer's name, or a write such as x=1. */
 const withName = (text) => unbroken(text).split(/(Ann|Bob|\w=\d)/).map((part, at) => (at % 2 ? make("span", { class: `name ${part}` }, part) : part));
@@ -23,11 +23,11 @@ async function showPicture(chapter, step, { hasLearner, isMoving }) {
   const [first, last] = [ends[step - 1] ?? ends[step], ends[step]];
   const show = (picture, moved) => {
     showCustomers(picture.customers);
-    showServers(picture, pictures[first], { hasVotes: chapter.has_votes, hasLearner, noun: chapter.noun });
+    showStoryNodes(picture, pictures[first], { hasVotes: chapter.has_votes, hasLearner });
     showExchange(picture.messages, moved.messages, pictures[first].messages, chapter);
     showBallots(picture.ballots, pictures[first].ballots);
   };
-  // The servers get the space that the chapter's messages leave.
+  // The nodes get the space that the chapter's messages leave.
   byId("picture").style.setProperty("--messages", pictures.at(-1).messages.length);
   showText("outcome", null);
   byId("picture").ariaBusy = "true";
@@ -56,8 +56,8 @@ function between(before, after) {
 
 function showCustomers(customers) {
   byId("customers").hidden = customers.length === 0;
-  for (const { name, server, state } of customers) {
-    const element = byId(`customer-${server}`);
+  for (const { name, node, state } of customers) {
+    const element = byId(`customer-${node}`);
     element.className = `customer ${state}`;
     element.replaceChildren(...withName(name), " ", make("span", {}, CUSTOMER_STATES[state]));
   }
@@ -68,41 +68,41 @@ function inColumns(element, first, last = first) {
   return element;
 }
 
-function showServers({ servers, majorities }, before, roles) {
+function showStoryNodes({ nodes, majorities }, before, roles) {
   const shared = majorities[1]?.members.filter((id) => majorities[0].members.includes(id));
   const isShared = ({ id }) => shared?.length === 1 && shared[0] === id;
-  const cards = servers.map((server, at) => inColumns(serverCard(server, before.servers[at], isShared(server), roles), server.id));
-  byId("servers").replaceChildren(...cards, ...majorities.flatMap(majorityFrames));
+  const cards = nodes.map((node, at) => inColumns(nodeCard(node, before.nodes[at], isShared(node), roles), node.id));
+  byId("story-nodes").replaceChildren(...cards, ...majorities.flatMap(majorityFrames));
 }
 
 /** A frame around the members, with its label above them for one proposer and below them for the other. */
 function majorityFrames({ proposer, members: [first, last], tone, text }) {
   const look = `${tone} ${proposer === 1 ? "above" : "below"}`;
   const spans = last - first > 1 ? [[first], [last]] : [[first, last]];
-  const members = make("span", { class: spans.length === 1 && "unseen" }, ` (servers ${first} and ${last})`);
+  const members = make("span", { class: spans.length === 1 && "unseen" }, ` (nodes ${first} and ${last})`);
   const label = make("p", { class: `majority ${look}` }, unbroken(text), members);
   return [...spans.map((span) => inColumns(make("div", { class: `frame ${look}` }), ...span)), inColumns(label, first, last)];
 }
 
 /** A card names a role only after the text has introduced it. A crash leaves only the disk. */
-function serverCard(server, before, isShared, { hasVotes, hasLearner, noun }) {
+function nodeCard(node, before, isShared, { hasVotes, hasLearner }) {
   const part = (field, role, lines) => {
-    const isChanged = server.is_up && String(before[field]) !== String(server[field]);
+    const isChanged = node.is_up && String(before[field]) !== String(node[field]);
     return make("div", { class: `${field}${isChanged ? " changed" : ""}` }, make("dt", {}, role),
       make("dd", {}, ...lines.map((line) => make("p", {}, ...withName(line)))));
   };
-  const votes = [part("proposer", "Proposer", server.proposer), part("acceptor", "Acceptor, on disk", server.acceptor)];
-  const state = isShared ? make("span", { class: "shared" }, "in both") : server.is_up ? null : make("span", { class: "failed" }, "crashed");
-  return make("section", { class: server.is_up ? "server" : "server down" },
-    make("h3", {}, `${noun} ${server.id} `, state),
-    make("dl", {}, ...(hasVotes ? votes : []), part("learner", hasLearner ? "Learner" : "Data", [server.learner])));
+  const votes = [part("proposer", "Proposer", node.proposer), part("acceptor", "Acceptor, on disk", node.acceptor)];
+  const state = isShared ? make("span", { class: "shared" }, "in both") : node.is_up ? null : make("span", { class: "failed" }, "crashed");
+  return make("section", { class: node.is_up ? "node" : "node down" },
+    make("h3", {}, `Node ${node.id} `, state),
+    make("dl", {}, ...(hasVotes ? votes : []), part("learner", hasLearner ? "Learner" : "Data", [node.learner])));
 }
 
 /** A row for each message, in the order in which they arrive or are lost. Arrows move on from where `shown` has them. */
-function showExchange(messages, shown, ofStepBefore, { pictures, noun }) {
+function showExchange(messages, shown, ofStepBefore, { pictures }) {
   const end = (at) => (messages[at].state === "flying" ? pictures.length : pictures.findIndex((it) => (it.messages[at]?.state ?? "flying") !== "flying"));
   const order = [...messages.keys()].sort((a, b) => end(a) - end(b));
-  const rows = order.map((at) => messageRow(messages[at], noun, messages[at].state === "flying" || messages[at].state !== ofStepBefore[at]?.state));
+  const rows = order.map((at) => messageRow(messages[at], messages[at].state === "flying" || messages[at].state !== ofStepBefore[at]?.state));
   byId("exchange").replaceChildren(...rows);
   showLastRows();
   order.forEach((at, place) => {
@@ -147,10 +147,10 @@ function hideCutRows() {
 byId("exchange").addEventListener("scroll", hideCutRows);
 new ResizeObserver(showLastRows).observe(byId("exchange"));
 
-function messageRow({ from, to, tone, text, state }, noun, isNew) {
+function messageRow({ from, to, tone, text, state }, isNew) {
   const classes = [tone, state, `between-${Math.min(from, to)}-${Math.max(from, to)}`, to < from && "leftwards", isNew && "new"];
   const fate = { flying: "on the way", lost: "lost" }[state];
   return make("li", { class: classes.filter(Boolean).join(" ") },
-    make("div", {}, make("span", { class: "unseen" }, `${noun} ${from} to ${noun.toLowerCase()} ${to}: `),
+    make("div", {}, make("span", { class: "unseen" }, `Node ${from} to node ${to}: `),
       make("span", { class: "says" }, ...(tone === "report" ? withName(text) : [unbroken(text)]), fate && make("span", { class: "fate" }, ` ${fate}`)), make("i", {})));
 }

@@ -33,10 +33,20 @@ function screensOf({ steps, conclusion, pictures, ...rest }) {
   return [first, ...others, ...(conclusion.length > 0 ? [opening(conclusion, steps.length - 1)] : [])];
 }
 
+/**
+ * A tab for each part of the story. A caption names each rule, and the problem before it that the rule solves.
+ * @returns {HTMLElement[]}
+ */
+function chapterLinks() {
+  const parts = story.screens.map((screen, at) => ({ ...screen, at, rule: /^Rule \d/.exec(screen.title)?.[0] })).filter(({ name }) => name);
+  return parts.map(({ name, title, at, rule }, place) =>
+    make("a", { href: `#story/${at + 1}`, title, "data-at": at, class: rule && "rule" },
+      make("small", {}, rule ?? (parts[place + 1]?.rule ? "Problem" : "")), make("span", {}, name)));
+}
+
 function startStory(chapters, lessons, onEnd) {
   Object.assign(story, { screens: chapters.flatMap(screensOf), onEnd });
-  const link = ({ name, title }, at) => name && make("a", { href: `#story/${at + 1}`, title, "data-at": at, class: title.startsWith("Rule") && "rule" }, name);
-  byId("chapters").replaceChildren(...story.screens.map(link).filter(Boolean));
+  byId("chapters").replaceChildren(...chapterLinks());
   byId("suggested").replaceChildren(...lessons.filter(({ id }) => SUGGESTED.includes(id)).map(({ id, topic, title, rule }) =>
     make("a", { href: `#${id}` }, make("small", {}, topic), make("strong", {}, title), make("span", {}, `The rule: ${rule}`))));
   byId("topics").replaceChildren(...[...groupBy(lessons, ({ topic }) => topic)].map(([topic, members]) =>
@@ -51,6 +61,7 @@ function showStory(at) {
   story.at = Math.max(0, Math.min(at, story.screens.length - 1));
   const { chapter, step, name, title, paragraphs, question } = story.screens[story.at];
   showPlace("story", `#story/${story.at + 1}`);
+  byId("scenario").value = "story";
   showChapters();
   say(byId("story-title"), title);
   byId("story-text").replaceChildren(...paragraphs.map((text) => make("p", {}, ...stressed(text))));

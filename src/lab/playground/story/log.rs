@@ -14,7 +14,7 @@ pub(super) fn nodes(stage: &Stage) -> Vec<Value> {
     let node = |(node, card): (Roles, Card)| {
         let proposer = node.attempt.map(|(ballot, _)| [format!("ballot {ballot}"), card.role.into()]);
         let votes = card.rows.iter().filter(|row| row.state != "empty");
-        let mut acceptor = Vec::from_iter(votes.map(|row| format!("slot {}: {}", row.slot, spelled_out(&row.text))));
+        let mut acceptor = Vec::from_iter(votes.map(|row| format!("slot {}: {}", row.slot, row.text)));
         if acceptor.is_empty() {
             acceptor.push("no vote".into());
         }
@@ -62,15 +62,10 @@ pub(super) fn label(message: &MessageRecord) -> Option<(&'static str, String)> {
     let ballot = message.ballot?;
     let value = message.value.as_deref();
     Some(match message.kind.as_str() {
-        "PROMISE" if !message.reported.is_empty() => ("report", format!("PROMISE; I voted {}", spelled_out(value?))),
+        "PROMISE" if !message.reported.is_empty() => ("report", format!("PROMISE; I voted {}", value?)),
         "PREPARE" | "PROMISE" => ("election", format!("{} {ballot}", message.kind)),
         "ACCEPT" => ("accept", format!("ACCEPT slot {}: {}", message.slot?, value?)),
         "ACCEPTED" => ("vote", format!("ACCEPTED slot {}", message.slot?)),
         _ => return None,
     })
-}
-
-/// Turns `x=1 @1.1` into `x=1 at 1.1`, as the other chapters write a vote.
-fn spelled_out(vote: &str) -> String {
-    vote.replace(" @", " at ")
 }
