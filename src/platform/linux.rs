@@ -215,6 +215,13 @@ pub fn process(pid: Pid) -> Option<Process> {
     parse_stat(&fs::read(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?)
 }
 
+/// Whether this process leads a session. `getsid` returns 0 for a leader outside this PID namespace, which rustix does
+/// not allow for.
+pub fn is_session_leader() -> bool {
+    let own = fs::read("/proc/self/stat").ok().and_then(|stat| parse_stat(&stat));
+    own.is_some_and(|own| own.session == Some(own.pid))
+}
+
 /// All processes, zombies included. They are read one by one, so those that start or change their parent meanwhile may
 /// be missing or out of date. `None`: `/proc` is not mounted, or shows another PID namespace.
 pub fn processes() -> Option<Vec<Process>> {

@@ -126,6 +126,12 @@ pub fn process(_: Pid) -> Option<Process> {
     None
 }
 
+/// Whether this process leads a session.
+#[expect(clippy::disallowed_methods, reason = "only Linux has PID namespaces")]
+pub fn is_session_leader() -> bool {
+    rustix::process::getsid(None) == Ok(rustix::process::getpid())
+}
+
 /// Unknown.
 pub fn processes() -> Option<Vec<Process>> {
     None

@@ -198,6 +198,18 @@ mod slow {
     #[test]
     #[cfg(target_os = "linux")]
     #[ignore = "make test-slow"]
+    fn cluster_runs_in_a_pid_namespace() {
+        let place = Place::new();
+        let mut unshare = Command::new("unshare");
+        unshare.args(["--map-root-user", "--pid", "--kill-child", "--mount-proc", SYNOD]);
+        unshare.args(["cluster", "--temporary", "--nodes", "1", "--exec", "true"]);
+        let output = unshare.env("TMPDIR", place.0.path()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    #[ignore = "make test-slow"]
     fn only_lasting_data_gets_the_tmpfs_warning() {
         let place = Place::new();
         let ports = Ports::reserve();

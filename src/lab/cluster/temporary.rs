@@ -1,7 +1,7 @@
 //! The ports, the directory and the lifetime of a temporary cluster.
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Signal, getpid, getppid, getsid, kill_process};
+use rustix::process::{Signal, getpid, getppid, kill_process};
 use std::fs::Permissions;
 use std::io::{self, IsTerminal};
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
@@ -36,7 +36,7 @@ pub fn stop_when_abandoned() -> io::Result<()> {
         return Ok(());
     }
     // A process that was given a session of its own is meant to outlive its parent.
-    if getsid(None)? == getpid() {
+    if synod_platform::is_session_leader() {
         return Ok(());
     }
     let parent = getppid();
