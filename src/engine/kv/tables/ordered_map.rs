@@ -4,8 +4,8 @@
 //! tree holds only the order of the keys. Entries are stored beside it, and a hash table finds them in three steps,
 //! whatever the number of keys. A batch takes each step for all of its keys at once, so their cache misses overlap
 //! ([`OrderedMap::prefetch`]). Invariants:
-//! * `map-indexes-agree`: The tree, the table and the entries hold the same keys, and the tree and the table agree on
-//!   the place of each entry.
+//! * `map-indexes-agree`: The tree, the table and the entries hold the same keys, and the table has the place of each
+//!   entry. The tree has only the place at which it was inserted, because an update would cost each removal a second search.
 //! * `hash-order-is-invisible`: No result depends on how keys are hashed, and only a random draw on where entries are
 //!   stored. The table is searched, and never iterated.
 //! * `map-cost-is-tree-walk`: The cost of a call depends on the number of keys only by the depth of the tree, except
@@ -158,14 +158,14 @@ impl<K: Ord + Hash + Clone, V, const SHARDS: usize> OrderedMap<K, V, SHARDS> {
         let (place, _) = found.remove();
         let (key, value) = self.entries.swap_remove(place);
         let in_order = self.order.remove::<K>(&key);
-        assert_eq!(in_order, Some(place), "map-indexes-agree: tree and table agree");
+        assert!(in_order.is_some(), "map-indexes-agree: what has an entry stands in the tree");
         self.note_moved(place);
         Some((value, place))
     }
 
     /// All keys in order.
     pub(in crate::kv) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
-        self.order.iter().map(|(key, place)| (key, &self.entries.at(*place).1))
+        self.order.iter().map(|(key, hint)| (key, self.value_of(key, *hint)))
     }
 
     /// The keys within the bounds, in order.
@@ -177,7 +177,15 @@ impl<K: Ord + Hash + Clone, V, const SHARDS: usize> OrderedMap<K, V, SHARDS> {
         K: Borrow<Q>,
     {
         let within = self.order.range::<Q, _>(bounds);
-        within.map(|(key, place)| (key, &self.entries.at(*place).1))
+        within.map(|(key, hint)| (key, self.value_of(key, *hint)))
+    }
+
+    /// The value of a key of the tree. `hint` is its place, unless the entry has moved.
+    fn value_of(&self, key: &K, hint: Place) -> &V {
+        match self.entries.get(hint) {
+            Some((found, value)) if found == key => value,
+            _ => self.get(key).expect("map-indexes-agree: what stands in the tree has an entry"),
+        }
     }
 
     /// The highest key.
@@ -255,8 +263,6 @@ impl<K: Ord + Hash + Clone, V, const SHARDS: usize> OrderedMap<K, V, SHARDS> {
         }
         let (key, _) = self.entries.at(place);
         let hash = self.hasher.hash_one(key);
-        let in_order = self.order.get_mut::<K>(key);
-        *in_order.expect("map-indexes-agree: what has an entry stands in the tree") = place;
         let in_index = self.index[Self::shard(hash)].find_mut(hash, |at| *at == before);
         *in_index.expect("map-indexes-agree: what has an entry stands in the table") = place;
     }
@@ -277,6 +283,11 @@ impl<K, V> Entries<K, V> {
     fn at(&self, place: Place) -> &(K, V) {
         let place = place as usize;
         &self.chunks[place / CHUNK][place % CHUNK]
+    }
+
+    fn get(&self, place: Place) -> Option<&(K, V)> {
+        let place = place as usize;
+        self.chunks.get(place / CHUNK)?.get(place % CHUNK)
     }
 
     fn at_mut(&mut self, place: Place) -> &mut (K, V) {
