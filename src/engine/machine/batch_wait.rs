@@ -6,7 +6,8 @@
 //! joins them into one.
 //!
 //! Both waits are short, and each is skipped if it would have timed out last time. So with distant peers many batches are
-//! under way, and clients that send at their own pace are not waited for.
+//! under way, and clients that send at their own pace are not waited for. The clients must have been in time twice in a
+//! row, or a client that alternates between one write and two, as a worker with receipts does, would stall every other batch.
 //!
 //! Not here: the limit of open slots, and the writes themselves (`clients`).
 
@@ -25,7 +26,8 @@ pub(super) struct BatchWait {
     votes: Option<Votes>,
     clients: Option<Clients>,
     were_votes_in_time: bool,
-    were_clients_in_time: bool,
+    /// For how many batches in a row the clients were in time.
+    clients_in_time: u8,
     /// The writes that were proposed so far.
     proposed: u64,
 }
@@ -80,7 +82,7 @@ impl BatchWait {
     pub(super) fn update(&mut self, now: Time, chosen_upto: Slot, queued: usize) {
         let arrived = self.proposed + queued as u64;
         if let Some(clients) = self.clients.take_if(|clients| arrived >= clients.writes || now >= clients.until) {
-            self.were_clients_in_time = arrived >= clients.writes;
+            self.clients_in_time = if arrived >= clients.writes { self.clients_in_time.saturating_add(1) } else { 0 };
         }
         if let Some(votes) = self.votes.take_if(|votes| votes.slot <= chosen_upto || now >= votes.until) {
             self.were_votes_in_time = now < votes.until;
@@ -93,7 +95,7 @@ impl BatchWait {
     /// Until when the next batch waits; `None`: it does not.
     pub(super) fn until(&self) -> Option<Time> {
         let votes = self.votes.filter(|_| self.were_votes_in_time);
-        let clients = self.clients.filter(|_| self.were_clients_in_time);
+        let clients = self.clients.filter(|_| self.clients_in_time >= 2);
         votes.map(|votes| votes.until).or(clients.map(|clients| clients.until))
     }
 }
@@ -137,9 +139,23 @@ mod tests {
     }
 
     #[test]
+    fn client_that_alternates_between_one_write_and_two_is_not_awaited() {
+        let mut wait = BatchWait::default();
+        let disk = Disk { sync_median: SYNC, is_fast: false, is_syncing: false };
+        for batch in 1..20 {
+            let now = Time::from_millis(batch * 11);
+            let writes = 1 + batch as usize % 2;
+            wait.update(now, Slot(batch - 1), 0);
+            wait.update(now, Slot(batch - 1), writes);
+            assert_eq!(wait.until(), None, "before batch {batch}");
+            wait.on_proposed(now, Slot(batch), writes, disk);
+        }
+    }
+
+    #[test]
     fn writes_that_arrive_at_their_own_pace_are_awaited_once() {
         // One wait for clients times out. From then on, each sync takes what arrived during the last.
-        let arrivals = std::iter::once(0).chain((300..1_000).step_by(10)).collect();
-        assert_eq!(batches(arrivals, None), [1, 1, 10, 17, 10, 10, 10, 10]);
+        let arrivals = [0, 150].into_iter().chain((300..1_000).step_by(10)).collect();
+        assert_eq!(batches(arrivals, None), [1, 1, 1, 11, 17, 10, 10, 10, 10]);
     }
 }
