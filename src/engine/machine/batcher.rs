@@ -6,7 +6,7 @@
 use super::admission::quota::QuotaCheck;
 use super::admission::reply_room::ReplyRoom;
 use super::admission::{Admission, Disks};
-use super::batch_wait::{BatchWait, Disk};
+use super::batch_wait::{BatchWait, Disk, WRITES_MIN};
 use super::chains;
 use super::clients::{Clients, NextEntry};
 use super::consensus::Consensus;
@@ -181,6 +181,9 @@ impl Batcher {
         let slot = chains::propose(now, stamps.0.ballot, &mut batch, entry_bytes, state, consensus, clients);
         consensus.time.on_write_proposed(now, slot, state);
         self.batch_wait.on_proposed(now, slot, batch.writes(), disk);
+        if batch.writes() >= WRITES_MIN {
+            consensus.replica.note_large_batch();
+        }
         clients.writes.on_proposed(slot, batch);
         true
     }

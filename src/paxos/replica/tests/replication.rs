@@ -215,6 +215,41 @@ fn chosen_entry_brings_the_heartbeat_forward() {
     }
 }
 
+/// For entries that are each proposed so many milliseconds after the last was chosen: whether the followers are told at once.
+fn told_at_once(pauses_ms: &[u64], are_batches_large: bool) -> Vec<bool> {
+    let mut cluster = Cluster::led(config(3));
+    cluster.commit(1, b"first");
+    let propose = |pause: &u64| {
+        cluster.skip(ms(*pause));
+        cluster.tick(1);
+        cluster.propose(1, entry(b"a"));
+        if are_batches_large {
+            cluster[1].note_large_batch();
+        }
+        cluster.settle();
+        cluster.timer(1, "heartbeat") != Some(ms(1))
+    };
+    pauses_ms.iter().map(propose).collect()
+}
+
+#[test]
+fn quiet_leader_tells_followers_at_once() {
+    assert_eq!(told_at_once(&[2; 5], false), [false, false, false, true, true]);
+}
+
+#[test]
+fn writer_that_awaits_its_event_waits_once_in_nine() {
+    let told = told_at_once(&[1, 1, 1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1], false);
+    assert_eq!(told[3..], [true, true, true, true, true, true, true, true, false, true]);
+}
+
+#[test]
+fn busy_leader_waits_for_the_next_proposal() {
+    let rare_pauses = Vec::from_iter((0..40).map(|entry| u64::from(entry % 10 < 1)));
+    assert!(!told_at_once(&rare_pauses, false).contains(&true));
+    assert!(!told_at_once(&[2; 10], true).contains(&true));
+}
+
 #[test]
 fn vote_survives_an_acceptor_restart() {
     let mut cluster = Cluster::led(config(3));
