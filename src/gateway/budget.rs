@@ -100,7 +100,7 @@ impl Budget {
     }
 
     /// Replaces a connection's part of the sums. The connection stores that part in `counted`.
-    #[inline]
+    #[inline(always)]
     pub fn update(&mut self, counted: &mut Held, held: Held) {
         if *counted == held {
             return;
@@ -136,6 +136,7 @@ impl Budget {
     }
 
     /// Whether the rest is reserved for small requests and for the one large request that may be completed.
+    #[inline]
     pub(crate) fn is_nearly_full(&self) -> bool {
         self.total() + self.held.unused + FRAME_BYTES_MAX >= self.bytes_max / 8 * 7
     }
@@ -195,11 +196,9 @@ impl Budget {
         self.stalled.insert(id);
     }
 
-    /// Records whether a client is in the middle of sending a request.
-    pub(crate) fn note_receiving(&mut self, id: u64, is_receiving: bool) {
-        if id == self.favoured {
-            self.is_favoured_receiving &= is_receiving;
-        }
+    /// Records that the client for which the others wait has completed its request.
+    pub(crate) fn end_favour(&mut self) {
+        self.is_favoured_receiving = false;
     }
 
     /// Whether this is the one client that may complete its request now.
@@ -220,7 +219,9 @@ impl Budget {
     /// Removes a client that has closed.
     pub(crate) fn forget(&mut self, id: u64, counted: &mut Held) {
         self.update(counted, Held::default());
-        self.note_receiving(id, false);
+        if id == self.favoured {
+            self.end_favour();
+        }
         self.stalled.remove(&id);
         self.unfinished.remove(&id);
     }

@@ -192,26 +192,28 @@ impl Driver<'_> {
 
     /// The deadlines of the connection: that of its session, of authentication, of unread output, and of an unfinished
     /// request.
-    #[inline]
+    #[inline(always)]
     fn deadlines(&self) -> [Option<Time>; 4] {
         let client = &self.context.client;
         if let State::Lingering(until) = client.state {
             return [Some(until), None, None, None];
         }
         let output = client.buffers.output_deadline();
-        // A client may pause in a short line or between two words of a Redis command, unless others need its memory.
-        let is_timed = || {
-            let budget = &self.context.shared.budget;
-            client.buffers.input.len() > client.limits.typed_bytes
-                || (self.is_receiving() && (budget.is_nearly_full() || budget.waits_for(client.id)))
-        };
         let request = client.buffers.frame_deadline();
         [
             self.session.deadline(),
             client.authenticate_by,
             output.and_then(|deadline| Some(deadline + self.session.reader_patience()?)),
-            request.filter(|_| !client.is_paused && is_timed()),
+            request.filter(|_| !client.is_paused && self.is_request_timed()),
         ]
+    }
+
+    /// A client may pause in a short line or between two words of a Redis command, unless others need its memory.
+    #[cold]
+    fn is_request_timed(&self) -> bool {
+        let Context { client, shared, .. } = &self.context;
+        client.buffers.input.len() > client.limits.typed_bytes
+            || (self.is_receiving() && (shared.budget.is_nearly_full() || shared.budget.waits_for(client.id)))
     }
 
     /// Whether the session waits for the rest of a request.
@@ -287,11 +289,12 @@ impl Driver<'_> {
         self.context.client.buffers.free_spent_input(); // a paused client is not settled
         self.count_memory();
         let deadline = earliest(self.deadlines());
-        let is_receiving = self.is_receiving();
+        if self.context.shared.budget.waits_for(self.context.client.id) && !self.is_receiving() {
+            self.context.shared.budget.end_favour();
+        }
         let Context { client, shared, now, .. } = &mut self.context;
         shared.timers.arm(client.id, &mut client.timer, deadline);
         forget_stalls(client, &**self.session, || shared.service_clock.read(*now));
-        shared.budget.note_receiving(client.id, is_receiving);
         // With earlier output, the write is pending already, or the socket reports when it accepts more.
         if !had_output && client.unsent_bytes() > 0 {
             shared.actions.push(Action::Write(client.id));

@@ -20,8 +20,15 @@ impl CacheUsage {
     }
 
     /// Adds or subtracts a key, as `change` does.
-    #[inline]
+    #[inline(always)]
     pub(super) fn count(&mut self, key: &[u8], stored: &Stored, change: impl Fn(u64, u64) -> u64) {
+        if !self.prefixes.is_empty() {
+            self.count_if_covered(key, stored, change);
+        }
+    }
+
+    #[inline(never)]
+    fn count_if_covered(&mut self, key: &[u8], stored: &Stored, change: impl Fn(u64, u64) -> u64) {
         if !self.prefixes.iter().any(|prefix| key.starts_with(prefix)) {
             return;
         }
