@@ -46,6 +46,7 @@
 ##
 ## Other checks
 ##   make mutants [SAMPLE=n] [SEED=n] [SINCE=commit]    plant bugs in src/paxos, and fail if its tests miss one
+##   make check-rustdoc                                 build the documentation of all Rust code, and fail on a broken link
 ##   make test-interface                                compare the public Rust interface with that of the last release; needs Python
 ##   make test-released-libraries                       the library tests of every release with today's libraries, and a workload beside the last one
 ##   make test-oldest-python                            the Python library on its oldest version, from `.ci/install oldest-python`
@@ -443,6 +444,9 @@ lint-rust:
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	$(CARGO) clippy --locked --workspace --test dist --test upgrade -- -D warnings
 	$(CARGO) clippy --locked -p synod --no-default-features --lib --examples -- -D warnings
+
+.PHONY: check-rustdoc
+check-rustdoc:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --document-private-items
 
 lint-scripts: $(LINTERS)/installed
