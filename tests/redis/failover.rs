@@ -64,7 +64,8 @@ fn through_a_replica_every_job_runs_once_while_leaders_are_killed_stopped_paused
     // If a job is missing, the outcome below names it.
     cluster.wait_until(PATIENCE, |_| applications.iter().all(Application::is_drained));
     for application in &mut applications {
-        let (library, outcome) = (application.library, application.finish());
+        let library = application.library;
+        let outcome = application.finish();
         println!("{library:?} through a replica: {outcome:?}");
         let is_once = outcome.lost.is_empty() && outcome.delayed.is_empty() && outcome.repeated.is_empty();
         assert!(is_once && outcome.producer_errors.is_empty() && outcome.worker_exits == 0, "{library:?}: {outcome:?}");
@@ -83,7 +84,8 @@ fn check_no_job_is_lost(cluster: &mut TestCluster, applications: &mut [Applicati
     wait_for_progress(cluster, applications, "after the jobs have returned");
     cluster.wait_for("the workers are done", |_| applications.iter().all(Application::is_done));
     for application in applications {
-        let (library, outcome) = (application.library, application.finish());
+        let library = application.library;
+        let outcome = application.finish();
         println!("{library:?}: {outcome:?}");
         // Sidekiq pops in five threads. A kill can repeat the last two jobs of each, and the producer can resend one.
         let fetching = if library == Library::Sidekiq { 5 } else { 1 };
@@ -148,33 +150,70 @@ fn connect_and_write(cluster: &mut TestCluster, proxy: SocketAddr) -> (TcpStream
     served.unwrap()
 }
 
+/// HAProxy with the page's configuration.
+struct Proxy {
+    address: SocketAddr,
+    _process: Process,
+    _directory: tempfile::TempDir,
+    _ports: Ports,
+}
+
+impl Proxy {
+    /// The tests reserve no port for health checks, so the voters need `--http-listen` at that of the API.
+    fn start(cluster: &mut TestCluster) -> Proxy {
+        let directory = directory();
+        let ports = Ports::reserve();
+        let mut text = documented("/etc/haproxy/haproxy.cfg").replace("127.0.0.1:7201", &ports.address(1));
+        for id in VOTERS {
+            let real = format!("{} port {}", cluster.redis_address(id), cluster.api_address(id).port());
+            text = text.replace(&format!("db{id}:7201"), &real);
+        }
+        assert!(!text.contains(":7201\n"), "{text}");
+        std::fs::write(directory.path().join("haproxy.cfg"), text + UNKNOWN_SERVER).unwrap();
+        let mut haproxy = Command::new("haproxy");
+        let mut process =
+            Process::spawn(haproxy.args(["-f", "haproxy.cfg", "-db", "-n", "100"]).current_dir(&directory));
+        let address = ports.address(1).parse().unwrap();
+        cluster.wait_for("the proxy listens", |_| {
+            assert_eq!(process.0.try_wait().unwrap(), None, "HAProxy refuses the configuration");
+            ask(address, "PING").is_some()
+        });
+        Proxy { address, _process: process, _directory: directory, _ports: ports }
+    }
+}
+
+#[test]
+#[ignore = "needs HAProxy, Celery, Sidekiq and RQ: make test-clients"]
+fn through_haproxy_no_job_is_lost_while_each_node_is_killed() {
+    let flags = ["--http-listen", API_ADDRESS, "--redis-redeliver", documented_queues()];
+    let mut cluster = start_voters(Path::new(SYNODD), &flags);
+    let proxy = Proxy::start(&mut cluster);
+    let mut applications = [Library::Celery, Library::Sidekiq, Library::Rq]
+        .map(|library| Application::start(library, Access::Address(proxy.address)));
+    assert!(cluster.wait_until(PROGRESS_MAX, |_| applications.iter().all(Application::has_started)));
+    for id in VOTERS {
+        wait_until_whole(&mut cluster);
+        applications.iter().for_each(|application| application.set_paused(false));
+        cluster.rest(RUN_UP);
+        Fault::Kill.begin(&mut cluster, id);
+        wait_for_progress(&mut cluster, &mut applications, &format!("without node {id}"));
+        Fault::Kill.end(&mut cluster, id);
+    }
+    wait_until_whole(&mut cluster);
+    check_no_job_is_lost(&mut cluster, &mut applications, VOTERS.len());
+}
+
 #[test]
 #[ignore = "needs HAProxy: make test-clients"]
 fn haproxy_moves_a_client_whose_node_is_killed_stopped_paused_or_cut_off() {
-    // The tests reserve no port for health checks, so these use that of the API.
     let mut cluster = start_voters(Path::new(SYNODD), &["--http-listen", API_ADDRESS]);
-    let (directory, ports) = (directory(), Ports::reserve());
-    let mut text = documented("/etc/haproxy/haproxy.cfg").replace("127.0.0.1:7201", &ports.address(1));
-    for id in VOTERS {
-        let real = format!("{} port {}", cluster.redis_address(id), cluster.api_address(id).port());
-        text = text.replace(&format!("db{id}:7201"), &real);
-    }
-    assert!(!text.contains(":7201\n"), "{text}");
-    std::fs::write(directory.path().join("haproxy.cfg"), text + UNKNOWN_SERVER).unwrap();
-    let mut haproxy = Command::new("haproxy");
-    let mut haproxy = Process::spawn(haproxy.args(["-f", "haproxy.cfg", "-db", "-n", "100"]).current_dir(&directory));
-    let proxy = ports.address(1).parse().unwrap();
-    cluster.wait_for("the proxy listens", |_| {
-        assert_eq!(haproxy.0.try_wait().unwrap(), None, "HAProxy refuses the configuration");
-        ask(proxy, "PING").is_some()
-    });
-
+    let proxy = Proxy::start(&mut cluster);
     for fault in Fault::ALL {
-        let (mut stream, node) = connect_and_write(&mut cluster, proxy);
+        let (mut stream, node) = connect_and_write(&mut cluster, proxy.address);
         fault.begin(&mut cluster, node);
         let end = read_some(&mut stream, &mut [0]).map_err(|error| error.kind());
         assert!(matches!(end, Ok(0) | Err(ErrorKind::ConnectionReset)), "{fault:?} leaves the client with {end:?}");
-        assert_ne!(connect_and_write(&mut cluster, proxy).1, node);
+        assert_ne!(connect_and_write(&mut cluster, proxy.address).1, node);
         fault.end(&mut cluster, node);
         wait_until_whole(&mut cluster);
     }
