@@ -228,7 +228,8 @@ fn faults(settings: &Settings, driver: &mut Driver, (fault, turns, name): (Fault
 fn job_rate(address: SocketAddr, clients: usize, span: Duration) -> Figures {
     let began = now();
     let work = || {
-        let (socket, push) = (connect(address), format!("LPUSH queue:jobs {}\r\n", "x".repeat(JOB_BYTES)));
+        let socket = connect(address);
+        let push = format!("LPUSH queue:jobs {}\r\n", "x".repeat(JOB_BYTES));
         let mut replies = BufReader::new(&socket).lines().map(|line| line.expect("the node answers"));
         let mut jobs = 0;
         while now() < began + span {

@@ -40,7 +40,8 @@ fn the_table_has_every_flag_with_its_default_and_no_other() {
     let mut wrong = Vec::new();
     for flag in synod_node::help::definition().get_arguments().filter(|flag| !flag.is_hide_set()) {
         for name in flag.get_long_and_visible_aliases().expect("a long name") {
-            let (name, default) = (format!("--{name}"), default(flag));
+            let name = format!("--{name}");
+            let default = default(flag);
             match documented.remove(&name) {
                 None => wrong.push(format!("{name} is missing; its default is: {default}")),
                 Some(shown) if shown != default => {

@@ -44,7 +44,8 @@ fn fill_and_delete(seed: u64, free_bytes: [u64; 3]) {
     let nodes = cluster.ids();
     nodes.iter().zip(free_bytes).for_each(|(node, bytes)| cluster.set_free_bytes(*node, bytes));
     let socket = cluster.connect(NodeId(3), Port::Debug);
-    let (mut keys, mut refusals) = (Vec::new(), 0);
+    let mut keys = Vec::new();
+    let mut refusals = 0;
     let is_full = |cluster: &Scenario| cluster.status(NodeId(1)).free_bytes < SEGMENT_BYTES;
     let lag =
         |cluster: &Scenario| cluster.status(NodeId(3)).applied.0.saturating_sub(cluster.status(NodeId(1)).applied.0);

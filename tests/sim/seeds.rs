@@ -112,7 +112,8 @@ fn candidates() -> impl Iterator<Item = Options> {
 
 /// Searches for seeds, and returns the text of [`FILE`].
 fn choose() -> String {
-    let (mut reports, mut total) = (Vec::new(), Counts::default());
+    let mut reports = Vec::new();
+    let mut total = Counts::default();
     for options in candidates() {
         let report = run(&options);
         total += &report.counts;

@@ -22,7 +22,8 @@ pub(super) fn start(nodes: Vec<SocketAddr>, hook: impl FnMut(usize) + Send + 'st
     let shared = Arc::new(Mutex::new(Shared { hook: Box::new(hook), bytes_from_nodes: 0 }));
     thread::spawn(move || -> io::Result<()> {
         loop {
-            let (command, node) = (listener.accept()?.0, TcpStream::connect(&nodes[..])?);
+            let command = listener.accept()?.0;
+            let node = TcpStream::connect(&nodes[..])?;
             relay(command.try_clone()?, node.try_clone()?, false, shared.clone());
             relay(node, command, true, shared.clone());
         }
