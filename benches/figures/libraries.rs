@@ -1,4 +1,4 @@
-//! Synod's Go library beside etcd's. The load is the Go program in `benches/libraries`.
+//! Synod's Go library beside etcd's, and with another build's nodes. The load is the Go program in `benches/libraries`.
 
 use crate::cluster::Cluster;
 use crate::conditions::Delays;
@@ -7,27 +7,34 @@ use crate::driver::Driver;
 use crate::etcd::Etcd;
 use crate::figure::{Figures, RATE};
 use crate::settings::Settings;
-use crate::support::directory;
 use crate::support::run::Run;
+use crate::support::{directory, now};
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 use synod_lab::cluster::local::API_ADDRESS;
 
+const HEARTBEATS: &str = "heartbeats/s";
 const SUSTAINED: &str = "sustained-64";
 /// Twice the time for which a cluster keeps an idempotency key, so that a cap on such records would show.
 const SUSTAINED_SPAN: Duration = Duration::from_secs(160);
 /// A name, the Go program's load and goroutines, and the target as a multiple of etcd's rate.
-const LOADS: [(&str, [&str; 2], f64); 7] = [
+const LOADS: [(&str, [&str; 2], f64); 8] = [
     ("put-1", ["put", "1"], 1.0),
+    ("put-4", ["put", "4"], 1.0),
     ("put-64", ["put", "64"], 2.5),
     ("get-64", ["get", "64"], 2.5),
-    ("watch-1", ["watch", "1"], 0.8),
+    ("watch-1", ["watch", "1"], 1.3),
     ("watch-500", ["watch", "500"], 1.5),
     ("lock-8", ["lock", "8"], 2.5),
     (SUSTAINED, ["put", "64"], 2.5),
 ];
+
+enum Store {
+    Synod(Box<Cluster>),
+    Etcd(Etcd),
+}
 
 pub(crate) fn libraries(settings: &Settings, driver: &mut Driver) {
     let folder = directory();
@@ -38,18 +45,38 @@ pub(crate) fn libraries(settings: &Settings, driver: &mut Driver) {
         if !settings.loads.is_empty() && !settings.loads.iter().any(|selected| selected == name) {
             continue;
         }
-        let mut synod = Cluster::start(settings, &["--api-listen", API_ADDRESS]);
-        let etcd = Etcd::start(&settings.etcd, Delays::default());
-        // Synod's library stays with its first node, which for most users is a follower.
-        let leader = synod.wait_for_leader();
-        let nodes = [0, 1, 2].map(|step| synod.api_address((leader + step) % 3 + 1));
-        let mut subjects = [("Synod", ("synod", nodes)), ("etcd", ("etcd", etcd.addresses))];
+        let start = |synodd: PathBuf| {
+            let flags = settings.flags(&["--api-listen", API_ADDRESS]);
+            Store::Synod(Box::new(Cluster::start_build(&synodd, 3, Delays::default(), &flags)))
+        };
+        let etcd = Store::Etcd(Etcd::start(&settings.etcd, Delays::default()));
+        let mut subjects = vec![("Synod", start(settings.synodd())), ("etcd", etcd)];
+        subjects.extend(settings.older_synodd().map(|synodd| ("older", start(synodd))));
         let rounds = if name == SUSTAINED { 1 } else { settings.rounds_or(3) };
         let span = if name == SUSTAINED { SUSTAINED_SPAN } else { settings.span_or(3.0) };
-        driver.row(rounds, &mut subjects, (name, &[("etcd", AtLeast(target))]), |&mut (store, nodes)| {
-            measure(&program, store, nodes, load, span)
+        let targets = [("etcd", AtLeast(target)), ("older", AtLeast(0.95))];
+        driver.row(rounds, &mut subjects, (name, &targets), |store| match store {
+            Store::Synod(cluster) => measure_synod(&program, cluster, load, span),
+            Store::Etcd(etcd) => measure(&program, "etcd", etcd.addresses, load, span).and(HEARTBEATS, f64::NAN),
         });
     }
+}
+
+/// Synod's library stays with its first node, which for most users is a follower.
+fn measure_synod(program: &Path, cluster: &mut Cluster, load: [&str; 2], span: Duration) -> Figures {
+    let leader = cluster.wait_for_leader();
+    let ids = [0, 1, 2].map(|step| (leader + step) % 3 + 1);
+    let before = heartbeats(cluster, ids[0]);
+    let began = now();
+    let figures = measure(program, "synod", ids.map(|id| cluster.api_address(id)), load, span);
+    figures.and(HEARTBEATS, (heartbeats(cluster, ids[0]) - before) / (now() - began).as_secs_f64())
+}
+
+/// The heartbeats that a follower has received.
+fn heartbeats(cluster: &Cluster, follower: u16) -> f64 {
+    let metrics = cluster.ask(follower, "json metrics").expect("the node answers");
+    let counts = metrics.lines().find_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
+    counts.and_then(|counts| counts["frames_in_heartbeat"].as_f64()).expect("the node counts heartbeats")
 }
 
 fn measure(program: &Path, store: &str, nodes: [SocketAddr; 3], load: [&str; 2], span: Duration) -> Figures {
