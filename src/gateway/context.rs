@@ -255,12 +255,19 @@ impl Context<'_> {
         }
     }
 
-    /// Logs that the client lacks a right. A client without a user has also failed to sign in.
+    /// Logs that the client lacks a right.
     #[cold]
     pub fn log_denial(&mut self, denial: &str) {
+        self.log_past_denial(denial, self.authorize(Right::User).is_ok());
+    }
+
+    /// The same if the client may have signed in or out since. A client that had no user has also failed to sign in.
+    /// The denials of users can name keys, so they must not appear among those failures, which every monitor sees.
+    #[cold]
+    pub fn log_past_denial(&mut self, denial: &str, had_user: bool) {
         let line = format!("{}: {denial}", self.client.address());
         self.shared.monitor.warn("forbidden", self.now, &line);
-        if self.authorize(Right::User).is_err() {
+        if !had_user {
             self.shared.monitor.failed_sign_ins.add(self.client, denial, self.now);
         }
     }

@@ -480,7 +480,8 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
     client.identify_by_certificate(); // after RESET
     let (denial, refusals) = (port.shared.denial.take(), std::mem::take(&mut port.shared.refusals));
     if let Some(denial) = denial {
-        context.log_denial(&denial);
+        let had_user = port.shared.denied_a_user;
+        context.log_past_denial(&denial, had_user);
     }
     for refusal in refusals.into_iter().rev() {
         context.log_refusal(refusal);

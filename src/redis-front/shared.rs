@@ -47,6 +47,8 @@ pub struct Shared {
     pub counts: Counts,
     /// The first denied command that has not been logged yet, with the reason. The owner takes it out.
     pub denial: Option<String>,
+    /// Whether the client of that command had a user.
+    pub(crate) denied_a_user: bool,
     /// Whether this node, which has no users, has logged that a client sent a password.
     pub(crate) has_warned_of_password: bool,
     /// Connections that the owner must close now, and take out of here.

@@ -295,6 +295,8 @@ fn busy_pool(secured: &Secured) {
 /// An application still has a secret that the nodes no longer accept.
 fn outdated_secret(secured: &Secured) {
     assert!(secured.redis("oncall", 1).ask("SET forbidden 1").starts_with("-NOPERM"));
+    let [denied, _] = secured.redis("oncall", 1).pipeline([&["SET", "forbidden", "1"], &["RESET"]]);
+    assert!(denied.starts_with("-NOPERM"), "{denied}");
     let top = monitor_top(secured, "text").stdout;
     assert!(!top.contains("fail to sign in"), "a user who lacks a right has signed in: {top}");
 

@@ -60,6 +60,12 @@ impl Redis {
         self.reply()
     }
 
+    /// Sends the commands in one write, and returns their replies.
+    pub fn pipeline<const N: usize>(&mut self, commands: [&[&str]; N]) -> [String; N] {
+        self.stream.write_all(commands.map(resp).concat().as_bytes()).expect("the connection is open");
+        commands.map(|_| self.reply())
+    }
+
     /// The client's address, as the node sees it.
     pub fn address(&self) -> String {
         self.stream.local_addr().expect("the connection is open").to_string()

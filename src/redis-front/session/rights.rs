@@ -153,8 +153,10 @@ impl ProcessorContext<'_> {
     }
 
     pub(super) fn note_denial(&mut self, command: &str, why: &str) {
-        let line = || format!("Redis {}: {why}", command.to_uppercase().replace('|', " "));
-        self.shared.denial.get_or_insert_with(line);
+        if self.shared.denial.is_none() {
+            self.shared.denial = Some(format!("Redis {}: {why}", command.to_uppercase().replace('|', " ")));
+            self.shared.denied_a_user = !self.needs_login();
+        }
     }
 
     /// Whether the client has yet to show that it is one of the node's users.
