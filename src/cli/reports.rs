@@ -6,6 +6,7 @@
 use super::{CliError, CliResult, Exit, Global, exit};
 use clap::Args;
 use serde_json::Value;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use synod_client::probe::{DebugError, PROBE_TIMEOUT, Survey};
@@ -44,7 +45,7 @@ impl ReportsFrom {
     pub(super) fn trace(&self, global: &Global) -> CliResult<Trace> {
         let reports = match &self.from {
             Some(file) => read(file).map_err(|words| CliError::usage(format!("{}: {words}", text::name(file))))?,
-            None => collect(global, &mut global.survey(PROBE_TIMEOUT)?, EVENTS)?,
+            None => collect(global, &mut global.survey(PROBE_TIMEOUT).map_err(failure_of)?, EVENTS)?,
         };
         Ok(Trace::join(&reports.parse()?, reports.viewpoint))
     }
@@ -65,6 +66,11 @@ pub(super) fn note_missing(trace: &Trace) {
             print_note(format_args!("node {} gave no report: {problem}", node.id.0));
         }
     }
+}
+
+/// The public functions of these commands print such an error and return its exit code, instead of passing it on.
+fn failure_of(error: io::Error) -> CliError {
+    CliError::new(Exit::of_error(&error), error)
 }
 
 /// The reports of all members. Each has at most `events` events.
@@ -89,7 +95,7 @@ pub(super) fn collect(global: &Global, survey: &mut Survey, events: usize) -> Cl
             }
         };
         for missing in list.iter_mut().filter(|report| report["problem"].is_string()) {
-            survey.complete()?;
+            survey.complete().map_err(failure_of)?;
             if let Some(Ok(report)) = node_of(missing).map(|node| ask(survey, node, "report")) {
                 *missing = report;
             }
@@ -97,7 +103,7 @@ pub(super) fn collect(global: &Global, survey: &mut Survey, events: usize) -> Cl
         return Ok(Reports { list, viewpoint });
     }
     if errors.is_empty() {
-        survey.complete()?; // names the cluster that has answered instead of the pinned one
+        survey.complete().map_err(failure_of)?; // names the cluster that has answered instead of the pinned one
     }
     let code = match errors.iter().any(DebugError::is_refusal) {
         true => Exit::NotDone,

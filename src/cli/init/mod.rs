@@ -14,7 +14,7 @@ use record::Record;
 use serde_json::json;
 use std::error::Error;
 use std::fmt::Display;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use synod_client::blocking::Client;
@@ -77,7 +77,8 @@ released!(pub fn run(global: &Global, args: &InitArgs) => execute);
 
 #[expect(clippy::disallowed_methods, reason = "a tool's own deadline")]
 pub(super) fn execute(global: &Global, args: &InitArgs) -> CliResult {
-    let list = args.nodes.join(",").parse().map_err(CliError::usage)?;
+    let list = args.nodes.join(",").parse();
+    let list = list.map_err(|why: String| io::Error::new(ErrorKind::InvalidInput, why))?;
     global.security()?;
     let began = Instant::now();
     let patience = match global.has_timeout_flag {

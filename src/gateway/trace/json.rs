@@ -11,6 +11,7 @@
 use serde::de::{self, DeserializeOwned};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
+use serde_path_to_error::Segment;
 use std::borrow::Cow;
 use synod_paxos::ballot::CONFIG_MAX;
 use synod_paxos::{Ballot, NodeId, Slot};
@@ -25,7 +26,7 @@ pub type Name = Cow<'static, str>;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a node report: {field} is not {expected}")]
 pub struct ReportError {
-    /// The path of the field, such as `slots[0].votes`, or the name of the whole.
+    /// Name of the field, or of the whole.
     pub field: String,
     /// What it should be.
     pub expected: String,
@@ -59,7 +60,11 @@ pub(super) fn read<T: DeserializeOwned>(name: &str, value: &Value) -> Result<T, 
     result.or_else(|_| serde_path_to_error::deserialize(&without_nulls(value))).map_err(|error| {
         // serde's message begins with the value, which may be of any size.
         let message = error.inner().to_string();
-        ReportError::new(&error.path().to_string(), message.rsplit(", expected ").next().unwrap_or_default())
+        let field = error.path().iter().rev().find(|segment| matches!(segment, Segment::Map { .. }));
+        ReportError::new(
+            &field.map_or(name.into(), Segment::to_string),
+            message.rsplit(", expected ").next().unwrap_or_default(),
+        )
     })
 }
 

@@ -45,13 +45,13 @@ fn a_text_that_is_no_report_is_refused_with_the_name_of_its_field() {
         (r#"{"node":0}"#, "node"),
         (r#"{"node":1,"events":{}}"#, "events"),
         (r#"{"node":1,"events":[{"event":"to","ballot":"7"}]}"#, "ballot"),
-        (r#"{"node":1,"slots":[{"votes":[3]}]}"#, "slots[0].votes"),
-        (r#"{"node":1,"slots":[{"votes":[[3,288230376151711745]]}]}"#, "slots[0].votes"),
+        (r#"{"node":1,"slots":[{"votes":[3]}]}"#, "votes"),
+        (r#"{"node":1,"slots":[{"votes":[[3,288230376151711745]]}]}"#, "votes"),
         (r#"{"node":1,"now_us":288230376151711745}"#, "now_us"),
         (r#"{"node":1,"events":[{"event":"new","at_us":-1}]}"#, "at_us"),
-        (r#"{"node":1,"slowest":[{"slot_times":{"chosen_us":1.5}}]}"#, "slowest[0].slot_times.chosen_us"),
-        (r#"{"node":1,"requests":[{"forwarded_to":65536}]}"#, "requests[0].forwarded_to"),
-        (r#"{"node":1,"requests":[{"key_base64":"?"}]}"#, "requests[0]"),
+        (r#"{"node":1,"slowest":[{"slot_times":{"chosen_us":1.5}}]}"#, "chosen_us"),
+        (r#"{"node":1,"requests":[{"forwarded_to":65536}]}"#, "forwarded_to"),
+        (r#"{"node":1,"requests":[{"key_base64":"?"}]}"#, "requests"),
         (r#"{"node":1,"build":null,"sync_us":7}"#, "sync_us"),
     ] {
         let error = Report::from_json(&serde_json::from_str(text).unwrap()).expect_err(text);
