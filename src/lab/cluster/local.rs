@@ -410,7 +410,13 @@ impl LocalCluster {
     /// The shell command that starts node `id` manually, with the same ports and files, from any directory.
     pub(crate) fn command_line(&self, id: u16) -> String {
         let program = self.options.synodd.display().to_string();
-        let mut flags = self.flags(id);
+        let mut flags = Vec::new();
+        for word in self.flags(id) {
+            match word.split_once('=') {
+                Some((flag, path)) if PATH_FLAGS.contains(&flag) => flags.extend([flag.into(), path.into()]),
+                _ => flags.push(word),
+            }
+        }
         for index in 1..flags.len() {
             if PATH_FLAGS.contains(&flags[index - 1].as_str())
                 && let Ok(path) = std::path::absolute(&flags[index])
