@@ -1,5 +1,6 @@
 //! The loads whose instructions are counted, and the clients that send them to a cluster in lockstep.
 
+use crate::counted_deletes::{self, Deletes};
 use crate::generator::{Clients, KEYS, Operation, SynodClients, VALUE, key};
 use crate::lockstep::{Batch, Lockstep};
 use crate::redis::ask;
@@ -55,6 +56,8 @@ pub(crate) enum Load {
     /// At a single node: a request, and how many each client has in flight.
     Redis(Request, usize),
     Scaled(Scaled),
+    /// At the leader of three nodes: `DEL` in a large store.
+    Delete,
 }
 
 impl Load {
@@ -62,7 +65,13 @@ impl Load {
         let native = [Operation::Put, Operation::Get].map(|op| [NATIVE_CLIENTS, 1].map(|size| Load::Native(op, size)));
         let redis = REQUESTS.map(|request| [1, 16].map(|depth| Load::Redis(request, depth)));
         let library = [Operation::Put, Operation::Get].map(Load::Library);
-        native.into_iter().chain([library]).chain(redis).flatten().chain(Scaled::ALL.map(Load::Scaled))
+        native
+            .into_iter()
+            .chain([library])
+            .chain(redis)
+            .flatten()
+            .chain(Scaled::ALL.map(Load::Scaled))
+            .chain([Load::Delete])
     }
 
     pub(crate) fn name(self) -> String {
@@ -71,11 +80,21 @@ impl Load {
             Load::Library(operation) => format!("http-{operation:?}-{NATIVE_CLIENTS}").to_lowercase(),
             Load::Redis(request, depth) => format!("{}-{depth}", request.name),
             Load::Scaled(load) => load.name(),
+            Load::Delete => format!("DEL@{}", counted_deletes::KEYS),
         }
     }
 
     pub(crate) fn nodes(self) -> u16 {
-        if matches!(self, Load::Native(..) | Load::Library(_)) { 3 } else { 1 }
+        if matches!(self, Load::Native(..) | Load::Library(_) | Load::Delete) { 3 } else { 1 }
+    }
+
+    /// The flag of the port that this load needs at the API's address. The proxies of three nodes take the Redis port.
+    pub(crate) fn port_flag(self) -> Option<&'static str> {
+        match self {
+            Load::Library(_) => Some("--api-listen"),
+            Load::Delete => Some("--redis-listen"),
+            Load::Native(..) | Load::Redis(..) | Load::Scaled(_) => None,
+        }
     }
 
     /// The number of batches, and of the operations in each.
@@ -85,6 +104,7 @@ impl Load {
             Load::Library(_) => (16, NATIVE_CLIENTS),
             Load::Redis(_, depth) => (if depth == 1 { 20 } else { 3 }, REDIS_CLIENTS * depth),
             Load::Scaled(load) => load.size(),
+            Load::Delete => (20, counted_deletes::COMMANDS),
         }
     }
 }
@@ -93,6 +113,7 @@ impl Load {
 pub(crate) fn prepare(cluster: &mut Lockstep, load: Load) -> Box<dyn Batch> {
     match load {
         Load::Scaled(load) => load.prepare(cluster),
+        Load::Delete => Box::new(Deletes::prepare(cluster)),
         Load::Native(operation, batch) => {
             let pool = SynodClients::new(&[cluster.address().to_string()], NATIVE_CLIENTS);
             let mut clients = NativeBatch { pool, operation: Operation::Put, size: NATIVE_CLIENTS, sent: 0, open: 0 };

@@ -131,8 +131,7 @@ fn count(settings: &Settings, tool: Tool, build: (&str, &Path), loads: &[Load]) 
 /// Runs loads on one cluster. `None`: the leader has changed, so that requests were forwarded.
 fn count_once(settings: &Settings, tool: Tool, build: (&str, &Path), loads: &[Load]) -> Option<Vec<[Counts; 2]>> {
     let mut counter = Counter { tool, directory: support::directory(), read_bytes: BTreeMap::new() };
-    let has_api = matches!(loads[0], Load::Library(_));
-    let mut cluster = Lockstep::start(counter.wrapper(build.1), loads[0].nodes(), has_api, settings);
+    let mut cluster = Lockstep::start(counter.wrapper(build.1), loads[0].nodes(), loads[0].port_flag(), settings);
     cluster.idle(IDLE); // until the protocol version has risen, and the next log segment is prepared
     let measure = |load: &Load| {
         let (mut batch, (rounds, operations)) = (counted_loads::prepare(&mut cluster, *load), load.size());

@@ -26,7 +26,7 @@ pub(crate) trait Batch {
     fn is_answered(&mut self) -> bool;
 }
 
-/// Three nodes for native or HTTP clients, or a single node for Redis clients.
+/// Three nodes, or a single one.
 pub(crate) struct Lockstep {
     nodes: Cluster,
     leader: u16,
@@ -46,10 +46,10 @@ impl Drop for Lockstep {
 }
 
 impl Lockstep {
-    /// Starts the nodes, and waits for a leader.
-    pub(crate) fn start(wrapper: Wrapper, count: u16, has_api: bool, settings: &Settings) -> Lockstep {
+    /// Starts the nodes, and waits for a leader. `port_flag` opens a further port, at [`Lockstep::api_address`].
+    pub(crate) fn start(wrapper: Wrapper, count: u16, port_flag: Option<&str>, settings: &Settings) -> Lockstep {
         let port = if count == 1 { ["--redis-listen", REDIS_ADDRESS] } else { BEHIND_PROXY };
-        let api = ["--api-listen", API_ADDRESS].into_iter().filter(|_| has_api);
+        let api = port_flag.into_iter().flat_map(|flag| [flag, API_ADDRESS]);
         let flags: Vec<&str> = FLAGS.split(' ').chain(port).chain(api).collect();
         let nodes = Cluster::launch(wrapper, (count, count), &settings.flags(&flags));
         let listen = |id| {
@@ -98,7 +98,7 @@ impl Lockstep {
         self.nodes.redis_address(self.leader)
     }
 
-    /// Where the leader serves the HTTP API.
+    /// Where the leader has its further port.
     pub(crate) fn api_address(&self) -> SocketAddr {
         self.nodes.api_address(self.leader)
     }

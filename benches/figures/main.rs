@@ -10,6 +10,7 @@ mod cache;
 mod cluster;
 mod compare;
 mod conditions;
+mod counted_deletes;
 mod counted_loads;
 mod driver;
 mod etcd;

@@ -6,8 +6,7 @@ use crate::redis_server::connect;
 use bytes::BytesMut;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::ops::Range;
-use synod_proto::kv;
+use synod_proto::kv::Range;
 use synod_proto::wire::{Frame, Hello, Outcome, Reply, Request, RequestOp, Served, frame};
 
 /// The commands on all keys in one batch.
@@ -24,8 +23,6 @@ const CHANGES_PER_WATCH: usize = 20;
 pub(crate) enum Scaled {
     /// A command on all keys, in a store with this many.
     Keyspace(&'static str, usize),
-    /// Keys are deleted in no order from a store with this many.
-    Delete(usize),
     /// This many watches of one key each resume at the same old revision.
     Resume(usize),
     /// An entry is added to a stream, and one of this many blocked readers of a group takes it.
@@ -34,7 +31,7 @@ pub(crate) enum Scaled {
 
 impl Scaled {
     /// In this order on one node, because the store only grows.
-    pub(crate) const ALL: [Scaled; 9] = [
+    pub(crate) const ALL: [Scaled; 8] = [
         Scaled::Keyspace("DBSIZE", 2_000),
         Scaled::Keyspace("RANDOMKEY", 2_000),
         Scaled::Keyspace("DBSIZE", 20_000),
@@ -43,13 +40,11 @@ impl Scaled {
         Scaled::Resume(500),
         Scaled::Readers(20),
         Scaled::Readers(200),
-        Scaled::Delete(200_000),
     ];
 
     pub(crate) fn name(self) -> String {
         match self {
             Scaled::Keyspace(command, keys) => format!("{command}@{keys}"),
-            Scaled::Delete(keys) => format!("DEL@{keys}"),
             Scaled::Resume(watches) => format!("resume@{watches}"),
             Scaled::Readers(readers) => format!("XADD@{readers}"),
         }
@@ -58,7 +53,7 @@ impl Scaled {
     /// The number of batches, and of the operations in each.
     pub(crate) fn size(self) -> (usize, usize) {
         match self {
-            Scaled::Keyspace(..) | Scaled::Delete(_) => (ROUNDS, COMMANDS),
+            Scaled::Keyspace(..) => (ROUNDS, COMMANDS),
             Scaled::Resume(watches) => (ROUNDS, watches),
             Scaled::Readers(_) => (ROUNDS, ENTRIES),
         }
@@ -69,16 +64,13 @@ impl Scaled {
         let writer = connect(cluster.address());
         match self {
             Scaled::Keyspace(command, keys) => {
-                fill(&writer, keys);
+                let present = ask(&writer, "DBSIZE");
+                let present = present.lines().next().and_then(|line| line[1..].parse().ok());
+                set(&writer, "key", present.expect("the reply is a number")..keys);
                 let request = format!("{command}\n").repeat(COMMANDS);
                 // A count has one line, and a key has two.
                 let lines = if command == "DBSIZE" { 1 } else { 2 };
                 Box::new(Commands::new(vec![writer], request, COMMANDS * lines))
-            }
-            Scaled::Delete(keys) => {
-                let added = fill(&writer, keys);
-                let keys = Box::new(added.cycle().step_by(7_919).map(|number| format!("key:{number}")));
-                Box::new(Deletes { keys, commands: Commands::new(vec![writer], String::new(), COMMANDS) })
             }
             Scaled::Resume(watches) => {
                 let after = cluster.revision();
@@ -105,16 +97,7 @@ impl Scaled {
     }
 }
 
-/// Adds keys until the store has this many. Returns their numbers.
-fn fill(socket: &TcpStream, keys: usize) -> Range<usize> {
-    let present = ask(socket, "DBSIZE");
-    let present = present.lines().next().and_then(|line| line[1..].parse().ok());
-    let added = present.expect("the reply is a number")..keys;
-    set(socket, "key", added.clone());
-    added
-}
-
-fn set(socket: &TcpStream, prefix: &str, numbers: Range<usize>) {
+fn set(socket: &TcpStream, prefix: &str, numbers: std::ops::Range<usize>) {
     for part in Vec::from_iter(numbers).chunks(200) {
         ask(socket, &part.iter().fold("MSET".to_owned(), |line, number| line + &format!(" {prefix}:{number} x")));
     }
@@ -130,15 +113,15 @@ fn receive(mut socket: &TcpStream, input: &mut BytesMut) {
 }
 
 /// The first of some Redis clients sends a request, and all together get a known number of lines.
-struct Commands {
+pub(crate) struct Commands {
     sockets: Vec<TcpStream>,
-    request: String,
+    pub(crate) request: String,
     lines: usize,
-    input: BytesMut,
+    pub(crate) input: BytesMut,
 }
 
 impl Commands {
-    fn new(sockets: Vec<TcpStream>, request: String, lines: usize) -> Commands {
+    pub(crate) fn new(sockets: Vec<TcpStream>, request: String, lines: usize) -> Commands {
         sockets.iter().for_each(|socket| socket.set_nonblocking(true).expect("the socket is open"));
         Commands { sockets, request, lines, input: BytesMut::new() }
     }
@@ -162,29 +145,6 @@ impl Batch for Commands {
     }
 }
 
-/// One Redis client, which deletes other keys in each batch.
-struct Deletes {
-    keys: Box<dyn Iterator<Item = String>>,
-    commands: Commands,
-}
-
-impl Batch for Deletes {
-    fn is_single(&self) -> bool {
-        false
-    }
-
-    fn send(&mut self) {
-        self.commands.request = self.keys.by_ref().take(COMMANDS).map(|key| "DEL ".to_owned() + &key + "\n").collect();
-        self.commands.send();
-    }
-
-    fn is_answered(&mut self) -> bool {
-        let is_answered = self.commands.is_answered();
-        assert!(!self.commands.input.contains(&b'0'), "a key was absent");
-        is_answered
-    }
-}
-
 /// One native client, which begins all its watches again in each batch.
 struct Watches {
     socket: TcpStream,
@@ -201,7 +161,7 @@ impl Watches {
         socket.write_all(&hello).and(socket.set_nonblocking(true)).expect("the socket is open");
         let mut requests = Vec::new();
         for number in 0..count {
-            let watch = RequestOp::Watch { range: kv::Range::of_key(format!("quiet:{number}")), after };
+            let watch = RequestOp::Watch { range: Range::of_key(format!("quiet:{number}")), after };
             frame::encode(&Frame::Request(Request::without_session(watch)), number as u64 + 1, &mut requests);
         }
         Watches { socket, requests, count, open: 0, input: BytesMut::new() }
