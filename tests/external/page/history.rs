@@ -69,6 +69,18 @@ fn json_is_compared_by_line() {
 }
 
 #[test]
+fn small_mistakes_are_visible() {
+    let (cluster, mut browser) = start(&API);
+    let [long_1, long_9] = [1, 9].map(|digit| format!("{digit} {} {digit}!", "x".repeat(3_000)));
+    let values = [r#"{"a":1}"#, "{\"a\":2}\r\n", r#"{"a":2}"#, r#"{"a":2,}"#, "admin", "ad\u{ad}min", &long_1, &long_9];
+    let changes = differences(&cluster, &mut browser, "typos", &values.map(str::as_bytes));
+    assert!(changes[1].concat().contains(r"\x0d"), "{:?}", changes[1]);
+    assert_eq!(changes[3][1], r#"+{"a":«2,»}"#);
+    assert_eq!(changes[5][1], r"+ad\u{ad}min");
+    assert!(changes[7][1].starts_with("+«9 x") && changes[7][1].ends_with("x 9»!"), "{}", changes[7][1]);
+}
+
+#[test]
 fn differences_stay_text_and_keep_whole_characters() {
     let (cluster, mut browser) = start(&API);
     let [old, new] = ["é", "è"].map(|letter| format!("{KEY}\n<b>{letter}</b>"));

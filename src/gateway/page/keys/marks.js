@@ -47,6 +47,13 @@ function markedPart(line, counterpart) {
 }
 
 /**
+ * Writes characters that take no space, such as a soft hyphen, as `\u{ad}`.
+ * @type {(text: string) => string}
+ */
+const withVisibleCharacters = (text) =>
+  text.replace(/\p{Default_Ignorable_Code_Point}/gu, (character) => `\\u{${character.codePointAt(0).toString(16)}}`);
+
+/**
  * @param {"div" | "del" | "ins"} tag
  * @param {string} line
  * @param {(bytes: string) => string} asText
@@ -55,11 +62,15 @@ function markedPart(line, counterpart) {
  */
 function lineRow(tag, line, asText, counterpart = "") {
   const { start, end } = markedPart(line, counterpart);
-  const part = (from, to) => asText(line.slice(characterStart(line, from), characterStart(line, to)));
-  const cut = (from, to, limit) => (to - from > limit ? `${part(from, from + limit)}…` : part(from, to));
+  const reveal = tag === "div" ? (text) => text : withVisibleCharacters;
+  const part = (from, to) => reveal(asText(line.slice(characterStart(line, from), characterStart(line, to))));
+  // Lines differ at both ends of a mark, and a line without one may differ anywhere.
+  const ends = (from, to) =>
+    to - from > EXCERPT_BYTES ? `${part(from, from + EXCERPT_BYTES / 2)}…${part(to - EXCERPT_BYTES / 2, to)}` : part(from, to);
+  const rest = line.length - end > SIDE_BYTES_SHOWN ? `${part(end, end + SIDE_BYTES_SHOWN)}…` : part(end, line.length);
   const before = start > SIDE_BYTES_SHOWN ? `…${part(start - SIDE_BYTES_SHOWN, start)}` : part(0, start);
-  const marked = cut(start, end, EXCERPT_BYTES);
-  const after = cut(end, line.length, end === 0 ? EXCERPT_BYTES : SIDE_BYTES_SHOWN);
+  const marked = ends(start, end);
+  const after = end === 0 ? ends(0, line.length) : rest;
   return make(tag, {}, before, marked === "" ? null : make("mark", {}, marked), after);
 }
 
@@ -96,15 +107,26 @@ function runRows(runs, at, asText) {
 }
 
 /**
- * JSON on one line is compared as the editor shows it, unless that would hide the whole difference.
+ * JSON on one line is compared as the editor shows it. The exceptions: that would hide the whole difference, or the other
+ * value is one line that cannot be indented, as after a typo.
+ * @param {(string | null)[]} values
+ * @returns {(string | null)[]}
+ */
+function comparedForms(values) {
+  const indented = values.map((value) => value && indentedJson(value));
+  const isBrokenLine = (value, at) => value && !indented[at] && !value.trimEnd().includes("\n");
+  const forms = values.map((value, at) => (indented[at] ? indented[at] + value.slice(value.trimEnd().length) : value));
+  return forms[0] === forms[1] || values.some(isBrokenLine) ? values : forms;
+}
+
+/**
  * @param {string | null} oldValue null if the key was absent
  * @param {string | null} newValue
  * @returns {HTMLElement}
  */
 function differenceView(oldValue, newValue) {
   const values = [oldValue, newValue];
-  const [oldJson, newJson] = values.map((value) => value && (indentedJson(value) ?? value));
-  const { runs, isCoarse } = oldJson === newJson ? differenceOf(oldValue, newValue) : differenceOf(oldJson, newJson);
+  const { runs, isCoarse } = differenceOf(...comparedForms(values));
   const asText = values.every((value) => isPlain(value ?? "")) ? toText : escaped;
   const rows = isCoarse ? [gapRow("Too much has changed to match the lines, so unchanged ones may be marked too.")] : [];
   let chars = 0;

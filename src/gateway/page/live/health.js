@@ -49,13 +49,15 @@ function problemsOf(members) {
 function showHealth(trace, leader, isQuotaHigh) {
   const members = trace.nodes.filter((node) => node.status?.role !== "removed");
   if (!members.some((node) => node.id === trace.viewpoint)) return sayHealth("Unknown", `node ${trace.viewpoint} is no longer a member`);
-  const problems = [...problemsOf(members), ...(isQuotaHigh ? ["the memory quota is nearly full"] : [])];
+  const problems = [...problemsOf(members), ...(isQuotaHigh ? ["the memory quota is full or nearly so"] : [])];
   const more = problems.length > PROBLEMS_SHOWN ? [counted(problems.length - PROBLEMS_SHOWN, "more problem")] : [];
   const text = [...problems.slice(0, PROBLEMS_SHOWN), ...more].join("; ");
+  const leading = members.length === 1 ? `node ${leader} leads alone` : `node ${leader} leads, and all ${members.length} nodes are up`;
+  const isQuotaHidden = members.every((node) => node.status?.quota_used_bytes === undefined);
   if (!members.some((node) => node.up && node.status.has_quorum)) sayHealth("Unavailable", text);
   else if (problems.length > 0) sayHealth("Needs attention", text);
   else if (leader === null) sayHealth("Needs attention", "no node leads");
-  else sayHealth("Healthy", members.length === 1 ? `node ${leader} leads alone` : `node ${leader} leads, and all ${members.length} nodes are up`);
+  else sayHealth("Healthy", isQuotaHidden ? `${leading}; you may not see whether the quota is full` : leading);
 }
 
 /**

@@ -90,6 +90,7 @@ function showViewpoint() {
   const full = seen.isFull ? "The record is full while you read. " : "";
   const clocks = errors.length > 1 ? `, clocks within ${duration(Math.max(...errors))}` : "";
   showState(session.clusterName, `${full}Seen from node ${seen.trace.viewpoint}${clocks}`, poll.isPaused ? "paused" : "live");
+  if (poll.isPaused) sayHealth("Unknown", "this page is paused");
 }
 
 /** The node does not answer. Its peers may. */
