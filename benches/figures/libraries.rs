@@ -33,7 +33,7 @@ const LOADS: [(&str, [&str; 2], f64); 8] = [
 
 enum Store {
     Synod(Box<Cluster>),
-    Etcd(Etcd),
+    Etcd(Box<Etcd>),
 }
 
 pub(crate) fn libraries(settings: &Settings, driver: &mut Driver) {
@@ -49,7 +49,7 @@ pub(crate) fn libraries(settings: &Settings, driver: &mut Driver) {
             let flags = settings.flags(&["--api-listen", API_ADDRESS]);
             Store::Synod(Box::new(Cluster::start_build(&synodd, 3, Delays::default(), &flags)))
         };
-        let etcd = Store::Etcd(Etcd::start(&settings.etcd, Delays::default()));
+        let etcd = Store::Etcd(Box::new(Etcd::start(&settings.etcd, Delays::default())));
         let mut subjects = vec![("Synod", start(settings.synodd())), ("etcd", etcd)];
         subjects.extend(settings.older_synodd().map(|synodd| ("older", start(synodd))));
         let rounds = if name == SUSTAINED { 1 } else { settings.rounds_or(3) };
