@@ -11,6 +11,8 @@ pub(crate) const KEYS: usize = 200_000;
 pub(crate) const COMMANDS: usize = 50;
 /// The keys that one batch writes while the store is filled.
 const FILL_KEYS: usize = 2_000;
+/// A node keeps the notices of a write for 64 turns. Freeing those of the fill must not fall into the load.
+const SETTLING_WRITES: usize = 64;
 /// The distance between two deleted keys. It is prime, so no key comes twice.
 const STRIDE: usize = 7_919;
 
@@ -31,6 +33,8 @@ impl Deletes {
             writer.request = format!("MSET{}\n", String::from_iter(pairs));
             cluster.repeat(&mut writer, 1, Duration::ZERO);
         }
+        writer.request = "SET last x\n".into();
+        cluster.repeat(&mut writer, SETTLING_WRITES, Duration::ZERO);
         Deletes { commands: client(cluster, COMMANDS), sent: 0 }
     }
 }
