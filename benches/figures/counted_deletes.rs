@@ -7,8 +7,9 @@ use crate::support::redis::resp;
 use std::time::Duration;
 
 pub(crate) const KEYS: usize = 200_000;
-/// The commands in one batch.
-pub(crate) const COMMANDS: usize = 50;
+pub(crate) const CLIENTS: usize = 50;
+/// The commands that each client has in flight.
+pub(crate) const DEPTH: usize = 16;
 /// The keys that one batch writes while the store is filled.
 const FILL_KEYS: usize = 2_000;
 /// A node keeps the notices of a write for 64 turns. Freeing those of the fill must not fall into the load.
@@ -16,9 +17,9 @@ const SETTLING_WRITES: usize = 64;
 /// The distance between two deleted keys. It is prime, so no key comes twice.
 const STRIDE: usize = 7_919;
 
-/// One Redis client, which deletes other keys in each batch.
+/// Redis clients that delete other keys in each batch.
 pub(crate) struct Deletes {
-    commands: Commands,
+    clients: Vec<Commands>,
     sent: usize,
 }
 
@@ -35,7 +36,7 @@ impl Deletes {
         }
         writer.request = "SET last x\n".into();
         cluster.repeat(&mut writer, SETTLING_WRITES, Duration::ZERO);
-        Deletes { commands: client(cluster, COMMANDS), sent: 0 }
+        Deletes { clients: (0..CLIENTS).map(|_| client(cluster, DEPTH)).collect(), sent: 0 }
     }
 }
 
@@ -46,14 +47,18 @@ impl Batch for Deletes {
 
     fn send(&mut self) {
         let delete = |index| resp(&["DEL", &format!("key:{}", index * STRIDE % KEYS)]);
-        self.commands.request = (self.sent..self.sent + COMMANDS).map(delete).collect();
-        self.sent += COMMANDS;
-        self.commands.send();
+        for client in &mut self.clients {
+            client.request = (self.sent..self.sent + DEPTH).map(delete).collect();
+            client.send();
+            self.sent += DEPTH;
+        }
     }
 
     fn is_answered(&mut self) -> bool {
-        let is_answered = self.commands.is_answered();
-        assert!(!self.commands.input.contains(&b'0'), "a key was absent");
-        is_answered
+        self.clients.iter_mut().all(|client| {
+            let is_answered = client.is_answered();
+            assert!(!client.input.contains(&b'0'), "a key was absent");
+            is_answered
+        })
     }
 }

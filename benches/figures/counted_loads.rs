@@ -104,7 +104,7 @@ impl Load {
             Load::Library(_) => (16, NATIVE_CLIENTS),
             Load::Redis(_, depth) => (if depth == 1 { 20 } else { 3 }, REDIS_CLIENTS * depth),
             Load::Scaled(load) => load.size(),
-            Load::Delete => (20, counted_deletes::COMMANDS),
+            Load::Delete => (3, counted_deletes::CLIENTS * counted_deletes::DEPTH),
         }
     }
 }
