@@ -3,10 +3,11 @@
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process};
+use socket2::{Domain, Socket, Type};
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::iter;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
@@ -196,7 +197,7 @@ impl LocalCluster {
             let api = has_api.then(|| (cluster.api_address(id).port(), "the HTTP API"));
             let ports = [(cluster.port(id), "peers and clients"), (cluster.debug_port(id), "the debug port")];
             for (port, purpose) in ports.into_iter().chain(redis).chain(sentinel).chain(api) {
-                if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_err() {
+                if probe_port(port).is_err() {
                     return Err(ClusterError::PortTaken { port, purpose });
                 }
             }
@@ -668,5 +669,28 @@ impl NodeProcess {
             line(&String::from_utf8_lossy(&self.unread));
             self.unread.clear();
         }
+    }
+}
+
+/// Fails unless a node could listen at this port. The probe itself does not listen: if another thread starts a process, that
+/// holds a copy of the socket for a moment, and a listening copy would keep the node from its port.
+pub(super) fn probe_port(port: u16) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
+    socket.set_reuse_address(true)?;
+    socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into())?;
+    Ok(socket)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn open_probe_does_not_take_the_port() {
+        let probe = probe_port(0).unwrap();
+        let address = probe.local_addr().unwrap().as_socket().unwrap();
+        let _node = std::net::TcpListener::bind(address).unwrap();
+        assert!(probe_port(address.port()).is_err());
     }
 }

@@ -1,10 +1,11 @@
 //! The ports, the directory and the lifetime of a temporary cluster.
 
+use super::local::probe_port;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Signal, getpid, getppid, kill_process};
 use std::fs::Permissions;
 use std::io::{self, IsTerminal};
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, UdpSocket};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -67,8 +68,7 @@ pub struct Reservation {
 impl Reservation {
     /// Reserves ports for this number of nodes, at which no program listens.
     pub fn new(nodes: u16) -> io::Result<Reservation> {
-        let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-        let is_node_free = |port: u16| (0..NODE_PORTS).all(|index| is_free(port + index * GROUP_NODES));
+        let is_node_free = |port: u16| (0..NODE_PORTS).all(|index| probe_port(port + index * GROUP_NODES).is_ok());
         let found = Reservation::candidates(nodes).find(|it| (it.base_port..it.base_port + nodes).all(is_node_free));
         found.ok_or_else(|| io::Error::other("127.0.0.1 has no free range of ports; choose one with --base-port"))
     }
