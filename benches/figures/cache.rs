@@ -101,23 +101,27 @@ fn key_count(address: SocketAddr) -> f64 {
 fn write_rates(settings: &Settings, driver: &mut Driver) {
     let requests = settings.requests;
     let quota = (2 * requests * (settings.size_or(256) + 160)).to_string();
-    let write = |servers: &Servers, requests, pipeline| {
-        redis_benchmark(settings, servers.subjects[0].1, (requests, pipeline, DISTINCT_KEYS), &["-t", "SET"])
+    let write = |address, requests, pipeline| {
+        redis_benchmark(settings, address, (requests, pipeline, DISTINCT_KEYS), &["-t", "SET"])
     };
-    let mut subjects =
-        [("evicting", &["--evict", "key:", "--quota", &quota][..]), ("usual", &[])].map(|(name, flags)| {
-            let servers = Servers::with_flags(settings, 3, None, flags);
-            write(&servers, 2 * requests, 16);
-            (name, servers)
-        });
+    let start = |flags: &[&str]| Servers::with_flags(settings, 3, settings.older_synodd(), flags);
+    let evicting = start(&["--evict", "key:", "--quota", &quota]);
+    let usual = start(&[]);
+    let mut subjects = vec![("evicting", evicting.subjects[0].1), ("usual", usual.subjects[0].1)];
+    if settings.older_synodd().is_some() {
+        subjects.extend([("older, evicting", evicting.subjects[2].1), ("older, usual", usual.subjects[2].1)]);
+    }
+    for (_, address) in &subjects {
+        write(*address, 2 * requests, 16);
+    }
     let rows = [(requests, 1), (2 * requests, 16)].map(|load| Row {
         name: format!("SET, in flight: {}", load.1),
         load,
         targets: &[("usual", AtLeast(0.7))],
     });
-    driver.rows(settings.rounds_or(5), &mut subjects, &rows, |servers, &(requests, pipeline)| {
-        let evicted = || info(servers.subjects[0].1, "evicted_keys");
+    driver.rows(settings.rounds_or(5), &mut subjects, &rows, |&mut address, &(requests, pipeline)| {
+        let evicted = || info(address, "evicted_keys");
         let before = evicted();
-        write(servers, requests, pipeline).and("evictions per write", (evicted() - before) / requests as f64)
+        write(address, requests, pipeline).and("evictions per write", (evicted() - before) / requests as f64)
     });
 }

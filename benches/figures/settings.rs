@@ -22,7 +22,7 @@ pub(crate) struct Settings {
     /// Directory with the `synodd` to measure [default: this build]
     #[arg(long, env = "BUILT", value_name = "DIR")]
     built: Option<PathBuf>,
-    /// disks, links, redis, hot-key, bullmq, libraries, instructions: directory with the `synodd` of an older build
+    /// disks, links, redis, hot-key, bullmq, cache, libraries, instructions: directory with the `synodd` of an older build
     #[arg(long, env = "SYNOD_RELEASE_DIR", value_name = "DIR")]
     release: Option<PathBuf>,
     /// Directory for the results as JSON, and for the profiles of callgrind
