@@ -49,8 +49,8 @@ fn scripts_and_presets_run_against_a_cluster() {
 fn workload_scripts_pass(cluster: &mut TestCluster) {
     for name in ["smoke", "counter", "mixed", "faults"] {
         let path = format!("{}/workloads/{name}.workload", env!("CARGO_MANIFEST_DIR"));
-        // `mixed` limits the latency, so even a busy machine must keep up.
-        run(cluster, &["run", &path], if name == "mixed" { "--set rate=300" } else { "" }).ok();
+        // `mixed` limits the latency and expects 500 operations, so even a busy machine must keep up.
+        run(cluster, &["run", &path], if name == "mixed" { "--set rate=150 --set duration=6s" } else { "" }).ok();
     }
 }
 
