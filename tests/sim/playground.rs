@@ -186,7 +186,8 @@ fn each_rule_of_the_story_mends_the_run_before_it() {
         },
     ]);
     assert_eq!(adoption[1]["majorities"], majorities);
-    let (crashed, lost) = (&adoption[1]["nodes"][0], &adoption[1]["messages"][1]);
+    let crashed = &adoption[1]["nodes"][0];
+    let lost = &adoption[1]["messages"][1];
     assert_eq!(json!([crashed["is_up"], crashed["acceptor"][0]]), json!([false, "voted Ann at 1.1"]));
     assert_eq!(json!([lost["to"], lost["text"], lost["state"]]), json!([3, "promise 1.1?", "lost"]));
     assert!(list(&adoption[1]["messages"]).iter().any(|message| message["text"] == "promised; I voted Ann at 1.1"));

@@ -72,7 +72,8 @@ fn log_picture(stage: &Stage) -> Value {
 }
 
 fn seat_picture(stage: &Stage, view: View) -> Value {
-    let (nodes, terms) = (stage.roles(), Terms::of(stage, view));
+    let nodes = stage.roles();
+    let terms = Terms::of(stage, view);
     let customers = CUSTOMERS.map(|(name, id)| {
         let mut answers = stage.journal().messages.iter().filter(|answer| answer.from == id && answer.kind == "done");
         // A customer without an answer is waiting if their node has campaigned, which it does only for them. A
