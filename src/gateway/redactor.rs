@@ -4,10 +4,10 @@
 //! first, which drops any field of a request or a client that only a newer build knows.
 //!
 //! The patterns here name every field, so a new field does not compile until someone has decided who may see it. The
-//! status is the exception: its type belongs to another package, so [`status::hide_private`] lists the private fields.
+//! status cannot be matched in that way, because its type belongs to another package, so [`status_rights`] lists its fields.
 
 use crate::access::{Grant, Right};
-use crate::monitor::status;
+use crate::monitor::status_rights;
 use crate::trace::Report;
 use crate::trace::event::{Event, Frame, Says, What};
 use crate::trace::report::Request;
@@ -29,7 +29,7 @@ impl Redactor {
     }
 
     pub(crate) fn status(&self, status: &mut Value) {
-        status::hide_private(status, self.reads_all_keys(), self.may(Right::Monitor));
+        status_rights::hide_private(status, self.reads_all_keys(), self.may(Right::Monitor));
     }
 
     pub(crate) fn report(&self, report: &mut Report) {

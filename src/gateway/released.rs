@@ -10,6 +10,7 @@ use crate::config::{Config, DebugListen, Member, TlsConfig};
 use crate::faults::Faults;
 use crate::monitor::metrics::{Gauges, Metrics, Observation, prometheus};
 use crate::monitor::status::{self, SecurityStatus};
+use crate::monitor::status_rights;
 use crate::port::{NotLoopback, Port};
 use serde_json::Value;
 use std::net::SocketAddr;
@@ -174,6 +175,6 @@ pub fn add_users(status: &mut Value, security: &SecurityStatus, is_admin: bool) 
     fields.insert("users".into(), security.users().into());
     fields.insert("users_problem".into(), security.users_problem.clone().into());
     if !is_admin {
-        status::hide_private(status, false, false);
+        status_rights::hide_private(status, false, false);
     }
 }

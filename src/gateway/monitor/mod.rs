@@ -4,7 +4,7 @@
 //!   log. `unit_limits`: Redis units that were refused at a limit. `redis_counts`: the totals of the Redis front.
 //! * `elections`: how many there were lately. `quota_log`: when refusals at the quota begin and end.
 //! * `drops`: clients that the node has disconnected. `sign_ins`: hosts that fail to sign in.
-//! * [`status`], [`readiness`]: the current state, for people and for probes.
+//! * [`status`], [`readiness`]: the current state, for people and for probes. `status_rights`: who may see which field.
 
 pub(crate) mod drops;
 mod elections;
@@ -16,6 +16,7 @@ pub mod readiness;
 pub(crate) mod redis_counts;
 mod sign_ins;
 pub mod status;
+pub(crate) mod status_rights;
 pub(crate) mod unit_limits;
 
 pub use log_limiter::LogLimiter;

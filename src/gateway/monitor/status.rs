@@ -1,7 +1,6 @@
-//! Fills a node's [`StatusView`] from the machine, the storage and the host, and hides what only admins may see.
+//! Fills a node's [`StatusView`] from the machine, the storage and the host.
 
 use crate::faults::{Faults, millis};
-use serde_json::Value;
 use std::time::{Duration, SystemTime};
 use synod_client::status::{Damage, Follower, GuessedLink, JoinAddress, KnownPeer, StatusView, TlsFailure};
 use synod_client::tls::date;
@@ -71,32 +70,6 @@ pub(crate) fn view(
     add_security(&mut view, security, now);
     view.faults = faults.names(now);
     view
-}
-
-/// Fields for users who may read all keys, and so could count them anyway.
-const SIZES: [&str; 7] =
-    ["keys", "data_bytes", "quota_used_bytes", "expiring_keys", "evict", "evicted_keys", "redis_redeliver"];
-/// Fields that need the monitor right: other counts, and what names files.
-const DIAGNOSTIC: [&str; 6] = ["history_used_bytes", "sessions", "watches", "leases", "client_records", "damage"];
-/// Fields that are derived from keys and values. They need the monitor right, and the right to read all keys.
-const DERIVED: [&str; 3] = ["digest", "content", "redis_refusal"];
-/// Fields that may quote a file of credentials. A monitor learns only that there is a problem.
-const CREDENTIALS: [&str; 2] = ["users_problem", "redis_password_problem"];
-
-/// Removes what a user who is no admin may not see. These fields are then absent, and not `null`.
-pub(crate) fn hide_private(status: &mut Value, reads_all_keys: bool, is_monitor: bool) {
-    let Value::Object(fields) = status else { return };
-    fields.retain(|name, value| match name.as_str() {
-        name if SIZES.contains(&name) => reads_all_keys,
-        name if DIAGNOSTIC.contains(&name) => is_monitor,
-        name if DERIVED.contains(&name) => is_monitor && reads_all_keys,
-        name if CREDENTIALS.contains(&name) => {
-            let has_problem = !value.is_null();
-            *value = "the node has refused the file, and its log says why".into();
-            is_monitor && has_problem
-        }
-        _ => true,
-    });
 }
 
 fn add_standing(view: &mut StatusView, status: &Status, machine: &Machine) {
