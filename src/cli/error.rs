@@ -1,7 +1,7 @@
 //! The error that ends a command.
 //!
-//! A command returns it, and `main` or the shell prints it. Parsers and checks that cannot know the exit code give only a
-//! reason, to which the command adds the code, as in `map_err(CliError::usage)`.
+//! A command returns it, and `main` or the shell prints it. The parsers of flags and input files give only a reason,
+//! because their caller knows the rest: the exit code, the name of the flag or file, and whether anything was written.
 
 use super::Exit;
 use std::{fmt, io};

@@ -44,7 +44,7 @@ impl ReportsFrom {
     /// One trace of all nodes.
     pub(super) fn trace(&self, global: &Global) -> CliResult<Trace> {
         let reports = match &self.from {
-            Some(file) => read(file).map_err(|words| CliError::usage(format!("{}: {words}", text::name(file))))?,
+            Some(file) => read(file)?,
             None => collect(global, &mut global.survey(PROBE_TIMEOUT).map_err(failure_of)?, EVENTS)?,
         };
         Ok(Trace::join(&reports.parse()?, reports.viewpoint))
@@ -122,18 +122,20 @@ fn node_of(report: &Value) -> Option<NodeId> {
 }
 
 /// Reads a bundle, or what `json trace` at a debug port has printed.
-fn read(file: &Path) -> Result<Reports, String> {
-    let text = text::read(file, FILE_BYTES_MAX).map_err(|error| error.cause.to_string())?;
+fn read(file: &Path) -> CliResult<Reports> {
+    let invalid = |why: &str| CliError::usage(format!("{}: {why}", text::name(file)));
+    let text = text::read(file, FILE_BYTES_MAX).map_err(|error| invalid(&error.cause.to_string()))?;
     let line = text.strip_suffix("OK\n").unwrap_or(&text);
-    let mut bundle: Value = serde_json::from_str(line).map_err(|error| format!("it is not a bundle: {error}"))?;
+    let mut bundle: Value =
+        serde_json::from_str(line).map_err(|error| invalid(&format!("it is not a bundle: {error}")))?;
     if bundle["synod_bundle"].as_u64().is_some_and(|version| version > BUNDLE_VERSION) {
-        return Err("a newer version of synod wrote it".into());
+        return Err(invalid("a newer version of synod wrote it"));
     }
     match bundle["reports"].take() {
         Value::Array(list) => {
             let viewpoint = list.first().and_then(node_of).unwrap_or(NodeId(0));
             Ok(Reports { list, viewpoint })
         }
-        _ => Err("it is not a bundle: it has no reports".into()),
+        _ => Err(invalid("it is not a bundle: it has no reports")),
     }
 }

@@ -1,6 +1,7 @@
 //! Arguments that name files or standard input. Only the command line has them: a node's debug port must not read the
 //! node's files.
 
+use crate::cli::{CliError, CliResult};
 use bytes::Bytes;
 use std::ffi::OsStr;
 use std::fs::File;
@@ -16,19 +17,20 @@ use synod_proto::kv::txn::TXN_BYTES_MAX;
 const TXN_FILE_BYTES_MAX: u64 = 4 * TXN_BYTES_MAX as u64;
 
 /// Replaces `-` and `@FILE` by the contents they refer to.
-pub(super) fn fetch_values(command: &mut DataCommand) -> Result<(), String> {
+pub(super) fn fetch_values(command: &mut DataCommand) -> CliResult<()> {
     let mut is_stdin_read = false;
     for value in command.values_mut() {
         let fetched = match value.as_ref() {
             b"-" if is_stdin_read => {
-                return Err("only one value can come from standard input; use @FILE for the other".into());
+                return Err(CliError::usage("only one value can come from standard input; use @FILE for the other"));
             }
             b"-" => {
                 is_stdin_read = true;
-                read_bounded(io::stdin().lock()).map_err(|error| format!("standard input: {error}"))?
+                read_bounded(io::stdin().lock()).map_err(|error| CliError::usage(format!("standard input: {error}")))?
             }
-            [b'@', path @ ..] if !path.is_empty() => read_file(path)
-                .map_err(|why| format!("{why}; --literal treats {} as text", String::from_utf8_lossy(value)))?,
+            [b'@', path @ ..] if !path.is_empty() => read_file(path).map_err(|why| {
+                CliError::usage(format!("{why}; --literal treats {} as text", String::from_utf8_lossy(value)))
+            })?,
             _ => continue,
         };
         *value = Bytes::from(fetched);
@@ -37,12 +39,12 @@ pub(super) fn fetch_values(command: &mut DataCommand) -> Result<(), String> {
 }
 
 /// Reads the lines of a `txn`, and unless `is_literal` the files that its values name.
-pub(super) fn fetch_transaction(command: &mut DataCommand, is_literal: bool) -> Result<(), String> {
+pub(super) fn fetch_transaction(command: &mut DataCommand, is_literal: bool) -> CliResult<()> {
     let DataCommand::Txn { file, lines } = command else {
         return Ok(());
     };
     let path = Path::new(OsStr::from_bytes(file));
-    let text = text::read(path, TXN_FILE_BYTES_MAX).map_err(|error| error.to_string())?;
+    let text = text::read(path, TXN_FILE_BYTES_MAX).map_err(CliError::usage)?;
     let mut bytes = 0;
     let mut read_value = |path: &[u8]| {
         let value = read_file(path).map_err(|why| format!("{why}; in quotes it is text"))?;
@@ -53,7 +55,7 @@ pub(super) fn fetch_transaction(command: &mut DataCommand, is_literal: bool) -> 
         }
     };
     let parsed = TxnLines::parse_text(&text, if is_literal { None } else { Some(&mut read_value) });
-    *lines = parsed.map_err(|error| format!("{}: {error}", text::name(path)))?;
+    *lines = parsed.map_err(|error| CliError::usage(format!("{}: {error}", text::name(path))))?;
     *file = Bytes::new();
     Ok(())
 }

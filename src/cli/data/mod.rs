@@ -78,9 +78,9 @@ pub(super) fn run_with(global: &Global, client: &mut Client, command: &DataComma
 /// Reads the files that the arguments name, and checks all arguments.
 fn prepare(global: &Global, mut command: DataCommand) -> CliResult<DataCommand> {
     if !global.literal {
-        files::fetch_values(&mut command).map_err(CliError::usage)?;
+        files::fetch_values(&mut command)?;
     }
-    files::fetch_transaction(&mut command, global.literal).map_err(CliError::usage)?;
+    files::fetch_transaction(&mut command, global.literal)?;
     command.check()?;
     command.each_word(&mut |part, word| {
         if let Some(warning) = (part == Part::Time).then(|| months_warning(&String::from_utf8_lossy(word))).flatten() {

@@ -62,6 +62,12 @@ enum Setback {
     Final(CliError),
 }
 
+impl From<CliError> for Setback {
+    fn from(error: CliError) -> Setback {
+        Setback::Final(error)
+    }
+}
+
 /// One run of the command.
 struct Init<'a> {
     global: &'a Global,
@@ -118,7 +124,7 @@ impl Init<'_> {
     fn attempt(&mut self) -> Result<(Cluster, u64), Setback> {
         let (nodes, mut sources) = self.connect()?;
         let terms = Terms { needs_backup: self.args.restored, allows_other_members: self.args.record.is_some() };
-        match plan::next_step(&nodes, terms).map_err(refused)? {
+        match plan::next_step(&nodes, terms)? {
             Step::Wait(reason) => Err(Setback::NotYet(reason)),
             Step::Found(request, id) => {
                 self.found(&mut sources, request, id)?;
@@ -163,7 +169,7 @@ impl Init<'_> {
             Some(_) => {}
             None => {
                 if let Some(record) = &record {
-                    record.check_founding(id, &hellos, self.args.restored).map_err(refused)?;
+                    record.check_founding(id, &hellos, self.args.restored)?;
                 }
                 self.check_pin(id)?;
                 request.is_trial = true;
@@ -174,8 +180,8 @@ impl Init<'_> {
             }
         }
         request.is_trial = false;
-        let held_back = record.map_or(Ok(None), |record| record.write_or_hold_back(id, &hellos)).map_err(refused);
-        let sent = held_back.and_then(|held_back| {
+        let held_back = record.map_or(Ok(None), |record| record.write_or_hold_back(id, &hellos));
+        let sent = held_back.map_err(Setback::Final).and_then(|held_back| {
             let mut receivers = sources.iter_mut().enumerate().filter(|(index, _)| Some(*index) != held_back);
             receivers.try_for_each(|(_, source)| send(source, &request))
         });
@@ -201,7 +207,7 @@ impl Init<'_> {
 
     /// Waits until all founders that run know the cluster, it serves, and it has stored the addresses of its members.
     fn await_service(&self, sources: &mut [Source], cluster: Cluster) -> Result<(Cluster, u64), Setback> {
-        self.record().map_or(Ok(()), |record| record.note_existing(&cluster)).map_err(refused)?;
+        self.record().map_or(Ok(()), |record| record.note_existing(&cluster))?;
         self.repeat_addresses(sources, &cluster);
         let is_founded = format!("cluster {:016x} is initialized", cluster.id);
         if let Some(node) = cluster.unaware.first() {

@@ -2,6 +2,7 @@
 //!
 //! The nodes decide by themselves whether a founding is safe. These checks find a mistake before any node has a roster.
 
+use crate::cli::{CliError, CliResult};
 use std::collections::BTreeSet;
 use synod_paxos::NodeId;
 use synod_proto::wire::hello::{
@@ -61,15 +62,18 @@ type Seen<'a> = (&'a Named, &'a Hello, &'a NodeHello);
 
 /// # Errors
 /// Why the command cannot succeed, and what to do.
-pub(super) fn next_step(nodes: &[Named], terms: Terms) -> Result<Step, String> {
+pub(super) fn next_step(nodes: &[Named], terms: Terms) -> CliResult<Step> {
     let seen: Vec<Seen<'_>> = nodes.iter().filter_map(answered).collect();
     if let Some((named, _, own)) = seen.iter().find(|(named, _, own)| own.node != named.node) {
         let (address, meant, found) = (&named.address, named.node, own.node);
-        return Err(format!("{found} answers at {address}, not {meant}: correct the list"));
+        return Err(CliError::not_done(format!("{found} answers at {address}, not {meant}: correct the list")));
     }
     if let Some((named, ..)) = differing(&seen, |(_, hello, _)| hello.cluster_name.clone()) {
         let first = seen[0].0.node;
-        return Err(format!("{first} and {} differ in --cluster-name: use the same on all nodes", named.node));
+        return Err(CliError::not_done(format!(
+            "{first} and {} differ in --cluster-name: use the same on all nodes",
+            named.node
+        )));
     }
     if seen.iter().any(|(.., own)| own.founded) {
         return existing(nodes, &seen, terms).map(Step::Exists);
@@ -79,10 +83,10 @@ pub(super) fn next_step(nodes: &[Named], terms: Terms) -> Result<Step, String> {
         return Ok(Step::Wait(format!("{} at {} does not answer: {reason}", named.node, named.address)));
     }
     if let Some((named, ..)) = seen.iter().find(|(_, hello, _)| hello.features & FEATURE_JOIN == 0) {
-        return Err(format!(
+        return Err(CliError::not_done(format!(
             "{} runs with --cluster, and initializes a cluster by itself: start all nodes with --join, or leave out `synod init`",
             named.node
-        ));
+        )));
     }
     check_new(&seen, terms)?;
     let founder = |(named, _, own): &Seen<'_>| {
@@ -107,15 +111,21 @@ fn differing<'a, T: PartialEq>(seen: &[Seen<'a>], of: impl Fn(&Seen<'a>) -> T) -
     seen.iter().find(|other| of(other) != of(&seen[0])).copied()
 }
 
-fn check_new(seen: &[Seen<'_>], terms: Terms) -> Result<(), String> {
+fn check_new(seen: &[Seen<'_>], terms: Terms) -> CliResult<()> {
     if let Some((named, ..)) = differing(seen, |(.., own)| own.lease_ms) {
         let first = seen[0].0.node;
-        return Err(format!("{first} and {} differ in --read-lease: use the same on all nodes", named.node));
+        return Err(CliError::not_done(format!(
+            "{first} and {} differ in --read-lease: use the same on all nodes",
+            named.node
+        )));
     }
     if let Some((named, ..)) = differing(seen, |(_, hello, _)| hello.features & (FEATURE_TLS_REQUIRED | FEATURE_USERS))
     {
         let first = seen[0].0.node;
-        return Err(format!("{first} and {} differ in --tls-mode or --users: use the same on all nodes", named.node));
+        return Err(CliError::not_done(format!(
+            "{first} and {} differ in --tls-mode or --users: use the same on all nodes",
+            named.node
+        )));
     }
     if differing(seen, |(.., own)| own.base).is_some() {
         let holds = |(named, _, own): &Seen<'_>| match own.base.slot.0 {
@@ -123,25 +133,24 @@ fn check_new(seen: &[Seen<'_>], terms: Terms) -> Result<(), String> {
             slot => format!("{} holds a backup of slot {slot} (digest {:016x})", named.node, own.base.digest),
         };
         let states = Vec::from_iter(seen.iter().map(holds)).join(", ");
-        return Err(format!("{states}: restore the same backup on all nodes"));
+        return Err(CliError::not_done(format!("{states}: restore the same backup on all nodes")));
     }
-    match terms.needs_backup && seen[0].2.base.slot.0 == 0 {
-        true => {
-            Err("the nodes are empty, so the restore has not reached their data directories: stop them, and repeat it"
-                .into())
-        }
-        false => Ok(()),
+    if terms.needs_backup && seen[0].2.base.slot.0 == 0 {
+        return Err(CliError::not_done(
+            "the nodes are empty, so the restore has not reached their data directories: stop them, and repeat it",
+        ));
     }
+    Ok(())
 }
 
-fn existing(nodes: &[Named], seen: &[Seen<'_>], terms: Terms) -> Result<Cluster, String> {
+fn existing(nodes: &[Named], seen: &[Seen<'_>], terms: Terms) -> CliResult<Cluster> {
     let (founded, others): (Vec<Seen<'_>>, Vec<Seen<'_>>) = seen.iter().partition(|(.., own)| own.founded);
     let (first, Hello { cluster_id: id, .. }, own) = founded[0];
     if let Some((named, hello, _)) = differing(&founded, |(_, hello, _)| hello.cluster_id) {
-        return Err(format!(
+        return Err(CliError::not_done(format!(
             "{} belongs to cluster {id:016x}, and {} to cluster {:016x}: run `synod doctor`",
             first.node, named.node, hello.cluster_id
-        ));
+        )));
     }
     let exists = format!("{} belongs to cluster {id:016x} already", first.node);
     let base = own.roster.first().map(|entry| entry.base).unwrap_or_default();
@@ -156,10 +165,10 @@ fn existing(nodes: &[Named], seen: &[Seen<'_>], terms: Terms) -> Result<Cluster,
     };
     if let Some((named, ..)) = others.iter().find(is_restored) {
         let restored = named.node;
-        return Err(format!("{restored} holds a backup, but {exists}: run `synod doctor`"));
+        return Err(CliError::not_done(format!("{restored} holds a backup, but {exists}: run `synod doctor`")));
     }
     if terms.needs_backup && base.slot.0 == 0 {
-        return Err(format!("{exists}, which began empty: stop all nodes, and restore them"));
+        return Err(CliError::not_done(format!("{exists}, which began empty: stop all nodes, and restore them")));
     }
     let founders: BTreeSet<NodeId> = own.roster.iter().map(|entry| entry.node).collect();
     let configs = founded.iter().filter_map(|(.., own)| own.config.as_ref());
@@ -167,7 +176,7 @@ fn existing(nodes: &[Named], seen: &[Seen<'_>], terms: Terms) -> Result<Cluster,
     let members = newest.map_or_else(|| founders.clone(), |config| config.members().collect());
     let named: BTreeSet<NodeId> = nodes.iter().map(|named| named.node).collect();
     if !terms.allows_other_members && named != founders && named != members {
-        return Err(format!("{exists}, which has other nodes: `synod members` changes them"));
+        return Err(CliError::not_done(format!("{exists}, which has other nodes: `synod members` changes them")));
     }
     Ok(Cluster {
         id: *id,

@@ -7,26 +7,29 @@
 //! nothing: their volumes may be copies from before the founding.
 
 use super::plan::Cluster;
+use crate::cli::{CliError, CliResult};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use synod_node::file_replace::{Replacement, directory_of};
 use synod_proto::wire::hello::{Hello, HelloKind};
 
-/// The path of the file. Errors are messages for the operator.
+/// The path of the file.
 pub(super) struct Record(pub(super) PathBuf);
 
 impl Record {
     /// Checks that the unfounded nodes with these HELLOs may found the cluster `id`, and that it can be recorded.
-    pub(super) fn check_founding(&self, id: u64, hellos: &[Hello], is_restored: bool) -> Result<(), String> {
+    pub(super) fn check_founding(&self, id: u64, hellos: &[Hello], is_restored: bool) -> CliResult<()> {
         match self.read()? {
-            Some(recorded) if !is_restored && !has_never_served(&recorded, id, hellos) => Err(format!(
-                "{} records that cluster {} was initialized, but no node knows it, so no new one is initialized: start \
-                 the nodes with their data, or restore a backup and run `synod init --restored`; to begin with an empty store, \
-                 remove that file",
-                self.0.display(),
-                recorded.escape_debug()
-            )),
+            Some(recorded) if !is_restored && !has_never_served(&recorded, id, hellos) => {
+                Err(CliError::not_done(format!(
+                    "{} records that cluster {} was initialized, but no node knows it, so no new one is initialized: start \
+                     the nodes with their data, or restore a backup and run `synod init --restored`; to begin with an empty store, \
+                     remove that file",
+                    self.0.display(),
+                    recorded.escape_debug()
+                )))
+            }
             Some(recorded) if recorded == text(id) => Ok(()),
             _ => self.prepare(id).map(drop).map_err(|error| self.cannot_write(&error)),
         }
@@ -34,7 +37,7 @@ impl Record {
 
     /// Records `id` if at most one of the founders lacks its roster. Otherwise returns the index of one that must not get it
     /// yet.
-    pub(super) fn write_or_hold_back(&self, id: u64, hellos: &[Hello]) -> Result<Option<usize>, String> {
+    pub(super) fn write_or_hold_back(&self, id: u64, hellos: &[Hello]) -> CliResult<Option<usize>> {
         match held_back(id, hellos) {
             None => self.write(id).map(|()| None),
             index => self.forget_failed_founding(id, hellos).map(|()| index),
@@ -43,7 +46,7 @@ impl Record {
 
     /// Removes the file if it records an earlier, interrupted founding. The old rosters are the only proof that this
     /// cluster never served, and the new roster is about to replace them.
-    fn forget_failed_founding(&self, id: u64, hellos: &[Hello]) -> Result<(), String> {
+    fn forget_failed_founding(&self, id: u64, hellos: &[Hello]) -> CliResult<()> {
         if !self.read()?.is_some_and(|recorded| recorded != text(id) && has_never_served(&recorded, id, hellos)) {
             return Ok(());
         }
@@ -53,32 +56,34 @@ impl Record {
     }
 
     /// Records a cluster that exists. Only a restored one may take the place of another.
-    pub(super) fn note_existing(&self, cluster: &Cluster) -> Result<(), String> {
+    pub(super) fn note_existing(&self, cluster: &Cluster) -> CliResult<()> {
         match self.read()? {
-            Some(recorded) if recorded != text(cluster.id) && cluster.restored_slot() == 0 => Err(format!(
-                "{} records cluster {}, but the nodes serve cluster {}, which began empty: check their data directories, or \
-                 restore a backup; if that store is the right one, remove the file",
-                self.0.display(),
-                recorded.escape_debug(),
-                text(cluster.id)
-            )),
+            Some(recorded) if recorded != text(cluster.id) && cluster.restored_slot() == 0 => {
+                Err(CliError::not_done(format!(
+                    "{} records cluster {}, but the nodes serve cluster {}, which began empty: check their data directories, or \
+                     restore a backup; if that store is the right one, remove the file",
+                    self.0.display(),
+                    recorded.escape_debug(),
+                    text(cluster.id)
+                )))
+            }
             _ => self.write(cluster.id),
         }
     }
 
     /// `None`: there is no file.
-    fn read(&self) -> Result<Option<String>, String> {
+    fn read(&self) -> CliResult<Option<String>> {
         match fs::read(&self.0) {
             Ok(bytes) => {
                 let text = String::from_utf8_lossy(&bytes);
                 Ok(Some(text.trim_start_matches('\u{feff}').trim().chars().take(32).collect()))
             }
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(format!("cannot read {}: {error}", self.0.display())),
+            Err(error) => Err(CliError::not_done(format!("cannot read {}: {error}", self.0.display()))),
         }
     }
 
-    fn write(&self, id: u64) -> Result<(), String> {
+    fn write(&self, id: u64) -> CliResult<()> {
         if self.read()? == Some(text(id)) {
             return Ok(());
         }
@@ -89,8 +94,8 @@ impl Record {
         Replacement::prepare(&self.0, format!("{}\n", text(id)).as_bytes(), 0o644)
     }
 
-    fn cannot_write(&self, error: &io::Error) -> String {
-        format!("cannot write {}: {error}", self.0.display())
+    fn cannot_write(&self, error: &io::Error) -> CliError {
+        CliError::not_done(format!("cannot write {}: {error}", self.0.display()))
     }
 }
 
@@ -159,12 +164,13 @@ mod tests {
         ];
         for (held, id, is_allowed) in table {
             assert_eq!(record.check_founding(id, &holding(held), false).is_ok(), is_allowed, "{held:?} for {id}");
-            assert_eq!(record.check_founding(id, &holding(held), true), Ok(()), "a restore replaces any cluster");
+            record.check_founding(id, &holding(held), true).expect("a restore replaces any cluster");
         }
-        assert_eq!(record.read(), Ok(Some(text(FIRST))));
+        assert_eq!(record.read().unwrap(), Some(text(FIRST)));
         // A restore keeps the record of a cluster that may have served. A second attempt at a founding does not.
         for (held, left) in [([0, 0, 0], Some(text(FIRST))), ([FIRST, FIRST, 0], None)] {
-            assert_eq!((record.write_or_hold_back(SECOND, &holding(&held)), record.read()), (Ok(Some(2)), Ok(left)));
+            assert_eq!(record.write_or_hold_back(SECOND, &holding(&held)).unwrap(), Some(2));
+            assert_eq!(record.read().unwrap(), left);
         }
     }
 
@@ -181,8 +187,8 @@ mod tests {
         for (held, index) in table {
             let directory = tempfile::tempdir().unwrap();
             let record = Record(directory.path().join("record"));
-            assert_eq!(record.write_or_hold_back(FIRST, &holding(held)), Ok(index), "{held:?}");
-            assert_eq!(record.read(), Ok(index.is_none().then(|| text(FIRST))), "{held:?}");
+            assert_eq!(record.write_or_hold_back(FIRST, &holding(held)).unwrap(), index, "{held:?}");
+            assert_eq!(record.read().unwrap(), index.is_none().then(|| text(FIRST)), "{held:?}");
         }
     }
 }

@@ -26,7 +26,7 @@ struct HexBytes(Vec<u8>);
 
 /// Prints everything that the hex contains.
 pub(super) fn show_hex(hex: &str, printer: &mut Printer) -> CliResult<()> {
-    let bytes = parse(hex).map_err(CliError::usage)?;
+    let bytes = parse(hex)?;
     let file = HexBytes(bytes);
     let kind = Kind::of(&file, PATH).map_err(CliError::usage)?;
     let Some(kind) = kind else {
@@ -114,20 +114,25 @@ fn as_record(bytes: &Bytes) -> Option<Record> {
     Record::decode(kind, &rest[..head_bytes], body).ok()
 }
 
-fn parse(hex: &str) -> Result<Vec<u8>, String> {
+fn parse(hex: &str) -> CliResult<Vec<u8>> {
     let mut bytes = Vec::new();
     for (number, line) in (1..).zip(hex.lines()) {
         let line = line.trim_start();
         let digits: Vec<u8> =
             line.split("  ").next().unwrap_or_default().bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
         if !digits.len().is_multiple_of(2) {
-            return Err(format!("line {number}: odd number of hex digits"));
+            return Err(CliError::usage(format!("line {number}: odd number of hex digits")));
         }
         for pair in digits.chunks_exact(2) {
             let digit = |byte: u8| char::from(byte).to_digit(16);
             match (digit(pair[0]), digit(pair[1])) {
                 (Some(high), Some(low)) => bytes.push((high << 4 | low) as u8),
-                _ => return Err(format!("line {number}: {:?} is not hex", String::from_utf8_lossy(pair))),
+                _ => {
+                    return Err(CliError::usage(format!(
+                        "line {number}: {:?} is not hex",
+                        String::from_utf8_lossy(pair)
+                    )));
+                }
             }
         }
     }

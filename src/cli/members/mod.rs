@@ -104,7 +104,7 @@ fn parse_preferred(text: &str) -> Result<Preferred, String> {
 
 impl Action {
     /// The request, or why the arguments make none.
-    fn op(&self) -> Result<MembersOp, String> {
+    fn op(&self) -> CliResult<MembersOp> {
         let new_members = |list: &ClusterList, role| {
             let members = list.members().iter().cloned();
             Vec::from_iter(members.map(|member| NewMember { node: member.node, address: member.address, role }))
@@ -118,7 +118,7 @@ impl Action {
                 let ids: Vec<NodeId> = nodes.iter().filter_map(|preferred| preferred.0).collect();
                 return match ids.is_empty() || ids.len() == nodes.len() {
                     true => Ok(MembersOp::Prefer(ids)),
-                    false => Err("`none` cannot be combined with ids".into()),
+                    false => Err(CliError::usage("`none` cannot be combined with ids")),
                 };
             }
             Action::Add { replica, nodes } => {
@@ -140,15 +140,15 @@ impl Action {
     }
 }
 
-fn check_replacement(add: &[NewMember], remove: &[NodeId]) -> Result<(), String> {
+fn check_replacement(add: &[NewMember], remove: &[NodeId]) -> CliResult<()> {
     if add.is_empty() || remove.is_empty() {
-        return Err("name both the old and the new node: synod members replace 3 6=db6:7001".into());
+        return Err(CliError::usage("name both the old and the new node: synod members replace 3 6=db6:7001"));
     }
     match add.iter().find(|new| remove.contains(&new.node)) {
-        Some(NewMember { node, address, .. }) => Err(format!(
+        Some(NewMember { node, address, .. }) => Err(CliError::usage(format!(
             "{node} cannot replace itself: give the new node another id, or move it with `synod members add {}={address}`",
             node.0
-        )),
+        ))),
         None => Ok(()),
     }
 }
@@ -186,7 +186,7 @@ released!(pub fn run(global: &Global, args: &MembersArgs) => execute);
 
 pub(super) fn execute(global: &Global, args: &MembersArgs) -> CliResult {
     let action = args.action.as_ref().unwrap_or(&Action::List);
-    let mut op = action.op().and_then(checked).map_err(CliError::usage)?;
+    let mut op = action.op().and_then(checked)?;
     let mut client = global.client()?;
     let before = match client.members() {
         Ok(view) => view,
@@ -213,10 +213,10 @@ pub(super) fn execute(global: &Global, args: &MembersArgs) -> CliResult {
 }
 
 /// Refuses what the cluster would refuse as invalid, such as an id that is named twice.
-fn checked(op: MembersOp) -> Result<MembersOp, String> {
+fn checked(op: MembersOp) -> CliResult<MembersOp> {
     let request = MembersRequest { config: 0, op: op.clone() };
     let checked = RequestOp::Members(Box::new(request)).check();
-    checked.map(|()| op).map_err(|(_, reason)| reason)
+    checked.map(|()| op).map_err(|(_, reason)| CliError::usage(reason))
 }
 
 fn list(global: &Global, view: &MembersView) -> CliResult {

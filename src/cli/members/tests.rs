@@ -9,7 +9,9 @@ use clap::Parser;
 fn op(line: &str) -> Result<MembersOp, String> {
     let words = ["synod", "members"].into_iter().chain(line.split(' '));
     match Cli::try_parse_from(words).map_err(|error| error.to_string())?.command {
-        Command::Members(MembersArgs { action: Some(action) }) => action.op().and_then(checked),
+        Command::Members(MembersArgs { action: Some(action) }) => {
+            action.op().and_then(checked).map_err(|error| error.to_string())
+        }
         other => panic!("{other:?}"),
     }
 }

@@ -272,7 +272,7 @@ fn parse(tokens: &[Token], line: &[OsString]) -> Result<Cli, Exit> {
         return Err(refuse(format!("`synod {first}` cannot run in this shell; run it in a separate terminal")));
     }
     if let (Command::Data(command), false) = (&mut cli.command, cli.global.literal) {
-        cli.global.literal = are_values_literal(command, tokens).map_err(refuse)?;
+        cli.global.literal = are_values_literal(command, tokens).map_err(CliError::report)?;
     }
     Ok(cli)
 }
@@ -280,10 +280,11 @@ fn parse(tokens: &[Token], line: &[OsString]) -> Result<Cli, Exit> {
 /// Whether the values `@FILE` and `-` of a command are text, because they have `\xNN` as `list` prints it.
 ///
 /// Quotes alone do not make them text, as on the command line. They do in a transaction, so such a value gets a warning.
-fn are_values_literal(command: &mut DataCommand, tokens: &[Token]) -> Result<bool, String> {
+fn are_values_literal(command: &mut DataCommand, tokens: &[Token]) -> CliResult<bool> {
     let values = command.values_mut().into_iter();
     let special = values.filter(|value| matches!(value[..], [b'@', _, ..] | [b'-']));
-    let (mut has_text, mut has_source) = (false, false);
+    let mut has_text = false;
+    let mut has_source = false;
     for value in special {
         let is_value = |token: &&Token| *value == token.bytes.strip_prefix(b"--old=").unwrap_or(&token.bytes);
         let token = tokens.iter().rfind(is_value);
@@ -292,14 +293,15 @@ fn are_values_literal(command: &mut DataCommand, tokens: &[Token]) -> Result<boo
             let value = quote(value);
             print_error(&format!("{value} names a file, even in quotes; --literal treats it as text"));
         }
-        (has_text, has_source) = (has_text || is_text, has_source || !is_text);
+        has_text |= is_text;
+        has_source |= !is_text;
     }
-    match has_text && has_source {
-        true => {
-            Err("one value is text with \\xNN, and the other is @FILE or `-`; give --literal, or name two files".into())
-        }
-        false => Ok(has_text),
+    if has_text && has_source {
+        return Err(CliError::usage(
+            "one value is text with \\xNN, and the other is @FILE or `-`; give --literal, or name two files",
+        ));
     }
+    Ok(has_text)
 }
 
 /// Whether the lines after an invalid command may be meant as its block, or as its standard input.

@@ -3,6 +3,7 @@
 //! An empty subfolder alone proves nothing, because deleting the last file of a folder also leaves one.
 
 use super::folder::EmptyFolder;
+use crate::cli::{CliError, CliResult};
 use std::fs::File;
 use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
@@ -16,7 +17,7 @@ const GITMODULES_BYTES_MAX: u64 = 1 << 20;
 const OVERRIDE: &str = "To delete such keys anyway, add --allow-incomplete";
 
 /// Refuses to delete the keys of a missing submodule, and warns about other empty folders. `deleted` is sorted.
-pub(super) fn check_empty(folder: &EmptyFolder, deleted: &[&[u8]]) -> Result<(), String> {
+pub(super) fn check_empty(folder: &EmptyFolder, deleted: &[&[u8]]) -> CliResult<()> {
     let first = deleted.partition_point(|key| *key < &folder.prefix[..]);
     let count = deleted[first..].partition_point(|key| key.starts_with(&folder.prefix));
     if count == 0 {
@@ -25,17 +26,17 @@ pub(super) fn check_empty(folder: &EmptyFolder, deleted: &[&[u8]]) -> Result<(),
     let path = quote(folder.path.as_os_str().as_bytes());
     let keys = counted(count as u64, "key");
     if is_submodule(&folder.path) {
-        return Err(format!(
+        return Err(CliError::usage(format!(
             "{path} is a git submodule that is not checked out, so its {keys} would be deleted. Run `git submodule update \
              --init --recursive`. {OVERRIDE}"
-        ));
+        )));
     }
     print_error(&format!("warning: the folder {path} is empty, so this sync deletes its {keys}"));
     Ok(())
 }
 
 /// Refuses to delete a key whose file a sparse checkout has left out. `deleted` is sorted.
-pub(super) fn check_sparse(folder: &Path, prefix: &[u8], deleted: &[&[u8]]) -> Result<(), String> {
+pub(super) fn check_sparse(folder: &Path, prefix: &[u8], deleted: &[&[u8]]) -> CliResult<()> {
     let real = folder.canonicalize().unwrap_or_default();
     let is_in_repository = real.ancestors().any(|above| above.join(".git").exists());
     let Some(files) = is_in_repository.then(|| tracked_files(folder)).flatten() else {
@@ -43,11 +44,11 @@ pub(super) fn check_sparse(folder: &Path, prefix: &[u8], deleted: &[&[u8]]) -> R
     };
     let mut skipped = files.split(|byte| *byte == 0).filter_map(|line| line.strip_prefix(b"S "));
     match skipped.find(|path| deleted.binary_search(&&[prefix, path].concat()[..]).is_ok()) {
-        Some(path) => Err(format!(
+        Some(path) => Err(CliError::usage(format!(
             "{} is in git but not in this sparse checkout, so its key would be deleted. Run `git sparse-checkout disable`. \
              {OVERRIDE}",
             quote(path)
-        )),
+        ))),
         None => Ok(()),
     }
 }

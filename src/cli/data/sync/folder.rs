@@ -2,6 +2,7 @@
 //!
 //! A file that cannot be read is an error and is never skipped, because `--delete` would then delete its key.
 
+use crate::cli::{CliError, CliResult};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -50,7 +51,7 @@ struct Walk {
 }
 
 /// Reads all files below `path`. The key of a file is `prefix` and its relative path.
-pub(super) fn read(path: &Path, prefix: &[u8]) -> Result<Folder, String> {
+pub(super) fn read(path: &Path, prefix: &[u8]) -> CliResult<Folder> {
     let mut walk = Walk::default();
     let real = path.canonicalize().map_err(|error| failure(path, error))?;
     walk.read_folder(path, real, prefix)?;
@@ -70,7 +71,7 @@ pub(super) fn is_ignored(path: &[u8]) -> bool {
 }
 
 impl Walk {
-    fn read_folder(&mut self, path: &Path, real: PathBuf, prefix: &[u8]) -> Result<(), String> {
+    fn read_folder(&mut self, path: &Path, real: PathBuf, prefix: &[u8]) -> CliResult<()> {
         self.open.push(real.clone());
         let volume_link = path.join(VOLUME_LINK);
         let volume = volume_link.read_link().ok();
@@ -102,7 +103,7 @@ impl Walk {
         Ok(())
     }
 
-    fn read_entry(&mut self, path: &Path, key: Bytes) -> Result<(), String> {
+    fn read_entry(&mut self, path: &Path, key: Bytes) -> CliResult<()> {
         if key.len() > KEY_BYTES_MAX {
             return Err(failure(path, format!("its key would have more than {KEY_BYTES_MAX} bytes")));
         }
@@ -146,6 +147,6 @@ fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     Ok(value)
 }
 
-fn failure(path: &Path, why: impl std::fmt::Display) -> String {
-    format!("{}: {why}", quote(path.as_os_str().as_bytes()))
+fn failure(path: &Path, why: impl std::fmt::Display) -> CliError {
+    CliError::usage(format!("{}: {why}", quote(path.as_os_str().as_bytes())))
 }

@@ -79,7 +79,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
     if args.diff && global.output == Output::Json {
         return Err(CliError::usage("--diff prints text only, so leave out --output json"));
     }
-    let mut folder = folder::read(&args.folder, prefix).map_err(CliError::usage)?;
+    let mut folder = folder::read(&args.folder, prefix)?;
     let empty_folders = std::mem::take(&mut folder.empty);
     let mut client = global.client()?;
     let steps = match client.scan(Range::of_prefix(prefix.to_vec()).with_details()) {
@@ -117,7 +117,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
 }
 
 /// All reasons to refuse a plan, also in a dry run. `writes` is in key order.
-fn check(args: &SyncArgs, empty_folders: &[EmptyFolder], writes: &[&Step]) -> Result<(), String> {
+fn check(args: &SyncArgs, empty_folders: &[EmptyFolder], writes: &[&Step]) -> CliResult<()> {
     let deletes = writes.iter().filter(|step| step.verdict == Verdict::Delete);
     let deleted = Vec::from_iter(deletes.map(|step| &step.key[..]));
     if !deleted.is_empty() && !args.allow_incomplete {
@@ -126,9 +126,9 @@ fn check(args: &SyncArgs, empty_folders: &[EmptyFolder], writes: &[&Step]) -> Re
     }
     if let Some(max) = args.max_delete.filter(|max| deleted.len() > *max) {
         let keys = counted(deleted.len() as u64, "key");
-        return Err(format!(
+        return Err(CliError::usage(format!(
             "this sync would delete {keys}, but --max-delete is {max}. Check the folder and the prefix, or raise the limit"
-        ));
+        )));
     }
     if args.split { Ok(()) } else { writes::check_size(writes) }
 }

@@ -2,6 +2,7 @@
 
 use super::moves;
 use super::plan::{Step, Verdict};
+use crate::cli::{CliError, CliResult};
 use bytes::Bytes;
 use std::collections::{BTreeSet, VecDeque};
 use synod_client::Cause;
@@ -19,17 +20,17 @@ pub(super) struct Written {
 }
 
 /// Refuses writes that do not fit into one revision.
-pub(super) fn check_size(writes: &[&Step]) -> Result<(), String> {
+pub(super) fn check_size(writes: &[&Step]) -> CliResult<()> {
     let bytes: usize = writes.iter().map(|step| step.new.len()).sum();
     if fits_one_revision(writes.len(), bytes) {
         return Ok(());
     }
-    Err(format!(
+    Err(CliError::usage(format!(
         "this change of {} keys and {bytes} bytes is too large for one revision, which holds {ACTIONS_MAX} keys and {} MiB. \
          Add --split to write it in several, if readers may see a part of it",
         writes.len(),
         VALUE_BYTES_MAX >> 20
-    ))
+    )))
 }
 
 /// Writes all steps. Returns false if it has stopped because a key has changed since it was read.
