@@ -43,7 +43,7 @@ pub(crate) fn archive(settings: &Settings, driver: &mut Driver) {
     let row = ("replay", &[("a tenth", Bound::AtMost(12.0))][..]);
     let replays = driver.row(settings.rounds_or(3), subjects, row, |&mut at| replay(root.path(), first, at));
     // The pages of the program that are resident differ by a few percent between equal runs.
-    let memory = replays.ratio("a tenth", MEMORY).median();
+    let memory = replays.ratio("a tenth", MEMORY);
     driver.check("memory of the replay: the whole log / a tenth", memory, Bound::AtMost(1.05));
 }
 

@@ -41,10 +41,19 @@ impl Measured {
         rounds(&self.0[0].1, figure).collect()
     }
 
+    /// The first subject's median of a figure, divided by that of another subject.
+    pub(crate) fn ratio(&self, subject: &str, figure: &str) -> f64 {
+        self.spread(figure).median() / self.other(subject, figure).collect::<Spread>().median()
+    }
+
     /// A figure of the first subject, divided by that of another in the same round.
-    pub(crate) fn ratio(&self, subject: &str, figure: &str) -> Spread {
-        let other = self.0[1..].iter().filter(|(name, _)| *name == subject).flat_map(|(_, all)| rounds(all, figure));
-        rounds(&self.0[0].1, figure).zip(other).map(|(own, other)| own / other).collect()
+    fn ratio_range(&self, subject: &str, figure: &str) -> Spread {
+        rounds(&self.0[0].1, figure).zip(self.other(subject, figure)).map(|(own, other)| own / other).collect()
+    }
+
+    /// A figure in each round of a subject other than the first.
+    fn other(&self, subject: &str, figure: &str) -> impl Iterator<Item = f64> {
+        self.0[1..].iter().filter(move |(name, _)| *name == subject).flat_map(move |(_, all)| rounds(all, figure))
     }
 }
 
@@ -159,17 +168,18 @@ impl Driver {
             let Some(first) = all.first() else { return };
             let names: Vec<&str> = first.names().collect();
             let spread = |figure| rounds(all, figure).collect::<Spread>();
-            let (ratio, ratio_column) = (measured.ratio(subject, names[0]), format!("{} / it", measured.0[0].0));
-            let of_medians = measured.spread(names[0]).median() / spread(names[0]).median();
+            let ratio = measured.ratio(subject, names[0]);
+            let range = measured.ratio_range(subject, names[0]);
+            let ratio_column = format!("{} / it", measured.0[0].0);
             let mut cells = vec![("load", load.into()), ("subject", subject.to_string())];
             cells.push((names[0], spread(names[0]).cell()));
-            cells.extend((measured.0.len() > 1).then(|| (ratio_column.as_str(), ratio.cell_around(of_medians))));
+            cells.extend((measured.0.len() > 1).then(|| (ratio_column.as_str(), range.cell_around(ratio))));
             cells.extend(names[1..].iter().map(|name| (*name, shown(spread(name).median()))));
             self.print(&cells);
             let figures: Value = names.iter().map(|name| (*name, Vec::from_iter(rounds(all, name)))).collect();
             self.rows.push(json!({ "load": load, "subject": subject, "rounds": figures }));
             for (_, bound) in targets.iter().filter(|(name, _)| name == subject) {
-                self.check(format!("{load}: {} / {subject}", measured.0[0].0), of_medians, *bound);
+                self.check(format!("{load}: {} / {subject}", measured.0[0].0), ratio, *bound);
             }
         }
     }

@@ -68,7 +68,7 @@ pub(crate) fn references(settings: &Settings, driver: &mut Driver) {
     let [puts, ..] = TARGETS.map(|(preset, clients, pipeline, kind, least)| {
         bench.row(driver, preset, Shape::of(clients, pipeline), kind, Some(least))
     });
-    let cpu = puts.ratio(Kind::Durable.name(), "servers' CPU, s/M").median();
+    let cpu = puts.ratio(Kind::Durable.name(), "servers' CPU, s/M");
     driver.check("servers' CPU per put with 64 clients: Synod / bare loop", cpu, AtMost(2.0));
     bench = Bench::start(settings, 3, &["--read-lease=500ms"], 3);
     bench.row(driver, "get", Shape::of(64, 1), Kind::Echo, Some(0.85));

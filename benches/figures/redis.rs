@@ -114,7 +114,7 @@ pub(crate) fn three_copies(settings: &Settings, driver: &mut Driver) {
         redis_benchmark(settings, *address, shape(settings, pipeline), &["-t", test])
     });
     for figure in [RATE, CPU] {
-        let logarithms = measured.iter().map(|row| row.ratio("Redis", figure).median().ln());
+        let logarithms = measured.iter().map(|row| row.ratio("Redis", figure).ln());
         let mean = (logarithms.sum::<f64>() / measured.len() as f64).exp();
         driver.note(format!("{figure}: geometric mean of Synod / Redis"), mean);
     }
