@@ -197,10 +197,8 @@ fn start_synod(settings: &Settings, synodd: &Path, redelivers: bool) -> TestClus
 }
 
 /// The figures of each load after all turns of one subject.
-fn suffer(settings: &Settings, setup: Setup, fault: Fault, turns: usize) -> [Figures; 3] {
-    let program = if setup == Setup::Redis { settings.redis_server.clone() } else { settings.synodd() };
-    let slow = Wrapper::slow_syncs(&program, SLOW_SYNC);
-    let mut subject = Subject::start(Store::start(settings, setup, &slow.path, fault));
+fn suffer(settings: &Settings, setup: Setup, program: &Path, fault: Fault, turns: usize) -> [Figures; 3] {
+    let mut subject = Subject::start(Store::start(settings, setup, program, fault));
     (0..turns).for_each(|_| subject.take_turn(fault));
     subject.settle();
     [0, 1, 2].map(|load| subject.figures(load))
@@ -213,8 +211,14 @@ fn faults(settings: &Settings, driver: &mut Driver, (fault, turns, name): (Fault
         ("Synod, replica", Setup::Replica),
         ("Redis, Sentinel", Setup::Redis),
     ];
+    // A script cannot run while another thread's child still has it open for writing, so these are written first.
+    let synodd = Wrapper::slow_syncs(&settings.synodd(), SLOW_SYNC);
+    let redis = Wrapper::slow_syncs(&settings.redis_server, SLOW_SYNC);
     let mut subjects = thread::scope(|scope| {
-        let runs = setups.map(|(name, setup)| (name, scope.spawn(move || suffer(settings, setup, fault, turns))));
+        let runs = setups.map(|(name, setup)| {
+            let program = if setup == Setup::Redis { &redis.path } else { &synodd.path };
+            (name, scope.spawn(move || suffer(settings, setup, program, fault, turns)))
+        });
         runs.map(|(name, run)| (name, run.join().expect("the subject has ended").map(Some)))
     });
     let row = |(load, library)| Row { name: format!("{library:?}, {turns} {name}"), load, targets: &[] };
