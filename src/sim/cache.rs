@@ -3,9 +3,9 @@
 //! The cache includes the keys of `leases`, so evictions race with attachments, programs and loads. Some nodes have a
 //! narrower prefix, and older builds have none. `checks::evictions` verifies each eviction.
 
+use super::clients::leases;
 use super::cluster::Cluster;
 use super::faults::Fault;
-use super::leases;
 use super::options::{OpId, Options};
 use super::prng::{Prng, Stream};
 use super::report::Violation;

@@ -38,6 +38,7 @@ mod costs;
 mod elections;
 mod evictions;
 mod expected;
+pub(super) mod late_writes;
 mod log_growth;
 mod messages;
 mod node_state;
@@ -66,7 +67,7 @@ pub(super) use salvage::Replay;
 pub(super) use time::ClockErrors;
 pub(super) use watches::WatchPosition;
 
-use super::narrate;
+use super::report::narrate;
 use super::report::{Counts, Violation};
 use configurations::Configurations;
 use costs::Costs;

@@ -1,21 +1,43 @@
 //! All kinds of clients, and which of them gets an event.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `library`, `client`, `operations` | clients of the binary port; one of them, and what it asks for |
+//! | `lanes`, `watchers`, `lockers` | clients that run operations, watch a range, or take turns at a lock |
+//! | `caller` | a client whose operations the service phase chooses |
+//! | `leases`, `loads` | operations on leases, and imports of lists |
+//! | `redis_clients`, `http_clients` | clients of the Redis port, and of the HTTP API |
+//! | `users` | clients as users whose rights change |
 
-use super::caller::Caller;
-use super::client::SimClient;
+mod caller;
+pub mod client;
+mod http_clients;
+pub(super) mod lanes;
+pub(super) mod leases;
+pub(super) mod library;
+mod loads;
+pub(super) mod lockers;
+pub(super) mod operations;
+pub(super) mod redis_clients;
+pub(super) mod users;
+pub(super) mod watchers;
+
 use super::cluster::Cluster;
-use super::connections::ToClient;
-use super::http_clients::{self, HttpClients};
-use super::lanes::Lanes;
-use super::library::{Library, Program};
-use super::lockers::{self, Lockers};
+use super::cluster::connections::ToClient;
+use super::cluster::setup;
 use super::options::Options;
 use super::prng::Prng;
-use super::redis_clients::{self, RedisClients};
 use super::report::Violation;
-use super::setup;
-use super::watchers::{self, Watchers};
+use caller::Caller;
+use client::SimClient;
+use http_clients::HttpClients;
+use lanes::Lanes;
+use library::{Library, Program};
+use lockers::Lockers;
+use redis_clients::RedisClients;
 use std::ops::Range;
 use synod_client::machine::Input;
+use watchers::Watchers;
 
 /// The state of each kind of client. Their hosts are in [`Cluster::clients`].
 pub(super) struct Clients {

@@ -1,23 +1,26 @@
 //! The nodes, the hosts of the clients and the network between them: what clients, operators and faults act on.
 //!
 //! It knows nothing of what clients do. What arrives for one of them is returned as a
-//! [`ClientEvent`](super::connections::ClientEvent).
+//! [`ClientEvent`](connections::ClientEvent).
 //!
 //! Not here: turns, starts and stops (`node_events`), and frames in transit (`connections`).
 
+pub(super) mod connections;
+mod node_events;
+pub(super) mod setup;
+
 use super::checks::Checks;
-use super::client::SimClient;
+use super::clients::client::SimClient;
+use super::clients::users::ChangingUsers;
+use super::faults::gap::Gap;
 use super::faults::{Fault, FaultSet};
-use super::gap::Gap;
 use super::network::{Connection, Host, Network};
 use super::node::SimNode;
 use super::options::Options;
 use super::prng::Prng;
 use super::queue::{Event, FaultEnd, Queue};
-use super::setup;
+use super::report::transcript::{LineKind, Transcript};
 use super::shared::Shared;
-use super::transcript::{LineKind, Transcript};
-use super::users::ChangingUsers;
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::ops::Range;

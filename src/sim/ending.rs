@@ -1,15 +1,19 @@
 //! A run to its end: the faults, the liveness phase, and the checks that follow once every request is served.
 
+mod dead_minority;
+pub(super) mod liveness;
+
+use super::clients::lanes::PATIENCE;
+use super::clients::library::Library;
+use super::clients::lockers::Lockers;
+use super::clients::watchers;
 use super::faults::Fault;
-use super::lanes::PATIENCE;
-use super::library::Library;
-use super::lockers::Lockers;
 use super::node::SimNode;
 use super::prng::Stream;
+use super::report::transcript::LineKind;
 use super::report::{Report, Violation};
-use super::transcript::LineKind;
 use super::world::World;
-use super::{dead_minority, liveness, operator, service, thresholds, watchers};
+use super::{operator, service, thresholds};
 use std::ops::Range;
 use std::time::Duration;
 use synod_paxos::Role;

@@ -1,4 +1,17 @@
 //! The kinds of faults, by name. Each kind can be switched on and off, and is counted when it takes effect.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `plan`, `nemesis` | when each fault is injected, and its effect |
+//! | `disk_loss` | faults that destroy durable state |
+//! | `bad_hello` | handshakes that a node must refuse |
+//! | `gap` | the loss of the entry before the effects of a program |
+
+mod bad_hello;
+pub(super) mod disk_loss;
+pub(super) mod gap;
+pub(super) mod nemesis;
+pub mod plan;
 
 use std::fmt;
 

@@ -4,15 +4,15 @@
 //!
 //! A *store* is a founded cluster id. It lives as long as a directory records it.
 
-use super::disk_loss;
 use super::faults::FaultSet;
+use super::faults::disk_loss;
 use super::joining::{entry_of, request};
 use super::network::Conditions;
 use super::node::StopCause;
+use super::node::syncs::DiskSpeed;
 use super::options::Options;
+use super::report::transcript::Transcript;
 use super::report::{Counts, Violation};
-use super::syncs::DiskSpeed;
-use super::transcript::Transcript;
 use super::world::World;
 use fastrand::Rng;
 use std::collections::BTreeMap;

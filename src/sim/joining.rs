@@ -8,10 +8,10 @@
 
 use super::cluster::Cluster;
 use super::node::SimNode;
+use super::node::sockets::address_of;
 use super::prng::Stream;
 use super::queue::Event;
 use super::report::Violation;
-use super::sockets::address_of;
 use bytes::Bytes;
 use fastrand::Rng;
 use synod_paxos::NodeId;

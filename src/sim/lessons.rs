@@ -122,7 +122,7 @@ pub fn list() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::narrate;
+    use crate::report::narrate;
 
     #[test]
     fn every_rule_has_one_lesson_unless_a_script_shows_it() {

@@ -25,37 +25,25 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `world`, `ending` | the event loop, and a run to its end |
-//! | `cluster`, `node_events`, `connections` | the nodes and their network, on which everything else acts |
-//! | `setup`, `shared` | what a seed draws of them; the checker, counters and transcript that all parts write to |
-//! | `thresholds` | the sizes that a seed lowers, so that small data takes the paths of large data, and how often it does |
-//! | `node`, `env`, `clock` | one node with its disk, environment and clock |
-//! | `heap` | its real memory |
-//! | `sockets`, `gateway` | its connections with peers, and with clients |
-//! | `clients` | all kinds of clients, each with its own state |
-//! | `library`, `client`, `operations` | clients of the binary port; one of them, and what it asks for |
-//! | `lanes`, `watchers`, `lockers` | those that run operations, watch a range, or take turns at a lock |
-//! | `caller` | one whose operations the service phase chooses |
-//! | `leases`, `loads` | operations on leases, and imports of lists |
-//! | [`cache`] | runs with `--evict` |
-//! | `redis_clients`, `http_clients` | clients on the Redis port, and of the HTTP API |
-//! | [`redis`] | what Redis clients send, and the checker of their replies; torture uses them, too |
-//! | `gap` | a fault that loses the entry before the effects of a program |
-//! | `users` | clients as users whose rights change |
-//! | `operator` | changes of members and leaders |
-//! | `joining` | nodes with `--join`, and one `synod init` |
+//! | [`world`], [`queue`] | the event loop, and its future events |
+//! | [`options`], [`prng`] | what a run is given, and the random streams of its seed |
+//! | `cluster` | the nodes and their connections, on which everything else acts |
+//! | `node` | one node with its disk, clock, memory and sockets |
 //! | `network` | loss, delay and cuts |
-//! | `queue` | future events |
-//! | `faults`, `plan`, `nemesis`, `disk_loss` | the kinds of faults, their schedule and their effects |
-//! | `liveness` | the end of a run: faults end, and every request must be served |
-//! | `service` | after that: a healthy cluster meets refusals and scaled-down limits, and must serve ordinary requests |
-//! | `dead_minority` | last: the members change while a minority stays dead |
+//! | `thresholds` | the sizes that a seed lowers, so that small data takes the paths of large data, and how often it does |
+//! | `clients` | the clients of all ports, and the operations that they draw |
+//! | [`redis`] | what Redis clients send, and the checker of their replies; torture uses them, too |
+//! | `operator` | changes of members and leaders |
+//! | `faults` | the kinds of faults, their schedule and their effects |
+//! | `ending` | the last phases of a run: faults end, and every request must be served |
+//! | `service` | one of them: a healthy cluster meets refusals and scaled-down limits, and must serve ordinary requests |
 //! | `checks` | what must hold after each step |
-//! | [`report`], `transcript`, [`narrate`], `mermaid` | the result of a run, and its story |
-//! | [`text`], [`diagram`] | requests and replies as text, and Mermaid's syntax; other tools use them, too |
-//! | [`scenario`] | a cluster whose faults a test chooses |
+//! | `shared` | the checker, counters and transcript that all parts write to |
+//! | [`report`] | the result of a run, and its story as text or as a diagram |
+//! | [`cache`], `joining` | runs with `--evict`, and with `--join` and one `synod init` |
 //! | [`salvage`] | runs whose disks are salvaged at random moments |
 //! | [`founding`] | runs with several `synod init` commands, in which any disks are lost |
+//! | [`scenario`] | a cluster whose faults a test chooses |
 //! | [`shrink`], [`lessons`] | small failing runs, and rules that are broken on purpose |
 //!
 //! `docs/internals/testing.md` explains how to replay a seed, and `docs/internals/extending.md` how to add a fault or a check.
@@ -64,75 +52,42 @@
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone
 
-mod bad_hello;
 pub mod cache;
-mod caller;
 mod checks;
-pub mod client;
 mod clients;
-mod clock;
 mod cluster;
-mod connections;
-mod dead_minority;
-pub mod diagram;
-mod disk_loss;
 mod ending;
-mod env;
 mod faults;
 pub mod founding;
-mod gap;
-mod gateway;
-mod heap;
-mod http_clients;
 mod joining;
-mod lanes;
-mod late_writes;
-mod leases;
 pub mod lessons;
-mod library;
-mod liveness;
-mod loads;
-mod lockers;
-mod mermaid;
-pub mod narrate;
-mod nemesis;
 mod network;
 mod node;
-mod node_events;
-mod operations;
 mod operator;
 pub mod options;
-pub mod plan;
 pub mod prng;
 pub mod queue;
 pub mod redis;
-mod redis_clients;
 pub mod report;
 pub mod salvage;
 pub mod scenario;
 mod service;
-mod setup;
 mod shared;
 pub mod shrink;
-mod sockets;
-mod syncs;
-pub mod text;
 mod thresholds;
-mod transcript;
-mod users;
-mod watchers;
 pub mod world;
 
-pub use disk_loss::foreign_backup::restore_foreign_backup;
-pub use faults::{Fault, FaultSet};
+pub use clients::client;
+pub use faults::disk_loss::foreign_backup::restore_foreign_backup;
+pub use faults::{Fault, FaultSet, plan};
 pub use network::Host;
 pub use options::Options;
 pub use redis::CLIENTS_MAX as REDIS_CLIENTS_MAX;
-pub use report::{Report, Violation};
+pub use report::transcript::{Line, LineKind, Transcript, Transit};
+pub use report::{Report, Violation, diagram, narrate, text};
 pub use scenario::Scenario;
 pub use service::service_events;
 pub use thresholds::has_lowered_thresholds;
-pub use transcript::{Line, LineKind, Transcript, Transit};
 
 use std::any::Any;
 use std::panic::{self, AssertUnwindSafe};

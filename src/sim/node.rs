@@ -4,9 +4,15 @@
 //! copy of its directory (`trial_restart`).
 
 mod builds;
+pub(super) mod clock;
 mod damage;
+pub(super) mod env;
 mod exits;
+mod gateway;
+mod heap;
 mod receipts;
+pub(super) mod sockets;
+pub(super) mod syncs;
 #[cfg(test)]
 mod tests;
 mod trial_restart;
@@ -17,18 +23,18 @@ pub(super) use exits::{Exit, StopCause};
 pub(super) use trial_restart::LogChanges;
 
 use super::checks::KnownQuotas;
-use super::clock::Clock;
-use super::env::SimEnvironment;
-use super::heap::Heap;
-use super::narrate;
 use super::network::Host;
 use super::report::Violation;
+use super::report::narrate;
 use super::shared::Shared;
-use super::sockets::address_of;
-use super::syncs::DiskSpeed;
 use super::thresholds::Crossings;
 use builds::BUILDS;
+use clock::Clock;
+use env::SimEnvironment;
+use heap::Heap;
+use sockets::address_of;
 use std::time::Duration;
+use syncs::DiskSpeed;
 use synod_engine::machine::{CachePrefix, Machine, Quota, Settings};
 use synod_engine::recover::{self, Progress};
 use synod_engine::storage::identity::IDENTITY_NAME;

@@ -1,5 +1,11 @@
 //! The result of a run: a violation, or counts and a digest over all events.
 
+pub mod diagram;
+mod mermaid;
+pub mod narrate;
+pub mod text;
+pub(super) mod transcript;
+
 use super::faults::Fault;
 use std::collections::BTreeMap;
 use std::fmt;

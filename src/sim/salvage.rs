@@ -4,8 +4,8 @@
 
 use super::checks::Replay;
 use super::options::Options;
+use super::report::transcript::Transcript;
 use super::report::{Counts, Violation};
-use super::transcript::Transcript;
 use super::world::World;
 use fastrand::Rng;
 use std::collections::BTreeMap;

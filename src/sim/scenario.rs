@@ -7,20 +7,20 @@
 
 pub mod jobs;
 
-use super::client::SimClient;
-use super::connections::shown_by;
-use super::disk_loss::UNITS_BEGIN;
-use super::env::Arrival;
+use super::clients::client::SimClient;
+use super::clients::library::start_lanes;
+use super::cluster::connections::shown_by;
 use super::faults::FaultSet;
-use super::library::start_lanes;
+use super::faults::disk_loss::UNITS_BEGIN;
 use super::network::{Conditions, Host};
+use super::node::env::Arrival;
+use super::node::syncs::DiskSpeed;
 use super::node::{FlippedBit, StopCause};
 use super::options::Options;
 use super::prng::Prng;
 use super::queue::Queue;
+use super::report::transcript::{Line, LineKind, Transcript};
 use super::report::{Counts, Violation};
-use super::syncs::DiskSpeed;
-use super::transcript::{Line, LineKind, Transcript};
 use super::world::World;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -392,7 +392,7 @@ impl Scenario {
 
     /// The true Unix time in milliseconds.
     pub fn unix_ms(&self) -> u64 {
-        super::clock::true_unix_ms(self.world.cluster.now)
+        super::node::clock::true_unix_ms(self.world.cluster.now)
     }
 
     /// Runs one line at the debug port of a node, such as `lease grant 5s`, and returns the reply. It is empty if the node has

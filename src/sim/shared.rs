@@ -3,7 +3,7 @@
 use super::checks::Checks;
 use super::network::Host;
 use super::report::Counts;
-use super::transcript::{LineKind, Transcript};
+use super::report::transcript::{LineKind, Transcript};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use synod_engine::machine::Note;

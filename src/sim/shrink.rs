@@ -10,12 +10,14 @@
 //!
 //! Not here: how a run is shown (`transcript`, `mermaid`).
 
+use super::clients::redis_clients;
+use super::faults::plan::{Action, Plan};
 use super::faults::{Fault, FaultSet};
 use super::options::{OpId, Options};
-use super::plan::{Action, Plan};
+use super::report::narrate;
+use super::report::transcript::{RunSummary, Transcript};
 use super::report::{Report, Violation};
-use super::transcript::{RunSummary, Transcript};
-use super::{PANIC, attempt, narrate, prng::Prng, redis_clients};
+use super::{PANIC, attempt, prng::Prng};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;

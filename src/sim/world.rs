@@ -6,20 +6,22 @@
 //!
 //! Not here: the end of a run (`ending`).
 
-use super::client::SimClient;
+use super::clients::client::SimClient;
+use super::clients::library;
+use super::clients::users::ChangingUsers;
 use super::clients::{self, Clients};
 use super::cluster::Cluster;
+use super::ending::liveness;
+use super::faults::disk_loss;
+use super::faults::nemesis::{self, Nemesis};
 use super::joining::InitCommand;
-use super::nemesis::{self, Nemesis};
 use super::network::Host;
 use super::operator::{self, Operator};
 use super::options::Options;
 use super::prng::Prng;
 use super::queue::Event;
+use super::report::transcript::Transcript;
 use super::report::{Digest, Violation};
-use super::transcript::Transcript;
-use super::users::ChangingUsers;
-use super::{disk_loss, library, liveness};
 use bytes::Bytes;
 use std::time::Duration;
 use synod_paxos::time::Time;
@@ -46,9 +48,10 @@ impl World {
         let mut world = World::with_clients(options, transcript, hosts);
         let cluster = &mut world.cluster;
         super::thresholds::lower(cluster);
-        let entry_bytes = super::setup::entry_bytes(options, cluster.clients[0].mix.padding, cluster.prng);
+        let entry_bytes = super::cluster::setup::entry_bytes(options, cluster.clients[0].mix.padding, cluster.prng);
         cluster.nodes.iter_mut().for_each(|node| node.entry_bytes = entry_bytes);
-        cluster.shared.checks.borrow_mut().reply_room.bytes = super::setup::reply_room_bytes(options, cluster.prng);
+        cluster.shared.checks.borrow_mut().reply_room.bytes =
+            super::cluster::setup::reply_room_bytes(options, cluster.prng);
         world.clients.begin(cluster, kinds);
         super::cache::begin(cluster);
         cluster.users = ChangingUsers::draw(options, cluster.clients.len(), cluster.prng);

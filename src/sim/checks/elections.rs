@@ -13,8 +13,8 @@
 
 use super::configurations::Configurations;
 use super::verdict::CheckResult;
-use crate::narrate;
 use crate::report::Violation;
+use crate::report::narrate;
 use std::collections::BTreeMap;
 use std::ops::Bound::Excluded;
 use std::time::Duration;

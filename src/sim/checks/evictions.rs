@@ -6,8 +6,8 @@
 
 use super::expected::Expected;
 use super::verdict::{CheckResult, fail};
-use crate::narrate;
 use crate::report::Counts;
+use crate::report::narrate;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_paxos::{NodeId, Slot};

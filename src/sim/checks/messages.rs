@@ -2,7 +2,7 @@
 
 use super::Checks;
 use super::verdict::{CheckResult, fail};
-use crate::narrate;
+use crate::report::narrate;
 use synod_engine::machine::Note;
 use synod_paxos::message::RecoverAnswer;
 use synod_paxos::time::Time;

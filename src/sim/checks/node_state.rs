@@ -1,12 +1,12 @@
 //! Checks of a node after its turn: what it considers chosen, what it has applied, and how much it stores.
 
-use super::super::narrate;
 use super::super::node::SimNode;
 use super::costs::usage_of;
 use super::quota::{Excess, data_bytes};
 use super::replies::check_runs_once;
 use super::verdict::{CheckResult, fail};
 use super::{Checks, SlotState};
+use crate::report::narrate;
 use synod_engine::machine::Machine;
 use synod_engine::snapshots::SnapshotInfo;
 use synod_engine::storage::snapshot::temporary_name;

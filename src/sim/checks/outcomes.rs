@@ -7,7 +7,7 @@
 use super::Checks;
 use super::verdict::{CheckResult, fail};
 use super::write_names::name_of as name_of_write;
-use crate::narrate;
+use crate::report::narrate;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_client::lock;

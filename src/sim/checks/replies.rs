@@ -4,8 +4,8 @@
 use super::verdict::{CheckResult, fail};
 use super::write_names::name_of;
 use super::{Checks, FirstResults};
-use crate::narrate;
 use crate::report::Violation;
+use crate::report::narrate;
 use std::collections::btree_map::Entry;
 use std::time::Duration;
 use synod_paxos::time::Time;

@@ -12,7 +12,7 @@
 use super::expected::Expected;
 use super::verdict::{CheckResult, fail};
 use super::write_names::name_of;
-use crate::clock::{WALL_CLOCK_ERROR_MS, true_unix_ms};
+use crate::node::clock::{WALL_CLOCK_ERROR_MS, true_unix_ms};
 use crate::report::Violation;
 use bytes::Bytes;
 use std::collections::BTreeMap;

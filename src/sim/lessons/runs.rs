@@ -2,8 +2,9 @@
 //! public since version 0.3.0.
 
 use super::Lesson;
+use crate::report::narrate;
 use crate::shrink::{Budget, SmallestRun, shrink};
-use crate::{Line, LineKind, narrate};
+use crate::{Line, LineKind};
 
 const SHRINK_RUNS_MAX: u32 = 300;
 const SHRINK_EVENTS_MAX: u64 = 300_000;

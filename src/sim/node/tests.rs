@@ -1,8 +1,8 @@
 //! When the checker considers flipped bits overlooked by the scrub.
 
 use super::super::checks::Checks;
-use super::super::transcript::Transcript;
 use super::*;
+use crate::report::transcript::Transcript;
 use synod_engine::env::Environment;
 use synod_engine::event::Event;
 use synod_engine::machine::{DamageFinding, Note};

@@ -7,14 +7,14 @@
 //! The plan of faults rarely hits the millisecond in which a job is fetched, so some pushes and fetches bring a kill or a stop.
 
 use super::{Scenario, Socket};
-use crate::client::SimClient;
-use crate::env::Arrival;
+use crate::clients::client::SimClient;
 use crate::faults::{Fault, FaultSet};
+use crate::node::env::Arrival;
 use crate::node::{SimNode, StopCause};
 use crate::options::Options;
 use crate::prng::Prng;
 use crate::report::Violation;
-use crate::transcript::Transcript;
+use crate::report::transcript::Transcript;
 use crate::world::World;
 use fastrand::Rng;
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,8 +4,8 @@
 use super::connections::{MOMENT, REPLY_TIMEOUT, connect, disconnect};
 use super::dialect::Dialect;
 use super::phase::{ORDINARY, Service, require};
+use crate::clients::operations::KEY_PREFIX;
 use crate::network::Host;
-use crate::operations::KEY_PREFIX;
 use crate::report::Violation;
 use serde_json::{Value, json};
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use super::limits::FREE_BYTES;
 use super::refusals::{Cause, Refusal};
-use crate::operations::KEY_PREFIX;
+use crate::clients::operations::KEY_PREFIX;
 use synod_gateway::Port;
 use synod_gateway::limits::SMALL_ANSWER_BYTES;
 use synod_proto::kv::command::KEY_BYTES_MAX;

@@ -37,10 +37,10 @@ mod subscribers;
 mod workers;
 
 use super::checks::data_bytes;
-use super::client::{Mix, SimClient};
-use super::env::Arrival;
+use super::clients::client::{Mix, SimClient};
 use super::network::Host;
 use super::node::StopCause;
+use super::node::env::Arrival;
 use super::prng::Stream;
 use super::report::Violation;
 use super::world::World;

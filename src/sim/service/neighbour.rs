@@ -3,8 +3,8 @@
 use super::connections::{MOMENT, connect, disconnect};
 use super::dialect::resp;
 use super::limits::Scale;
+use crate::clients::operations::KEY_PREFIX;
 use crate::network::Host;
-use crate::operations::KEY_PREFIX;
 use crate::report::Violation;
 use crate::world::World;
 use fastrand::Rng;

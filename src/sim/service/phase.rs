@@ -2,7 +2,7 @@
 
 use super::limits::Scale;
 use super::resident::Resident;
-use crate::operations::KEY_PREFIX;
+use crate::clients::operations::KEY_PREFIX;
 use crate::report::Violation;
 use crate::world::World;
 use fastrand::Rng;

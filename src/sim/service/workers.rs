@@ -8,7 +8,7 @@
 //! * `waiters-take-turns`: Both get some, although the leader learns of each job first.
 
 use super::phase::{ORDINARY, Service, key, require};
-use crate::env::Arrival;
+use crate::node::env::Arrival;
 use crate::redis::Reply;
 use crate::report::Violation;
 use std::ops::Range;

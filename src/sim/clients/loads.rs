@@ -1,0 +1,57 @@
+//! Loads of lists in several parts, as `synod import` sends them.
+//!
+//! They use the keys of `leases`, so other clients change, attach and remove a list between two of its parts.
+
+use super::leases;
+use super::operations::ttl;
+use crate::options::OpId;
+use bytes::Bytes;
+use fastrand::Rng;
+use std::num::NonZeroU64;
+use synod_proto::kv::{Answer, Done, Load, Op};
+use synod_proto::wire::RequestOp;
+use synod_redis::layout::{Kind, list};
+
+/// One operation on the keys of leases in this number begins a load.
+const BEGINS: u8 = 8;
+
+/// What a client remembers of its load.
+#[derive(Debug, Default)]
+pub(crate) struct Loads {
+    /// The key, its version, and its last position after the last part.
+    written: Option<(Bytes, NonZeroU64, Bytes)>,
+}
+
+impl Loads {
+    /// Draws a part, or decides on another kind of operation.
+    pub(crate) fn draw(&mut self, id: OpId, rng: &mut Rng) -> Option<RequestOp> {
+        let (key, continues, first) = match self.written.take().filter(|_| rng.u8(0..4) > 0) {
+            Some((key, version, last)) => (key, Some(version), list::after(&last)),
+            None if rng.u8(0..BEGINS) == 0 => (leases::key(rng).into(), None, list::nth(0)),
+            None => return None,
+        };
+        let element = |position: [u8; 8]| (Bytes::copy_from_slice(&position), id.to_string().into());
+        Some(RequestOp::Write(Op::Load(Box::new(Load {
+            key,
+            kind: Kind::List as u8,
+            continues,
+            if_absent: continues.is_none() && rng.u8(0..4) == 0,
+            ttl: ttl(rng),
+            elements: [first, list::after(&first)].map(element).into(),
+        }))))
+    }
+
+    /// A part was answered.
+    pub(crate) fn on_done(&mut self, load: &Load, done: &Done) {
+        let last = load.elements.last().expect("a part has elements");
+        self.written = NonZeroU64::new(done.revision)
+            .filter(|_| matches!(done.answer, Answer::Written { .. }))
+            .map(|version| (load.key.clone(), version, last.0.clone()));
+    }
+}
+
+/// Redis commands that race with a part, and the end of their connection.
+pub(crate) fn redis_commands(load: &Load) -> Bytes {
+    let key = load.key.escape_ascii();
+    format!("RPUSH {key} x\r\nLRANGE {key} 0 -1\r\nQUIT\r\n").into()
+}
