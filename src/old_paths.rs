@@ -232,8 +232,8 @@ pub(crate) mod modules {
         pub mod client { pub use synod_sim::client::{Leases, Mix, Newer, SimClient, UnknownWrite}; }
         pub mod diagram { pub use synod_sim::diagram::Diagram; }
         pub mod founding { pub use synod_sim::founding::run; }
-        pub mod lessons { pub use synod_sim::lessons::{LESSONS, Lesson, Mark, list, page}; }
-        pub mod narrate { pub use synod_sim::narrate::{RULES, why}; }
+        pub mod lessons { pub use synod_sim::{lessons::{Lesson, Mark, list, page}, released::LESSONS}; }
+        pub mod narrate { pub use synod_sim::{narrate::why, released::RULES}; }
         pub mod options { pub use synod_sim::options::{FAULT_DURATION, OpId, Options, parse_list}; }
         pub mod plan { pub use synod_sim::plan::{Action, Plan, PlannedFault}; }
         pub mod prng { pub use synod_sim::prng::{Prng, Stream}; }

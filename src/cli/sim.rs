@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use synod_command::console::{counted, print_error};
-use synod_paxos::rules::{Rules, UnknownRule};
+use synod_paxos::rules::UnknownRule;
 use synod_proto::units::parse_positive_duration;
 use synod_sim::narrate;
 use synod_sim::options::{OpId, Options, parse_list};
@@ -300,7 +300,7 @@ impl SimArgs {
         let all = if self.only.is_empty() { FaultSet::ALL } else { FaultSet::NONE };
         let faults = self.only.iter().fold(all, |set, fault| set.with(*fault));
         let faults = self.without.iter().fold(faults, |set, fault| set.without(*fault));
-        Options {
+        let options = Options {
             faults,
             fault_duration: self.storm,
             nodes: self.nodes.map(usize::from),
@@ -320,15 +320,11 @@ impl SimArgs {
             keep_ops: self.keep_ops.clone(),
             luck: self.luck,
             read_lease: self.read_lease,
-            rules: self.rules(),
             overlook: self.overlook.iter().flat_map(|name| checks_named(name)).collect(),
             ..Options::new(seed)
-        }
-    }
-
-    fn rules(&self) -> Rules {
-        let broken = self.broken.iter().map(String::as_str);
-        broken.into_iter().fold(Rules::KEPT, |rules, name| rules.without(name).unwrap_or(rules)) // all names were checked
+        };
+        // `parse_rule` has checked the names.
+        self.broken.iter().fold(options, |options, name| options.clone().breaking(name).unwrap_or(options))
     }
 }
 
@@ -384,7 +380,7 @@ fn checks_named(name: &str) -> Vec<String> {
 }
 
 fn parse_rule(name: &str) -> Result<String, UnknownRule> {
-    Rules::KEPT.without(name).map(|_| name.into())
+    Options::new(0).breaking(name).map(|_| name.into())
 }
 
 /// The command that replays a seed.
@@ -474,9 +470,11 @@ mod tests {
                 mute: FaultSet::NONE.with(Fault::Loss),
                 keep_faults: Some([3, 17].into()),
                 keep_ops: Some(["0.1.7", "1.0.0"].map(|id| id.parse().expect("an id")).into()),
-                rules: Rules::KEPT.without("majority").expect("a rule"),
-                ..Options::new(u64::MAX)
+                ..Options::new(u64::MAX).breaking("majority").expect("a rule")
             },
+            Options { overlook: ["highest-ballot-wins".into()].into(), ..Options::new(2) }
+                .breaking("adoption")
+                .expect("a rule"),
         ];
         for options in worlds {
             let command = options.command();

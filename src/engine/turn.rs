@@ -190,6 +190,11 @@ impl<F: Files> Turn<F> {
         &self.machine
     }
 
+    /// Changes a setting of the machine, before [`Turn::start`].
+    pub fn adjust(&mut self, adjustment: Adjustment) {
+        self.machine.adjust(adjustment);
+    }
+
     /// See [`Adjustment::UnitBytes`].
     pub fn set_unit_bytes(&mut self, bytes: usize) {
         self.machine.adjust(Adjustment::UnitBytes(bytes));

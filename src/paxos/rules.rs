@@ -5,16 +5,22 @@
 //! `docs/internals/invariants.md`. The code that keeps the rule asks the switch, so a lesson breaks the very lines that
 //! a node runs. To find them, search for the name of the field.
 //!
-//! [`Basics`] go further: without them, the algorithm is not Paxos yet. The playground's story adds them one at a time.
+//! [`Rules`] is released with all its fields, so every further rule is a field of [`Switches`].
 //!
-//! A node keeps all rules: `node::run` sets [`Rules::KEPT`], and no flag, message or record can change it or the basics.
+//! A node keeps all rules: no flag, message or record can break one.
 //!
 //! Not here: the worlds that show a broken rule (`synod_sim::lessons`), and rules that could only be broken by
 //! additional code.
 
+mod released;
+
+pub use released::Basics;
+
 use std::fmt;
 
 /// The rules. `true`: the rule is kept.
+///
+/// Frozen: programs may construct it, so it cannot get another field. Add a new rule to [`Switches`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
     /// A promise is sent after it is synced. Otherwise an acceptor that loses power forgets its promise and votes for
@@ -111,9 +117,12 @@ pub struct Rules {
     pub pre_vote: bool,
 }
 
-/// What Paxos adds to a vote by majority. `true`, the default: it is in use.
+/// The rules that are not in [`Rules`]. `true`, the default: the rule is kept.
+///
+/// The first three are what Paxos adds to a vote by majority. The playground's story adds them one at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Basics {
+#[non_exhaustive]
+pub struct Switches {
     /// A higher ballot replaces a vote. Otherwise an acceptor keeps its first vote, and a tie lasts for ever.
     pub ballots: bool,
     /// A proposer collects promises before it proposes. Otherwise an older ballot can still reach a quorum after a newer
@@ -123,9 +132,32 @@ pub struct Basics {
     pub adoption: bool,
 }
 
-impl Default for Basics {
-    fn default() -> Basics {
-        Basics { ballots: true, promises: true, adoption: true }
+/// All fields of [`Switches`] by name.
+const SWITCH_FIELDS: &[(&str, Field<Switches>)] = &[
+    ("ballots", |switches| &mut switches.ballots),
+    ("promises", |switches| &mut switches.promises),
+    ("adoption", |switches| &mut switches.adoption),
+];
+
+impl Default for Switches {
+    fn default() -> Switches {
+        Switches { ballots: true, promises: true, adoption: true }
+    }
+}
+
+impl Switches {
+    /// The names of these rules.
+    pub fn names() -> impl Iterator<Item = &'static str> {
+        SWITCH_FIELDS.iter().map(|(name, _)| *name)
+    }
+
+    /// Keeps every rule but those whose names `is_broken` accepts.
+    pub fn breaking(mut is_broken: impl FnMut(&str) -> bool) -> Switches {
+        let mut switches = Switches::default();
+        for (name, field) in SWITCH_FIELDS {
+            *field(&mut switches) = !is_broken(name);
+        }
+        switches
     }
 }
 
@@ -137,11 +169,11 @@ pub struct UnknownRule {
 }
 
 /// The field of a rule.
-type Switch = fn(&mut Rules) -> &mut bool;
+type Field<T> = fn(&mut T) -> &mut bool;
 
 /// All rules by name, in the order of lessons: promises, votes, learning, reads, clients, lost state, members,
 /// liveness.
-const SWITCHES: [(&str, Switch); 31] = [
+const RULE_FIELDS: &[(&str, Field<Rules>)] = &[
     ("sync-before-promise", |rules| &mut rules.sync_before_promise),
     ("sync-before-own-vote", |rules| &mut rules.sync_before_own_vote),
     ("sync-covers-its-unit", |rules| &mut rules.sync_covers_its_unit),
@@ -213,7 +245,7 @@ impl Rules {
 
     /// The names of all rules.
     pub fn names() -> impl Iterator<Item = &'static str> {
-        SWITCHES.iter().map(|(name, _)| *name)
+        RULE_FIELDS.iter().map(|(name, _)| *name)
     }
 
     /// Breaks the rule with this name.
@@ -221,7 +253,7 @@ impl Rules {
     /// # Errors
     /// There is no rule of this name.
     pub fn without(mut self, name: &str) -> Result<Rules, UnknownRule> {
-        let found = SWITCHES.iter().find(|(known, _)| *known == name);
+        let found = RULE_FIELDS.iter().find(|(known, _)| *known == name);
         let (_, switch) = found.ok_or_else(|| UnknownRule { name: name.into() })?;
         *switch(&mut self) = false;
         Ok(self)
@@ -229,7 +261,7 @@ impl Rules {
 
     /// The names of the rules that are broken.
     pub fn broken(mut self) -> Vec<&'static str> {
-        let broken = SWITCHES.iter().filter(|(_, switch)| !*switch(&mut self));
+        let broken = RULE_FIELDS.iter().filter(|(_, switch)| !*switch(&mut self));
         broken.map(|(name, _)| *name).collect()
     }
 }
@@ -242,7 +274,7 @@ impl Default for Rules {
 
 impl fmt::Display for UnknownRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names: Vec<&str> = Rules::names().collect();
+        let names: Vec<&str> = Rules::names().chain(Switches::names()).collect();
         write!(f, "there is no rule {:?}; rules are: {}", self.name, names.join(", "))
     }
 }
@@ -261,7 +293,25 @@ mod tests {
             assert_eq!(rules.broken(), [name]);
         }
         let all = Rules::names().try_fold(Rules::KEPT, Rules::without);
-        assert_eq!(all.expect("all are rules").broken().len(), SWITCHES.len());
+        assert_eq!(all.expect("all are rules").broken().len(), RULE_FIELDS.len());
         assert!(Rules::KEPT.without("golden").is_err());
+    }
+
+    #[test]
+    fn each_switch_has_its_own_field() {
+        assert_eq!(Switches::breaking(|_| false), Switches::default());
+        assert!(Switches::names().any(|name| name == "adoption"));
+        for name in Switches::names() {
+            let fields = format!("{:?}", Switches::breaking(|other| other == name)).replace('_', "-");
+            assert!(fields.contains(&format!(" {name}: false")), "{name}: {fields}");
+            assert_eq!(fields.matches("false").count(), 1, "{name}: {fields}");
+            assert!(Rules::KEPT.without(name).is_err(), "{name} is also a field of Rules");
+        }
+    }
+
+    #[test]
+    fn basics_convert_to_switches() {
+        let basics = Basics { promises: false, ..Basics::default() };
+        assert_eq!(Switches::from(basics), Switches::breaking(|name| name == "promises"));
     }
 }

@@ -10,7 +10,6 @@ use super::options::{OpId, Options};
 use super::prng::{Prng, Stream};
 use super::report::Violation;
 use synod_engine::machine::Quota;
-use synod_paxos::rules::Rules;
 
 /// Of the runs with leases, one in this number evicts.
 const RUNS_WITH_A_CACHE: u8 = 4;
@@ -21,7 +20,7 @@ const VALUE_BYTES_MAX: usize = 3_000;
 /// Whether the nodes of this run evict.
 pub fn is_drawn(options: &Options) -> bool {
     let drawn = Prng::new(options.seed).stream(Stream::Cache, 0, 2).u8(0..RUNS_WITH_A_CACHE) == 0;
-    drawn && options.has_leases() && options.faults.has(Fault::SmallQuota) && options.rules == Rules::KEPT
+    drawn && options.has_leases() && options.faults.has(Fault::SmallQuota) && options.keeps_all_rules()
 }
 
 /// Gives the nodes their flags, before they start. The liveness phase takes them away.

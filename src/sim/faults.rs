@@ -15,7 +15,7 @@ pub mod plan;
 
 use std::fmt;
 
-/// A kind of fault.
+/// A kind of fault. A new one goes at the end, here and in [`Fault::KINDS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
     /// A frame between nodes is lost.
@@ -121,7 +121,7 @@ pub struct FaultSet(u64);
 
 impl Fault {
     /// Every kind.
-    pub const ALL: [Fault; 46] = [
+    pub const KINDS: &[Fault] = &[
         Fault::Loss,
         Fault::Duplicate,
         Fault::Reorder,
@@ -227,7 +227,7 @@ impl Fault {
     /// # Errors
     /// There is none. The message lists the names.
     pub fn named(name: &str) -> Result<Fault, String> {
-        let known = Fault::ALL.into_iter().find(|fault| fault.name() == name);
+        let known = Fault::KINDS.iter().copied().find(|fault| fault.name() == name);
         known.ok_or_else(|| format!("no fault is called {name:?}; there are: {}", FaultSet::ALL))
     }
 
@@ -241,7 +241,7 @@ impl FaultSet {
     /// No kind.
     pub const NONE: FaultSet = FaultSet(0);
     /// Every kind.
-    pub const ALL: FaultSet = FaultSet((1 << Fault::ALL.len()) - 1);
+    pub const ALL: FaultSet = FaultSet((1 << Fault::KINDS.len()) - 1);
 
     /// This set and `fault`.
     #[must_use]
@@ -262,7 +262,7 @@ impl FaultSet {
 
     /// All kinds in the set.
     pub fn iter(self) -> impl Iterator<Item = Fault> {
-        Fault::ALL.into_iter().filter(move |fault| self.has(*fault))
+        Fault::KINDS.iter().copied().filter(move |fault| self.has(*fault))
     }
 
     /// A random subset. Each seed tries another mix, because faults can mask each other ("swarm testing", Groce et al.,
@@ -287,8 +287,8 @@ mod tests {
 
     #[test]
     fn every_fault_has_a_name_and_a_bit_of_its_own() {
-        assert_eq!(FaultSet::ALL.iter().count(), Fault::ALL.len());
-        for (place, fault) in Fault::ALL.into_iter().enumerate() {
+        assert_eq!(FaultSet::ALL.iter().count(), Fault::KINDS.len());
+        for (place, fault) in Fault::KINDS.iter().copied().enumerate() {
             assert_eq!(fault as usize, place, "{}", fault.name());
             assert_eq!(Fault::named(fault.name()), Ok(fault));
             assert!(!FaultSet::ALL.without(fault).has(fault) && FaultSet::NONE.with(fault).has(fault));

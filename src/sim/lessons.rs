@@ -1,12 +1,12 @@
 //! Lessons: one rule broken at a time, and the proof that the simulator notices.
 //!
-//! Each lesson breaks one of [`Rules`] and runs seeds of its own small world until the checker reports a violation. With
+//! Each lesson breaks one rule and runs seeds of its own small world until the checker reports a violation. With
 //! the rule kept, the same seed runs without one.
 //!
 //! `catalog`: the lessons. `runs`: their smallest failing runs. `docs/internals/extending.md` explains how to add one.
 //!
-//! Not here: the code that keeps or breaks a rule (search for the name of its field in [`Rules`]), and the scripts that
-//! `synod lesson` shows (`playground::lesson`).
+//! Not here: the code that keeps or breaks a rule (search for the name of its field in [`synod_paxos::rules`]), and the
+//! scripts that `synod lesson` shows (`playground::lesson`).
 
 mod catalog;
 mod runs;
@@ -19,7 +19,6 @@ use super::options::Options;
 use super::report::Violation;
 use super::{Transcript, attempt};
 use std::time::Duration;
-use synod_paxos::rules::Rules;
 
 /// A rule, the consequences of breaking it, and the world that shows them.
 #[derive(Clone, Copy, Debug)]
@@ -65,8 +64,7 @@ impl Lesson {
     /// # Panics
     /// If there is no rule of the lesson's name.
     pub fn options(&self, seed: u64) -> Options {
-        let rules = Rules::KEPT.without(self.name).expect("a lesson has the name of a rule");
-        Options { rules, ..self.kept(seed) }
+        self.kept(seed).breaking(self.name).expect("a lesson has the name of a rule")
     }
 
     /// The same world with all rules kept.
@@ -123,22 +121,23 @@ pub fn list() -> String {
 mod tests {
     use super::*;
     use crate::report::narrate;
+    use synod_paxos::rules::{Rules, Switches};
 
     #[test]
     fn every_rule_has_one_lesson_unless_a_script_shows_it() {
         let mut names: Vec<&str> = LESSONS.iter().map(|lesson| lesson.name).collect();
-        names.extend(["lease-from-sending", "effects-need-their-base"]);
-        let mut rules: Vec<&str> = Rules::names().collect();
+        names.extend(["lease-from-sending", "effects-need-their-base", "ballots", "promises", "adoption"]);
+        let mut rules: Vec<&str> = Rules::names().chain(Switches::names()).collect();
         names.sort_unstable();
         rules.sort_unstable();
         assert_eq!(names, rules);
-        for lesson in &LESSONS {
+        for lesson in LESSONS {
             let judged = lesson.overlook.iter().chain([&lesson.shows]);
             for rule in judged {
                 assert!(narrate::rules().any(|(name, _)| name == rule), "{}: {rule}", lesson.name);
             }
-            assert_eq!(lesson.options(1).rules.broken(), [lesson.name]);
-            assert_eq!(lesson.kept(1).rules, Rules::KEPT);
+            assert_eq!(lesson.options(1).broken(), [lesson.name]);
+            assert!(lesson.kept(1).keeps_all_rules());
         }
     }
 }

@@ -45,6 +45,7 @@
 //! | [`founding`] | runs with several `synod init` commands, in which any disks are lost |
 //! | [`scenario`] | a cluster whose faults a test chooses |
 //! | [`shrink`], [`lessons`] | small failing runs, and rules that are broken on purpose |
+//! | [`released`] | the lists of faults, lessons and rules, as earlier releases exported them |
 //!
 //! `docs/internals/testing.md` explains how to replay a seed, and `docs/internals/extending.md` how to add a fault or a check.
 //!
@@ -68,6 +69,7 @@ pub mod options;
 pub mod prng;
 pub mod queue;
 pub mod redis;
+pub mod released;
 pub mod report;
 pub mod salvage;
 pub mod scenario;

@@ -35,7 +35,7 @@ use heap::Heap;
 use sockets::address_of;
 use std::time::Duration;
 use syncs::DiskSpeed;
-use synod_engine::machine::{CachePrefix, Machine, Quota, Settings};
+use synod_engine::machine::{Adjustment, CachePrefix, Machine, Quota, Settings};
 use synod_engine::recover::{self, Progress};
 use synod_engine::storage::identity::IDENTITY_NAME;
 use synod_engine::storage::scrub::Pace;
@@ -44,6 +44,7 @@ use synod_engine::storage::{DamageKind, Options};
 use synod_engine::thresholds::Thresholds;
 use synod_engine::turn::{Flow, Turn};
 use synod_gateway::config::QueuePrefix;
+use synod_paxos::rules::Switches;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Start};
 
@@ -83,6 +84,8 @@ pub(super) struct SimNode {
     pub entry_bytes: usize,
     /// As a leader, it sends a heartbeat soon after a chosen entry.
     pub has_early_heartbeats: bool,
+    /// The rules that it keeps, beside those in its settings.
+    pub switches: Switches,
     /// The real memory of its next processes; `None`: they do not measure it.
     pub(super) memory_bytes: Option<u64>,
     /// The scale of its data: copying one byte takes it as long as copying this many bytes takes a real node.
@@ -170,6 +173,7 @@ impl SimNode {
             never_blocks: false,
             entry_bytes: usize::MAX,
             has_early_heartbeats: true,
+            switches: Switches::default(),
             memory_bytes: None,
             byte_scale: 1,
             may_pause: false,
@@ -360,6 +364,7 @@ impl SimNode {
         if self.build() == BUILDS[0] {
             process.turn.set_cache(self.evict.clone());
         }
+        process.turn.adjust(Adjustment::Switches(self.switches));
         process.turn.set_entry_bytes(self.entry_bytes);
         process.turn.limit_reply_room(shared.checks.borrow().reply_room.bytes);
         process.turn.set_byte_scale(self.byte_scale);

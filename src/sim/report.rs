@@ -6,7 +6,7 @@ pub mod narrate;
 pub mod text;
 pub(super) mod transcript;
 
-use super::faults::Fault;
+use super::faults::{Fault, FaultSet};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::AddAssign;
@@ -121,7 +121,7 @@ impl AddAssign<&Counts> for Counts {
 impl fmt::Display for Counts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "faults that happened:")?;
-        for fault in Fault::ALL {
+        for fault in FaultSet::ALL.iter() {
             writeln!(f, "  {:<24}{:>12}", fault.name(), self.of(fault))?;
         }
         writeln!(f, "beside them:")?;

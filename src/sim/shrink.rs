@@ -222,7 +222,7 @@ impl Search<'_, '_> {
     fn fewer_kinds(&mut self) {
         let plan = Plan::draw(&self.best, Prng::new(self.best.seed));
         let planned: Vec<Fault> =
-            Fault::ALL.into_iter().filter(|kind| plan.kinds.has(*kind) && !self.best.mute.has(*kind)).collect();
+            FaultSet::ALL.iter().filter(|kind| plan.kinds.has(*kind) && !self.best.mute.has(*kind)).collect();
         for kind in planned {
             let of_kind = |number: &u32| plan.faults[*number as usize].action == Action::Inject(kind);
             let is_struck = self.summary.faults.iter().any(of_kind);

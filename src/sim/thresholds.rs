@@ -18,7 +18,6 @@ use synod_engine::machine::Settings;
 use synod_engine::storage::snapshot::{self, BLOCK_BYTES, SnapshotReader, snapshot_name};
 use synod_engine::storage::{Options, Storage};
 use synod_engine::thresholds::Thresholds;
-use synod_paxos::rules::Rules;
 
 /// The smallest segment that holds every entry of a run.
 const FIRST_SEGMENT_BYTES: u32 = 16 << 10;
@@ -30,7 +29,7 @@ pub fn has_lowered_thresholds(options: &RunOptions) -> bool {
 
 fn stream_if_lowered(options: &RunOptions) -> Option<Rng> {
     let mut rng = Prng::new(options.seed).stream(Stream::Settings, 40, 0);
-    (options.faults == FaultSet::ALL && options.rules == Rules::KEPT && !rng.bool()).then_some(rng)
+    (options.faults == FaultSet::ALL && options.keeps_all_rules() && !rng.bool()).then_some(rng)
 }
 
 /// Lowers the thresholds, if the seed draws that. No node has started yet.

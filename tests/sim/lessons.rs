@@ -7,7 +7,7 @@ use synod_sim::lessons::LESSONS;
 
 #[test]
 fn every_lesson_fails_at_its_last_step_and_only_with_its_rule_broken() {
-    for lesson in &LESSONS {
+    for lesson in LESSONS {
         let name = lesson.name;
         let played = Played::new(lesson).unwrap_or_else(|error| panic!("{name}: {error}"));
         let is_sentence = |verdict: &str| verdict.ends_with('.') && !verdict.contains("must never happen");
@@ -25,7 +25,7 @@ fn every_lesson_fails_at_its_last_step_and_only_with_its_rule_broken() {
 
 #[test]
 fn every_lesson_has_at_most_40_moves_and_explains_each_step() {
-    for lesson in &LESSONS {
+    for lesson in LESSONS {
         let (name, lines) = (lesson.name, Vec::from_iter(script_of(lesson).lines()));
         let steps = lines.iter().filter(|line| line.starts_with('>'));
         assert!(steps.flat_map(|line| line.split(';')).count() <= 40, "{name}");

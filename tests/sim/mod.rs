@@ -252,8 +252,19 @@ fn lost_entries_show_that_effects_need_their_base() {
     assert_eq!(violation.rule, "same-log-same-state", "seed {seed}: {violation}");
 }
 
+#[test]
+fn a_broken_switch_reaches_the_nodes() {
+    let lesson = Lesson::named("highest-ballot-wins").expect("a lesson");
+    let is_noticed = |seed| {
+        let options = lesson.kept(seed).breaking("adoption").expect("a rule's name");
+        eprintln!("{}", options.command());
+        sim::attempt(&options, &Transcript::default()).is_err() && lesson.holds(seed)
+    };
+    assert!((1..=20).any(is_noticed));
+}
+
 fn missing(total: &Counts) -> Vec<&'static str> {
-    let faults = Fault::ALL.into_iter().filter(|fault| total.of(*fault) == 0);
+    let faults = FaultSet::ALL.iter().filter(|fault| total.of(*fault) == 0);
     let events = EVENTS.iter().copied().chain(sim::service_events());
     let events = events.filter(|event| total.marked(event) == 0);
     faults.map(Fault::name).chain(events).collect()
@@ -319,7 +330,7 @@ fn without_faults_every_operation_is_done() {
         assert!(report.counts.marked("HTTP tickets used") > 0, "seed {seed}");
         assert!(report.counts.marked("HTTP answers repeated") > 0, "seed {seed}");
         assert_eq!(report.counts.marked("Redis rounds undecided"), 0, "seed {seed}");
-        assert!(Fault::ALL.into_iter().all(|fault| report.counts.of(fault) == 0), "seed {seed}");
+        assert!(FaultSet::ALL.iter().all(|fault| report.counts.of(fault) == 0), "seed {seed}");
     }
 }
 
@@ -387,7 +398,7 @@ fn a_failing_run_is_reduced_to_a_small_one_in_the_same_way_each_time() {
 #[test]
 #[ignore = "part of `make lessons`"]
 fn in_every_lesson_the_checker_notices_the_broken_rule() {
-    for lesson in &LESSONS {
+    for lesson in LESSONS {
         let Lesson { name, seeds, .. } = lesson;
         let found = lesson.find();
         let (seed, violation) = found.unwrap_or_else(|| panic!("{name}: no check notices within {seeds} seeds"));

@@ -3,7 +3,7 @@
 use super::eviction::CachePrefix;
 use crate::program::Executor;
 use synod_paxos::replica::Thresholds;
-use synod_paxos::rules::Basics;
+use synod_paxos::rules::Switches;
 
 /// A change to one setting.
 #[derive(Debug)]
@@ -26,8 +26,8 @@ pub enum Adjustment {
     /// at once, and a new leader serves without a barrier. Agreement does not depend on either entry, but the
     /// guarantees of log time do. For the playground.
     NoHousekeeping,
-    /// See [`synod_paxos::Replica::set_basics`].
-    Basics(Basics),
+    /// See [`synod_paxos::Replica::set_switches`].
+    Switches(Switches),
     /// See [`synod_paxos::Replica::omit_early_heartbeats`].
     NoEarlyHeartbeats,
     /// See [`synod_paxos::Replica::set_thresholds`].

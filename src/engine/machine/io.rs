@@ -286,6 +286,9 @@ pub enum Note {
 }
 
 /// The settings of one machine. For the default timers see `protocol.md`.
+///
+/// Frozen: programs may construct it, so it cannot get another field. Add a new setting to
+/// [`Adjustment`](super::Adjustment).
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// This node.

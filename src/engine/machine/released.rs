@@ -198,6 +198,6 @@ impl Machine {
     }
 
     pub fn set_basics(&mut self, basics: Basics) {
-        self.adjust(Adjustment::Basics(basics));
+        self.adjust(Adjustment::Switches(basics.into()));
     }
 }

@@ -18,7 +18,7 @@ use crate::stage::roles::{FIRST_SLOT, Progress, Roles};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use synod_paxos::Ballot;
-use synod_paxos::rules::Basics;
+use synod_paxos::rules::Switches;
 
 /// The customers, and the nodes that they ask.
 const CUSTOMERS: [(&str, u16); 2] = [("Ann", 1), ("Bob", 3)];
@@ -39,7 +39,7 @@ pub(super) enum View {
 /// The rules that a chapter has, and how it is shown.
 struct Terms {
     majority: bool,
-    basics: Basics,
+    switches: Switches,
     view: View,
 }
 
@@ -127,14 +127,14 @@ fn name(value: &str) -> Option<&str> {
 
 impl Terms {
     fn of(stage: &Stage, view: View) -> Terms {
-        let (majority, basics) = stage.basics();
-        Terms { majority, basics, view }
+        let (majority, switches) = stage.switches();
+        Terms { majority, switches, view }
     }
 
     /// Such as `Ann at 1.1`.
     fn proposal(&self, value: &str, ballot: impl std::fmt::Display) -> String {
         let name = name(value).unwrap_or_default();
-        if self.basics.ballots { format!("{name} at {ballot}") } else { name.into() }
+        if self.switches.ballots { format!("{name} at {ballot}") } else { name.into() }
     }
 
     /// The lines of each role.
@@ -142,7 +142,7 @@ impl Terms {
         let proposer = match &node.attempt {
             None if node.has_campaigned && node.is_up => vec!["gave up".into()],
             None => Vec::new(),
-            Some((_, Progress::Promises(_))) if !self.basics.promises => Vec::new(),
+            Some((_, Progress::Promises(_))) if !self.switches.promises => Vec::new(),
             Some((ballot, Progress::Promises(count))) => vec![format!("ballot {ballot}"), counted(*count, "promise")],
             Some((ballot, Progress::Votes(value, count))) => {
                 vec![self.proposal(value, ballot), counted(*count, "vote")]
@@ -153,7 +153,7 @@ impl Terms {
             Some((ballot, value)) => format!("voted {}", self.proposal(value, ballot)),
             None => "no vote".into(),
         };
-        let has_promise = self.basics.promises && node.promised != Ballot::ZERO;
+        let has_promise = self.switches.promises && node.promised != Ballot::ZERO;
         let acceptor = [Some(vote), has_promise.then(|| format!("promised {}", node.promised))];
         json!({
             "id": node.id.0, "is_up": node.is_up, "proposer": proposer,
@@ -196,7 +196,7 @@ impl Terms {
             let (voted_at, value) = reported(node, ballot)?;
             Some(format!(". Node {} reported {}", node.id.0, self.proposal(value, voted_at)))
         };
-        nodes.filter(|_| self.basics.adoption).filter_map(report).collect()
+        nodes.filter(|_| self.switches.adoption).filter_map(report).collect()
     }
 
     /// A row for each ballot that a majority has promised, from the lowest. The highest report comes first.
@@ -231,7 +231,7 @@ impl Terms {
             "ACCEPT" if is_named => ("accept", format!("ACCEPT {}", self.proposal(value?, ballot))),
             "ACCEPTED" if is_named => ("vote", format!("ACCEPTED {ballot}")),
             "PREPARE" => ("election", format!("promise {ballot}?")),
-            "PROMISE" if !self.basics.adoption => ("election", "promised".into()),
+            "PROMISE" if !self.switches.adoption => ("election", "promised".into()),
             "PROMISE" => match message.value.as_deref()?.split_once(" at ") {
                 Some((value, voted_at)) => ("report", format!("promised; I voted {}", self.proposal(value, voted_at))),
                 None => ("election", "promised; no vote".into()),

@@ -7,7 +7,7 @@
 //!                              version: the highest version of the protocol that its nodes know, 1 if not given
 //! cluster 3 plain [led by n1]  without housekeeping, so that the first write is in slot 1: version 2 is in force from
 //!                              the start, and a new leader sends no barrier, and no heartbeat before its timer fires
-//! cluster 3 [ballots=off] [promises=off] [adoption=off]    leaves out these `Basics` of Paxos
+//! cluster 3 [ballots=off] [promises=off] [adoption=off]    the same for the fields of `Switches`
 //! cluster 3 [quota=100000] [default_quota=100000] [count_downtime=off] [window_slots=2] [reports=on]
 //!                              settings of the nodes; reports: they send PROGRESS, which has their quotas
 //! cluster 3 confirmation=off   READ_POSITION confirms no leader, as in older builds
@@ -81,7 +81,7 @@ use std::time::Duration;
 use synod_engine::kv::{Op, Range};
 use synod_engine::machine::{Input, Memory};
 use synod_paxos::NodeId;
-use synod_paxos::rules::Basics;
+use synod_paxos::rules::Switches;
 use synod_proto::wire::{Record, RequestOp};
 
 impl Stage {
@@ -245,9 +245,10 @@ impl Stage {
     /// Founds a cluster without output. With `led by`, it also elects the leader, and in version 1 opens a session.
     fn cluster(&mut self, ids: Vec<NodeId>, words: &[&str]) -> StageResult {
         let (mut options, mut words): (Vec<&str>, Vec<&str>) = words.iter().partition(|word| word.contains('='));
-        let mut keeps = |off: &str| options.extract_if(.., |option| *option == off).count() == 0;
-        self.basics =
-            Basics { ballots: keeps("ballots=off"), promises: keeps("promises=off"), adoption: keeps("adoption=off") };
+        self.switches = Switches::breaking(|name| {
+            let off = format!("{name}=off");
+            options.extract_if(.., |option| option.replace('_', "-") == off).count() > 0
+        });
         self.is_plain = words.extract_if(.., |word| *word == "plain").count() > 0;
         if self.is_plain {
             options.insert(0, "version=2");

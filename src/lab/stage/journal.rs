@@ -226,7 +226,7 @@ impl Stage {
             earlier: &journal.messages[..first_answer],
             answers: &journal.messages[first_answer..],
             awaits_sync: node.holds_sync && !node.pending.is_empty(),
-            basics: self.basics,
+            switches: self.switches,
             rules: node.settings.rules,
         };
         journal.messages[index].why = reaction.explain(message.kind, paxos_message(&message.input));

@@ -2,7 +2,7 @@
 
 use super::entries::value_of;
 use super::{Node, Stage};
-use synod_paxos::rules::Basics;
+use synod_paxos::rules::Switches;
 use synod_paxos::{Ballot, NodeId, Replica, Role, Slot};
 use synod_proto::wire::Record;
 
@@ -50,8 +50,8 @@ impl Stage {
     }
 
     /// Whether the nodes require a majority for a quorum, and which of the other basic rules of Paxos they use.
-    pub(crate) fn basics(&self) -> (bool, Basics) {
-        (self.nodes.values().all(|node| node.settings.rules.majority), self.basics)
+    pub(crate) fn switches(&self) -> (bool, Switches) {
+        (self.nodes.values().all(|node| node.settings.rules.majority), self.switches)
     }
 }
 

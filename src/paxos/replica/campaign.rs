@@ -189,7 +189,7 @@ impl Replica {
         }
         phase1.is_durable = true;
         self.election.on_ballot_synced(now);
-        if !self.basics.promises {
+        if !self.switches.promises {
             return self.become_leader(now, out);
         }
         self.send_prepare(now, out);

@@ -56,7 +56,7 @@ use super::read_lease::Grants;
 use super::recovery::Recovery;
 use super::rounds::{Freshness, Pauser};
 use super::{Ballot, Entry, Incarnation, Membership, Message, NodeId, Slot, Voter};
-use crate::rules::Basics;
+use crate::rules::{Basics, Switches};
 use crate::time::{SuspendDetector, Time};
 use catch_up::CatchUp;
 use claims::{DiskClaim, DiskClaims};
@@ -129,7 +129,7 @@ enum AcceptorState {
 #[derive(Clone, Debug)]
 pub struct Replica {
     config: Config,
-    basics: Basics,
+    switches: Switches,
     thresholds: Thresholds,
     /// Whether a chosen entry that no proposal follows brings the next heartbeat forward.
     has_early_heartbeats: bool,
@@ -179,7 +179,7 @@ impl Replica {
         let mut incarnations = Incarnations::new(config.node, config.incarnation);
         incarnations.set_voters(config.membership.voters());
         Replica {
-            basics: Basics::default(),
+            switches: Switches::default(),
             thresholds: Thresholds::REAL,
             has_early_heartbeats: true,
             acceptor: AcceptorState::Up(Acceptor::default()),
@@ -218,9 +218,19 @@ impl Replica {
         self.election.wait_for_leader(now);
     }
 
-    /// Leaves out parts of Paxos, which makes it unsafe. For the playground.
+    /// Breaks the rules that are switched off. For lessons and tests.
+    pub fn set_switches(&mut self, switches: Switches) {
+        self.switches = switches;
+    }
+
+    /// The rules that this node keeps, beside those of its [`Config`].
+    pub fn switches(&self) -> Switches {
+        self.switches
+    }
+
+    /// The released form of [`Replica::set_switches`].
     pub fn set_basics(&mut self, basics: Basics) {
-        self.basics = basics;
+        self.switches = basics.into();
     }
 
     /// Lets followers learn of a chosen entry only from the next proposal or regular heartbeat. For the playground.

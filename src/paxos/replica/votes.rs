@@ -174,7 +174,7 @@ impl Replica {
     /// Whether the acceptor refuses `entry` because it has voted for another one. This happens only in the playground
     /// with ballots turned off, where an acceptor cannot know which of two entries is newer.
     fn keeps_first_vote(&self, slot: Slot, entry: &Entry) -> bool {
-        !self.basics.ballots
+        !self.switches.ballots
             && self.acceptor().and_then(|acceptor| acceptor.vote(slot)).is_some_and(|vote| vote.entry != *entry)
     }
 

@@ -16,7 +16,7 @@ use synod_engine::storage::scrub::Pace;
 use synod_engine::storage::sim::SimDisk;
 use synod_paxos::NodeId;
 use synod_paxos::replica::BACKLOG_BYTES;
-use synod_paxos::rules::Rules;
+use synod_paxos::rules::Switches;
 use synod_paxos::time::Time;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 
@@ -103,8 +103,9 @@ pub(crate) fn nodes(options: &Options, kinds: FaultSet, prng: Prng) -> (Vec<SimN
             let mut node = SimNode::new(settings, (segment_bytes, snapshot_bytes, pace), clocks, disk);
             (node.never_blocks, node.usual_speed, node.speed) = (never_blocks, usual_speed, usual_speed);
             node.set_list(if usize::from(id.0) <= founders { founders } else { size });
+            node.switches = Switches::breaking(|name| options.broken().contains(&name));
             // Many broken rules do damage only while the followers have not learned of a chosen entry.
-            node.has_early_heartbeats = options.rules == Rules::KEPT;
+            node.has_early_heartbeats = options.keeps_all_rules();
             if is_older {
                 node.downgrade(prng.stream(Stream::Settings, 3, 1).u16(1..PROTOCOL_VERSION_MAX));
             }

@@ -20,7 +20,6 @@ use fastrand::Rng;
 use std::time::Duration;
 use synod_engine::machine::{Input, Quota};
 use synod_engine::storage::sim::{Fault as DiskFault, Op as DiskOp};
-use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
 
 /// Longest stall of a connection, microseconds: below the three seconds after which pings close it.
@@ -147,7 +146,7 @@ impl Nemesis {
             }
             Fault::RestartAround => restart_around_leader(cluster, rng),
             // Lessons need the second form.
-            Fault::LostVote if cluster.options.rules == Rules::KEPT && rng.bool() => {
+            Fault::LostVote if cluster.options.keeps_all_rules() && rng.bool() => {
                 disk_loss::leave_stale_witness(cluster, other, rng);
             }
             Fault::LostVote => disk_loss::isolate_leader_with_one(cluster, other, rng),

@@ -25,7 +25,7 @@ const PLAIN: Lesson = Lesson {
 };
 
 /// Every lesson. A few rules have none, because golden scripts show them.
-pub const LESSONS: [Lesson; 29] = [
+pub const LESSONS: &[Lesson] = &[
     Lesson {
         name: "majority",
         topic: "Quorums",

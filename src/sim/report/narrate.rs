@@ -221,10 +221,11 @@ pub(crate) fn note(note: &Note) -> (String, bool) {
 /// The invariants that the checker knows (`docs/internals/invariants.md`), and the reason for each. The last two are no
 /// invariants of the store.
 pub fn rules() -> impl Iterator<Item = &'static (&'static str, &'static str)> + Clone {
-    NEWER_RULES.iter().chain(&RULES)
+    RULES.iter()
 }
 
-const NEWER_RULES: &[(&str, &str)] = &[
+/// A new rule goes at the top.
+pub(crate) const RULES: &[(&str, &str)] = &[
     ("sync-before-name", "after a power failure, a start would take the unfinished file for a damaged one"),
     ("votes-survive-restart", "a vote or its copy may be the only trace of a chosen entry that the next leader finds"),
     ("change-needs-only-majority", "members are changed to replace dead machines, so a change must not wait for them"),
@@ -232,10 +233,6 @@ const NEWER_RULES: &[(&str, &str)] = &[
     ("evicts-only-the-cache", "queues, sessions and locks rely on their keys, however full the cache is"),
     ("every-quorum-has-chosen", "after a restart, a quorum that lacks a chosen entry can choose another one"),
     ("recovered-disk-has-chosen", "a recovered node votes as if it had never lost its disk"),
-];
-
-/// The rules of release 0.7.0. The length is part of a released type, so a new rule goes into `NEWER_RULES`.
-pub const RULES: [(&str, &str); 89] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",

@@ -164,7 +164,7 @@ fn the_file_in_docs_tells_the_story_and_all_lessons_on_a_phone_without_a_network
     playground.assert_shows("#story-more", "make playground");
 
     playground.press("#story-turn", "lesson 1");
-    for (number, lesson) in (1..).zip(&LESSONS) {
+    for (number, lesson) in (1..).zip(LESSONS) {
         playground.assert_shows("#intro", lesson.rule);
         let script = Script::parse(script_of(lesson).as_bytes()).expect("a script");
         for command in &script.commands()[1..] {
