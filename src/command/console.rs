@@ -8,7 +8,7 @@
 //! * [`Notes`]: diagnostics that do not block their author.
 //! * [`Progress`]: a line that shows how far a long command is.
 //!
-//! Not here: the log of a node (`node::logging`).
+//! Not here: the log of a node (`synod_node::logging`).
 
 mod notes;
 mod progress;

@@ -3,7 +3,7 @@
 //! `shares-fit-memory`: Each cache and queue is bounded by a fraction of the node's memory. All of them together leave a
 //! quarter of it to the data and to the request that is running.
 //!
-//! Not here: the quota, which follows from the remaining memory (`node::memory`), and what one request may take
+//! Not here: the quota, which follows from the remaining memory (`synod_node::memory`), and what one request may take
 //! (`machine::admission`).
 
 const MIB: u64 = 1 << 20;

@@ -9,7 +9,7 @@
 //! TLS 1.3, and 1.2 only for programs of others ([`Session::accept_old`]). There are no session tickets: a certificate
 //! that is no longer accepted cannot return with one.
 //!
-//! Not here: which connections need a certificate (`node::connections`, `client`).
+//! Not here: which connections need a certificate (`synod_engine::connections`, `client`).
 
 mod credentials;
 mod failure;

@@ -3,7 +3,7 @@
 //! A shell ends its loop on Ctrl-C only if the command died by the signal. A command that handles the signal to clean
 //! up therefore ends with [`die`].
 //!
-//! Not here: the signals of a node (`node::signals`).
+//! Not here: the signals of a node (`synod_node::signals`).
 
 use signal_hook::consts::{SIGCHLD, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;

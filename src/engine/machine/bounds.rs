@@ -3,7 +3,7 @@
 //! None of them grows beyond its bound, whatever clients and peers do (`queues-are-bounded`). The simulator checks this
 //! after every turn. The sizes are running totals, and each queue asserts that they return to zero (`totals-match-contents`).
 //!
-//! Not here: sizes on the disk and in sockets (`node::limits`).
+//! Not here: sizes on the disk and in sockets (`limits`, `synod_node::limits`).
 
 use super::clients::{Clients, Reads};
 use super::consensus::Consensus;

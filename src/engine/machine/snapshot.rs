@@ -7,7 +7,7 @@
 //! * `checkpoint-carries-all`: A checkpoint contains everything that the machine would recover from the records before
 //!   it, except entries after the older snapshot.
 //!
-//! Not here: files (`node::snapshots`), the content of a snapshot (`kv::snapshot`).
+//! Not here: files (`snapshots`), the content of a snapshot (`kv::snapshot`).
 
 use super::consensus::Consensus;
 use super::io::{Directive, Note};

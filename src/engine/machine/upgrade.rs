@@ -10,7 +10,7 @@
 //! refuse its connections from then on. The entry of a leader that died may be chosen later: until its slot is chosen,
 //! the status of each node that has accepted it shows it as proposed.
 //!
-//! Not here: the formats of files that follow from the version (`node::turn`, `storage`).
+//! Not here: the formats of files that follow from the version (`turn`, `storage`).
 
 use super::admission::availability::not_yet;
 use super::clients::Writes;

@@ -9,7 +9,7 @@
 //! * `snapshot-memory-is-bounded`: One block is in memory at a time, and no length is used before it is checked.
 //!
 //! [`SnapshotWriter`] writes a snapshot, [`SnapshotReader`] reads one, and [`Loading`] builds a state from it. Not
-//! here: when to take a snapshot (`node::snapshots`), and the meaning of the items (`kv::snapshot`).
+//! here: when to take a snapshot (`snapshots`), and the meaning of the items (`kv::snapshot`).
 
 mod layout;
 mod load;

@@ -9,8 +9,8 @@
 //! * `permit-by-present-file`: A connection keeps the identity of its user, not the rights. The users file in force
 //!   judges each request, and each change that a watch delivers.
 //!
-//! Not here: which right each operation needs (`node::rights`), reading the file and taking it again
-//! (`node::users_file`).
+//! Not here: which right each operation needs (`rights`), reading the file and taking it again
+//! (`synod_node::users_file`).
 
 pub mod edit;
 pub mod password;

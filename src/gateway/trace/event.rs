@@ -3,7 +3,7 @@
 //! The names of the fields are stable, and documented in `docs/reference/debug-port.md`. A field without a meaning for
 //! an event is left out.
 //!
-//! Not here: events in the node's memory, which are smaller (`node::event_log`).
+//! Not here: events in the node's memory, which are smaller (`monitor::event_log`).
 
 use super::json::{self, Form, Name, ReportError};
 use serde::{Deserialize, Serialize};

@@ -14,7 +14,7 @@
 //! * [`joined`]: the trace. `join`: makes it. `messages`: finds both ends of each message. `clock`: aligns the clocks.
 //! * [`words`]: what each message means, and why it was safe. `json`: the rules for reading a report.
 //!
-//! Not here: the ring buffer of events (`node::event_log`), collecting the reports of peers, anything that draws,
+//! Not here: the ring buffer of events (`monitor::event_log`), collecting the reports of peers, anything that draws,
 //! and the sentences of `synod explain`, which no node needs (`synod::trace::explain`).
 
 mod clock;

@@ -4,7 +4,7 @@
 //! times are microseconds since the start of the node. [`Trace::join`](super::Trace::join) brings several reports on
 //! one clock.
 //!
-//! Not here: how the node collects it (`node::event_log`, `node::debug`).
+//! Not here: how the node collects it (`monitor::event_log`, `protocols::debug`).
 
 use super::event::Event;
 use super::json::{self, Form, Name, ReportError};

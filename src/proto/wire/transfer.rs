@@ -5,7 +5,7 @@
 //! file; the sender keeps no state about the transfer. Snapshots of the same slot are the same file on all nodes, so a
 //! transfer can continue at another peer.
 //!
-//! Not here: when to request what (`node::snapshots::transfer`), the contents of the file
+//! Not here: when to request what (`synod_engine::snapshots::transfer`), the contents of the file
 //! (`synod_engine::storage::snapshot`).
 
 use super::bytes::{COUNT_MAX, DecodeError, Field, Reader, Writer};

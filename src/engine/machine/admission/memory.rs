@@ -5,7 +5,7 @@
 //! * `quota-fits-memory`: The quota that a node applies and reports leaves space for its measured overhead and a
 //!   reserve.
 //!
-//! Not here: the measurement (`node::memory_meter`), and which quota counts (`capacity`).
+//! Not here: the measurement (`synod_node::memory_meter`), and which quota counts (`capacity`).
 
 use crate::kv::{UnitMemory, native_footprint};
 use crate::machine::refusals::refuse_for;

@@ -9,7 +9,7 @@
 //! Applying never consults the quota, so replicas with different quotas cannot differ, and a node above its quota starts.
 //!
 //! Not here: what counts as usage (`kv::cost::usage`), cached replies (`reply_room`), how real memory lowers a quota
-//! (`memory`), which quota counts (`capacity`), and the default (`node::memory`).
+//! (`memory`), which quota counts (`capacity`), and the default (`synod_node::memory`).
 
 use crate::kv::{Op, State, lock};
 use crate::program::Allowance;

@@ -7,7 +7,7 @@
 //!
 //! * `requests`: requests of clients. `slots`: slots of the log.
 //!
-//! Not here: protocol events, which have a ring of their own (`node::event_log`), and counters (`node::metrics`).
+//! Not here: protocol events, which have a ring of their own (`monitor::event_log`), and counters (`monitor::metrics`).
 
 mod requests;
 mod slots;
