@@ -1,15 +1,14 @@
 //! Counts the imported keys that lie in a cache, where the leader may evict them even before the import ends.
 
+use super::requests::Requests;
 use crate::cli::Global;
 use bytes::Bytes;
 use std::io;
 use std::thread::{self, JoinHandle};
-use synod_client::blocking::Client;
 use synod_client::status::StatusView;
 use synod_command::console::{counted, print_error};
 use synod_command::render::quote;
 use synod_engine::machine::CachePrefix;
-use synod_proto::wire::{RequestOp, Served};
 
 pub(super) struct Cache {
     /// Asks a node for its `--evict`, on a thread, so that no write waits for that. `None`: it has ended.
@@ -22,8 +21,8 @@ pub(super) struct Cache {
 
 impl Cache {
     pub(super) fn new(global: &Global) -> io::Result<Cache> {
-        let client = global.client()?;
-        let question = thread::Builder::new().name("cache".into()).spawn(|| ask(client))?;
+        let mut requests = Requests::new(global)?;
+        let question = thread::Builder::new().name("cache".into()).spawn(move || prefixes(&requests.status()))?;
         Ok(Cache { question: Some(question), uncounted: Vec::new(), prefixes: Vec::new() })
     }
 
@@ -61,9 +60,12 @@ impl Cache {
     }
 }
 
-/// The result is also empty if no node answers, or the user may not read all keys.
-fn ask(mut client: Client) -> Vec<CachePrefix> {
-    let Ok(Served::Status(text)) = client.call(RequestOp::Status) else { return Vec::new() };
-    let status = StatusView::from_json(&serde_json::from_str(&text).unwrap_or_default());
+/// Whether the node with this status evicts the key. `None`: the user may not know.
+pub(super) fn is_cached(status: &StatusView, key: &[u8]) -> Option<bool> {
+    status.keys?;
+    Some(prefixes(status).iter().any(|prefix| prefix.mistake().is_none() && key.starts_with(prefix.as_bytes())))
+}
+
+fn prefixes(status: &StatusView) -> Vec<CachePrefix> {
     status.evict.iter().filter_map(|prefix| prefix.parse().ok()).collect()
 }

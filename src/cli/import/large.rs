@@ -2,35 +2,43 @@
 //!
 //! The loads go to a *staging key*, which the leader then moves to the real one. The staging key expires if the import dies.
 //! It can also be evicted or deleted, so each load and the move require the version that the last load has given it.
+//! It never waits for space in the quota, because the writes of other clients would be refused meanwhile.
 //!
 //! Where that is impossible, the loads go to the key itself, with a warning. Other clients then see a valid collection
 //! after each load. If one of them changes it, the next load fails: it could contradict that change, and leave a sorted set
 //! with two scores for one member.
 
+use super::cache::is_cached;
 use super::entry::Entry;
 use super::loads::Loads;
 use super::requests::{LeaderAnswer, Requests, Stop, number, refusal, write};
+use super::space::Fit;
 use crate::cli::Global;
 use bytes::Bytes;
 use std::io;
 use std::num::NonZeroU64;
-use synod_client::{Cause, End};
+use synod_client::{Cause, End, Failure};
 use synod_command::console::Progress;
 use synod_command::render::quote;
-use synod_engine::kv::Tree;
+use synod_engine::kv::{Tree, key_usage};
+use synod_engine::program::Value;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::elements::elements_bytes;
 use synod_proto::kv::txn::TTL_MS_MAX;
-use synod_proto::kv::{Answer, Load, Op, Ttl};
+use synod_proto::kv::{Answer, Done, Load, Op, Ttl};
+use synod_proto::units::round_size;
 use synod_proto::wire::{Code, RefusalCause, RequestOp};
+use synod_redis::dump::Content;
 use synod_redis::leader_load;
 
 /// A staging key outlives the two timeouts of a load and its settling by this much.
 const SPARE_TTL_MS: u64 = 10_000;
 const OLDER_NODE: &str = "a node runs a release before 0.9.0";
+const NO_SPACE: &str = "the quota has no space for both the old and the new content";
 
 /// How the write of a collection has ended.
 pub(super) enum Outcome {
+    /// The key may have been evicted since.
     Written,
     /// The key exists, and must not be overwritten.
     Exists,
@@ -48,6 +56,8 @@ enum Staged {
     Ended(Outcome),
     /// The key is unchanged, and must be written in place for this reason.
     Impossible(String),
+    /// The new content fits the quota only in the place of the old one.
+    NoSpaceForBoth,
 }
 
 /// Writes large collections, one at a time.
@@ -74,7 +84,8 @@ impl Replacer {
         let mut is_incomplete = false;
         let ended = self.stage_and_move(entry).and_then(|staged| match staged {
             Staged::Ended(outcome) => Ok(outcome),
-            Staged::Impossible(why) => self.write_in_place(entry, &why, &mut is_incomplete),
+            Staged::Impossible(why) => self.write_in_place(entry, &why, false, &mut is_incomplete),
+            Staged::NoSpaceForBoth => self.write_in_place(entry, NO_SPACE, true, &mut is_incomplete),
         });
         match ended {
             Ok(outcome) => Ok(outcome),
@@ -93,40 +104,76 @@ impl Replacer {
         if self.is_if_absent && old_bytes.is_some() {
             return Ok(Staged::Ended(Outcome::Exists));
         }
+        let old_bytes = old_bytes.unwrap_or(0);
+        let new_bytes = usage_max(entry);
         let staging_key = staging_key(&entry.key);
+        // What a killed import has left must not count as used.
+        match self.remove(staging_key.clone()) {
+            Err(Stop::Request(End::NotDone(failure))) if failure.cause == Cause::Code(Code::Forbidden) => {
+                return Ok(Staged::Impossible(format!("you may not write {}", quote(&staging_key))));
+            }
+            removed => removed?,
+        }
+        let status = self.requests.status();
+        match Fit::of(&status, old_bytes, new_bytes) {
+            Fit::InsteadOfOld if status.evict.is_empty() => Ok(Staged::NoSpaceForBoth),
+            Fit::Exceeds(quota) if status.evict.is_empty() => Err(too_large(entry, new_bytes, quota)),
+            _ => self.stage(entry, staging_key, old_bytes),
+        }
+    }
+
+    fn stage(&mut self, entry: &Entry, staging_key: Bytes, old_bytes: u64) -> Result<Staged, Stop> {
         let mut loads = Loads::of(entry);
         let mut version = None;
         while let Some(load) = loads.next() {
             let load = Load { key: staging_key.clone(), continues: version, ttl: self.staging_ttl, ..load };
             let load_bytes = usage(&load);
-            let end = match self.requests.run(write(load)) {
+            let end = match self.requests.run_if_within_quota(write(load)) {
                 Ok(done) if matches!(done.answer, Answer::Written { .. }) => {
                     version = NonZeroU64::new(done.revision);
                     continue;
                 }
+                Ok(done) if done.answer == Answer::NotFound => return self.on_lost(entry),
                 Ok(_) => return Err(lost(entry)),
-                Err(Stop::Request(end)) => end,
+                Err(Stop::Request(End::NotDone(failure))) if failure.cause == Cause::Code(Code::NoSpace) => {
+                    End::NotDone(failure)
+                }
                 Err(stop) => return Err(stop),
             };
-            let End::NotDone(failure) = &end else { return Err(Stop::Request(end)) };
-            let Cause::Code(code @ (Code::NoSpace | Code::Forbidden)) = failure.cause else {
-                return Err(Stop::Request(end));
-            };
-            if code == Code::Forbidden {
-                return Ok(Staged::Impossible(format!("you may not write {}", quote(&staging_key))));
-            }
             self.remove(staging_key)?;
             // What is not staged needs the space of the old content. Without it, writing in place could destroy that
-            // content and then fail too.
+            // content and then fail too. If nothing is staged, the data may even be above the quota.
             let missing_bytes = load_bytes + loads.map(|load| usage(&load)).sum::<u64>();
-            let fits_alone = old_bytes.is_some_and(|freed| missing_bytes <= freed);
-            let is_quota = RefusalCause::of(code, &failure.detail) == Some(RefusalCause::OverQuota);
-            if is_quota && fits_alone && version.is_some() {
-                return Ok(Staged::Impossible("the quota has no space for both the old and the new content".into()));
-            }
-            return Err(Stop::Request(end));
+            let fits_alone = version.is_some() && missing_bytes <= old_bytes
+                || Fit::of(&self.requests.status(), old_bytes, usage_max(entry)) == Fit::InsteadOfOld;
+            return if is_over_quota(&end) && fits_alone {
+                Ok(Staged::NoSpaceForBoth)
+            } else {
+                Err(Stop::Request(end))
+            };
         }
         self.move_staged(entry, staging_key, version.map_or(0, NonZeroU64::get))
+    }
+
+    /// The staging key is gone. If it was evicted, a repeated import would stop here again.
+    fn on_lost(&mut self, entry: &Entry) -> Result<Staged, Stop> {
+        let status = self.requests.status();
+        if is_cached(&status, &staging_key(&entry.key)) == Some(false) {
+            return Err(lost(entry));
+        }
+        // The key itself may fare better: a cache evicts keys without a TTL last.
+        if entry.ttl == Ttl::Never || is_cached(&status, &entry.key) != Some(true) {
+            return Ok(Staged::Impossible("its temporary key was evicted or deleted".into()));
+        }
+        if !self.is_if_absent {
+            self.remove(entry.key.clone())?; // the old content must not pass for the new one
+        }
+        Ok(Staged::Ended(self.evicted(entry)))
+    }
+
+    fn evicted(&mut self, entry: &Entry) -> Outcome {
+        self.progress.print_error(&format!("warning: {} was evicted or deleted during its import", quote(&entry.key)));
+        Outcome::Written
     }
 
     fn move_staged(&mut self, entry: &Entry, staging_key: Bytes, version: u64) -> Result<Staged, Stop> {
@@ -141,7 +188,7 @@ impl Replacer {
                     _ => Err(lost(entry)),
                 };
             }
-            LeaderAnswer::Changed => return Err(lost(entry)),
+            LeaderAnswer::Changed => return self.on_lost(entry),
             LeaderAnswer::Refused(error) => format!("the leader refuses to rename a key ({error})"),
             LeaderAnswer::OlderNode => OLDER_NODE.into(),
         };
@@ -152,15 +199,30 @@ impl Replacer {
         self.requests.run(RequestOp::Write(Op::Del { key, want_previous: false })).map(drop)
     }
 
-    fn write_in_place(&mut self, entry: &Entry, why: &str, is_incomplete: &mut bool) -> Result<Outcome, Stop> {
+    /// `fits_alone`: the new content is known to fit the quota once the old one is gone.
+    fn write_in_place(
+        &mut self,
+        entry: &Entry,
+        why: &str,
+        fits_alone: bool,
+        is_incomplete: &mut bool,
+    ) -> Result<Outcome, Stop> {
         let mut version = None;
         for load in Loads::of(entry) {
-            let ended = self.requests.run(write(Load { continues: version, if_absent: self.is_if_absent, ..load }));
+            let op = write(Load { continues: version, if_absent: self.is_if_absent, ..load });
+            let ended = if fits_alone && version.is_none() {
+                self.replace_at_quota(entry, op, is_incomplete)
+            } else {
+                self.requests.run(op)
+            };
             *is_incomplete |= !matches!(ended, Err(Stop::Request(End::NotDone(_))));
             let done = ended?;
             match done.answer {
                 Answer::Exists { .. } if version.is_none() => return Ok(Outcome::Exists),
                 Answer::NotFound if entry.ttl != Ttl::Never => break, // it has expired, or was deleted
+                Answer::NotFound if is_cached(&self.requests.status(), &entry.key) != Some(false) => {
+                    return Ok(self.evicted(entry));
+                }
                 Answer::Exists { .. } | Answer::NotFound => return Ok(Outcome::Interrupted),
                 _ => {}
             }
@@ -174,6 +236,18 @@ impl Replacer {
             version = NonZeroU64::new(done.revision);
         }
         Ok(Outcome::Written)
+    }
+
+    /// The quota does not credit a first load with the content that it replaces, so that may have to go before.
+    fn replace_at_quota(&mut self, entry: &Entry, first: RequestOp, is_incomplete: &mut bool) -> Result<Done, Stop> {
+        match self.requests.run_if_within_quota(first.clone()) {
+            Err(Stop::Request(end)) if is_over_quota(&end) => {
+                *is_incomplete = true;
+                self.remove(entry.key.clone())?;
+                self.requests.run(first)
+            }
+            ended => ended,
+        }
     }
 }
 
@@ -193,11 +267,30 @@ fn usage(load: &Load) -> u64 {
     elements_bytes(&load.elements) as u64 + Tree::ELEMENT_OVERHEAD_BYTES * load.elements.len() as u64
 }
 
+/// The space that writing the collection needs. The quota admits each load as if it created the key.
+fn usage_max(entry: &Entry) -> u64 {
+    let Content::Collection(kind, whole) = &entry.content else { return 0 };
+    let usage = |elements| key_usage(&entry.key, Value::Collection { kind: *kind as u8, elements });
+    let empty = Tree::default();
+    usage(whole) + usage(&empty)
+}
+
+fn is_over_quota(end: &End) -> bool {
+    let End::NotDone(Failure { cause: Cause::Code(code), detail, .. }) = end else { return false };
+    RefusalCause::of(*code, detail) == Some(RefusalCause::OverQuota)
+}
+
+fn too_large(entry: &Entry, bytes: u64, quota: u64) -> Stop {
+    let [bytes, quota] = [bytes, quota].map(round_size);
+    let key = quote(&entry.key);
+    let words = format!("of {quota}: {key} needs {bytes}, which are not free; delete keys, or raise --quota");
+    Stop::Request(refusal(Code::NoSpace, RefusalCause::OverQuota.explain(words)))
+}
+
 fn lost(entry: &Entry) -> Stop {
     let key = quote(&entry.key);
     let staging_key = quote(&staging_key(&entry.key));
-    let why = format!(
-        "{key} is unchanged, because its new content in {staging_key} was evicted, deleted or changed, or has expired"
-    );
+    let why =
+        format!("{key} is unchanged, because its new content in {staging_key} was deleted or changed, or has expired");
     Stop::Request(refusal(Code::Refused, why))
 }

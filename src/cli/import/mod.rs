@@ -10,6 +10,7 @@
 //! * `foreign`: the formats of other programs. `rdb`: Redis dumps. `writer`: writes in flight.
 //! * `loads`: the parts of a collection. `large`: writing one of several parts. `merge`: adding to collections that exist.
 //! * `requests`: the requests of the last two. `advice`: the commands that the import suggests. `cache`: keys that may be evicted.
+//! * `space`: whether a large collection fits the quota.
 
 mod advice;
 mod cache;
@@ -22,6 +23,7 @@ mod loads;
 mod merge;
 mod rdb;
 mod requests;
+mod space;
 mod writer;
 
 use super::data::hints::other_database;

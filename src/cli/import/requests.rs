@@ -4,6 +4,7 @@ use crate::cli::Global;
 use bytes::Bytes;
 use std::io;
 use synod_client::blocking::{Client, Settled};
+use synod_client::status::StatusView;
 use synod_client::{Cause, End, Failure};
 use synod_proto::kv::{Answer, Done, Load, Op};
 use synod_proto::wire::{Code, RequestOp, Served};
@@ -38,8 +39,23 @@ impl Requests {
 
     /// Runs a request. A write whose outcome is unknown is settled, and sent again if it has not run.
     pub(super) fn run(&mut self, op: RequestOp) -> Result<Done, Stop> {
+        self.run_with(op, Client::run)
+    }
+
+    /// As [`Requests::run`], but the first refusal at the quota is final.
+    pub(super) fn run_if_within_quota(&mut self, op: RequestOp) -> Result<Done, Stop> {
+        self.run_with(op, Client::run_if_within_quota)
+    }
+
+    /// The status of a node. It is empty if none answers, and lacks the sizes unless the user may read all keys.
+    pub(super) fn status(&mut self) -> StatusView {
+        let Ok(Served::Status(text)) = self.0.call(RequestOp::Status) else { return StatusView::default() };
+        StatusView::from_json(&serde_json::from_str(&text).unwrap_or_default())
+    }
+
+    fn run_with(&mut self, op: RequestOp, run: fn(&mut Client, RequestOp) -> io::Result<End>) -> Result<Done, Stop> {
         loop {
-            let end = match self.0.run(op.clone()).map_err(Stop::Io)? {
+            let end = match run(&mut self.0, op.clone()).map_err(Stop::Io)? {
                 End::Done(Served::Done(done)) => return Ok(done),
                 end => end,
             };

@@ -143,6 +143,15 @@ impl Client {
         self.run_to_end(|pool, now, token, timeout| pool.submit(now, 0, token, op, timeout))
     }
 
+    /// As [`Client::run`], but a write that exceeds the memory quota is not retried.
+    #[doc(hidden)]
+    pub fn run_if_within_quota(&mut self, op: RequestOp) -> io::Result<End> {
+        self.pool.set_waits_for_quota(0, false);
+        let end = self.run(op);
+        self.pool.set_waits_for_quota(0, true);
+        end
+    }
+
     /// Lets a signal handler or another thread end a running operation. When `flag` is set, the operation ends within a
     /// tenth of a second with an error of the kind [`io::ErrorKind::Interrupted`]. The outcome of a write is unknown then.
     /// The client can be used again once the flag is cleared.

@@ -67,6 +67,8 @@ pub struct ClientMachine {
     operations: Operations,
     closing: Option<Time>,
     closed: bool,
+    /// Whether a write that exceeds the memory quota is retried, in case that keys are deleted meanwhile.
+    pub(crate) waits_for_quota: bool,
 }
 
 impl ClientMachine {
@@ -80,6 +82,7 @@ impl ClientMachine {
             operations: Operations::default(),
             closing: None,
             closed: false,
+            waits_for_quota: true,
             options,
         }
     }

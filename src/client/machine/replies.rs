@@ -121,13 +121,17 @@ impl ClientMachine {
             Outcome::NotDone { .. } | Outcome::Unknown { .. } if !is_awaited => {}
             Outcome::NotDone { code, retry_after_ms, detail } => {
                 self.links.answered(endpoint);
+                let cause = RefusalCause::of(code, &detail);
                 // The cluster caches every reply from the low mark on, and this client has reached its limit. A write
                 // with an unknown outcome holds the low mark back, and would block all later writes unless it is
                 // released.
-                if RefusalCause::of(code, &detail) == Some(RefusalCause::OwnReplies) {
+                if cause == Some(RefusalCause::OwnReplies) {
                     self.writes.release_unknown();
                 }
                 operation.refuse_attempt(Failure::new(Cause::Code(code), detail));
+                if cause == Some(RefusalCause::OverQuota) && !self.waits_for_quota {
+                    return self.give_up(serial, effects);
+                }
                 let refusal =
                     Refusal { endpoint, code, retry_after: Duration::from_millis(retry_after_ms.into()), other_way };
                 self.on_refused(now, serial, refusal, effects);

@@ -196,6 +196,10 @@ impl Pool {
         self.step_now(client, Input::Unwatch { token });
     }
 
+    pub(super) fn set_waits_for_quota(&mut self, client: usize, waits: bool) {
+        self.members[client].machine.waits_for_quota = waits;
+    }
+
     /// The state machine of a client.
     pub(super) fn machine(&self, client: usize) -> &ClientMachine {
         &self.members[client].machine

@@ -101,26 +101,53 @@ fn merge_keeps_the_ttl_of_a_key_that_vanishes() {
     }
 }
 
-mod slow {
-    use super::*;
+fn quota_refusals(site: &Site) -> u64 {
+    let metrics = site.run("synod --output json debug 1 metrics").ok().json();
+    metrics["requests_no_space"].as_u64().unwrap_or(0)
+}
 
-    #[test]
-    #[ignore = "make test-slow"]
-    fn collection_that_cannot_fit_leaves_the_old_content() {
-        let site = start(&["--quota", "1MiB"]);
-        site.redis().ask("HSET k/hash precious 1");
-        site.write("new.jsonl", &hash_line(1_030, "n"));
-        site.run(&format!("{IMPORT} --timeout 3s")).reports(3, "quota");
-        assert_eq!(["HEXISTS k/hash precious", "DBSIZE"].map(|line| site.redis().ask(line)), [":1", ":1"]);
-    }
+#[test]
+fn collection_that_cannot_fit_leaves_the_old_content() {
+    let site = start(&["--quota", "1MiB"]);
+    site.redis().ask("HSET k/hash precious 1");
+    site.write("new.jsonl", &hash_line(1_030, "n"));
+    site.run(IMPORT).reports(3, "quota");
+    assert_eq!(["HEXISTS k/hash precious", "DBSIZE"].map(|line| site.redis().ask(line)), [":1", ":1"]);
+    assert_eq!(quota_refusals(&site), 0);
+}
 
-    #[test]
-    #[ignore = "make test-slow"]
-    fn collection_is_replaced_in_place_if_both_do_not_fit() {
-        let site = start(&["--quota", "1MiB"]);
+#[test]
+fn staging_key_does_not_wait_at_the_quota() {
+    // With a cache, only an attempt shows whether there is space.
+    for (cache, refusals) in [(&[][..], 0), (&["--evict", "db=1"], 1)] {
+        let site = start(&[&["--quota", "1MiB"], cache].concat());
         site.import(&hash_line(600, "o"));
-        site.run(&format!("{IMPORT} --timeout 3s")).reports(0, "\"k/hash\" is written in place");
+        site.run(IMPORT).reports(0, "\"k/hash\" is written in place");
         assert!(site.keys("synod export") == keys_of(&hash_line(600, "n")));
         assert_eq!(site.redis().ask("DBSIZE"), ":1");
+        assert_eq!(quota_refusals(&site), refusals);
+    }
+}
+
+#[test]
+fn collection_shrinks_at_a_full_quota() {
+    let site = start(&["--quota", "1MiB"]);
+    site.import(&hash_line(950, "o"));
+    site.run(IMPORT).reports(0, "\"k/hash\" is written in place");
+    assert!(site.keys("synod export") == keys_of(&hash_line(600, "n")));
+}
+
+#[test]
+fn eviction_stops_no_import() {
+    let secured = Secured::start(1, &["all write", "shop write=k/"], &["--quota", "1MiB", "--evict", "k/h"]);
+    for user in ["all", "shop"] {
+        let synod = |line: &str| secured.synod(user, &format!("--timeout 30s {line}"));
+        for start in ["{", r#"{"ttl_ms":999000,"#] {
+            synod("put k/hash outdated").run().ok();
+            let lines = hash_line(1_500, "n").replacen('{', start, 1) + r#"{"key":"k/later","value":"1"}"#;
+            synod("import -").run_with(lines).reports(0, "evicted or deleted");
+            assert_eq!(synod("list k/").run().stdout, "k/later\n", "{user} {start}");
+            synod("del k/later").run().ok();
+        }
     }
 }
