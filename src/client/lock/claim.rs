@@ -12,7 +12,7 @@ mod tests;
 use super::expiring::Expiring;
 use super::hold::{Hold, held};
 use super::is_kept;
-use super::queue::{self, Search};
+use super::queue::{self, Search, Shortlist};
 use crate::lease::{self, write};
 use crate::outcome::{Cause, End, Failure};
 use crate::tasks::page_of;
@@ -43,6 +43,7 @@ pub struct Claim {
     ticket: Option<Versioned>,
     /// When that key is to be renewed.
     renew_at: Time,
+    shortlist: Option<Shortlist>,
     id: u64,
     /// The beginning of the values of both keys.
     owner: String,
@@ -115,6 +116,7 @@ impl Claim {
             place: None,
             ticket: None,
             renew_at: Time::ZERO,
+            shortlist: None,
             id,
             owner: format!("{holder}{separator}id={id:016x}-"),
             attempts: 0,
@@ -143,6 +145,13 @@ impl Claim {
             (key.lease, key.is_borrowed) = (Some(lease.clone()), true);
         }
         self
+    }
+
+    /// The same claim, which looks for the waiter ahead among these first.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_shortlist(self, shortlist: Option<Shortlist>) -> Claim {
+        Claim { shortlist, ..self }
     }
 
     /// Whether this value of the lock's key is from a claim with the same id. An HTTP client may name another holder when it repeats its request.
@@ -347,7 +356,9 @@ impl Claim {
     /// Looks for the waiter ahead, or joins the queue again if the own place has expired.
     fn search(&mut self) {
         match self.place.as_ref().zip(self.ticket()) {
-            Some((place, ticket)) => self.state = State::Searching(Search::new(&place.key, ticket)),
+            Some((place, ticket)) => {
+                self.state = State::Searching(Search::new(&place.key, ticket, self.shortlist.as_ref()))
+            }
             None => self.begin(),
         }
     }

@@ -29,6 +29,8 @@ use bytes::Bytes;
 use std::time::Duration;
 use synod_proto::kv::lock::KEPT_SUFFIX;
 
+#[doc(hidden)]
+pub use queue::Shortlist;
 pub use synod_proto::kv::lock::{PREFIX, QUEUE_PREFIX};
 
 /// The usual time to live.

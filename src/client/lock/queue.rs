@@ -7,9 +7,15 @@ use super::expiring::Expiring;
 use super::{PREFIX, QUEUE_PREFIX};
 use crate::lease::{self, ID_DIGITS};
 use bytes::Bytes;
+use std::cmp::Reverse;
 use std::time::Duration;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::{Entry, Page, Query, Range, RangeContent};
+
+/// The length of a [`Shortlist`]. It exceeds the number of requests with which one HTTP library waits for a lock.
+const SHORTLIST_KEYS: usize = 16;
+/// A longer queue gets no shortlist, which bounds the work for one.
+const SCANNED_KEYS_MAX: usize = 30_000;
 
 /// The key of a waiter, for the lock with the key `lock`. `None`: the lock has no queue, as its name is too long.
 pub(super) fn place(lock: &[u8], id: u64, ttl: Duration) -> Option<Expiring> {
@@ -19,10 +25,45 @@ pub(super) fn place(lock: &[u8], id: u64, ttl: Duration) -> Option<Expiring> {
     (key.len() <= KEY_BYTES_MAX).then_some(Expiring { key, lease, is_borrowed: false, ttl })
 }
 
+/// The nearest waiters ahead of a claim in a long queue, which a search reads instead of the whole queue.
+///
+/// A node takes them from its own state. That may be stale, because no waiter can join ahead of an existing place.
+#[derive(Clone, Debug)]
+pub struct Shortlist {
+    keys: Vec<Bytes>,
+    /// No other waiter is ahead of the place that was created at this revision. `None`: others may be.
+    complete_for: Option<u64>,
+}
+
+impl Shortlist {
+    /// For the claim with this id. `stored` has all keys from the queue's `prefix` on, in order, each with the revision of
+    /// its creation unless it is a collection. `None`: the queue is short, or too long.
+    pub fn of<'a>(prefix: &[u8], id: u64, stored: impl Iterator<Item = (&'a [u8], Option<u64>)>) -> Option<Shortlist> {
+        let own = lease::id(prefix, id);
+        let mut places = Vec::from_iter(stored.take_while(|(key, _)| key.starts_with(prefix)).take(SCANNED_KEYS_MAX));
+        if !(SHORTLIST_KEYS + 1..SCANNED_KEYS_MAX).contains(&places.len()) {
+            return None;
+        }
+        let ticket = places.binary_search_by_key(&&own[..], |(key, _)| key).ok().and_then(|index| places[index].1);
+        places.retain(|(key, created)| {
+            key.len() == own.len() && created.is_some() && (ticket.is_none() || *created < ticket)
+        });
+        let mut complete_for = ticket;
+        if places.len() > SHORTLIST_KEYS {
+            places.select_nth_unstable_by_key(SHORTLIST_KEYS, |(_, created)| Reverse(*created));
+            places.truncate(SHORTLIST_KEYS);
+            complete_for = None;
+        }
+        Some(Shortlist { keys: places.iter().map(|(key, _)| Bytes::copy_from_slice(key)).collect(), complete_for })
+    }
+}
+
 /// The search for the waiter directly ahead of one's own place.
 #[derive(Clone, Debug)]
 pub(super) struct Search {
     pub(super) query: Query,
+    /// The query for the whole queue, which follows if nobody on an incomplete shortlist is ahead.
+    fallback: Option<Query>,
     /// The length of the keys in this queue. Longer ones belong to locks with deeper names, such as `a/b` for `a`.
     key_bytes: usize,
     /// The revision at which the own key was created.
@@ -32,9 +73,14 @@ pub(super) struct Search {
 }
 
 impl Search {
-    pub(super) fn new(place: &Bytes, ticket: u64) -> Search {
+    pub(super) fn new(place: &Bytes, ticket: u64, shortlist: Option<&Shortlist>) -> Search {
         let range = Range { content: RangeContent::Keys, ..Range::of_prefix(place.slice(..place.len() - ID_DIGITS)) };
-        Search { query: Query::Range(range), key_bytes: place.len(), ticket, ahead: None }
+        let whole = Query::Range(range);
+        let (query, fallback) = match shortlist {
+            Some(list) => (Query::Keys(list.keys.clone()), (list.complete_for != Some(ticket)).then_some(whole)),
+            None => (whole, None),
+        };
+        Search { query, fallback, key_bytes: place.len(), ticket, ahead: None }
     }
 
     /// Reads a page, and returns whether it was the last one. Pages may be from different revisions, because no waiter can
@@ -45,6 +91,7 @@ impl Search {
         let nearest = ahead.max_by_key(|entry| entry.value.created);
         let both = self.ahead.take().into_iter().chain(nearest.map(|entry| (entry, revision)));
         self.ahead = both.max_by_key(|(entry, _)| entry.value.created);
+        let next = next.or_else(|| if self.ahead.is_none() { self.fallback.take() } else { None });
         next.map(|query| self.query = query).is_none()
     }
 

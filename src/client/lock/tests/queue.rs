@@ -3,12 +3,12 @@
 use super::{TTL, key, refusal, removals, serve};
 use crate::lock::claim::{Claim, Step};
 use crate::lock::hold::Hold;
-use crate::lock::{QUEUE_PREFIX, key_of};
+use crate::lock::{QUEUE_PREFIX, Shortlist, key_of};
 use std::time::Duration;
 use synod_engine::kv::testing::{ClientLog, del, put, put_if_absent};
 use synod_paxos::time::Time;
 use synod_proto::kv::command::KEY_BYTES_MAX;
-use synod_proto::kv::{LeaseQuery, Range};
+use synod_proto::kv::{LeaseQuery, Query, Range};
 use synod_proto::wire::{Code, RequestOp};
 
 /// Claims whose requests and watches have no delay.
@@ -20,12 +20,21 @@ struct Line {
     claims: Vec<Option<Claim>>,
     holder: Option<(usize, Hold)>,
     requests: usize,
+    /// The requests that have read the whole queue.
+    scans: usize,
 }
 
 impl Line {
     fn of(count: u64, version: u16) -> Line {
-        let mut line =
-            Line { log: ClientLog::new(), version, now: Time::ZERO, claims: Vec::new(), holder: None, requests: 0 };
+        let mut line = Line {
+            log: ClientLog::new(),
+            version,
+            now: Time::ZERO,
+            claims: Vec::new(),
+            holder: None,
+            requests: 0,
+            scans: 0,
+        };
         // Later ones have lower ids, so the order of the keys is not that of the queue.
         (0..count).for_each(|index| line.add(Claim::new(key(), "", count - index, TTL).queued()));
         line
@@ -47,6 +56,7 @@ impl Line {
                 removed.iter().for_each(|change| claim.on_change(change));
                 while let Step::Run(op) = claim.next(self.now) {
                     self.requests += 1;
+                    self.scans += usize::from(matches!(op, RequestOp::Query(Query::Range(_))));
                     let end = serve(&mut self.log, self.version, op);
                     claim.receive(self.now, self.now, end).expect("it goes on");
                 }
@@ -89,6 +99,13 @@ impl Line {
             self.run(hold.release());
         }
         order
+    }
+
+    /// The claim of an HTTP request that begins now.
+    fn request(&self, id: u64) -> Claim {
+        let prefix = [QUEUE_PREFIX.as_bytes(), &key()[crate::lock::PREFIX.len()..], b"/"].concat();
+        let stored = self.log.state.stored_from(&prefix).map(|(key, stored)| (key, Some(stored.created())));
+        Claim::new(key(), "", id, TTL).queued().with_shortlist(Shortlist::of(&prefix, id, stored))
     }
 
     fn leases(&self) -> u64 {
@@ -209,5 +226,34 @@ fn a_kept_lock_outlives_its_lease_and_every_waiter_learns_of_it() {
         assert!(line.holder.is_none());
         line.pass(TTL / 2);
         assert_eq!(line.drain(), [1, 2]);
+    }
+}
+
+#[test]
+fn long_queue_is_not_scanned() {
+    let mut line = Line::of(60, 3);
+    line.scans = 0;
+    line.add(line.request(99));
+    line.claims.fill(None);
+    for index in 1..=12 {
+        line.claims[index] = Some(line.request(60 - index as u64));
+    }
+    line.settle(line.log.state.revision());
+    assert_eq!((line.drain(), line.scans), (Vec::from_iter(0..=12), 0));
+}
+
+#[test]
+fn outdated_shortlist_passes_nobody() {
+    // The waiters on the shortlist leave, or the claim loses the place for which the list was complete.
+    for (index, leaving) in [(39, 10..39), (1, 1..2)] {
+        let mut line = Line::of(40, 3);
+        let request = line.request(40 - index as u64);
+        line.claims[index] = None;
+        for gone in leaving.clone() {
+            line.claims[gone] = None;
+            line.run(line.request(40 - gone as u64).leave().unwrap());
+        }
+        line.add(request);
+        assert_eq!(line.drain(), Vec::from_iter((0..=40).filter(|it| *it != index && !leaving.contains(it))));
     }
 }

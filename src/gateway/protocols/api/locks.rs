@@ -12,7 +12,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use std::time::Duration;
 use synod_client::lock::claim::{Claim, Step};
-use synod_client::lock::{QUEUE_PREFIX, TTL_MIN, key_of};
+use synod_client::lock::{PREFIX, QUEUE_PREFIX, Shortlist, TTL_MIN, key_of};
 use synod_client::{Cause, End, Failure, lease};
 use synod_paxos::time::Time;
 use synod_proto::kv::command::KEY_BYTES_MAX;
@@ -52,6 +52,8 @@ struct Acquire {
     wanted: Wanted,
     /// `None`: the first operation is under way. It renews the lease, which shows its TTL, and reads the lock.
     claim: Option<Claim>,
+    /// Taken from the node's state at the beginning, until the claim gets it.
+    shortlist: Option<Shortlist>,
     /// The last operation gives up the place.
     is_leaving: bool,
     ttl: Duration,
@@ -98,6 +100,10 @@ impl Call for Acquire {
         self.wanted = parse(&self.key, &body)?;
         facts.name = None; // the lease identifies a retry, so no idempotency key is needed
         self.until = facts.context.now + self.wanted.wait;
+        let queue = [QUEUE_PREFIX.as_bytes(), &self.key[PREFIX.len()..], b"/"].concat();
+        let stored = facts.machine.state().stored_from(&queue);
+        let stored = stored.map(|(key, value)| (key, value.collection().is_none().then(|| value.created())));
+        self.shortlist = Shortlist::of(&queue, self.claim_id(), stored);
         let actions = [Action::keep_alive(self.wanted.lease.clone()), Action::get(self.key.clone())];
         Ok(Progress::txn(Txn::default().then(actions)))
     }
@@ -152,6 +158,10 @@ impl Call for Acquire {
 }
 
 impl Acquire {
+    fn claim_id(&self) -> u64 {
+        hash(&[&self.wanted.lease]) as u64
+    }
+
     fn on_renewed(&mut self, answers: &[ActionAnswer], now: Time) -> Result<Progress, ApiError> {
         let [ActionAnswer::Number(ttl_ms), lock] = answers else {
             return Err(ApiError::unexpected());
@@ -162,13 +172,13 @@ impl Acquire {
             return Err(ApiError::bad_request(message));
         }
         let Wanted { lease, holder, .. } = &self.wanted;
-        let claim = Claim::new(self.key.clone(), holder, hash(&[lease]) as u64, self.ttl);
+        let claim = Claim::new(self.key.clone(), holder, self.claim_id(), self.ttl);
         match lock {
             ActionAnswer::Found { value, .. } if claim.is_own(&value.value) => {
                 Ok(self.respond(Some((value.created, &value.value))))
             }
             _ => {
-                self.claim = Some(claim.queued().with_lease(lease));
+                self.claim = Some(claim.queued().with_lease(lease).with_shortlist(self.shortlist.take()));
                 self.next(now)
             }
         }
