@@ -14,9 +14,6 @@ import (
 // The longest wait of one lock request. A paused node is noticed only after it.
 const pollMax = 5 * time.Second
 
-// How long a caller that has given up is kept waiting for the revocation of its place in the queue.
-const withdrawalMax = time.Second
-
 // A parked waiter repeats its request now and then, because it can reach the head of the queue if someone deletes the
 // places of others. A node reads the whole queue for that, so only about this many do it in the time of one poll.
 const rechecksPerPoll = 32
@@ -36,7 +33,7 @@ func (c *Client) claim(ctx context.Context, name string, options LockOptions, w 
 	id := ""
 	defer func() {
 		if lock == nil && id != "" {
-			c.withdraw(w, id, ttl)
+			c.withdraw(id)
 		}
 	}()
 	for {
@@ -106,18 +103,4 @@ func (c *Client) awaitPollTurn(ctx context.Context, w *waiter, lease parkedLease
 	case <-time.After(pollOf(lease.ttl) * time.Duration(1+length/rechecksPerPoll)):
 		c.lockTurns.beginJoin(w)
 	}
-}
-
-// withdraw revokes the lease of a caller that has given up. In an outage, that goes on in the background.
-func (c *Client) withdraw(w *waiter, id string, ttl time.Duration) {
-	send := c.send
-	if w.needsTurn() {
-		send = c.call
-	}
-	ctx, done := context.WithCancel(context.Background())
-	go func() {
-		defer done()
-		_, _ = send(context.Background(), c.revocation(id, ttl)) // it expires anyway
-	}()
-	sleep(ctx, withdrawalMax)
 }

@@ -21,6 +21,7 @@ type Client struct {
 	tickets     tickets
 	calls       turns // of the ordinary calls
 	lockTurns   lockTurns
+	withdrawals withdrawals
 	created     time.Time
 	answered    atomic.Int64 // when an ordinary call last got an answer, in nanoseconds since created
 }

@@ -21,8 +21,8 @@ const (
 
 const (
 	// How often the leases of parked waiters are looked at. A lock's TTL is at least 3 s.
-	renewalTick    = 250 * time.Millisecond
-	renewalsPerTxn = 500
+	renewalTick  = 250 * time.Millisecond
+	leasesPerTxn = 500
 )
 
 // A turn is closed when it has come.
@@ -69,9 +69,6 @@ type waiter struct {
 }
 
 func (w *waiter) mayPoll() bool { return w != nil && w.joinTurn == nil && w.pollTurn.hasCome() }
-
-// needsTurn reports whether a request needs a turn among the client's calls, because it has none in the line.
-func (w *waiter) needsTurn() bool { return w != nil && !w.joinTurn.hasCome() && !w.pollTurn.hasCome() }
 
 type parkedLease struct {
 	id      string
@@ -158,7 +155,7 @@ func (l *lockTurns) takeDue() (due []parkedLease, goesOn bool) {
 // renewParked ignores failures. A waiter learns from its next request if its lease has expired.
 func (c *Client) renewParked() {
 	for due, goesOn := c.lockTurns.takeDue(); goesOn; due, goesOn = c.lockTurns.takeDue() {
-		for some := range slices.Chunk(due, renewalsPerTxn) {
+		for some := range slices.Chunk(due, leasesPerTxn) {
 			var txn Txn
 			patience := c.config.AttemptTimeout
 			for _, lease := range some {

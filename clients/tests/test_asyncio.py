@@ -13,6 +13,7 @@ import ssl
 import subprocess
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from unittest.mock import ANY, create_autospec
 
@@ -351,6 +352,27 @@ def test_iterators_come_from_async_generator_functions():
         assert inspect.isasyncgenfunction(getattr(owner, name))
     with pytest.raises(TypeError, match="key"):
         create_autospec(Client, instance=True).watch()
+
+
+@pytest.mark.parametrize("end", ["cancel", "timeout"])
+def test_waiters_leave_a_busy_client(cluster, monkeypatch, end):
+    async def scenario():
+        async with Client(cluster.urls(), calls_max=1, attempt_timeout=20) as client:
+            waiters = [asyncio.create_task(client.lock(end, ttl=600, wait=600)) for _ in range(40)]
+            await until(lambda: len(cluster.read(f"lock-queue/{end}/")) == 40)
+            client._transport._turns.enter("an ordinary call that never ends")
+            if end == "cancel":
+                await asyncio.gather(*map(cancel, waiters))
+            else:
+                monotonic = time.monotonic
+                monkeypatch.setattr("time.monotonic", lambda: monotonic() + 600)
+            await asyncio.to_thread(wait_for, "all have left", lambda: not cluster.read(f"lock-queue/{end}/"))
+            errors = await asyncio.gather(*waiters, return_exceptions=True)
+            assert isinstance(errors[-1], asyncio.CancelledError if end == "cancel" else synod.LockHeldError)
+
+    monkeypatch.setattr("synod._lock.CLEANUP_SECONDS_MAX", PATIENCE)
+    cluster.write({"op": "put", "key": f"lock/{end}", "value": ""})
+    asyncio.run(scenario())  # the jump of the clock would end the time limit of `in_loop`
 
 
 @in_loop

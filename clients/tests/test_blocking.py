@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import synod
-from harness import PATIENCE, ROOT, Link, run, wait_for
+from harness import PATIENCE, ROOT, Link, in_background, run, wait_for
 from scripted import done, response, scripted
 from synod import _http, _settings, _threads
 
@@ -53,6 +53,21 @@ def test_close_ends_a_lock_wait(client, cluster):
         client.close()
         assert waiter.exception().code == "closed"
     wait_for("it has left", lambda: not cluster.read("lock-queue/taken"))
+
+
+def test_waiters_have_left_after_close(client, cluster, monkeypatch):
+    def wait():
+        with pytest.raises(synod.NotDoneError, match="closed"):
+            client.lock("exit", ttl=600)
+
+    for module in ("_client", "_lock"):
+        monkeypatch.setattr(f"synod.{module}.CLEANUP_SECONDS_MAX", PATIENCE, raising=False)
+    cluster.write({"op": "put", "key": "lock/exit", "value": ""})
+    for _ in range(40):
+        in_background(wait)
+    wait_for("all wait", lambda: len(cluster.read("lock-queue/exit/")) == 40)
+    client.close()
+    assert not cluster.read("lock-queue/exit/")
 
 
 def test_strict_lock(client):

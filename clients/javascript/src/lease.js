@@ -153,7 +153,7 @@ export async function grant(transport, prefix, ttlMs, signal) {
   return { id: textOf(result, 'id'), ttlMs, sent };
 }
 
-/** @type {(lease: string) => import('./transport.js').Request} */
-export function revocation(lease) {
-  return { path: '/v1/txn', body: { then: [encode({ op: 'revoke', lease })] } };
+/** @type {(...leases: string[]) => import('./transport.js').Request} */
+export function revocation(...leases) {
+  return { path: '/v1/txn', body: { then: leases.map((lease) => encode({ op: 'revoke', lease })) } };
 }

@@ -79,11 +79,6 @@ export class Waiter {
     return !this.joinTurn && this.pollTurn.isGranted;
   }
 
-  /** Without a turn in the line, a request needs one among the client's calls. */
-  get hasTurn() {
-    return (this.joinTurn ?? this.pollTurn).isGranted;
-  }
-
   beginJoin() {
     this.joinTurn = new Turn(this.line.joins);
   }

@@ -3,8 +3,9 @@ import { hostname } from 'node:os';
 import { checked } from './arguments.js';
 import { encode, escape } from './data.js';
 import { SynodError, UnavailableError } from './errors.js';
-import { Lock, RENEW_AFTER, attemptMs, grant, revocation } from './lease.js';
+import { Lock, RENEW_AFTER, attemptMs, grant } from './lease.js';
 import { Lines } from './line.js';
+import { Withdrawals } from './withdrawals.js';
 
 /** @import { LockOptions } from './lease.js' */
 /** @import { Waiter } from './line.js' */
@@ -12,9 +13,6 @@ import { Lines } from './line.js';
 
 // The longest wait of one lock request. A paused node is noticed only after it.
 const POLL_MS_MAX = 5000;
-// The time to revoke the lease of a caller that has given up, which is enough to pass a silent node. Going on in the
-// background would keep the process alive.
-const WITHDRAWAL = { timeoutMs: 1000, attemptTimeoutMs: 500 };
 // A parked waiter repeats its request now and then, because it can reach the head of the queue if someone deletes the
 // places of others. A node reads the whole queue for that, so only about this many do it in the time of one poll.
 const RECHECKS_PER_POLL = 32;
@@ -22,11 +20,13 @@ const RECHECKS_PER_POLL = 32;
 export class Locks {
   #transport;
   #lines;
+  #withdrawals;
 
   /** @param {Transport} transport */
   constructor(transport) {
     this.#transport = transport;
     this.#lines = new Lines(transport);
+    this.#withdrawals = new Withdrawals(transport);
   }
 
   /** @type {(name: string, options: LockOptions) => Promise<Lock | undefined>} */
@@ -87,14 +87,7 @@ export class Locks {
       } while (waiter);
       return undefined;
     } finally {
-      if (id && !lock) await this.#withdraw(id, waiter).catch(() => {});
+      if (id && !lock) await this.#withdrawals.withdraw(id);
     }
-  }
-
-  /** @type {(lease: string, waiter?: Waiter) => Promise<unknown>} */
-  #withdraw(lease, waiter) {
-    const request = { ...revocation(lease), ...WITHDRAWAL };
-    if (!waiter || waiter.hasTurn) return this.#transport.send(request);
-    return this.#transport.call({ ...request, signal: AbortSignal.timeout(WITHDRAWAL.timeoutMs) });
   }
 }

@@ -80,25 +80,31 @@ test('turns have limits', async (t) => {
   assert.throws(() => new Client(url, { callsMax: 0 }), RangeError);
 });
 
-test('parked lock waiters leave with few connections', { timeout: 60_000 }, async (t) => {
+test('parked lock waiters leave a busy client with few connections', { timeout: 60_000 }, async (t) => {
   const stop = new AbortController();
   const sockets = new Set();
   const joined = new Set();
   let leases = 0;
   let revoked = 0;
   const server = createServer(async (request, response) => {
+    if (request.method === 'GET') return stop.abort();
     const body = await json(request);
     sockets.add(request.socket);
-    if (request.url === '/v1/txn') revoked++;
-    if (request.url === '/v1/locks/a' && joined.add(body.lease).size === 100) stop.abort();
+    if (request.url === '/v1/txn' && (revoked += body.then.length) === 100) server.emit('empty');
+    if (request.url === '/v1/locks/a' && joined.add(body.lease).size === 100) server.emit('full');
     if (!body.wait_ms) response.end(JSON.stringify({ held: false, id: String(leases++) }));
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   t.after(() => server.close().closeAllConnections());
   const client = new Client(`http://127.0.0.1:${server.address().port}`, { ...PATIENT, callsMax: 4 });
   const options = { ttlMs: 600_000, signal: stop.signal };
-  await Promise.all(times(100, () => assert.rejects(client.lock('a', options), { name: 'AbortError' })));
-  assert.ok(revoked > 0 && sockets.size < 60, `${revoked} revocations on ${sockets.size} connections`);
+  const waiters = times(100, () => assert.rejects(client.lock('a', options), { name: 'AbortError' }));
+  await once(server, 'full');
+  const busy = new AbortController();
+  t.after(() => busy.abort());
+  times(4, () => client.count('unanswered', { signal: busy.signal }).catch(() => {}));
+  await Promise.all([...waiters, once(server, 'empty')]);
+  assert.ok(sockets.size < 60, `${sockets.size} connections`);
 });
 
 test('fake timers at the import stop no get', { timeout: 60_000 }, async (t) => {

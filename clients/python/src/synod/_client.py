@@ -12,6 +12,7 @@ from ._errors import LockHeldError, SynodError
 from ._keys import Keys, Listing
 from ._lease import BaseLease, Keeper, new_lease
 from ._lock import acquire
+from ._runtime import CLEANUP_SECONDS_MAX
 from ._settings import Settings
 from ._threads import ThreadRuntime, run
 from ._transport import Transport
@@ -152,6 +153,8 @@ class Client:
     def close(self) -> None:
         """Ends all requests, watches and renewals, also those of other threads. Leases can still be released."""
         run(self._transport.close())
+        # The process may end next, and with it the threads that are leaving the queues of locks.
+        self._transport.lines().block_until_empty(CLEANUP_SECONDS_MAX)
 
     def __enter__(self) -> Self:
         return self

@@ -67,7 +67,7 @@ class Keeper:
 
     async def _revoke(self, checks_fence: bool) -> None:
         # The fence shows whether someone has deleted the lock since the last renewal.
-        reply = await revoke(self._transport, self.id, self._ttl, self.fence if checks_fence else None)
+        reply = await revoke(self._transport, [self.id], self._ttl, self.fence if checks_fence else None)
         if reply and not reply["held"]:
             self._was_lost = True
 
@@ -119,22 +119,28 @@ async def grant(transport: Transport, prefix: str, ttl: float, deadline: float |
 
 
 async def revoke(
-    transport: Transport, lease: str, ttl: float, fence: If | None = None, *, needs_turn: bool = False
+    transport: Transport, leases: list[str], ttl: float = math.inf, fence: If | None = None
 ) -> Json | None:
-    """Revokes a lease, even if the client is closed. The reply, if there is one, says whether `fence` still held."""
-    actions = [{"op": "revoke", **field("lease", lease)}]
-    body = {"if": [fence.json], "then": actions, "else": actions} if fence else {"then": actions}
-    deadline = time.monotonic() + min(transport.settings.timeout, ttl)
-    # A second run would find the fence broken by the first.
-    request = Request("POST", "/v1/txn", body, once=fence is not None, deadline=deadline)
+    """Revokes leases, even if the client is closed. The reply, if there is one, says whether `fence` still held."""
+    timeout = min(transport.settings.timeout, ttl)
     try:
-        return (await (transport.send(request) if needs_turn else transport.send_now(request))).json
+        return (await transport.send_now(revocation(leases, timeout, fence))).json
     except SynodError as error:
         if error.code != "closed":
             return None
         has_not_run = isinstance(error, NotDoneError)
     async with transport.reopened() as spare:
-        return await revoke(spare, lease, ttl, fence if has_not_run else None, needs_turn=True)
+        try:
+            return (await spare.send(revocation(leases, timeout, fence if has_not_run else None))).json
+        except SynodError:
+            return None
+
+
+def revocation(leases: list[str], timeout: float, fence: If | None) -> Request:
+    actions = [{"op": "revoke", **field("lease", lease)} for lease in leases]
+    body = {"if": [fence.json], "then": actions, "else": actions} if fence else {"then": actions}
+    # A second run would find the fence broken by the first.
+    return Request("POST", "/v1/txn", body, once=fence is not None, deadline=time.monotonic() + timeout)
 
 
 async def new_lease(transport: Transport, prefix: str, ttl: float) -> Keeper:

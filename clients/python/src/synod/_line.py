@@ -44,9 +44,12 @@ class Waiter:
     def may_poll(self) -> bool:
         return not self.must_join and is_granted(self.poll_turn)
 
-    def has_turn(self) -> bool:
-        """Without a turn in the line, a request needs one among the client's calls."""
-        return is_granted(self.join_turn if self.must_join else self.poll_turn)
+    async def await_join_turn(self, timeout: float) -> bool:
+        """Returns whether the waiter may send its next request."""
+        if not (self.must_join and self.join_turn):
+            return True
+        await self.join_turn.wait(timeout)
+        return self.join_turn.is_set()
 
     def begin_join(self) -> None:
         self.must_join = True
@@ -71,7 +74,7 @@ class Lines:
 
     def __init__(self, new_flag: Callable[[], Flag]) -> None:
         self._new_flag = new_flag
-        self._mutex = threading.RLock()
+        self._mutex = threading.Condition()
         self._by_name: dict[str, Line] = {}
         self._parked: dict[str, tuple[float, float]] = {}  # for each lease, when its renewal is due, and how often
         self._has_renewer = False
@@ -89,6 +92,7 @@ class Lines:
                 waiter.leave()
                 if not waiter.line.length:
                     del self._by_name[name]
+                    self._mutex.notify_all()
 
     def wake_all(self) -> None:
         """Lets each waiter notice that the client is closed, and give up its place."""
@@ -96,6 +100,10 @@ class Lines:
             for line in self._by_name.values():
                 line.joins.admit_all()
                 line.polls.admit_all()
+
+    def block_until_empty(self, timeout: float) -> None:
+        with self._mutex:
+            self._mutex.wait_for(lambda: not self._by_name, timeout)
 
     def park(self, lease: str, renewed: float, interval: float) -> bool:
         """Returns whether the caller must start the job that calls `take_due`."""

@@ -8,18 +8,18 @@ import socket
 import time
 from dataclasses import dataclass
 
-from ._data import If, escape, field
+from ._data import If, Op, escape, field
 from ._errors import LockHeldError, NotDoneError, SynodError, UnavailableError
 from ._lease import RENEW_AFTER, Keeper, attempt_timeout, grant, revoke
 from ._line import Waiter
 from ._runtime import CLEANUP_SECONDS_MAX
 from ._transport import Reply, Request, Transport
+from ._withdrawals import LEASES_PER_TXN, Withdrawal
 
 # The longest wait of one lock request, in seconds. A paused node is noticed only after it.
 POLL_MAX = 5.0
 # How often the leases of parked waiters are looked at. A lock's TTL is at least 3 s.
 RENEWAL_TICK = 0.25
-RENEWALS_PER_TXN = 500
 # A parked waiter repeats its request now and then, because it can reach the head of the queue if someone deletes the
 # places of others. A node reads the whole queue for that, so only about this many do it in the time of one poll.
 RECHECKS_PER_POLL = 32
@@ -62,10 +62,7 @@ class Claim:
         waiter = self.waiter
         lease = None
         try:
-            while True:
-                if waiter and waiter.must_join and waiter.join_turn:
-                    # Without a turn, one last request tells a taken lock from an outage.
-                    await waiter.join_turn.wait(self._left())
+            while not waiter or await waiter.await_join_turn(self._left()):
                 try:
                     lease = lease or (await grant(self.transport, f"lock/{self.name}/", self.ttl, self._deadline()))[0]
                     reply = await self._ask(lease)
@@ -83,17 +80,24 @@ class Claim:
                     fence = If.version("lock/" + self.name, token)
                     return Keeper(self.transport, lease, self.ttl, reply.sent, fence, self.is_strict), token
                 if not waiter or self._left() <= 0:
-                    raise LockHeldError("lock_held", f"the lock {self.name!r} is taken")
+                    raise self._held_error()
                 waiter.end_join()
                 await self._park(waiter, lease, reply.sent)
         except BaseException as failure:
             if lease and not isinstance(failure, GeneratorExit):  # a coroutine that is being destroyed cannot await
-                withdrawal = revoke(self.transport, lease, self.ttl, needs_turn=self._needs_turn())
-                await self.transport.runtime.clean_up(withdrawal, CLEANUP_SECONDS_MAX)
+                await withdraw(self.transport, lease)
             raise
         finally:
             if self._parked_lease:
                 self.transport.lines().unpark(self._parked_lease)
+        # The wait has ended behind other waiters of this client. Any answer tells a taken lock from an outage.
+        if not (lease and await withdraw(self.transport, lease)):
+            body = {"then": [Op.get("lock/" + self.name).json]}
+            await self.transport.send(Request("POST", "/v1/txn", body, deadline=self._deadline()))
+        raise self._held_error()
+
+    def _held_error(self) -> LockHeldError:
+        return LockHeldError("lock_held", f"the lock {self.name!r} is taken")
 
     def _left(self) -> float:
         return self.until - time.monotonic()
@@ -101,9 +105,6 @@ class Claim:
     def _deadline(self) -> float | None:
         """The last request of a limited wait gets the time of one attempt. Otherwise, the client's timeout applies."""
         return self.until + self.transport.settings.attempt_timeout if math.isfinite(self.until) else None
-
-    def _needs_turn(self) -> bool:
-        return self.waiter is not None and not self.waiter.has_turn()
 
     def _poll_max(self) -> float:
         return min(RENEW_AFTER * self.ttl, POLL_MAX)
@@ -115,7 +116,7 @@ class Claim:
         request = Request("POST", "/v1/locks/" + escape(self.name), field("lease", lease) | body, is_long_poll=poll > 0)
         request.deadline = min(time.monotonic() + poll + self.transport.settings.timeout, self._deadline() or math.inf)
         request.attempt_timeout = poll + attempt_timeout(self.transport, self.ttl)
-        return await (self.transport.send(request) if self._needs_turn() else self.transport.send_now(request))
+        return await self.transport.send_now(request)
 
     async def _park(self, waiter: Waiter, lease: str, renewed: float) -> None:
         """Returns when the waiter may poll, or must repeat its join."""
@@ -134,9 +135,30 @@ async def renew_parked(transport: Transport) -> None:
     """It ignores failures. A waiter learns from its next request if its lease has expired."""
     while not transport.closed.is_set() and (due := transport.lines().take_due()) is not None:
         actions = [{"op": "keep_alive", **field("lease", lease)} for lease in due]
-        for start in range(0, len(actions), RENEWALS_PER_TXN):
-            request = Request("POST", "/v1/txn", {"then": actions[start : start + RENEWALS_PER_TXN]})
+        for start in range(0, len(actions), LEASES_PER_TXN):
+            request = Request("POST", "/v1/txn", {"then": actions[start : start + LEASES_PER_TXN]})
             request.attempt_timeout = attempt_timeout(transport, min(due.values()) / RENEW_AFTER)
             with contextlib.suppress(SynodError):
                 await transport.send_now(request)
         await transport.closed.wait(RENEWAL_TICK)
+
+
+async def withdraw(transport: Transport, lease: str) -> bool:
+    """Revokes a lease, and returns whether a node has confirmed that. In an outage, it goes on in the background."""
+    withdrawal = Withdrawal(lease, transport.runtime.flag())
+    if transport.withdrawals.add(withdrawal):
+        await transport.runtime.clean_up(send_withdrawals(transport), 0)
+    await withdrawal.ended.wait(CLEANUP_SECONDS_MAX)
+    return withdrawal.is_confirmed
+
+
+async def send_withdrawals(transport: Transport) -> None:
+    try:
+        while some := transport.withdrawals.take():
+            reply = await revoke(transport, [withdrawal.lease for withdrawal in some])
+            for withdrawal in some:
+                withdrawal.is_confirmed = reply is not None
+                withdrawal.ended.set()
+    except BaseException:
+        transport.withdrawals.end_sender()
+        raise

@@ -7,6 +7,7 @@ import json
 import math
 import os
 import random
+import re
 import ssl
 import threading
 import time
@@ -21,9 +22,12 @@ from ._retry import Form, Result, State, next_step, transient
 from ._runtime import Flag, Message, NotSentError, Response, Runtime
 from ._settings import Settings
 from ._turns import Turns
+from ._withdrawals import Withdrawals
 
 TICKET_SECONDS_MAX = 30.0
 NETWORK_ERRORS = (OSError, json.JSONDecodeError, UnicodeDecodeError)
+# The beginning of a response in plain text.
+EXPLANATION = re.compile(rb"\w[ -~]{0,300}")
 
 encode_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
@@ -85,6 +89,7 @@ class Transport:
         self.runtime = self._new_runtime(self.settings.calls_max)
         self._turns = Turns(self.settings.calls_max, self.runtime.flag)
         self._lines = Lines(self.runtime.flag)
+        self.withdrawals = Withdrawals()
         self._tickets: deque[Ticket] = deque()  # the newest last; each write takes one, and returns at most one
         self._spare: Transport | None = None
         self._spare_users = 0
@@ -299,8 +304,10 @@ def refusal(host: str, status: int, data: bytes) -> SynodError:
     try:
         fields = json.loads(data)
         code, message, is_not_done = fields["error"], fields["message"], fields["outcome"] == "not_done"
-    except (ValueError, KeyError, TypeError):  # the response is a proxy's own
+    except (ValueError, KeyError, TypeError):  # the response comes from a proxy, or from another port of the node
         code, message, is_not_done = "http", f"status {status}", status < 500
+        if text := EXPLANATION.match(data):
+            message += ": " + text[0].decode()
     if not is_not_done:
         return UnknownOutcomeError(code, f"{host}: {message}")
     kind = UnavailableError if status in (408, 429, 503) else CompactedError if code == "compacted" else NotDoneError
