@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strconv"
 	"time"
 )
@@ -84,7 +85,7 @@ func (c *Client) roundTrip(
 	}
 	err = result.decode(conn.buffer.Bytes())
 	if answer.status >= 300 || r.isStream {
-		return nil, refusal(pool.url.String(), answer.status, &result.reply)
+		return nil, refusal(pool.url.String(), answer.status, &result.reply, conn.buffer.Bytes())
 	}
 	if err != nil {
 		return nil, broken(ErrUnknownOutcome, pool.url, deadline, err)
@@ -136,10 +137,16 @@ func broken(kind error, node *url.URL, deadline time.Time, err error) *Error {
 	return newError(kind, "network", fmt.Sprintf("%s: %v", node, err))
 }
 
-func refusal(url string, status int, r *reply) *Error {
+// explanation matches the beginning of a response in plain text.
+var explanation = regexp.MustCompile(`^\w[ -~]{0,300}`)
+
+func refusal(url string, status int, r *reply, body []byte) *Error {
 	err := newError(ErrNotDone, r.Error, url+": "+r.Message)
-	if r.Outcome == "" { // the response is a proxy's own
+	if r.Outcome == "" { // the response comes from a proxy, or from another port of the node
 		err.Code, err.Message = "http", fmt.Sprintf("%s: status %d", url, status)
+		if text := explanation.Find(body); text != nil {
+			err.Message += ": " + string(text)
+		}
 	}
 	switch {
 	case status >= 500 && r.Outcome != "not_done":

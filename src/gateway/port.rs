@@ -54,6 +54,18 @@ impl Port {
         plain.map(|(port, address)| format!("{address} ({port})")).collect()
     }
 
+    /// The flag that sets the port's address.
+    pub fn flag(self) -> &'static str {
+        match self {
+            Port::Binary => "--listen",
+            Port::Debug => "--debug-listen",
+            Port::Http => "--http-listen",
+            Port::Api => "--api-listen",
+            Port::Redis => "--redis-listen",
+            Port::Sentinel => "--sentinel-listen",
+        }
+    }
+
     /// The port's name in the answer to `top`.
     pub(crate) fn protocol(self) -> String {
         if self == Port::Api { "http".into() } else { self.to_string().to_lowercase() }
@@ -85,14 +97,10 @@ impl Port {
     /// Installers often map a machine's own name to 127.0.1.1. The node does not listen on other addresses instead,
     /// because that would expose the data without being asked to.
     fn loopback_warning(self, given: &str, address: SocketAddr) -> Option<String> {
-        let flag = match self {
-            Port::Debug => return None,
-            Port::Binary => "--listen",
-            Port::Http => "--http-listen",
-            Port::Api => "--api-listen",
-            Port::Redis => "--redis-listen",
-            Port::Sentinel => "--sentinel-listen",
-        };
+        if self == Port::Debug {
+            return None;
+        }
+        let flag = self.flag();
         let (host, (ip, port)) = (given.rsplit_once(':')?.0, (address.ip(), address.port()));
         let is_localhost = host.to_ascii_lowercase().contains("localhost");
         (given.parse::<SocketAddr>().is_err() && !is_localhost).then(|| {

@@ -106,6 +106,17 @@ fn acknowledged_writes_survive_crashes_of_two_and_of_all_nodes() {
 }
 
 #[test]
+fn taken_port_names_its_flag() {
+    use crate::support::run::{Run, with_path};
+    let mut cluster = start_cluster(1, &[]);
+    cluster.kill_node(1);
+    let _taken = std::net::TcpListener::bind(cluster.debug_address(1)).expect("the node has ended");
+    let mut node = with_path("synodd");
+    node.args(["--id", "1", "--cluster", &cluster.members(&[1]), "--data-dir"]).arg(cluster.data_dir(1));
+    node.run().reports(4, "give the debug port another address with --debug-listen");
+}
+
+#[test]
 fn random_acceptor_failures_lose_no_write() {
     let mut cluster = start_cluster(
         3,

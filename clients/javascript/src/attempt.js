@@ -21,6 +21,9 @@ import { CompactedError, NotDoneError, UnavailableError, UnknownOutcomeError } f
 /** @typedef {{ result: any, sent: number, node: number, ticket?: string }} Reply `sent` is when the attempt began. */
 /** @typedef {{ node: number, url: URL, agent: http.Agent, secret: string }} Target */
 
+// The beginning of a response in plain text.
+const EXPLANATION = /^\w[ -~]{0,300}/;
+
 /** @type {(target: Target, message: Message, timeoutMs: number) => Promise<Reply | SynodError>} */
 export async function attempt(target, message, timeoutMs) {
   const { node, url } = target;
@@ -103,12 +106,13 @@ export function readText(response, bytesMax = Infinity) {
 
 /** @type {(host: string, status: number, text: string) => SynodError} */
 function refusal(host, status, text) {
-  let fields = { error: 'http', message: `status ${status}`, outcome: status < 500 ? 'not_done' : 'unknown' };
+  const message = [`status ${status}`, ...(text.match(EXPLANATION) ?? [])].join(': ');
+  let fields = { error: 'http', message, outcome: status < 500 ? 'not_done' : 'unknown' };
   try {
     const parsed = JSON.parse(text);
     if (parsed.outcome) fields = parsed;
   } catch {
-    // The response is a proxy's own.
+    // The response comes from a proxy, or from another port of the node.
   }
   let Kind = NotDoneError;
   if (fields.outcome !== 'not_done') Kind = UnknownOutcomeError;

@@ -31,7 +31,12 @@ pub(crate) fn wrong_port(shared: &mut Shared, port: Port, remote: &str, foreign:
         DebugListen::At(address) => format!("the debug port for text is {address}"),
         DebugListen::Off => "the debug port for text is off".into(),
     };
-    let this = format!("this is the {port} port of synod node {}; {hint}", shared.config.node.0);
+    let api = match (foreign, &shared.config.api_listen) {
+        (Foreign::Http { .. }, Some(address)) => format!("its HTTP API is at {address}; "),
+        (Foreign::Http { .. }, None) => "for an HTTP API, start it with --api-listen; ".into(),
+        _ => String::new(),
+    };
+    let this = format!("this is the {port} port of synod node {}; {api}{hint}", shared.config.node.0);
     let (what, message) = match foreign {
         Foreign::Tls => {
             ("TLS", format!("ERR no_tls {this}; it speaks no TLS: start it with --tls-cert, --tls-key and --tls-ca\n"))

@@ -40,7 +40,7 @@ impl Listeners {
     pub(super) fn open(config: &Config, registry: &Registry) -> Result<Listeners, ServerError> {
         let mut open = Vec::new();
         for (port, given) in Port::configured(config) {
-            for mut socket in bind(given)? {
+            for mut socket in bind(port, given)? {
                 let address = socket.local_addr().map_err(ServerError::System)?;
                 port.check_exposure(given, address, config).map_err(ServerError::NotLoopback)?;
                 let token = Token(FIRST_LISTENER + open.len());
@@ -99,9 +99,11 @@ impl Listeners {
     }
 }
 
-fn bind(text: &str) -> Result<Vec<TcpListener>, ServerError> {
+fn bind(port: Port, text: &str) -> Result<Vec<TcpListener>, ServerError> {
     let found = text.to_socket_addrs().map_err(|error| not_found(text, &error));
-    let bound = found.and_then(|found| bind_each_family(found.collect()));
+    let advice = format!("give the {port} port another address with {}", port.flag());
+    let advise = |error: io::Error| io::Error::new(error.kind(), format!("{error}; {advice}"));
+    let bound = found.and_then(|found| bind_each_family(found.collect()).map_err(advise));
     bound.map_err(|source| ServerError::Listen { address: text.to_string(), source })
 }
 

@@ -123,6 +123,7 @@ fn text_on_the_binary_port_is_told_where_the_debug_port_is() {
         let answer = say(node.address, &[text.as_bytes()]);
         assert!(answer.contains("binary port") && answer.contains("127.0.0.1:0"), "{answer:?}");
         assert_eq!(answer.starts_with("HTTP/1.1 400 "), text.contains("HTTP"), "{answer:?}");
+        assert_eq!(answer.contains("HTTP API"), text.contains("HTTP"), "{answer:?}");
         assert_eq!(answer.contains("no TLS"), text.starts_with('\x16'), "{answer:?}");
     }
     let answer = say(node.address, &[b"*1\r\n$4\r\nPING\r\n"]);
