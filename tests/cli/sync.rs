@@ -234,6 +234,29 @@ fn shrinking_works_at_a_full_quota() {
     site.run("sync . app/ --delete").shows(0, "in revision 3");
 }
 
+#[test]
+fn sparse_checkout_is_refused_without_git() {
+    let site = Site::with_files(&["main/in/a", "linked/in/a"]);
+    site.write("linked/.git", "gitdir: ../main/.git/worktrees/linked\n");
+    site.write("main/.git/worktrees/linked/commondir", "../..\n");
+    let sync = |folder| {
+        site.cluster.synod(["sync", folder, "app/", "--delete"]).current_dir(&site.folder).env("PATH", "").run()
+    };
+    for (file, setting, codes) in [
+        ("config", "sparseCheckoutCone = true", [0, 0]),
+        ("config.worktree", "sparseCheckout = true", [2, 0]),
+        ("config", "sparsecheckout\r", [2, 2]),
+        ("worktrees/linked/config.worktree", "sparseCheckout = False # disabled", [2, 0]),
+    ] {
+        site.write(&format!("main/.git/{file}"), format!("[core]\n\t{setting}\n"));
+        for (folder, code) in ["main/in", "linked/in"].into_iter().zip(codes) {
+            site.run("put app/left-out 1").ok();
+            sync(folder).shows(code, if code == 0 { "app/left-out" } else { "this checkout is sparse" });
+        }
+    }
+    sync("main/in").ok(); // it has nothing to delete
+}
+
 mod slow {
     use super::*;
 

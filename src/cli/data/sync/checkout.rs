@@ -12,8 +12,8 @@ use std::process::Command;
 use synod_command::console::{counted, print_error};
 use synod_command::render::quote;
 
-/// The rest of a longer `.gitmodules` is not read.
-const GITMODULES_BYTES_MAX: u64 = 1 << 20;
+/// The rest of a longer configuration file of git is not read.
+const CONFIG_BYTES_MAX: u64 = 1 << 20;
 const OVERRIDE: &str = "To delete such keys anyway, add --allow-incomplete";
 
 /// Refuses to delete the keys of a missing submodule, and warns about other empty folders. `deleted` is sorted.
@@ -38,9 +38,15 @@ pub(super) fn check_empty(folder: &EmptyFolder, deleted: &[&[u8]]) -> CliResult<
 /// Refuses to delete a key whose file a sparse checkout has left out. `deleted` is sorted.
 pub(super) fn check_sparse(folder: &Path, prefix: &[u8], deleted: &[&[u8]]) -> CliResult<()> {
     let real = folder.canonicalize().unwrap_or_default();
-    let is_in_repository = real.ancestors().any(|above| above.join(".git").exists());
-    let Some(files) = is_in_repository.then(|| tracked_files(folder)).flatten() else {
-        return Ok(());
+    let Some(root) = real.ancestors().find(|above| above.join(".git").exists()) else { return Ok(()) };
+    let Some(files) = tracked_files(folder) else {
+        if deleted.is_empty() || !is_sparse(root) {
+            return Ok(());
+        }
+        return Err(CliError::usage(format!(
+            "this checkout is sparse, and `git` is missing or fails in it, so the keys of files that were only left out could \
+             be deleted. Use a complete checkout. {OVERRIDE}"
+        )));
     };
     let mut skipped = files.split(|byte| *byte == 0).filter_map(|line| line.strip_prefix(b"S "));
     match skipped.find(|path| deleted.binary_search(&&[prefix, path].concat()[..]).is_ok()) {
@@ -63,25 +69,40 @@ fn tracked_files(folder: &Path) -> Option<Vec<u8>> {
     git.output().ok().filter(|output| output.status.success()).map(|output| output.stdout)
 }
 
+/// Whether git's configuration makes the checkout at `root` sparse. The file with the patterns proves nothing, because
+/// `git sparse-checkout disable` leaves it behind.
+fn is_sparse(root: &Path) -> bool {
+    // In a submodule or a linked worktree, `.git` is a file that names the directory.
+    let link = read_config(&root.join(".git")).unwrap_or_default();
+    let own = root.join(link.strip_prefix("gitdir:").map_or(".git", str::trim));
+    let common = own.join(read_config(&own.join("commondir")).unwrap_or_default().trim());
+    let texts = [common.join("config"), own.join("config.worktree")].map(|path| read_config(&path).unwrap_or_default());
+    let last = texts.iter().flat_map(|text| text.lines()).rev().find_map(|line| value_of(line, "sparseCheckout"));
+    last.is_some_and(|value| !["false", "no", "off", "0", ""].contains(&value.to_ascii_lowercase().as_str()))
+}
+
 /// Whether a `.gitmodules` above `folder` lists it. Asking git would not work in an archive or a minimal image.
 fn is_submodule(folder: &Path) -> bool {
     folder.ancestors().skip(1).any(|root| {
-        let text = read_gitmodules(&root.join(".gitmodules")).unwrap_or_default();
-        text.lines().filter_map(submodule_path).any(|path| root.join(path) == folder)
+        let text = read_config(&root.join(".gitmodules")).unwrap_or_default();
+        text.lines().filter_map(|line| value_of(line, "path")).any(|path| root.join(path) == folder)
     })
 }
 
-fn read_gitmodules(path: &Path) -> Option<String> {
+fn read_config(path: &Path) -> Option<String> {
     // Opening a named pipe would block.
     let file = path.is_file().then(|| File::open(path))?.ok()?;
     let mut bytes = Vec::new();
-    file.take(GITMODULES_BYTES_MAX).read_to_end(&mut bytes).ok()?;
+    file.take(CONFIG_BYTES_MAX).read_to_end(&mut bytes).ok()?;
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// The value of a line such as `path = config/common`, without its quotes or comment.
-fn submodule_path(line: &str) -> Option<&str> {
-    let (_, value) = line.split_once('=').filter(|(name, _)| name.trim().eq_ignore_ascii_case("path"))?;
+/// The value of a line such as `path = config/common`, without its quotes or comment. A name alone means `true`.
+fn value_of<'a>(line: &'a str, name: &str) -> Option<&'a str> {
+    let (found, value) = line.split_once('=').unwrap_or((line, "true"));
+    if !found.trim().eq_ignore_ascii_case(name) {
+        return None;
+    }
     match value.trim_start().strip_prefix('"') {
         Some(quoted) => quoted.split('"').next(),
         None => value.split(['#', ';']).next().map(str::trim),
