@@ -8,7 +8,6 @@ use std::fs::{self, OpenOptions, TryLockError};
 use std::io::{self, IsTerminal};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
 use synod_command::console::{print_all, print_error, print_note, report, signals};
 use synod_engine::storage::snapshot::Header;
 use synod_engine::storage::{Disk, Failure, File, Files, OpenError, backup};
@@ -136,9 +135,10 @@ impl BackupFile {
         })
     }
 
-    /// Completes the backup, which must be the snapshot of `slot` with the digest `content`.
-    pub(super) fn finish(&mut self, slot: Slot, content: u64) -> CliResult<Written> {
-        let written = self.verify(slot, content).map_err(file_error)?;
+    /// Completes the backup, which must be the snapshot of `slot` with the digest `content`. It shows the data at the
+    /// time `unix_ms`, where 0 means unknown.
+    pub(super) fn finish(&mut self, slot: Slot, content: u64, unix_ms: u64) -> CliResult<Written> {
+        let written = self.verify(slot, content, unix_ms).map_err(file_error)?;
         match self.target.clone() {
             Target::Stdout => self.print(written.bytes)?,
             Target::File(path) => self.publish(&path)?,
@@ -147,13 +147,11 @@ impl BackupFile {
     }
 
     /// Dates the file, syncs it and reads all of it back.
-    fn verify(&mut self, slot: Slot, content: u64) -> Result<Written, OpenError> {
+    fn verify(&mut self, slot: Slot, content: u64, unix_ms: u64) -> Result<Written, OpenError> {
         let path = self.path();
         let failed = |op, source| Failure::new(op, path.clone(), source);
         let reopen = |file: &fs::File| file.try_clone().map_err(|source| failed("read", source));
-        #[expect(clippy::disallowed_methods, reason = "a backup has a date")]
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        backup::set_date(reopen(&self.file)?, &path, now.as_millis() as u64)?;
+        backup::set_date(reopen(&self.file)?, &path, unix_ms)?;
         self.file.sync().map_err(|source| failed("sync", source))?;
         let header = backup::prove(reopen(&self.file)?, &path)?.header;
         if (header.summary.slot, header.summary.content) != (slot, content) {

@@ -117,11 +117,12 @@ fn from_directories(
         return Err(CliError::not_done(archive::misdated(salvaged.state.revision(), entry_ms)));
     }
     let summary = salvaged.state.summary();
-    let written = write(output, &summary, progress, |file, path| salvaged.write(file, path))?;
+    let reached = RestorePoint::of(&salvaged.state);
+    let written = write(output, &summary, reached, progress, |file, path| salvaged.write(file, path))?;
     Ok(Report {
         text: as_text(args, &salvaged, &written),
         json: as_json(args, &salvaged, &written),
-        reached: RestorePoint::of(&salvaged.state),
+        reached,
         warnings: warnings(args, &salvaged),
     })
 }
@@ -141,7 +142,7 @@ fn from_archive(
     let Restored { mut state, origin, complete_unix_ms } = restored.inspect_err(|_| warn(&warnings))?;
     let reached = RestorePoint::of(&state);
     let written =
-        write(output, &state.summary(), progress, |file, path| write_backup(&mut state, &origin, file, path))?;
+        write(output, &state.summary(), reached, progress, |file, path| write_backup(&mut state, &origin, file, path))?;
     let complete = complete_unix_ms.map(format_date);
     let mut text = format!("{}reached {reached}\n", written.as_line(&args.file));
     text.extend(complete.iter().map(|time| format!("the archive ends at {time}: any later writes are missing\n")));
@@ -238,6 +239,7 @@ fn read(
 fn write(
     output: &mut BackupFile,
     summary: &Summary,
+    reached: RestorePoint,
     progress: &mut Progress,
     fill: impl FnOnce(File, &str) -> Result<(), Failure>,
 ) -> CliResult<Written> {
@@ -245,7 +247,7 @@ fn write(
     let path = output.path();
     let file = output.file.try_clone().map_err(|source| Failure::new("write to", path.clone(), source));
     let filled = file.and_then(|file| fill(file, &path)).map_err(file_error);
-    let written = filled.and_then(|()| output.finish(summary.slot, summary.content));
+    let written = filled.and_then(|()| output.finish(summary.slot, summary.content, reached.unix_ms));
     progress.end();
     written
 }

@@ -119,6 +119,13 @@ fn a_backup_is_pending_for_only_a_day() {
 }
 
 #[test]
+fn salvaged_backup_has_the_date_of_its_data() {
+    let place = directory();
+    synod(["salvage", "then.snap", "--at=12", "--archive", FIXTURE]).current_dir(&place).run().ok();
+    synod(["export", "--backup", "then.snap"]).current_dir(&place).run().reports(0, "taken 2026-12-31T05:32:0");
+}
+
+#[test]
 fn time_before_a_misdated_entry_is_refused() {
     let archive = Archive::new();
     let time = "--at=2026-12-31T05:32:03.900Z";

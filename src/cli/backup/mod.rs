@@ -427,7 +427,8 @@ impl PartialFile {
 
     /// Gives the file its name if it is the snapshot that was offered.
     fn finish(&mut self, offer: Offer) -> CliResult<Written> {
-        self.output.finish(offer.slot, offer.content)
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+        self.output.finish(offer.slot, offer.content, now.as_millis() as u64)
     }
 }
 
