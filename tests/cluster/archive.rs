@@ -94,6 +94,22 @@ fn the_moment_before_a_mistake_is_restored_from_either_source() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn archiver_warns_of_a_slow_clock() {
+    let cluster = start_cluster(1, &[]);
+    put(&cluster, "k", "v");
+    let place = directory();
+    let library = place.path().join("slow.so");
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/slow_clock.c");
+    std::process::Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).run().ok();
+    for (folder, preload, warnings) in [("right", PathBuf::new(), 0), ("slow", library, 1)] {
+        let mut archive = cluster.synod(["archive", folder, "--timeout=20s", "--exit-with-parent"]);
+        let ran = archive.current_dir(&place).env("LD_PRELOAD", preload).run_with("");
+        assert_eq!(ran.stderr.matches("warning: this machine's clock is 3").count(), warnings, "{ran:?}");
+    }
+}
+
+#[test]
 fn archiver_takes_a_backup_after_a_missing_file() {
     let mut cluster = start_cluster(1, &[]);
     let root = directory();

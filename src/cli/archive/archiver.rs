@@ -28,6 +28,9 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 const GAP_PATIENCE: Duration = Duration::from_secs(3);
 /// Time between two warnings during one stall.
 const WARN_EVERY: Duration = Duration::from_secs(60);
+/// A clock that is further behind gets a warning. From twice this lag on, `salvage` refuses times.
+const CLOCK_LAG_MAX: Duration = Duration::from_secs(30);
+const WARN_OF_CLOCK_EVERY: Duration = Duration::from_secs(3600);
 
 struct Archiver<'a> {
     global: &'a Global,
@@ -46,6 +49,7 @@ struct Archiver<'a> {
     gap_since: Option<Instant>,
     /// The last warning of the current stall. `None`: there is no stall.
     warned_at: Option<Instant>,
+    warned_of_clock_at: Option<Instant>,
     progress: Progress,
 }
 
@@ -79,6 +83,7 @@ pub(super) fn run(
         retention,
         gap_since: None,
         warned_at: None,
+        warned_of_clock_at: None,
         progress: global.progress(),
     };
     loop {
@@ -101,6 +106,7 @@ impl Archiver<'_> {
         let has_new_backup = self.backups.has_ended();
         let is_urgent = is_last || has_new_backup || self.feed.is_none();
         self.catch_up()?;
+        self.check_clock();
         let has_new_file = self.finish_file_if(|writer| is_urgent || writer.is_file_due())?;
         if has_new_backup {
             self.finish_backup();
@@ -124,6 +130,19 @@ impl Archiver<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Files are dated by the earlier clock. A restore cannot tell a slow clock here from a fast one at the leader.
+    fn check_clock(&mut self) {
+        let lag = self.feed.as_ref().map_or(Duration::ZERO, |feed| feed.clock_lag);
+        if lag > CLOCK_LAG_MAX && self.warned_of_clock_at.is_none_or(|at| at.elapsed() >= WARN_OF_CLOCK_EVERY) {
+            self.warned_of_clock_at = Some(now());
+            self.note(&format!(
+                "warning: this machine's clock is {:.0} s behind a node's, so `salvage --at` may need a revision instead of a \
+                 time for the current writes; correct the wrong clock",
+                lag.as_secs_f64()
+            ));
+        }
     }
 
     /// Does a round with the node of the last one, or else with any other.

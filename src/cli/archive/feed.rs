@@ -23,6 +23,8 @@ const READ: &str = "list synod-archive/ --count";
 pub(super) struct Feed {
     port: DebugPort,
     timeout: Duration,
+    /// How far this machine's clock was behind the node's at the last [`Feed::head`].
+    pub(super) clock_lag: Duration,
 }
 
 impl Feed {
@@ -37,7 +39,7 @@ impl Feed {
             port.end_relay(); // behind a load balancer, any node will do
             port.set_timeout(timeout)?;
             let status = StatusView::from_json(&port.json("status")?);
-            Ok(((!status.has_quorum, status.is_leader()), Feed { port, timeout }))
+            Ok(((!status.has_quorum, status.is_leader()), Feed { port, timeout, clock_lag: Duration::ZERO }))
         };
         let mut feeds: Vec<Result<_, DebugError>> = survey.members().into_iter().map(open).collect();
         if feeds.is_empty() {
@@ -56,6 +58,8 @@ impl Feed {
             let reply = self.ask(&format!("entries {} 0", known.next()))?;
             let head = parse_head(&reply, began.elapsed()).ok_or_else(|| self.error("its reply is malformed"))?;
             if head.applied.slot.0 >= read {
+                let node_time = Duration::from_millis(reply["unix_ms"].as_u64().unwrap_or(0));
+                self.clock_lag = node_time.saturating_sub(UNIX_EPOCH.elapsed().unwrap_or_default());
                 return Ok(head);
             }
             if began.elapsed() > self.timeout {
