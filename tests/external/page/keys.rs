@@ -195,6 +195,26 @@ fn keys_and_values_stay_text_and_keep_their_bytes() {
 }
 
 #[test]
+fn broken_json_needs_a_confirmation() {
+    let (cluster, mut browser) = start(&API);
+    let mut client = client(&cluster.addresses(), Duration::from_secs(20));
+    for (key, old) in [("indented", "{\n  \"a\": 1\n}\n"), ("windows", "\u{feff}[\r\n  \"b\"\r\n]")] {
+        client.put(key, old).expect("it is written");
+        browser.eval(&format!("location.hash = '#keys/{key}'"));
+        wait_for_text(&mut browser, "key-facts", &format!("{} bytes", old.len()));
+        browser.wait_for("!document.getElementById('value').readOnly");
+        browser.type_into("value", "[1 2]");
+        click(&mut browser, "save");
+        wait_for_text(&mut browser, "confirm-text", "yours is not");
+        browser.wait_for("!document.getElementById('value').readOnly");
+        assert_eq!(client.get(key).expect("it is read").expect("it exists").value, old);
+        click(&mut browser, "confirm-yes");
+        wait_for_text(&mut browser, "outcome", "Saved");
+        assert_eq!(client.get(key).expect("it is read").expect("it exists").value, "[1 2]");
+    }
+}
+
+#[test]
 fn a_link_opens_a_key_with_its_elements_its_json_and_its_ttl() {
     let (cluster, mut browser) = start(&[&API[..], &["--redis-listen", REDIS_ADDRESS]].concat());
     let mut client = client(&cluster.addresses(), Duration::from_secs(20));

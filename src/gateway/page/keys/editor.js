@@ -160,7 +160,7 @@ function toggleJson() {
 }
 
 /** Saves the text area if the key has this version. It keeps its TTL or lease. Whatever goes wrong, the draft stays. */
-async function save(version) {
+async function save(version, isConfirmed = false) {
   const { key: selected, isNew, isSaving } = editor;
   if (isSaving) return;
   editor.isSaving = true;
@@ -168,7 +168,14 @@ async function save(version) {
   await attempt("outcome", "saved", async () => {
     const [key, lease] = isNew ? [unescaped(byId("key-input").value), unescaped(byId("lease-input").value)] : [selected, ""];
     if (key === "") throw new Error("enter a name for the key.");
-    const action = { op: "put", value_base64: btoa(typedBytes()), ...(lease === "" ? { keep_ttl: true } : { lease_base64: btoa(lease) }) };
+    const bytes = typedBytes();
+    const damage = isConfirmed ? null : jsonDamage(editor.entry?.value ?? "", bytes);
+    if (damage !== null) {
+      const effect = `The stored value is JSON, but yours is not: ${damage}`;
+      confirmThen({ verb: "Save", what: "invalid JSON", subject: key, effect }, () => editor.key === key && save(version, true));
+      throw new Error(damage);
+    }
+    const action = { op: "put", value_base64: btoa(bytes), ...(lease === "" ? { keep_ttl: true } : { lease_base64: btoa(lease) }) };
     const saved = await changeKey(key, { version }, action, isNew ? "this key exists already." : undefined);
     drafts.delete(selected);
     if (editor.key === selected && editor.isNew === isNew) Object.assign(editor, { key, isNew: false });

@@ -31,3 +31,18 @@ function indentedJson(text) {
     return (beginsLine ? `\n${"  ".repeat(Math.min(depth, JSON_DEPTH_MAX))}` : previous === ":" ? " " : "") + token;
   }).join("");
 }
+
+/** Why the bytes `after` are not JSON, if the bytes `before` are a JSON object or array. Otherwise null. */
+function jsonDamage(before, after) {
+  const [old, typed] = [before, after].map((bytes) => (toText(bytes) ?? bytes).replace(/^\ufeff/, ""));
+  return /^\s*[{[]/.test(old) && jsonError(old) === null ? jsonError(typed) : null;
+}
+
+function jsonError(text) {
+  try {
+    JSON.parse(text);
+    return null;
+  } catch (error) {
+    return error.message;
+  }
+}
