@@ -32,6 +32,16 @@ enum Stage {
     Complete,
 }
 
+/// What the refusal of a change means, given the view after it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum AfterRefusal {
+    /// An earlier attempt, whose answer was lost, has made the change.
+    Accepted,
+    /// The leader has only stored addresses in between.
+    Repeat,
+    Fail,
+}
+
 impl Client {
     /// The members, and the state of a change in progress. If no leader answers within a second, this is the view of
     /// another node, and its `leader` is `None`.
@@ -91,17 +101,18 @@ impl Client {
                 Err(error) if is_refusal(&error) => error,
                 answer => return answer,
             };
-            let Some(view) = self.members().ok().filter(|view| view.leader.is_some()) else {
-                return Err(refusal);
-            };
-            match refusal {
-                // A repeated attempt is refused if the first one has changed the configuration.
-                Error::Unknown(_) if goal.stage(&view) != Stage::Absent && goal.has_addresses(&view) => {
-                    return Ok(view);
+            // Each new configuration begins with an election, so there may be no leader for a while.
+            let view = loop {
+                match self.members() {
+                    Ok(view) if view.leader.is_some() => break view,
+                    Ok(_) if self.pool.now() < until => {}
+                    _ => return Err(refusal),
                 }
-                // The leader has stored addresses in between. After more than one step, a change may have been undone.
-                Error::NotDone(_) if view.config == config + 1 && roles(&view).eq(roles(goal.before)) => config += 1,
-                _ => return Err(refusal),
+            };
+            match goal.after_refusal(config, matches!(refusal, Error::Unknown(_)), &view) {
+                AfterRefusal::Accepted => return Ok(view),
+                AfterRefusal::Repeat => config = view.config,
+                AfterRefusal::Fail => return Err(refusal),
             }
         }
     }
@@ -235,6 +246,18 @@ impl<'a> Goal<'a> {
         }
     }
 
+    /// `config`: the configuration that the request has named. `may_have_run`: an earlier attempt got no answer.
+    fn after_refusal(self, config: u64, may_have_run: bool, view: &MembersView) -> AfterRefusal {
+        // An advertised address may replace a requested one, so addresses count only if the request changes no role.
+        let changes_roles = self.stage(self.before) == Stage::Absent;
+        if may_have_run && self.stage(view) != Stage::Absent && (changes_roles || self.has_addresses(view)) {
+            return AfterRefusal::Accepted;
+        }
+        // After more than one step, a change may have been made and undone.
+        let is_unchanged = view.config == config + 1 && roles(view).eq(roles(self.before));
+        if is_unchanged && (changes_roles || !may_have_run) { AfterRefusal::Repeat } else { AfterRefusal::Fail }
+    }
+
     /// The members of `view` that the request adds, or gives another address or role.
     fn added(self, view: &MembersView) -> impl Iterator<Item = &MemberView> {
         let add = match self.op {
@@ -358,6 +381,24 @@ mod tests {
             }
         }
         MembersOp::Change { add, remove }
+    }
+
+    #[test]
+    fn stored_address_fails_no_replacement() {
+        let before = view("1 2 3 4r", true);
+        let op = change("3- 4+");
+        for (members, config, may_have_run, expected) in [
+            ("1 2 3 4r", 3, false, AfterRefusal::Repeat),
+            ("1 2 3 4r", 3, true, AfterRefusal::Repeat),
+            ("1 2 4", 4, true, AfterRefusal::Accepted),
+            ("1 2 3 4r", 2, false, AfterRefusal::Fail),
+            ("1 2 3 4r", 4, true, AfterRefusal::Fail),
+            ("1 3 4r", 3, false, AfterRefusal::Fail),
+        ] {
+            let mut after = MembersView { config, ..view(members, true) };
+            after.members.last_mut().unwrap().address = "advertised:7001".into();
+            assert_eq!(Goal::new(&op, &before).after_refusal(2, may_have_run, &after), expected, "{members} {config}");
+        }
     }
 
     #[test]
