@@ -5,7 +5,7 @@ use crate::cli::table::table;
 use synod_command::console::counted;
 use synod_command::render::{may_fail, role_name};
 use synod_paxos::{MemberRole, NodeId};
-use synod_proto::wire::members::MemberView;
+use synod_proto::wire::members::{MemberView, PROBLEM_RECOVERING};
 use synod_proto::wire::{MembersOp, MembersView};
 
 /// The next step after an unknown outcome.
@@ -29,7 +29,7 @@ fn ids(view: &MembersView, is_wanted: impl Fn(&MemberView) -> bool) -> Vec<NodeI
 /// The table of members.
 pub(super) fn list(view: &MembersView) -> String {
     let voters = counted(ids(view, is_voter).len() as u64, "voter");
-    let mut text = format!("configuration {}: {voters}, {} may fail\n", view.config, may_fail(view));
+    let mut text = format!("configuration {}: {voters}, {}\n", view.config, tolerance(view));
     let mut rows = vec![["id", "address", "role", "lag", "note"].map(String::from).to_vec()];
     rows.extend(view.members.iter().map(|member| row(member, view.leader)));
     text += &table(&rows);
@@ -41,6 +41,17 @@ pub(super) fn list(view: &MembersView) -> String {
         text += "a change is in progress\n";
     }
     text
+}
+
+/// How many voters may fail in all, and which of them already have.
+fn tolerance(view: &MembersView) -> String {
+    let failed = ids(view, |member| is_voter(member) && (member.lag.is_none() || member.problem == PROBLEM_RECOVERING));
+    let words = format!("{} may fail", may_fail(view));
+    match failed.len() {
+        0 => words,
+        1 => format!("{words}, but {} is already unavailable", failed[0]),
+        _ => format!("{words}, but {} are already unavailable", sentence(&failed)),
+    }
 }
 
 fn row(member: &MemberView, leader: Option<NodeId>) -> Vec<String> {
@@ -104,7 +115,7 @@ pub(super) fn result(op: &MembersOp, before: &MembersView, after: &MembersView) 
         MembersOp::List | MembersOp::Change { .. } | MembersOp::Cancel => {}
     }
     let voters = names(&ids(after, is_voter));
-    let mut line = format!("OK configuration {config}: voters {voters}; {} may fail", may_fail(after));
+    let mut line = format!("OK configuration {config}: voters {voters}; {}", tolerance(after));
     let replicas = ids(after, is_replica);
     if !replicas.is_empty() {
         line += &format!("; read replicas {}", names(&replicas));

@@ -139,3 +139,12 @@ fn the_result_names_the_nodes_that_can_be_stopped() {
     assert_eq!(show::result(&op, &before, &after), line);
     assert_eq!(show::warnings(&op, &before, &after), ["note: n9 was not a member"]);
 }
+
+#[test]
+fn tolerance_names_the_failed_voters() {
+    let mut view = view();
+    view.members[2].lag = None;
+    assert!(show::list(&view).starts_with("configuration 8: 3 voters, 1 may fail, but n3 is already unavailable\n"));
+    view.members[0].problem = "is recovering".into();
+    assert!(show::result(&MembersOp::Cancel, &view, &view).contains("but n1 and n3 are already unavailable"));
+}

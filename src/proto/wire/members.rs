@@ -15,6 +15,8 @@ const OP_LEADER: u8 = 5;
 
 /// The beginning of the [`MemberView::problem`] of a member that is about to be shown at the address that follows.
 pub const PROBLEM_MOVED: &str = "has moved to";
+/// The problem of a member that has lost its state, and does not vote yet.
+pub const PROBLEM_RECOVERING: &str = "is recovering";
 /// The beginning of the problem of a member that is up to date, and advertises the address that follows instead of its own.
 pub const PROBLEM_ELSEWHERE: &str = "advertises";
 /// The beginning of the problem of a new member that its peers refuse. The cause and the next step follow.

@@ -20,6 +20,7 @@ use synod_paxos::time::Time;
 use synod_paxos::{Member, NodeId, Slot};
 use synod_proto::versions::Capability;
 use synod_proto::wire::Progress;
+use synod_proto::wire::members::PROBLEM_RECOVERING;
 
 /// The problem of a node that does not report.
 const NOT_CONNECTED: &str = "is not connected";
@@ -72,7 +73,7 @@ impl Fitness<'_> {
         match since {
             _ if report.is_stopping => Err("is shutting down".into()),
             _ if report.is_diverged => Err("has diverged".into()),
-            _ if report.is_recovering => Err("is recovering".into()),
+            _ if report.is_recovering => Err(PROBLEM_RECOVERING.into()),
             _ if report.is_stalled => Err("waits for its disk".into()),
             None => Err(format!("is {} slots behind", self.lag(node).unwrap_or(0))),
             Some(_) if reached.count() <= voters.len() / 2 => Err("cannot reach a majority of the voters".into()),
@@ -145,11 +146,18 @@ impl Fitness<'_> {
     /// `change-needs-current-majority`. A voter that lags cannot vote before it has applied the old configuration's slots.
     fn check_majority(&self, voters: &[NodeId]) -> Result<(), String> {
         let problem = |node: &NodeId| Some((*node, self.current_for(*node, voters).err()?));
-        let problems: Vec<(NodeId, String)> = voters.iter().filter_map(problem).collect();
-        let (current, needed) = (voters.len() - problems.len(), voters.len() / 2 + 1);
-        if current >= needed {
+        let mut problems: Vec<(NodeId, String)> = voters.iter().filter_map(problem).collect();
+        let needed = voters.len() / 2 + 1;
+        if voters.len() - problems.len() >= needed {
             return Ok(());
         }
+        let mut state = "current";
+        // The connected voters then cannot reach a majority, which is not their fault.
+        if voters.iter().filter_map(|node| self.report(*node)).count() < needed {
+            problems.retain(|(node, _)| self.report(*node).is_none());
+            state = "connected";
+        }
+        let fit = voters.len() - problems.len();
         let absent = problems.iter().filter(|(_, problem)| problem == NOT_CONNECTED);
         let advice = match names(&Vec::from_iter(absent.map(|(node, _)| *node))) {
             absent if !absent.is_empty() => format!("start {absent}, or remove {absent} instead"),
@@ -157,10 +165,10 @@ impl Fitness<'_> {
         };
         let verb = |count| if count <= 1 { "is" } else { "are" };
         Err(format!(
-            "{} of the future voters {} {} current, and {needed} {} needed: {advice}",
-            if current == 0 { "none".into() } else { format!("only {current}") },
+            "{} of the future voters {} {} {state}, and {needed} {} needed: {advice}",
+            if fit == 0 { "none".into() } else { format!("only {fit}") },
             names(voters),
-            verb(current),
+            verb(fit),
             verb(needed),
         ))
     }
