@@ -9,7 +9,8 @@ use synod_paxos::time::Time;
 const WINDOW: Duration = Duration::from_secs(30 * 60);
 const ELECTIONS_MAX: usize = 1_000;
 
-/// The times at which this node has promised a higher ballot.
+/// The times at which this node has promised a higher ballot. The first ballot of a configuration does not count, because
+/// every change of members needs one.
 #[derive(Debug, Default)]
 pub(crate) struct Elections {
     /// `None` before the first turn.
@@ -19,8 +20,12 @@ pub(crate) struct Elections {
 
 impl Elections {
     pub(crate) fn on_turn(&mut self, promised: Ballot, now: Time) {
-        if promised > *self.promised.get_or_insert(promised) {
-            self.promised = Some(promised);
+        let before = *self.promised.get_or_insert(promised);
+        if promised <= before || promised == Ballot::floor(promised.config()) {
+            return;
+        }
+        self.promised = Some(promised);
+        if promised.config() == before.config() {
             self.times.truncate(ELECTIONS_MAX - 1);
             self.times.push_front(now);
         }
@@ -34,6 +39,15 @@ impl Elections {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn change_of_members_is_no_election() {
+        let mut elections = Elections::default();
+        for (config, round, count) in [(1, 5, 0), (2, 0, 0), (2, 1, 0), (3, 1, 0), (3, 2, 1)] {
+            elections.on_turn(Ballot { round: Ballot::floor(config).round + round, ..Ballot::ZERO }, Time::ZERO);
+            assert_eq!(elections.recent(Time::ZERO), count, "{config}:{round}");
+        }
+    }
 
     #[test]
     fn only_recent_higher_promises_count() {
