@@ -101,6 +101,7 @@ fn sessions_timers_config_and_metrics_are_shown() {
 
     let config = nc.json("config");
     assert_eq!((&config["heartbeat"], &config["allow_faults"]), (&"50ms".into(), &true.into()));
+    assert!(config["read_lease"].is_string() && config["count_downtime"] == true, "{config}");
     assert!(nc.ok("config").iter().any(|line| line.starts_with("cluster 1=127.0.0.1:")));
 
     let metrics = nc.json("metrics");

@@ -2,7 +2,7 @@
 //! documented in `docs/reference/debug-port.md`.
 
 use super::command;
-use crate::config::DebugListen;
+use crate::config::{Config, DebugListen};
 use crate::context::Context;
 use crate::faults::millis;
 use crate::host::Node;
@@ -14,8 +14,8 @@ use synod_command::render::quote;
 use synod_engine::connections::Peer;
 use synod_engine::machine::{SlotView, Status, idle_sessions};
 use synod_engine::storage;
+use synod_paxos::Slot;
 use synod_paxos::time::Time;
-use synod_paxos::{NodeId, Slot};
 use synod_proto::kv::Command;
 use synod_proto::units::format_duration;
 use synod_proto::wire::hello::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
@@ -190,68 +190,118 @@ pub(super) fn timers(context: &Context<'_>, node: &Node<'_>) -> Value {
 }
 
 pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
-    let config = &context.shared.config;
-    let members = config.members.iter();
-    let members: Vec<String> = members
-        .map(|member| {
-            let NodeId(id) = member.node;
-            format!("{id}={}", member.address)
-        })
-        .collect();
-    let debug = match &config.debug {
+    // Every field is named, so that a new one cannot be forgotten.
+    let Config {
+        node: id,
+        members,
+        join,
+        cluster_name,
+        data_dir,
+        listen,
+        advertise,
+        debug,
+        debug_allow_remote,
+        http_listen,
+        api_listen,
+        redis_listen,
+        sentinel_listen,
+        redis_advertise,
+        redis_timeout,
+        redis_bytes,
+        redis_steps,
+        redis_scripts,
+        redis_flush,
+        redis_redeliver,
+        redis_plaintext,
+        redis_password: _, // a secret
+        http_hosts,
+        tls,
+        users,
+        heartbeat,
+        election_timeout,
+        read_lease,
+        clock_rate_bound_ppm,
+        count_downtime,
+        request_timeout,
+        max_connections,
+        segment_bytes,
+        snapshot_bytes,
+        disk_reserve,
+        scrub_bytes_per_second,
+        quota,
+        queue_bytes,
+        buffer_bytes,
+        cache_bytes,
+        history_bytes: _, // the machine has the limit in force
+        evict,
+        ignore_sighup,
+        started_file,
+        allow_faults,
+        acceptor_failures,
+        exit_with_parent: _, // only for launchers
+        fast_sync: _,        // only for tests
+    } = &context.shared.config;
+    let members = Vec::from_iter(members.iter().map(|member| format!("{}={}", member.node.0, member.address)));
+    let debug = match debug {
         DebugListen::Off => "off",
         DebugListen::At(address) => address,
     };
-    let files = config.tls.as_ref().map(|tls| &tls.files);
+    let files = tls.as_ref().map(|tls| &tls.files);
     let own = files.and_then(|files| files.own.as_ref());
     let text = |path: &Path| path.to_string_lossy().into_owned();
     json!({
-        "id": config.node.0,
+        "id": id.0,
         "version": env!("CARGO_PKG_VERSION"),
         "optimized": synod_engine::version::IS_OPTIMIZED,
         "protocol_min": PROTOCOL_VERSION_MIN,
         "protocol_max": PROTOCOL_VERSION_MAX,
         "disk_format": storage::DISK_FORMAT,
-        "cluster_name": config.cluster_name,
+        "cluster_name": cluster_name,
         "cluster": members,
-        "join": config.join,
-        "data_dir": config.data_dir.to_string_lossy(),
-        "listen": config.listen,
-        "advertise": config.advertise,
+        "join": join,
+        "data_dir": data_dir.to_string_lossy(),
+        "listen": listen,
+        "advertise": advertise,
         "debug_listen": debug,
-        "debug_allow_remote": config.debug_allow_remote,
-        "http_listen": config.http_listen,
-        "api_listen": config.api_listen,
-        "http_hosts": config.http_hosts,
-        "users": config.users.as_ref().map(|path| path.to_string_lossy()),
-        "redis_listen": config.redis_listen,
-        "redis_bytes": config.redis_bytes,
-        "redis_steps": config.redis_steps,
-        "redis_timeout": format_duration(config.redis_timeout),
-        "redis_scripts": config.redis_scripts,
-        "redis_flush": config.redis_flush,
-        "redis_redeliver": Vec::from_iter(config.redis_redeliver.iter().map(ToString::to_string)),
-        "redis_advertise": config.redis_listen.as_ref().map(|_| &config.redis_advertise.store),
-        "sentinel_listen": config.sentinel_listen,
+        "debug_allow_remote": debug_allow_remote,
+        "http_listen": http_listen,
+        "api_listen": api_listen,
+        "http_hosts": http_hosts,
+        "users": users.as_ref().map(|path| path.to_string_lossy()),
+        "redis_listen": redis_listen,
+        "redis_bytes": redis_bytes,
+        "redis_steps": redis_steps,
+        "redis_timeout": format_duration(*redis_timeout),
+        "redis_scripts": redis_scripts,
+        "redis_flush": redis_flush,
+        "redis_redeliver": Vec::from_iter(redis_redeliver.iter().map(ToString::to_string)),
+        "redis_plaintext": redis_plaintext,
+        "redis_advertise": redis_listen.as_ref().map(|_| &redis_advertise.store),
+        "sentinel_listen": sentinel_listen,
         "tls_ca": files.map(|files| text(&files.ca)),
         "tls_cert": own.map(|(certificate, _)| text(certificate)),
         "tls_key": own.map(|(_, key)| text(key)),
-        "heartbeat": format_duration(config.heartbeat),
-        "election_timeout": format_duration(config.election_timeout),
-        "request_timeout": format_duration(config.request_timeout),
-        "max_connections": config.max_connections,
-        "segment_bytes": config.segment_bytes,
-        "snapshot_bytes": config.snapshot_bytes,
-        "scrub_bytes_per_second": config.scrub_bytes_per_second,
-        "disk_reserve": config.disk_reserve,
-        "quota": config.quota.bytes,
-        "queue_bytes": config.queue_bytes,
-        "buffer_bytes": config.buffer_bytes,
-        "cache_bytes": config.cache_bytes,
+        "heartbeat": format_duration(*heartbeat),
+        "election_timeout": format_duration(*election_timeout),
+        "read_lease": format_duration(*read_lease),
+        "clock_rate_bound_ppm": clock_rate_bound_ppm,
+        "count_downtime": count_downtime,
+        "request_timeout": format_duration(*request_timeout),
+        "max_connections": max_connections,
+        "segment_bytes": segment_bytes,
+        "snapshot_bytes": snapshot_bytes,
+        "scrub_bytes_per_second": scrub_bytes_per_second,
+        "disk_reserve": disk_reserve,
+        "quota": quota.bytes,
+        "queue_bytes": queue_bytes,
+        "buffer_bytes": buffer_bytes,
+        "cache_bytes": cache_bytes,
         "history_bytes": node.machine.limits().history_limit(),
-        "evict": Vec::from_iter(config.evict.iter().map(ToString::to_string)),
-        "allow_faults": config.allow_faults,
-        "acceptor_failures": config.acceptor_failures.map(|spec| spec.to_string()),
+        "evict": Vec::from_iter(evict.iter().map(ToString::to_string)),
+        "ignore_sighup": ignore_sighup,
+        "started_file": started_file.as_deref().map(text),
+        "allow_faults": allow_faults,
+        "acceptor_failures": acceptor_failures.map(|spec| spec.to_string()),
     })
 }
 
