@@ -49,7 +49,8 @@ const NODE_VARIABLES: [&str; 8] = [
     "SYNOD_STARTED_FILE",
 ];
 /// The flags of a node whose values are paths.
-const PATH_FLAGS: [&str; 6] = ["--data-dir", "--users", "--tls-ca", "--tls-cert", "--tls-key", "--redis-password-file"];
+const PATH_FLAGS: [&str; 7] =
+    ["--data-dir", "--users", "--tls-ca", "--tls-cert", "--tls-key", "--redis-password-file", "--started-file"];
 
 /// The settings of a local cluster.
 #[derive(Clone, Debug)]
@@ -684,6 +685,17 @@ pub(super) fn probe_port(port: u16) -> io::Result<Socket> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use clap::CommandFactory;
+    use std::any::TypeId;
+
+    #[test]
+    fn path_flags_are_complete() {
+        let command = synod_node::flags::Arguments::command();
+        let paths = command.get_arguments().filter(|flag| flag.get_value_parser().type_id() == TypeId::of::<PathBuf>());
+        let mut names = Vec::from_iter(paths.map(|flag| format!("--{}", flag.get_long().unwrap())));
+        names.sort_by_key(|name| PATH_FLAGS.iter().position(|known| known == name));
+        assert_eq!(names, PATH_FLAGS);
+    }
 
     #[test]
     #[cfg(target_os = "linux")]
