@@ -222,6 +222,15 @@ pub fn is_session_leader() -> bool {
     own.is_some_and(|own| own.session == Some(own.pid))
 }
 
+/// The group of this process. `None`: it began outside this PID namespace. `getpgrp` then returns 0, which rustix does not
+/// allow for.
+#[expect(clippy::disallowed_methods, reason = "without `/proc`, there is no other way")]
+pub fn process_group() -> Option<Pid> {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let is_outside = status.lines().any(|line| line.starts_with("NSpgid:") && line.ends_with("\t0"));
+    (!is_outside).then(rustix::process::getpgrp)
+}
+
 /// All processes, zombies included. They are read one by one, so those that start or change their parent meanwhile may
 /// be missing or out of date. `None`: `/proc` is not mounted, or shows another PID namespace.
 pub fn processes() -> Option<Vec<Process>> {

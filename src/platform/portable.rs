@@ -126,6 +126,12 @@ pub fn process(_: Pid) -> Option<Process> {
     None
 }
 
+/// The group of this process.
+#[expect(clippy::disallowed_methods, reason = "only Linux has PID namespaces")]
+pub fn process_group() -> Option<Pid> {
+    Some(rustix::process::getpgrp())
+}
+
 /// Whether this process leads a session.
 #[expect(clippy::disallowed_methods, reason = "only Linux has PID namespaces")]
 pub fn is_session_leader() -> bool {

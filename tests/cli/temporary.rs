@@ -198,6 +198,18 @@ mod slow {
     #[test]
     #[cfg(target_os = "linux")]
     #[ignore = "make test-slow"]
+    fn lock_runs_in_a_group_from_outside_its_pid_namespace() {
+        let cluster = support::start_cluster(1, &[]);
+        let place = Place::new();
+        let take_terminal = "perl -MPOSIX -e '$SIG{TTOU} = q(IGNORE); setpgid(0, 0); tcsetpgrp(0, $$) or die'";
+        fs::write(place.0.path().join("job"), format!("{take_terminal} && synod lock job -- echo ran")).unwrap();
+        let mut terminal = support::run::at_terminal("unshare --map-root-user --pid --kill-child --mount-proc sh job");
+        terminal.current_dir(&place.0).envs(cluster.variables()).env("SYNOD_TIMEOUT", "30s").run().shows(0, "ran");
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    #[ignore = "make test-slow"]
     fn cluster_runs_in_a_pid_namespace() {
         let place = Place::new();
         let mut unshare = Command::new("unshare");

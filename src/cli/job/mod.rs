@@ -23,7 +23,7 @@ pub(super) use guarded::Guarded;
 
 use super::Exit;
 use channel::{Channel, Order, Report};
-use rustix::process::{Pid, Signal, getpgrp, kill_process};
+use rustix::process::{Pid, Signal, kill_process};
 use rustix::termios::tcgetpgrp;
 use std::ffi::OsString;
 use std::fs::File;
@@ -129,8 +129,10 @@ impl Job {
         }
         // At a terminal, the command stays in this process group. It can then read `/dev/tty`, and Ctrl-C, Ctrl-Z and
         // `fg` work as they do without `synod`.
-        if foreground_group().is_some() {
-            supervisor.arg(getpgrp().as_raw_nonzero().to_string());
+        if foreground_group().is_some()
+            && let Some(group) = platform::process_group()
+        {
+            supervisor.arg(group.as_raw_nonzero().to_string());
         }
         for (name, value) in command.get_envs() {
             match value {
@@ -223,7 +225,7 @@ fn foreground_group() -> Option<Pid> {
 
 /// Whether a signal came from a key of the terminal, which sends it to the whole process group.
 fn is_key(caught: Caught) -> bool {
-    let is_in_foreground = || foreground_group().is_some_and(|group| group == getpgrp());
+    let is_in_foreground = || foreground_group().is_some_and(|group| Some(group) == platform::process_group());
     [Signal::INT.as_raw(), Signal::QUIT.as_raw()].contains(&caught.signal)
         && caught.is_from_kernel.unwrap_or_else(is_in_foreground)
 }
