@@ -11,7 +11,8 @@ use synod_engine::storage::snapshot::SNAPSHOT_MAGIC;
 
 const OF_ETCD: &str = "`etcdctl get '' --prefix -w json`";
 const OF_CONSUL: &str = "`consul kv export`";
-const FROM_REDIS: &str = "with `redis-cli --pipe`, as docs/redis.md shows under \"Migrating from Redis\"";
+/// Synod cannot replay such a file, because Redis logs some commands as others: Redis 8 turns HINCRBYFLOAT into HSETEX.
+const TO_DUMP: &str = "start `redis-server --appendonly yes` on a copy of it, fetch a dump with `redis-cli --rdb dump.rdb`, and import that";
 
 /// The names in an entry of Consul. Other programs have `flags`, too, and their values are not base64.
 const CONSUL_NAMES: [&str; 9] =
@@ -95,11 +96,10 @@ pub(super) fn binary_file(head: &[u8]) -> Option<String> {
             "a backup, from which `synod restore` makes a new cluster; `synod export --backup FILE` writes what import reads".into()
         }
         [b'*', b'0'..=b'9', b'\r', b'\n', b'$', ..] => {
-            format!("a Redis append-only file; send it to a node's Redis port {FROM_REDIS}")
+            format!("a Redis append-only file; {TO_DUMP}")
         }
         [b'#', b'T', b'S', b':', b'0'..=b'9', ..] => format!(
-            "a Redis append-only file with timestamps; send it to a node's Redis port {FROM_REDIS}, and ignore the error \
-             for each timestamp"
+            "a Redis append-only file with timestamps; {TO_DUMP}"
         ),
         _ if is_etcd_snapshot(head) => {
             format!("an etcd snapshot; import reads the output of {OF_ETCD}")

@@ -314,7 +314,7 @@ mod tests {
             (b"\x28\xb5\x2f\xfd\x04", "zstd -dc"),
             (b"\x1f\x8b\x08\x00", "gzip -dc"),
             (b"REDIS0010\xfa\x09redis-ver", "the Redis dump is cut off"),
-            (b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n", "redis-cli --pipe"),
+            (b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n", "redis-cli --rdb"),
             (b"#TS:1700000000\r\n*2\r\n$6\r\nSELECT\r\n", "append-only file with timestamps"),
             (b"\0\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0\xed\xda\x0c\xed\x02", "etcdctl get"),
             (b"meta.json\0\0\0\0\0\0\0\0\0\0\0\0", "consul kv export"),
