@@ -133,10 +133,7 @@ fn scan(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (cursor, prefix) = (Cursor(options.cursor), glob::prefix(options.pattern.as_deref().unwrap_or_default()));
     let from = match cx.caches.key_cursors.resume(options.cursor, &prefix) {
         Resume::At(name) => name,
-        Resume::Search(near) => match search(cx, cursor, &prefix, &near)? {
-            None if !near.is_empty() => search(cx, cursor, &prefix, b"")?.unwrap_or_default(),
-            found => found.unwrap_or_default(),
-        },
+        Resume::Search(near) => search(cx, cursor, &prefix, &near)?,
     };
     let (keys, next) = matches(cx, &options, &prefix, from.into())?;
     let cursor = next.map_or(0, |next| {
@@ -146,14 +143,30 @@ fn scan(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::Array(vec![Reply::text(cursor.to_string()), Reply::Array(keys)]))
 }
 
-/// Where the page of a cursor begins, if its key is not below `from`.
-fn search(cx: &mut CommandContext<'_>, cursor: Cursor, prefix: &[u8], from: &[u8]) -> Result<Option<Bytes>, Error> {
-    let (mut start, mut hashed) = (None, 0);
-    cx.scan(cx.db, prefix, from, &mut |name, _| {
-        (start, hashed) = (cursor.start_at(name), hashed + name.len());
-        if start.is_none() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })?;
-    cx.spend(hashed as u64 / 8).map(|()| start)
+/// Where the page of a cursor begins. The search starts at `near`, and wraps around.
+///
+/// After half of the unit's budget, it gives up, and the scan begins again. A script that stores its cursor would otherwise
+/// be undone at every call.
+fn search(cx: &mut CommandContext<'_>, cursor: Cursor, prefix: &[u8], near: &[u8]) -> Result<Bytes, Error> {
+    let reserve = cx.steps_left() / 2;
+    let mut from = near.to_vec();
+    let mut must_wrap = !near.is_empty();
+    while cx.is_short_attempt() || cx.timer().map_or(cx.steps_left() > reserve, |timer| timer.check(reserve).is_ok()) {
+        let keys = chunk(cx, (cx.db, prefix), &mut from, CHUNK_KEYS)?;
+        for (name, _) in &keys {
+            cx.spend(name.len() as u64 / 8)?;
+            if let Some(start) = cursor.start_at(name) {
+                return Ok(start);
+            }
+        }
+        if keys.is_empty() {
+            if !std::mem::take(&mut must_wrap) {
+                break;
+            }
+            from.clear();
+        }
+    }
+    Ok(Bytes::new())
 }
 
 fn flush(cx: &mut CommandContext<'_>, args: &[Bytes], databases: std::ops::Range<u8>) -> Result<Reply, Error> {
