@@ -43,6 +43,10 @@ impl Pipeline {
         self.refusal.as_ref().map(|(_, at)| *at)
     }
 
+    pub(super) fn has_changed_keys(&self) -> bool {
+        self.has_changed_keys
+    }
+
     pub(super) fn note_changes(&mut self, has_changed_keys: bool) {
         self.has_changed_keys |= has_changed_keys;
     }

@@ -68,6 +68,12 @@ impl Item<'_> {
             || matches!(self, Item::Command(_, Command::Connection(Subscribe { .. } | ShardSubscribe { .. })))
     }
 
+    /// Whether clients send it once for each connection, and then rely on it without checking the reply.
+    pub(super) fn sets_up_connection(&self) -> bool {
+        use ConnectionCommand::{Select, ShardSubscribe, Subscribe};
+        matches!(self, Item::Command(_, Command::Connection(Select(_) | Subscribe { .. } | ShardSubscribe { .. })))
+    }
+
     #[inline]
     pub(super) fn name(&self) -> &'static str {
         match self {

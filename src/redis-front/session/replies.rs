@@ -227,6 +227,11 @@ impl Replies {
         self.end();
     }
 
+    /// Sends no further reply.
+    pub(super) fn mute(&mut self) {
+        self.mode = ReplyMode::Off;
+    }
+
     /// Counts an error reply, and reports it if it is that of a limit.
     fn note_error(&mut self, error: &[u8], context: &mut ProcessorContext<'_>) {
         context.shared.counts.note_error(error);

@@ -3,6 +3,7 @@
 mod against_redis;
 mod blocking;
 mod databases;
+mod hang_up;
 mod harness;
 mod large;
 mod newer;
@@ -402,7 +403,8 @@ fn the_commands_behind_a_refused_one_share_requests_again() {
 
 #[test]
 fn only_a_missing_leader_is_reported_as_one() {
-    for code in Code::ALL.into_iter().filter(|code| !code.is_unknown()) {
+    // A node that shuts down closes the connection instead.
+    for code in Code::ALL.into_iter().filter(|code| !code.is_unknown() && *code != Code::ShuttingDown) {
         let (mut store, mut client) = (Store::new(), Client::new());
         store.plan = [Some(not_done(code, ""))].into();
         let reply = client.talk(&mut store, "INCR n");

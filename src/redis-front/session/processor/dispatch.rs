@@ -38,7 +38,7 @@ impl CommandProcessor {
             return self.begin_batch(context);
         }
         if let Some(error) = self.refusal(&item, preparation.is_none(), context) {
-            self.refuse(item.name(), error, context);
+            self.refuse(&item, error, context);
             return None;
         }
         if let Some(preparation) = preparation {
@@ -109,9 +109,14 @@ impl CommandProcessor {
         overflows_transaction.then(|| shared.requests.refusal(bytes, shared.unit_bytes()))
     }
 
-    fn refuse(&mut self, name: &str, error: Error, context: &mut ProcessorContext<'_>) {
-        if name == "watch" && !self.transaction.is_open() {
+    fn refuse(&mut self, item: &Item<'_>, error: Error, context: &mut ProcessorContext<'_>) {
+        if item.name() == "watch" && !self.transaction.is_open() {
             self.watches.note_failure();
+        }
+        // Redis has no transient error for these. The client would stay deaf, or go on in the wrong database.
+        let is_transient = self.pipeline.refusal().is_some() || error == error::UNREAD;
+        if is_transient && item.sets_up_connection() && !self.transaction.is_open() {
+            self.hang_up("its subscription or SELECT cannot be served now");
         }
         self.transaction.break_off();
         self.reply(&error.into(), context);
@@ -245,7 +250,7 @@ impl CommandProcessor {
                 let (error, _) = self.fail(&failure, context.now);
                 let was_blocked = self.blocking.end(context.shared);
                 match self.ahead.take_if(|_| !was_blocked) {
-                    Some(item) => self.refuse(item.name(), error, context),
+                    Some(item) => item.lend(|item| self.refuse(&item, error, context)),
                     None => self.reply(&error.into(), context),
                 }
             }

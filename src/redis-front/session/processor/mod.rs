@@ -142,7 +142,7 @@ impl CommandProcessor {
 
     /// Whether a command only waits for this node to apply something, so that the connection may be closed without losing a reply.
     pub fn is_parked(&self) -> bool {
-        self.has_waited() && !self.is_asking()
+        (self.has_waited() || self.is_blocked() && self.has_ended()) && !self.is_asking()
     }
 
     /// When [`CommandProcessor::on_timeout`] is due.
@@ -347,7 +347,20 @@ impl CommandProcessor {
         if failure.code == Code::Diverged {
             self.replies.drop_client(DropReason::Unavailable, "this node's data has diverged");
         }
-        self.pipeline.fail(failure, now)
+        let errors = self.pipeline.fail(failure, now);
+        if failure.code == Code::ShuttingDown {
+            self.hang_up("this node is shutting down, or was removed");
+        }
+        errors
+    }
+
+    /// Closes the connection instead of sending a transient error, because libraries repeat after a close what they give
+    /// up after an error. A pipeline that may have changed keys still gets its errors first (`no-blind-repeat`).
+    fn hang_up(&mut self, why: &'static str) {
+        self.replies.drop_client(DropReason::Unavailable, why);
+        if !self.pipeline.has_changed_keys() {
+            self.replies.mute();
+        }
     }
 
     /// Tells the client which cached keys have changed, unless the reply to a read may still be due.
