@@ -163,7 +163,9 @@ fn fit_replacement(add: &mut [NewMember], remove: &[NodeId], view: &MembersView)
     if let Some(unknown) = remove.iter().find(|node| !is_repeated && member(view, **node).is_none()) {
         return Err(format!("{unknown} is not a member: check `synod members`"));
     }
-    let old: Vec<&MemberView> = remove.iter().filter_map(|node| member(view, *node)).collect();
+    let mut old: Vec<&MemberView> = remove.iter().filter_map(|node| member(view, *node)).collect();
+    // A replaced voter looks like a read replica while it drains its clients.
+    old.retain(|old| !is_repeated || old.target.is_some());
     for new in add {
         let are_replicas = match old.is_empty() {
             true => member(view, new.node).is_some_and(show::is_replica),

@@ -84,6 +84,15 @@ fn a_replacement_keeps_the_role_and_needs_a_member_unless_it_is_repeated() {
 }
 
 #[test]
+fn a_replacement_can_be_repeated_while_the_old_voter_drains() {
+    let mut view = view();
+    view.members[3].target = None;
+    let mut add = [NewMember { node: NodeId(3), address: "db3:7001".into(), role: Voter }];
+    assert_eq!(fit_replacement(&mut add, &[NodeId(7)], &view), Ok(()));
+    assert_eq!(add[0].role, Voter);
+}
+
+#[test]
 fn a_change_in_progress_shows_targets_problems_and_how_to_start_the_new_node() {
     let mut view = view();
     (view.is_complete, view.waits_for) = (false, "n7 is not connected".into());

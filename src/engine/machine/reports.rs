@@ -37,7 +37,7 @@ pub(super) struct Reports {
     weaknesses: BTreeMap<NodeId, (Time, Weakness)>,
     /// The end of the chosen prefix at recent times, oldest first. One is kept that is older than an election timeout.
     chosen: VecDeque<(Time, Slot)>,
-    /// When the next report is due; `None` while no connected peer reads reports.
+    /// When the next report is due; `None` while no connected peer reads reports, and there is no learner.
     due: Option<Time>,
 }
 
@@ -77,7 +77,9 @@ impl Reports {
         let connected = identity.links.connected().iter().copied();
         let readers = connected.filter(|peer| identity.both_know(*peer, FEATURE_PROGRESS));
         let readers: Vec<NodeId> = readers.collect();
-        self.due = (!readers.is_empty()).then(|| now + self.progress_every);
+        // A leader pursues targets whenever it reports, and the only voter must also remove a leaving member that has died.
+        let has_learners = progress.config.as_ref().is_some_and(|config| !config.learners.is_empty());
+        self.due = (has_learners || !readers.is_empty()).then(|| now + self.progress_every);
         if identity.is_silent() {
             return;
         }

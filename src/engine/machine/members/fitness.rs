@@ -129,7 +129,9 @@ impl Fitness<'_> {
         if obstacles.is_empty() {
             obstacles.extend(self.check_majority(&voters).err());
         }
-        obstacles.extend(self.check_lists(&next).err());
+        if voters != plan::voters(members) {
+            obstacles.extend(self.check_lists(&next).err());
+        }
         obstacles
     }
 

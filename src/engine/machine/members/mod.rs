@@ -35,6 +35,9 @@ use synod_proto::versions::Capability;
 use synod_proto::wire::members::MemberView;
 use synod_proto::wire::{Code, MembersOp, MembersRequest, MembersView, Outcome, RefusalCause, Served, body};
 
+/// How long a leaving member stays. That is twice the time in which the Redis front drains.
+const LEAVE_TIME: Duration = Duration::from_secs(3);
+
 /// Decides about the members, and changes nothing itself.
 #[derive(Debug)]
 pub struct Planner<'a> {
@@ -99,6 +102,11 @@ impl Planner<'_> {
             && self.fitness.current_for(node, &plan::voters(&members)).is_ok()
     }
 
+    /// Whether `node` is about to be removed, and must drain its clients now.
+    pub fn is_leaving(&self, node: NodeId) -> bool {
+        self.state.configurations().current().is_some_and(|current| plan::is_leaving(&current.members, node))
+    }
+
     /// The reply to a request that has succeeded.
     pub(super) fn outcome(&self) -> Outcome {
         Outcome::Done(Served::Members(Box::new(self.view())))
@@ -145,6 +153,14 @@ impl Planner<'_> {
         self.addresses().newest_members(self.consensus.replica.membership().voters())
     }
 
+    /// Whether `node` needs time for its Redis clients before it is removed.
+    fn must_drain(&self, node: NodeId) -> bool {
+        if self.is_leaving(node) {
+            return self.fitness.now.since(self.consensus.switched_at()) < LEAVE_TIME;
+        }
+        self.fitness.lag(node).is_some() && !self.consensus.identity.links.redis_addresses_of(node).store.is_empty()
+    }
+
     /// Whether this node leads, knows the newest configuration, and has neither a switch nor a transfer under way.
     fn is_settled(&self) -> bool {
         self.upgrade.is_sure_of_version() && self.state.configurations().pending().is_none() && !self.is_occupied
@@ -173,7 +189,8 @@ impl Planner<'_> {
         self.check_settled()?;
         let (number, members) = self.newest_members();
         let planned = match &request.op {
-            MembersOp::Change { add, remove } => plan::change(&members, add, remove),
+            MembersOp::Change { add, remove } => plan::change(&members, add, remove)
+                .map(|next| plan::keep_leaving(&members, next, |node| self.must_drain(node))),
             MembersOp::Prefer(nodes) => plan::prefer(&members, nodes),
             MembersOp::Cancel => Ok(plan::cancel(&members)),
             MembersOp::List | MembersOp::Leader(_) => Ok(members.clone()),
@@ -228,7 +245,8 @@ impl Planner<'_> {
         }
         let (_, members) = self.newest_members();
         let is_ready = self.fitness.obstacles_to_targets(&members).is_empty();
-        is_ready.then(|| plan::finish(&members))
+        let next = plan::keep_leaving(&members, plan::finish(&members), |node| self.must_drain(node));
+        (is_ready && next != members).then_some(next)
     }
 
     fn decide_transfer(&self, to: NodeId) -> Result<Decision, Outcome> {

@@ -4,6 +4,9 @@
 //! role. The second, which the leader proposes by itself, applies all targets at once. So the voters never pass through a
 //! set that was not requested.
 //!
+//! A removed member that serves Redis clients stays for one more configuration, as a learner without a target. It is then
+//! *leaving*: it drains its clients while it can still forward their writes.
+//!
 //! Not here: whether the nodes are fit for the change (`fitness`).
 
 use synod_paxos::membership::MEMBERS_MAX;
@@ -39,7 +42,7 @@ pub(super) fn change(before: &[Member], add: &[NewMember], remove: &[NodeId]) ->
     check(&members, add).map_err(Refusal::Invalid)?;
     // The address of a new voter may be corrected while the change waits for it.
     let targets = |members: &[Member]| Vec::from_iter(members.iter().map(|member| (member.node, member.target)));
-    if before.iter().any(Member::is_changing) && targets(before) != targets(&members) {
+    if before.iter().any(is_joining) && targets(before) != targets(&members) {
         return Err(Refusal::InProgress);
     }
     Ok(match members.iter().any(is_joining) {
@@ -98,9 +101,29 @@ pub(super) fn finish(before: &[Member]) -> Vec<Member> {
     members.filter_map(|member| Some(settled(member, member.target?))).collect()
 }
 
-/// Removes the members that the change in progress has added, and resets the targets of the others.
+/// Keeps those members of `before` as leaving ones that `next` would drop, and that must drain first.
+pub(super) fn keep_leaving(
+    before: &[Member],
+    mut next: Vec<Member>,
+    must_drain: impl Fn(NodeId) -> bool,
+) -> Vec<Member> {
+    for Member { node, address, .. } in before.iter().filter(|member| must_drain(member.node)) {
+        if let Err(place) = next.binary_search_by_key(node, |member| member.node) {
+            next.insert(place, Member { target: None, ..Member::new(*node, address.clone(), MemberRole::Learner) });
+        }
+    }
+    next
+}
+
+/// Whether `node` stays a member only to drain its clients.
+pub(super) fn is_leaving(members: &[Member], node: NodeId) -> bool {
+    members.iter().any(|member| member.node == node && member.target.is_none()) && !members.iter().any(is_joining)
+}
+
+/// Removes the members that the change in progress has added, and resets the targets of the others. It is too late to keep
+/// one that is leaving.
 pub(super) fn cancel(before: &[Member]) -> Vec<Member> {
-    let members = before.iter().filter(|member| !member.is_new);
+    let members = before.iter().filter(|member| !member.is_new && !is_leaving(before, member.node));
     members.map(|member| settled(member, member.role)).collect()
 }
 
@@ -182,6 +205,26 @@ mod tests {
         let members = change(&cluster(), &[new(2, Learner), new(8, Learner)], &[NodeId(3)]).expect("it is valid");
         assert_eq!(names(&voters(&members)), "n1");
         assert!(!members.iter().any(|member| member.is_changing() || member.is_new));
+    }
+
+    #[test]
+    fn a_leaving_member_holds_up_no_other_change() {
+        let remove = |before: &[Member], node| {
+            keep_leaving(before, change(before, &[], &[NodeId(node)]).expect("it is valid"), |_| true)
+        };
+        let staged = remove(&cluster(), 3);
+        assert_eq!(names(&voters(&staged)), "n1 n2");
+        assert_eq!(remove(&staged, 3), staged);
+        assert_eq!(cancel(&staged), finish(&staged));
+        let both = remove(&staged, 7);
+        assert_eq!([2, 3, 7].map(|node| is_leaving(&both, NodeId(node))), [false, true, true]);
+    }
+
+    #[test]
+    fn a_replaced_member_serves_until_its_successor_votes() {
+        let staged = change(&cluster(), &[new(4, Voter)], &[NodeId(3)]).expect("it is valid");
+        assert!(!is_leaving(&staged, NodeId(3)));
+        assert!(is_leaving(&keep_leaving(&staged, finish(&staged), |_| true), NodeId(3)));
     }
 
     #[test]
