@@ -126,6 +126,12 @@ impl Gateway {
         self.front.on_event(Event::UsersChanged);
     }
 
+    /// Whether a client of this port waits for a reply.
+    pub fn owes_replies(&self, port: Port) -> bool {
+        let mut all = self.table.sorted().into_iter();
+        all.any(|Connection { client, session }| client.port == Some(port) && session.is_waiting(client))
+    }
+
     /// The node begins to shut down.
     pub fn end(&mut self) {
         self.shared.is_ending = true;

@@ -94,6 +94,10 @@ pub(crate) const DELAYED_FRAMES_MAX: usize = 65_536;
 pub(crate) const LOG_QUEUE_BYTES: usize = 1 << 20;
 /// Time for the last log lines to be written when the process ends.
 pub(crate) const LAST_LINES_TIMEOUT: Duration = Duration::from_millis(300);
+/// After a drain, Redis commands in progress have this long to finish before the shutdown begins.
+pub(crate) const LAST_COMMANDS_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time between two checks of whether they have finished.
+pub(crate) const DRAIN_CHECK_EVERY: Duration = Duration::from_millis(10);
 /// Time limit of a clean shutdown.
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of addresses that one survey of `--join` dials: one of each family for the largest cluster.

@@ -1,4 +1,4 @@
-//! Which popped jobs have reached their workers (`--redis-redeliver`), and the drain before a clean stop.
+//! Which popped jobs have reached their workers (`--redis-redeliver`), and the drain before a clean stop or a removal.
 //!
 //! `unconfirmed-job-returns`: the pop of a job stores a [receipt](receipts), and only the node that has seen the worker go
 //! on deletes it. Any node returns the jobs whose receipts are overdue. So a node that is dead, paused, cut off or in doubt
@@ -18,7 +18,7 @@ use synod_gateway::Node;
 use synod_gateway::config::QueuePrefix;
 use synod_gateway::front::Shared;
 use synod_paxos::time::Time;
-use synod_redis::program::{Body, RedisUnit};
+use synod_redis::program::{Body, ReceiptRequest, RedisUnit};
 use synod_redis::{database, receipts};
 
 /// A worker has its job if it stays connected for `--redis-timeout` and this time. By then, the write with which it
@@ -26,10 +26,15 @@ use synod_redis::{database, receipts};
 const SILENCE: Duration = Duration::from_secs(5);
 /// A receipt is due this long after that silence, which leaves time for the reply and the confirmation.
 const CONFIRMING: Duration = Duration::from_secs(10);
-/// A worker that has closed its connection has its job, unless this node notices a failure within this time.
-const AFTER_CLOSE: Duration = Duration::from_secs(2);
+/// A worker that has closed its connection has its job, unless this node notices a failure within this time. It takes
+/// up to four seconds to notice a silent peer.
+const AFTER_CLOSE: Duration = Duration::from_secs(5);
 /// For this long after a failure, a load balancer may still send a worker's other connections to the failed node.
 const SUSPICION: Duration = Duration::from_secs(60);
+/// The suspicion ends this long after all voters are connected again.
+const AFTER_REPAIR: Duration = Duration::from_secs(5);
+/// A shorter time without a leader, as in a leader transfer, makes no load balancer close a connection.
+const LEADERLESS_MAX: Duration = Duration::from_millis(300);
 /// A node drains if it has handed out a job within this time.
 const RECENT: Duration = Duration::from_secs(1);
 /// How long a drain takes. It must leave time for the confirmations that follow [`GRACE`].
@@ -79,9 +84,13 @@ pub(crate) struct Deliveries {
     sweep_at: Time,
     /// The connections to the other voters at the last look.
     links: Vec<u64>,
-    /// A connection that closes does not confirm a job that it got before this time.
+    /// A connection that closes before this time confirms no job.
     suspicious_until: Time,
-    is_draining: bool,
+    /// When this node was last stalled or without a leader. Its workers may have been cut off too, and TCP may report their
+    /// closes much later. So no close confirms a job from before this time.
+    cut_off_at: Time,
+    /// Until when a drain serves the workers. `None`: there is no drain.
+    pub(crate) drains_until: Option<Time>,
 }
 
 impl Deliveries {
@@ -98,10 +107,11 @@ impl Deliveries {
         self.issued += 1;
         let id = receipts::id(self.run, self.issued);
         let prefixes = self.queues.iter().filter_map(|queue| queue.within(db));
+        let due_after_ms = (timeout + SILENCE + CONFIRMING).as_millis() as u64;
         let mut requests = Vec::new();
         for list in command.spec.keys(&command.words).iter() {
             if prefixes.clone().any(|prefix| list.key.starts_with(prefix)) {
-                requests.push(receipts::request(list.key, &id, timeout + SILENCE + CONFIRMING));
+                requests.push(ReceiptRequest { list: list.key, id: id.as_bytes(), due_after_ms }.encode());
             }
         }
         (!requests.is_empty()).then_some((Receipt { db, number: self.issued }, requests))
@@ -131,14 +141,19 @@ impl Deliveries {
 
     /// Whether blocked commands must wait, even if there is something to take.
     pub(crate) fn withholds_jobs(&self) -> bool {
-        self.is_draining || self.writes.len() > WRITES_MAX
+        self.drains_until.is_some() || self.writes.len() > WRITES_MAX
     }
 
     /// Hands out no more jobs. Returns until when the workers need this node. `is_popping`: a pop is under way.
-    pub(crate) fn drain(&mut self, is_popping: bool, now: Time) -> Option<Time> {
-        self.is_draining = true;
+    pub(crate) fn drain(&mut self, is_popping: bool, now: Time) -> Time {
         let is_recent = self.handed_out_at.is_some_and(|at| now.since(at) < RECENT);
-        (is_popping || is_recent || !self.unconfirmed.is_empty() || !self.writes.is_empty()).then(|| now + DRAIN)
+        let is_needed = is_popping || is_recent || !self.unconfirmed.is_empty();
+        *self.drains_until.get_or_insert(if is_needed { now + DRAIN } else { now })
+    }
+
+    /// Whether a drain is over, so that the workers' connections may be closed.
+    pub(crate) fn has_drained(&self, now: Time) -> bool {
+        self.drains_until.is_some_and(|until| until <= now) && self.unconfirmed.is_empty()
     }
 
     /// A write has failed, and would probably fail again.
@@ -147,15 +162,14 @@ impl Deliveries {
     }
 
     /// Does what is due in a turn of a node that has queues.
-    pub(crate) fn on_turn(&mut self, gateway: &Shared, node: &Node<'_>, now: Time) {
+    pub(crate) fn on_turn(&mut self, gateway: &Shared, node: &Node<'_>, leaderless_for: Duration, now: Time) {
         let due_at = self.look_at.unwrap_or(now);
         if now < due_at {
             return;
         }
         let has_stalled = now.since(due_at) >= STALL;
-        if self.has_lost_voters(node, now) || has_stalled {
-            self.suspicious_until = now + SUSPICION;
-        }
+        let is_leaderless = leaderless_for >= LEADERLESS_MAX && !self.unconfirmed.is_empty();
+        self.update_suspicion(node, has_stalled || is_leaderless, now);
         self.look_at = Some(now + if has_stalled { GRACE } else { LOOK_EVERY });
         if !has_stalled {
             self.judge_silent_workers(gateway, now);
@@ -163,21 +177,27 @@ impl Deliveries {
         }
     }
 
-    /// Whether a connection to a voter has closed since the last look, or a worker's write finds no majority now.
-    fn has_lost_voters(&mut self, node: &Node<'_>, now: Time) -> bool {
+    fn update_suspicion(&mut self, node: &Node<'_>, is_cut_off: bool, now: Time) {
         let voters = node.machine.replica().membership();
-        let peers = node.host.peers().values().filter(|peer| peer.is_up() && voters.contains(peer.node));
-        let before = std::mem::replace(&mut self.links, peers.filter_map(|peer| peer.outgoing).collect());
-        before.iter().any(|link| !self.links.contains(link))
-            || !self.unconfirmed.is_empty() && !node.machine.consensus().has_quorum(now)
+        let peers = node.host.peers().values().filter(|peer| voters.contains(peer.node));
+        let links = peers.clone().filter(|peer| peer.is_up()).filter_map(|peer| peer.outgoing);
+        let before = std::mem::replace(&mut self.links, links.collect());
+        if is_cut_off {
+            self.cut_off_at = now;
+        }
+        if is_cut_off || before.iter().any(|link| !self.links.contains(link)) {
+            self.suspicious_until = now + SUSPICION;
+        } else if self.links.len() == peers.count() {
+            self.suspicious_until = self.suspicious_until.min(now + AFTER_REPAIR);
+        }
     }
 
     fn judge_silent_workers(&mut self, gateway: &Shared, now: Time) {
-        let patience = if self.is_draining { GRACE } else { gateway.config.redis_timeout + SILENCE };
+        let patience = if self.drains_until.is_some() { GRACE } else { gateway.config.redis_timeout + SILENCE };
         self.unconfirmed.retain(|_, Unconfirmed { receipts, closed_at }| {
             let is_gone = closed_at.is_some_and(|at| now.since(at) >= AFTER_CLOSE);
             for (receipt, replied_at) in receipts.extract_if(.., |(_, at)| is_gone || now.since(*at) >= patience) {
-                if closed_at.is_none() || replied_at >= self.suspicious_until {
+                if closed_at.is_none_or(|at| at >= self.suspicious_until && replied_at > self.cut_off_at) {
                     self.writes.push_back(receipt.confirmation(self.run));
                 }
             }

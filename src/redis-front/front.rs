@@ -46,7 +46,14 @@ impl RedisFront {
     /// The node is about to shut down, and hands out no more jobs. Returns until when it must serve the workers that have
     /// just got one. `None`: there are none.
     pub fn drain(&mut self, now: Time) -> Option<Time> {
-        self.shared.deliveries.drain(self.shared.waiters.has_attempts(), now)
+        self.is_stopping = true;
+        let until = self.shared.deliveries.drain(self.shared.waiters.has_attempts(), now);
+        (until > now).then_some(until)
+    }
+
+    /// Whether the drain is over: connections take no further command, and the receipts of all delivered jobs are deleted.
+    pub fn has_drained(&self) -> bool {
+        !self.view.is_serving && self.shared.deliveries.writes.is_empty()
     }
 
     fn configure(&mut self, config: &Config) {
@@ -115,7 +122,7 @@ impl Front for RedisFront {
         self.send_claims(gateway, node);
         let deliveries = &mut self.shared.deliveries;
         if !deliveries.queues.is_empty() {
-            deliveries.on_turn(gateway, node, now);
+            deliveries.on_turn(gateway, node, self.leaderless_for, now);
             if !deliveries.writes.is_empty() {
                 sessions.push(OWN_SESSION);
             }

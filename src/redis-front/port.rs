@@ -2,8 +2,8 @@
 //!
 //! Redis clients stay with a node that accepts connections, even if it cannot serve them. So a node without a leader
 //! closes its ports after a moment. The system then refuses clients, and they try the next address that they know. A node
-//! that shuts down or was removed does so at once. One that has stopped applying entries closes only the Redis port
-//! (`lagging-node-sheds-clients`), because it still knows where clients should go.
+//! that shuts down or is being removed does so once it has drained. One that has stopped applying entries
+//! closes only the Redis port (`lagging-node-sheds-clients`), because it still knows where clients should go.
 
 use super::limits::{REDIS_LEADERLESS_MAX, SUBSCRIBER_LEADERLESS_MAX};
 use super::sentinel::{Place, Switch, Switches, View};
@@ -37,6 +37,10 @@ pub struct RedisFront {
     pub(crate) view: View,
     /// What their subscribers must be told in this turn.
     pub(crate) switch: Option<Switch>,
+    /// Whether a signal has begun a drain.
+    pub(crate) is_stopping: bool,
+    /// For how long this node had been without a leader at the last look.
+    pub(crate) leaderless_for: Duration,
     switches: Switches,
     next_look: Time,
     leaderless_since: Option<Time>,
@@ -70,10 +74,16 @@ impl RedisFront {
     pub(crate) fn look(&mut self, config: &Config, machine: &Machine, is_ending: bool, now: Time) -> Vec<(Port, bool)> {
         self.switch = None;
         let is_on = config.redis_listen.is_some() || config.sentinel_listen.is_some();
+        let is_ending = is_ending || self.shared.deliveries.has_drained(now);
         // After a signal to end, this may be the last turn.
         let is_due = now >= self.next_look || (is_ending && self.view.is_serving);
         if !is_on || !is_due {
             return Vec::new();
+        }
+        if self.is_stopping || machine.member_planner(now).is_leaving(config.node) {
+            self.shared.deliveries.drain(self.shared.waiters.has_attempts(), now);
+        } else {
+            self.shared.deliveries.drains_until = None; // a removed node can be added again
         }
         let has_leader = machine.consensus().has_quorum(now);
         self.facts.has_had_leader |= has_leader;
@@ -81,11 +91,12 @@ impl RedisFront {
         self.leaderless_since = self.leaderless_since.or(Some(now)).filter(|_| !has_leader);
         // Connections stay open for at least as long as commands wait for a majority.
         let leaderless = self.leaderless_since.map_or(Duration::ZERO, |since| now.since(since));
+        self.leaderless_for = leaderless;
         let is_past = |limit: Duration| leaderless >= limit.max(self.shared.timeout());
         let (is_lost, is_cut_off) = (is_past(REDIS_LEADERLESS_MAX), is_past(SUBSCRIBER_LEADERLESS_MAX));
         let is_lagging = machine.standing().is_lagging();
         if is_ending {
-            self.shared.end_subscriptions("this node is shutting down");
+            self.shared.end_subscriptions("this node is shutting down, or was removed");
         } else if is_cut_off {
             self.shared.end_subscriptions("this node is cut off from the majority");
         } else if is_lagging {

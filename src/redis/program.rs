@@ -11,8 +11,13 @@
 //! outcomes = 1 | (tag u8 | fields)*
 //! ```
 //!
-//! Lists and byte strings begin with their length as a `u32`. The text with the empty hash is the client's address. Older
-//! builds take it for a script that nobody calls.
+//! Lists and byte strings begin with their length as a `u32`. Two kinds of `(hash, text)` are no scripts, though older builds
+//! take them for scripts that nobody calls:
+//!
+//! | hash | text |
+//! |---|---|
+//! | empty | the client's address |
+//! | `receipt:` and the name of a list | a [`ReceiptRequest`]: the id in 32 bytes, then `due_after_ms` in decimal |
 
 use crate::database;
 use crate::encoded::Outcomes;
@@ -47,13 +52,25 @@ pub struct Program {
     pub user: Option<User>,
     /// The address of the client, for the slow log.
     pub client: Option<Bytes>,
-    /// Scripts that the executor may not know: their SHA-1 in lower-case hexadecimal, and their text.
+    /// Scripts that the executor may not know: their SHA-1 in lower-case hexadecimal, and their text. The entries of
+    /// [`Program::receipt_requests`] are among them.
     pub scripts: Vec<(Bytes, Bytes)>,
     /// The longest reply for which the client's node has reserved memory; `None`: any. Only a leader with
     /// [`ReplyLimits`](synod_proto::versions::Capability::ReplyLimits) can read a program that has a limit.
     pub reply_bytes_max: Option<u32>,
     /// The units, in order.
     pub units: Vec<RedisUnit>,
+}
+
+/// Asks for a [receipt](crate::receipts) if a list is popped. A move needs one for each of its two lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReceiptRequest<'a> {
+    /// The name of the list within its database.
+    pub list: &'a [u8],
+    /// The [id](crate::receipts::id) of the receipt.
+    pub id: &'a [u8],
+    /// The time from the pop until an unconfirmed job returns.
+    pub due_after_ms: u64,
 }
 
 /// Work that is done atomically.
@@ -133,7 +150,31 @@ impl RedisUnit {
     }
 }
 
+impl ReceiptRequest<'_> {
+    /// The length of an id.
+    pub(crate) const ID_BYTES: usize = 32;
+    const PREFIX: &'static [u8] = b"receipt:";
+
+    /// The request as an entry of [`Program::scripts`].
+    pub fn encode(&self) -> (Bytes, Bytes) {
+        let text = [self.id, self.due_after_ms.to_string().as_bytes()].concat();
+        ([Self::PREFIX, self.list].concat().into(), text.into())
+    }
+
+    /// Reads an entry of [`Program::scripts`]. `None`: it is a script.
+    pub fn decode((hash, text): &(Bytes, Bytes)) -> Option<ReceiptRequest<'_>> {
+        let list = hash.strip_prefix(Self::PREFIX)?;
+        let (id, digits) = text.split_at_checked(Self::ID_BYTES)?;
+        Some(ReceiptRequest { list, id, due_after_ms: str::from_utf8(digits).ok()?.parse().ok()? })
+    }
+}
+
 impl Program {
+    /// The receipts that the program asks for.
+    pub fn receipt_requests(&self) -> impl Iterator<Item = ReceiptRequest<'_>> {
+        self.scripts.iter().filter_map(ReceiptRequest::decode)
+    }
+
     /// The bytes that the engine carries.
     pub fn encode(&self) -> Bytes {
         let mut units = Vec::with_capacity(self.units.iter().map(RedisUnit::encoded_bytes).sum());

@@ -376,9 +376,17 @@ impl Scenario {
 
     /// Asks the leader to give one node a role, and to remove others.
     pub fn change_members(&mut self, (node, role): (NodeId, MemberRole), remove: &[NodeId]) {
-        let leader = self.leader().expect("the cluster has a leader");
         let add = vec![NewMember { node, address: format!("{node}:7001"), role }];
-        let op = MembersOp::Change { add, remove: remove.to_vec() };
+        self.request_members(MembersOp::Change { add, remove: remove.to_vec() });
+    }
+
+    /// Asks the leader to remove members.
+    pub fn remove_members(&mut self, nodes: &[NodeId]) {
+        self.request_members(MembersOp::Change { add: Vec::new(), remove: nodes.to_vec() });
+    }
+
+    fn request_members(&mut self, op: MembersOp) {
+        let leader = self.leader().expect("the cluster has a leader");
         let change = MembersRequest { config: self.configuration().number, op };
         let request = Frame::Request(Request::without_session(RequestOp::Members(Box::new(change))));
         let sent = self.world.cluster.send_as_operator(place(leader), "a change", frame::encode_to_bytes(&request, 1));

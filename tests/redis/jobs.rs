@@ -1,10 +1,12 @@
 //! The drain and `--redis-redeliver` at real nodes. `tests/sim/jobs.rs` has the cases that need time to pass.
 
+use crate::support::failover::{Fault, ask_on};
 use crate::support::redis::Redis;
 use crate::support::run::Run;
 use crate::support::{SMALL, TLS, TestCluster, connect, directory, http_get, start_cluster};
 use rustix::process::Signal;
 use std::io::{Read, Write};
+use std::sync::mpsc;
 use synod_lab::cluster::local::REDIS_ADDRESS;
 
 const DRAINS: &str = "handing out no more jobs";
@@ -38,6 +40,39 @@ fn only_a_node_with_a_recent_job_drains() {
     assert_eq!(worker.ask("BLPOP jobs 0"), "*2");
     assert!(cluster.signal(1, Signal::TERM) && cluster.wait_for_end(1).success());
     cluster.wait_for_line(&[DRAINS]);
+}
+
+/// A scheduler or a polling worker loses a job after an error or a lost reply. `INCR` stands for its commands.
+#[test]
+fn leaving_node_answers_exactly_the_commands_that_it_runs() {
+    const CLIENTS: usize = 8;
+    let mut cluster = start_cluster(3, &FLAGS);
+    let mut answered = 0;
+    for (is_leader, is_removed) in [(false, false), (true, false), (true, true)] {
+        let leader = cluster.wait_for_leader();
+        let node = if is_leader { leader } else { leader % 3 + 1 };
+        let (sender, replies) = mpsc::channel();
+        for _ in 0..CLIENTS {
+            let stream = connect(cluster.redis_address(node));
+            let sender = sender.clone();
+            std::thread::spawn(move || {
+                std::iter::from_fn(|| ask_on(&stream, "INCR count")).try_for_each(|reply| sender.send(reply))
+            });
+        }
+        drop(sender);
+        let mut all = Vec::from_iter(replies.iter().take(5 * CLIENTS));
+        if is_removed {
+            cluster.synod(["members", "remove", &node.to_string()]).run().ok();
+        } else {
+            Fault::Stop.begin(&mut cluster, node);
+            Fault::Stop.end(&mut cluster, node);
+            cluster.wait_until_settled();
+        }
+        all.extend(replies);
+        assert_eq!(all.iter().find(|reply| !reply.starts_with(':')), None);
+        answered += all.len();
+        assert_eq!(Redis::connect(cluster.redis_address(node % 3 + 1)).ask("INCRBY count 0"), format!(":{answered}"));
+    }
 }
 
 #[test]

@@ -82,7 +82,7 @@ fn a_closed_connection_confirms_its_job_soon() {
     talk(&mut cluster, worker, "RPUSH jobs a | BLPOP jobs 0").unwrap();
     cluster.close(worker);
     assert_eq!(ask(&mut cluster, node, "EXISTS __popped__"), ":1");
-    cluster.run_for(3 * SECOND);
+    cluster.run_for(6 * SECOND);
     assert_eq!(ask(&mut cluster, node, "EXISTS __popped__"), ":0");
 }
 

@@ -5,6 +5,7 @@ mod full_disks;
 mod jobs;
 mod lessons;
 mod liveness;
+mod maintenance;
 mod members;
 mod open_votes;
 mod playground;

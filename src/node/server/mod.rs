@@ -30,7 +30,10 @@ mod tls;
 use super::address::Address;
 use super::certificates::Certificates;
 use super::election_log::ElectionLog;
-use super::limits::{BUSY_POLL_TIME, EVENTS_PER_POLL, POLLS_PER_GATHER, POSTPONED_CLIENTS_MIN, READ_CHUNK_BYTES};
+use super::limits::{
+    BUSY_POLL_TIME, DRAIN_CHECK_EVERY, EVENTS_PER_POLL, LAST_COMMANDS_TIMEOUT, POLLS_PER_GATHER, POSTPONED_CLIENTS_MIN,
+    READ_CHUNK_BYTES,
+};
 use super::link::{Link, Overdue};
 use super::memory_meter::MemoryMeter;
 use super::peer_addresses::PeerAddresses;
@@ -136,7 +139,7 @@ pub struct Server {
     must_take_users: bool,
     /// When the shutdown began.
     ending_since: Option<Time>,
-    /// Until when the shutdown waits for the workers that have just got jobs.
+    /// Until when, at most, the shutdown waits for Redis clients.
     drains_until: Option<Time>,
 }
 
@@ -257,21 +260,29 @@ impl Server {
         self.ending_since
     }
 
-    /// Begins a clean shutdown, as SIGTERM does. A node that has just handed out jobs first drains.
+    /// Begins a clean shutdown, as SIGTERM does. Redis clients are drained first.
     pub fn end(&mut self, why: &str) {
         if self.ending_since.is_some() || self.drains_until.is_some() {
             return;
         }
         log::info!("ending: {why}");
         let now = self.read_clock();
-        self.drains_until = self.gateway.front::<RedisFront>().drain(now);
-        match self.drains_until {
-            Some(until) => log::info!("handing out no more jobs, and serving their workers for {:?}", until.since(now)),
-            None => self.shut_down(now),
+        let until = self.gateway.front::<RedisFront>().drain(now);
+        if let Some(until) = until {
+            log::info!("handing out no more jobs, and serving their workers for {:?}", until.since(now));
         }
+        self.drains_until = Some(until.unwrap_or(now) + LAST_COMMANDS_TIMEOUT);
+        self.shut_down_if_drained(now);
     }
 
-    fn shut_down(&mut self, now: Time) {
+    /// A Redis client cannot settle a write at another node, so its command must end while the machine still serves.
+    fn shut_down_if_drained(&mut self, now: Time) {
+        let Some(until) = self.drains_until else { return };
+        let has_drained = self.gateway.front::<RedisFront>().has_drained() && !self.gateway.owes_replies(Port::Redis);
+        if !has_drained && now < until {
+            return;
+        }
+        self.drains_until = None;
         self.connections.refuse_clients();
         self.gateway.end();
         self.ending_since = Some(now);
@@ -323,9 +334,7 @@ impl Server {
             self.read_clients(machine);
         }
         let now = self.clock;
-        if self.drains_until.take_if(|until| *until <= now).is_some() {
-            self.shut_down(now);
-        }
+        self.shut_down_if_drained(now);
         self.on_timers(machine, now);
         self.with_node(machine, |gateway, node| gateway.on_turn(node, now));
         self.keep_certificates(now);
@@ -444,7 +453,7 @@ impl Server {
         let own = [
             self.timers.next(),
             self.gateway.deadline(),
-            self.drains_until,
+            self.drains_until.is_some().then(|| now + DRAIN_CHECK_EVERY),
             self.connections.dials_at(),
             self.listeners.resumes_at(),
             self.delayed.next(),

@@ -8,7 +8,7 @@
 //! | `ID+` | the element |
 //! | `ID>` | the list to which the element was moved, if it was |
 //!
-//! A program asks for a receipt with an entry among its scripts, which older builds ignore.
+//! A program asks for a receipt with a [`ReceiptRequest`], which older builds ignore.
 //!
 //! Not here: when a receipt is confirmed (`synod-redis-front`).
 
@@ -19,19 +19,14 @@ use crate::database;
 use crate::error::Error;
 use crate::event::Event;
 use crate::layout::Kind::Hash;
-use crate::program::Body;
+use crate::program::{Body, ReceiptRequest};
 use crate::reply::Reply;
 use crate::spec::{NO_KEY, Spec, WRITE, spec};
 use bytes::Bytes;
-use std::time::Duration;
 use synod_engine::program::{Value, View};
 
 /// The name of the hash in each database.
 pub const KEY: Bytes = Bytes::from_static(b"__popped__");
-/// The beginning of the name of a [`request`]. No script's hash has it.
-pub const REQUEST: &[u8] = b"receipt:";
-/// The length of an id, which tells a receipt's first field from its others.
-const ID_BYTES: usize = 32;
 
 /// Returns the element of an overdue receipt to its list, and replies whether it has. No client or script can name it.
 pub static REQUEUE: Spec = spec("synod.requeue", 2, WRITE, NO_KEY, requeue, "");
@@ -39,12 +34,6 @@ pub static REQUEUE: Spec = spec("synod.requeue", 2, WRITE, NO_KEY, requeue, "");
 /// The id of a receipt. `run` differs for every start of a node.
 pub fn id(run: u64, number: u64) -> String {
     format!("{run:016x}{number:016x}")
-}
-
-/// The entry of [`Program::scripts`](crate::program::Program::scripts) that asks for a receipt if `list` is popped. A move
-/// needs one for each of its two lists.
-pub fn request(list: &[u8], id: &str, due_after: Duration) -> (Bytes, Bytes) {
-    ([REQUEST, list].concat().into(), format!("{id}{}", due_after.as_millis()).into())
 }
 
 /// The command that deletes a receipt. An older leader can run it too.
@@ -57,7 +46,10 @@ pub fn overdue(view: &mut dyn View, db: u8) -> Vec<Body> {
     let unix_ms = view.unix_ms();
     let found = view.get(&database::stored_key(db, &KEY)).ok().flatten();
     let Some(Value::Collection { elements, .. }) = found.map(|found| found.value) else { return Vec::new() };
-    let due = elements.iter().rev().filter(|(id, head)| id.len() == ID_BYTES && source(head, unix_ms).is_some());
+    let due = elements
+        .iter()
+        .rev()
+        .filter(|(id, head)| id.len() == ReceiptRequest::ID_BYTES && source(head, unix_ms).is_some());
     let commands = due.map(|(id, _)| vec![REQUEUE.name.into(), Bytes::copy_from_slice(id)]);
     commands.map(|words| Body::Transaction { watched: Vec::new(), commands: vec![words] }).collect()
 }
@@ -69,24 +61,18 @@ pub(super) fn issue(
     element: &Bytes,
     target: Option<&Bytes>,
 ) -> Result<(), Error> {
-    let Some((id, after_ms)) = requested(cx, list) else { return Ok(()) };
-    if target.is_some_and(|target| requested(cx, target).is_none()) {
+    let requested = |list: &[u8]| cx.program().receipt_requests().find(|request| request.list == list);
+    let Some(ReceiptRequest { id, due_after_ms, .. }) = requested(list) else { return Ok(()) };
+    if target.is_some_and(|target| requested(target).is_none()) {
         return Ok(());
     }
-    let head = format!("{} {} ", cx.unix_ms().saturating_add(after_ms), lists::ENDS[end as usize]);
+    let head = format!("{} {} ", cx.unix_ms().saturating_add(due_after_ms), lists::ENDS[end as usize]);
     let [head_field, element_field, target_field] = fields(id);
     let mut args = vec![KEY, head_field, [head.as_bytes(), list].concat().into(), element_field, element.clone()];
     if let Some(target) = target {
         args.extend([target_field, target.clone()]);
     }
     cx.with_all_rights(|cx| hashes::set(cx, &args, "hset")).map(drop)
-}
-
-/// The id of the receipt for a list, and the milliseconds until it is due.
-fn requested<'a>(cx: &CommandContext<'a>, list: &[u8]) -> Option<(&'a [u8], u64)> {
-    let (_, text) = cx.program().scripts.iter().find(|(name, _)| name.strip_prefix(REQUEST) == Some(list))?;
-    let (id, after_ms) = text.split_at_checked(ID_BYTES)?;
-    Some((id, milliseconds(after_ms)?))
 }
 
 fn requeue(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -100,8 +86,11 @@ fn requeue(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
     // If a step below fails, the whole command is undone, and the receipt stays.
     common::remove_subkeys(cx, &[&[KEY][..], &fields].concat(), Hash, Event::Hdel)?;
     let Some(element) = element else { return Ok(Reply::yes(false)) };
-    if let Some(target) = target {
-        lists::lrem(cx, &[target, "1".into(), element.clone()])?;
+    // A worker acknowledges a moved job by removing it from the other list.
+    if let Some(target) = target
+        && lists::lrem(cx, &[target, "1".into(), element.clone()])? == Reply::count(0)
+    {
+        return Ok(Reply::yes(false));
     }
     lists::push(cx, &[Bytes::copy_from_slice(list), element], end).map(|_| Reply::yes(true))
 }
@@ -113,10 +102,6 @@ fn fields(id: &[u8]) -> [Bytes; 3] {
 /// The end and the list in a receipt's first field. `None`: it is not due yet, or is no receipt.
 fn source(head: &[u8], unix_ms: u64) -> Option<(End, &[u8])> {
     let mut words = head.splitn(3, |byte| *byte == b' ');
-    milliseconds(words.next()?).filter(|due| *due <= unix_ms)?;
+    str::from_utf8(words.next()?).ok()?.parse::<u64>().ok().filter(|due| *due <= unix_ms)?;
     Some((End::parse(words.next()?, lists::ENDS).ok()?, words.next()?))
-}
-
-fn milliseconds(word: &[u8]) -> Option<u64> {
-    str::from_utf8(word).ok()?.parse().ok()
 }

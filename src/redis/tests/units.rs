@@ -1,6 +1,6 @@
 //! Units: atomicity, limits, rights, databases and blocking.
 
-use crate::program::{Body, Outcome, Program, RedisUnit};
+use crate::program::{Body, Outcome, Program, ReceiptRequest, RedisUnit};
 use crate::rights::User;
 use crate::table;
 use crate::testing::{Store, words};
@@ -185,4 +185,14 @@ fn a_feature_that_synod_lacks_is_named() {
     let mut store = Store::default();
     assert_eq!(store.ask("GEOPOS a b"), "-ERR unknown command 'geopos': Synod does not support geospatial indexes");
     assert!(store.ask("GEOADD a 1 2 b").ends_with("does not support geospatial indexes"));
+}
+
+#[test]
+fn receipt_request_keeps_its_released_bytes() {
+    let id = crate::receipts::id(1, 2);
+    let request = ReceiptRequest { list: b"jobs", id: id.as_bytes(), due_after_ms: 25_000 };
+    assert_eq!(request.encode(), ("receipt:jobs".into(), "0000000000000001000000000000000225000".into()));
+    let program =
+        Program { scripts: vec![("hash".into(), "1".repeat(40).into()), request.encode()], ..Program::default() };
+    assert_eq!(Vec::from_iter(program.receipt_requests()), [request]);
 }

@@ -13,7 +13,7 @@ use synod_paxos::Slot;
 use synod_proto::kv::{Command, Effect, Op};
 use synod_proto::wire::Request;
 use synod_proto::wire::effect::EffectReader;
-use synod_redis::program::{Body, Outcome, Program};
+use synod_redis::program::{Body, Outcome, Program, ReceiptRequest};
 use synod_redis::{Executor, receipts};
 
 /// The programs that nodes have sent.
@@ -32,7 +32,8 @@ impl Programs {
     pub(super) fn on_request(&mut self, request: &Request) {
         if let (Some(writer), Some(Op::Program(program))) = (request.writer(), request.op.write()) {
             let program = Program::decode(program).expect("a node has encoded it");
-            self.scripts.extend(program.scripts.iter().filter(|(name, _)| !is_for_receipt(name)).cloned());
+            self.scripts
+                .extend(program.scripts.iter().filter(|entry| ReceiptRequest::decode(entry).is_none()).cloned());
             self.sent.insert(name_of(writer, request.number), program);
         }
     }
@@ -66,7 +67,7 @@ impl Programs {
         // An older leader ignores the request for a receipt.
         let has_receipt =
             effects.iter().any(|effect| effect.changed_key().is_some_and(|key| key.ends_with(&receipts::KEY)));
-        program.scripts.retain(|(name, _)| has_receipt && is_for_receipt(name));
+        program.scripts.retain(|entry| has_receipt && ReceiptRequest::decode(entry).is_some());
         program.scripts.extend(self.scripts.clone());
 
         let mut view = PlainView::new(before, Terms::seed_of(command));
@@ -88,10 +89,6 @@ impl Programs {
             ),
         )
     }
-}
-
-fn is_for_receipt(name: &[u8]) -> bool {
-    name.starts_with(receipts::REQUEST)
 }
 
 /// Whether this outcome depends only on the keys, so that a second run must repeat it. The other outcomes have no

@@ -4,7 +4,7 @@ use super::builds::BUILDS;
 use super::{Process, SimNode};
 use bytes::Bytes;
 use synod_engine::program::{Clocks, Executor, Origin, View};
-use synod_redis::program::{Body, Program};
+use synod_redis::program::{Body, Program, ReceiptRequest};
 use synod_redis::receipts;
 
 impl SimNode {
@@ -30,7 +30,7 @@ struct BeforeReceipts(Box<dyn Executor>);
 impl Executor for BeforeReceipts {
     fn run(&mut self, program: &Bytes, view: &mut dyn View) -> Option<Vec<u8>> {
         let mut program = Program::decode(program).expect("a node has encoded it");
-        program.scripts.retain(|(name, _)| !name.starts_with(receipts::REQUEST));
+        program.scripts.retain(|entry| ReceiptRequest::decode(entry).is_none());
         for unit in &mut program.units {
             if let Body::Transaction { commands, .. } = &mut unit.body {
                 let requeues = commands.iter_mut().filter(|words| words[0] == receipts::REQUEUE.name);

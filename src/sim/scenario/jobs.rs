@@ -78,7 +78,7 @@ enum Kind {
     Shell,
     /// It records each job over a second connection, and drops the job if that node dies, as Celery does.
     Recording,
-    /// It moves each job to another list, and drops the job if it cannot remove it from there, as RQ does.
+    /// It moves each job to another list, runs it, and acknowledges it with LREM, as in Redis' reliable queue.
     Moving,
 }
 
@@ -285,6 +285,9 @@ impl Run {
                 if number.is_some() || self.has_faults() && self.scenario.machine(socket.node).is_some() {
                     self.run_job(client, job);
                 } else {
+                    if client.kind == Kind::Moving {
+                        self.run_job(client, job);
+                    }
                     self.give_up(client);
                 }
             }
