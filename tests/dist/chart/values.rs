@@ -78,6 +78,7 @@ fn redis_values_reach_the_nodes() {
         ("env.SYNOD_REDIS_PLAINTEXT=false", r#""SYNOD_REDIS_PLAINTEXT", value: "false""#),
         ("redis.passwordKey=redis-password", r#"key: "redis-password""#),
         ("users=admin no-secret admin\ndefault no-secret write=app:", "write=app:"),
+        ("redis.enabled=true", "sessionAffinity: ClientIP"),
         ("users=false", "default no-secret write monitor"),
     ] {
         assert!(render(values).contains(part), "{values}");

@@ -20,5 +20,9 @@ metadata:
   name: {{ include "synod.name" . }}-client
   labels: {{- include "synod.labels" . | nindent 4 }}
 spec:
+  {{- if .Values.redis.enabled }}
+  # Keeps a worker's connections on one node, which then knows whether the worker has its job.
+  sessionAffinity: ClientIP
+  {{- end }}
   selector: {{- include "synod.nodeLabels" . | nindent 4 }}
   ports: {{- include "synod.ports" . | nindent 4 }}
