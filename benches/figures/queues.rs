@@ -13,7 +13,7 @@ use crate::redis_server::connect;
 use crate::sentinel::RedisWithSentinel;
 use crate::settings::Settings;
 use crate::support::failover::{
-    Fault, Replica, VOTERS, documented_queues, start_voters, wait_for_receipts, wait_until_whole,
+    Fault, Replica, SUSPICION, VOTERS, documented_queues, start_voters, wait_for_receipts, wait_until_whole,
 };
 use crate::support::jobs::{Access, Application, Library, PROGRESS_MAX};
 use crate::support::run::Run;
@@ -73,16 +73,16 @@ impl Store {
         }
     }
 
-    /// Makes the voter with the most clients the leader. Clients may stay at any Synod node, and a fault elsewhere would
-    /// spare them, while in Redis it always hits them.
-    fn lead_at_the_clients(&mut self) {
-        let Store::Synod(cluster, None) = self else { return };
-        let clients = |id: &u16| {
-            let info = ask(&connect(cluster.redis_address(*id)), "INFO clients");
-            info.lines().find_map(|line| line.strip_prefix("connected_clients:")?.parse::<u32>().ok())
-        };
-        let busiest = VOTERS.into_iter().max_by_key(clients).expect("there are voters");
-        cluster.synod(["members", "leader", &busiest.to_string()]).run().ok();
+    /// Makes a voter the leader, and moves the Sentinel clients to it. They may stay at any Synod node, and a fault elsewhere
+    /// would spare them, while in Redis it always hits them.
+    fn gather_at(&mut self, node: u16) {
+        let Store::Synod(cluster, _) = self else { return };
+        cluster.synod(["members", "leader", &node.to_string()]).run().ok();
+        cluster.rest(Duration::from_millis(500)); // until all Sentinel ports name it
+        for other in VOTERS.into_iter().filter(|id| *id != node) {
+            let address = cluster.redis_address(other);
+            ask(&connect(address), &format!("CLIENT KILL LADDR {address}"));
+        }
     }
 
     fn set_failed(&mut self, fault: Fault, node: u16, is_failed: bool) {
@@ -129,9 +129,20 @@ impl Subject {
         self.supervise("a rest", |_| now() >= until);
     }
 
-    fn take_turn(&mut self, fault: Fault) {
+    /// Lets all loads send and complete new jobs, and pauses them again.
+    fn make_progress(&mut self) {
+        self.applications.iter().for_each(|application| application.set_paused(false));
+        let goals = self.applications.each_ref().map(Application::future_job);
+        self.supervise("all loads go on", |all| all.iter().zip(goals).all(|(load, goal)| load.has_reached(goal)));
+        self.applications.iter().for_each(|application| application.set_paused(true));
+    }
+
+    /// Fails this Synod node, or the master of Redis, once the last fault has left no suspicion.
+    fn take_turn(&mut self, fault: Fault, node: u16) {
         self.store.wait_until_whole();
-        self.store.lead_at_the_clients();
+        self.rest(SUSPICION);
+        self.store.gather_at(node);
+        self.make_progress();
         let leader = self.store.wait_until_whole();
         self.applications.iter().for_each(|application| application.set_paused(false));
         // Sentinel checks once a second, so the fault must not keep step with it.
@@ -170,10 +181,7 @@ impl Subject {
         if let Store::Synod(cluster, _) = &mut self.store {
             wait_for_receipts(cluster, leader);
         }
-        self.applications.iter().for_each(|application| application.set_paused(false));
-        let goals = self.applications.each_ref().map(Application::future_job);
-        self.supervise("all loads go on", |all| all.iter().zip(goals).all(|(load, goal)| load.has_reached(goal)));
-        self.applications.iter().for_each(|application| application.set_paused(true));
+        self.make_progress();
     }
 
     /// Ends a load, and adds up its turns.
@@ -199,7 +207,7 @@ fn start_synod(settings: &Settings, synodd: &Path, redelivers: bool) -> TestClus
 /// The figures of each load after all turns of one subject.
 fn suffer(settings: &Settings, setup: Setup, program: &Path, fault: Fault, turns: usize) -> [Figures; 3] {
     let mut subject = Subject::start(Store::start(settings, setup, program, fault));
-    (0..turns).for_each(|_| subject.take_turn(fault));
+    VOTERS.into_iter().cycle().take(turns).for_each(|node| subject.take_turn(fault, node));
     subject.settle();
     [0, 1, 2].map(|load| subject.figures(load))
 }
@@ -272,7 +280,7 @@ fn rates(settings: &Settings, driver: &mut Driver) {
 pub(crate) fn queues(settings: &Settings, driver: &mut Driver) {
     let is_selected = |name: &str| settings.loads.is_empty() || settings.loads.iter().any(|load| load == name);
     let kills = settings.kills.unwrap_or(20);
-    for load in [(Fault::Kill, kills, "kills"), (Fault::Cut, kills.div_ceil(10), "partitions")] {
+    for load in [(Fault::Kill, kills, "kills"), (Fault::Cut, VOTERS.len(), "partitions")] {
         if is_selected(load.2) {
             faults(settings, driver, load);
         }

@@ -2,7 +2,7 @@
 
 use super::sharding::UNKNOWN_SERVER;
 use crate::support::failover::{
-    Fault, Replica, VOTERS, ask, ask_on, documented, documented_queues, start_voters, wait_for_receipts,
+    Fault, Replica, SUSPICION, VOTERS, ask, ask_on, documented, documented_queues, start_voters, wait_for_receipts,
     wait_until_whole,
 };
 use crate::support::jobs::{Access, Application, Library, PROGRESS_MAX};
@@ -13,7 +13,7 @@ use crate::support::{PATIENCE, SYNODD, TestCluster, directory, read_some};
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 use synod_lab::cluster::local::API_ADDRESS;
 
@@ -78,6 +78,18 @@ fn through_a_replica_every_job_runs_once_while_leaders_are_killed_stopped_paused
     assert!(!members(&cluster).contains("read replica"));
 }
 
+/// Lets the suspicion of the last fault end, so that the next one is tested alone.
+fn wait_until_calm(cluster: &mut TestCluster) {
+    wait_until_whole(cluster);
+    cluster.rest(SUSPICION);
+}
+
+fn transfer_leadership(cluster: &mut TestCluster, to: u16) {
+    cluster.wait_for("the node can lead", |cluster| {
+        cluster.synod(["members", "leader", &to.to_string()]).run().code == Some(0)
+    });
+}
+
 /// Waits for the jobs in doubt, and checks that none is lost after this many kills.
 fn check_no_job_is_lost(cluster: &mut TestCluster, applications: &mut [Application], kills: usize) {
     wait_for_receipts(cluster, 1);
@@ -108,7 +120,10 @@ fn through_sentinel_no_job_is_lost_while_leaders_are_killed() {
     let mut cluster = start_voters(Path::new(SYNODD), &["--redis-redeliver", documented_queues()]);
     let access = Access::Sentinels(VOTERS.map(|id| cluster.sentinel_address(id)));
     let mut applications = LIBRARIES.map(|library| Application::start(library, access));
-    fail_leaders(&mut cluster, &mut applications, &[Fault::Kill; KILLS]);
+    for _ in 0..KILLS {
+        wait_until_calm(&mut cluster);
+        fail_leaders(&mut cluster, &mut applications, &[Fault::Kill]);
+    }
     check_no_job_is_lost(&mut cluster, &mut applications, KILLS);
 }
 
@@ -122,9 +137,10 @@ fn through_one_address_no_job_is_lost_while_that_node_is_killed() {
         [Library::Celery, Library::Sidekiq, Library::Rq].map(|library| Application::start(library, access));
     assert!(cluster.wait_until(PROGRESS_MAX, |_| applications.iter().all(Application::has_started)));
     for _ in 0..KILLS {
-        // A slow link to the leader makes it likely that the kill comes between a pop and its reply.
+        // Node 1 has all clients, and starts without any suspicion, so each kill is tested alone. A slow link to the
+        // leader makes it likely that the kill comes between a pop and its reply.
         wait_until_whole(&mut cluster);
-        cluster.synod(["members", "leader", "2"]).run().ok();
+        transfer_leadership(&mut cluster, 2);
         assert!(cluster.ask(1, "fault delay 2 100ms").unwrap().contains("delay"));
         applications.iter().for_each(|application| application.set_paused(false));
         cluster.rest(2 * RUN_UP);
@@ -184,23 +200,87 @@ impl Proxy {
 
 #[test]
 #[ignore = "needs HAProxy, Celery, Sidekiq and RQ: make test-clients"]
-fn through_haproxy_no_job_is_lost_while_each_node_is_killed() {
+fn through_haproxy_no_job_is_lost_while_nodes_are_cut_off_or_killed() {
     let flags = ["--http-listen", API_ADDRESS, "--redis-redeliver", documented_queues()];
     let mut cluster = start_voters(Path::new(SYNODD), &flags);
     let proxy = Proxy::start(&mut cluster);
     let mut applications = [Library::Celery, Library::Sidekiq, Library::Rq]
         .map(|library| Application::start(library, Access::Address(proxy.address)));
-    assert!(cluster.wait_until(PROGRESS_MAX, |_| applications.iter().all(Application::has_started)));
-    for id in VOTERS {
-        wait_until_whole(&mut cluster);
-        applications.iter().for_each(|application| application.set_paused(false));
-        cluster.rest(RUN_UP);
-        Fault::Kill.begin(&mut cluster, id);
-        wait_for_progress(&mut cluster, &mut applications, &format!("without node {id}"));
-        Fault::Kill.end(&mut cluster, id);
+    // Each fault but the last hits the clients' node, because they move to the first one that is ready.
+    let faults = [(Fault::Cut, 1), (Fault::Kill, 2), (Fault::Kill, 1), (Fault::Kill, 3)];
+    for (fault, id) in faults {
+        transfer_leadership(&mut cluster, id);
+        wait_until_calm(&mut cluster);
+        fail_leaders(&mut cluster, &mut applications, &[fault]);
     }
-    wait_until_whole(&mut cluster);
-    check_no_job_is_lost(&mut cluster, &mut applications, VOTERS.len());
+    check_no_job_is_lost(&mut cluster, &mut applications, faults.len());
+}
+
+/// Publishes a message until the subscriber has heard it in all three ways.
+fn wait_until_heard(cluster: &mut TestCluster, proxy: SocketAddr, message: &str) {
+    cluster.wait_for(&format!("the subscriber hears {message:?}"), |_| {
+        ask(proxy, &format!("PUBLISH news {message}"));
+        ask(proxy, &format!("SPUBLISH news {message}"));
+        ask(proxy, &format!("SCARD heard:{message}")).is_some_and(|reply| reply == ":3")
+    });
+}
+
+/// Does one step of maintenance under load.
+fn maintain(cluster: &mut TestCluster, applications: &mut [Application], step: impl FnOnce(&mut TestCluster)) {
+    applications.iter().for_each(|application| application.set_paused(false));
+    cluster.rest(RUN_UP);
+    step(cluster);
+    wait_for_progress(cluster, applications, "after a step of the maintenance");
+}
+
+#[test]
+#[ignore = "needs HAProxy, Celery, Sidekiq and go-redis: make test-clients"]
+fn applications_live_through_a_maintenance_window() {
+    let flags = ["--http-listen", API_ADDRESS, "--redis-redeliver", documented_queues()];
+    let mut cluster = start_voters(Path::new(SYNODD), &flags);
+    let proxy = Proxy::start(&mut cluster);
+    let mut go_redis = Command::new(std::env::var_os("GO_REDIS").expect("make test-clients sets it"));
+    let _subscriber = Process::spawn(go_redis.arg(proxy.address.to_string()).stdin(Stdio::piped()));
+    let mut applications = [Library::Celery, Library::ScheduledSidekiq]
+        .map(|library| Application::start(library, Access::Address(proxy.address)));
+    assert!(cluster.wait_until(PROGRESS_MAX, |_| applications.iter().all(Application::has_started)));
+    wait_until_heard(&mut cluster, proxy.address, "first");
+
+    // Node 1 restarts as a follower, and the others as leaders.
+    for id in VOTERS {
+        maintain(&mut cluster, &mut applications, |cluster| transfer_leadership(cluster, id.max(2)));
+        maintain(&mut cluster, &mut applications, |cluster| Fault::Stop.begin(cluster, id));
+        Fault::Stop.end(&mut cluster, id);
+        wait_until_whole(&mut cluster);
+    }
+    transfer_leadership(&mut cluster, 3);
+    let (_, removed) = connect_and_write(&mut cluster, proxy.address);
+    maintain(&mut cluster, &mut applications, |cluster| {
+        cluster.synod(["members", "remove", &removed.to_string()]).run().ok();
+    });
+    let remaining = Vec::from_iter(VOTERS.into_iter().filter(|id| *id != removed));
+
+    cluster.rest(Duration::from_secs(10));
+    for application in &mut applications {
+        application.set_paused(false);
+        cluster.rest(RUN_UP);
+        application.deploy();
+    }
+    wait_for_progress(&mut cluster, &mut applications, "after the deployment");
+    wait_for_receipts(&mut cluster, remaining[0]);
+    maintain(&mut cluster, &mut applications, |_| {}); // a job that has returned would run now
+    // If a job is missing, the outcome below names it.
+    cluster.wait_until(PATIENCE, |_| applications.iter().all(Application::is_drained));
+    for mut application in applications {
+        let outcome = application.finish();
+        println!("{:?} in a maintenance window: {outcome:?}", application.library);
+        assert!(outcome.lost.is_empty() && outcome.repeated.is_empty(), "{outcome:?}");
+    }
+
+    // The workers have ended, so all nodes may stop together.
+    remaining.iter().for_each(|id| Fault::Stop.begin(&mut cluster, *id));
+    remaining.iter().for_each(|id| Fault::Stop.end(&mut cluster, *id));
+    wait_until_heard(&mut cluster, proxy.address, "last");
 }
 
 #[test]
@@ -213,8 +293,13 @@ fn haproxy_moves_a_client_whose_node_is_killed_stopped_paused_or_cut_off() {
         fault.begin(&mut cluster, node);
         let end = read_some(&mut stream, &mut [0]).map_err(|error| error.kind());
         assert!(matches!(end, Ok(0) | Err(ErrorKind::ConnectionReset)), "{fault:?} leaves the client with {end:?}");
-        assert_ne!(connect_and_write(&mut cluster, proxy.address).1, node);
+        let (moved, next) = connect_and_write(&mut cluster, proxy.address);
+        assert_ne!(next, node);
         fault.end(&mut cluster, node);
         wait_until_whole(&mut cluster);
+        // HAProxy takes the node back within this time, but new connections must join the open ones.
+        cluster.rest(Duration::from_millis(1_500));
+        let nodes = [(); 3].map(|()| connect_and_write(&mut cluster, proxy.address).1);
+        assert!(nodes == [next; 3] || ask_on(&moved, "PING").is_none(), "{nodes:?} instead of {next}");
     }
 }

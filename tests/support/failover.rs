@@ -11,8 +11,12 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 pub const VOTERS: [u16; 3] = [1, 2, 3];
+/// For a little less than this after a fault is repaired, nodes keep the receipts of all connections that close. That
+/// would hide the losses of a fault which came sooner.
+pub const SUSPICION: Duration = Duration::from_secs(7);
 /// The node whose ports the replica uses. The cluster never starts it.
 const SPARE: u16 = 4;
 const PAGES: &str =

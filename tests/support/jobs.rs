@@ -12,6 +12,7 @@ use super::background::Background;
 use super::failover::documented;
 use super::group::Group;
 use super::{directory, now};
+use rustix::process::{Pid, Signal, kill_process};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
@@ -35,6 +36,8 @@ const SILENCE: Duration = Duration::from_secs(5);
 pub enum Library {
     Celery,
     Sidekiq,
+    /// Sidekiq, with every second job scheduled for a moment later.
+    ScheduledSidekiq,
     BullMq,
     Rq,
     /// Plain writes of redis-py, without a worker.
@@ -57,7 +60,9 @@ impl Library {
             Library::Celery => {
                 ("python celery_jobs.py", Some("python -m celery --quiet --app celery_jobs worker --concurrency 2"))
             }
-            Library::Sidekiq => ("ruby sidekiq_jobs.rb", Some("sidekiq --require ./sidekiq_jobs.rb --concurrency 5")),
+            Library::Sidekiq | Library::ScheduledSidekiq => {
+                ("ruby sidekiq_jobs.rb", Some("sidekiq --require ./sidekiq_jobs.rb --concurrency 5"))
+            }
             Library::BullMq => ("node bullmq_jobs.mjs", Some("node bullmq_jobs.mjs work")),
             Library::Rq => ("python rq_jobs.py", Some("python -m rq.cli worker --quiet")),
             Library::Writes => ("python writes.py", None),
@@ -74,7 +79,7 @@ impl Library {
     fn settings(self) -> (&'static str, &'static str) {
         match self {
             Library::Celery => ("Celery: celeryconfig.py", "settings.py"),
-            Library::Sidekiq => ("Sidekiq: config/initializers/sidekiq.rb", "settings.rb"),
+            Library::Sidekiq | Library::ScheduledSidekiq => ("Sidekiq: config/initializers/sidekiq.rb", "settings.rb"),
             Library::BullMq => ("BullMQ: the connection of each Queue and Worker", "settings.mjs"),
             Library::Rq => ("RQ: settings.py", "settings.py"),
             Library::Writes => ("redis-py through Sentinel", "settings.py"),
@@ -194,7 +199,8 @@ impl Application {
     /// It pauses after its first jobs, which leaves the processor to the applications that are still starting.
     pub fn start(library: Library, access: Access) -> Application {
         let _settings = directory();
-        let variables = library.configure(access, _settings.path());
+        let mut variables = library.configure(access, _settings.path());
+        variables.extend((library == Library::ScheduledSidekiq).then(|| ("SCHEDULED".into(), "1".into())));
         let ledger = Arc::new(Mutex::new(Ledger { limit: PROGRESS, ..Ledger::default() }));
         let mut application =
             Application { library, worker_exits: 0, ledger, variables, producer: None, worker: None, _settings };
@@ -232,6 +238,14 @@ impl Application {
             self.worker_exits += 1;
             self.start_worker();
         }
+    }
+
+    /// Stops the worker cleanly, and starts a new one.
+    pub fn deploy(&mut self) {
+        let worker = self.worker.as_mut().expect("the library has a worker");
+        kill_process(Pid::from_child(&worker.0), Signal::TERM).expect("it is a child");
+        super::wait_for("the worker ends", || worker.has_ended());
+        self.start_worker();
     }
 
     pub fn has_started(&self) -> bool {

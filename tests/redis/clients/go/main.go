@@ -1,5 +1,5 @@
 // go-redis with the settings of docs/reference/redis-libraries.md. tests/redis/programs.rs runs it, and describes what it
-// prints and reads.
+// prints and reads. With an address as its argument, it is a subscriber with the default settings instead.
 package main
 
 import (
@@ -76,7 +76,27 @@ func countUp(client *redis.Client) {
 	fmt.Println(total, breaks)
 }
 
+// listen subscribes in all three ways, until its input ends. Each way adds its name to the set "heard:MESSAGE".
+func listen(client *redis.Client) {
+	for kind, subscription := range map[string]*redis.PubSub{
+		"channel": client.Subscribe(ctx, "news"),
+		"pattern": client.PSubscribe(ctx, "new?"),
+		"shard":   client.SSubscribe(ctx, "news"),
+	} {
+		go func() {
+			for message := range subscription.Channel() {
+				client.SAdd(ctx, "heard:"+message.Payload, kind)
+			}
+		}()
+	}
+	input.Scan()
+}
+
 func main() {
+	if len(os.Args) > 1 {
+		listen(redis.NewClient(&redis.Options{Addr: os.Args[1]}))
+		return
+	}
 	sentinels := strings.Split(os.Getenv("SENTINELS"), ",")
 	client := redis.NewFailoverClient(&redis.FailoverOptions{
 		MasterName: "synod", SentinelAddrs: sentinels, MaxRetries: -1, ReadTimeout: 2 * time.Second,

@@ -9,6 +9,9 @@ $stdout.sync = true
 Redis.silence_deprecations = true
 Sidekiq.logger.level = Logger::WARN
 
+SCHEDULED = ENV.key?('SCHEDULED')
+Sidekiq.options[:poll_interval_average] = 0.05 if SCHEDULED
+
 # Reports that it ran.
 class Job
   include Sidekiq::Job
@@ -22,7 +25,7 @@ end
 unless Sidekiq.server?
   $stdin.each_line do |line|
     number = Integer(line)
-    Job.perform_async(number)
+    SCHEDULED && number.even? ? Job.perform_in(0.1, number) : Job.perform_async(number)
     puts "sent #{number}"
   rescue StandardError => e
     puts "failed #{number} #{e.inspect}"
