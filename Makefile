@@ -93,10 +93,13 @@ CARGO_OUT = $(or $(shell $(CARGO) metadata --no-deps --format-version 1 | sed -n
 SYNOD = target/release/synod
 # The build of `make build` and of the tests. PROFILE=dev shares the incremental build of plain Cargo instead.
 PROFILE = suite
-# A build cache such as sccache cannot run the wrappers in .cargo, so they are left out if the user has a wrapper.
+# A build cache such as sccache cannot run the wrapper in .cargo, so that is left out if the user has a wrapper.
 OWN_WRAPPER = $(RUSTC_WRAPPER)$(CARGO_BUILD_RUSTC_WRAPPER)$(shell grep -lsE '^ *(build\.)?rustc-wrapper *=' .cargo/config* "$${CARGO_HOME:-$$HOME/.cargo}"/config*)
 COLD = $(if $(OWN_WRAPPER),,--config .cargo/cold.toml)
-SUITE = --locked --profile $(PROFILE) $(if $(filter suite,$(PROFILE)),$(COLD))
+# The Lua interpreter is written in C++. Without this check, Cargo would fail much later, in a long message.
+NEEDS_CXX = $(if $(shell command -v $(if $(filter default,$(origin CXX)),c++,$(firstword $(CXX))) || true),,$(error \
+	Synod needs a C++ compiler: install g++ (Debian, Ubuntu), gcc-c++ (Fedora) or Xcode's tools))
+SUITE = $(NEEDS_CXX)--locked --profile $(PROFILE) $(if $(filter suite,$(PROFILE)),$(COLD))
 TEST = $(CARGO) test $(SUITE)
 # The packages whose unit tests `make test` compiles.
 PRODUCT = --workspace $(addprefix --exclude synod-,workload sim lab external-tests)
@@ -126,12 +129,10 @@ PLAIN_PATH = $(if $(word 2,$(CURDIR)),$(error this target needs a clone at a pat
 	soak sim lesson lessons lessons-page model fuzz lint check-package check-macos scripts learn-paxos redis-recordings clean-data clean deb deb-file test-dist
 .PHONY: release image check-tag test-release lint-rust lint-scripts
 
-# The Lua interpreter is written in C++. Without this check, Cargo would fail much later, in a long message.
 c++-compiler:
-	@command -v $(if $(filter default,$(origin CXX)),c++,$(firstword $(CXX))) >/dev/null || { \
-		echo "Synod needs a C++ compiler: install g++ (Debian, Ubuntu), gcc-c++ (Fedora) or Xcode's tools" >&2; exit 1; }
+	@:$(NEEDS_CXX)
 
-build build-external install deb release test lint-rust bench bench-micro test-unit test-cost: c++-compiler
+install deb release lint-rust bench bench-micro test-interface: c++-compiler
 
 help:
 	@sed -n 's/^#   //p; s/^#$$//p' Makefile | tail -n +2

@@ -120,7 +120,16 @@ fn clean_spares_the_data_of_other_nodes() {
 }
 
 #[test]
-fn build_cache_replaces_the_wrappers() {
+fn missing_cxx_compiler_is_named() {
+    for target in ["build", "test", "install", "scripts", "test-upgrade"] {
+        let mut make = Command::new("make");
+        make.args(["--dry-run", target, "CXX=no-such-compiler"]).env_remove("MAKEFLAGS");
+        make.current_dir(env!("CARGO_MANIFEST_DIR")).run().reports(2, "Synod needs a C++ compiler: install g++");
+    }
+}
+
+#[test]
+fn build_cache_replaces_the_wrapper() {
     assert!(planned("build", &[]).contains("cold.toml"));
     assert!(!planned("build", &[("RUSTC_WRAPPER", "sccache")]).contains("cold.toml"));
 }
