@@ -26,6 +26,11 @@ fn read(state: &State, op: &RequestOp, now: LogTime) -> Option<Outcome> {
     Some(answer.map_or(not_done(Code::WrongType, ""), |answer| Outcome::Done(Served::Done(state.done(answer)))))
 }
 
+/// `totals-match-contents`: the name of an index of `state` that differs from its table. It reads the whole state.
+pub fn wrong_index(state: &State) -> Option<&'static str> {
+    if state.clients().is_indexed() { state.store().wrong_index() } else { Some("client records") }
+}
+
 pub fn not_done(code: Code, detail: &str) -> Outcome {
     Outcome::NotDone { code, retry_after_ms: 0, detail: detail.into() }
 }

@@ -7,6 +7,8 @@ use super::replies::check_runs_once;
 use super::verdict::{CheckResult, fail};
 use super::{Checks, SlotState};
 use crate::report::narrate;
+use synod_engine::kv::State;
+use synod_engine::kv::testing::wrong_index;
 use synod_engine::machine::Machine;
 use synod_engine::snapshots::SnapshotInfo;
 use synod_engine::storage::snapshot::temporary_name;
@@ -14,6 +16,9 @@ use synod_engine::storage::{DAMAGED_SUFFIX, Files};
 use synod_paxos::{EntryKind, NodeId, Role, Slot};
 use synod_proto::kv::Applied;
 use synod_proto::kv::EntryContent;
+
+/// The keys, leases and client records whose indexes are checked for each applied slot, on average.
+const INDEXED_PER_SLOT: u64 = 4;
 
 impl Checks {
     /// Checks a node after its turn.
@@ -54,8 +59,10 @@ impl Checks {
         let looked = self.disk_mut(node);
         looked.chosen_upto = upto;
         looked.log_growth.on_apply(applied, looked.written);
-        if std::mem::replace(&mut looked.applied, applied) != applied {
+        let before = std::mem::replace(&mut looked.applied, applied);
+        if before != applied {
             self.check_applied(node, applied, digests)?;
+            check_indexes(node, machine.state(), before)?;
             self.check_cache(node, machine)?;
             if let Some(events) = &mut self.events {
                 events.push((Some(node), format!("has applied all up to slot {applied}")));
@@ -261,6 +268,19 @@ impl Checks {
             _ => 4 * disk.written + 4 * segment_bytes + 2 * kept.first().map_or(0, |only| only.bytes),
         }
     }
+}
+
+/// Compares the indexes of a state with its tables, after the node has applied the slots above `before`. That reads the
+/// whole state, so a larger one is checked less often.
+fn check_indexes(node: NodeId, state: &State, before: Slot) -> CheckResult {
+    let every = 1 + (state.keys() + state.leases() + state.clients().len()) as u64 / INDEXED_PER_SLOT;
+    let applied = state.applied();
+    if before.0 / every != applied.0 / every
+        && let Some(index) = wrong_index(state)
+    {
+        return fail("totals-match-contents", format!("{node} has a wrong index of {index} after slot {applied}"));
+    }
+    Ok(())
 }
 
 fn total_bytes(log_bytes: &[(Slot, usize)]) -> usize {

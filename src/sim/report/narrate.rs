@@ -226,6 +226,7 @@ pub fn rules() -> impl Iterator<Item = &'static (&'static str, &'static str)> + 
 
 /// A new rule goes at the top.
 pub(crate) const RULES: &[(&str, &str)] = &[
+    ("totals-match-contents", "a wrong index expires something early or never, or ends every node at the same slot"),
     ("sync-before-name", "after a power failure, a start would take the unfinished file for a damaged one"),
     ("votes-survive-restart", "a vote or its copy may be the only trace of a chosen entry that the next leader finds"),
     ("change-needs-only-majority", "members are changed to replace dead machines, so a change must not wait for them"),

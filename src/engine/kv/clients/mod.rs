@@ -100,6 +100,11 @@ impl ClientRecords {
         &self.holdings
     }
 
+    /// Whether `by_end` lists exactly the records, each in its group.
+    pub(super) fn is_indexed(&self) -> bool {
+        self.by_end == self.records.iter().map(|(id, client)| (group(client.until), id)).collect()
+    }
+
     /// Whether a new client would be refused.
     pub fn is_full(&self) -> bool {
         self.records.len() >= CLIENTS_MAX || self.bytes() >= REPLIES_BYTES_MAX

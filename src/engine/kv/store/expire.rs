@@ -5,6 +5,7 @@ use crate::kv::data::expiry::LeaseNumber;
 use crate::kv::data::stored::Stored;
 use crate::kv::digest::Digest;
 use crate::kv::tables::key::Key;
+use std::collections::BTreeSet;
 use synod_paxos::ids::LogTime;
 use synod_proto::kv::ChangeCause;
 
@@ -20,6 +21,23 @@ impl Store {
     /// Number of keys that expire, by themselves or with a lease.
     pub(in crate::kv) fn expiring_keys(&self) -> usize {
         self.expiries.len() + self.leases.attached_keys()
+    }
+
+    /// The name of an index that differs from the map. It reads every key.
+    pub(in crate::kv) fn wrong_index(&self) -> Option<&'static str> {
+        let mut expiring = BTreeSet::new();
+        let mut attached = BTreeSet::new();
+        for (key, stored) in self.map.iter() {
+            let Some(expiry) = stored.expiry() else { continue };
+            match expiry.lifetime().lease() {
+                Some(number) => attached.insert((number, key.clone())),
+                None => expiring.insert((expiry, stored.version(), self.map.find(key).expect("it is in the map"))),
+            };
+        }
+        if !self.expiries.lists(expiring) {
+            return Some("TTLs");
+        }
+        (!self.leases.is_indexed(&attached)).then_some("leases")
     }
 
     /// When the first key or lease expires.

@@ -5,7 +5,7 @@
 
 use crate::kv::data::expiry::Expiry;
 use crate::kv::tables::ordered_map::Place;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use synod_paxos::ids::LogTime;
 
 /// A key that expires.
@@ -144,6 +144,12 @@ impl Expiries {
     pub(in crate::kv) fn due(&self, now: LogTime) -> Option<Place> {
         let due = self.first()?;
         (due.order().0.time() <= now).then_some(due.place)
+    }
+
+    /// Whether it lists exactly these keys, in order. Each is given by its expiry, version and place.
+    pub(super) fn lists(&self, keys: BTreeSet<(Expiry, u64, Place)>) -> bool {
+        self.len == keys.len()
+            && self.chunks.values().flatten().map(|due| (due.expiry, due.version, due.place)).eq(keys)
     }
 
     /// Frees a part of an index that is no longer used. Returns whether anything is left.

@@ -202,6 +202,15 @@ impl Leases {
         &mut lease.expect("lease-ends-whole: no key outlives its lease").size
     }
 
+    /// Whether the indexes list exactly the leases, and the keys in `attached`.
+    pub(super) fn is_indexed(&self, attached: &BTreeSet<(LeaseNumber, Key)>) -> bool {
+        let leases = || self.by_number.values();
+        self.attached == *attached
+            && self.numbers == leases().map(|lease| (lease.id.clone(), lease.head.number)).collect()
+            && self.deadlines == leases().map(|lease| (lease.head.deadline, lease.head.number)).collect()
+            && leases().all(|lease| lease.size.keys == self.keys(lease.head.number, b"").count())
+    }
+
     /// Begins a snapshot of the current leases.
     pub(in crate::kv) fn begin_cut(&mut self) {
         self.cut = Some(Cut::default());
