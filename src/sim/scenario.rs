@@ -427,6 +427,19 @@ impl Scenario {
         }
     }
 
+    /// Writes to a connection, and closes the client's direction with the same packet, as `nc -N` does.
+    pub fn send_and_hang_up(&mut self, socket: Socket, bytes: &[u8]) {
+        if let Some(process) = &mut self.world.cluster.nodes[place(socket.node)].process {
+            process.env.gateway().on_hang_up(socket.id);
+        }
+        self.send(socket, bytes);
+    }
+
+    /// The client of a connection reads no more, so that further replies stay in the node.
+    pub fn stop_reading(&mut self, socket: Socket) {
+        self.deliver(socket.node, Arrival::Reads(socket.id, false));
+    }
+
     /// Takes what the node has written to a connection.
     pub fn receive(&mut self, socket: Socket) -> Vec<u8> {
         self.world.cluster.taps.insert(socket.id, Vec::new()).unwrap_or_default()
@@ -490,6 +503,12 @@ impl Scenario {
         let node = &self.world.cluster.nodes[place(node)];
         let machine = node.machine().expect("the node runs");
         machine.status(node.clock.at(self.world.cluster.now))
+    }
+
+    /// The share of a peer's snapshot that a node has received, in percent; `None`: it fetches none.
+    pub fn fetched_percent(&self, node: NodeId) -> Option<u64> {
+        let fetch = self.world.cluster.nodes[place(node)].process.as_ref()?.turn.storage_status().fetch?;
+        Some(100 * fetch.received / fetch.bytes)
     }
 
     /// What `/readyz` of a node shows.

@@ -1,6 +1,7 @@
 //! Simulated clusters under all faults, with a few chosen seeds (`seeds`) and a new one in each run. `make sim` runs more.
 
 mod cache;
+mod expiry;
 mod full_disks;
 mod jobs;
 mod lessons;
@@ -11,6 +12,8 @@ mod open_votes;
 mod playground;
 mod pubsub;
 mod read_leases;
+mod receipts;
+mod restarts_without_space;
 mod scripts;
 mod seeds;
 mod stalls;
