@@ -154,12 +154,13 @@ impl Environment<File> for Server {
     }
 
     fn flush(&mut self) {
-        let now = self.clock;
-        self.gateway.before_flush(now);
+        self.gateway.before_flush(self.clock);
         self.carry_out_actions();
         if self.dirty.is_empty() {
             return;
         }
+        // The time that this turn has taken so far must not count against the clients that are to read its replies.
+        let now = self.read_clock();
         let mut dirty = std::mem::take(&mut self.taken);
         self.dirty.take(&mut dirty);
         for number in &dirty {

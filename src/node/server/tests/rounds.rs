@@ -59,3 +59,20 @@ fn a_turn_reads_pipelines_for_a_limited_time_and_others_pass_them() {
         }
     });
 }
+
+#[test]
+fn a_slow_turn_does_not_count_against_its_reader() {
+    let node = OneNode::start(100);
+    let _client = node.client();
+    let time_to_read = node.ask(|node| {
+        let server = node.server_mut();
+        let link = server.links.numbers().next().unwrap();
+        server.gateway.buffers(link).unwrap().output.push(vec![0; 32 << 20].into());
+        server.dirty.note(link);
+        clock::advance(SLOW_READER_TIMEOUT);
+        synod_engine::env::Environment::flush(server);
+        let deadline = server.gateway.buffers(link).unwrap().output_deadline().unwrap();
+        deadline.since(server.time())
+    });
+    assert!(time_to_read > SLOW_READER_TIMEOUT / 2, "{time_to_read:?}");
+}
