@@ -4,7 +4,7 @@
 
 use crate::support::redis::Redis;
 use crate::support::run::Run;
-use crate::support::{SYNODD, TestCluster, client, http_get, now, start_cluster, start_cluster_of};
+use crate::support::{SYNODD, TestCluster, client, http_get, start_cluster, start_wrapped_cluster};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -22,8 +22,6 @@ const QUOTA_BYTES: u64 = 18 << 20;
 /// Writes groups of keys, each in one transaction.
 struct Filler {
     patient: Client,
-    /// A client with a short timeout, because a write that is refused as `no_space` is retried until the timeout.
-    hasty: Client,
     keys_per_group: usize,
     value_bytes: usize,
 }
@@ -45,18 +43,27 @@ impl Filler {
     }
 
     /// Writes new groups until the quota refuses one, and returns their number and the refusal.
-    fn fill(&mut self, cluster: &mut TestCluster, bytes_max: u64) -> (usize, String) {
-        let (mut groups, until) = (0, now() + 4 * TIMEOUT);
+    ///
+    /// A client retries a write that is refused as `no_space` until its timeout. So that begins short, and doubles whenever
+    /// a busy machine needs longer.
+    fn fill(&self, cluster: &mut TestCluster, bytes_max: u64, connect: impl Fn(Duration) -> Client) -> (usize, String) {
+        let mut timeout = Duration::from_millis(400);
+        let mut hasty = connect(timeout);
+        let mut groups = 0;
         let group_bytes = self.keys_per_group * (160 + self.value_bytes);
-        while now() < until {
+        while timeout < 2 * TIMEOUT {
             assert!((groups * group_bytes) as u64 <= bytes_max, "{groups} groups exceed the quota");
-            match self.hasty.run(self.op(groups, false)).unwrap() {
+            match hasty.run(self.op(groups, false)).unwrap() {
                 End::Done(_) => groups += 1,
                 End::NotDone(failure) if failure.cause == Cause::Code(Code::NoSpace) => {
                     assert!(failure.detail.starts_with("memory quota"), "{failure}");
                     return (groups, failure.detail);
                 }
-                _ => cluster.rest(Duration::from_millis(1)), // a busy machine; fails if a node has ended
+                _ => {
+                    cluster.rest(Duration::from_millis(1)); // fails if a node has ended
+                    timeout *= 2;
+                    hasty = connect(timeout);
+                }
             }
         }
         panic!("only {groups} groups were written in time")
@@ -84,17 +91,13 @@ fn limited_synodd(directory: &Path) -> PathBuf {
 fn nodes_with_a_memory_limit_survive_being_filled_also_during_snapshots() {
     let directory = tempfile::tempdir().unwrap();
     let limited = limited_synodd(directory.path());
-    let mut cluster = start_cluster_of(&limited, 3, &["--snapshot-bytes", "16MiB"]);
+    let mut cluster = start_wrapped_cluster(&limited, 3, &["--snapshot-bytes", "16MiB"]);
     assert!(cluster.wait_until(TIMEOUT, |nodes| numbers(nodes, "quota_bytes") == [QUOTA_BYTES; 3]));
 
+    let addresses = cluster.addresses();
     for (keys_per_group, value_bytes) in [(1_000, 1), (1, 500_000)] {
-        let mut filler = Filler {
-            patient: client(&cluster.addresses(), TIMEOUT),
-            hasty: client(&cluster.addresses(), Duration::from_millis(400)),
-            keys_per_group,
-            value_bytes,
-        };
-        let (groups, _) = filler.fill(&mut cluster, QUOTA_BYTES);
+        let mut filler = Filler { patient: client(&addresses, TIMEOUT), keys_per_group, value_bytes };
+        let (groups, _) = filler.fill(&mut cluster, QUOTA_BYTES, |timeout| client(&addresses, timeout));
         let is_full = |used: &u64| (QUOTA_BYTES / 10 * 8..=QUOTA_BYTES).contains(used);
         assert!(cluster.wait_until(TIMEOUT, |nodes| numbers(nodes, "quota_used_bytes").iter().all(is_full)));
         // A snapshot keeps a copy of each key that changes before it was written. Those at its end change first.
@@ -118,20 +121,24 @@ fn nodes_with_a_memory_limit_survive_being_filled_also_during_snapshots() {
 fn large_commands_scripts_and_replies_are_refused_before_a_node_runs_out_of_memory() {
     let directory = tempfile::tempdir().unwrap();
     let flags = ["--quota", "120MiB", "--redis-listen", REDIS_ADDRESS, "--redis-steps", "1000000000"];
-    let mut cluster = start_cluster_of(&limited_synodd(directory.path()), 1, &flags);
-    cluster.wait_for_leader();
+    let cluster = start_wrapped_cluster(&limited_synodd(directory.path()), 1, &flags);
     let mut redis = Redis::connect(cluster.redis_address(1));
-    assert_eq!(redis.call(&["SET", "text", &"x".repeat(3_000_000)]), "+OK");
-    let mut additions = ('a'..='z').map(|name| redis.call(&["ZADD", "set", "1", &name.to_string().repeat(5_000_000)]));
+    assert_eq!(redis.call_patiently(&["SET", "text", &"x".repeat(3_000_000)]), "+OK");
+    let mut additions =
+        ('a'..='z').map(|name| redis.call_patiently(&["ZADD", "set", "1", &name.to_string().repeat(5_000_000)]));
     for refusal in [
         additions.find(|reply| reply != ":1").unwrap(),
-        redis.call(&[&["MGET"][..], &["text"; 20]].concat()),
-        redis.call(&["EVAL", "local all = {} for i = 1, 60 do all[i] = string.rep('x', 1e6 + i) end", "0"]),
-        redis.call(&["EVAL", "local a, t = {}, string.rep('x', 1e6) for i = 1, 60 do a[i] = t end return a", "0"]),
+        redis.call_patiently(&[&["MGET"][..], &["text"; 20]].concat()),
+        redis.call_patiently(&["EVAL", "local all = {} for i = 1, 60 do all[i] = string.rep('x', 1e6 + i) end", "0"]),
+        redis.call_patiently(&[
+            "EVAL",
+            "local a, t = {}, string.rep('x', 1e6) for i = 1, 60 do a[i] = t end return a",
+            "0",
+        ]),
     ] {
         assert!(refusal.starts_with("-OOM nothing was done") && refusal.contains("n1"), "{refusal}");
     }
-    assert_eq!(redis.ask("DEL set"), ":1");
+    assert_eq!(redis.call_patiently(&["DEL", "set"]), ":1");
 }
 
 /// A client that does not move to the leader.
@@ -182,13 +189,8 @@ fn a_follower_that_is_short_of_real_memory_stops_writes_until_keys_are_deleted()
     }));
     // The clients stay with the follower. Their replies pass through it, so the writes cannot outrun it, however slow it is.
     let address = [cluster.address(follower).to_string()];
-    let mut filler = Filler {
-        patient: staying_client(&address, TIMEOUT),
-        hasty: staying_client(&address, Duration::from_millis(400)),
-        keys_per_group: 1,
-        value_bytes: 500_000,
-    };
-    let (groups, detail) = filler.fill(&mut cluster, MEMORY_KIB << 10);
+    let mut filler = Filler { patient: staying_client(&address, TIMEOUT), keys_per_group: 1, value_bytes: 500_000 };
+    let (groups, detail) = filler.fill(&mut cluster, MEMORY_KIB << 10, |timeout| staying_client(&address, timeout));
     assert!(detail.contains(&format!("n{follower} is short of memory")), "{detail}");
     let (_, metrics) = http_get(cluster.debug_address(follower), "/metrics", "localhost");
     assert!(metrics.contains("\nsynod_quota_lowered 1\n"), "{metrics}");

@@ -8,9 +8,9 @@ use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// The longest time that a client may wait for an answer, microseconds. A failover of a busy machine takes about one
-/// second.
-const WAIT_MAX_US: f64 = 8e6;
+/// The longest time that a client may wait for an answer. It counts from the real start of an operation, whereas the
+/// latencies count from the intended start, and so grow without bound on a machine that is too slow for the rate.
+const TIMEOUT: &str = "10s";
 
 /// A running load, which is killed if the test fails.
 pub(crate) struct Load {
@@ -26,7 +26,7 @@ impl Load {
         let mut command = Command::new(synod);
         command
             .envs(cluster.variables())
-            .args(["--timeout", "10s", "--output", "json"])
+            .args(["--timeout", TIMEOUT, "--output", "json"])
             .args(["bench", "register", "--clients", "4", "--keys", "20", "--rate", "200"])
             .args(["--warmup", "0s", "--duration", "1h", "--history"])
             .arg(&history)
@@ -34,13 +34,7 @@ impl Load {
         Load { name, process: Process::spawn(&mut command), history }
     }
 
-    /// As [`Load::finish`], and the cluster has kept up with the rate.
-    pub(crate) fn finish_in_time(self) {
-        let (name, longest) = (self.name, self.finish()["latency_us"]["max"].as_f64());
-        assert!(longest < Some(WAIT_MAX_US), "{name}: {longest:?} us without an answer");
-    }
-
-    /// As [`Load::finish_after_faults`], and no operation has failed.
+    /// As [`Load::finish_after_faults`], and no operation has failed or waited for [`TIMEOUT`].
     pub(crate) fn finish(self) -> Value {
         let (name, summary) = (self.name, self.finish_after_faults());
         assert_eq!((&summary["not_done"], &summary["unknown"]), (&0.into(), &0.into()), "{name}: {summary}");

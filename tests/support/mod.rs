@@ -89,6 +89,13 @@ pub fn start_cluster_of(synodd: &Path, nodes: u16, flags: &[&str]) -> TestCluste
     cluster
 }
 
+/// Like [`start_cluster`], with a script that runs this build's `synodd`.
+pub fn start_wrapped_cluster(script: &Path, nodes: u16, flags: &[&str]) -> TestCluster {
+    let mut cluster = start_cluster_of(script, nodes, &with_patient_timers(nodes, flags));
+    cluster.wait_until_settled();
+    cluster
+}
+
 /// Like [`start_cluster`], with ports and certificates for `all` nodes. The others can be started later.
 pub fn start_cluster_within(founders: u16, all: u16, flags: &[&str]) -> TestCluster {
     let flags = with_patient_timers(founders, flags);

@@ -54,6 +54,12 @@ impl Redis {
         self.whole_reply(words).lines().next().expect("a reply has a line").trim_end().into()
     }
 
+    /// Like [`Redis::call`], but repeats a command that the node has refused because a busy machine has stalled it.
+    pub fn call_patiently(&mut self, words: &[&str]) -> String {
+        let mut replies = (0..10).map(|_| self.call(words));
+        replies.find(|reply| !reply.starts_with("-TRYAGAIN slow commands or a stall")).expect("the stalls end")
+    }
+
     /// The reply as it was sent.
     pub fn whole_reply(&mut self, words: &[&str]) -> String {
         self.stream.write_all(resp(words).as_bytes()).expect("the connection is open");

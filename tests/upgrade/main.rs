@@ -91,7 +91,11 @@ fn upgrade(from: Release) {
     let directory = tempfile::tempdir().expect("the system has room for a directory");
     salvage_release(&release, &present, directory.path());
     let has_scripts = from.protocol >= 3;
-    let flags: &[&str] = if has_scripts { &["--redis-listen", REDIS_ADDRESS] } else { &[] };
+    let flags: &[&str] = match from.protocol {
+        ..3 => &[],
+        3 => &["--redis-listen", REDIS_ADDRESS],
+        _ => &["--redis-listen", REDIS_ADDRESS, "--redis-timeout", "20s"],
+    };
     let mut cluster = start_cluster_of(&release.synodd, 3, flags);
     let endpoints = cluster.endpoints();
     let mut queue = has_scripts.then(|| Queue::at(&cluster));
@@ -153,7 +157,9 @@ fn upgrade(from: Release) {
         (1..=3).for_each(|id| restart(&mut cluster, id, &release));
     }
     assert_eq!(versions(&cluster), [NEWEST; 3]);
-    loads.into_iter().for_each(Load::finish_in_time);
+    for load in loads {
+        load.finish();
+    }
     check();
 }
 

@@ -5,7 +5,7 @@
 
 mod connection;
 
-use crate::support::{RawClient, SHORT_ELECTION_TIMEOUT, TestCluster, prepare, start_cluster, wait_for};
+use crate::support::{PATIENCE, RawClient, SHORT_ELECTION_TIMEOUT, TestCluster, prepare, start_cluster, wait_for};
 use connection::{Nc, is_end, value_of};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -401,6 +401,8 @@ fn lines_may_end_in_crlf_and_invalid_ones_get_an_error() {
 fn the_largest_value_can_be_written_and_read() {
     let cluster = start_cluster(1, &["--request-timeout", "40s"]);
     let mut nc = Nc::connect(&cluster, 1);
+    // An unoptimized node computes for seconds on each of these lines.
+    nc.stream.set_read_timeout(Some(5 * PATIENCE)).unwrap();
     let value = "v".repeat(16 << 20);
     nc.ok(&format!("put large {value}"));
     assert_eq!(value_of(&nc.ok("get large"), "value").len(), value.len() + 2);
