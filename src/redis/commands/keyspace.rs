@@ -12,6 +12,8 @@ use crate::spec::{NO_KEY, READ, Spec, WRITE, is, spec};
 use crate::{database, glob};
 use bytes::Bytes;
 use std::ops::ControlFlow;
+use std::time::Duration;
+use synod_engine::program::STEP_NANOS_MAX;
 use synod_proto::kv::Effect;
 
 /// Keys that SCAN looks at without COUNT.
@@ -149,9 +151,16 @@ fn scan(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 /// be undone at every call.
 fn search(cx: &mut CommandContext<'_>, cursor: Cursor, prefix: &[u8], near: &[u8]) -> Result<Bytes, Error> {
     let reserve = cx.steps_left() / 2;
+    // Without a timer, a script is charged for its steps or for its time, whichever is more.
+    let now = |cx: &CommandContext<'_>| cx.options.clocks.map_or(Duration::ZERO, |clocks| (clocks.wall)());
+    let until = now(cx) + Duration::from_nanos(reserve.saturating_mul(STEP_NANOS_MAX));
+    let has_budget = |cx: &CommandContext<'_>| match cx.timer() {
+        Some(timer) => timer.check(reserve).is_ok(),
+        None => cx.steps_left() > reserve && now(cx) < until,
+    };
     let mut from = near.to_vec();
     let mut must_wrap = !near.is_empty();
-    while cx.is_short_attempt() || cx.timer().map_or(cx.steps_left() > reserve, |timer| timer.check(reserve).is_ok()) {
+    while cx.is_short_attempt() || has_budget(cx) {
         let keys = chunk(cx, (cx.db, prefix), &mut from, CHUNK_KEYS)?;
         for (name, _) in &keys {
             cx.spend(name.len() as u64 / 8)?;
