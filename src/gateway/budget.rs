@@ -9,8 +9,8 @@
 //! that do not read their replies do not block the others. A value may be larger than the whole limit, so one reply
 //! counts as at most half of it.
 //!
-//! Input. Near the limit, a client without an unfinished request is read in small pieces, which is enough for most
-//! requests. Clients with an unfinished request wait. Otherwise such requests could fill the memory, and none could be
+//! Input. Near the limit, requests of up to 64 KiB are read in small pieces. Clients with a longer unfinished request wait,
+//! and their deadlines stand still meanwhile. Otherwise such requests could fill the memory, and none could be
 //! completed; so one client at a time may complete its request, whose deadline still applies. At the limit, no other
 //! client is read, and no further one is chosen while replies alone fill it. A request of known length gets all its memory
 //! at once, and is then always read. That memory brings the sum near the limit, but only what has arrived brings it to the
@@ -23,6 +23,7 @@ use crate::limits::{READ_BUDGET_BYTES, SMALL_ANSWER_BYTES, SMALL_READ_BYTES};
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use synod_client::tls::SESSION_BYTES;
+use synod_paxos::time::Time;
 use synod_proto::wire::frame::FRAME_BYTES_MAX;
 
 /// What one connection holds, or all of them together.
@@ -57,7 +58,7 @@ pub enum Pressure {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Begun {
     Nothing,
-    /// No more than a person would type. The client is read up to the limit, because the request may be nearly complete.
+    /// At most 64 KiB, as far as is known. The client is read up to the limit, because the request may be nearly complete.
     Short,
     /// `missing`: the bytes of the rest; 0 if that is not known.
     Long {
@@ -133,6 +134,14 @@ impl Budget {
     #[inline]
     pub fn is_full(&self) -> bool {
         self.total() >= self.bytes_max
+    }
+
+    /// Whether a subscriber may queue no further message. One whose socket takes no more has an `output_deadline`, and must go
+    /// before the others notice: before the limit stops all reading, and after that deadline also while watches wait.
+    #[inline]
+    pub fn is_full_for(&self, output_deadline: Option<Time>, now: Time) -> bool {
+        let eighths = |deadline| if now < deadline { 7 } else { 4 };
+        self.is_full() || output_deadline.is_some_and(|at| self.outgoing() >= self.bytes_max / 8 * eighths(at))
     }
 
     /// Whether the rest is reserved for small requests and for the one large request that may be completed.

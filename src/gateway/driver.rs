@@ -38,12 +38,13 @@ impl Driver<'_> {
             if taken > 0 && !self.session.must_pause(self.context.client, Pressure::Low) {
                 self.count_memory();
             }
-            let Context { client, shared, .. } = &mut self.context;
+            let Context { client, shared, now, .. } = &mut self.context;
             let pressure = shared.budget.pressure();
             client.is_paused = self.session.must_pause(client, pressure);
             if client.is_paused {
                 if pressure == Pressure::Full {
                     shared.budget.stall(client.id);
+                    client.buffers.suspend(*now);
                 }
                 return false;
             }
@@ -247,7 +248,8 @@ impl Driver<'_> {
     /// so the check is repeated.
     fn check_authentication(&mut self) {
         let Context { client, shared, now, .. } = &mut self.context;
-        if shared.users.as_ref().is_none_or(|users| users.user(&client.identity).is_some()) {
+        let has_user = shared.users.as_ref().is_none_or(|users| users.user(&client.identity).is_some());
+        if has_user || client.buffers.is_suspended() {
             client.authenticate_by = Some(*now + USER_TIMEOUT);
         } else {
             self.refuse(ErrorCode::TooSlow, "did not authenticate in time");

@@ -316,17 +316,24 @@ impl Gateway {
     /// How many bytes may be read from a socket in this turn. `None`: it waits for memory, until an [`Action::Read`].
     pub fn read_allowance(&mut self, id: u64) -> Option<usize> {
         let Connection { client, session } = self.table.get_mut(id)?;
+        let (now, _) = self.shared.clock;
+        client.buffers.resume(now);
         if client.buffers.has_space_for_rest() && client.buffers.unused_bytes() > 0 {
             return Some(client.buffers.missing().min(READ_BUDGET_BYTES));
         }
         let begun = match client.buffers.held_bytes() {
             0 => Begun::Nothing,
-            _ if client.has_unfinished_request() => Begun::Long { missing: client.buffers.missing() },
+            _ if !client.buffers.is_request_short() => Begun::Long { missing: client.buffers.missing() },
             _ if session.holds_request() => Begun::Nothing, // reading ahead of a blocked command frees no memory
             _ => Begun::Short,
         };
-        let reserved = client.limits.reserved_read_bytes;
-        reserved.or_else(|| self.shared.budget.read_allowance(id, begun))
+        let allowance = client.limits.reserved_read_bytes.or_else(|| self.shared.budget.read_allowance(id, begun));
+        if allowance.is_none() {
+            client.buffers.suspend(now);
+        } else if matches!(begun, Begun::Short) && self.shared.budget.is_nearly_full() {
+            client.buffers.forget_missing();
+        }
+        allowance
     }
 
     /// The owner has stopped reading a socket for this turn. `is_left`: the socket may have more.
@@ -391,8 +398,12 @@ impl Gateway {
         }
         self.front.on_event(Event::Polled);
         if self.shared.budget.can_resume() {
-            let resumed = self.shared.budget.resume();
-            self.shared.actions.extend(resumed.into_iter().map(Action::Read));
+            for id in self.shared.budget.resume() {
+                self.shared.actions.push(Action::Read(id));
+                if let Some(buffers) = self.buffers(id) {
+                    buffers.resume(now);
+                }
+            }
         }
     }
 

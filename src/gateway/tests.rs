@@ -90,7 +90,7 @@ fn near_the_memory_limit_the_next_client_completes_its_request_when_the_first_on
     let [first, second] = [(); 2].map(|()| bench.connect(Port::Binary, "alice"));
     bench.hold(7 << 20);
     for id in [first, second] {
-        bench.send(id, &[0, 0, 9, 0, 1]);
+        bench.send(id, &request(1, echo(&"v".repeat(100_000)))[..100]);
         assert_eq!(bench.gateway.read_allowance(id), None);
     }
     bench.pass(Duration::ZERO);

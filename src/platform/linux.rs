@@ -65,8 +65,8 @@ pub fn file_system_magic(path: &Path) -> Option<u32> {
 
 /// Closes a connection whose data stays unacknowledged for `timeout`, and makes it writable only while less than
 /// `unsent_bytes_max` wait to be sent.
-pub fn limit_unsent_data(socket: &socket2::Socket, timeout: Duration, unsent_bytes_max: u32) -> io::Result<()> {
-    let timed = socket.set_tcp_user_timeout(Some(timeout));
+pub fn limit_unsent_data(socket: &socket2::Socket, timeout: Option<Duration>, unsent_bytes_max: u32) -> io::Result<()> {
+    let timed = socket.set_tcp_user_timeout(timeout);
     socket.set_tcp_notsent_lowat(unsent_bytes_max).and(timed)
 }
 

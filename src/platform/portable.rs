@@ -49,7 +49,7 @@ pub fn file_system_magic(_: &Path) -> Option<u32> {
 }
 
 /// Unsupported: the system's own timeouts apply.
-pub fn limit_unsent_data(_: &socket2::Socket, _timeout: Duration, _unsent_bytes_max: u32) -> io::Result<()> {
+pub fn limit_unsent_data(_: &socket2::Socket, _timeout: Option<Duration>, _unsent_bytes_max: u32) -> io::Result<()> {
     unsupported()
 }
 

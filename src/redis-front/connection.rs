@@ -277,6 +277,10 @@ impl ProtocolSession for RedisSession {
 
     fn on_deadline(&mut self, context: &mut Context<'_>, node: &Node<'_>) {
         if self.silence_deadline().is_some_and(|deadline| deadline <= context.now) {
+            if context.client.buffers.is_suspended() {
+                self.active_at = context.now;
+                return;
+            }
             let detail = "a large request or transaction was not continued in time, and others need its memory";
             context.shared.monitor.connection_error(&context.client.address(), ErrorCode::TooSlow, detail, context.now);
             return context.finish(refusal(detail));
@@ -473,7 +477,7 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
         shared: &mut port.shared,
         unsent_bytes: client.buffers.output.len(),
         out: &mut out,
-        is_memory_full: shared.budget.is_full(),
+        is_memory_full: shared.budget.is_full_for(client.buffers.output_deadline(), *now),
     };
     let result = step(&mut client.buffers.input, &port.view, &mut inner);
     client.requests += port.shared.counts.commands - commands_before;

@@ -12,6 +12,7 @@ mod one_redis;
 mod programs;
 mod recorded;
 mod sharding;
+mod slow_subscribers;
 mod way_back;
 
 use crate::support::redis::{REDIS_FLAGS, resp};

@@ -7,7 +7,7 @@ mod output;
 
 pub use output::{Flush, Output};
 
-use crate::limits::{FRAME_PROGRESS_BYTES, FRAME_TIMEOUT, SLOW_READER_TIMEOUT};
+use crate::limits::{FRAME_PROGRESS_BYTES, FRAME_TIMEOUT, SLOW_READER_TIMEOUT, TYPED_BYTES_MAX};
 use bytes::BytesMut;
 use synod_paxos::time::Time;
 
@@ -33,6 +33,10 @@ pub struct Buffers {
     unfinished_since: Option<Time>,
     /// Bytes that had been received then.
     unfinished_at: u64,
+    /// Bytes that had been received when no request was unfinished for the last time.
+    begun_at: u64,
+    /// Since when the node has not read the socket for lack of memory.
+    suspended_since: Option<Time>,
     /// Bytes that were ever appended.
     received: u64,
     /// Since when the socket has accepted none of the waiting output.
@@ -49,6 +53,9 @@ impl Buffers {
     pub fn append(&mut self, bytes: &[u8]) {
         if self.input.is_empty() {
             self.unfinished_since = None; // each word of a Redis command has a deadline of its own
+            if self.parsed_bytes == 0 {
+                self.begun_at = self.received;
+            }
         }
         // Memory for all of a long frame at once, so that its first bytes are not copied again with each read.
         let expected = if self.missing > 0 { self.missing } else { self.kept_bytes };
@@ -104,6 +111,35 @@ impl Buffers {
         (1..=self.input.capacity() - self.input.len()).contains(&self.missing)
     }
 
+    /// Whether the unfinished request is so short, as far as is known, that it need not wait behind long ones.
+    pub(crate) fn is_request_short(&self) -> bool {
+        // Parsed words take several times the bytes that were sent.
+        let sent = (self.received - self.begun_at).min(self.held_bytes() as u64);
+        sent + self.missing as u64 <= TYPED_BYTES_MAX as u64
+    }
+
+    /// The next bytes get only their own memory, and not that for the rest of their request.
+    pub(crate) fn forget_missing(&mut self) {
+        self.missing = 0;
+    }
+
+    /// Stops the clock of the unfinished request, because the node does not read.
+    pub(crate) fn suspend(&mut self, now: Time) {
+        self.suspended_since.get_or_insert(now);
+    }
+
+    /// Lets that clock run again.
+    pub(crate) fn resume(&mut self, now: Time) {
+        if let Some(suspended) = self.suspended_since.take() {
+            self.unfinished_since = self.unfinished_since.map(|since| now - suspended.since(since));
+        }
+    }
+
+    /// Whether the node leaves input unread for lack of memory. The client's silence is then not its fault.
+    pub fn is_suspended(&self) -> bool {
+        self.suspended_since.is_some()
+    }
+
     /// Whether there is no input, and [`Buffers::settle`] has nothing to do.
     pub(crate) fn is_settled(&self) -> bool {
         self.input.is_empty() && !self.is_large() && self.missing == 0 && self.unfinished_since.is_none()
@@ -121,10 +157,12 @@ impl Buffers {
 
     /// When the unfinished request must be complete, or have made progress.
     pub fn frame_deadline(&self) -> Option<Time> {
-        self.unfinished_since.map(|since| since + FRAME_TIMEOUT)
+        let since = self.unfinished_since?;
+        (!self.is_suspended()).then(|| since + FRAME_TIMEOUT)
     }
 
     /// When the socket must have accepted some output.
+    #[inline]
     pub fn output_deadline(&self) -> Option<Time> {
         self.stuck_since.map(|since| since + SLOW_READER_TIMEOUT)
     }

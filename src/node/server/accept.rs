@@ -2,7 +2,7 @@
 
 use super::{FIRST_LISTENER, Server, ServerError};
 use crate::connection::Connection;
-use crate::limits::{ACCEPT_PAUSE, ACCEPTS_PER_TURN, RESERVED_CONNECTIONS};
+use crate::limits::{ACCEPT_PAUSE, ACCEPTS_PER_TURN, RESERVED_CONNECTIONS, UNSENT_BYTES_MAX};
 use crate::link::Link;
 use crate::{rlimit, socket};
 use mio::net::{TcpListener, TcpStream};
@@ -256,10 +256,7 @@ impl Server {
         let interest = Interest::READABLE | Interest::WRITABLE;
         let registered = self.poll.registry().register(&mut stream, Token(number as usize), interest);
         let is_binary = port == Port::Binary;
-        match is_binary {
-            true => socket::set_options_of_program(&stream),
-            false => socket::set_options(&stream),
-        }
+        socket::set_options(&stream, port, UNSENT_BYTES_MAX);
         let mut connection = Connection::new(stream, remote, now);
         let may_use_tls = self.tls.certificates.is_some();
         if may_use_tls {

@@ -37,8 +37,9 @@ const NAME_BYTES_MAX: usize = 4096;
 /// a time that can reach the product of those bytes and the length of its channel.
 const PATTERNS_MAX: usize = 1024;
 const STARRED_BYTES_MAX: usize = 16 << 10;
-/// A subscriber is disconnected if its unread output exceeds its largest burst by more than this many bytes.
-const UNREAD_BYTES_MAX: usize = 32 << 20;
+/// A subscriber is disconnected if its unread output exceeds its largest burst by more than this many bytes. Redis allows
+/// 32 MiB, beside up to 4 MiB in the socket.
+const UNREAD_BYTES_MAX: usize = 36 << 20;
 
 /// Where RESP2 clients get redirected invalidations.
 const INVALIDATIONS: &str = "__redis__:invalidate";

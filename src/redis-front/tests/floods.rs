@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use synod_engine::kv::testing::put_of;
 use synod_gateway::Port;
-use synod_gateway::limits::FRAME_TIMEOUT;
+use synod_gateway::limits::{API_IDLE_TIMEOUT, FRAME_TIMEOUT};
 use synod_proto::wire::{Code, Outcome, Reply, RequestOp};
 
 /// The memory for the connections of a [`Bench`].
@@ -21,23 +21,23 @@ struct Upload {
     rest: Bytes,
 }
 
-/// A write of [`VALUE_BYTES`] for each port. The last one has many words.
-fn writes() -> [(Port, Vec<u8>); 5] {
-    let value = "v".repeat(VALUE_BYTES);
+/// A write of this many bytes for each port. The last one has many words.
+fn writes(bytes: usize) -> [(Port, Vec<u8>); 5] {
+    let value = "v".repeat(bytes);
     let put = RequestOp::Write(put_of("k", value.clone()));
     let head = "PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nIdempotency-Key: 1";
-    let http = format!("{head}\r\nContent-Length: {VALUE_BYTES}\r\n\r\n{value}");
+    let http = format!("{head}\r\nContent-Length: {bytes}\r\n\r\n{value}");
     [
         (Port::Binary, request(1, put).to_vec()),
         (Port::Api, http.into_bytes()),
         (Port::Debug, format!("put k {value}\n").into_bytes()),
         (Port::Redis, resp(&["SET", "k", &value])),
-        (Port::Redis, many_words()),
+        (Port::Redis, many_words(bytes)),
     ]
 }
 
-fn many_words() -> Vec<u8> {
-    let word = "v".repeat(VALUE_BYTES / 50);
+fn many_words(bytes: usize) -> Vec<u8> {
+    let word = "v".repeat(bytes / 50);
     resp(&[&["RPUSH", "k"], &[word.as_str(); 50][..]].concat())
 }
 
@@ -61,7 +61,7 @@ fn turn(bench: &mut Bench, uploads: &mut [Upload], piece_bytes: usize, kept_byte
 
 #[test]
 fn slow_uploads_stay_within_the_limit_on_every_port() {
-    for (port, write) in writes() {
+    for (port, write) in writes(VALUE_BYTES) {
         let length = write.len();
         let (mut bench, mut uploads) = begin(port, write, CLIENTS);
         // The first pieces announce the size. Later ones bring all but the end.
@@ -94,6 +94,46 @@ fn slow_uploads_stay_within_the_limit_on_every_port() {
 }
 
 #[test]
+fn short_requests_pass_slow_uploads_on_every_port() {
+    let tiny_words = resp(&[&["RPUSH", "k"], &["v"; 6_000][..]].concat());
+    for (port, write) in writes(60_000).into_iter().chain([(Port::Redis, tiny_words)]) {
+        let (mut bench, mut uploads) = begin(Port::Redis, resp(&["SET", "k", &"v".repeat(VALUE_BYTES)]), CLIENTS);
+        (0..40).for_each(|_| turn(&mut bench, &mut uploads, 20_000, VALUE_BYTES - 90_000));
+        let mut short = [Upload { id: bench.connect(port, "alice"), rest: write.into() }];
+        (0..20).for_each(|_| turn(&mut bench, &mut short, usize::MAX, 0));
+        assert_eq!(bench.requests().len(), 1, "{port}");
+    }
+}
+
+#[test]
+fn short_requests_reserve_no_memory_near_the_limit() {
+    for (port, write) in writes(60_000) {
+        let (mut bench, mut uploads) = begin(port, write, 1);
+        bench.hold(BUDGET_BYTES / 8 * 7);
+        (0..3).for_each(|_| turn(&mut bench, &mut uploads, 200, 0));
+        assert!(bench.held().unused < 2_000, "{port}: {:?}", bench.held());
+    }
+}
+
+#[test]
+fn deadlines_stand_still_while_the_node_does_not_read() {
+    for (port, write) in writes(VALUE_BYTES) {
+        let (mut bench, mut uploads) = begin(port, write, 2);
+        let [begun, unread] = [uploads[0].id, uploads[1].id];
+        turn(&mut bench, &mut uploads[..1], 100_000, 0);
+        bench.pass(FRAME_TIMEOUT / 2);
+        bench.hold(BUDGET_BYTES);
+        assert_eq!([begun, unread].map(|id| bench.gateway.read_allowance(id)), [None; 2], "{port}");
+        (0..2).for_each(|_| bench.pass(API_IDLE_TIMEOUT));
+        bench.hold(5 << 20);
+        (0..2).for_each(|_| bench.pass(FRAME_TIMEOUT / 4));
+        assert!([begun, unread].iter().all(|id| bench.is_open(*id) && !bench.gateway.is_lingering(*id)), "{port}");
+        bench.pass(FRAME_TIMEOUT / 4);
+        assert!(bench.gateway.is_lingering(begun), "{port}: the rest of its time has passed");
+    }
+}
+
+#[test]
 fn commands_that_wait_for_a_slow_cluster_stop_further_uploads() {
     let (mut bench, mut uploads) = begin(Port::Redis, resp(&["SET", "k", &"v".repeat(VALUE_BYTES)]), CLIENTS);
     (0..1_000).for_each(|_| turn(&mut bench, &mut uploads, 70_000, 0));
@@ -104,7 +144,7 @@ fn commands_that_wait_for_a_slow_cluster_stop_further_uploads() {
 #[test]
 fn a_pause_between_two_words_ends_a_connection_only_near_the_limit() {
     for is_crowded in [false, true] {
-        let (mut bench, mut uploads) = begin(Port::Redis, many_words(), 1);
+        let (mut bench, mut uploads) = begin(Port::Redis, many_words(VALUE_BYTES), 1);
         turn(&mut bench, &mut uploads, 200_000, 0);
         bench.hold(if is_crowded { 5 << 20 } else { 0 });
         (0..2).for_each(|_| turn(&mut bench, &mut uploads, 1_000, 0));

@@ -234,6 +234,7 @@ impl ProtocolSession for ApiSession {
                 self.follow(context, next);
             }
             Phase::Watching(stream) => stream.end(context, ApiError::of_code(Code::Busy, String::new())),
+            _ if context.client.buffers.is_suspended() => self.until = context.now + HTTP_TIMEOUT,
             _ if context.client.buffers.input.is_empty() && context.client.buffers.is_flushed() => context.close(),
             // A request or a response is on its way, with a deadline of its own.
             Phase::Idle | Phase::Receiving(_) => self.until = context.now + HTTP_TIMEOUT,

@@ -1,7 +1,7 @@
 //! Connections between nodes. The test plays one of the peers.
 
 use super::*;
-use crate::limits::{PeerOutput, UNSENT_BYTES_MAX};
+use crate::limits::{PEER_UNSENT_BYTES_MAX, PeerOutput, UNSENT_BYTES_MAX};
 use synod_engine::env::Environment;
 use synod_engine::event::{FrameSummary, Place};
 use synod_gateway::limits::TRACE_TIMEOUT;
@@ -350,8 +350,11 @@ fn the_system_looks_after_machines_that_vanish_on_every_connection() {
             let socket = socket2::SockRef::from(&*link.connection.stream());
             let is_kept_alive = socket.keepalive().unwrap();
             // Without the limit, a slow reader looks for a long time like one that hangs.
-            let is_limited = socket.tcp_notsent_lowat().unwrap() == UNSENT_BYTES_MAX;
-            Some((is_kept_alive, is_limited == is_program))
+            let is_limited = match socket.tcp_notsent_lowat().unwrap() {
+                PEER_UNSENT_BYTES_MAX => is_program,
+                bytes => bytes == UNSENT_BYTES_MAX,
+            };
+            Some((is_kept_alive, is_limited && socket.tcp_user_timeout().unwrap().is_some() == is_program))
         };
         numbers.filter_map(of).collect::<Vec<(bool, bool)>>()
     });

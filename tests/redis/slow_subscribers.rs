@@ -1,0 +1,50 @@
+//! Subscribers that do not read, on real sockets.
+
+use crate::support::redis::Redis;
+use crate::support::start_cluster;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+use synod_lab::cluster::local::REDIS_ADDRESS;
+
+const FLAGS: [&str; 6] = ["--redis-listen", REDIS_ADDRESS, "--redis-timeout", "40s", "--buffer-bytes", "32MiB"];
+const MESSAGE_BYTES: usize = 100_000;
+
+fn subscribe(address: SocketAddr) -> TcpStream {
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(40))).unwrap();
+    stream.write_all(b"SUBSCRIBE news\r\n").unwrap();
+    expect(&mut stream, "*3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1\r\n");
+    stream
+}
+
+fn expect(stream: &mut TcpStream, text: &str) {
+    let mut bytes = vec![0; text.len()];
+    stream.read_exact(&mut bytes).expect("the subscriber is still connected");
+    assert!(bytes == text.as_bytes());
+}
+
+/// Returns what a subscriber gets.
+fn publish(publisher: &mut Redis) -> String {
+    let message = "m".repeat(MESSAGE_BYTES);
+    assert!(publisher.call(&["PUBLISH", "news", &message]).starts_with(':'));
+    crate::support::redis::resp(&["message", "news", &message])
+}
+
+#[test]
+fn stalled_subscribers_cost_a_reading_one_nothing() {
+    let cluster = start_cluster(1, &FLAGS);
+    let mut publisher = Redis::connect(cluster.redis_address(1));
+    let _stalled = Vec::from_iter((0..12).map(|_| subscribe(cluster.redis_address(1))));
+    let mut reading = subscribe(cluster.redis_address(1));
+    (0..120).for_each(|_| expect(&mut reading, &publish(&mut publisher)));
+}
+
+#[test]
+fn paused_subscriber_loses_nothing() {
+    let cluster = start_cluster(1, &FLAGS);
+    let mut publisher = Redis::connect(cluster.redis_address(1));
+    let mut paused = subscribe(cluster.redis_address(1));
+    let messages = String::from_iter((0..120).map(|_| publish(&mut publisher)));
+    expect(&mut paused, &messages);
+}
