@@ -28,7 +28,7 @@
 //! * [`transfer`]: files that are sent and fetched, with `pieces` and `fetched_file`. `exchange`: what a transfer needs
 //!   of this node's snapshots. `write`: a snapshot that is being written. `retired`: files that are not needed any
 //!   more. `repair`: damage in files is repaired from memory. `from_memory`: a backup while that is impossible.
-//!   `disk_space`: which files go when the disk is nearly full.
+//!   `disk_space`: how much of the disk is offered to writes, and which files go when it is short; `outlook` has its sums.
 //!
 //! `disk_space`, `exchange` and `repair` add methods to `Snapshots`, because they also take, retire and name snapshots.
 //!
@@ -39,6 +39,7 @@ mod exchange;
 mod fetched_file;
 mod from_memory;
 mod info;
+mod outlook;
 mod pieces;
 mod repair;
 mod retired;
@@ -67,9 +68,6 @@ use synod_proto::wire::Transfer;
 use transfer::{Remote, SnapshotTransfer, TransferContext};
 use write::{SnapshotWrite, WriteError};
 
-/// Bytes by which a snapshot may exceed the bytes of the data, for each key and each session.
-const KEY_OVERHEAD_BYTES: u64 = 32;
-const SESSION_OVERHEAD_BYTES: u64 = 128;
 /// `snapshot-in-transfer-stays`: the log that is kept for a peer is at most this many times `--snapshot-bytes` longer
 /// than a snapshot.
 const SENDING_LOG: u64 = 3;
@@ -241,9 +239,6 @@ impl<Fs: Files> Snapshots<Fs> {
         self.transfer.release_held(context.now);
         self.retire_discarded(context.storage.files());
         self.owed_bytes += appended;
-        if context.now >= self.disk.measure_at {
-            self.measure_disk(context)?;
-        }
         if !log_has_room {
             return self.make_room_for_log(context);
         }
@@ -286,7 +281,7 @@ impl<Fs: Files> Snapshots<Fs> {
 
     /// Sets whether the disk has space for spare files. They are removed before anything is refused for lack of space
     /// (`full-disk-never-ends-node`).
-    pub(super) fn set_room(&mut self, has_room: bool) {
+    fn set_room(&mut self, has_room: bool) {
         // A fast writer would use up the rest of the disk while a postponed snapshot waits, so it is tried again now.
         if self.retired.has_room() && !has_room {
             self.not_before = Time::ZERO;
@@ -327,9 +322,7 @@ impl<Fs: Files> Snapshots<Fs> {
             return false;
         }
         let grown = context.storage.wal().bytes_from(self.since) + (context.copied() - self.copied_at_begin);
-        let relieves_disk = !self.retired.has_room() // `deletes-free-the-disk`
-            && self.expected_bytes(context.machine) < self.relief_bytes(slot, context);
-        let is_useful = (grown >= self.interval() || relieves_disk) && !self.waits_for_peer(context);
+        let is_useful = grown >= self.interval() && !self.waits_for_peer(context) || self.is_due_early(context);
         context.now >= self.not_before && (self.is_requested || is_useful)
     }
 
@@ -343,8 +336,8 @@ impl<Fs: Files> Snapshots<Fs> {
     }
 
     fn begin_write(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
-        let expected_bytes = self.expected_bytes(context.machine);
-        let lacking_bytes = self.lacking_bytes(context.machine.state().snapshot_slot(), expected_bytes, context)?;
+        let expected_bytes = context.machine.state().snapshot_bytes();
+        let lacking_bytes = self.lacking_bytes(expected_bytes, context)?;
         if lacking_bytes > 0 {
             self.make_room(lacking_bytes, context);
             return Ok(());
@@ -370,13 +363,6 @@ impl<Fs: Files> Snapshots<Fs> {
         }
     }
 
-    /// The size of the next snapshot. The last one shows what collections and cached replies add, unless the data has shrunk.
-    fn expected_bytes(&self, machine: &Machine) -> u64 {
-        let state = machine.state();
-        let overhead = KEY_OVERHEAD_BYTES * state.keys() as u64 + SESSION_OVERHEAD_BYTES * state.sessions() as u64;
-        self.newest_bytes().min(state.usage()).max(state.bytes() + overhead)
-    }
-
     fn continue_write(
         &mut self,
         mut write: SnapshotWrite<Fs::File>,
@@ -390,7 +376,8 @@ impl<Fs: Files> Snapshots<Fs> {
         // up.
         let for_copies = (context.copied() - self.copied_and_paid).min(TURN_COPIED_BYTES / COPIED_PER_LOG_BYTE);
         self.copied_and_paid += for_copies;
-        let bytes = self.owed_bytes.min(self.thresholds.snapshot_slice_bytes).max(for_copies);
+        let owed_bytes = if self.is_urgent() { u64::MAX } else { self.owed_bytes };
+        let bytes = owed_bytes.min(self.thresholds.snapshot_slice_bytes).max(for_copies);
         let written = write.step(bytes, &self.thresholds, context.machine);
         self.owed_bytes = self.owed_bytes.saturating_sub(write.written_bytes() - before);
         match written {
@@ -477,6 +464,9 @@ impl<Fs: Files> Snapshots<Fs> {
 
     /// Does one step of removing a retired snapshot, or else a segment that is no longer part of the log.
     fn remove_next(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
+        if !self.keeps_extra_files() {
+            self.disk.removed_at = Some(context.now);
+        }
         let cut_bytes = self.thresholds.file_cut_bytes;
         if !self.retired.is_empty() {
             return unless_missing(self.retired.step(context.storage.files(), cut_bytes)).map(drop).map_err(failed);

@@ -135,3 +135,13 @@ fn a_stalled_archiver_is_reported_but_not_one_that_has_changed_its_node() {
     let input = nodes.map(|(job, node, times)| series("synod_archive_timestamp_seconds", job, node, times));
     assert_firing(&input, "30m", &["synod-stalled", "synod-restarted"].map(|job| ("SynodArchiveStalled", job)));
 }
+
+#[test]
+#[ignore = "needs promtool: make test-promtool"]
+fn data_near_the_limit_of_a_disk_is_reported() {
+    let input = |used| {
+        [series("synod_quota_used_bytes", "synod", 1, used), series("synod_disk_capacity_bytes", "synod", 1, "100x9")]
+    };
+    assert_firing(&input("81x9"), "30m", &[("SynodDataNearDiskLimit", "synod")]);
+    assert_firing(&input("75x9"), "30m", &[]);
+}

@@ -457,6 +457,17 @@ mod tests {
     }
 
     #[test]
+    fn data_near_the_limit_of_a_disk_is_reported() {
+        let level = |capacity: u64| {
+            let mut status = node(1).status;
+            status.free_bytes = 12 << 30;
+            status.disk_capacity_bytes = Some(capacity << 30);
+            space::free_space(&status, Some(10 << 30)).level
+        };
+        assert_eq!([13, 12, 10].map(level), [Level::Fine, Level::Hint, Level::Change]);
+    }
+
+    #[test]
     fn read_replica_above_its_quota_needs_a_change() {
         let with_quota = |bytes: u64| {
             findings(|all| {
@@ -481,7 +492,7 @@ mod tests {
             let found = examined(all.map(Ok));
             found.into_iter().find(|found| found.subject == "free_space" && found.node == Some(2)).unwrap().advice
         };
-        assert!(advice(50).contains("delete about 20 MiB of data, or add 36 MiB"), "{}", advice(50));
+        assert!(advice(50).contains("delete about 20 MiB of data, or add 76 MiB"), "{}", advice(50));
         assert_eq!(advice(30), "");
     }
 

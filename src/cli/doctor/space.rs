@@ -1,6 +1,6 @@
 //! Examines whether a running node has the disk space for the data, and a read replica the memory.
 
-use super::Finding;
+use super::{Finding, Level};
 use crate::cli::diagnosis::disk_reserve;
 use synod_client::status::StatusView;
 use synod_proto::units::round_size;
@@ -23,10 +23,21 @@ pub(super) fn free_space(status: &StatusView, usage: Option<u64>) -> Finding {
         ..FREE_BYTES_LOW => Finding::hint("free_space", text, "free up space before writes are refused"),
         _ => Finding::fine("free_space", text),
     };
-    let excess = usage.unwrap_or(0).saturating_sub(status.disk_relief_bytes);
-    if excess > 0 && status.disk_relief_bytes > 0 {
-        let [delete, add] = [excess, excess.saturating_add(reserve)].map(round_size);
-        finding.advice = format!("for a snapshot that frees it, delete about {delete} of data, or add {add} of space");
+    let usage = usage.unwrap_or(0);
+    // The usage at which the next snapshot fits, and the warning ends.
+    let mut goal = if status.disk_relief_bytes > 0 { status.disk_relief_bytes } else { u64::MAX };
+    if let Some(capacity) = status.disk_capacity_bytes.filter(|capacity| usage > capacity - capacity / 5) {
+        goal = goal.min(capacity / 4 * 3);
+        let [used, held] = [usage, capacity].map(round_size);
+        finding.text += &format!("; beside its snapshots it can hold about {held} of data, and the data takes {used}");
+        // Releases before 0.10.0 report a far lower capacity, and keep a cache right at it.
+        let is_full = usage > capacity / 20 * 19 && free / 2 < usage.saturating_add(reserve);
+        finding.level = if is_full || free < reserve { Level::Change } else { Level::Hint };
+    }
+    if usage > goal {
+        // Each byte of data needs two on the disk, and a quarter should stay unused.
+        let [delete, add] = [usage - goal, (usage - goal).saturating_mul(3).saturating_add(reserve)].map(round_size);
+        finding.advice = format!("delete about {delete} of data, or add {add} of space");
     }
     finding.at(status.id.into())
 }
@@ -41,11 +52,8 @@ pub(super) fn small_disk(status: &StatusView) -> Option<Finding> {
     }
     let [held, quota] = [capacity, quota].map(round_size);
     let mut text = format!("its disk can hold about {held} of data, which is less than the memory quota of {quota}");
-    if let Some(used) = status.quota_used_bytes.filter(|used| *used > capacity) {
-        text += &format!("; the data already takes {}", round_size(used));
-    }
     if !status.evict.is_empty() {
-        text += &format!("; while it leads, the cache gets only what the other data leaves of those {held}");
+        text += "; the cache yields at two thirds of that";
     }
     let advice = "enlarge the disk, or lower --quota, so that the disk cannot fill up (docs/sizing.md, \"Disk space\")";
     Some(Finding::hint("small_disk", text, advice).at(status.id.into()))

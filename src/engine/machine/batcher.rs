@@ -42,6 +42,8 @@ pub(super) struct BatchTerms {
     /// The quota in force, and the node that it comes from.
     pub(super) quota: (QuotaLimit, NodeId),
     pub(super) reply_room: ReplyRoom,
+    /// The disk space that new data must leave, bytes.
+    pub(super) data_reserve: u64,
     /// Limit for the bytes that the writes of the batch copy. A batch with a single write may exceed it.
     pub(super) rebuilt_bytes_max: usize,
     /// A longer batch is cut into a chain.
@@ -121,7 +123,7 @@ impl Batcher {
         clients: &Clients,
     ) -> Admission<'a> {
         Admission {
-            disks: Disks::of(replica, self.disk_reserve),
+            disks: Disks::of(replica, self.disk_reserve, terms.data_reserve),
             quota: QuotaCheck { state, limit: terms.quota },
             quota_refusals: Cell::from_mut(&mut self.quota_refusals),
             relief: clients.writes.evictor.relief(),

@@ -67,7 +67,7 @@ impl Machine {
             batcher: Batcher::new(&settings),
             watches: Watches::new(settings.page_bytes, settings.election_timeout),
             capacity: Capacity::new(&settings),
-            disk: DiskLimits { data_bytes: u64::MAX, relief_bytes: 0 },
+            disk: DiskLimits::unmeasured(settings.disk_reserve),
             reports: Reports::new(&settings),
             leadership: Leadership::new(settings.prefer_after, settings.election_timeout),
             standing: Standing::new(settings.election_timeout),
@@ -169,7 +169,9 @@ impl Machine {
     /// The state of this node now.
     pub fn status(&self, now: Time) -> Status {
         let Machine { settings, standing, state, consensus, clients, .. } = self;
-        Status::gather(now, (settings, standing), state, consensus, clients, self.limits().quota(), self.watches.len())
+        let quota = self.limits().quota();
+        let status = Status::gather(now, (settings, standing), state, consensus, clients, quota, self.watches.len());
+        Status { free_bytes: status.free_bytes.saturating_add(self.disk.withheld_bytes), ..status }
     }
 
     /// The code for [`Status::voter_reason`].
@@ -195,7 +197,7 @@ impl Machine {
     /// Why a write at this node would be refused now, whatever its size.
     pub fn write_obstacle(&self, now: Time) -> Option<Code> {
         let availability = Availability::of(&self.consensus, &self.state, self.is_ending());
-        views::write_obstacle(now, self.settings.disk_reserve, &availability, &self.clients, &self.reports)
+        views::write_obstacle(now, self.disk.reserve_bytes, &availability, &self.clients, &self.reports)
     }
 
     /// Whether clients may be shown this node's own state, which may be outdated.

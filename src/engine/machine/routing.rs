@@ -172,7 +172,7 @@ impl Machine {
             Input::Deadline => self.on_deadline(now, directives),
             // Here too, `after_step` can wait for the turn's `Gathered`.
             Input::Clock { clock, unix_ms } => return self.on_turn(now, clock, unix_ms, directives),
-            Input::FreeSpace { bytes } => consensus.on_free_space(now, bytes, self.settings.disk_reserve),
+            Input::FreeSpace { bytes } => consensus.on_free_space(now, bytes, self.disk.reserve_bytes),
             Input::FreeMemory { from, bytes, usage } if consensus.replica.membership().is_member(from) => {
                 return reports.note_free_memory(from, bytes, usage);
             }
@@ -443,7 +443,8 @@ impl Machine {
     #[inline(never)]
     fn evict(&mut self, now: Time) {
         let Role::Leader(ballot) = self.consensus.replica.role() else { return };
-        self.clients.writes.evictor.refresh(ballot, &self.state, self.disk.data_bytes);
+        let disk_level = self.disk.cache_level(&self.state, &self.consensus.replica);
+        self.clients.writes.evictor.refresh(ballot, &self.state, disk_level);
         // A node that shuts down still serves the writes in its queue.
         let is_ending = self.is_ending() && !self.evictor().holds_writes();
         if Availability::of(&self.consensus, &self.state, is_ending).refusal().is_some() {
@@ -467,6 +468,7 @@ impl Machine {
             stamps,
             quota: limits.quota_limit(),
             reply_room: limits.reply_room(),
+            data_reserve: self.disk.reserve_bytes,
             rebuilt_bytes_max: self.applier.work.batch_bytes(),
             entry_bytes: self.capacity.entry_bytes(),
         }

@@ -1,32 +1,38 @@
-//! What snapshots do when the disk is short of space, and how much data the disk can hold.
+//! How much of its disk a node offers to writes, and which files go when the disk is short.
 //!
-//! The disk is *short* while the log has less than twice `--disk-reserve` left. The *fallback* is what only a start
-//! without the newest snapshot needs: the older snapshot, and the log before the newest.
+//! `next-snapshot-fits`: A node does not offer the space for its next snapshot, and a leader admits new data only if a quorum
+//! offers the reserve beside it. So the data alone never keeps a quorum from truncating its log. [`Outlook`] has the sums.
 //!
-//! `deletes-free-the-disk`: A short disk is freed once a snapshot of the data fits into its free space and the fallback.
-//! * A snapshot is due if it is much smaller than the files that it replaces. It needs no reserve, because the space
-//!   for votes is allocated within the log. Once it is durable, those files go at once.
-//! * The fallback's log goes earlier only if that lets a snapshot fit, or if the disk has refused one that seemed to fit.
-//!   Otherwise writes would use up its space, and nearly all data would have to be deleted.
-//!   The newest snapshot never goes before its successor is durable.
+//! The *fallback* is what only a start without the newest snapshot needs: the older snapshot, and the log before the newest.
+//! It counts as available, so it goes when the disk is *short*, with little more than the reserve free.
+//!
+//! `deletes-free-the-disk`: Another program, or a quorum with larger disks, can still take the space of the next snapshot.
+//! The disk is then freed once a snapshot of the data fits into its free space and the fallback.
+//! * Until then, the fallback's log stays, unless the disk has refused a snapshot that seemed to fit. Otherwise writes would
+//!   use up its space too. The newest snapshot never goes before its successor is durable.
 //! * A node whose log is full cannot learn of the deletes, so it asks a peer for a snapshot instead.
 //!
 //! This file extends [`Snapshots`], because it decides which of its files stay.
 
+use super::outlook::Outlook;
 use super::transfer::Remote;
+use super::write::SnapshotWrite;
 use super::{Snapshots, TurnContext, failed, has_log_files};
 use crate::fatal::Fatal;
 use crate::limits::{FREE_SPACE_EVERY, SNAPSHOT_RETRY_AFTER};
-use crate::machine::{DiskLimits, Machine, Note};
-use crate::storage::{Failure, Files, Storage};
+use crate::machine::{Machine, Note};
+use crate::storage::{Failure, Files, Storage, Wal};
+use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Slot};
 use synod_proto::units::round_size;
 use synod_proto::wire::Transfer;
 use synod_proto::wire::transfer::OFFSET_OF_NO_BYTE;
 
-/// The least that a snapshot on a short disk must free, unless a quarter of `--disk-reserve` is less.
-const RELIEF_BYTES_MIN: u64 = 4 << 20;
+/// A disk is short with less than this above the reserve. It is four of the smallest segments, and shrinks with simulated ones.
+const SHORT_BYTES: u64 = 16 << 20;
+/// A file system may take this long to return the space of a removed file.
+const SPACE_RETURNS_WITHIN: Duration = Duration::from_secs(2);
 
 /// What the snapshots remember about the disk.
 #[derive(Debug, Default)]
@@ -35,12 +41,19 @@ pub(super) struct DiskState {
     pub(super) is_awaited: bool,
     /// The length of the spare file over which the current snapshot is written, bytes.
     pub(super) reused_bytes: u64,
-    /// When the [`DiskLimits`] are computed next.
-    pub(super) measure_at: Time,
-    /// The amount of data to delete that was last logged, bytes.
-    logged_excess: u64,
-    /// Whether the other data left the cache no space at the last measurement.
-    starves_cache: bool,
+    /// When a file was last removed for lack of space; `None`: its space must have returned.
+    pub(super) removed_at: Option<Time>,
+    /// The free space, the log and the snapshots together, bytes. Only other programs change it.
+    bytes: u64,
+    /// When `bytes` is measured next.
+    measure_at: Time,
+    /// Whether the data has fitted at any time since the start. A store that starts far beyond its limit goes on taking
+    /// writes, because refusing them would not make it fit.
+    has_fitted: bool,
+    /// Whether the last [`Outlook`] was so near the limit that each turn needs a new one.
+    is_tight: bool,
+    /// Whether the operator was told that the data is near the limit.
+    has_warned: bool,
 }
 
 impl<Fs: Files> Snapshots<Fs> {
@@ -59,20 +72,104 @@ impl<Fs: Files> Snapshots<Fs> {
         self.write.as_ref().map_or(0, |write| write.expected_bytes().saturating_sub(self.unfinished_bytes()))
     }
 
-    /// The size of the files that a snapshot of `slot` replaces, without those that are already being removed.
-    fn replaced_bytes(&self, slot: Slot, storage: &Storage<Fs>) -> u64 {
-        let snapshots: u64 = self.kept.iter().filter(|kept| kept.slot < slot).map(|kept| kept.bytes).sum();
-        snapshots + storage.wal().bytes_upto(slot).saturating_sub(storage.wal().bytes_upto(self.needed))
+    #[cold]
+    fn outlook(&self, machine: &Machine, wal: &Wal<Fs>) -> Outlook {
+        let state = machine.state();
+        let written = self.write.as_ref().map(SnapshotWrite::expected_bytes);
+        Outlook {
+            disk: self.disk.bytes,
+            segment: wal.segment_bytes(),
+            reserve: machine.settings().disk_reserve.max(wal.segment_bytes()),
+            kept: self.newest_bytes() + wal.file_bytes() - wal.bytes_upto(self.newest_slot()),
+            unwritten: wal.unwritten_bytes(),
+            replaced: self.newest_bytes() + wal.bytes_upto(state.snapshot_slot()) - wal.bytes_upto(self.newest_slot()),
+            next: written.unwrap_or_else(|| state.snapshot_bytes()),
+            largest: state.snapshot_bytes_max(),
+        }
     }
 
-    /// On a short disk, a snapshot of `slot` is worth its writing if it is smaller than this. Otherwise 0.
-    pub(super) fn relief_bytes(&self, slot: Slot, context: &TurnContext<'_, Fs>) -> u64 {
-        if self.retired.has_room() {
-            return 0;
+    /// `next-snapshot-fits`: how many of the log's `free_bytes` the node offers to writes. Also tells the machine what the
+    /// disk can hold.
+    pub(crate) fn offer_space(&mut self, free_bytes: u64, context: &mut TurnContext<'_, Fs>) -> Result<u64, Fatal> {
+        if context.now >= self.disk.measure_at || free_bytes > self.disk.bytes {
+            self.measure_disk(context)?;
         }
-        // Without the margins, each write would cause another snapshot.
-        let margin = RELIEF_BYTES_MIN.min(context.machine.settings().disk_reserve / 4);
-        self.replaced_bytes(slot, context.storage).saturating_sub(margin) / 5 * 4
+        let wal = context.storage.wal();
+        let outlook = self.outlook(context.machine, wal);
+        self.disk.has_fitted |= outlook.holds_data();
+        self.disk.is_tight = outlook.is_tight();
+        let usage = context.machine.state().usage();
+        let mut limits = outlook.limits(usage, context.machine.settings().disk_reserve);
+        let is_high = usage > limits.data_bytes / 10 * if self.disk.has_warned { 7 } else { 8 };
+        if !std::mem::replace(&mut self.disk.has_warned, is_high) && is_high {
+            let [used, held] = [usage, limits.data_bytes].map(round_size);
+            log::warn!("the data takes {used}, and the disk can hold about {held}; `synod doctor` says what to do");
+        }
+        if self.disk.has_fitted {
+            let offered = outlook.offered(self.is_freeing(&outlook, context.machine), wal.sure_bytes());
+            limits.withheld_bytes = free_bytes.saturating_sub(offered);
+            // A smaller store needs less than a segment to be emptied.
+            limits.reserve_bytes = limits.reserve_bytes.max(outlook.segment.min(outlook.largest));
+        }
+        context.machine.disk = limits;
+        self.set_room(free_bytes >= Self::roomy_bytes(context));
+        if !self.retired.has_room() && outlook.next_fits() {
+            self.drop_fallback(0, context);
+        }
+        Ok(free_bytes - limits.withheld_bytes)
+    }
+
+    fn measure_disk(&mut self, context: &TurnContext<'_, Fs>) -> Result<(), Fatal> {
+        self.disk.measure_at = context.now + FREE_SPACE_EVERY;
+        // A directory that cannot be listed at present keeps its last size.
+        let Ok(used) = context.storage.allocated_bytes() else { return Ok(()) };
+        let bytes = (self.free_bytes(context.storage)? - self.retired.spare_bytes()).saturating_add(used);
+        self.disk.removed_at.take_if(|at| context.now >= *at + SPACE_RETURNS_WITHIN);
+        self.disk.bytes = if self.disk.removed_at.is_some() { bytes.max(self.disk.bytes) } else { bytes };
+        Ok(())
+    }
+
+    /// Whether a snapshot is about to free the disk: this node's own, or that of a peer if the node is behind. One that the disk has
+    /// refused, whatever the sums say, may never do so.
+    fn is_freeing(&self, outlook: &Outlook, machine: &Machine) -> bool {
+        let is_stuck = self.not_before > Time::ZERO && self.disk.removed_at.is_none();
+        let learner = machine.replica().learner();
+        let is_behind = learner.observed_upto() > learner.chosen_upto();
+        self.write.is_some() || outlook.frees_space() && !is_stuck || is_behind && outlook.holds_data()
+    }
+
+    /// The least free space of a disk that is not short.
+    fn roomy_bytes(context: &TurnContext<'_, Fs>) -> u64 {
+        let segment = context.storage.wal().segment_bytes();
+        let reserve = context.machine.settings().disk_reserve.max(segment);
+        reserve.saturating_add(reserve.min(SHORT_BYTES).min(4 * segment))
+    }
+
+    /// Whether a new segment would take the space of the next snapshot. If entries need it now (`is_needed`), only a snapshot
+    /// that is about to free the disk counts.
+    #[inline]
+    pub(crate) fn forbids_segment(&self, is_needed: bool, machine: &Machine, wal: &Wal<Fs>) -> bool {
+        self.disk.is_tight && !wal.is_making_way() && {
+            let outlook = self.outlook(machine, wal);
+            outlook.fits_barely() && (!is_needed || self.is_freeing(&outlook, machine))
+        }
+    }
+
+    /// Whether a snapshot is due before its interval, to free the disk.
+    #[inline]
+    pub(super) fn is_due_early(&self, context: &TurnContext<'_, Fs>) -> bool {
+        self.disk.is_tight && self.outlook(context.machine, context.storage.wal()).is_due(self.waits_for_peer(context))
+    }
+
+    /// Whether a snapshot must hurry, to end before the log has used up the space.
+    pub(super) fn is_urgent(&self) -> bool {
+        self.disk.is_tight
+    }
+
+    /// The size of the fallback, without the files that are already being removed.
+    fn fallback_bytes(&self, wal: &Wal<Fs>) -> u64 {
+        let older: u64 = self.kept.iter().skip(1).map(|kept| kept.bytes).sum();
+        older + wal.bytes_upto(self.newest_slot()).saturating_sub(wal.truncated_bytes())
     }
 
     /// The free space of the disk. The spare snapshot file counts as free.
@@ -82,11 +179,11 @@ impl<Fs: Files> Snapshots<Fs> {
         Ok(free.saturating_add(self.retired.spare_bytes()))
     }
 
-    /// The space that the disk lacks for a snapshot of `slot` that takes `bytes`; 0: it fits.
-    pub(super) fn lacking_bytes(&self, slot: Slot, bytes: u64, context: &TurnContext<'_, Fs>) -> Result<u64, Fatal> {
-        let is_relief = bytes < self.relief_bytes(slot, context);
-        let reserve = if is_relief { 0 } else { context.machine.settings().disk_reserve };
-        Ok(bytes.saturating_add(reserve).saturating_sub(self.free_bytes(context.storage)?))
+    /// The space to free before a snapshot of `bytes` is written. The fallback goes rather than that writes are refused.
+    pub(super) fn lacking_bytes(&self, bytes: u64, context: &TurnContext<'_, Fs>) -> Result<u64, Fatal> {
+        let free = self.free_bytes(context.storage)?;
+        let wanted = bytes.saturating_add(Self::roomy_bytes(context)).saturating_sub(free);
+        Ok(wanted.min(self.fallback_bytes(context.storage.wal())).max(bytes.saturating_sub(free)))
     }
 
     /// `full-disk-never-ends-node`: removes the spare files, or else the fallback if that frees `lacking_bytes`, or
@@ -101,14 +198,14 @@ impl<Fs: Files> Snapshots<Fs> {
             return self.retire_oldest(context);
         }
         if self.not_before == Time::ZERO {
-            context.note(Note::SnapshotPutOff { bytes: self.expected_bytes(context.machine) });
+            context.note(Note::SnapshotPutOff { bytes: context.machine.state().snapshot_bytes() });
         }
         self.not_before = context.now + SNAPSHOT_RETRY_AFTER;
     }
 
     /// Gives up the fallback, unless there is none or it takes less than `bytes_min`.
     pub(super) fn drop_fallback(&mut self, bytes_min: u64, context: &TurnContext<'_, Fs>) -> bool {
-        let is_enough = self.replaced_bytes(self.newest_slot(), context.storage) >= bytes_min.max(1);
+        let is_enough = self.fallback_bytes(context.storage.wal()) >= bytes_min.max(1);
         if is_enough {
             while self.kept.len() > 1 {
                 self.retire_oldest(context);
@@ -130,52 +227,9 @@ impl<Fs: Files> Snapshots<Fs> {
 
     /// A peer with a full log needs a snapshot after `slot`. Takes one if there is none, or if the data has shrunk since.
     pub(super) fn on_full_peer(&mut self, slot: Slot, machine: &Machine) {
-        let is_outdated = self.newest_slot() <= slot || self.expected_bytes(machine) < self.newest_bytes() / 8 * 7;
+        let is_outdated = self.newest_slot() <= slot || machine.state().snapshot_bytes() < self.newest_bytes() / 8 * 7;
         if is_outdated && self.write.is_none() {
             self.request();
         }
-    }
-
-    /// Tells the machine what the disk can hold, and the operator if that is too little.
-    pub(super) fn measure_disk(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
-        // Files that are being removed count neither as free nor as used.
-        if self.has_to_remove(context.storage) {
-            return Ok(());
-        }
-        self.disk.measure_at = context.now + FREE_SPACE_EVERY;
-        // The disk may have become short just after the last snapshot, and then refuses the write that would cause the next.
-        if !self.retired.has_room() && context.machine.state().snapshot_slot() == self.newest_slot() {
-            self.drop_fallback(0, context);
-        }
-        let (state, wal) = (context.machine.state(), context.storage.wal());
-        let reserve = context.machine.settings().disk_reserve;
-        let free = self.free_bytes(context.storage)?.saturating_add(self.unfinished_bytes() + wal.spare_bytes());
-        let files = wal.bytes() + self.kept.iter().map(|kept| kept.bytes).sum::<u64>();
-        let disk = free.saturating_add(files).saturating_sub(reserve);
-        // `directory-is-bounded`, solved for the data. A disk below that bound still holds a little.
-        let data_bytes = (disk.saturating_sub(self.snapshot_bytes.saturating_mul(6)) / 4).max(disk / 16);
-        let fitting_bytes = free.saturating_add(self.replaced_bytes(self.newest_slot(), context.storage));
-        // An ordinary snapshot fits beside the reserve.
-        let ordinary_bytes = if self.retired.has_room() { 0 } else { free.saturating_sub(reserve) };
-        let relief_bytes = self.relief_bytes(state.applied(), context).min(fitting_bytes).max(ordinary_bytes);
-
-        let excess = if relief_bytes > 0 { state.usage().saturating_sub(relief_bytes) } else { 0 };
-        if excess == 0 {
-            self.disk.logged_excess = 0;
-        } else if excess.abs_diff(self.disk.logged_excess) > excess / 8 {
-            self.disk.logged_excess = excess;
-            let [delete, add] = [excess, excess.saturating_add(reserve)].map(round_size);
-            log::warn!("the disk is too full for a snapshot: delete about {delete} of data, or add {add} of space");
-        }
-        let starves_cache = !state.cache().prefixes.is_empty() && state.usage() - state.cache().bytes() > data_bytes;
-        if starves_cache && !self.disk.starves_cache {
-            log::warn!(
-                "the cache keeps nothing while this node leads: the other data exceeds the {} that its disk can hold",
-                round_size(data_bytes)
-            );
-        }
-        self.disk.starves_cache = starves_cache;
-        context.machine.disk = DiskLimits { data_bytes, relief_bytes };
-        Ok(())
     }
 }

@@ -122,7 +122,7 @@ impl<Fs: Files> Snapshots<Fs> {
             self.abandon(write.slot(), context);
         }
         self.retire_discarded(context.storage.files());
-        let lacking_bytes = self.lacking_bytes(slot, offer.bytes, context)?;
+        let lacking_bytes = self.lacking_bytes(offer.bytes, context)?;
         self.retired.remove_spare();
         self.retired.release_name(slot);
         if lacking_bytes > 0 && !self.drop_fallback(lacking_bytes, context) {

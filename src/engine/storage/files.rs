@@ -75,6 +75,11 @@ pub trait Files: Clone + fmt::Debug {
     /// The name of the directory in errors and logs.
     fn directory(&self) -> String;
 
+    /// The space that a file takes, and at least its length.
+    fn allocated_bytes(&self, name: &str) -> io::Result<u64> {
+        self.open(name)?.length()
+    }
+
     /// Whether `name` still refers to this open file. Somebody else may have deleted or replaced it. True if the disk
     /// cannot tell at present.
     fn is_named(&self, _name: &str, _file: &Self::File) -> bool {
@@ -379,6 +384,11 @@ impl Files for Disk {
         let found = self.locked.get().map_or_else(|| rustix::fs::statvfs(&self.directory), rustix::fs::fstatvfs);
         let bytes = found.map(|found| found.f_bavail.saturating_mul(found.f_frsize));
         self.reserve.free_bytes(&self.directory, bytes.map_err(io::Error::from))
+    }
+
+    /// XFS allocates space beyond the end of a growing file.
+    fn allocated_bytes(&self, name: &str) -> io::Result<u64> {
+        fs::metadata(self.join(name)).map(|file| file.len().max(file.blocks() * 512))
     }
 
     fn directory(&self) -> String {

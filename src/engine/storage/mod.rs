@@ -222,6 +222,15 @@ impl<Fs: Files> Storage<Fs> {
         Ok(self.identity.clone())
     }
 
+    /// The space that segments and snapshots take, with the unfinished and the spare ones.
+    pub(crate) fn allocated_bytes(&self) -> std::io::Result<u64> {
+        let is_own = |name: &&String| {
+            file_names::Place::of(name.trim_end_matches(file_names::TEMPORARY_SUFFIX))
+                .is_some_and(|place| place != file_names::Place::Identity)
+        };
+        self.files.list()?.iter().filter(is_own).map(|name| self.files.allocated_bytes(name)).sum()
+    }
+
     /// The files of the directory.
     pub fn files(&self) -> &Fs {
         &self.files

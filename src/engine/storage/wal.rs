@@ -548,6 +548,21 @@ impl<Fs: Files> Wal<Fs> {
         Failure::new(op, self.files.path(&segment_name(segment)), source).into()
     }
 
+    /// The size of a new segment.
+    pub(crate) fn segment_bytes(&self) -> u64 {
+        self.segment_bytes.into()
+    }
+
+    /// [`Wal::bytes`] with the segment that is being created.
+    pub(crate) fn file_bytes(&self) -> u64 {
+        self.bytes() + self.ahead.written()
+    }
+
+    /// The part of [`Wal::file_bytes`] that lies after the end of the log.
+    pub(crate) fn unwritten_bytes(&self) -> u64 {
+        self.file_bytes() - self.bytes_from(Position { segment: 0, offset: 0 })
+    }
+
     /// Bytes left in this segment.
     fn rest(&self) -> usize {
         match &self.state {

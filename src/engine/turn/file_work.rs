@@ -72,7 +72,11 @@ impl<F: Files> Turn<F> {
         }
         self.storage.mark_synced().map_err(Fatal::Storage)?;
         self.read(now)?;
-        self.storage.wal_mut().prepare_ahead().map_err(Fatal::Storage)?;
+        let is_forbidden = self.snapshots.forbids_segment(false, &self.machine, self.storage.wal());
+        // Only `prepare_ahead` ends the pause after a refused segment.
+        if !is_forbidden || self.storage.wal().is_refused() {
+            self.storage.wal_mut().prepare_ahead().map_err(Fatal::Storage)?;
+        }
         let now = self.advance_snapshots(env)?;
         self.raise_format()?;
         self.ended = self.scrub_and_repair(now, env)?;

@@ -109,7 +109,7 @@ impl<F: Files> Turn<F> {
             as u64
             + self.records.bytes();
         let is_well = !self.is_short && !self.storage.wal().is_refused();
-        let (replica, reserve) = (self.machine.replica(), self.machine.settings().disk_reserve);
+        let (replica, reserve) = (self.machine.replica(), self.machine.disk.reserve_bytes);
         let used = replica.free_bytes() - replica.left_bytes();
         let is_due = now >= self.free_space_at || used >= replica.left_bytes().saturating_sub(reserve) / 4;
         if !is_due && is_well && 2 * needed <= self.storage.wal().sure_bytes() {
@@ -118,11 +118,12 @@ impl<F: Files> Turn<F> {
         let bytes = self.storage.wal().free_bytes().map_err(Fatal::Storage)?;
         let claimed = self.snapshots.claimed_bytes().min(bytes.saturating_sub(self.storage.wal().sure_bytes()));
         let bytes = bytes.saturating_sub(claimed + self.records.bytes());
-        self.snapshots.set_room(bytes >= 2 * reserve);
         let is_short = bytes < 2 * self.proposal_bytes || self.storage.wal().is_refused();
         let was_short = std::mem::replace(&mut self.is_short, is_short);
         if is_due || was_short || self.is_short {
             self.free_space_at = now + FREE_SPACE_EVERY;
+            let (snapshots, mut context) = self.snapshots_at(now);
+            let bytes = snapshots.offer_space(bytes, &mut context)?;
             self.inputs.insert(0, Input::FreeSpace { bytes }.into());
         }
         Ok(())
@@ -144,7 +145,8 @@ impl<F: Files> Turn<F> {
             self.with_files(env, |turn, _| turn.has_room_for(needed).map(|fits| has_room = fits))?;
         }
         if !has_room {
-            if !is_stuck && self.storage.wal().is_refused() {
+            let wal = self.storage.wal();
+            if !is_stuck && (wal.is_refused() || self.snapshots.forbids_segment(true, &self.machine, wal)) {
                 self.ask_for_snapshot(now);
             }
             self.inputs.retain(|input| entry_bytes(input) == 0);
@@ -154,6 +156,7 @@ impl<F: Files> Turn<F> {
             // Entries that the machine writes by itself, as a leader or after promises, must fit as well.
             let sure = if is_stuck { 0 } else { self.storage.wal().sure_bytes() };
             let bytes = sure.saturating_sub(waiting);
+            self.machine.disk.withheld_bytes = 0;
             let is_reported = matches!(self.inputs.first(), Some(TurnInput::Machine(Input::FreeSpace { .. })));
             self.inputs.insert(is_reported.into(), Input::FreeSpace { bytes }.into());
         }
@@ -176,6 +179,9 @@ impl<F: Files> Turn<F> {
     /// Whether the log can take `bytes` more. With a slow disk, more records may be waiting than the existing segments
     /// hold. Then the last measurement of the free space decides, so that a slow disk does not look full.
     fn has_room_for(&mut self, bytes: usize) -> Result<bool, Fatal> {
+        if self.snapshots.forbids_segment(true, &self.machine, self.storage.wal()) {
+            return Ok(bytes as u64 <= self.storage.wal().sure_bytes());
+        }
         let is_slow = self.syncing.is_some() || !self.syncs_on_loop();
         let wal = self.storage.wal_mut();
         let fits = match self.syncing {

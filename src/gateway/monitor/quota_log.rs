@@ -66,7 +66,9 @@ fn log_first_eviction(machine: &Machine) {
     let prefixes = Vec::from_iter(machine.evictor().prefixes().iter().map(ToString::to_string)).join(",");
     let (limit, node) = machine.limits().quota().lowest;
     let level = match machine.disk().data_bytes {
-        disk if disk < limit / 4 * 3 => format!("the {} that its disk can hold", round_size(disk)),
+        disk if disk / 3 * 2 < limit / 4 * 3 => {
+            format!("two thirds of the {} that its disk can hold", round_size(disk))
+        }
         _ => format!("75% of the {} memory quota of {node}", round_size(limit)),
     };
     log::info!("begins to evict keys (--evict {prefixes}), to stay at {level}");

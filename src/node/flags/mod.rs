@@ -290,8 +290,8 @@ pub struct Flags {
     #[arg(long, env = "SYNOD_SNAPSHOT_BYTES", value_name = "SIZE", default_value = "64MiB", value_parser = units::parse_size)]
     pub snapshot_bytes: u64,
 
-    /// Refuse writes with `no_space` unless a majority of the nodes has this much free disk space. Deletes work down to
-    /// a quarter of it, and votes and reads below that
+    /// Refuse new data with `no_space` unless a majority of the nodes has this much disk space, and at least a segment, beside
+    /// the next snapshot. Deletes work down to a quarter of it, and votes and reads below that
     #[arg(long, env = "SYNOD_DISK_RESERVE", value_name = "SIZE", default_value = "16MiB", value_parser = units::parse_size)]
     pub disk_reserve: u64,
 

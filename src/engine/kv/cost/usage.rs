@@ -35,6 +35,23 @@ impl State {
         self.bytes() + KEY_OVERHEAD_BYTES * self.keys() as u64 + self.collection_overhead_bytes() + self.lease_usage()
     }
 
+    /// An upper bound for the size of a snapshot. The numbers are the fixed parts of its items (`storage::state_codec`), with a
+    /// mark before each key.
+    pub(crate) fn snapshot_bytes(&self) -> u64 {
+        let without_expiry = self.keys().saturating_sub(self.expiring_keys() + self.store().leases().attached_keys());
+        self.snapshot_bytes_max() - 8 * without_expiry as u64
+    }
+
+    /// [`State::snapshot_bytes`] once each key has a TTL, which does not count as new data.
+    pub(crate) fn snapshot_bytes_max(&self) -> u64 {
+        let store = self.store();
+        let keys = self.bytes() + 40 * self.keys() as u64 + 6 * store.collections() + 9 * store.elements();
+        let leases = store.leases().id_bytes() + 27 * store.leases().len() as u64;
+        let writers = self.kept_reply_bytes() + 66 * (self.sessions() + self.clients().len()) as u64;
+        // The rest is for the header, the members and the heads of blocks.
+        (keys + leases + writers) * 513 / 512 + 512
+    }
+
     /// The part of [`State::usage`] that collections take beside their keys and the bytes of their elements.
     pub fn collection_overhead_bytes(&self) -> u64 {
         COLLECTION_OVERHEAD_BYTES * self.store().collections() + ELEMENT_OVERHEAD_BYTES * self.store().elements()

@@ -180,6 +180,8 @@ pub enum Allowance {
     /// Up to the quota.
     #[default]
     Quota,
+    /// Up to the quota, but into the reserve of the disks, for a write that also removes data, such as `LMOVE`.
+    DiskReserve,
     /// Up to the first half of the reserve, for a write that may either help to remove data or add some.
     HalfReserve,
     /// All of the reserve.

@@ -157,7 +157,8 @@ impl EntryRoom<'_> {
                 data_bytes,
                 reply_bytes: (REPLY_OVERHEAD_BYTES + kept_bytes) as u64,
             };
-            (self.admit)(cost, progress.allowance)
+            let least = if progress.removes_data { Allowance::DiskReserve } else { Allowance::Quota };
+            (self.admit)(cost, progress.allowance.max(least))
         } else if limits.has_chains {
             Err(Stop::UnitBytes(limits.bytes))
         } else if fits(effect_bytes, reply_bytes, UNIT_BYTES_MAX) {

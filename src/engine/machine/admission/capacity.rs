@@ -11,7 +11,7 @@ use crate::machine::consensus::Consensus;
 use crate::machine::identity::Identity;
 use crate::machine::io::{Note, Settings};
 use crate::machine::reports::Reports;
-use synod_paxos::{Membership, NodeId};
+use synod_paxos::{Membership, NodeId, Replica};
 use synod_proto::versions::Capability;
 use synod_proto::wire::QuotaLimit;
 use synod_proto::wire::body::BODY_BYTES_MAX;
@@ -58,10 +58,34 @@ pub struct Limits<'a> {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct DiskLimits {
-    /// The highest usage whose snapshots and log fit the disk; `u64::MAX`: it was not measured.
+    /// About the usage at which the disk is full; `u64::MAX`: it was not measured.
     pub data_bytes: u64,
-    /// The usage below which a snapshot frees a short disk; 0: the disk is not short, or deleting data cannot free it.
+    /// The usage below which the next snapshot fits; 0: it fits now, or deleting data cannot make it fit.
     pub relief_bytes: u64,
+    /// The space that new data must leave, at least `--disk-reserve`.
+    pub(crate) reserve_bytes: u64,
+    /// `data_bytes` as the size of a snapshot.
+    pub(crate) snapshot_bytes: u64,
+    /// `next-snapshot-fits`: the free space that the replica was not told of.
+    pub(crate) withheld_bytes: u64,
+}
+
+impl DiskLimits {
+    pub(in crate::machine) fn unmeasured(reserve_bytes: u64) -> DiskLimits {
+        DiskLimits { data_bytes: u64::MAX, relief_bytes: 0, reserve_bytes, snapshot_bytes: u64::MAX, withheld_bytes: 0 }
+    }
+
+    /// `cache-fits-the-disk`: the usage to which a cache yields now. That is two thirds of what the disk can hold, which
+    /// leaves the space of one more snapshot for the log.
+    pub(in crate::machine) fn cache_level(&self, state: &State, replica: &Replica) -> u64 {
+        let bytes = state.snapshot_bytes_max();
+        let excess = bytes.saturating_sub(self.snapshot_bytes / 3 * 2);
+        if excess == 0 || replica.has_room_at_quorum(self.reserve_bytes.saturating_add(bytes / 2)) {
+            return u64::MAX;
+        }
+        // The other disks may be larger, so the quorum is asked again after each small step.
+        state.usage() - excess.min(state.usage() / 32)
+    }
 }
 
 /// The memory that a unit may take.

@@ -6,7 +6,7 @@
 
 use super::quota::QuotaCheck;
 use super::reply_room::ReplyRoom;
-use crate::kv::{Command, Held, UnitMemory, WriteCost};
+use crate::kv::{Action, Command, Held, Op, UnitMemory, WriteCost, lock};
 use crate::machine::io::RESERVE_FOR_VOTES;
 use crate::machine::refusals::{not_done, refuse};
 use crate::program::{Allowance, Stop};
@@ -47,9 +47,11 @@ pub(in crate::machine) enum Relief {
 #[derive(Clone, Copy, Debug)]
 pub(in crate::machine) struct Disks<'a> {
     replica: &'a Replica,
-    /// `--disk-reserve`.
+    /// The space that every write leaves for votes.
+    votes_bytes: u64,
+    /// The space that new data leaves.
     reserve_bytes: u64,
-    /// Free bytes that a quorum is known to have. A write that needs no more skips the check of each member.
+    /// What a quorum is known to have above the reserve. A write that needs no more skips the check of each member.
     sure_bytes: u64,
 }
 
@@ -78,8 +80,8 @@ impl Admission<'_> {
         // A repeat must get the first reply, even if that write has filled the quota.
         let is_repeat = || state.keeps_no_reply_for(command);
         let adds_data = cost.data_bytes > 0;
-        let fits_disks = |adds_data| self.disks.can_take(before.log_bytes + cost.log_bytes, adds_data);
-        if !(fits_disks(adds_data) || is_repeat() && fits_disks(false)) {
+        let taken_bytes = (before.log_bytes + cost.log_bytes).max(before.data_bytes + cost.data_bytes);
+        if taken_bytes > self.disks.sure_bytes && !self.fits_disks(command, (cost, allowance), before) {
             return Err(Shortage::Disk);
         }
         if adds_data
@@ -90,6 +92,28 @@ impl Admission<'_> {
         }
         let kept_bytes = state.kept_reply_bytes() + before.reply_bytes;
         self.reply_room.check(state, (command, cost.reply_bytes), (kept_bytes, self.held)).map_err(Shortage::Replies)
+    }
+
+    /// Deletes, and the sessions that they need, may use most of the reserve: they are what frees a full disk.
+    #[cold]
+    fn fits_disks(&self, command: &Command, (cost, allowance): (WriteCost, Allowance), before: WriteCost) -> bool {
+        let Disks { replica, votes_bytes, reserve_bytes, .. } = self.disks;
+        let total = before + cost;
+        // The cost of a put assumes that its key is deleted just before. The reserve covers the rare case that it is.
+        let replaces = |key: &[u8], value: &[u8]| self.quota.state.value_bytes(key) >= value.len().max(1);
+        let is_replacement = |action: &Action| matches!(action, Action::Put { key, value, .. } if replaces(key, value));
+        let allowance = match &command.op {
+            Op::Txn(txn) if lock::marks_as_kept(txn) || lock::adds_only_locks(txn) => Allowance::Reserve,
+            Op::Txn(txn) if txn.actions().all(is_replacement) => Allowance::Reserve,
+            Op::Put { key, value, .. } | Op::Cas { key, value, .. } if replaces(key, value) => Allowance::Reserve,
+            _ => allowance,
+        };
+        // A reply that is in the log, as that of `LMOVE` is, takes its space again in the next snapshot.
+        let mut needed = votes_bytes + total.log_bytes + cost.reply_bytes.min(cost.log_bytes);
+        if cost.data_bytes > 0 && !self.quota.state.keeps_no_reply_for(command) {
+            needed = needed.max(reserve_left_by(allowance, reserve_bytes).saturating_add(total.data_bytes));
+        }
+        replica.has_room_at_quorum(needed)
     }
 
     /// `cache-yields-first`. The `pending` bytes of earlier writes may be keys of the cache, which can go once they are applied.
@@ -118,17 +142,19 @@ impl Admission<'_> {
 impl<'a> Disks<'a> {
     /// The free space as `replica` sees it. The replica subtracts an entry's size when it sends the entry. A batch is
     /// formed only when all open entries have been sent, so all of them are already subtracted.
-    pub(in crate::machine) fn of(replica: &'a Replica, reserve_bytes: u64) -> Disks<'a> {
-        let plenty = reserve_bytes.saturating_add(BODY_BYTES_MAX as u64);
-        Disks { replica, reserve_bytes, sure_bytes: if replica.has_room_at_quorum(plenty) { plenty } else { 0 } }
+    pub(in crate::machine) fn of(replica: &'a Replica, disk_reserve: u64, reserve_bytes: u64) -> Disks<'a> {
+        let plenty = BODY_BYTES_MAX as u64;
+        let sure_bytes = if replica.has_room_at_quorum(reserve_bytes.saturating_add(plenty)) { plenty } else { 0 };
+        Disks { replica, votes_bytes: disk_reserve / RESERVE_FOR_VOTES, reserve_bytes, sure_bytes }
     }
+}
 
-    /// Writes that add data leave the reserve alone. Deletes, and the sessions that they need, may use most of it: they are what
-    /// frees a full disk. The rest is for votes.
-    fn can_take(&self, bytes: u64, adds_data: bool) -> bool {
-        let reserve = if adds_data { self.reserve_bytes } else { self.reserve_bytes / RESERVE_FOR_VOTES };
-        let needed = reserve.saturating_add(bytes);
-        needed <= self.sure_bytes || self.replica.has_room_at_quorum(needed)
+/// The part of the disk's reserve that new data with this allowance must leave.
+pub(crate) fn reserve_left_by(allowance: Allowance, reserve_bytes: u64) -> u64 {
+    match allowance {
+        Allowance::Quota => reserve_bytes,
+        Allowance::DiskReserve | Allowance::HalfReserve => reserve_bytes / 8 * 5,
+        Allowance::Reserve => reserve_bytes / 2,
     }
 }
 

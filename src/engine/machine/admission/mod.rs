@@ -26,7 +26,7 @@
 pub(super) mod availability;
 pub(super) mod capacity;
 mod chosen;
-mod cost;
+pub(super) mod cost;
 pub(super) mod delays;
 pub(super) mod memory;
 pub(super) mod places;

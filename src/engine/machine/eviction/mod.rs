@@ -6,8 +6,8 @@
 //!   eviction's place in the log. After its barrier, a leader knows all entries that can take effect before that place.
 //! * `cache-yields-first`: A write that does not fit the quota waits for evictions. It gets `no_space` only if it
 //!   would not fit beside an empty cache, and then nothing is evicted for it.
-//! * `cache-fits-the-disk`: The cache also yields when the usage exceeds what the leader's disk can hold. No write waits for
-//!   that, because deleted keys leave the disk only with later snapshots.
+//! * `cache-fits-the-disk`: The cache also yields near the limit of the leader's disk, unless a quorum has the space for one
+//!   more snapshot. No write waits for that, because deleted keys leave the disk only with later snapshots.
 //!
 //! Not here: which keys go (`victims`), the flag's values (`prefix`), and when a leader may propose (`batcher`).
 
@@ -50,7 +50,7 @@ pub struct Evictor {
     /// Limit for the names of the keys in one eviction.
     key_bytes_max: usize,
     evicted_keys: u64,
-    /// `cache-fits-the-disk`: the highest usage for this node's disk, bytes.
+    /// `cache-fits-the-disk`: the highest usage for the disks, bytes.
     disk_level: u64,
     /// The ballot and the applied slot to which the following fields belong.
     ballot: Ballot,
@@ -225,7 +225,9 @@ impl Evictor {
         let level = (quota - awaited.max(quota / 4)).min(self.disk_level);
         match (admission.quota.state.usage() + growth).saturating_sub(freed).saturating_sub(level) {
             0 => 0,
-            excess => FREED_BYTES_MAX.min(excess + ADVANCE_BYTES_MAX.min(quota / QUOTA_PER_ADVANCE)),
+            excess => {
+                FREED_BYTES_MAX.min(excess + ADVANCE_BYTES_MAX.min(quota.min(self.disk_level) / QUOTA_PER_ADVANCE))
+            }
         }
     }
 

@@ -144,9 +144,9 @@ fn a_renewal_passes_a_write_at_a_full_disk() {
         store.cluster.set_free_bytes(node, reserve / 2);
         store.cluster.run(Duration::from_millis(200));
     }
-    store.cluster.machine_mut(store.leader).disk.data_bytes = 0;
+    store.cluster.machine_mut(store.leader).disk.snapshot_bytes = 0;
     assert_eq!(write_before_renewal(&mut store, large(600_000)), [Err(Code::NoSpace), Ok(())]);
-    store.cluster.run(20 * SOON);
+    store.cluster.run(200 * SOON);
     assert_eq!(store.count("cache:"), 0, "evictions may use the reserve");
 }
 

@@ -145,6 +145,11 @@ impl<Fs: Files> Wal<Fs> {
         self.segments.range(..self.first_to_keep(slot, slot, 0)).map(|(_, size)| u64::from(*size)).sum()
     }
 
+    /// Bytes of the segments that a CHECKPOINT has given up, and that wait for their removal.
+    pub(crate) fn truncated_bytes(&self) -> u64 {
+        self.segments.range(..self.truncation.keep).map(|(_, size)| u64::from(*size)).sum()
+    }
+
     /// Bytes of the spare segments.
     pub(crate) fn spare_bytes(&self) -> u64 {
         self.spares.count() * u64::from(self.segment_bytes)

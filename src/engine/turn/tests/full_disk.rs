@@ -159,11 +159,8 @@ fn deleting_the_reported_excess_frees_a_full_disk() {
     for segments in [8, 21, 25] {
         let mut node = Node::on_disk_of(segments).with_trial_starts();
         node.fill();
-        node.delete(1);
-        node.rest();
-        assert!(!node.put_new(), "{segments} segments: too little is deleted");
         let machine = node.turn.machine();
-        let excess = machine.state().usage() - machine.disk().relief_bytes;
+        let excess = machine.state().usage() - machine.disk().data_bytes / 4 * 3;
         node.delete(node.keys.len().min(excess.div_ceil(VALUE_BYTES as u64) as usize));
         node.rest();
         assert!(node.put_new(), "{segments} segments: {:?}", node.disk.list());
@@ -171,10 +168,65 @@ fn deleting_the_reported_excess_frees_a_full_disk() {
 }
 
 #[test]
-fn a_full_disk_keeps_its_old_log_for_the_snapshot_that_frees_it() {
+fn a_disk_that_data_has_filled_takes_deletes_for_ever() {
+    for segments in [8, 21] {
+        let mut node = Node::on_disk_of(segments);
+        node.fill();
+        for _ in 0..2 * segments * SEGMENT_BYTES / 1_000 {
+            let delete = || RequestOp::Write(Op::Del { key: vec![b'k'; 1_000].into(), want_previous: false });
+            if !node.write(delete()) {
+                node.rest();
+                assert!(node.write(delete()), "{segments} segments: {:?}", node.disk.list());
+            }
+        }
+    }
+}
+
+#[test]
+fn a_disk_that_data_has_filled_takes_overwrites() {
     let mut node = Node::on_disk_of(21);
     node.fill();
-    assert!(node.turn.machine().disk().relief_bytes > 3 * SEGMENT_BYTES, "{:?}", node.turn.machine().disk());
+    for key in Vec::from_iter(node.keys.keys().cloned()) {
+        if !node.put(key.clone()) {
+            node.rest();
+            assert!(node.put(key), "{:?}", node.disk.list());
+        }
+    }
+}
+
+#[test]
+fn deletes_free_a_disk_that_another_program_has_filled() {
+    let mut node = Node::on_disk_of(100);
+    assert!((0..40).all(|_| node.put_new()));
+    node.rest();
+    node = node.with_trial_starts();
+    node.disk.set_capacity(node.disk.used_bytes());
+    node.rest();
+    assert!(!node.put_new());
+    let machine = node.turn.machine();
+    let limits = machine.disk();
+    assert!(limits.relief_bytes > 3 * SEGMENT_BYTES, "the old log is kept for the snapshot: {limits:?}");
+    let excess = machine.state().usage() - limits.relief_bytes.min(limits.data_bytes / 4 * 3);
+    node.delete(excess.div_ceil(VALUE_BYTES as u64) as usize);
+    node.rest();
+    assert!(node.put_new(), "{:?}", node.disk.list());
+}
+
+#[test]
+fn only_a_store_that_starts_beyond_its_limit_takes_more() {
+    for is_beyond in [false, true] {
+        let mut node = Node::on_disk_of(40);
+        node.fill();
+        node.disk.kill();
+        if is_beyond {
+            node.disk.set_capacity(node.disk.used_bytes().max(30 * SEGMENT_BYTES) + 2 * SEGMENT_BYTES);
+        }
+        let opened = node.env.opened;
+        (node.turn, node.env) = lead(open_directory(&node.disk).unwrap());
+        node.env.opened = opened;
+        node.rest();
+        assert_eq!(node.put_new(), is_beyond);
+    }
 }
 
 #[test]
@@ -257,7 +309,7 @@ fn a_cache_stays_within_its_disk() {
     node.turn.set_cache(vec!["key".parse().unwrap()]);
     assert!((0..400).all(|_| node.put_new()));
     assert!(node.put("job".into()));
-    // A quarter of what six intervals and the reserve leave.
+    // A third of what two segments and the reserve leave.
     let usage = node.turn.machine().state().usage();
-    assert!((5 * SEGMENT_BYTES..7 * SEGMENT_BYTES).contains(&usage), "{usage}");
+    assert!((14 * SEGMENT_BYTES..16 * SEGMENT_BYTES).contains(&usage), "{usage}");
 }

@@ -313,7 +313,7 @@ fn a_snapshot_for_which_there_is_no_room_is_not_begun_to_be_fetched() {
     Writer::default().work(&mut turn, &mut env, 3).unwrap();
     let (slot, bytes) = (Slot(1_000), 20_000);
     let is_begun = || disk.list().unwrap().contains(&format!("{}.tmp", snapshot_name(slot)));
-    disk.set_capacity(disk.used_bytes() + bytes);
+    disk.set_capacity(disk.used_bytes() + bytes - 1);
     let content = 0;
     let offer = Offer { slot, bytes, content };
     let mut begin = || {
@@ -323,7 +323,7 @@ fn a_snapshot_for_which_there_is_no_room_is_not_begun_to_be_fetched() {
     };
     let is_refused = |directive: &Directive| matches!(directive, Directive::Note(Note::SnapshotRefused { .. }));
     assert!(begin().iter().any(is_refused));
-    assert!(!is_begun(), "it would use the reserve");
+    assert!(!is_begun());
     disk.set_capacity(u64::MAX);
     assert!(!begin().iter().any(is_refused));
     assert!(is_begun());

@@ -14,8 +14,7 @@ use crate::trace::report::micros;
 use Metric::{Both, DebugGroup, DebugPort, Group, Info, Labelled, Optional, Scraped, Timed};
 use std::time::UNIX_EPOCH;
 use synod_engine::env::StorageStatus;
-use synod_engine::kv::State;
-use synod_engine::machine::Status;
+use synod_engine::machine::{Machine, Status};
 use synod_paxos::Ballot;
 use synod_proto::wire::Code;
 use synod_proto::wire::message::ErrorCode;
@@ -31,7 +30,7 @@ pub(crate) struct Observation<'a> {
     pub(crate) is_ready: bool,
     pub(crate) started_unix_ms: u64,
     /// This and `usage` are `None` in the released form of an observation, which lacks them.
-    pub(crate) state: Option<&'a State>,
+    pub(crate) machine: Option<&'a Machine>,
     pub(crate) usage: Option<Usage>,
 }
 
@@ -161,6 +160,8 @@ pub(super) const METRICS: &[Metric] = &[
     Both("damage_repaired", "synod_damage_repaired_total", |_, now| now.damage_repaired, "Damaged places repaired."),
     Both("damage", "synod_damage", |_, now| now.damage as u64, "Damaged places in files that are not repaired yet."),
     Scraped("synod_disk_free_bytes", |now| now.status.free_bytes, "Free space on the disk of the data directory."),
+    Optional("synod_disk_capacity_bytes", |now| Some(now.machine?.disk().data_bytes.to_string()),
+        "About the value of synod_quota_used_bytes at which that disk is full."),
     Scraped("synod_snapshot_slot", |now| now.storage.snapshots.kept.first().map_or(0, |kept| kept.slot.0),
         "Last slot of the newest snapshot; 0: none."),
     Scraped("synod_snapshot_size_bytes", |now| now.storage.snapshots.kept.first().map_or(0, |kept| kept.bytes),
@@ -197,9 +198,9 @@ pub(super) const METRICS: &[Metric] = &[
         "The lowest memory quota of a voter. Writes that would exceed it are refused."),
     Scraped("synod_quota_lowered", |now| now.status.quota.lowest_limit().is_lowered().into(),
         "1 if that voter has lowered its quota, because its real memory cannot hold the configured one."),
-    Optional("synod_oldest_revision", |now| Some(now.state?.oldest_revision().to_string()),
+    Optional("synod_oldest_revision", |now| Some(now.machine?.state().oldest_revision().to_string()),
         "Lowest revision that this node can show."),
-    Optional("synod_history_used_bytes", |now| Some(now.state?.history_bytes().to_string()),
+    Optional("synod_history_used_bytes", |now| Some(now.machine?.state().history_bytes().to_string()),
         "Memory of replaced and deleted values."),
     // Security.
     Both("users_file", "synod_users_file_hash", |_, now| now.users_file,

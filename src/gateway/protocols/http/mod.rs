@@ -255,7 +255,7 @@ fn observe(context: &Context<'_>, node: &Node<'_>, page: Page) -> Response {
             security: &node.host.security(),
             is_ready: readiness.is_ready(),
             started_unix_ms: shared.started_unix_ms,
-            state: Some(node.machine.state()),
+            machine: Some(node.machine),
             usage: Some(node.host.usage()),
         }));
     }

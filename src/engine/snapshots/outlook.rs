@@ -1,0 +1,113 @@
+//! The sums behind `next-snapshot-fits`.
+//!
+//! When a snapshot ends, the disk holds it, the snapshot before it, and the log between them. The log grows and shrinks by
+//! whole segments, which can waste one at each end. So data may grow until
+//!
+//! ```text
+//! disk = 2 × snapshot + 2 × segment + reserve
+//! ```
+//!
+//! At that limit, writes that add nothing use the reserve, and each snapshot gives it back.
+//!
+//! Not here: the measurements, and what is done about them (`disk_space`).
+
+use crate::machine::{DiskLimits, reserve_left_by};
+use crate::program::Allowance;
+
+/// A disk and what it must hold, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Outlook {
+    /// The free space, the log and the snapshots together.
+    pub(super) disk: u64,
+    pub(super) segment: u64,
+    /// `--disk-reserve`, but at least a segment, because deletes need it.
+    pub(super) reserve: u64,
+    /// The newest snapshot and the segments after it.
+    pub(super) kept: u64,
+    /// The part of `kept` that lies after the end of the log.
+    pub(super) unwritten: u64,
+    /// The part of `kept` that a snapshot would replace now.
+    pub(super) replaced: u64,
+    /// The next snapshot.
+    pub(super) next: u64,
+    /// The largest snapshot that writes without new data can lead to.
+    pub(super) largest: u64,
+}
+
+impl Outlook {
+    /// What the log can take before the next snapshot no longer fits.
+    fn headroom(&self) -> u64 {
+        self.disk.saturating_sub(self.kept - self.unwritten + self.next + self.segment)
+    }
+
+    /// The headroom that every later snapshot restores.
+    fn lasting_headroom(&self) -> u64 {
+        self.disk.saturating_sub(2 * (self.largest + self.segment))
+    }
+
+    /// The size of a snapshot at the limit.
+    fn limit(&self) -> u64 {
+        self.disk.saturating_sub(self.reserve).saturating_sub(2 * self.segment) / 2
+    }
+
+    pub(super) fn next_fits(&self) -> bool {
+        self.kept + self.next <= self.disk
+    }
+
+    /// Whether the next snapshot fits, but not beside one more segment.
+    pub(super) fn fits_barely(&self) -> bool {
+        self.next_fits() && self.kept + self.next + self.segment > self.disk
+    }
+
+    /// Whether the data is within the limit, or only as far beyond it as consumers take it. A disk of a few segments has no limit.
+    pub(super) fn holds_data(&self) -> bool {
+        self.next_fits() && self.lasting_headroom() >= self.reserve / 4 && self.limit() >= self.segment / 2
+    }
+
+    /// Whether a snapshot fits and is worth its writing. Without a minimum, each delete would cause one.
+    pub(super) fn frees_space(&self) -> bool {
+        self.next_fits() && self.replaced >= self.next + self.segment / 16
+    }
+
+    /// Whether a snapshot frees more than is left for new data. A transfer to a peer delays it until little is left.
+    pub(super) fn is_due(&self, is_sending: bool) -> bool {
+        self.frees_space() && if is_sending { self.has_less_than(0) } else { self.is_tight() }
+    }
+
+    /// Whether a snapshot is due as soon as it frees space.
+    pub(super) fn is_tight(&self) -> bool {
+        self.has_less_than(self.replaced.saturating_sub(self.next))
+    }
+
+    /// The two segments are for the largest put, which counts twice.
+    fn has_less_than(&self, bytes: u64) -> bool {
+        self.headroom().saturating_sub(self.reserve) < bytes + 2 * self.segment
+    }
+
+    /// The most that the node reports as free. `allocated`: what the log can take without a new segment.
+    pub(super) fn offered(&self, is_freeing: bool, allocated: u64) -> u64 {
+        let headroom = self.headroom().min(self.lasting_headroom());
+        if headroom > self.reserve {
+            return self.reserve.midpoint(headroom); // new data takes space in the log, and again in the snapshot
+        }
+        // Deletes wait for a snapshot that frees the disk. Without one, they may take its space, since only they can shrink it.
+        let for_deletes = if is_freeing { self.headroom().max(allocated) } else { u64::MAX };
+        headroom.max(for_deletes.min(reserve_left_by(Allowance::Reserve, self.reserve)))
+    }
+
+    /// The limits for data like the present, which has this `usage` in memory.
+    pub(super) fn limits(&self, usage: u64, reserve_bytes: u64) -> DiskLimits {
+        // A disk without a limit still holds a little.
+        let snapshot_bytes = self.limit().max(self.disk.saturating_sub(self.reserve) / 8);
+        // The first few keys say nothing about the later ones.
+        let usage_per_byte = (usage as f64 / self.largest.max(snapshot_bytes / 8) as f64).max(1.0);
+        let as_usage = |bytes: u64| (bytes as f64 * usage_per_byte) as u64;
+        DiskLimits {
+            data_bytes: as_usage(snapshot_bytes),
+            relief_bytes: if self.next_fits() { 0 } else { as_usage(self.disk.saturating_sub(self.kept)) },
+            reserve_bytes,
+            snapshot_bytes,
+            withheld_bytes: 0,
+        }
+    }
+}
