@@ -4,6 +4,7 @@ use std::time::Duration;
 use synod::paxos::NodeId;
 use synod_gateway::Port;
 use synod_sim::Scenario;
+use synod_sim::scenario::full_disks::{self, Reached};
 use synod_sim::scenario::{Served, Socket};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -100,4 +101,26 @@ fn deletes_free_a_node_that_cannot_log_them() {
 #[test]
 fn deletes_free_the_only_full_disk() {
     seeds().for_each(|seed| fill_and_delete(seed, [SMALL, UNLIMITED, UNLIMITED]));
+}
+
+fn search(seeds: impl IntoIterator<Item = u64>) {
+    let reached: Vec<Reached> = Vec::from_iter(seeds.into_iter().map(|seed| {
+        eprintln!("seed {seed}");
+        full_disks::run(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
+    }));
+    assert!(reached.iter().any(|run| run.evicted_keys > 0), "no cache was full");
+    assert!(reached.iter().any(|run| run.fallbacks > 0), "no snapshot was damaged");
+}
+
+#[test]
+fn drawn_disks_keep_their_promises() {
+    search([0, 3, 4, 5, 6, 8, 52, 148, 162]);
+}
+
+mod slow {
+    #[test]
+    #[ignore = "takes a minute: make test-slow"]
+    fn many_drawn_disks_keep_their_promises() {
+        super::search(0..super::seeds().end.max(100));
+    }
 }

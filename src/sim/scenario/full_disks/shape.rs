@@ -1,0 +1,106 @@
+//! The disks, flags and data that a seed draws.
+
+use crate::prng::{Prng, Stream};
+use fastrand::Rng;
+use std::ops::RangeInclusive;
+use synod_proto::kv::command::KEY_BYTES_MAX;
+
+/// A segment stands for the default of 16 MiB. The other sizes of a node follow it in about their real proportions.
+pub(super) const SEGMENT_BYTES: u64 = 32 << 10;
+
+/// What the client does with the disks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Workload {
+    /// It fills them with a list, and pops every job.
+    Pops,
+    /// It fills them with a list, moves every job to another list, and removes it there.
+    Moves,
+    /// It fills them with a stream, and reads, acknowledges and deletes every entry in a consumer group.
+    Group,
+    /// It fills them with keys, and deletes one after the other.
+    Deletes,
+    /// It fills them with keys, and sends `FLUSHALL`.
+    Flush,
+    /// It fills them with keys, and gives each a TTL.
+    Expiry,
+    /// It writes more than they hold to a cache.
+    Cache,
+}
+
+/// The parameters of one run.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Shape {
+    /// What the client does.
+    pub workload: Workload,
+    /// Whether another program fills the disk of the first leader.
+    pub has_other_program: bool,
+    /// Whether the nodes restart when their disks are full.
+    pub(super) has_restart: bool,
+    /// Whether a TTL is renewed before the store is emptied.
+    pub(super) has_renewals: bool,
+    /// The size of each node's disk.
+    pub(super) disk_bytes: Vec<u64>,
+    /// `--disk-reserve`.
+    pub(super) reserve_bytes: u64,
+    /// `--snapshot-bytes`.
+    pub(super) snapshot_bytes: u64,
+    /// The least length of a key. Its number may need more.
+    pub(super) key_bytes: u64,
+    pub(super) value_bytes: RangeInclusive<u64>,
+}
+
+impl Shape {
+    /// The shape of a seed. Consecutive seeds take the workloads in turn.
+    pub fn of(seed: u64) -> Shape {
+        use Workload::{Cache, Deletes, Expiry, Flush, Group, Moves, Pops};
+        let rng = &mut Prng::new(seed).stream(Stream::Shape, 0, 9);
+        let workload = [Pops, Moves, Group, Deletes, Flush, Expiry, Cache][(seed % 7) as usize];
+        let nodes = [1, 1, 1, 3, 3, 3, 3, 5][rng.usize(..8)];
+        let disks = 6 * SEGMENT_BYTES..=200 * SEGMENT_BYTES;
+        let mut disk_bytes = vec![any_magnitude(disks.clone(), rng); nodes];
+        let has_other_program = nodes > 1 && rng.u8(..4) == 0;
+        if !has_other_program && rng.bool() {
+            disk_bytes.fill_with(|| any_magnitude(disks.clone(), rng));
+        }
+        let half_disk = disk_bytes.iter().min().map_or(0, |least| least / 2);
+        let reserves = [SEGMENT_BYTES, any_magnitude(1..=SEGMENT_BYTES, rng) - 1, rng.u64(..=half_disk)];
+        let longest_value = any_magnitude(1..=SEGMENT_BYTES, rng);
+        Shape {
+            workload,
+            has_other_program,
+            has_restart: rng.u8(..3) == 0,
+            disk_bytes,
+            reserve_bytes: reserves[rng.usize(..3)],
+            snapshot_bytes: SEGMENT_BYTES * [4, 4, 16][rng.usize(..3)],
+            key_bytes: any_magnitude(1..=KEY_BYTES_MAX as u64, rng),
+            value_bytes: if rng.bool() { 1 } else { longest_value }..=longest_value,
+            has_renewals: rng.bool(),
+        }
+    }
+
+    /// The largest disk size that a majority has.
+    pub(super) fn majority_bytes(&self) -> u64 {
+        let mut sizes = self.disk_bytes.clone();
+        sizes.sort_unstable();
+        sizes[sizes.len() / 2]
+    }
+
+    /// The reserve that new data must leave: at least a segment.
+    pub(super) fn kept_bytes(&self) -> u64 {
+        self.reserve_bytes.max(SEGMENT_BYTES)
+    }
+
+    /// The mean size of a key or job in a snapshot, roughly.
+    pub(super) fn item_bytes(&self) -> u64 {
+        let is_job = matches!(self.workload, Workload::Pops | Workload::Moves | Workload::Group);
+        let overhead = if is_job { 20 } else { self.key_bytes + 30 };
+        overhead + self.value_bytes.start().midpoint(*self.value_bytes.end())
+    }
+}
+
+/// Draws a number so that each power of two in the range is about equally likely.
+fn any_magnitude(range: RangeInclusive<u64>, rng: &mut Rng) -> u64 {
+    let power = 1 << rng.u32(range.start().ilog2()..=range.end().ilog2());
+    rng.u64(power.max(*range.start())..=(2 * power - 1).min(*range.end()))
+}

@@ -1,0 +1,188 @@
+//! A cluster on small disks, with one Redis client that repeats what is refused.
+
+use super::disks::DiskRecord;
+use super::shape::{SEGMENT_BYTES, Shape};
+use crate::node::SimNode;
+use crate::scenario::{Scenario, Socket, place};
+use std::time::Duration;
+use synod_engine::kv::State;
+use synod_engine::machine::Settings;
+use synod_gateway::Port;
+use synod_paxos::NodeId;
+use synod_redis::testing::Value;
+
+/// A refusal *lasts* if no command succeeds for this time.
+const LASTING: Duration = Duration::from_secs(4);
+/// The time between two looks for replies.
+const STEP: Duration = Duration::from_millis(1);
+/// The longest pause of the client. The space of removed files returns after each pause.
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// The files beside the log and the snapshots take this much. On a real disk, they are negligible.
+const SMALL_FILES_BYTES: u64 = 12 << 10;
+
+pub(super) struct Site {
+    scenario: Scenario,
+    pub(super) records: Vec<DiskRecord>,
+    /// The client's connection. It goes to the node with the largest disk, which never has to fall behind.
+    socket: Socket,
+    /// The node whose disk another program fills.
+    crowded: Option<NodeId>,
+}
+
+impl Site {
+    pub(super) fn new(seed: u64, shape: &Shape, cache_prefix: Option<&str>) -> Site {
+        let mut scenario = Scenario::with_equal_values(shape.disk_bytes.len(), seed);
+        scenario.set_latency(STEP / 5, STEP);
+        // The checker's model of the store would take most of a run's time.
+        scenario.world.cluster.shared.checks.borrow_mut().is_off = true;
+        for (node, disk_bytes) in scenario.world.cluster.nodes.iter_mut().zip(&shape.disk_bytes) {
+            scale_down(node, shape);
+            node.evict.extend(cache_prefix.map(|prefix| prefix.parse().expect("it covers no lock")));
+            node.disk.set_capacity(disk_bytes + SMALL_FILES_BYTES);
+        }
+        scenario.run_until(LASTING, |scenario| scenario.leader().is_some()).expect("a leader is elected");
+        let crowded = if shape.has_other_program { scenario.leader() } else { None };
+        let others = scenario.ids().into_iter().filter(|id| Some(*id) != crowded);
+        let largest = others.max_by_key(|id| shape.disk_bytes[place(*id)]).expect("a majority is left");
+        let socket = scenario.connect(largest, Port::Redis);
+        Site { scenario, records: vec![DiskRecord::NEW; shape.disk_bytes.len()], socket, crowded }
+    }
+
+    pub(super) fn nodes(&self) -> &[SimNode] {
+        &self.scenario.world.cluster.nodes
+    }
+
+    /// Each node with the record of its disk.
+    pub(super) fn disks(&mut self) -> impl Iterator<Item = (&SimNode, &mut DiskRecord)> {
+        self.scenario.world.cluster.nodes.iter().zip(&mut self.records)
+    }
+
+    /// The state at the client's node.
+    pub(super) fn state(&self) -> &State {
+        self.scenario.machine(self.socket.node).expect("the node runs").state()
+    }
+
+    /// The other program, if there is one, takes half of the free space, and the node has time to notice.
+    pub(super) fn crowd(&mut self) {
+        let Some(node) = self.crowded else { return };
+        let disk = &self.nodes()[place(node)].disk;
+        disk.set_capacity(disk.capacity().midpoint(disk.used_bytes()));
+        self.pause(2 * PAUSE_MAX);
+    }
+
+    /// Cuts the power of the nodes whose disk has at least this size.
+    pub(super) fn restart(&mut self, disk_bytes_min: u64) {
+        for id in self.scenario.ids() {
+            if self.nodes()[place(id)].disk.capacity() >= disk_bytes_min + SMALL_FILES_BYTES {
+                self.scenario.cut_power(id);
+            }
+        }
+        self.scenario.run_until(LASTING, |scenario| scenario.leader().is_some());
+    }
+
+    pub(super) fn pause(&mut self, span: Duration) {
+        self.scenario.run_for(span);
+        self.scenario.sync_directories();
+    }
+
+    /// Sends a pipeline, and repeats the commands that fail. Returns the replies in the order of their arrival.
+    ///
+    /// # Errors
+    /// The last error of a refusal that lasts.
+    pub(super) fn ask(&mut self, mut commands: Vec<String>) -> Result<Vec<Value>, String> {
+        let mut done = Vec::new();
+        let mut progress = (self.scenario.world.cluster.now, 0, self.state().keys());
+        loop {
+            let mut replies = self.exchange(&commands).into_iter();
+            let mut error = None;
+            commands.retain(|command| {
+                match replies.next().unwrap_or_else(|| Value::Line("-no reply".into())) {
+                    Value::Line(line) if line.starts_with('-') => error = Some(format!("`{command:.30}` gets {line}")),
+                    reply => {
+                        done.push(reply);
+                        return false;
+                    }
+                }
+                true
+            });
+            let Some(error) = error else { return Ok(done) };
+            let (since, replies, keys) = progress;
+            let now = self.scenario.world.cluster.now;
+            // A refused FLUSHALL may have deleted some keys.
+            if done.len() > replies || self.state().keys() < keys {
+                progress = (now, done.len(), self.state().keys());
+            } else if now.since(since) > LASTING {
+                return Err(error);
+            }
+            self.pause(now.since(progress.0).clamp(STEP, PAUSE_MAX));
+        }
+    }
+
+    /// The replies that arrive before the connection closes.
+    fn exchange(&mut self, commands: &[String]) -> Vec<Value> {
+        if !self.scenario.is_open(self.socket) {
+            self.socket = self.scenario.connect(self.socket.node, Port::Redis);
+            self.scenario.run_for(STEP);
+        }
+        self.scenario.lift_reply_limit(self.socket.node);
+        self.scenario.send(self.socket, String::from_iter(commands.iter().map(|line| encode(line))).as_bytes());
+        let until = self.scenario.world.cluster.now + 20 * LASTING;
+        let mut input = Vec::new();
+        let mut replies = Vec::new();
+        while replies.len() < commands.len() && self.scenario.is_open(self.socket) {
+            assert!(self.scenario.world.cluster.now < until, "`{:.30}` gets no reply", commands[replies.len()]);
+            self.scenario.run_for(STEP);
+            self.disks().for_each(|(node, record)| record.note_free_space(node));
+            input.extend(self.scenario.receive(self.socket));
+            while let Some((reply, length)) = Value::parse(&input) {
+                input.drain(..length);
+                replies.push(reply);
+            }
+        }
+        replies
+    }
+
+    /// The state of each node, for the text of a violation.
+    pub(super) fn describe(&self) -> String {
+        let describe = |node: &SimNode| {
+            let machine = node.machine()?;
+            let (role, applied) = (machine.replica().role(), machine.state().applied());
+            let (used, offered) = (node.disk.used_bytes(), machine.replica().free_bytes());
+            Some(format!(
+                "\n  {}: {role:?} at slot {applied}, uses {used}, offers {offered}, {:?}",
+                node.id,
+                machine.disk()
+            ))
+        };
+        self.nodes().iter().filter_map(describe).collect()
+    }
+}
+
+fn encode(line: &str) -> String {
+    let words = Vec::from_iter(line.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())));
+    format!("*{}\r\n{}", words.len(), words.concat())
+}
+
+fn scale_down(node: &mut SimNode, shape: &Shape) {
+    let segment = SEGMENT_BYTES as usize;
+    node.is_full = true;
+    node.segment_bytes = segment as u32;
+    node.snapshot_bytes = shape.snapshot_bytes;
+    node.entry_bytes = segment / 8;
+    node.settings = Settings {
+        disk_reserve: shape.reserve_bytes,
+        batch_bytes: segment / 8,
+        window_bytes: segment / 4,
+        window_slots: 256,
+        backlog_bytes: 4 * segment,
+        part_bytes: segment / 8,
+        page_bytes: segment / 16,
+        piece_bytes: segment as u32 / 4,
+        queue_requests: 1_000,
+        ..node.settings.clone()
+    };
+    node.thresholds.ahead_slice_bytes = segment as u32 / 4;
+    node.thresholds.snapshot_block_bytes = segment / 2;
+    node.thresholds.snapshot_slice_bytes = SEGMENT_BYTES;
+    node.thresholds.file_cut_bytes = SEGMENT_BYTES / 2;
+}
