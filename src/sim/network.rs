@@ -7,10 +7,13 @@
 //! * A PING or PONG is not lost while its link exists. Otherwise idle links would close again and again.
 //! * Frames of clients arrive in order, late, or (while cut) not at all.
 
+pub(crate) mod sick_links;
+
 use super::faults::{Fault, FaultSet};
 use super::prng::{Prng, Stream};
 use super::report::Counts;
 use fastrand::Rng;
+use sick_links::SickLink;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
@@ -86,6 +89,8 @@ pub(super) struct Network {
     pub bytes_per_second: Option<u64>,
     /// By sender and receiver: the bytes of the long frames that have used that bandwidth.
     pub bulk_bytes: BTreeMap<(Host, Host), usize>,
+    /// The nodes whose links to their peers are sick.
+    pub sick_links: BTreeMap<Host, SickLink>,
     nodes: usize,
     /// By sender and receiver: since when this direction is cut.
     cut: Vec<Option<Time>>,
@@ -167,6 +172,7 @@ impl Network {
             loses_heartbeats: false,
             bytes_per_second: None,
             bulk_bytes: BTreeMap::new(),
+            sick_links: BTreeMap::new(),
             nodes,
             cut: vec![None; nodes * nodes],
             client_cut: vec![false; nodes * clients],

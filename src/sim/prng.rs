@@ -43,6 +43,8 @@ pub enum Stream {
     Joining,
     /// `--evict`, and the commands on the cache.
     Cache,
+    /// The illnesses of nodes that are sick but not dead.
+    Sickness,
 }
 
 impl Prng {

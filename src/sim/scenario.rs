@@ -7,6 +7,7 @@
 
 pub mod full_disks;
 pub mod jobs;
+pub mod sickness;
 
 use super::clients::client::SimClient;
 use super::clients::library::start_lanes;

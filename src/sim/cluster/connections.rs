@@ -6,6 +6,7 @@
 use super::Cluster;
 use crate::clients::users;
 use crate::faults::Fault;
+use crate::network::sick_links::Crossing;
 use crate::network::{Connection, Host};
 use crate::node::env::Arrival;
 use crate::node::sockets::{certificate, decode};
@@ -115,6 +116,13 @@ impl Cluster {
         }
         if is_between_nodes && let Some(time) = self.network.transmit((from, to), bytes.len()) {
             link.stall(to_acceptor, at.max(link.stalled_until[usize::from(!to_acceptor)]) + time);
+        }
+        let free_at = at.max(link.stalled_until[usize::from(!to_acceptor)]);
+        for end in [from, to] {
+            if is_between_nodes && let Some(sick) = self.network.sick_links.get_mut(&end) {
+                let frame = Crossing { connection, bytes: bytes.len(), sent_at: at, free_at };
+                link.stall(to_acceptor, sick.cross(frame, end == to));
+            }
         }
         let stalled_until = link.stalled_until[usize::from(!to_acceptor)];
         let last = &mut link.last[usize::from(!to_acceptor)];

@@ -1,0 +1,103 @@
+//! Links that are sick but not cut. As with TCP, frames keep their order and none is lost: they only wait.
+
+use super::BULK_BYTES_MIN;
+use fastrand::Rng;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use synod_paxos::time::Time;
+
+const PACKET_BYTES: usize = 1_400;
+/// TCP's first wait before it sends a lost packet again. Each further loss doubles it.
+const RETRANSMIT_AFTER: Duration = Duration::from_millis(200);
+/// Longer than any run.
+const FOR_EVER: Duration = Duration::from_secs(3_600);
+
+/// What is wrong with the link between a node and all its peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LinkIllness {
+    /// A full packet never arrives, and blocks its connection, as with a wrong MTU.
+    LosesLargePackets,
+    /// This percentage of the packets is lost.
+    Lossy(u8),
+    /// All connections share this many bytes a second, in each direction.
+    Thin(u64),
+    /// Only what the node receives is limited to this many bytes a second.
+    PolicedInbound(u64),
+    /// Nothing passes in the first part of each period.
+    Flapping {
+        /// The length of that part.
+        down: Duration,
+        /// The length of the period.
+        period: Duration,
+    },
+    /// No illness: the node is at another site.
+    Distant {
+        /// The mean time of one direction.
+        latency: Duration,
+        /// The largest difference from that mean.
+        jitter: Duration,
+    },
+}
+
+/// The link of one node.
+#[derive(Debug)]
+pub(crate) struct SickLink {
+    illness: LinkIllness,
+    rng: Rng,
+    /// Until when each connection uses bandwidth: outbound, inbound.
+    busy_until: [BTreeMap<u64, Time>; 2],
+    /// The bytes of the frames with data that were sent to the node.
+    pub(crate) inbound_bytes: usize,
+}
+
+/// A frame that crosses the link.
+#[derive(Clone, Copy)]
+pub(crate) struct Crossing {
+    pub(crate) connection: u64,
+    pub(crate) bytes: usize,
+    pub(crate) sent_at: Time,
+    /// When the earlier frames of its connection have crossed, and at least `sent_at`.
+    pub(crate) free_at: Time,
+}
+
+impl SickLink {
+    pub(crate) fn new(illness: LinkIllness, rng: Rng) -> SickLink {
+        SickLink { illness, rng, busy_until: Default::default(), inbound_bytes: 0 }
+    }
+
+    /// When the frame has crossed the link, unless earlier ones hold it up.
+    pub(crate) fn cross(&mut self, frame: Crossing, is_inbound: bool) -> Time {
+        let Crossing { bytes, sent_at, .. } = frame;
+        let is_bulk = bytes >= BULK_BYTES_MIN;
+        if is_inbound && is_bulk {
+            self.inbound_bytes += bytes;
+        }
+        match self.illness {
+            LinkIllness::LosesLargePackets if bytes > PACKET_BYTES => sent_at + FOR_EVER,
+            LinkIllness::Thin(rate) if is_bulk => self.transmit(frame, is_inbound, rate),
+            LinkIllness::PolicedInbound(rate) if is_bulk && is_inbound => self.transmit(frame, is_inbound, rate),
+            LinkIllness::LosesLargePackets | LinkIllness::Thin(_) | LinkIllness::PolicedInbound(_) => sent_at,
+            LinkIllness::Lossy(percent) => {
+                let mut losses = || (0..5).take_while(|_| self.rng.u8(..100) < percent).count();
+                let worst = (0..bytes.div_ceil(PACKET_BYTES)).map(|_| losses()).max().unwrap_or(0);
+                sent_at + RETRANSMIT_AFTER * ((1 << worst) - 1)
+            }
+            LinkIllness::Flapping { down, period } => {
+                sent_at + down.saturating_sub(Duration::from_nanos(sent_at.0 % period.as_nanos() as u64))
+            }
+            LinkIllness::Distant { latency, jitter } => {
+                sent_at + (latency - jitter) + jitter * self.rng.u32(..=2_000) / 1_000
+            }
+        }
+    }
+
+    /// The connections that are busy when a frame is sent get equal shares of the bandwidth.
+    fn transmit(&mut self, frame: Crossing, is_inbound: bool, bytes_per_second: u64) -> Time {
+        let busy = &mut self.busy_until[usize::from(is_inbound)];
+        busy.retain(|connection, until| *until > frame.sent_at && *connection != frame.connection);
+        let shared_bytes = (frame.bytes * (1 + busy.len())) as u64;
+        let until = frame.free_at + Duration::from_micros(shared_bytes * 1_000_000 / bytes_per_second);
+        busy.insert(frame.connection, until);
+        until
+    }
+}

@@ -1,0 +1,193 @@
+//! Runs in which a minority of the voters stays sick. A client uses a healthy node. The cluster has 10 s to react. Then
+//! these hold for another 10 s, and in every eighth run for a minute:
+//! * `service-despite-sickness`: In each 10 s, 90% of its requests succeed within 100 ms.
+//! * `ballots-are-few`: At most four ballots begin.
+//!
+//! These hold from the start:
+//! * `sick-follower-stays-follower`: Sick followers cause at most one hand-over, and do not lead.
+//! * `catch-up-without-copies`: A node behind a slow link catches up, and receives at most twice what it lacked.
+
+use super::{Illness, LinkIllness, SEGMENT_BYTES, SickCluster};
+use crate::network::Host;
+use crate::prng::{Prng, Stream};
+use crate::report::Violation;
+use fastrand::Rng;
+use std::time::Duration;
+use synod_paxos::NodeId;
+
+const WINDOW: Duration = Duration::from_secs(10);
+const BALLOTS_MAX: u64 = 4;
+/// What a lagging node has missed.
+const MISSED_BYTES: usize = 800_000;
+
+/// The kind of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Case {
+    /// The leader falls sick.
+    Leader,
+    /// It also wins an election after five seconds.
+    ReelectedLeader,
+    /// Only followers fall sick.
+    Followers,
+    /// A node that is behind because its disk is full wins an election.
+    FullDisk,
+    /// A node that has missed entries returns behind a slow link.
+    SlowCatchUp,
+}
+
+impl Case {
+    /// Any six consecutive seeds have every case.
+    pub fn of(seed: u64) -> Case {
+        use Case::{Followers, FullDisk, Leader, ReelectedLeader, SlowCatchUp};
+        [Leader, ReelectedLeader, Followers, FullDisk, SlowCatchUp, Leader][(seed % 6) as usize]
+    }
+}
+
+/// Runs one seed. A violation of safety panics, as in every [`Scenario`](crate::Scenario).
+pub fn run(seed: u64) -> Result<(), Violation> {
+    let mut rng = Prng::new(seed).stream(Stream::Sickness, 0, 0);
+    let size = if rng.u8(..5) == 0 { 5 } else { 3 };
+    let read_lease = Duration::from_millis(if rng.u8(..3) == 0 { rng.u64(150..1_000) } else { 0 });
+    let mut cluster = SickCluster::new(size, seed, read_lease);
+    let snapshot_bytes = if rng.bool() { SEGMENT_BYTES.into() } else { 1 << 30 };
+    for node in cluster.scenario.ids() {
+        cluster.scenario.set_log_sizes(node, SEGMENT_BYTES, snapshot_bytes);
+    }
+    let case = Case::of(seed);
+    let mut healthy = cluster.settle();
+    rng.shuffle(&mut healthy[1..]);
+    if !matches!(case, Case::Leader | Case::ReelectedLeader) {
+        healthy.reverse();
+    }
+    let sick = Vec::from_iter(healthy.drain(..rng.usize(1..=size / 2)));
+    let client = healthy[rng.usize(..healthy.len())];
+    let story = format!("{case:?} with {size} voters, read leases of {read_lease:?} and a client at {client}");
+    let mut run = Run { cluster, rng, sick, healthy, client, story };
+    match case {
+        Case::Leader | Case::ReelectedLeader => run.sick_leader(case == Case::ReelectedLeader),
+        Case::Followers => run.sick_followers(),
+        Case::FullDisk => run.full_disk(),
+        Case::SlowCatchUp => run.slow_catch_up(),
+    }
+}
+
+struct Run {
+    cluster: SickCluster,
+    rng: Rng,
+    sick: Vec<NodeId>,
+    healthy: Vec<NodeId>,
+    client: NodeId,
+    /// What was drawn, for the text of a violation.
+    story: String,
+}
+
+impl Run {
+    fn sick_leader(&mut self, is_reelected: bool) -> Result<(), Violation> {
+        self.sicken_minority();
+        if is_reelected {
+            self.cluster.serve(&[self.client], WINDOW / 2);
+            self.cluster.elect(self.sick[0]);
+        }
+        self.cluster.serve(&[self.client], WINDOW);
+        self.check_service()
+    }
+
+    fn sick_followers(&mut self) -> Result<(), Violation> {
+        let ballots = |run: &Run| Vec::from_iter(run.sick.iter().map(|node| run.cluster.scenario.status(*node).used));
+        let before = ballots(self);
+        self.sicken_minority();
+        self.cluster.serve(&[self.client], WINDOW);
+        self.check_service()?;
+        let hand_overs = self.cluster.scenario.count("hands over");
+        let after = ballots(self);
+        self.require("sick-follower-stays-follower", hand_overs <= 1 && after == before, || {
+            format!("{hand_overs} hand-overs, and the sick nodes' ballots went from {before:?} to {after:?}")
+        })
+    }
+
+    /// In most runs, the other disks are below their reserve too, and have space only for deletes.
+    fn full_disk(&mut self) -> Result<(), Violation> {
+        self.sick.iter().for_each(|node| self.cluster.scenario.set_free_bytes(*node, 0));
+        self.cluster.fill(self.client, MISSED_BYTES);
+        self.cluster.deletes = self.rng.u8(..4) > 0;
+        if self.cluster.deletes {
+            self.healthy.iter().for_each(|node| self.cluster.scenario.set_free_bytes(*node, 12 << 20));
+        }
+        self.cluster.serve(&[self.client], WINDOW / 5);
+        self.cluster.elect(self.sick[0]);
+        let before = self.cluster.scenario.campaigns();
+        self.cluster.serve(&[self.client], WINDOW);
+        self.check_ballots(before)?;
+        self.check_service()
+    }
+
+    fn slow_catch_up(&mut self) -> Result<(), Violation> {
+        let node = self.sick[0];
+        self.cluster.scenario.kill(node);
+        self.cluster.fill(self.client, MISSED_BYTES);
+        let bytes_per_second = self.rng.u64(30_000..100_000);
+        self.sicken(node, Illness::Link(LinkIllness::Thin(bytes_per_second)));
+        self.cluster.scenario.start(node);
+        let spare_bytes_per_second = bytes_per_second - 10_000;
+        self.cluster.serve(&[self.client], Duration::from_secs(3 * MISSED_BYTES as u64 / 2 / spare_bytes_per_second));
+        self.check_service()?;
+        let scenario = &self.cluster.scenario;
+        let received = scenario.world.cluster.network.sick_links[&Host::of(node)].inbound_bytes;
+        let lag = scenario.status(self.client).applied.0.saturating_sub(scenario.status(node).applied.0);
+        let written = self.cluster.sent_bytes;
+        self.require("catch-up-without-copies", lag <= 10 && received <= written + MISSED_BYTES, || {
+            format!("{node} is {lag} slots behind, and was sent {received} bytes for {written} that were written")
+        })
+    }
+
+    fn sicken_minority(&mut self) {
+        for node in self.sick.clone() {
+            let rng = &mut self.rng;
+            let period = Duration::from_millis(rng.u64(60..300));
+            let illness = match rng.u8(..6) {
+                0 => Illness::Link(LinkIllness::LosesLargePackets),
+                1 => Illness::Link(LinkIllness::Lossy(rng.u8(5..30))),
+                2 => Illness::Link(LinkIllness::Thin(rng.u64(3_000..12_000))),
+                3 => Illness::Link(LinkIllness::PolicedInbound(rng.u64(3_000..12_000))),
+                4 => Illness::Link(LinkIllness::Flapping { down: period, period: 2 * period }),
+                _ => Illness::Starved(period),
+            };
+            self.sicken(node, illness);
+        }
+    }
+
+    fn sicken(&mut self, node: NodeId, illness: Illness) {
+        self.story += &format!(", {node}: {illness:?}");
+        self.cluster.sicken(node, illness);
+    }
+
+    fn check_service(&mut self) -> Result<(), Violation> {
+        let before = self.cluster.scenario.campaigns();
+        let windows = if self.rng.u8(..8) == 0 { 6 } else { 1 };
+        for window in 0..windows {
+            let tally = self.cluster.serve(&[self.client], WINDOW);
+            self.check_ballots(before)?;
+            self.require("service-despite-sickness", 10 * tally.prompt >= 9 * tally.offered, || {
+                let error = tally.errors.first();
+                format!(
+                    "in window {window}, {} of {} requests were prompt; error: {error:?}",
+                    tally.prompt, tally.offered
+                )
+            })?;
+        }
+        Ok(())
+    }
+
+    fn check_ballots(&self, before: u64) -> Result<(), Violation> {
+        let ballots = self.cluster.scenario.campaigns() - before;
+        self.require("ballots-are-few", ballots <= BALLOTS_MAX, || format!("{ballots} ballots have begun"))
+    }
+
+    fn require(&self, rule: &'static str, holds: bool, text: impl FnOnce() -> String) -> Result<(), Violation> {
+        if holds {
+            return Ok(());
+        }
+        let leader = self.cluster.scenario.leader();
+        Err(Violation { rule, text: format!("{}. {}; the leader is {leader:?}", text(), self.story) })
+    }
+}
