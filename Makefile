@@ -37,7 +37,7 @@
 ##   make test-recipes [PYTHON=python3]                 the recipes in Python, Go and Node.js, and the API behind nginx, while nodes are killed
 ##   make test-libraries [FILTER=word]                  the libraries in clients/ under faults, with planted bugs, and installed from their packages
 ##   make test-generated                                clients from openapi-python-client and openapi-typescript run every route
-##   make test-hosts                                    nodes and tools on separate hosts, in network namespaces (root)
+##   make test-hosts                                    nodes and tools on separate hosts, in network namespaces; needs root, nftables
 ##   make test-page [CHROMIUM=chromium]                 the web UI in a real browser
 ##   make test-dist [BUILT=dir] [FILTER=word]           the package, image, Compose file and Helm chart; needs root
 ##   make test-release                                  make a release, and run its archive in a bare system; needs root
@@ -429,7 +429,7 @@ fuzz:
 	FUZZ=$(or $(DURATION),60s) TARGET=$(TARGET) INPUT=$(INPUT) $(TEST) --test all fuzz:: -- --nocapture --test-threads=1
 
 soak:
-	SEEDS=$(SEEDS) $(TEST) --test all -- sim::under_all_faults sim::no_store
+	SEEDS=$(SEEDS) $(TEST) --test all -- sim::under_all_faults sim::no_store sick_minority
 
 # Runs the target $(1) if all programs in $(2) are installed. CI skips nothing.
 if_installed = @missing=$$(for it in $(2); do command -v $$it >/dev/null || printf ' %s' $$it; done); \

@@ -31,6 +31,7 @@ mod scaled_loads;
 mod sentinel;
 mod servers;
 mod settings;
+mod sick_leader;
 mod size;
 #[path = "../../tests/support/mod.rs"]
 mod support;
@@ -56,6 +57,7 @@ const TABLES: &[Table] = &[
     ("event-loops", "puts and gets in asyncio and Node.js, beside etcd; needs Python, npm", event_loops::event_loops),
     ("links", "Synod and etcd with long links between their nodes", compare::links),
     ("slow-leader", "the put rate after the leader's disk has become slow", compare::slow_leader),
+    ("sick-leader", "writes that get done under a sick leader, beside etcd; needs root, nft", sick_leader::sick_leader),
     ("failover", "time without writes when a node is killed or stopped", failover::failover),
     ("queues", "writes and jobs that a failover loses, beside Redis with Sentinel; needs Sidekiq", queues::queues),
     ("members", "time without writes in a change of members or a leader transfer", failover::members),

@@ -526,6 +526,7 @@ impl<F: Files> Turn<F> {
                 Directive::SendProgress { to, progress } => env.send(to, 0, Frame::Progress(progress)),
                 Directive::AuthorOfForward(author) => principal = author.to_principal(),
                 Directive::SendFreeMemory { to, bytes, usage } => env.send(to, 0, Frame::FreeMemory { bytes, usage }),
+                Directive::SendPing { to, nonce } => env.send(to, 0, Frame::Ping { nonce }),
                 Directive::Forward { id, to, relay, request, heartbeat } => {
                     env.forwarded(id, to, relay);
                     let principal = std::mem::take(&mut principal);

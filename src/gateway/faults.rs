@@ -9,7 +9,7 @@
 //!
 //! Faults of a link affect only agreement: Paxos messages, rosters and forwarded requests. HELLO, PING and PONG pass,
 //! so the connection stays open but loses messages, as on a lossy network. When the fault ends, no new connection is
-//! needed.
+//! needed. A delay does apply to the PINGs with which voters measure each other.
 //!
 //! Not here: parsing of the commands (`command::fault`), and the effects of a failed acceptor (`paxos::replica`).
 

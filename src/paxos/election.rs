@@ -7,6 +7,7 @@
 //! * `randomize-election-timeout`: Each deadline is drawn again, from this node's own generator.
 
 use super::{Ballot, Membership, NodeId, VoterSet};
+use crate::election_timeout::ElectionTimeout;
 use crate::rounds::{Heard, Pauser};
 use crate::rules::Rules;
 use crate::time::Time;
@@ -52,6 +53,7 @@ impl PreVote {
 #[derive(Clone, Debug)]
 pub struct Election {
     timing: Timing,
+    pub(crate) timeout: ElectionTimeout,
     rules: Rules,
     rng: fastrand::Rng,
     following: Option<Ballot>,
@@ -69,6 +71,7 @@ impl Election {
     /// Follows no leader, and has no deadline yet.
     pub fn new(timing: Timing, rules: Rules, seed: u64) -> Election {
         Election {
+            timeout: ElectionTimeout::new(timing.election_timeout),
             timing,
             rules,
             rng: fastrand::Rng::with_seed(seed),
@@ -86,6 +89,11 @@ impl Election {
     /// The durations in use.
     pub fn timing(&self) -> &Timing {
         &self.timing
+    }
+
+    /// The election timeout in force (`timeout-outgrows-delay`).
+    pub fn timeout(&self) -> Duration {
+        self.timeout.get()
     }
 
     /// The ballot of the leader that this node follows.
@@ -110,8 +118,7 @@ impl Election {
 
     /// Whether a leader other than `asker` is alive. Then a pre-vote is refused.
     pub(crate) fn hears_leader_other_than(&self, asker: NodeId, now: Time) -> bool {
-        self.following.is_some_and(|ballot| ballot.node != asker)
-            && now.since(self.heard.at()) < self.timing.election_timeout
+        self.following.is_some_and(|ballot| ballot.node != asker) && now.since(self.heard.at()) < self.timeout()
     }
 
     /// A message of the leader at `ballot` arrived. True if this node did not follow it before.
@@ -123,6 +130,7 @@ impl Election {
         } else {
             self.heard.hear(now);
         }
+        self.timeout.on_contact(now);
         self.tries = 0;
         self.ballot_sync = Duration::ZERO;
         self.wait_for_leader(self.heard.at());
@@ -153,7 +161,7 @@ impl Election {
 
     /// Sets the deadline to one to two election timeouts from now.
     pub fn wait_for_leader(&mut self, now: Time) {
-        let timeout = self.timing.election_timeout;
+        let timeout = self.timeout();
         let jitter = self.jitter(timeout);
         self.set_deadline(now + timeout + jitter);
     }
@@ -173,12 +181,13 @@ impl Election {
 
     /// A pre-vote or phase 1 begins. It fails one election timeout from now.
     pub fn begin_attempt(&mut self, now: Time) {
-        self.set_deadline(now + self.timing.election_timeout);
+        self.set_deadline(now + self.timeout());
     }
 
     /// This node takes a ballot, and waits for its sync.
     pub(crate) fn begin_ballot(&mut self, now: Time) {
         self.ballot_at = now;
+        self.timeout.on_ballot(now);
         self.begin_attempt(now);
     }
 
@@ -210,8 +219,8 @@ impl Election {
         let ceiling = self.timing.backoff_base.saturating_mul(1 << self.tries.min(16)).min(self.timing.backoff_max);
         let backoff = if self.rules.backoff {
             // A rival may need as long to sync its ballot as this node did. Without the extra wait, this node could
-            // outbid the rival before hearing from it.
-            self.jitter(ceiling) + 2 * std::mem::take(&mut self.ballot_sync)
+            // outbid the rival before hearing from it. The same goes for its promises on overloaded links.
+            self.jitter(ceiling) + 2 * std::mem::take(&mut self.ballot_sync) + self.timeout.extension()
         } else {
             Duration::ZERO
         };

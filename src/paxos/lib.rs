@@ -135,6 +135,7 @@ pub mod ballot;
 pub mod configuration;
 mod digests;
 pub mod election;
+mod election_timeout;
 pub mod entry;
 pub mod identity;
 pub mod ids;

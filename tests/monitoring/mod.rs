@@ -8,4 +8,5 @@ mod http;
 mod incidents;
 mod load;
 mod prometheus;
+mod slow_peers;
 mod trace_collection;

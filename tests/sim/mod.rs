@@ -16,6 +16,7 @@ mod receipts;
 mod restarts_without_space;
 mod scripts;
 mod seeds;
+mod sick_nodes;
 mod stalls;
 mod transfers;
 mod wake_ups;

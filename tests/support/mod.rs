@@ -21,6 +21,7 @@ pub(crate) mod process;
 pub(crate) mod redis;
 pub(crate) mod run;
 pub(crate) mod secured;
+pub(crate) mod sick_hosts;
 pub(crate) mod signals;
 
 use ports::Ports;

@@ -2,7 +2,7 @@
 //!
 //! Not here: a machine before its first start ([`super::machine`]), and what to do about symptoms (`diagnosis`).
 
-use super::{Finding, space};
+use super::{Finding, sick_nodes, space};
 use crate::cli::cache::{self, Eviction};
 use crate::cli::observe::{Facts, Node, Observation};
 use crate::cli::quota::Usage;
@@ -33,6 +33,7 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
         findings.extend(facts.iter().flat_map(|node| state(node)));
         findings.extend(linked.iter().flat_map(|node| links(node, &linked)));
         findings.extend(members.iter().flat_map(|node| guessed_links(node)));
+        findings.extend(sick_nodes::examine(&Vec::from_iter(members.iter().map(|node| &node.status))));
         findings.extend(lag(&members));
         // A node with a full disk may not have learned of the latest deletes.
         let usage = members.iter().max_by_key(|node| node.status.applied).and_then(|node| node.status.quota_used_bytes);

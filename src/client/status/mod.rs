@@ -11,7 +11,7 @@ mod rows;
 #[cfg(test)]
 mod tests;
 
-pub use rows::{Damage, Follower, GuessedLink, JoinAddress, KnownPeer, TlsFailure};
+pub use rows::{Damage, Follower, GuessedLink, JoinAddress, KnownPeer, PeerDelay, TlsFailure};
 pub use synod_proto::voter_code::VoterCode;
 
 use serde::de::value::MapDeserializer;
@@ -130,6 +130,8 @@ pub struct StatusView {
     pub known_peers: Vec<KnownPeer>,
     /// The members that it reaches only by a guess.
     pub guessed_links: Vec<GuessedLink>,
+    /// On a voter: how late the other voters answer it. Empty before 0.10.0.
+    pub peer_delays: Vec<PeerDelay>,
     /// Its `--disk-reserve`. `None` before 0.4.0.
     pub disk_reserve_bytes: Option<u64>,
     /// The highest usage whose snapshots and log fit its disk. `None` before 0.9.0.

@@ -117,3 +117,23 @@ impl TlsFailure {
         TlsFailure { id, reason }
     }
 }
+
+/// How late another voter answers a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct PeerDelay {
+    /// The other voter.
+    pub id: u16,
+    /// By how much its recent round trips exceed the shortest one, on average.
+    pub delay_us: u64,
+    /// Whether it answers much later than the rest of a majority.
+    pub slow: bool,
+}
+
+impl PeerDelay {
+    /// A row with these fields.
+    pub fn new(id: u16, delay_us: u64, slow: bool) -> PeerDelay {
+        PeerDelay { id, delay_us, slow }
+    }
+}

@@ -122,6 +122,7 @@ impl Role {
         let input = match (self, frame) {
             (Role::From(from), Frame::Paxos(message)) => Input::Paxos { from, message },
             (Role::To(from), Frame::Paxos(message)) => Input::Answer { from, message },
+            (Role::To(from), Frame::Pong { nonce }) => Input::Pong { from, nonce },
             (Role::From(from), Frame::Roster { founded, roster }) => Input::Roster { from, founded, roster },
             (Role::From(from), Frame::Progress(progress)) => Input::Progress { from, progress },
             (Role::From(from), Frame::FreeMemory { bytes, usage }) => Input::FreeMemory { from, bytes, usage },

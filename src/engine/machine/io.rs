@@ -69,6 +69,8 @@ pub enum Input {
     LinkDown { peer: NodeId },
     /// A connection of `peer` closed, and a new one was refused: its process has ended.
     Died { peer: NodeId },
+    /// A PONG, on a connection that this node dialled.
+    Pong { from: NodeId, nonce: u64 },
     /// A message of agreement, on a connection that the peer dialled.
     Paxos { from: NodeId, message: paxos::Message },
     /// A message of agreement, on a connection that this node dialled.
@@ -164,6 +166,8 @@ pub enum Directive {
     SendProgress { to: NodeId, progress: Progress },
     /// Tell a peer how far this node is below its memory limit, and its usage at that time.
     SendFreeMemory { to: NodeId, bytes: u64, usage: u64 },
+    /// Send a peer a PING, on the connection that this node dialled.
+    SendPing { to: NodeId, nonce: u64 },
     /// Forward a client's request to the leader.
     Forward {
         /// Of the client.
@@ -246,6 +250,8 @@ pub enum Note {
     Removed { config: u64 },
     /// A sync of the log has not ended for a long time.
     DiskHangs,
+    /// A voter answers this node much later than the others. `delays`: the mean delay of each, as text.
+    SlowPeer { peer: NodeId, delays: String },
     /// Real memory has lowered this node's quota to little more than the usage, or below it.
     MemoryShort { memory: Memory, usage: u64, quota: u64 },
     /// That shortage has ended.
@@ -417,6 +423,11 @@ impl Settings {
         }
     }
 
+    /// The time from which the limits for slow peers derive: the election timeout, unless that holds too few samples.
+    pub(super) fn delay_scale(&self) -> Duration {
+        self.election_timeout.max(6 * self.progress_every)
+    }
+
     /// The defaults, for `node` among `nodes`.
     pub fn new(node: NodeId, nodes: Vec<NodeId>) -> Settings {
         Settings {
@@ -481,6 +492,7 @@ impl Note {
             Note::Founded { .. }
             | Note::Removed { .. }
             | Note::MemoryAvailable
+            | Note::SlowPeer { .. }
             | Note::WaitsFor { .. }
             | Note::HasNoCluster { .. }
             | Note::CountedDowntime { .. }
@@ -517,6 +529,9 @@ impl fmt::Display for Note {
                     "short of memory: the process uses {used} of {limit} for {usage} of data, so its quota is lowered to \
                      {quota}; delete keys, restart this node to defragment its memory, or give it more"
                 )
+            }
+            Note::SlowPeer { peer, delays } => {
+                write!(f, "{peer} answers later than the other voters, delays: {delays}")
             }
             Note::MemoryAvailable => write!(f, "no longer short of memory"),
             Note::LostMemory { reason } => write!(f, "must not vote: {reason}"),

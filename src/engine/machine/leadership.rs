@@ -1,6 +1,7 @@
 //! Leadership transfers: the course of the one in progress, and how long the next attempt waits.
 //!
-//! Preference and slow disks only cause transfers. They never affect elections, so failover stays fast.
+//! Preference, slow disks and complaints only cause transfers. They keep no other node from campaigning, so failover stays
+//! fast.
 //!
 //! Not here: which voter is requested or preferred (`members`).
 
@@ -19,12 +20,17 @@ const WAIT_MAX: Duration = Duration::from_secs(600);
 const ATTEMPTS_FORGOTTEN_AFTER: Duration = Duration::from_secs(3_600);
 /// The shortest wait of hand-overs because of a slow disk.
 const SLOW_DISK_WAIT: Duration = Duration::from_secs(1);
+/// For how long a trial is announced. The other nodes wait at least twice as long, so they count it once.
+const TRIAL_WAIT: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(super) struct Leadership {
     transfer: Option<Transfer>,
     for_preference: Attempts,
     for_slow_disk: Attempts,
+    /// When this node last began a trial. That causes no wait, because it may win an election while it is still sick.
+    own_trial_at: Option<Time>,
+    seen_trials: Attempts,
     /// The longest time that a transfer holds writes.
     election_timeout: Duration,
 }
@@ -38,16 +44,18 @@ struct Attempts {
 }
 
 /// Why a leader hands over.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 enum Cause {
     Request(Requester),
     Preference,
     /// The leader hands over even if the open writes do not finish: they may wait for its disk.
     SlowDisk,
+    /// Voters complain, as the text explains. Open writes need not finish here either: they may wait for its links.
+    Complaints(String),
 }
 
 /// A leader holds new writes until its successor has all chosen entries.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct Transfer {
     to: NodeId,
     /// When the leader gives up, and resumes.
@@ -63,6 +71,8 @@ impl Leadership {
             transfer: None,
             for_preference: Attempts::new(prefer_after),
             for_slow_disk: Attempts::new(SLOW_DISK_WAIT),
+            own_trial_at: None,
+            seen_trials: Attempts::new(TRIAL_WAIT),
             election_timeout,
         }
     }
@@ -72,18 +82,19 @@ impl Leadership {
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {
-        self.transfer.map(|transfer| transfer.until)
+        self.transfer.as_ref().map(|transfer| transfer.until)
     }
 
     /// For how long a preferred voter must have been ready to get the leadership; `None`: no attempt is due.
     pub(super) fn preference_wait(&self, now: Time) -> Option<Duration> {
-        self.for_preference.wait(now)
+        // A trial may have deposed that voter, whose illness need not show while it follows.
+        self.seen_trials.wait(now).and(self.for_preference.wait(now))
     }
 
     /// Begins a transfer for `requester`, or without one because `to` is preferred.
     pub(super) fn hand_over(&mut self, now: Time, to: NodeId, requester: Option<Requester>) {
-        if let (None, Some(wait)) = (requester, self.preference_wait(now)) {
-            self.for_preference.on_attempt(now, wait);
+        if requester.is_none() {
+            self.for_preference.attempt(now);
         }
         self.hold_writes_for(now, to, requester.map_or(Cause::Preference, Cause::Request));
     }
@@ -93,13 +104,29 @@ impl Leadership {
         let Some(slow) = consensus.replica.slow_leader(now).filter(|_| !self.holds_writes()) else {
             return;
         };
-        match self.for_slow_disk.wait(now) {
-            Some(wait) => self.for_slow_disk.on_attempt(now, wait),
-            None if slow.hangs => {}
-            None => return,
+        if !self.for_slow_disk.attempt(now) && !slow.hangs {
+            return;
         }
         consensus.out.note(synod_paxos::Note::DiskTrails { by: slow.lag });
         self.hold_writes_for(now, slow.fastest, Cause::SlowDisk);
+    }
+
+    /// `sick-leader-steps-aside`: begins a trial, unless another node's is too recent.
+    pub(super) fn step_aside(&mut self, now: Time, to: NodeId, why: String) {
+        if !self.holds_writes() && self.seen_trials.wait(now).is_some() {
+            self.own_trial_at = Some(now);
+            self.hold_writes_for(now, to, Cause::Complaints(why));
+        }
+    }
+
+    /// Whether this node still announces its last trial. It does so for long, because its links may be sick.
+    pub(super) fn announces_trial(&self, now: Time) -> bool {
+        self.own_trial_at.is_some_and(|at| now.since(at) < TRIAL_WAIT)
+    }
+
+    /// `trials-are-rare`: another node announces a trial.
+    pub(super) fn on_trial(&mut self, now: Time) {
+        self.seen_trials.attempt(now);
     }
 
     fn hold_writes_for(&mut self, now: Time, to: NodeId, cause: Cause) {
@@ -115,13 +142,16 @@ impl Leadership {
         consensus: &mut Consensus,
     ) -> Option<Result<(), Outcome>> {
         let transfer = self.transfer.as_mut()?;
-        let (Transfer { to, until, cause, .. }, Consensus { replica, out, .. }) = (*transfer, consensus);
+        let Transfer { to, until, .. } = *transfer;
+        let Consensus { replica, out, .. } = consensus;
         let is_drained = replica.first_open() == applied.next();
         let peers = replica.peer_progress();
         let has_all = peers.iter().any(|(node, peer)| *node == to && peer.chosen_upto >= applied);
         if !matches!(replica.role(), Role::Leader(_)) {
             Some(Err(not_done(Code::NotLeader)))
-        } else if is_drained && has_all || now >= until && matches!(cause, Cause::SlowDisk) {
+        } else if is_drained && has_all
+            || now >= until && matches!(transfer.cause, Cause::SlowDisk | Cause::Complaints(_))
+        {
             Some(Ok(()))
         } else if now >= until {
             let reason = format!("{to} did not catch up within the election timeout: try again under less load");
@@ -143,8 +173,10 @@ impl Leadership {
         directives: &mut Vec<Directive>,
     ) {
         let Some(Transfer { to, cause, .. }) = self.transfer.take() else { return };
-        if result.is_ok() {
-            consensus.replica.hand_over_to(now, to, &mut consensus.out);
+        match (&result, &cause) {
+            (Ok(_), Cause::Complaints(why)) => consensus.replica.step_aside(now, to, why, &mut consensus.out),
+            (Ok(_), _) => consensus.replica.hand_over_to(now, to, &mut consensus.out),
+            (Err(_), _) => {}
         }
         if let (Cause::Request(requester), Ok(outcome) | Err(outcome)) = (cause, result) {
             reply(requester, outcome, &consensus.agreement(), directives);
@@ -165,10 +197,12 @@ impl Attempts {
         }
     }
 
-    /// An attempt begins after `wait`. The next one waits twice as long, so leadership that keeps moving costs little
-    /// availability.
-    fn on_attempt(&mut self, now: Time, wait: Duration) {
+    /// Counts an attempt if one is due, and returns whether it is. The next one waits twice as long, so leadership that
+    /// keeps moving costs little availability.
+    fn attempt(&mut self, now: Time) -> bool {
+        let Some(wait) = self.wait(now) else { return false };
         self.last = Some((now, (2 * wait).min(WAIT_MAX)));
+        true
     }
 }
 
@@ -181,8 +215,7 @@ mod tests {
         let mut backoff = Attempts::new(Duration::from_secs(10));
         let (mut now, mut attempts) = (Time::ZERO, Vec::new());
         while attempts.len() < 9 {
-            if let Some(wait) = backoff.wait(now) {
-                backoff.on_attempt(now, wait);
+            if backoff.attempt(now) {
                 attempts.push(now.since(Time::ZERO).as_secs());
             }
             now = now + Duration::from_secs(1);

@@ -8,6 +8,7 @@ use super::applying::Applier;
 use super::batcher::Batcher;
 use super::bounds::Bounded;
 use super::clients::Clients;
+use super::complaints::Complaints;
 use super::consensus::Consensus;
 use super::eviction::Evictor;
 use super::identity::Identity;
@@ -17,6 +18,7 @@ use super::leadership::Leadership;
 use super::members::{Fitness, Planner};
 use super::node_list::node_list;
 use super::notices::Notices;
+use super::peer_delays::PeerDelays;
 use super::read_path::ReadPath;
 use super::reports::{Reports, own_progress};
 use super::shutdown::Shutdown;
@@ -47,6 +49,8 @@ pub struct Machine {
     pub(super) capacity: Capacity,
     pub(crate) disk: DiskLimits,
     pub(super) reports: Reports,
+    pub(super) delays: PeerDelays,
+    pub(super) complaints: Complaints,
     pub(super) leadership: Leadership,
     pub(super) standing: Standing,
     pub(super) init: Init,
@@ -69,6 +73,8 @@ impl Machine {
             capacity: Capacity::new(&settings),
             disk: DiskLimits::unmeasured(settings.disk_reserve),
             reports: Reports::new(&settings),
+            delays: PeerDelays::new(&settings),
+            complaints: Complaints::new(&settings),
             leadership: Leadership::new(settings.prefer_after, settings.election_timeout),
             standing: Standing::new(settings.election_timeout),
             init: Init::default(),
@@ -120,6 +126,11 @@ impl Machine {
         &self.standing
     }
 
+    /// How late the other voters answer this node.
+    pub fn peer_delays(&self) -> &PeerDelays {
+        &self.delays
+    }
+
     // Views of several components.
 
     /// The quota and the other limits in force.
@@ -139,6 +150,7 @@ impl Machine {
             settings: &self.settings,
             identity: &self.consensus.identity,
             reports: &self.reports,
+            delays: &self.delays,
             own: self.own_progress(now),
             started: self.standing.started(),
             chosen_upto: self.consensus.replica.learner().chosen_upto(),

@@ -100,7 +100,8 @@ impl Reports {
         if !members.contains(from) {
             replica.note_clock_of(from, progress.clock_ms);
         }
-        replica.note_stalled(from, progress.is_stalled);
+        // A node that announces a trial (`trials-are-rare`) is no successor either.
+        replica.note_stalled(from, progress.is_stalled || progress.connected.contains(&from));
         self.note_chosen(now, replica.learner().chosen_upto());
         self.insert(now, from, progress);
     }

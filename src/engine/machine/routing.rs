@@ -9,6 +9,7 @@ use super::admission::memory::Memory;
 use super::applying::Step;
 use super::batcher::BatchTerms;
 use super::clients::{Requester, reply};
+use super::complaints::Voters;
 use super::consensus::Consensus;
 use super::identity::{Origin, Weakness};
 use super::io::{Directive, Input};
@@ -148,8 +149,12 @@ impl Machine {
                 if let Some(config) = &progress.config {
                     consensus.on_announcement(now, from, config);
                 }
+                if progress.connected.contains(&from) {
+                    self.leadership.on_trial(now);
+                }
                 reports.on_progress(now, from, progress, &mut consensus.replica);
             }
+            Input::Pong { from, nonce } => return self.delays.on_pong(now, clients.service_clock(), from, nonce),
             Input::Reached { peer, address } => consensus.identity.members.on_reached(peer, &address),
             Input::LinkUp { peer } => {
                 consensus.on_link_up(peer, directives);
@@ -160,6 +165,7 @@ impl Machine {
             Input::LinkDown { peer } => {
                 consensus.identity.links.on_link_down(peer);
                 reports.on_link_down(peer);
+                self.delays.on_link_down(now, peer);
                 clients.runner.pauses.on_pause(now, peer, Duration::ZERO, consensus);
                 clients.on_link_down(peer, &consensus.agreement(), directives);
             }
@@ -210,7 +216,11 @@ impl Machine {
         heartbeat: Option<HeartbeatId>,
         directives: &mut Vec<Directive>,
     ) {
-        let (Machine { consensus, state, clients, .. }, requester) = (&mut *self, Requester::Peer { node, relay });
+        if matches!(&request.op, RequestOp::WritePart(part) if !part.bytes.is_empty()) {
+            self.complaints.excuse();
+        }
+        let requester = Requester::Peer { node, relay };
+        let Machine { consensus, state, clients, .. } = self;
         consensus.on_frame(node, true, state, directives);
         match requests::take_forwarded(now, node, request, heartbeat, state, consensus, clients) {
             Ok(request) => self.on_request(now, requester, request, author, directives),
@@ -481,6 +491,7 @@ impl Machine {
         }
         self.clients.on_deadline(now, &self.consensus.agreement(), directives);
         if self.reports.deadline().is_some_and(|due| now >= due) {
+            self.review_delays(now, directives);
             self.send_progress(now, directives);
             // Only a leader past its barrier pursues targets, so other nodes need not build the planner.
             if !self.upgrade_view().is_sure_of_version() {
@@ -497,7 +508,23 @@ impl Machine {
     }
 
     fn send_progress(&mut self, now: Time, directives: &mut Vec<Directive>) {
-        self.reports.send(now, &self.own_progress(now), &self.consensus.identity, directives);
+        let mut progress = self.own_progress(now);
+        progress.connected.retain(|peer| !self.delays.is_slow(*peer));
+        if self.leadership.announces_trial(now) {
+            progress.connected.push(self.settings.node);
+            progress.connected.sort_unstable();
+        }
+        self.reports.send(now, &progress, &self.consensus.identity, directives);
+    }
+
+    fn review_delays(&mut self, now: Time, directives: &mut Vec<Directive>) {
+        let Machine { consensus: Consensus { replica, identity, .. }, settings, reports, delays, .. } = self;
+        let clock = self.clients.service_clock();
+        delays.sample(now, clock, replica.membership(), identity.links.connected(), directives);
+        let voters = Voters { now, settings, replica, reports, delays };
+        if let Some((to, why)) = self.complaints.review(clock.read(now), &voters) {
+            self.leadership.step_aside(now, to, why);
+        }
     }
 
     /// Applies what is chosen, and replies to the clients that wait for it. This is not part of [`Machine::step`], so

@@ -2,6 +2,7 @@
 
 mod chains;
 mod cluster;
+mod complaints;
 mod eviction;
 mod eviction_races;
 mod history;

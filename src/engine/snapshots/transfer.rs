@@ -122,6 +122,9 @@ struct Fetch<F> {
     /// Deadlines in a row at which nothing had arrived.
     silences: u32,
     resend_at: Time,
+    /// When the last piece arrived, and how long it took. The next one gets twice that time (`fetch-waits-for-slow-link`).
+    arrived_at: Time,
+    piece_time: Duration,
     bad_loads: u32,
     file: FetchedFile<F>,
 }
@@ -304,6 +307,8 @@ impl<F: File> SnapshotTransfer<F> {
             source: None,
             silences: 0,
             resend_at: context.now,
+            arrived_at: context.now,
+            piece_time: Duration::ZERO,
             bad_loads: 0,
             file: FetchedFile::new(offer, file),
         });
@@ -351,6 +356,8 @@ impl<F: File> SnapshotTransfer<F> {
         fetch.file.write(offset, bytes, context.files)?;
         fetch.pieces.arrived(offset);
         fetch.silences = 0;
+        fetch.piece_time = context.now.since(fetch.arrived_at);
+        fetch.arrived_at = context.now;
         self.request_more(context);
         Ok(())
     }
@@ -493,7 +500,9 @@ impl<F: File> SnapshotTransfer<F> {
 
     fn continue_with<Fs: Files>(&mut self, source: NodeId, context: &mut TransferContext<'_, Fs>) {
         let Some(fetch) = &mut self.fetch else { return };
-        (fetch.source, fetch.silences) = (Some(source), 0);
+        fetch.source = Some(source);
+        fetch.silences = 0;
+        fetch.arrived_at = context.now;
         context.note(Note::FetchesSnapshot { from: source, slot: fetch.offer.slot, bytes: fetch.offer.bytes });
         self.request_missing(context);
         self.request_more(context);
@@ -561,8 +570,8 @@ impl<F: File> SnapshotTransfer<F> {
 
 impl<F: File> Fetch<F> {
     fn extend_deadline<Fs: Files>(&mut self, context: &TransferContext<'_, Fs>) {
-        let patience = PATIENCE << self.silences;
-        self.resend_at = context.now + context.machine.settings().election_timeout * patience;
+        let patience = |silences| context.machine.settings().election_timeout * (PATIENCE << silences);
+        self.resend_at = context.now + (2 * self.piece_time).min(patience(SILENCES_MAX)).max(patience(self.silences));
     }
 }
 

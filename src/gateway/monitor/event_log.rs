@@ -45,9 +45,9 @@ pub struct EventLog {
 impl EventLog {
     /// Records one event.
     pub fn push(&mut self, at: Time, event: Event) {
-        // Skip the periodic reports. All pairs of nodes exchange them, so they would soon displace everything else.
+        // Skip the periodic reports and probes. All pairs of nodes exchange them, so they would displace everything else.
         if let Event::Sent(_, frame) | Event::Received(_, frame) | Event::Dropped(_, frame, _) = &event
-            && matches!(frame.name, "PROGRESS" | "FREE_MEMORY")
+            && matches!(frame.name, "PROGRESS" | "FREE_MEMORY" | "PING" | "PONG")
         {
             return;
         }

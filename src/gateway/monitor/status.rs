@@ -1,8 +1,9 @@
 //! Fills a node's [`StatusView`] from the machine, the storage and the host.
 
 use crate::faults::{Faults, millis};
+use crate::trace::report::micros;
 use std::time::{Duration, SystemTime};
-use synod_client::status::{Damage, Follower, GuessedLink, JoinAddress, KnownPeer, StatusView, TlsFailure};
+use synod_client::status::{Damage, Follower, GuessedLink, JoinAddress, KnownPeer, PeerDelay, StatusView, TlsFailure};
 use synod_client::tls::date;
 use synod_engine::env::StorageStatus;
 use synod_engine::machine::{DamageFinding, Machine, Status};
@@ -134,6 +135,9 @@ fn add_members(view: &mut StatusView, status: &Status, machine: &Machine, now: T
     view.join_addresses = addresses.map(|(node, at)| JoinAddress::new(node.map(|node| node.0), at.into())).collect();
     view.known_peers = peers.map(|(node, at)| KnownPeer::new(node.0, at.map(String::from))).collect();
     view.guessed_links = guessed.collect();
+    let delays = machine.peer_delays();
+    let rows = delays.means().map(|(node, delay)| PeerDelay::new(node.0, micros(delay), delays.is_slow(node)));
+    view.peer_delays = rows.collect();
 }
 
 fn add_store(view: &mut StatusView, status: &Status, machine: &Machine) {

@@ -6,7 +6,7 @@ use serde_json::Value;
 #[rustfmt::skip]
 const PUBLIC: &[&str] = &[
     "id", "role", "leader", "ballot", "promised", "used", "first_open", "chosen", "applied", "revision", "peers_up",
-    "founded", "cluster_id", "waits_for", "voter", "voter_reason", "voter_code", "generation", "diverged",
+    "founded", "cluster_id", "waits_for", "voter", "voter_reason", "voter_code", "generation", "diverged", "peer_delays",
     "diverged_reason", "acceptor_up", "disk_stalled", "has_quorum", "open_slots", "open_bytes", "queued_writes",
     "queued_bytes", "waiting_reads", "relays", "free_bytes", "faults", "uptime_ms", "cpu_us", "resident_bytes",
     "followers", "config", "voters", "learners", "outdated_list", "cluster_name", "election_timeout_ms", "joins",

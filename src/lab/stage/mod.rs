@@ -506,6 +506,7 @@ impl Stage {
                     self.send(id, to, "PROGRESS", Input::Progress { from: id, progress }.into(), first_line);
                 }
                 Effect::AuthorOfForward(_) => unreachable!("the clients of a stage name no user"),
+                Effect::SendPing { .. } => {} // no PONG comes, so no peer stands out as slow
                 Effect::SendFreeMemory { to, bytes, usage } => {
                     self.send(id, to, "FREE_MEMORY", Input::FreeMemory { from: id, bytes, usage }.into(), first_line);
                 }

@@ -105,20 +105,15 @@ impl Environment<File> for Server {
             Ok(number) => number,
             Err(why) => return self.drop_frame(now, to, summary, why),
         };
+        if let Frame::Ping { .. } = frame {
+            return self.send_probe(number, to, frame);
+        }
         if matches!(&frame, Frame::Paxos(Message::Accept { entry, .. }) if entry.kind == EntryKind::Batch) {
             self.gateway.faults().on_write_proposed(now);
         }
         match self.gateway.faults().on_send(now, to) {
             Delivery::Drop => self.drop_frame(now, to, summary, "fault"),
-            Delivery::Delay(span) => {
-                let held = HeldFrame {
-                    link: number,
-                    to,
-                    summary: FrameSummary { delayed: span, ..summary },
-                    pieces: self.encode_once(request_id, frame),
-                };
-                self.delayed.hold(now + span, Held::Out(Box::new(held)));
-            }
+            Delivery::Delay(span) => self.delay_frame((number, to), request_id, frame, span),
             Delivery::Pass => self.push_or_hold((number, to), request_id, frame, summary),
         }
     }
@@ -354,6 +349,20 @@ impl Server {
             self.count_error(number, None, ErrorCode::SlowReader, "its queue is full", now);
             self.close(number, "its queue is full", now);
         }
+    }
+
+    /// Sends a PING or a PONG. No injected fault drops it, and it takes the injected delay of both directions.
+    pub(super) fn send_probe(&mut self, number: u64, to: NodeId, frame: Frame) {
+        match self.gateway.faults().on_send(self.clock, to) {
+            Delivery::Delay(span) => self.delay_frame((number, to), 0, frame, 2 * span),
+            Delivery::Pass | Delivery::Drop => self.push_frame(number, 0, &frame),
+        }
+    }
+
+    fn delay_frame(&mut self, (link, to): (u64, NodeId), request_id: u64, frame: Frame, span: Duration) {
+        let summary = FrameSummary { delayed: span, ..FrameSummary::of(&frame, request_id) };
+        let held = HeldFrame { link, to, summary, pieces: self.encode_once(request_id, frame) };
+        self.delayed.hold(self.clock + span, Held::Out(Box::new(held)));
     }
 
     /// Continues delivery of frames whose injected delay has ended.

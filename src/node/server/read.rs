@@ -145,10 +145,14 @@ impl Server {
         self.gateway.monitor().metrics.frame_in(frame.name());
         let asked = (number, header.request_id);
         match frame {
-            Frame::Ping { nonce } => self.push_frame(number, 0, &Frame::Pong { nonce }),
+            Frame::Ping { nonce } => match role {
+                Role::From(peer) => self.send_probe(number, peer, Frame::Pong { nonce }),
+                _ => self.push_frame(number, 0, &Frame::Pong { nonce }),
+            },
             Frame::Pong { .. } => {
                 let state = self.links.get_mut(number).and_then(|link| link.state());
                 state.into_iter().for_each(|state| state.on_pong());
+                self.inputs.extend(role.peer_input(0, frame));
             }
             Frame::Error { code, detail } => self.on_error_frame(number, code, &detail, now),
             Frame::Hello(hello) => self.on_hello(number, hello, machine, now),

@@ -12,9 +12,9 @@ impl Replica {
     /// No leader is heard, or a backoff has ended. A pre-vote comes first, so that a node which returns from a
     /// partition deposes no leader.
     pub(super) fn start_pre_vote(&mut self, now: Time, out: &mut Outbox) {
-        if !self.may_lead() || self.is_stalled(now) {
+        if !self.may_lead() || self.is_stalled(now) || now < self.aside_until {
             // This node cannot campaign: it is not a voter, its cluster is not founded yet, its state is lost or has
-            // diverged, or its disk is too slow to sync a ballot.
+            // diverged, its disk is too slow to sync a ballot, or it has just stepped aside.
             self.lose_silent_leader(out);
             return self.election.wait_for_leader(now);
         }
@@ -201,7 +201,8 @@ impl Replica {
             return;
         };
         assert!(phase1.is_durable, "sync-before-promise: PREPARE of {} before its sync", phase1.ballot);
-        phase1.resend_at = now + self.config.timing.heartbeat * 2;
+        // Each PREPARE costs a copy of the peer's open entries, so it is repeated later on overloaded links.
+        phase1.resend_at = now + self.config.timing.heartbeat * 2 + self.election.timeout.extension();
         let missing: Vec<NodeId> = phase1.missing(&self.config.membership).collect();
         for node in missing.into_iter().filter(|node| *node != self.config.node) {
             self.resend_campaign(node, out);

@@ -1,6 +1,8 @@
-//! Learning: what a watermark proves, and how missing entries are fetched. Invariant:
+//! Learning: what a watermark proves, and how missing entries are fetched. Invariants:
 //! * `compare-ballots`: A watermark proves only entries that were accepted at the ballot of its leader. An older entry
 //!   may have lost, so the chosen one is fetched.
+//! * `fetch-waits-for-slow-link`: A request waits twice as long as the last answer took, and as long as its entries have been
+//!   awaited. On a slow link, each needless copy of an answer would delay the next answer, and so cause further copies.
 
 use super::{AcceptorState, Proposer, Replica};
 use crate::acceptor::Vote;
@@ -10,6 +12,9 @@ use crate::time::Time;
 use crate::{Ballot, Entry, Message, NodeId, Slot};
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+/// The longest wait for an answer, in election timeouts. By default, a full answer then needs 110 kB/s.
+const WAIT_TIMEOUTS_MAX: u32 = 32;
 
 /// The fetch of missing entries. One request is open at a time.
 #[derive(Clone, Debug, Default)]
@@ -21,6 +26,8 @@ pub(super) struct CatchUp {
     ahead: BTreeMap<NodeId, u64>,
     /// Empty answers since the last entry arrived.
     empty_answers: usize,
+    /// How long the last answer of this catch-up took.
+    answer_time: Duration,
     is_logged: bool,
     /// A snapshot is being fetched. No request is open then.
     pub(super) is_installing: bool,
@@ -33,6 +40,8 @@ struct FetchRequest {
     /// The first requested slot. An answer that begins elsewhere belongs to an older request and does not cause a new
     /// one. Otherwise each duplicated answer would double the requests.
     first: Slot,
+    /// When the oldest unanswered request for that slot was sent.
+    since: Time,
     until: Time,
 }
 
@@ -58,6 +67,13 @@ impl CatchUp {
     /// This node has reached configuration `config`.
     pub(super) fn forget_sources_upto(&mut self, config: u64) {
         self.ahead.retain(|_, ahead| *ahead > config);
+    }
+
+    /// The process of `peer` has ended. If it was asked, the next peer is asked at once.
+    pub(super) fn on_died(&mut self, now: Time, peer: NodeId) {
+        if let Some(asked) = self.request.as_mut().filter(|asked| asked.peer == peer) {
+            asked.until = asked.until.min(now);
+        }
     }
 
     /// Sends the next request without waiting. The answer may have been lost with its link.
@@ -189,7 +205,7 @@ impl Replica {
     pub fn end_install(&mut self, now: Time, from: Option<NodeId>) {
         self.catch_up.is_installing = false;
         let first = self.learner.chosen_upto().next();
-        self.catch_up.request = from.map(|peer| FetchRequest { peer, first, until: now });
+        self.catch_up.request = from.map(|peer| FetchRequest { peer, first, since: now, until: now });
     }
 
     /// Requests missing entries if no request is open, or asks another peer if the last one did not answer.
@@ -203,6 +219,7 @@ impl Replica {
         if have >= want {
             self.catch_up.request = None;
             self.catch_up.is_logged = false;
+            self.catch_up.answer_time = Duration::ZERO;
             return;
         }
         if self.is_backlogged() {
@@ -221,7 +238,10 @@ impl Replica {
         if !std::mem::replace(&mut self.catch_up.is_logged, true) {
             out.note(Note::CatchesUp { from: peer, first, last: want });
         }
-        self.catch_up.request = Some(FetchRequest { peer, first, until: now + self.config.timing.election_timeout });
+        let since = self.catch_up.request.filter(|asked| asked.first == first).map_or(now, |asked| asked.since);
+        let wait = now.since(since).max(2 * self.catch_up.answer_time);
+        let until = now + wait.clamp(self.election.timeout(), WAIT_TIMEOUTS_MAX * self.election.timeout());
+        self.catch_up.request = Some(FetchRequest { peer, first, since, until });
         out.send(peer, Message::Fetch { from: first, to });
     }
 
@@ -235,6 +255,7 @@ impl Replica {
             pause = self.config.timing.heartbeat;
         }
         if let Some(asked) = &mut self.catch_up.request {
+            asked.since = now;
             asked.until = now + pause;
         }
     }
@@ -304,10 +325,9 @@ impl Replica {
         chosen_upto: Slot,
         out: &mut Outbox,
     ) {
-        let asked = self.catch_up.request;
-        let is_answer = asked.is_some_and(|asked| (asked.peer, asked.first) == (from, first));
+        let asked = self.catch_up.request.filter(|asked| asked.first == first);
         if entries.is_empty() {
-            if is_answer {
+            if asked.is_some_and(|asked| asked.peer == from) {
                 self.on_empty_answer(now);
             }
             return;
@@ -326,7 +346,8 @@ impl Replica {
             }
             // A slot that this leader has open is chosen only by votes at its ballot.
             if self.open_entry(slot).is_none() && (!self.is_in_reach(slot) || !self.learn_from_peer(slot, entry, out)) {
-                // The rest is dropped like a lost message. The open request waits for its deadline.
+                // The rest is dropped like a lost message. The open request waits for its deadline, but the next one no longer.
+                self.catch_up.request.iter_mut().for_each(|asked| asked.since = asked.until);
                 return self.after_learning(now, out);
             }
             slot = slot.next();
@@ -335,7 +356,9 @@ impl Replica {
             self.learner.observe(chosen_upto);
         }
         self.catch_up.empty_answers = 0;
-        if is_answer {
+        // The late answer of a peer that was asked earlier counts, too.
+        if let Some(asked) = asked {
+            self.catch_up.answer_time = now.since(asked.since);
             self.catch_up.request = None;
             self.catch_up.prefer(from);
         }

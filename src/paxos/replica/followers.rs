@@ -146,6 +146,11 @@ impl Followers {
         fit.max_by_key(|(node, peer)| (peer.chosen_upto, Reverse(*node))).map(|(node, _)| node)
     }
 
+    /// Whether `node` has reported all slots up to `slot` as chosen.
+    pub(super) fn has_learned(&self, node: NodeId, slot: Slot) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.chosen_upto >= slot)
+    }
+
     pub(super) fn progress(&self) -> impl Iterator<Item = (NodeId, PeerProgress)> {
         self.peers.iter().map(|(node, peer)| (*node, *peer))
     }

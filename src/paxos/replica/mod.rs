@@ -171,6 +171,8 @@ pub struct Replica {
     duel_at: Option<Time>,
     /// When this node's last announced pause ends. Delays before that time do not count as a slow disk.
     paused_until: Time,
+    /// This node has stepped aside as unfit to lead, and does not campaign before this time.
+    aside_until: Time,
 }
 
 impl Replica {
@@ -208,6 +210,7 @@ impl Replica {
             health: Health::Sound,
             duel_at: None,
             paused_until: Time::ZERO,
+            aside_until: Time::ZERO,
             config,
         }
     }
@@ -422,7 +425,7 @@ impl Replica {
     pub fn deadline(&self) -> Option<Time> {
         let mut next = self.election.deadline();
         match &self.proposer {
-            Proposer::Leader(leader) => next = next.min(leader.deadline(&self.config)),
+            Proposer::Leader(leader) => next = next.min(leader.deadline(&self.config, self.election.timeout())),
             Proposer::Candidate { phase1, .. } => next = next.min(phase1.resend_at),
             _ => {}
         }
@@ -471,6 +474,7 @@ impl Replica {
 
     /// The process of `peer` has ended. If it led, this node campaigns without waiting for the election timeout.
     pub fn on_died(&mut self, now: Time, peer: NodeId, out: &mut Outbox) {
+        self.catch_up.on_died(now, peer);
         if self.election.following().is_some_and(|ballot| ballot.node == peer)
             && !matches!(self.proposer, Proposer::Leader(_))
         {
@@ -533,7 +537,7 @@ impl Replica {
     /// The deadlines of this replica by name, for status output.
     pub fn timers(&self) -> Vec<(&'static str, Time)> {
         let mut timers = match &self.proposer {
-            Proposer::Leader(leader) => leader.timers(&self.config),
+            Proposer::Leader(leader) => leader.timers(&self.config, self.election.timeout()),
             Proposer::Candidate { phase1, .. } => vec![("resend_prepare", phase1.resend_at)],
             Proposer::PreCandidate(_) | Proposer::Follower => Vec::new(),
         };

@@ -30,9 +30,10 @@ impl Replica {
     /// replaces the previous pause of `pauser`.
     pub(super) fn allow_silence(&mut self, now: Time, node: NodeId, pauser: Pauser, length: Duration) {
         let length = length.min(PAUSE_MAX);
+        self.election.timeout.excuse_until(now + length);
         match &mut self.proposer {
             Proposer::Leader(leader) => {
-                leader.heard.allow_silence(node, pauser, now, length, self.config.timing.election_timeout);
+                leader.heard.allow_silence(node, pauser, now, length, self.election.timeout());
             }
             Proposer::Follower => self.election.allow_silence(node, pauser, now, length),
             Proposer::PreCandidate(_) | Proposer::Candidate { .. } => {}

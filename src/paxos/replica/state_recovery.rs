@@ -10,6 +10,9 @@ use crate::recovery::{Recovery, Stage, View};
 use crate::time::Time;
 use crate::{Incarnation, Message, NodeId, PeerIdentity, Slot};
 
+/// The longest wait before the peers are asked again, in election timeouts.
+const RESEND_TIMEOUTS_MAX: u32 = 4;
+
 impl Replica {
     /// A new incarnation is durable. This node votes under no other, and only after it has recovered
     /// ([`Write::Recovered`]), or in a later configuration that names it.
@@ -100,7 +103,9 @@ impl Replica {
         }
         let Some(recovery) = &mut self.recovery else { return };
         recovery.attempt += 1;
-        recovery.resend_at = now + self.config.timing.election_timeout;
+        // Each request costs a copy of the peer's open entries, which a slow link may still be carrying.
+        recovery.resend_at =
+            now + self.config.timing.election_timeout * (recovery.attempt - 1).min(RESEND_TIMEOUTS_MAX);
         let missing: Vec<NodeId> = recovery.missing(&self.config.membership).collect();
         for node in missing.into_iter().filter(|node| *node != self.config.node) {
             self.send_recover(node, out);

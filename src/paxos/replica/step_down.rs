@@ -6,6 +6,10 @@ use crate::outbox::{Note, Outbox};
 use crate::time::Time;
 use crate::{Ballot, Message, NodeId};
 
+/// For how many election timeouts a node that has stepped aside does not campaign. It outlasts the longest wait of its
+/// followers (`timeout-outgrows-delay`).
+const ASIDE_TIMEOUTS: u32 = 20;
+
 impl Replica {
     /// Stops leading. The ballot is never used again.
     pub(super) fn step_down(&mut self, now: Time, reason: String, out: &mut Outbox) {
@@ -23,7 +27,7 @@ impl Replica {
         let Proposer::Leader(leader) = &self.proposer else {
             return false;
         };
-        let heard = leader.heard.after(&self.config.membership, now - self.config.timing.election_timeout);
+        let heard = leader.heard.after(&self.config.membership, now - self.election.timeout());
         self.config.membership.is_quorum(heard)
     }
 
@@ -45,7 +49,7 @@ impl Replica {
                     reason: "refused by a promise to a higher ballot",
                 });
                 if let Proposer::Leader(leader) = &mut self.proposer {
-                    leader.challenge = Some((ask, now + self.config.timing.election_timeout));
+                    leader.challenge = Some((ask, now + self.election.timeout()));
                 }
             }
             _ => {}
@@ -87,12 +91,24 @@ impl Replica {
 
     /// Asks the voter `to` to campaign at once, and steps down.
     pub fn hand_over_to(&mut self, now: Time, to: NodeId, out: &mut Outbox) {
+        self.hand_over_because(now, to, format!("hands over to {to}"), out);
+    }
+
+    /// Hands over to the voter `to`, because this node is unfit to lead. The message may be stuck behind whatever made it
+    /// unfit. So it does not campaign until the others have had time to miss it, to wait for its read lease, and to elect
+    /// one of themselves.
+    pub fn step_aside(&mut self, now: Time, to: NodeId, why: &str, out: &mut Outbox) {
+        self.aside_until = now + ASIDE_TIMEOUTS * self.config.timing.election_timeout + self.grants.length();
+        self.hand_over_because(now, to, format!("hands over to {to}, because {why}"), out);
+    }
+
+    fn hand_over_because(&mut self, now: Time, to: NodeId, reason: String, out: &mut Outbox) {
         let Role::Leader(ballot) = self.role() else { return };
         // With the last watermark, the successor need not fetch entries that it has accepted.
         self.send_heartbeat_to(now, to, out);
         self.release_lease(out); // otherwise the lease would keep others from promising the successor's ballot
         out.send(to, Message::HandOver { ballot });
         out.note(Note::HandsOver { to });
-        self.step_down(now, format!("hands over to {to}"), out);
+        self.step_down(now, reason, out);
     }
 }

@@ -28,6 +28,9 @@ impl Replica {
         if self.is_blocked_by_lease(ballot, out) {
             return;
         }
+        if ballot > self.promised() {
+            self.election.timeout.on_ballot(now);
+        }
         if !self.promise(ballot, out) {
             let promised = self.promised();
             return out.send(from, Message::Nack { ballot, promised });

@@ -71,7 +71,7 @@ pub struct Progress {
     pub quota_bytes: u64,
     /// Median time of its recent log syncs, microseconds; 0: none yet.
     pub sync_median_us: u32,
-    /// The members to which it can send, ascending.
+    /// The members to which it can send, without the voters that answer it late; ascending.
     pub connected: Vec<NodeId>,
     /// Its configuration of members; `None`: it is still the founding roster.
     pub config: Option<Announcement>,

@@ -133,14 +133,16 @@ impl Cluster {
         };
         // Measured from the start of the turn: all earlier frames were processed first, and the duration of its sync is
         // not the leader's fault.
-        let since = self.now - LEADS_UNHEARD;
+        let extension = process.turn.machine().replica().election().timeout() - sim_node.settings.election_timeout;
+        let silence = LEADS_UNHEARD + 2 * extension; // `timeout-outgrows-delay`, on a slow clock
+        let since = self.now - silence;
         let leads = matches!(process.turn.machine().replica().role(), Role::Leader(_));
         // A paused node has not had time to step down.
         let voters = process.turn.machine().replica().membership().voters().len();
         if !leads || sim_node.paused_until >= since || process.env.heard_since(since) + 1 > voters / 2 {
             return Ok(());
         }
-        let (id, silence) = (sim_node.id, LEADS_UNHEARD);
+        let id = sim_node.id;
         Err(Violation {
             rule: "leader-needs-quorum",
             text: format!("{id} still leads, and a quorum was silent for {silence:?}"),

@@ -249,7 +249,10 @@ impl Sockets {
                     self.carry_out(now, [action], inputs);
                 }
                 Frame::Ping { nonce } => self.write(id, 0, &Frame::Pong { nonce }),
-                Frame::Pong { .. } => socket.state.on_pong(),
+                Frame::Pong { .. } => {
+                    socket.state.on_pong();
+                    inputs.extend(role.peer_input(0, frame));
+                }
                 Frame::Error { .. } => inputs.extend(self.close(now, id).map(Into::into)),
                 frame => return Some((role, request_id, frame)),
             }

@@ -1,6 +1,7 @@
 //! The diagnostic tools, given one endpoint. `hosts` runs them between separate machines.
 
 mod hosts;
+mod sick_hosts;
 
 use crate::support::process::Process;
 use crate::support::run::{Run, SYNOD};

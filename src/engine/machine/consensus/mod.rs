@@ -17,7 +17,6 @@ use super::io::{Directive, Note, Settings};
 use super::log_time::Timekeeper;
 use super::translate;
 use crate::kv::State;
-use std::time::Duration;
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{Incarnation, Membership, NodeId, Outbox, Output, Replica, Slot};
 use synod_proto::wire::Record;
@@ -32,7 +31,6 @@ pub struct Consensus {
     pub(super) out: Outbox,
     pub(super) node: NodeId,
     /// See [`Settings`].
-    election_timeout: Duration,
     part_bytes: usize,
     /// When this process took its current configuration.
     switched_at: Time,
@@ -56,7 +54,6 @@ impl Consensus {
             replica: Replica::new(settings.replica_config(membership)),
             out: Outbox::default(),
             node: settings.node,
-            election_timeout: settings.election_timeout,
             part_bytes: settings.part_bytes,
             switched_at: Time::ZERO,
             stranded: None,

@@ -26,7 +26,7 @@ impl Consensus {
             Role::Leader(_) => self.replica.hears_quorum(now),
             _ => {
                 let election = self.replica.election();
-                self.replica.leader().is_some() && now.since(election.heard_at()) < self.election_timeout
+                self.replica.leader().is_some() && now.since(election.heard_at()) < election.timeout()
             }
         }
     }

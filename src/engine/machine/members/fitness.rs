@@ -14,6 +14,7 @@ use super::plan::names;
 use crate::machine::admission::quota::QuotaView;
 use crate::machine::identity::Identity;
 use crate::machine::io::Settings;
+use crate::machine::peer_delays::PeerDelays;
 use crate::machine::reports::Reports;
 use std::time::Duration;
 use synod_paxos::time::Time;
@@ -32,6 +33,7 @@ pub(in crate::machine) struct Fitness<'a> {
     pub(in crate::machine) settings: &'a Settings,
     pub(in crate::machine) identity: &'a Identity,
     pub(in crate::machine) reports: &'a Reports,
+    pub(in crate::machine) delays: &'a PeerDelays,
     /// The report of this node, and when it started.
     pub(in crate::machine) own: Progress,
     pub(in crate::machine) started: Time,
@@ -69,7 +71,10 @@ impl Fitness<'_> {
             true => Some(self.started),
             false => self.reports.keeps_up_since(node),
         };
-        let reached = voters.iter().filter(|voter| **voter == node || report.connected.contains(voter));
+        // A report omits slow voters, although it reaches them. This node may be one.
+        let is_slow = |voter| self.delays.is_slow(voter) && self.report(voter).is_some();
+        let may_omit = |voter| [node, self.settings.node].contains(&voter) || is_slow(voter);
+        let reached = voters.iter().filter(|voter| may_omit(**voter) || report.connected.contains(voter));
         match since {
             _ if report.is_stopping => Err("is shutting down".into()),
             _ if report.is_diverged => Err("has diverged".into()),

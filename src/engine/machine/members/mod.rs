@@ -138,7 +138,11 @@ impl Planner<'_> {
         let is_preferred = current.member(self.consensus.node).is_some_and(|own| own.is_preferred);
         let wait = preference_wait.filter(|_| !is_preferred)?;
         let (fitness, voters) = (&self.fitness, self.consensus.replica.membership().voters());
-        let is_fit = |node| fitness.check_ready(node, voters, wait).is_ok() && !fitness.has_slow_disk(node);
+        let is_fit = |node| {
+            fitness.check_ready(node, voters, wait).is_ok()
+                && !fitness.has_slow_disk(node)
+                && fitness.delays.is_prompt_for(fitness.now, node, wait)
+        };
         let to = current.members.iter().find(|member| member.is_preferred && is_fit(member.node))?;
         Some(Decision::HandOver(to.node))
     }
@@ -301,6 +305,7 @@ mod tests {
             settings,
             identity: &consensus.identity,
             reports: &reports,
+            delays: &crate::machine::PeerDelays::new(settings),
             own: own_progress(*now, consensus, state.applied(), u64::MAX, Duration::ZERO, false),
             started: *now,
             chosen_upto: state.applied(),

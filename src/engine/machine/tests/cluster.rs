@@ -326,6 +326,7 @@ impl Cluster {
                     self.send(from, to, Input::Roster { from, founded, roster });
                 }
                 Directive::SendProgress { to, progress } => self.send(from, to, Input::Progress { from, progress }),
+                Directive::SendPing { to, nonce } => self.send(to, from, Input::Pong { from: to, nonce }),
                 Directive::AuthorOfForward(named) => author = Some(named),
                 Directive::SendFreeMemory { to, bytes, usage } => {
                     self.send(from, to, Input::FreeMemory { from, bytes, usage })

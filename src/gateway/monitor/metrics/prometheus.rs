@@ -16,6 +16,10 @@ pub(crate) fn render(now: &Observation<'_>) -> String {
             }
             Metric::Scraped(name, read, help) => page.single(name, help, NO_LABELS, read(now)),
             Metric::Labelled(name, label, read, help) => page.labelled(name, help, label, read(now)),
+            Metric::Seconds(name, label, read, help) => {
+                let rows = read(now).into_iter().map(|(of, span)| (of, span.as_secs_f64()));
+                page.labelled(name, help, label, rows.collect());
+            }
             Metric::Info(name, read, help) => page.single(name, help, &read(now), 1),
             Metric::Optional(name, read, help) => {
                 if let Some(value) = read(now) {
@@ -62,7 +66,7 @@ impl Page {
     }
 
     /// One sample for each value of `label`.
-    fn labelled(&mut self, name: &str, help: &str, label: &str, rows: Rows) {
+    fn labelled(&mut self, name: &str, help: &str, label: &str, rows: Rows<impl Display>) {
         self.family(name, kind(name), help);
         for (of, value) in rows {
             self.sample(name, &[(label, of)], value);

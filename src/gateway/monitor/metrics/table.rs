@@ -11,8 +11,8 @@ use crate::config::Config;
 use crate::monitor::drops::DROP_REASONS;
 use crate::monitor::status::{SecurityStatus, Usage};
 use crate::trace::report::micros;
-use Metric::{Both, DebugGroup, DebugPort, Group, Info, Labelled, Optional, Scraped, Timed};
-use std::time::UNIX_EPOCH;
+use Metric::{Both, DebugGroup, DebugPort, Group, Info, Labelled, Optional, Scraped, Seconds, Timed};
+use std::time::{Duration, UNIX_EPOCH};
 use synod_engine::env::StorageStatus;
 use synod_engine::machine::{Machine, Status};
 use synod_paxos::Ballot;
@@ -41,7 +41,7 @@ type Name = &'static str;
 type Label = &'static str;
 type Help = &'static str;
 /// A number for each value of a label.
-pub(super) type Rows = Vec<(String, u64)>;
+pub(super) type Rows<T = u64> = Vec<(String, T)>;
 /// A histogram, with its label `kind` if it has one.
 type Timing = (Option<&'static str>, fn(&Metrics) -> &Histogram);
 
@@ -60,6 +60,8 @@ pub(super) enum Metric {
     /// A number that may have a fraction, or be unknown.
     Optional(Name, fn(&Observation<'_>) -> Option<String>, Help),
     Labelled(Name, Label, fn(&Observation<'_>) -> Rows, Help),
+    /// A duration for each value of a label.
+    Seconds(Name, Label, fn(&Observation<'_>) -> Rows<Duration>, Help),
     /// Labels that describe the node, with the value 1.
     Info(Name, fn(&Observation<'_>) -> Vec<(Label, String)>, Help),
     Timed(Name, &'static [Timing], Help),
@@ -154,6 +156,8 @@ pub(super) const METRICS: &[Metric] = &[
     Labelled("synod_peer_lag_slots", "peer", peer_lags,
         "Chosen slots that a peer lacks, as the leader knows it; only at the leader."),
     Labelled("synod_peer_connected", "peer", peer_links, "Whether the node can send to a peer."),
+    Seconds("synod_peer_delay_seconds", "peer", peer_delays,
+        "Mean time by which recent round trips to another voter exceed the shortest one."),
     // Files.
     Both("scrub_passes", "synod_scrub_passes_total", |_, now| now.scrub_passes, "Complete checks of all files."),
     Both("damage_found", "synod_damage_found_total", |_, now| now.damage_found, "Damaged places found in files."),
@@ -259,6 +263,11 @@ fn roles(now: &Observation<'_>) -> Rows {
 
 fn peer_lags(&Observation { status, .. }: &Observation<'_>) -> Rows {
     rows(status.followers.iter().map(|(peer, chosen, _)| (peer.0, status.chosen.0.saturating_sub(chosen.0))))
+}
+
+fn peer_delays(now: &Observation<'_>) -> Rows<Duration> {
+    let means = now.machine.into_iter().flat_map(|machine| machine.peer_delays().means());
+    means.map(|(peer, delay)| (peer.0.to_string(), delay)).collect()
 }
 
 fn peer_links(&Observation { status, .. }: &Observation<'_>) -> Rows {

@@ -47,8 +47,9 @@ fn fetch_of_unknown_slots_gets_an_empty_answer() {
 fn fetch_rotates_through_silent_peers() {
     let mut cluster = n3_fetching(config(4));
     assert_eq!(cluster.timer(3, "catch_up"), Some(ms(300)));
-    cluster.run_alone(3, ms(900));
+    cluster.run_alone(3, ms(300 + 300 + 600));
     assert_eq!(cluster.receivers("FETCH"), [1, 2, 4, 1]);
+    assert_eq!(cluster.timer(3, "catch_up"), Some(ms(1_200)), "a request waits as long as all before it");
     cluster.link_up(3, 1);
     assert_eq!(cluster.receivers("FETCH"), [1], "the answer may have been lost with the old link");
 }
@@ -73,6 +74,16 @@ fn new_leader_fetches_the_chosen_prefix() {
 }
 
 #[test]
+fn leader_steps_aside_if_its_fetch_fails() {
+    let mut cluster = n3_behind(config(3));
+    cluster.campaign(3);
+    cluster.deliver(&[3, 2, 3]);
+    cluster.take("FETCH");
+    cluster.run(ms(300));
+    assert_eq!((cluster.leaders(), cluster[3].used()), (vec![1], ballot(2, 3)));
+}
+
+#[test]
 fn leader_repeats_phase_1_if_its_fetch_fails() {
     let mut cluster = n3_behind(config(3));
     cluster.campaign(3);
@@ -80,6 +91,7 @@ fn leader_repeats_phase_1_if_its_fetch_fails() {
     cluster.take("FETCH");
     cluster.run(ms(290));
     assert_eq!(cluster[3].used(), ballot(2, 3));
+    cluster.step(3, |replica, _, _| [1, 2].map(|id| replica.note_stalled(NodeId(id), true))); // no successor
     cluster.run(ms(10));
     assert_eq!(cluster[3].used(), ballot(3, 3));
 }

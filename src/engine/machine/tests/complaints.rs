@@ -1,0 +1,104 @@
+//! Nodes that are sick but not dead.
+
+use super::cluster::{Cluster, others};
+use crate::machine::Input;
+use std::time::Duration;
+use synod_paxos::NodeId;
+use synod_proto::wire::{MembersOp, MembersRequest, RequestOp};
+
+/// A PONG, and the leader at its time.
+#[derive(Clone, Copy)]
+struct Pong {
+    from: NodeId,
+    to: NodeId,
+    leader: NodeId,
+}
+
+fn start() -> (Cluster, NodeId) {
+    let mut cluster = Cluster::start(&[5; 3]);
+    let leader = cluster.leader();
+    cluster.run(Duration::from_secs(1));
+    (cluster, leader)
+}
+
+/// Delays some PONGs by up to 200 ms. Returns the leaders in their order.
+fn delay(cluster: &mut Cluster, seconds: u32, is_late: impl Fn(Pong) -> bool + Copy + 'static) -> Vec<NodeId> {
+    let mut leaders = Vec::new();
+    for _ in 0..5 * seconds {
+        let leader = cluster.leader();
+        leaders.push(leader);
+        cluster.holds = Some(Box::new(
+            move |to, input| matches!(*input, Input::Pong { from, .. } if is_late(Pong { from, to, leader })),
+        ));
+        cluster.run(Duration::from_millis(200));
+        cluster.release();
+    }
+    leaders.dedup();
+    leaders
+}
+
+fn operate(cluster: &mut Cluster, op: MembersOp) {
+    let leader = cluster.leader();
+    let config = cluster.machine(leader).replica().membership().number;
+    cluster.request(leader, RequestOp::Members(Box::new(MembersRequest { config, op })));
+    cluster.run(Duration::from_millis(200));
+}
+
+#[test]
+fn late_leader_steps_aside() {
+    let (mut cluster, sick) = start();
+    assert_eq!(delay(&mut cluster, 1, move |pong| pong.from == sick), [sick]);
+    assert_eq!(delay(&mut cluster, 3, move |pong| pong.from == sick).len(), 2);
+}
+
+#[test]
+fn reelected_sick_leader_steps_aside_again() {
+    let (mut cluster, sick) = start();
+    for _ in 0..3 {
+        let leaders = delay(&mut cluster, 5, move |pong| pong.from == sick);
+        assert!(matches!(leaders[..], [first, _] if first == sick), "{leaders:?}");
+        operate(&mut cluster, MembersOp::Leader(sick));
+    }
+}
+
+#[test]
+fn leader_stays_if_a_follower_or_every_node_is_late() {
+    let (mut cluster, leader) = start();
+    let sick = others(leader)[0];
+    assert_eq!(delay(&mut cluster, 5, move |pong| pong.from == sick || pong.to == sick), [leader]);
+    assert_eq!(delay(&mut cluster, 5, |_| true), [leader]);
+}
+
+/// The lone critic never leads.
+#[test]
+fn complaint_about_every_leader_causes_rare_trials() {
+    let (mut cluster, first) = start();
+    let [critic, other] = others(first);
+    let is_late = move |pong: Pong| pong.from == pong.leader && pong.to == critic;
+    assert_eq!(delay(&mut cluster, 115, is_late), [first, other]);
+    assert_eq!(delay(&mut cluster, 15, is_late), [other, first]);
+}
+
+#[test]
+fn sick_preferred_voter_does_not_flap() {
+    let (mut cluster, sick) = start();
+    operate(&mut cluster, MembersOp::Prefer(vec![sick]));
+    let while_it_leads = move |pong: Pong| pong.from == sick && pong.leader == sick;
+    assert_eq!(delay(&mut cluster, 115, while_it_leads).len(), 2);
+    assert_eq!(delay(&mut cluster, 15, move |pong| pong.from == sick).len(), 1, "it is slow as a follower too");
+    assert_eq!(delay(&mut cluster, 15, |_| false).last(), Some(&sick), "it has recovered");
+}
+
+#[test]
+fn stuck_connection_is_a_complaint() {
+    for is_other_dead in [false, true] {
+        let (mut cluster, leader) = start();
+        let [stuck, other] = others(leader);
+        cluster.cut_off.extend(is_other_dead.then_some(other));
+        cluster.holds = Some(Box::new(move |to, input| {
+            to == leader && matches!(input, Input::Progress { from, .. } if *from == stuck)
+        }));
+        cluster.run(Duration::from_secs(3));
+        assert_eq!(cluster.leader(), if is_other_dead { leader } else { other });
+    }
+}

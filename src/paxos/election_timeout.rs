@@ -1,0 +1,105 @@
+//! The election timeout in force, which grows while it keeps ending leaderships and campaigns. Invariant:
+//! * `timeout-outgrows-delay`: If silence causes ballots in close succession, each triples the timeout. On overloaded links,
+//!   heartbeats wait behind entries. Every new ballot sends those entries again, so a fixed timeout would never be met.
+//!
+//! A hand-over causes no silence, and a node that is cut off sees no ballot. Neither changes the timeout.
+
+use crate::time::Time;
+use std::time::Duration;
+
+/// The longest timeout, in configured timeouts.
+const FACTOR_MAX: u32 = STEP * STEP;
+const STEP: u32 = 3;
+/// After this many configured timeouts without a long silence, the timeout shrinks by one step.
+const CALM: u32 = 16;
+
+#[derive(Clone, Debug)]
+pub(crate) struct ElectionTimeout {
+    configured: Duration,
+    current: Duration,
+    /// When the current silence began. It is in the future during a pause, and before the first leader or ballot.
+    heard_at: Time,
+    /// When the last long silence ended. `None`: silence has caused no ballot since the cluster was last calm.
+    strained_at: Option<Time>,
+}
+
+impl ElectionTimeout {
+    pub(crate) fn new(configured: Duration) -> ElectionTimeout {
+        ElectionTimeout { configured, current: configured, heard_at: Time(u64::MAX), strained_at: None }
+    }
+
+    pub(crate) fn get(&self) -> Duration {
+        self.current
+    }
+
+    /// By how much it exceeds the configured timeout.
+    pub(crate) fn extension(&self) -> Duration {
+        self.current - self.configured
+    }
+
+    /// A follower has heard its leader, or a leader a quorum.
+    pub(crate) fn on_contact(&mut self, at: Time) {
+        if let Some(strained_at) = self.strained_at {
+            if at.since(self.heard_at) > self.configured / 2 {
+                self.strained_at = Some(at);
+            } else if at.since(strained_at) >= CALM * self.configured {
+                self.strained_at = (self.current > self.configured).then_some(at);
+                self.current = self.configured.max(self.current / STEP);
+            }
+        }
+        self.heard_at = at;
+    }
+
+    /// An announced pause is no sign of overload.
+    pub(crate) fn excuse_until(&mut self, end: Time) {
+        self.heard_at = end;
+    }
+
+    /// This node begins a ballot, or promises a new one.
+    pub(crate) fn on_ballot(&mut self, now: Time) {
+        self.heard_at = self.heard_at.min(now);
+        if now.since(self.heard_at) <= self.configured {
+            return;
+        }
+        if self.strained_at.replace(now).is_some() {
+            self.current = (STEP * self.current).min(FACTOR_MAX * self.configured);
+        }
+        self.heard_at = now; // the ballots of rival candidates count once
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A timeout of 100 ms whose leader fell silent at time zero.
+    fn after_ballots(times_ms: &[u64]) -> ElectionTimeout {
+        let mut timeout = ElectionTimeout::new(Duration::from_millis(100));
+        timeout.on_contact(Time::ZERO);
+        times_ms.iter().for_each(|ms| timeout.on_ballot(Time::from_millis(*ms)));
+        timeout
+    }
+
+    #[test]
+    fn repeated_silence_triples_the_timeout() {
+        assert_eq!(after_ballots(&[150, 151, 160]).get().as_millis(), 100, "one failover with rivals");
+        assert_eq!(after_ballots(&[150, 300]).get().as_millis(), 300);
+        assert_eq!(after_ballots(&[150, 300, 600, 1_200, 2_400, 3_600]).get().as_millis(), 900);
+    }
+
+    #[test]
+    fn timeout_grows_before_the_first_leader() {
+        let mut timeout = ElectionTimeout::new(Duration::from_millis(100));
+        [0, 150, 300].into_iter().for_each(|ms| timeout.on_ballot(Time::from_millis(ms)));
+        assert_eq!(timeout.get().as_millis(), 300);
+    }
+
+    #[test]
+    fn only_regular_heartbeats_restore_the_timeout() {
+        for (interval_ms, timeout_ms) in [(20, 100), (90, 300)] {
+            let mut timeout = after_ballots(&[150, 300]);
+            (300..2_000).step_by(interval_ms).for_each(|ms| timeout.on_contact(Time::from_millis(ms)));
+            assert_eq!(timeout.get().as_millis(), timeout_ms);
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Nodes that are sick but not dead, and healthy leaders that must not be taken for sick.
+
+use std::time::Duration;
+use synod_sim::scenario::sickness::{Illness, LinkIllness, SickCluster, search};
+
+const MILLISECOND: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
+
+/// `make soak` runs more seeds, and `SEED=n` one.
+#[test]
+fn sick_minority_slows_no_healthy_node() {
+    let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
+    let seeds = number("SEED").map_or(9..9 + number("SEEDS").unwrap_or(6), |seed| seed..seed + 1);
+    let failures = seeds.filter_map(|seed| Some(format!("seed {seed}: {}\n", search::run(seed).err()?)));
+    let failures = String::from_iter(failures);
+    assert!(failures.is_empty(), "{failures}");
+}
+
+/// A large entry takes 400 ms to each follower, and the load is more than twice what the links carry.
+#[test]
+fn overloaded_links_cause_few_ballots() {
+    for seed in 0..2 {
+        let mut cluster = SickCluster::new(3, seed, Duration::ZERO);
+        let nodes = cluster.settle();
+        nodes.iter().for_each(|node| cluster.sicken(*node, Illness::Link(LinkIllness::Thin(8_000))));
+        let before = cluster.scenario.campaigns();
+        for _ in 0..3 {
+            let chosen = cluster.scenario.status(nodes[1]).chosen;
+            cluster.serve(&nodes[1..2], 20 * SECOND);
+            assert!(cluster.scenario.status(nodes[1]).chosen > chosen, "seed {seed}");
+        }
+        let ballots = cluster.scenario.campaigns() - before;
+        assert!(ballots <= 10, "seed {seed}: {ballots} ballots");
+    }
+}
+
+/// The followers share a site, so they answer each other without jitter.
+#[test]
+fn distant_leader_stays() {
+    let seed = 1;
+    let mut cluster = SickCluster::new(3, seed, Duration::ZERO);
+    let far = cluster.scenario.ids()[0];
+    cluster.sicken(far, Illness::Link(LinkIllness::Distant { latency: 40 * MILLISECOND, jitter: 10 * MILLISECOND }));
+    let nodes = cluster.settle();
+    cluster.elect(far);
+    cluster.serve(&nodes, 30 * SECOND);
+    assert_eq!(cluster.scenario.leader(), Some(far), "seed {seed}");
+    assert_eq!(cluster.scenario.count("finds a peer slow"), 0, "seed {seed}");
+}
+
+#[test]
+fn hand_over_harms_no_client() {
+    for (seed, read_lease) in [(1, Duration::ZERO), (2, 500 * MILLISECOND)] {
+        let mut cluster = SickCluster::new(3, seed, read_lease);
+        let nodes = cluster.settle();
+        cluster.scenario.command(nodes[1], "lease grant 2s --id holder", SECOND);
+        cluster.scenario.command(nodes[1], "put lock me --lease holder", SECOND);
+        cluster.sicken(nodes[0], Illness::Starved(110 * MILLISECOND));
+        for _ in 0..10 {
+            let errors = cluster.serve(&nodes, 600 * MILLISECOND).errors;
+            assert!(errors.is_empty(), "seed {seed}: {errors:?}");
+            cluster.scenario.command(nodes[1], "lease keep-alive holder", SECOND);
+        }
+        assert!(cluster.scenario.command(nodes[1], "get lock", SECOND).contains("value \"me\""), "seed {seed}");
+        assert_eq!(cluster.scenario.count("hands over"), 1, "seed {seed}");
+    }
+}
