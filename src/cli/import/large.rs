@@ -67,6 +67,8 @@ pub(super) struct Replacer {
     is_if_absent: bool,
     /// Each load renews it.
     staging_ttl: Ttl,
+    /// Whether the current staging key has vanished. To a user who may not see `--evict`, only that shows a cache.
+    suspects_cache: bool,
 }
 
 impl Replacer {
@@ -77,11 +79,13 @@ impl Replacer {
             progress: global.progress(),
             is_if_absent,
             staging_ttl: Ttl::After(ttl_ms as u64),
+            suspects_cache: false,
         })
     }
 
     pub(super) fn write(&mut self, entry: &Entry) -> io::Result<Outcome> {
         let mut is_incomplete = false;
+        self.suspects_cache = false;
         let ended = self.stage_and_move(entry).and_then(|staged| match staged {
             Staged::Ended(outcome) => Ok(outcome),
             Staged::Impossible(why) => self.write_in_place(entry, &why, false, &mut is_incomplete),
@@ -118,6 +122,10 @@ impl Replacer {
         match Fit::of(&status, old_bytes, new_bytes) {
             Fit::InsteadOfOld if status.evict.is_empty() => Ok(Staged::NoSpaceForBoth),
             Fit::Exceeds(quota) if status.evict.is_empty() => Err(too_large(entry, new_bytes, quota)),
+            // Staging would evict the whole cache, and then fail.
+            Fit::Exceeds(quota) if new_bytes > quota && is_cached(&status, &entry.key) == Some(false) => {
+                Err(too_large(entry, new_bytes, quota))
+            }
             _ => self.stage(entry, staging_key, old_bytes),
         }
     }
@@ -161,6 +169,7 @@ impl Replacer {
         if is_cached(&status, &staging_key(&entry.key)) == Some(false) {
             return Err(lost(entry));
         }
+        self.suspects_cache = true;
         // The key itself may fare better: a cache evicts keys without a TTL last.
         if entry.ttl == Ttl::Never || is_cached(&status, &entry.key) != Some(true) {
             return Ok(Staged::Impossible("its temporary key was evicted or deleted".into()));
@@ -220,7 +229,7 @@ impl Replacer {
             match done.answer {
                 Answer::Exists { .. } if version.is_none() => return Ok(Outcome::Exists),
                 Answer::NotFound if entry.ttl != Ttl::Never => break, // it has expired, or was deleted
-                Answer::NotFound if is_cached(&self.requests.status(), &entry.key) != Some(false) => {
+                Answer::NotFound if is_cached(&self.requests.status(), &entry.key).unwrap_or(self.suspects_cache) => {
                     return Ok(self.evicted(entry));
                 }
                 Answer::Exists { .. } | Answer::NotFound => return Ok(Outcome::Interrupted),
@@ -243,6 +252,8 @@ impl Replacer {
         match self.requests.run_if_within_quota(first.clone()) {
             Err(Stop::Request(end)) if is_over_quota(&end) => {
                 *is_incomplete = true;
+                let key = quote(&entry.key);
+                self.progress.print_error(&format!("warning: the quota is full, so the old {key} is deleted first"));
                 self.remove(entry.key.clone())?;
                 self.requests.run(first)
             }
