@@ -174,7 +174,7 @@ impl Client {
             .and_then(|accepted| self.wait_for_goal(undo, accepted, Some(until), &mut |_, _| {}));
         let refused = |rest| failure(Cause::Code(Code::Refused), format!("{reason}, {rest}"));
         match undone {
-            Ok(after) if roles(&after).eq(roles(goal.before)) || goal.stage(view) == Stage::Staged => {
+            Ok(after) if roles(&after).eq(roles(goal.before)) || inverse == MembersOp::Cancel => {
                 Error::NotDone(refused("and repeat the command"))
             }
             _ => Error::Unknown(refused("and check `synod members`")),
@@ -289,11 +289,12 @@ impl<'a> Goal<'a> {
 
     /// The request that undoes this one. Without new voters, it has added and removed read replicas at once.
     fn inverse(self, view: &MembersView) -> MembersOp {
-        if self.stage(view) == Stage::Staged {
+        if self.added(view).any(|new| new.target != Some(new.role)) {
             return MembersOp::Cancel;
         }
+        let stays = |node| view.members.iter().any(|member| member.node == node && member.target.is_some());
         let gone = self.before.members.iter();
-        let gone = gone.filter(|old| old.role == MemberRole::Learner && !lists(view, old.node));
+        let gone = gone.filter(|old| old.role == MemberRole::Learner && !stays(old.node));
         let add = gone.map(|old| NewMember { node: old.node, address: old.address.clone(), role: old.role });
         let added = self.added(view).map(|new| new.node);
         MembersOp::Change { add: add.collect(), remove: added.filter(|node| !lists(self.before, *node)).collect() }

@@ -196,6 +196,9 @@ impl Planner<'_> {
             MembersOp::Change { add, remove } => plan::change(&members, add, remove)
                 .map(|next| plan::keep_leaving(&members, next, |node| self.must_drain(node))),
             MembersOp::Prefer(nodes) => plan::prefer(&members, nodes),
+            MembersOp::Cancel if members.iter().any(|member| self.is_leaving(member.node)) => {
+                return Err(refuse(Code::Refused, "it is too late to cancel the removal: add the node again".into()));
+            }
             MembersOp::Cancel => Ok(plan::cancel(&members)),
             MembersOp::List | MembersOp::Leader(_) => Ok(members.clone()),
         };

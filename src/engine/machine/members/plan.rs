@@ -120,10 +120,9 @@ pub(super) fn is_leaving(members: &[Member], node: NodeId) -> bool {
     members.iter().any(|member| member.node == node && member.target.is_none()) && !members.iter().any(is_joining)
 }
 
-/// Removes the members that the change in progress has added, and resets the targets of the others. It is too late to keep
-/// one that is leaving.
+/// Removes the members that the change in progress has added, and resets the targets of the others.
 pub(super) fn cancel(before: &[Member]) -> Vec<Member> {
-    let members = before.iter().filter(|member| !member.is_new && !is_leaving(before, member.node));
+    let members = before.iter().filter(|member| !member.is_new);
     members.map(|member| settled(member, member.role)).collect()
 }
 
@@ -215,7 +214,6 @@ mod tests {
         let staged = remove(&cluster(), 3);
         assert_eq!(names(&voters(&staged)), "n1 n2");
         assert_eq!(remove(&staged, 3), staged);
-        assert_eq!(cancel(&staged), finish(&staged));
         let both = remove(&staged, 7);
         assert_eq!([2, 3, 7].map(|node| is_leaving(&both, NodeId(node))), [false, true, true]);
     }
