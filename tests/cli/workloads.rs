@@ -25,6 +25,7 @@ fn bench(cluster: &mut TestCluster, words: &[&str], flags: &str, mut millis: u12
         let ran =
             run(cluster, &[&["--output", "json", "bench"], words].concat(), &format!("{flags} --duration {millis}ms"))
                 .ok();
+        assert_eq!(ran.json()["ops"], ran.json()["done"], "{words:?}: {ran:?}");
         if ran.json()["ops"].as_u64() >= Some(ops_min) {
             return ran;
         }
@@ -64,7 +65,7 @@ fn scripts_and_presets_run_against_a_cluster() {
 fn workload_scripts_pass(cluster: &mut TestCluster) {
     for name in ["smoke", "counter", "faults"] {
         let path = format!("{}/workloads/{name}.workload", env!("CARGO_MANIFEST_DIR"));
-        run(cluster, &["run", &path], "").ok();
+        run(cluster, &["--timeout", "15s", "run", &path], "").ok();
     }
     // `mixed` also measures the machine. Here it gets a number of rounds in place of a duration, and more time for each.
     let mut mixed = include_str!("../../workloads/mixed.workload").to_owned();
@@ -255,7 +256,6 @@ fn every_preset_runs_operations(cluster: &mut TestCluster) {
             ran.stderr
         );
         let figures = ran.json();
-        assert_eq!(figures["ops"], figures["done"], "{preset}: {figures}");
         let seconds = figures["seconds"]["done"].as_array().expect("a column");
         let sum: u64 = seconds.iter().filter_map(Value::as_u64).sum();
         assert_eq!(figures["done"], sum, "{preset}: {figures}");
@@ -320,8 +320,8 @@ fn a_steady_rate_is_kept(cluster: &mut TestCluster) {
         run(cluster, &[], "--output json bench get --clients 4 --keys 50 --rate 200 --duration 1s --warmup 0s").json();
     let missed = 200.0 - figures["ops"].as_f64().expect("a number");
     assert!(missed >= 0.0, "the second has only 200 intended starts: {figures}");
-    // A start may be missed only if an operation from before it has outlasted the run.
-    assert!(figures["latency_us"]["max"].as_f64() >= Some(missed * 5_000.0), "{figures}");
+    // A start may be missed only if the operations of all four clients have outlasted the run.
+    assert!(missed == 0.0 || figures["latency_us"]["max"].as_f64() >= Some((missed + 3.0) * 5_000.0), "{figures}");
 }
 
 fn ctrl_c_ends_a_run_and_prints_its_figures(cluster: &mut TestCluster) {
@@ -362,7 +362,7 @@ fn a_preset_prints_its_script_with_the_flags_applied() {
 fn a_rolling_kill_loses_no_write_and_fails_no_operation() {
     let path = format!("{}/workloads/failover.workload", env!("CARGO_MANIFEST_DIR"));
     synod(["cluster", "--temporary", "--run", &path, "--", "--segment-bytes", "8MiB"])
-        .env("SYNOD_TIMEOUT", "40s")
+        .env("SYNOD_TIMEOUT", "10s")
         .run()
         .ok();
 }

@@ -34,6 +34,13 @@ impl Load {
         Load { name, process: Process::spawn(&mut command), history }
     }
 
+    /// Waits for a few hundred further operations, which a cluster that serves only retries does not manage in time.
+    pub(crate) fn expect_progress(&self) {
+        let bytes = || std::fs::metadata(&self.history).map_or(0, |file| file.len());
+        let goal = bytes() + 50_000;
+        super::wait_for("the load advances", || bytes() >= goal);
+    }
+
     /// As [`Load::finish_after_faults`], and no operation has failed or waited for [`TIMEOUT`].
     pub(crate) fn finish(self) -> Value {
         let (name, summary) = (self.name, self.finish_after_faults());

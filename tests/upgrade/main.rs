@@ -117,6 +117,7 @@ fn upgrade(from: Release) {
     restart(&mut cluster, 1, &present);
     check();
     restart(&mut cluster, 2, &present);
+    loads.iter().for_each(Load::expect_progress);
     assert_trace_of_mixed_builds(&cluster, from);
     let is_older = from.protocol < NEWEST;
     if is_older {
