@@ -147,7 +147,11 @@ async def withdraw(transport: Transport, lease: str) -> bool:
     """Revokes a lease, and returns whether a node has confirmed that. In an outage, it goes on in the background."""
     withdrawal = Withdrawal(lease, transport.runtime.flag())
     if transport.withdrawals.add(withdrawal):
-        await transport.runtime.clean_up(send_withdrawals(transport), 0)
+        try:
+            await transport.runtime.clean_up(send_withdrawals(transport), 0)
+        except RuntimeError:  # no thread could be started
+            transport.withdrawals.end_sender()
+            raise
     await withdrawal.ended.wait(CLEANUP_SECONDS_MAX)
     return withdrawal.is_confirmed
 
