@@ -152,7 +152,7 @@ impl State {
             is_damaged,
             is_stranded: is_stranded(status),
             is_stalled: status.disk_stalled || (status.lagging && status.installing_slot.is_none()),
-            is_full: status.free_bytes < disk_reserve(status),
+            is_full: status.offered_bytes() < disk_reserve(status),
         }
     }
 

@@ -214,7 +214,7 @@ impl Explainer<'_> {
         let statuses = Vec::from_iter(answering.map(|node| StatusView::from_json(&node.status)));
         let usage = Usage::fullest(statuses.iter()).filter(|_| self.request.outcome == "no_space")?;
         let free_bytes = statuses.iter().map(|status| status.free_bytes).min()?;
-        let is_disk_low = |status: &StatusView| status.free_bytes / 2 < status.disk_reserve_bytes.unwrap_or(0);
+        let is_disk_low = |status: &StatusView| status.offered_bytes() / 2 < status.disk_reserve_bytes.unwrap_or(0);
         Some(match usage.is_high() && !statuses.iter().any(is_disk_low) {
             true => [
                 format!("Nothing was done, because the memory quota was full: {}.", usage.text()),

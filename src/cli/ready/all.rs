@@ -130,7 +130,7 @@ impl Report {
         // The status of an older release does not have the reserve.
         let reserve = port.json("config")?["disk_reserve"].as_u64();
         let reserve = reserve.unwrap_or_else(|| disk_reserve(&status));
-        let is_full = status.free_bytes < reserve;
+        let is_full = status.offered_bytes() < reserve;
         Ok(Report { node, status, is_full })
     }
 

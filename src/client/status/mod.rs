@@ -138,6 +138,8 @@ pub struct StatusView {
     pub disk_capacity_bytes: Option<u64>,
     /// If its disk is nearly full, the usage below which a snapshot frees it. 0 otherwise, or if deleting data cannot help.
     pub disk_relief_bytes: u64,
+    /// The part of `free_bytes` that it keeps for its next snapshot.
+    pub disk_withheld_bytes: u64,
     /// Whether it has not applied a chosen entry for seconds.
     pub lagging: bool,
     /// The lowest revision that it can show. `None` before 0.4.0.
@@ -243,6 +245,11 @@ pub struct StatusView {
 }
 
 impl StatusView {
+    /// The free space that the leader compares with `--disk-reserve`.
+    pub fn offered_bytes(&self) -> u64 {
+        self.free_bytes.saturating_sub(self.disk_withheld_bytes)
+    }
+
     /// Reads the status of a node of any version. A field with an unknown name, type or code counts as not sent, so it
     /// does not hide the others.
     pub fn from_json(json: &Value) -> StatusView {

@@ -91,6 +91,7 @@ fn add_standing(view: &mut StatusView, status: &Status, machine: &Machine) {
     view.disk_reserve_bytes = Some(machine.settings().disk_reserve);
     view.disk_capacity_bytes = Some(machine.disk().data_bytes);
     view.disk_relief_bytes = machine.disk().relief_bytes;
+    view.disk_withheld_bytes = machine.disk().withheld_bytes;
     view.uptime_ms = millis(status.uptime);
     view.protocol_version = Some(status.version);
     view.protocol_version_max = Some(status.version_max);

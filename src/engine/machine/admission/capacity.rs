@@ -67,7 +67,7 @@ pub struct DiskLimits {
     /// `data_bytes` as the size of a snapshot.
     pub(crate) snapshot_bytes: u64,
     /// `next-snapshot-fits`: the free space that the replica was not told of.
-    pub(crate) withheld_bytes: u64,
+    pub withheld_bytes: u64,
 }
 
 impl DiskLimits {
