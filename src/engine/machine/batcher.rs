@@ -210,6 +210,7 @@ mod tests {
         (1..=3).for_each(|id| parts.queue(open_session(id)));
         let quota = QuotaLimit::configured(u64::MAX);
         let terms = BatchTerms {
+            data_reserve: 0,
             stamps: stamps(&batcher, &parts, &leadership).unwrap(),
             quota: (quota, OWN),
             reply_room: ReplyRoom::new(quota, quota.bytes(), u64::MAX),

@@ -315,9 +315,9 @@ mod tests {
 
     #[test]
     fn a_name_that_is_not_found_says_what_helps() {
-        let error = bind("no-such-host.invalid:7001").unwrap_err().to_string();
+        let error = bind(Port::Binary, "no-such-host.invalid:7001").unwrap_err().to_string();
         assert!(error.contains("no-such-host.invalid:7001") && error.contains("0.0.0.0:7001"), "{error}");
-        assert!(bind("localhost:0").is_ok());
+        assert!(bind(Port::Binary, "localhost:0").is_ok());
     }
 
     #[test]

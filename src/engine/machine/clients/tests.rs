@@ -115,7 +115,7 @@ impl Node {
             times: &Default::default(),
             state,
             admission: Admission {
-                disks: Disks::of(&replica, 0),
+                disks: Disks::of(&replica, 0, 0),
                 quota: QuotaCheck { state, limit },
                 quota_refusals: &Default::default(),
                 relief: crate::machine::admission::Relief::Off,
