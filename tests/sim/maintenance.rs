@@ -27,7 +27,7 @@ fn start() -> (Scenario, [NodeId; 3]) {
 /// The connection of a worker that has just got a job.
 fn take_job(cluster: &mut Scenario, node: NodeId) -> Socket {
     let worker = cluster.connect(node, Port::Redis);
-    assert_eq!(talk(cluster, worker, "RPUSH jobs a | BLPOP jobs 0").unwrap(), ":1 *2 $4 jobs $1 a");
+    assert_eq!(talk(cluster, worker, "RPUSH jobs a | BLPOP jobs 0").expect("a reply"), ":1 *2 $4 jobs $1 a");
     worker
 }
 
