@@ -89,8 +89,13 @@ impl<Fs: Files> Snapshots<Fs> {
     }
 
     /// `next-snapshot-fits`: how many of the log's `free_bytes` the node offers to writes. Also tells the machine what the
-    /// disk can hold.
-    pub(crate) fn offer_space(&mut self, free_bytes: u64, context: &mut TurnContext<'_, Fs>) -> Result<u64, Fatal> {
+    /// disk can hold. `waiting_bytes`: the records that are not in the log yet.
+    pub(crate) fn offer_space(
+        &mut self,
+        free_bytes: u64,
+        waiting_bytes: u64,
+        context: &mut TurnContext<'_, Fs>,
+    ) -> Result<u64, Fatal> {
         if context.now >= self.disk.measure_at || free_bytes > self.disk.bytes {
             self.measure_disk(context)?;
         }
@@ -106,7 +111,8 @@ impl<Fs: Files> Snapshots<Fs> {
             log::warn!("the data takes {used}, and the disk can hold about {held}; `synod doctor` says what to do");
         }
         if self.disk.has_fitted {
-            let offered = outlook.offered(self.is_freeing(&outlook, context.machine), wal.sure_bytes());
+            let unapplied = waiting_bytes + wal.bytes_after(context.machine.state().snapshot_slot());
+            let offered = outlook.offered(self.is_freeing(&outlook, context.machine), wal.sure_bytes(), unapplied);
             limits.withheld_bytes = free_bytes.saturating_sub(offered);
             // A smaller store needs less than a segment to be emptied.
             limits.reserve_bytes = limits.reserve_bytes.max(outlook.segment.min(outlook.largest));

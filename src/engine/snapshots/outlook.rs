@@ -84,11 +84,13 @@ impl Outlook {
         self.headroom().saturating_sub(self.reserve) < bytes + 2 * self.segment
     }
 
-    /// The most that the node reports as free. `allocated`: what the log can take without a new segment.
-    pub(super) fn offered(&self, is_freeing: bool, allocated: u64) -> u64 {
+    /// The most that the node reports as free. `allocated`: what the log can take without a new segment. `unapplied`: the
+    /// entries whose data the state lacks.
+    pub(super) fn offered(&self, is_freeing: bool, allocated: u64, unapplied: u64) -> u64 {
         let headroom = self.headroom().min(self.lasting_headroom());
         if headroom > self.reserve {
-            return self.reserve.midpoint(headroom); // new data takes space in the log, and again in the snapshot
+            // New data takes space in the log, and again in the snapshot.
+            return self.reserve + ((headroom - self.reserve) / 2).saturating_sub(unapplied);
         }
         // Deletes wait for a snapshot that frees the disk. Without one, they may take its space, since only they can shrink it.
         let for_deletes = if is_freeing { self.headroom().max(allocated) } else { u64::MAX };

@@ -117,13 +117,14 @@ impl<F: Files> Turn<F> {
         }
         let bytes = self.storage.wal().free_bytes().map_err(Fatal::Storage)?;
         let claimed = self.snapshots.claimed_bytes().min(bytes.saturating_sub(self.storage.wal().sure_bytes()));
-        let bytes = bytes.saturating_sub(claimed + self.records.bytes());
+        let waiting = self.records.bytes();
+        let bytes = bytes.saturating_sub(claimed + waiting);
         let is_short = bytes < 2 * self.proposal_bytes || self.storage.wal().is_refused();
         let was_short = std::mem::replace(&mut self.is_short, is_short);
         if is_due || was_short || self.is_short {
             self.free_space_at = now + FREE_SPACE_EVERY;
             let (snapshots, mut context) = self.snapshots_at(now);
-            let bytes = snapshots.offer_space(bytes, &mut context)?;
+            let bytes = snapshots.offer_space(bytes, waiting, &mut context)?;
             self.inputs.insert(0, Input::FreeSpace { bytes }.into());
         }
         Ok(())

@@ -164,6 +164,11 @@ impl<Fs: Files> Wal<Fs> {
         (whole + u64::from(end.offset)).saturating_sub(begun)
     }
 
+    /// Bytes from the entry after `slot` to the end of the log.
+    pub(crate) fn bytes_after(&self, slot: Slot) -> u64 {
+        self.index.get(slot.next()).map_or(0, |place| self.bytes_from(place.at))
+    }
+
     /// The position of the entry of `slot`, or the beginning of the log if it has none.
     pub fn place_of(&self, slot: Slot) -> Position {
         let begin = Position { segment: self.first_segment(), offset: 0 };

@@ -15,7 +15,7 @@ use synod_redis::testing::Value;
 const LASTING: Duration = Duration::from_secs(4);
 /// The time between two looks for replies.
 const STEP: Duration = Duration::from_millis(1);
-/// The longest pause of the client. The space of removed files returns after each pause.
+/// The longest pause of the client. The space of removed files returns after each pause, and after a wait of this length.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The files beside the log and the snapshots take this much. On a real disk, they are negligible.
 const SMALL_FILES_BYTES: u64 = 12 << 10;
@@ -127,11 +127,16 @@ impl Site {
         self.scenario.lift_reply_limit(self.socket.node);
         self.scenario.send(self.socket, String::from_iter(commands.iter().map(|line| encode(line))).as_bytes());
         let until = self.scenario.world.cluster.now + 20 * LASTING;
+        let mut synced_at = self.scenario.world.cluster.now;
         let mut input = Vec::new();
         let mut replies = Vec::new();
         while replies.len() < commands.len() && self.scenario.is_open(self.socket) {
             assert!(self.scenario.world.cluster.now < until, "`{:.30}` gets no reply", commands[replies.len()]);
             self.scenario.run_for(STEP);
+            if self.scenario.world.cluster.now >= synced_at + PAUSE_MAX {
+                synced_at = self.scenario.world.cluster.now;
+                self.scenario.sync_directories();
+            }
             self.disks().for_each(|(node, record)| record.note_free_space(node));
             input.extend(self.scenario.receive(self.socket));
             while let Some((reply, length)) = Value::parse(&input) {
