@@ -114,7 +114,7 @@ fn search(seeds: impl IntoIterator<Item = u64>) {
 
 #[test]
 fn drawn_disks_keep_their_promises() {
-    search([0, 3, 4, 5, 6, 8, 52, 148, 162]);
+    search([0, 3, 4, 6, 12, 52, 64, 148]);
 }
 
 mod slow {

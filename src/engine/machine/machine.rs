@@ -209,7 +209,7 @@ impl Machine {
     /// Why a write at this node would be refused now, whatever its size.
     pub fn write_obstacle(&self, now: Time) -> Option<Code> {
         let availability = Availability::of(&self.consensus, &self.state, self.is_ending());
-        views::write_obstacle(now, self.disk.reserve_bytes, &availability, &self.clients, &self.reports)
+        views::write_obstacle(now, self.data_reserve(), &availability, &self.clients, &self.reports)
     }
 
     /// Whether clients may be shown this node's own state, which may be outdated.
@@ -229,6 +229,16 @@ impl Machine {
     #[inline]
     pub fn evictor(&self) -> &Evictor {
         &self.clients.writes.evictor
+    }
+
+    /// The disk space that new data must leave. Beyond `--disk-reserve`, a store needs no more than its own size to be emptied.
+    #[inline]
+    pub(super) fn data_reserve(&self) -> u64 {
+        let least = self.settings.disk_reserve;
+        if self.disk.reserve_bytes <= least {
+            return least;
+        }
+        self.state.snapshot_bytes_max().clamp(least, self.disk.reserve_bytes)
     }
 
     /// What this node's disk can hold.

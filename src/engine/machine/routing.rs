@@ -478,7 +478,7 @@ impl Machine {
             stamps,
             quota: limits.quota_limit(),
             reply_room: limits.reply_room(),
-            data_reserve: self.disk.reserve_bytes,
+            data_reserve: self.data_reserve(),
             rebuilt_bytes_max: self.applier.work.batch_bytes(),
             entry_bytes: self.capacity.entry_bytes(),
         }

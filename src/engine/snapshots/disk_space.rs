@@ -24,7 +24,7 @@ use crate::machine::{Machine, Note};
 use crate::storage::{Failure, Files, Storage, Wal};
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_paxos::{NodeId, Slot};
+use synod_paxos::{NodeId, Role, Slot};
 use synod_proto::units::round_size;
 use synod_proto::wire::Transfer;
 use synod_proto::wire::transfer::OFFSET_OF_NO_BYTE;
@@ -114,8 +114,7 @@ impl<Fs: Files> Snapshots<Fs> {
             let unapplied = waiting_bytes + wal.bytes_after(context.machine.state().snapshot_slot());
             let offered = outlook.offered(self.is_freeing(&outlook, context.machine), wal.sure_bytes(), unapplied);
             limits.withheld_bytes = free_bytes.saturating_sub(offered);
-            // A smaller store needs less than a segment to be emptied.
-            limits.reserve_bytes = limits.reserve_bytes.max(outlook.segment.min(outlook.largest));
+            limits.reserve_bytes = outlook.reserve;
         }
         context.machine.disk = limits;
         self.set_room(free_bytes >= Self::roomy_bytes(context));
@@ -140,7 +139,7 @@ impl<Fs: Files> Snapshots<Fs> {
     fn is_freeing(&self, outlook: &Outlook, machine: &Machine) -> bool {
         let is_stuck = self.not_before > Time::ZERO && self.disk.removed_at.is_none();
         let learner = machine.replica().learner();
-        let is_behind = learner.observed_upto() > learner.chosen_upto();
+        let is_behind = machine.replica().role() == Role::Follower && learner.observed_upto() > learner.chosen_upto();
         self.write.is_some() || outlook.frees_space() && !is_stuck || is_behind && outlook.holds_data()
     }
 
@@ -157,7 +156,11 @@ impl<Fs: Files> Snapshots<Fs> {
     pub(crate) fn forbids_segment(&self, is_needed: bool, machine: &Machine, wal: &Wal<Fs>) -> bool {
         self.disk.is_tight && !wal.is_making_way() && {
             let outlook = self.outlook(machine, wal);
-            outlook.fits_barely() && (!is_needed || self.is_freeing(&outlook, machine))
+            if is_needed {
+                outlook.fits_barely(0) && self.is_freeing(&outlook, machine)
+            } else {
+                outlook.fits_barely(wal.bytes_after(machine.state().snapshot_slot()))
+            }
         }
     }
 

@@ -54,9 +54,9 @@ impl Outlook {
         self.kept + self.next <= self.disk
     }
 
-    /// Whether the next snapshot fits, but not beside one more segment.
-    pub(super) fn fits_barely(&self) -> bool {
-        self.next_fits() && self.kept + self.next + self.segment > self.disk
+    /// Whether the next snapshot fits, but not beside one more segment once it has grown by `growth`.
+    pub(super) fn fits_barely(&self, growth: u64) -> bool {
+        self.next_fits() && self.kept + self.next + growth + self.segment > self.disk
     }
 
     /// Whether the data is within the limit, or only as far beyond it as consumers take it. A disk of a few segments has no limit.

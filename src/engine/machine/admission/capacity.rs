@@ -62,7 +62,7 @@ pub struct DiskLimits {
     pub data_bytes: u64,
     /// The usage below which the next snapshot fits; 0: it fits now, or deleting data cannot make it fit.
     pub relief_bytes: u64,
-    /// The space that new data must leave, at least `--disk-reserve`.
+    /// `--disk-reserve`, or a segment if that is more and the node keeps the space for its next snapshot.
     pub(crate) reserve_bytes: u64,
     /// `data_bytes` as the size of a snapshot.
     pub(crate) snapshot_bytes: u64,

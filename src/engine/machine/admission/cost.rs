@@ -113,7 +113,7 @@ impl Admission<'_> {
         if cost.data_bytes > 0 && !self.quota.state.keeps_no_reply_for(command) {
             needed = needed.max(reserve_left_by(allowance, reserve_bytes).saturating_add(total.data_bytes));
         }
-        replica.has_room_at_quorum(needed)
+        has_room(replica, needed)
     }
 
     /// `cache-yields-first`. The `pending` bytes of earlier writes may be keys of the cache, which can go once they are applied.
@@ -144,9 +144,15 @@ impl<'a> Disks<'a> {
     /// formed only when all open entries have been sent, so all of them are already subtracted.
     pub(in crate::machine) fn of(replica: &'a Replica, disk_reserve: u64, reserve_bytes: u64) -> Disks<'a> {
         let plenty = BODY_BYTES_MAX as u64;
-        let sure_bytes = if replica.has_room_at_quorum(reserve_bytes.saturating_add(plenty)) { plenty } else { 0 };
+        let sure_bytes = if has_room(replica, reserve_bytes.saturating_add(plenty)) { plenty } else { 0 };
         Disks { replica, votes_bytes: disk_reserve / RESERVE_FOR_VOTES, reserve_bytes, sure_bytes }
     }
+}
+
+/// Whether a quorum has `bytes` free. Until one has reported its space, a new leader judges by its own disk.
+fn has_room(replica: &Replica, bytes: u64) -> bool {
+    let is_informed = || replica.peer_progress().len() + 1 >= replica.membership().quorum();
+    replica.has_room_at_quorum(bytes) && (replica.left_bytes() >= bytes || is_informed())
 }
 
 /// The part of the disk's reserve that new data with this allowance must leave.
