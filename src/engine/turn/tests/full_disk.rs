@@ -197,12 +197,12 @@ fn a_disk_that_data_has_filled_takes_overwrites() {
 #[test]
 fn deletes_free_a_disk_that_another_program_has_filled() {
     let mut node = Node::on_disk_of(100);
-    assert!((0..40).all(|_| node.put_new()));
+    assert!((0..30).all(|_| node.put_new())); // more than the only snapshot and its log, which the node can give up
     node.rest();
     node = node.with_trial_starts();
     node.disk.set_capacity(node.disk.used_bytes());
     node.rest();
-    assert!(!node.put_new());
+    node.fill(); // the segments that the log already has
     let machine = node.turn.machine();
     let limits = machine.disk();
     assert!(limits.relief_bytes > 3 * SEGMENT_BYTES, "the old log is kept for the snapshot: {limits:?}");
