@@ -204,7 +204,7 @@ fn the_time_for_matching_channels_is_bounded() {
 fn a_subscriber_that_does_not_read_is_disconnected() {
     let mut store = Store::new();
     let mut client = subscriber(&mut store, 2, "SUBSCRIBE news");
-    client.unsent_bytes = 33 << 20;
+    client.unsent_bytes = 37 << 20;
     Client::new().talk(&mut store, "PUBLISH news a");
     assert_eq!((client.listen(&mut store), store.shared.killed), (String::new(), vec![2]));
 }
@@ -215,7 +215,7 @@ fn the_messages_of_one_unit_do_not_count_towards_the_limit_of_a_subscriber() {
         let mut store = Store::new();
         store.shared.burst_bytes_max = burst_bytes_max;
         let mut client = subscriber(&mut store, 2, "SUBSCRIBE news");
-        client.unsent_bytes = 32 << 20;
+        client.unsent_bytes = 36 << 20;
         Client::new().talk(&mut store, "MULTI | PUBLISH news a | PUBLISH news b | PUBLISH news c | EXEC");
         assert_eq!(messages(&mut client, &mut store), received);
         assert_eq!(store.shared.killed, killed);
