@@ -10,8 +10,9 @@ use std::time::Duration;
 /// The longest timeout, in configured timeouts.
 const FACTOR_MAX: u32 = STEP * STEP;
 const STEP: u32 = 3;
-/// After this many configured timeouts without a long silence, the timeout shrinks by one step.
-const CALM: u32 = 16;
+/// The timeout shrinks by one step after this many configured and current timeouts without a long silence: 5 to 24 s by
+/// default. A heavy overload comes in waves, and each return to a short timeout would cost several ballots.
+const CALM: u32 = 8;
 
 #[derive(Clone, Debug)]
 pub(crate) struct ElectionTimeout {
@@ -42,7 +43,7 @@ impl ElectionTimeout {
         if let Some(strained_at) = self.strained_at {
             if at.since(self.heard_at) > self.configured / 2 {
                 self.strained_at = Some(at);
-            } else if at.since(strained_at) >= CALM * self.configured {
+            } else if at.since(strained_at) >= CALM * (self.configured + self.current) {
                 self.strained_at = (self.current > self.configured).then_some(at);
                 self.current = self.configured.max(self.current / STEP);
             }
@@ -98,7 +99,7 @@ mod tests {
     fn only_regular_heartbeats_restore_the_timeout() {
         for (interval_ms, timeout_ms) in [(20, 100), (90, 300)] {
             let mut timeout = after_ballots(&[150, 300]);
-            (300..2_000).step_by(interval_ms).for_each(|ms| timeout.on_contact(Time::from_millis(ms)));
+            (300..4_000).step_by(interval_ms).for_each(|ms| timeout.on_contact(Time::from_millis(ms)));
             assert_eq!(timeout.get().as_millis(), timeout_ms);
         }
     }
