@@ -291,15 +291,15 @@ fn a_backup_that_no_node_can_provide_names_salvage_and_the_endpoints() {
     let mut cluster = start_cluster(1, &[]);
     let written = client(&cluster.addresses(), PATIENCE).put("key", "value");
     written.expect("writes are served");
-    // With this reserve, no disk has space for a snapshot.
-    assert!(cluster.kill_node(1));
-    cluster.set_flags(vec!["--disk-reserve=1000000GiB".into()]);
-    cluster.start_node(1).expect("it starts again");
-    cluster.wait_for_leader();
+    // The node cannot create the file of its snapshot, and ends.
+    for slot in (0..100).map(synod_paxos::Slot) {
+        let name = synod_engine::storage::snapshot::temporary_name(slot);
+        std::fs::create_dir(cluster.data_dir(1).join(name)).expect("the name is free");
+    }
     let (code, _, words) = backup(&cluster, &file, &["--timeout", "3s"]).parts();
     assert!(code != Some(0) && words.contains("`synod salvage FILE"), "{words}");
 
-    assert!(cluster.kill_node(1));
+    cluster.kill_node(1);
     backup(&cluster, &file, &["--timeout", "100ms"]).reports(5, "`synod salvage FILE");
     for command in ["backup -", "debug 1 status", "debug leader status", "trace", "verify"] {
         cluster.synod(["--timeout", "100ms"]).args(command.split(' ')).run().reports(5, "SYNOD_ENDPOINTS");
