@@ -292,7 +292,7 @@ fn a_backup_that_no_node_can_provide_names_salvage_and_the_endpoints() {
     let written = client(&cluster.addresses(), PATIENCE).put("key", "value");
     written.expect("writes are served");
     // The node cannot create the file of its snapshot, and ends.
-    for slot in (0..100).map(synod_paxos::Slot) {
+    for slot in (0..100).map(Slot) {
         let name = synod_engine::storage::snapshot::temporary_name(slot);
         std::fs::create_dir(cluster.data_dir(1).join(name)).expect("the name is free");
     }
