@@ -132,7 +132,7 @@ fn nodes_that_advertise_a_wrong_address_keep_the_one_that_works() {
 /// `voter-is-reached-at-its-address`
 #[test]
 fn a_node_that_is_reached_only_by_a_guess_is_named_and_does_not_become_a_voter() {
-    let mut operator = Operator { cluster: support::start_cluster_within(0, 2, &[]) };
+    let mut operator = Operator { cluster: support::start_cluster_within(0, 2, &support::LONG_ELECTION_TIMEOUT) };
     operator.cluster.set_uses_join(true);
     operator.launch(&[1], &[1]);
     operator.run("synod init 1=db1:7001");
