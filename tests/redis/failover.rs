@@ -262,9 +262,11 @@ fn applications_live_through_a_maintenance_window() {
 
     cluster.rest(Duration::from_secs(10));
     for application in &mut applications {
-        application.set_paused(false);
+        // A Celery worker that stops under load requeues jobs itself, and sometimes one that it has run.
+        application.set_paused(application.library == Library::Celery);
         cluster.rest(RUN_UP);
         application.deploy();
+        application.set_paused(false);
     }
     wait_for_progress(&mut cluster, &mut applications, "after the deployment");
     wait_for_receipts(&mut cluster, remaining[0]);
