@@ -148,7 +148,9 @@ pub struct ReleasedObservation<'a> {
 /// The text of `/metrics`, without the history and what only the host knows.
 pub fn render(now: &ReleasedObservation<'_>) -> String {
     let ReleasedObservation { config, status, storage, metrics, gauges, security, is_ready, started_unix_ms } = *now;
-    let (config, machine, usage) = (&config.clone().into(), None, None);
+    let config = &config.clone().into();
+    let machine = None;
+    let usage = None;
     let now =
         Observation { config, status, storage, metrics, gauges, security, is_ready, started_unix_ms, machine, usage };
     prometheus::render(&now)

@@ -12,7 +12,7 @@
 //! ```
 //!
 //! Lists and byte strings begin with their length as a `u32`. Two kinds of `(hash, text)` are no scripts, though older builds
-//! take them for scripts that nobody calls:
+//! take them for scripts that are never called:
 //!
 //! | hash | text |
 //! |---|---|

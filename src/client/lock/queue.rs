@@ -62,7 +62,7 @@ impl Shortlist {
 #[derive(Clone, Debug)]
 pub(super) struct Search {
     pub(super) query: Query,
-    /// The query for the whole queue, which follows if nobody on an incomplete shortlist is ahead.
+    /// The query for the whole queue, which follows if no waiter on an incomplete shortlist is ahead.
     fallback: Option<Query>,
     /// The length of the keys in this queue. Longer ones belong to locks with deeper names, such as `a/b` for `a`.
     key_bytes: usize,

@@ -109,7 +109,8 @@ impl<F: Files> Turn<F> {
             as u64
             + self.records.bytes();
         let is_well = !self.is_short && !self.storage.wal().is_refused();
-        let (replica, reserve) = (self.machine.replica(), self.machine.disk.reserve_bytes);
+        let replica = self.machine.replica();
+        let reserve = self.machine.disk.reserve_bytes;
         let used = replica.free_bytes() - replica.left_bytes();
         let is_due = now >= self.free_space_at || used >= replica.left_bytes().saturating_sub(reserve) / 4;
         if !is_due && is_well && 2 * needed <= self.storage.wal().sure_bytes() {

@@ -149,7 +149,7 @@ impl<'a> Disks<'a> {
     }
 }
 
-/// Whether a quorum has `bytes` free. Until one has reported its space, a new leader judges by its own disk.
+/// Whether a quorum has `bytes` free. Until one has reported its space, a new leader checks only its own disk.
 fn has_room(replica: &Replica, bytes: u64) -> bool {
     let is_informed = || replica.peer_progress().len() + 1 >= replica.membership().quorum();
     replica.has_room_at_quorum(bytes) && (replica.left_bytes() >= bytes || is_informed())

@@ -7,7 +7,7 @@
 //! * `fallback-stays`: A node that always had the reserve, four segments and one snapshot free starts with its newest snapshot
 //!   damaged, once it has taken two.
 //!
-//! `shape` draws the sizes, `site` has the cluster and its client, and `disks` judges the free space.
+//! `shape` draws the sizes, `site` has the cluster and its client, and `disks` checks the free space.
 
 mod disks;
 mod shape;

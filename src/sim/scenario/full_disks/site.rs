@@ -151,8 +151,10 @@ impl Site {
     pub(super) fn describe(&self) -> String {
         let describe = |node: &SimNode| {
             let machine = node.machine()?;
-            let (role, applied) = (machine.replica().role(), machine.state().applied());
-            let (used, offered) = (node.disk.used_bytes(), machine.replica().free_bytes());
+            let role = machine.replica().role();
+            let applied = machine.state().applied();
+            let used = node.disk.used_bytes();
+            let offered = machine.replica().free_bytes();
             Some(format!(
                 "\n  {}: {role:?} at slot {applied}, uses {used}, offers {offered}, {:?}",
                 node.id,
