@@ -1,6 +1,7 @@
 //! Nodes that are sick but not dead, and healthy leaders that must not be taken for sick.
 
 use std::time::Duration;
+use synod_gateway::Port;
 use synod_sim::scenario::sickness::{Illness, LinkIllness, SickCluster, search};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
@@ -31,6 +32,37 @@ fn overloaded_links_cause_few_ballots() {
         }
         let ballots = cluster.scenario.campaigns() - before;
         assert!(ballots <= 10, "seed {seed}: {ballots} ballots");
+    }
+}
+
+/// The writers' requests need more than two seconds on the follower's link, and the leader refuses those that are late.
+#[test]
+fn overloaded_link_still_carries_forwarded_writes() {
+    const LINK_BYTES_PER_SECOND: usize = 125_000;
+    for (seed, writers, value_bytes) in [(2, 60, 5_000), (3, 300, 1_000)] {
+        let mut cluster = SickCluster::new(3, seed, Duration::ZERO);
+        let nodes = cluster.settle();
+        let thin = Illness::Link(LinkIllness::Thin(LINK_BYTES_PER_SECOND as u64));
+        nodes.iter().for_each(|node| cluster.sicken(*node, thin));
+        let scenario = &mut cluster.scenario;
+        let mut writes = (0..).map(|number| format!("SET k {number:_<value_bytes$}\r\n"));
+        let sockets = Vec::from_iter((0..writers).map(|_| scenario.connect(nodes[1], Port::Redis)));
+        sockets.iter().for_each(|socket| scenario.send(*socket, writes.next().unwrap().as_bytes()));
+        let mut revision_after = |seconds| {
+            for _ in 0..10 * seconds {
+                scenario.run_for(100 * MILLISECOND);
+                for socket in &sockets {
+                    if !scenario.receive(*socket).is_empty() {
+                        scenario.send(*socket, writes.next().unwrap().as_bytes());
+                    }
+                }
+            }
+            scenario.status(nodes[1]).revision as usize
+        };
+        let before = revision_after(10);
+        let written_bytes = (revision_after(20) - before) * value_bytes;
+        let capacity_bytes = 20 * LINK_BYTES_PER_SECOND / 2; // the leader sends each write twice
+        assert!(written_bytes >= capacity_bytes / 2, "seed {seed}: {written_bytes} of {capacity_bytes} bytes");
     }
 }
 

@@ -5,6 +5,9 @@
 use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Outcome, RefusalCause, Request};
 
+/// The wait after an ordinary `busy`. The slow queue names other waits.
+pub(super) const BUSY_RETRY_AFTER_MS: u32 = 20;
+
 pub(super) const WRONG_TYPE: &str =
     "a key holds a collection, such as a list or a hash: read it through the Redis port";
 
@@ -45,7 +48,7 @@ pub(super) fn refuse(code: Code, detail: String) -> Outcome {
 /// How long a client should wait before it retries, milliseconds; 0: the client decides.
 fn retry_after_ms(code: Code) -> u32 {
     match code {
-        Code::Busy => 20,
+        Code::Busy => BUSY_RETRY_AFTER_MS,
         Code::NoLeader | Code::NoQuorum => 50,
         Code::NotFounded | Code::NoSpace => 500,
         _ => 0,

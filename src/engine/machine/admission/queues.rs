@@ -9,7 +9,7 @@ use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::{Code, Outcome, RequestOp};
 
 /// A request above this size is large. Bytes.
-const LARGE_REQUEST_BYTES: usize = 16 << 10;
+pub(in crate::machine) const LARGE_REQUEST_BYTES: usize = 16 << 10;
 
 /// The limits of each queue.
 #[derive(Clone, Copy, Debug)]

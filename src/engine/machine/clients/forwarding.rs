@@ -31,7 +31,8 @@ impl Clients {
         agreement: &Agreement<'_>,
         directives: &mut Vec<Directive>,
     ) -> Result<(), Outcome> {
-        self.check_queues(request_bytes(&request))?;
+        let bytes = request_bytes(&request);
+        self.check_queues(bytes)?;
         let Requester::Client(id) = requester else {
             return Err(not_done(Code::NotLeader)); // forwarded once already: its client is sent to the leader instead
         };
@@ -58,6 +59,7 @@ impl Clients {
             return Err(needs_upgrade(&request, words));
         }
         check_forwarded_read(&request.op)?;
+        self.forward_window.check(bytes, self.relays.len(), self.relays.bytes())?;
         let times = (self.runner.service_time(now), deadline);
         let (relay, request) = self.relays.add((id, to), times, request, Capability::LongForwards.is_in(version));
         let heartbeat = Some(agreement.heartbeat).filter(|_| agreement.identity.both_know(to, FEATURE_CLOCKS));
@@ -97,9 +99,13 @@ impl Clients {
                 request: Request::without_session(RequestOp::ReplyPart { offset }),
                 heartbeat: None,
             }));
-        } else if let Some(relay) = self.relays.take(from, relay) {
-            let (id, reply) = (relay.id, relay.complete(reply));
-            directives.push(Directive::Reply { id, reply });
+        } else {
+            let relay = self.relays.take(from, relay);
+            let service_now = self.runner.service_time(now);
+            self.forward_window.on_reply(service_now, &reply.outcome, relay.as_ref(), self.relays.bytes());
+            if let Some(relay) = relay {
+                directives.push(Directive::Reply { id: relay.id, reply: relay.complete(reply) });
+            }
         }
     }
 

@@ -16,6 +16,7 @@
 mod attempt;
 mod elements;
 mod endings;
+mod forward_window;
 mod forwarding;
 mod large_replies;
 mod old_reads;
@@ -50,6 +51,7 @@ use super::io::{Directive, RequestId, Settings};
 use crate::kv::{Author, Command, Op, State, UnitMemory};
 use crate::limits::SWEEP;
 use attempt::Attempt;
+use forward_window::ForwardWindow;
 use read_queue::{Lookup, Read};
 use relays::Relays;
 use runner::Runner;
@@ -80,6 +82,7 @@ pub struct Clients {
     /// The memory that one write may use. It is the lowest limit among the members that measure their memory.
     pub(super) spare_memory: UnitMemory,
     relays: Relays,
+    forward_window: ForwardWindow,
     uploads: Uploads,
     /// When deadlines are checked next; `None` while nothing waits.
     sweep_at: Option<Time>,
@@ -115,6 +118,7 @@ impl Clients {
             chain_bytes: BODY_BYTES_MAX,
             spare_memory: UnitMemory::UNLIMITED,
             relays: Relays::new(settings.start, settings.part_bytes),
+            forward_window: ForwardWindow::new(settings.time_slack()),
             uploads: Uploads::new(QueueLimits::new(settings)),
             sweep_at: None,
             role: Role::Follower,

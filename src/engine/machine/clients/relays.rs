@@ -22,10 +22,12 @@ const REPLY_BYTES_MAX: usize = PROGRAM_REPLY_BYTES_MAX + 1024;
 pub(super) struct Relay {
     pub(super) id: RequestId,
     pub(super) to: NodeId,
+    /// When its first frame was sent, by the service clock.
+    pub(super) sent_at: Time,
     pub(super) deadline: Time,
     /// Whether the last frame that was sent for it may have an effect.
     has_effect: bool,
-    bytes: usize,
+    pub(super) bytes: usize,
     /// The parts of a large reply so far.
     parts: Vec<u8>,
     upload: Option<Box<Upload>>,
@@ -97,7 +99,8 @@ impl Relays {
         }
         self.last += 1;
         self.bytes += bytes;
-        self.in_flight.insert(self.last, Relay { id, to, deadline, has_effect, bytes, parts: Vec::new(), upload });
+        let relay = Relay { id, to, sent_at: now, deadline, has_effect, bytes, parts: Vec::new(), upload };
+        self.in_flight.insert(self.last, relay);
         (self.last, Request { deadline_ms: ms_until(deadline, now), ..request })
     }
 
