@@ -17,6 +17,12 @@ fn sick_minority_slows_no_healthy_node() {
     assert!(failures.is_empty(), "{failures}");
 }
 
+/// Five voters answer a node whose link is so slow that their pings wait behind entries for more than three seconds.
+#[test]
+fn slow_connection_is_not_closed_as_half_open() {
+    search::run(76).unwrap_or_else(|violation| panic!("seed 76: {violation}"));
+}
+
 /// A large entry takes 400 ms to each follower, and the load is more than twice what the links carry.
 #[test]
 fn overloaded_links_cause_few_ballots() {

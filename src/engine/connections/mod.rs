@@ -437,7 +437,9 @@ impl Connections {
             }
             Overdue::Dial => Some(Action::Close(id, "the connection attempt timed out")),
             Overdue::HalfOpen => Some(Action::Close(id, "pings unanswered: half open")),
-            Overdue::Ping => state.begin_ping(now).then(|| Action::Write(id, Frame::Ping { nonce: now.0 })),
+            Overdue::Ping => {
+                state.begin_ping(now, received_at).then(|| Action::Write(id, Frame::Ping { nonce: now.0 }))
+            }
         }
     }
 

@@ -206,12 +206,14 @@ impl State {
         }
     }
 
-    /// Sets the time of the next ping. Returns whether to send one now: there is never more than one unanswered.
-    pub(super) fn begin_ping(&mut self, now: Time) -> bool {
+    /// Sets the time of the next ping, and returns whether to send one now. An unanswered ping is repeated only while
+    /// bytes arrive. The peer's own ping may then wait behind a long queue, and without a sign of life it would close the
+    /// connection and send everything again.
+    pub(super) fn begin_ping(&mut self, now: Time, received_at: Time) -> bool {
         self.next_ping = now + PING_EVERY;
-        let is_first = self.pinged.is_none();
+        let is_due = self.pinged.is_none() || now.since(received_at) <= PING_EVERY;
         self.pinged.get_or_insert(now);
-        is_first
+        is_due
     }
 
     /// A PONG arrived.
@@ -294,11 +296,20 @@ mod tests {
         let mut state = State::new(Role::To(NodeId(2)), Time::ZERO);
         for at in [1000, 2000, 3000] {
             assert_eq!(state.overdue(ms(at), Time::ZERO), Some(Overdue::Ping));
-            assert_eq!(state.begin_ping(ms(at)), at == 1000, "one at a time");
+            assert_eq!(state.begin_ping(ms(at), Time::ZERO), at == 1000, "one at a time");
         }
         assert_eq!(state.overdue(ms(4000), Time::ZERO), Some(Overdue::HalfOpen));
         assert_eq!(state.overdue(ms(4000), ms(1001)), Some(Overdue::Ping));
         state.on_pong();
         assert_eq!(state.overdue(ms(4000), Time::ZERO), Some(Overdue::Ping));
+    }
+
+    #[test]
+    fn unanswered_ping_is_repeated_while_bytes_arrive() {
+        let ms = Time::from_millis;
+        let mut state = State::new(Role::From(NodeId(2)), Time::ZERO);
+        assert!(state.begin_ping(ms(1000), ms(900)));
+        assert!(state.begin_ping(ms(2000), ms(1900)));
+        assert!(!state.begin_ping(ms(3000), ms(1900)));
     }
 }

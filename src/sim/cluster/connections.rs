@@ -121,7 +121,11 @@ impl Cluster {
         for end in [from, to] {
             if is_between_nodes && let Some(sick) = self.network.sick_links.get_mut(&end) {
                 let frame = Crossing { connection, bytes: bytes.len(), sent_at: at, free_at };
-                link.stall(to_acceptor, sick.cross(frame, end == to));
+                let crossed_at = sick.cross(frame, end == to);
+                link.stall(to_acceptor, crossed_at);
+                for heard_at in sick.signs_of_life(free_at, crossed_at) {
+                    self.queue.push(heard_at, Event::Frame { connection, to_acceptor, bytes: Bytes::new(), sent: at });
+                }
             }
         }
         let stalled_until = link.stalled_until[usize::from(!to_acceptor)];

@@ -91,6 +91,14 @@ impl SickLink {
         }
     }
 
+    /// When the receiver sees bytes of a frame that crosses between these times. Frames arrive whole here, so without
+    /// these signs a node would close a slow connection as half open, which a real one does not.
+    pub(crate) fn signs_of_life(&self, begun_at: Time, crossed_at: Time) -> impl Iterator<Item = Time> {
+        let is_steady = matches!(self.illness, LinkIllness::Thin(_) | LinkIllness::PolicedInbound(_));
+        let seconds = if is_steady { crossed_at.since(begun_at).as_secs() } else { 0 };
+        (1..=seconds).map(move |second| begun_at + Duration::from_secs(second))
+    }
+
     /// The connections that are busy when a frame is sent get equal shares of the bandwidth.
     fn transmit(&mut self, frame: Crossing, is_inbound: bool, bytes_per_second: u64) -> Time {
         let busy = &mut self.busy_until[usize::from(is_inbound)];
