@@ -23,6 +23,8 @@ use synod_paxos::time::Time;
 const PROMPT: Duration = Duration::from_millis(100);
 /// A client sends nothing while this many of its requests are unanswered.
 const CONNECTIONS_MAX: usize = 8;
+/// What one client writes.
+const LOAD_BYTES_PER_SECOND: u64 = 10_000;
 const PART_BYTES: usize = 32 << 10;
 const SEGMENT_BYTES: u32 = 256 << 10;
 const SETUP_TIME_MAX: Duration = Duration::from_secs(20);
@@ -148,7 +150,7 @@ impl SickCluster {
         }
     }
 
-    /// Of five requests, one reads, and one needs several packets. That makes 10 kB a second.
+    /// Of five requests, one reads, and one needs several packets. That makes [`LOAD_BYTES_PER_SECOND`].
     fn next_command(&mut self) -> String {
         self.requests += 1;
         let number = self.requests;

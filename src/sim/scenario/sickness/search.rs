@@ -7,7 +7,7 @@
 //! * `sick-follower-stays-follower`: Sick followers cause at most one hand-over, and do not lead.
 //! * `catch-up-without-copies`: A node behind a slow link catches up, and receives at most twice what it lacked.
 
-use super::{Illness, LinkIllness, SEGMENT_BYTES, SickCluster};
+use super::{Illness, LOAD_BYTES_PER_SECOND, LinkIllness, SEGMENT_BYTES, SickCluster};
 use crate::network::Host;
 use crate::prng::{Prng, Stream};
 use crate::report::Violation;
@@ -19,6 +19,8 @@ const WINDOW: Duration = Duration::from_secs(10);
 const BALLOTS_MAX: u64 = 4;
 /// What a lagging node has missed.
 const MISSED_BYTES: usize = 800_000;
+/// A node has caught up if it lacks at most this many slots, which are the writes of about a second.
+const LAG_MAX: u64 = 10;
 
 /// The kind of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,9 +51,11 @@ pub fn run(seed: u64) -> Result<(), Violation> {
     let size = if rng.u8(..5) == 0 { 5 } else { 3 };
     let read_lease = Duration::from_millis(if rng.u8(..3) == 0 { rng.u64(150..1_000) } else { 0 });
     let mut cluster = SickCluster::new(size, seed, read_lease);
-    let snapshot_bytes = if rng.bool() { SEGMENT_BYTES.into() } else { 1 << 30 };
+    // With a short log, a node that is behind needs a snapshot.
+    let segment_bytes = SEGMENT_BYTES / 4;
+    let snapshot_bytes = if rng.bool() { segment_bytes.into() } else { 1 << 30 };
     for node in cluster.scenario.ids() {
-        cluster.scenario.set_log_sizes(node, SEGMENT_BYTES, snapshot_bytes);
+        cluster.scenario.set_log_sizes(node, segment_bytes, snapshot_bytes);
     }
     let case = Case::of(seed);
     let mut healthy = cluster.settle();
@@ -128,16 +132,24 @@ impl Run {
         let bytes_per_second = self.rng.u64(30_000..100_000);
         self.sicken(node, Illness::Link(LinkIllness::Thin(bytes_per_second)));
         self.cluster.scenario.start(node);
-        let spare_bytes_per_second = bytes_per_second - 10_000;
-        self.cluster.serve(&[self.client], Duration::from_secs(3 * MISSED_BYTES as u64 / 2 / spare_bytes_per_second));
+        // In this time, the link carries the new writes and twice what the node has missed.
+        let spare_bytes_per_second = bytes_per_second - LOAD_BYTES_PER_SECOND;
+        let until = self.cluster.now() + Duration::from_secs(2 * MISSED_BYTES as u64 / spare_bytes_per_second);
         self.check_service()?;
-        let scenario = &self.cluster.scenario;
-        let received = scenario.world.cluster.network.sick_links[&Host::of(node)].inbound_bytes;
-        let lag = scenario.status(self.client).applied.0.saturating_sub(scenario.status(node).applied.0);
+        while self.lag_of(node) > LAG_MAX && self.cluster.now() < until {
+            self.cluster.serve(&[self.client], WINDOW / 10);
+        }
+        let received = self.cluster.scenario.world.cluster.network.sick_links[&Host::of(node)].inbound_bytes;
+        let lag = self.lag_of(node);
         let written = self.cluster.sent_bytes;
-        self.require("catch-up-without-copies", lag <= 10 && received <= written + MISSED_BYTES, || {
+        self.require("catch-up-without-copies", lag <= LAG_MAX && received <= written + MISSED_BYTES, || {
             format!("{node} is {lag} slots behind, and was sent {received} bytes for {written} that were written")
         })
+    }
+
+    fn lag_of(&self, node: NodeId) -> u64 {
+        let applied = |node| self.cluster.scenario.status(node).applied.0;
+        applied(self.client).saturating_sub(applied(node))
     }
 
     fn sicken_minority(&mut self) {
