@@ -211,3 +211,21 @@ fn every_test_script_check_and_lesson_of_the_register_exists() {
         }
     }
 }
+
+/// The proofs in module headers name their guards as `safety.md` does: alone in parentheses.
+#[test]
+fn guards_in_module_headers_exist() {
+    let code: String = sources(&["src", "tests"]).iter().map(read).collect();
+    let is_defined = |name: &str| {
+        let scripts = ["", "old_versions/"].map(|folder| format!("tests/scripts/{folder}{name}.script"));
+        code.contains(&format!("fn {name}(")) || scripts.iter().any(|script| exists(script))
+    };
+    let is_guard = |text: &&str| {
+        text.matches('_').count() > 1 && text.bytes().all(|byte| byte == b'_' || byte.is_ascii_lowercase())
+    };
+    let headers = code.lines().filter(|line| line.starts_with("//!"));
+    let named = headers.flat_map(|line| line.split("(`").skip(1)).filter_map(|rest| Some(rest.split_once("`)")?.0));
+    let is_module = |name: &str| code.contains(&format!("mod {name};"));
+    let missing: Vec<&str> = named.filter(is_guard).filter(|name| !is_defined(name) && !is_module(name)).collect();
+    assert!(missing.is_empty(), "there is no test or script {missing:?}");
+}

@@ -1,5 +1,5 @@
-//! The hex blocks of `protocol.md` and `docs/internals/file-formats.md`, for the test that compares them and as fuzzer
-//! seeds.
+//! The hex blocks of `protocol.md`, `docs/internals/file-formats.md` and `disk_examples.txt`, for the test that compares
+//! them and as fuzzer seeds.
 //!
 //! A block is fenced as ```` ```text example=NAME ````. Its first line is a caption. In every other line, the hex ends
 //! at two spaces.
@@ -12,7 +12,10 @@ pub(crate) const DOCUMENT: &str = include_str!("../../protocol.md");
 /// The files of a data directory.
 pub(crate) const FILE_FORMATS: &str = include_str!("../../docs/internals/file-formats.md");
 
-/// A hex block of either document.
+/// The further examples to which that page links.
+const DISK_EXAMPLES: &str = include_str!("disk_examples.txt");
+
+/// A hex block of one of these documents.
 pub(crate) struct Example {
     #[allow(dead_code, reason = "the fuzzer reads bytes only")]
     pub(crate) caption: &'static str,
@@ -23,7 +26,7 @@ pub(crate) struct Example {
 pub(crate) fn examples() -> BTreeMap<&'static str, Example> {
     let mut examples = BTreeMap::new();
     let blocks = |document: &'static str| document.split("```text example=").skip(1);
-    for block in blocks(DOCUMENT).chain(blocks(FILE_FORMATS)) {
+    for block in [DOCUMENT, FILE_FORMATS, DISK_EXAMPLES].into_iter().flat_map(blocks) {
         let (name, rest) = block.split_once('\n').expect("a fence ends its line");
         let (content, _) = rest.split_once("\n```").expect("every block is closed");
         let (caption, lines) = content.split_once('\n').expect("a caption, then hex");
