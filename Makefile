@@ -160,7 +160,7 @@ install-files:
 	"$(BUILT)"/synod man --dir $(TO)/share/man/man1
 	for unit in synodd@.service synod-backup.service synod-backup.timer synod-archive.service; do \
 		sed 's|/usr/local/|$(PREFIX)/|' dist/systemd/$$unit >$(TO)/lib/systemd/system/$$unit || exit; done
-	install -m 644 dist/grafana-dashboard.json dist/systemd/*-tls.conf dist/proxies/* $(TO)/share/synod
+	install -m 644 dist/grafana-dashboard.json dist/synod-rules.yml dist/systemd/*-tls.conf dist/proxies/* $(TO)/share/synod
 	install dist/scheduled-backup dist/restart-node $(TO)/share/synod
 	install -m 644 LICENSE dist/THIRD-PARTY-NOTICES README.md protocol.md $(TO)/share/doc/synod
 	for folder in docs docs/reference docs/internals; do \

@@ -52,6 +52,7 @@ fn programs_pages_completions_and_the_unit_are_installed_below_the_prefix() {
         ("../etc/synod/synodd.env", "SYNOD_JOIN="),
         ("../etc/synod/backup.env", "KEEP=3"),
         ("share/synod/grafana-dashboard.json", "\"title\": \"Synod\""),
+        ("share/synod/synod-rules.yml", "- alert: SynodNodeDown"),
     ] {
         assert!(read(path).contains(part), "{path}");
     }

@@ -1,8 +1,8 @@
-//! When the alerts of `docs/operations.md` fire, according to `promtool test rules`.
+//! When the alerts of `dist/synod-rules.yml` fire, according to `promtool test rules`.
 
 #![expect(clippy::unwrap_used, reason = "a failed step panics with its location")]
 
-use super::http::{MONITORING, block};
+use super::http::RULES;
 use crate::support::run::Run;
 use crate::support::{http_get, prepare};
 use serde_json::{Value, json};
@@ -22,9 +22,6 @@ fn series(name: &str, job: &str, instance: u16, values: &str) -> Value {
 
 /// Asserts that exactly these alerts fire at this time, each for its job.
 fn assert_firing(input: &[Value], time: &str, expected: &[(&str, &str)]) {
-    let (_, backup) = MONITORING.split_once("- alert: SynodBackupMissing").unwrap();
-    let backup = backup.split_once("```").unwrap().0.replace('\n', "\n      ");
-    let rules = format!("{}      - alert: SynodBackupMissing{backup}", block("synod-rules.yml"));
     let sample =
         |(name, job): &(&str, &str)| json!({ "labels": format!(r#"{{alertname="{name}",job="{job}"}}"#), "value": 1 });
     let query = json!({
@@ -38,7 +35,7 @@ fn assert_firing(input: &[Value], time: &str, expected: &[(&str, &str)]) {
         "tests": [{ "interval": "5m", "input_series": input, "promql_expr_test": [query] }],
     });
     let directory = tempfile::tempdir().unwrap();
-    fs::write(directory.path().join("rules.yml"), rules).unwrap();
+    fs::write(directory.path().join("rules.yml"), RULES).unwrap();
     fs::write(directory.path().join("test.yml"), test.to_string()).unwrap();
     let mut promtool = Command::new(std::env::var("PROMTOOL").unwrap_or_else(|_| "promtool".into()));
     promtool.current_dir(&directory).args(["test", "rules", "test.yml"]);

@@ -9,7 +9,9 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use synod_lab::cluster::local::LocalCluster;
 
-pub(crate) const MONITORING: &str = include_str!("../../docs/operations.md");
+const MONITORING: &str = include_str!("../../docs/operations.md");
+pub(crate) const RULES: &str = include_str!("../../dist/synod-rules.yml");
+
 fn metrics(cluster: &TestCluster, id: u16) -> String {
     let (code, text) = get(cluster.nodes.debug_address(id), "/metrics", "localhost");
     assert_eq!(code, 200, "{text}");
@@ -36,7 +38,7 @@ fn each_node_shows_what_it_knows_and_whether_it_is_ready() {
         assert!(has(&text, &role) && has(&text, "synod_ready 1"), "{text}");
         assert_eq!(text.matches("\nsynod_peer_connected{").count(), 2, "{text}");
         assert_eq!(text.contains("\nsynod_peer_lag_slots{"), id == leader, "{text}");
-        for (place, others) in [("docs/operations.md", MONITORING), ("the dashboard", DASHBOARD)] {
+        for (place, others) in [("the manual", MONITORING), ("the rules", RULES), ("the dashboard", DASHBOARD)] {
             assert!(names(others).is_subset(&names(&text)), "{place} names others");
         }
     }
@@ -66,8 +68,8 @@ pub(crate) fn block(title: &str) -> &'static str {
 fn promtool_is_content_with_the_metrics_and_the_documented_configuration() {
     let promtool = std::env::var("PROMTOOL").unwrap_or_else(|_| "promtool".into());
     let directory = tempfile::tempdir().unwrap();
-    for name in ["prometheus.yml", "synod-rules.yml"] {
-        std::fs::write(directory.path().join(name), block(name)).unwrap();
+    for (name, text) in [("prometheus.yml", block("prometheus.yml")), ("synod-rules.yml", RULES)] {
+        std::fs::write(directory.path().join(name), text).unwrap();
     }
     let run = |words: &[&str], input: &str| {
         let mut command = Command::new(&promtool);
@@ -81,7 +83,7 @@ fn promtool_is_content_with_the_metrics_and_the_documented_configuration() {
     };
     let config = directory.path().join("prometheus.yml");
     let checked = run(&["check", "config", config.to_str().unwrap()], "");
-    let rules = block("synod-rules.yml").matches("- alert: ").count();
+    let rules = RULES.matches("- alert: ").count();
     assert!(checked.contains(&format!("{rules} rules found")), "{checked}");
     let cluster = start_cluster(1, &["--cluster-name", "a \"name\\\n"]);
     assert_eq!(run(&["check", "metrics"], &metrics(&cluster, 1)), "");

@@ -1,8 +1,8 @@
-//! A real Prometheus scrapes a cluster, and evaluates every query of the dashboard and of the documented alerts.
+//! A real Prometheus scrapes a cluster, and evaluates every query of the dashboard and of the alerts.
 
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
-use super::http::{MONITORING, block};
+use super::http::{RULES, block};
 use crate::support::http::Request;
 use crate::support::process::Process;
 use crate::support::{TLS, now, start_default_cluster};
@@ -36,7 +36,7 @@ impl Prometheus {
         let global = "global: { scrape_interval: 1s, evaluation_interval: 1s }";
         let config = format!("{global}\n{before}targets: {nodes:?}{after}");
         std::fs::write(directory.path().join("prometheus.yml"), config).unwrap();
-        std::fs::write(directory.path().join("synod-rules.yml"), block("synod-rules.yml")).unwrap();
+        std::fs::write(directory.path().join("synod-rules.yml"), RULES).unwrap();
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let program = std::env::var("PROMETHEUS").unwrap_or_else(|_| "prometheus".into());
         let process = Command::new(&program)
@@ -83,10 +83,10 @@ fn dashboard_queries() -> Vec<String> {
     targets.map(filled).collect()
 }
 
-/// The expression of every documented alert, rewritten so that it always returns a number. In a healthy cluster, a
+/// The expression of every alert, rewritten so that it always returns a number. In a healthy cluster, a
 /// comparison or `unless` returns nothing, so comparisons get `bool`, and `unless` becomes `and`.
 fn alert_queries() -> Vec<String> {
-    let queries = MONITORING.split(" expr: ").skip(1).map(|rest| match rest.strip_prefix("|\n") {
+    let queries = RULES.split(" expr: ").skip(1).map(|rest| match rest.strip_prefix("|\n") {
         Some(block) => block.split_once(" for: ").unwrap().0,
         None => rest.lines().next().unwrap(),
     });
