@@ -4,10 +4,20 @@
 #   docker compose up --wait
 #   docker compose run --rm --no-deps client status
 #
-# Redis clients need only the password. All other access to the data needs TLS and a user.
+# Redis clients need only the password, which has the rights `write` and `monitor`. All other access to the data needs TLS
+# and a user. Each node has only its own key, which does not work for a client. So run `synod` through the service
+# `client`, which is an admin, and not with `exec`.
+#
+# You can choose the password yourself, as REDIS_PASSWORD in .env. Put it in single quotes if it contains a dollar sign, #
+# or spaces. In a URL, percent-encode its special characters, such as %23 for #. To change it, edit .env and run `up`
+# again. Anyone who may use Docker on the machine can read it with `docker inspect`.
 #
 # The project and its data volumes have names of their own, so that compose.yaml cannot start this data without the
-# password, not even under the same project name.
+# password, not even under the same project name. To move data from one cluster to the other, take a backup, run `down`,
+# switch the file, and restore.
+#
+# If your own file includes this one, let your application depend on `init` as well as on a node. Otherwise a first
+# `docker compose run` of the application would wait for a cluster that nothing initializes.
 name: synod-password
 
 x-tls: &tls
@@ -57,6 +67,7 @@ services:
   # Runs at every `up`. It creates the certificates and users that are missing, and gives each volume under /out its own
   # key. Any arguments are a `synod` command that changes them first, as in `run --rm credentials certs renew`.
   # No running container mounts `ca`, so a prune can delete that volume. The users are then taken from a node's copy.
+  # The next `up` replaces the CA in that case, and may fail once, unless you restore your copy of the volume first.
   credentials:
     image: ${SYNOD_IMAGE:-synod}
     network_mode: none

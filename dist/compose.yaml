@@ -1,4 +1,5 @@
-# Three Synod nodes on one machine. It needs Compose 2 or later. From the root of the repository:
+# Three Synod nodes on one machine. It needs Compose 2 or later; Debian 12's package docker-compose is too old.
+# From the root of the repository:
 #
 #   docker build -f dist/Dockerfile -t synod .
 #   docker compose -f dist/compose.yaml up --wait
@@ -6,6 +7,18 @@
 #
 # The web UI is then at http://127.0.0.1:7101/. There are no users and no TLS, so the ports are published on loopback only.
 # compose.password.yaml runs the same nodes with a Redis password.
+#
+# Node N publishes these ports: 700N for `synod` and the Rust client, 710N for the web UI, 720N for Redis clients, 740N
+# for metrics, and 750N for the HTTP API, where the libraries look by default.
+#
+# Keep these variables in the file .env beside this one, which Compose reads by itself:
+#
+#   SYNOD_IMAGE              the image; the default is `synod`
+#   SYNOD_EVICT              the keys that are a cache (docs/cache.md)
+#   SYNOD_REDIS_REDELIVER    the lists that are job queues (docs/redis-failover.md)
+#   SYNOD_REDIS_TIMEOUT      how long a Redis command waits for a majority
+#   ARCHIVE_DIR              the archive's directory. Create it first: the archiver cannot write to one that Docker creates
+#   ARCHIVE_KEEP             how far back the archive reaches; the default is 14d
 name: synod
 
 x-environment: &environment
@@ -99,6 +112,8 @@ services:
       init: { condition: service_completed_successfully }
 
   # Copies the log continuously, so that any moment can be restored. COMPOSE_PROFILES=archive turns it on.
+  # It is healthy while it stores files. `docker compose stop` ends it together with the nodes, so it can miss the last
+  # writes and exit with code 3.
   archive:
     <<: *command
     profiles: [archive]

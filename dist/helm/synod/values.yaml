@@ -1,10 +1,17 @@
+# The pods meet the "restricted" Pod Security Standard, and `helm uninstall` keeps all volumes.
+
 # Required: an image built from dist/Dockerfile, such as registry.example/synod:TAG.
 image: ""
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
 
 # The number of nodes. Pod N is node N + 1. After the first start, change it only together with `synod members`: see
-# "Growing and shrinking on Kubernetes" in docs/kubernetes.md.
+# "Growing and shrinking on Kubernetes" in docs/kubernetes.md. Changing it restarts no pod.
+#
+# When you shrink, `helm upgrade` refuses to remove a pod that is ready. If you have removed the pod of a member that was
+# down, remove that member too, or raise `replicas` again. Leave a pod that has no machine out of `kubectl wait`, because
+# it reports no readiness. The volumes of removed pods stay, and can be deleted or reused. Until a remaining pod restarts,
+# `synod status` in it may list the removed ones as down.
 replicas: 3
 
 # The --cluster-name of the nodes. It is part of every certificate, and cannot change.
@@ -46,35 +53,45 @@ podLabels: {}
 userId: 65532
 
 # The pause between the pods of a rolling update. If the cluster's DNS caches names for more than 30 s, set it to that
-# time: a new pod then also waits that much longer for its peers.
+# time: a new pod then also waits that much longer for its peers, so that they find it before the next one stops.
 minReadySeconds: 5
+# `RollingUpdate` goes from the highest pod down. Each new pod waits until it is connected to all voters and has caught up.
 # With `OnDelete`, an upgrade restarts no pod: each gets the new settings when you delete it.
 updateStrategy: RollingUpdate
 # Makes every rolling update wait while a pod is down, also one by Argo CD, kubectl or `helm rollback`. It needs
 # Kubernetes 1.30, and the right to create a ValidatingAdmissionPolicy and its binding, which are in no namespace.
 # Both stay after `helm uninstall` or a change to `false`, and then have no effect.
+#
+# Do not delete them if you may need such a policy again. When the last policy of this kind is deleted, an API server
+# stops tracking StatefulSets until it restarts, and a new policy would decide by an outdated number of ready pods.
+# With older releases of Helm 3, `helm rollback` fails if it would turn the policy on again. Use `helm upgrade` instead.
 admissionPolicy: false
 
 tls:
   # Enables TLS: the name of a Secret with ca.crt, admin.crt, admin.key, and node-ID.crt and node-ID.key for each node.
+  # Every node's pod can read the whole Secret. Updating the Secret restarts no node.
   secret: ""
   # `allow` also accepts plaintext, while a running cluster switches to TLS.
   mode: require
 
 # The text of a users file, as in --set-file users=FILE. It needs TLS, and must give the user `admin` the admin right.
+# The chart's Jobs act as that user, and so does `synod` in a pod. Changing the text restarts no node.
 # `false` turns authorization off again, unless there is a redis.passwordSecret.
 users: null
 
 api:
-  # Serve the HTTP API on port 7501.
+  # Serve the HTTP API on port 7501. If clients come through an Ingress, put its host name in env.SYNOD_HTTP_HOST.
   enabled: false
 
 redis:
-  # Accept Redis clients on port 7201, and Sentinel clients on port 7301.
+  # Accept Redis clients on port 7201, and Sentinel clients on port 7301. The client Service then keeps all connections
+  # of a client pod on one node.
   enabled: false
   # The name of a Secret with a password, with which Redis and Sentinel clients sign in WITHOUT TLS, as the user `default`.
   # All other ports still need tls.secret. Unless you give `users`, that user has the rights `write` and `monitor`, and the
-  # only other user is `admin`: clients with other certificates are locked out.
+  # only other user is `admin`: clients with other certificates are locked out. Your own `users` must have `default`.
+  # To change the password, update the Secret, and run `kubectl rollout restart` on the StatefulSet. To require TLS of
+  # Redis clients too, set env.SYNOD_REDIS_PLAINTEXT=false.
   passwordSecret: ""
   # The key of the password in that Secret.
   passwordKey: password
@@ -86,17 +103,22 @@ redis:
 evict: []
 
 backup:
-  # A cron schedule, such as "0 3 * * *", enables backups.
+  # A cron schedule, such as "0 3 * * *", enables backups. The claim stays when you turn the schedule off.
+  # Many storage classes bind a claim only when a pod uses it. `helm install --wait` would then wait for the first backup,
+  # so use `kubectl rollout status` instead.
   schedule: ""
   keep: 14
   # The chart creates a volume claim, which `helm uninstall` does not delete, unless you name an existing one.
   existingClaim: ""
   size: 20Gi
   # The default is the default class. Backups must survive the loss of machines, so do not use a local class.
+  # Set it together with the first schedule, because the class of a claim cannot change.
   className: ""
 
 archive:
-  # Run `synod archive`, which copies the log continuously, so that any moment can be restored.
+  # Run `synod archive`, which copies the log continuously, so that any moment can be restored. Turning it on restarts no
+  # node, and the claim stays when you turn it off. Run the commands that read the archive in this pod, which also runs in
+  # maintenance mode.
   enabled: false
   # How far back the archive reaches, in days (14d) or hours (36h). Empty: 14 days, or what an earlier value has kept.
   keep: ""
