@@ -3,11 +3,11 @@
 mod bounds;
 mod documents;
 mod examples;
-mod flag_table;
 mod help;
 mod invariants;
 mod procedures;
 mod protocol_md;
 mod readme;
 mod recipes;
+mod setup_hosts;
 mod tour;

@@ -1,5 +1,6 @@
 //! Runs the commands of the backup, recovery and restart procedures in the manual.
 
+use crate::support::archiver::Archiver;
 use crate::support::pages::blocks;
 use crate::support::ports::Ports;
 use crate::support::process::Process;
@@ -137,6 +138,36 @@ fn deleted_keys_come_back_from_a_backup_and_the_log_says_who_deleted_them() {
     assert!(said.contains("the elements of \"queue:mail\" were not imported"), "{said}");
     run(&cluster, place.path(), &renamed);
     assert!(run(&cluster, place.path(), "synod export queue:mail:saved").contains(r#"["a","b"]"#));
+}
+
+#[test]
+fn a_repair_of_overwritten_keys_spares_later_writes() {
+    let [list, import] = blocks("Many overwritten keys");
+    let (mut cluster, place) = (start_cluster(1, &[]), directory());
+    let archiver = Archiver::start(&mut cluster, &place.path().join("log"), &[]);
+    let mistake = r#"set_key() { synod put "$1" "$2" | cut -c4-; }
+        set_list() { echo "{\"key\":\"$1\",\"type\":\"list\",\"elements\":[\"$2\"]}" | synod import - >&2; }
+        set_all() { set_list 'list a' $1; set_list list-b $1; set_key text-a $1 >&2; set_key text-b $1; }
+        good=$(set_all good)
+        last=$(set_all bad)
+        set_list list-b later
+        set_key text-b later
+        synod undo $((good + 1))..$last || echo $good $last >revisions"#;
+    run(&cluster, place.path(), mistake);
+    archiver.stop();
+    let revisions = run(&cluster, place.path(), "cat revisions");
+    let [good, last] = Vec::from_iter(revisions.split_whitespace())[..] else { panic!("{revisions}") };
+    run(&cluster, place.path(), &format!("synod salvage good.snap --archive /backup/log --at {good}"));
+
+    // An empty list must not stand for the whole backup.
+    shell(&[], place.path(), &format!(": >damaged; {import}")).envs(cluster.variables()).run();
+    run(&cluster, place.path(), &list.replace("70124", good).replace("70424", last));
+    run(&cluster, place.path(), &import);
+    for (key, value) in [("list a", "good"), ("list-b", "later"), ("text-a", "good"), ("text-b", "later")] {
+        let exported = run(&cluster, place.path(), &format!("synod export '{key}'"));
+        assert!(exported.contains(&format!("\"{value}\"")), "{exported}");
+    }
+    assert_eq!(run(&cluster, place.path(), "sort changed"), "list-b\ntext-a\ntext-b\n");
 }
 
 #[test]

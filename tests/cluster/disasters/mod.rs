@@ -528,9 +528,9 @@ fn every_disaster_and_diagnosis_of_the_document_has_a_row() {
         assert!(PAGE.contains(&format!("### {section}\n")), "{section:?} is no section");
     }
 
-    let (_, table) = DIAGNOSES.split_once("## Names\n").expect("the page has the section");
-    let table = table.split("\n#").next().unwrap_or_default().lines();
-    let documented = BTreeSet::from_iter(table.filter_map(|line| line.strip_prefix("| `")?.split('`').next()));
+    let (_, names) = DIAGNOSES.split_once("## Names\n").expect("the page has the section");
+    let items = names.split("\n#").next().unwrap_or_default().split("\n* ").skip(1);
+    let documented = BTreeSet::from_iter(items.flat_map(|item| item.split('`').skip(1).step_by(2)));
     // These endanger no data, and last only moments between real nodes on one machine.
     let passing = ["no_leader", "not_connected", "unreachable"];
     let played = ROWS.iter().flat_map(|row| row.steps).map(|(name, ..)| *name);

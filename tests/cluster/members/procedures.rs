@@ -7,7 +7,7 @@ use crate::support::redis::REDIS_FLAGS;
 
 /// Starts these nodes as the page starts node 4. Its command shows the flags of a secured cluster.
 fn launch(operator: &mut Operator, ids: &[u16]) {
-    let [command] = blocks("Starting a new node");
+    let [_certificate, command, _] = blocks("Replacing a machine");
     let words: Vec<&str> = command.split_whitespace().collect();
     let value = |flag| {
         let pair = words.windows(2).find(|pair| pair[0] == flag);
@@ -23,7 +23,7 @@ fn launch(operator: &mut Operator, ids: &[u16]) {
 /// The founders have `--cluster`, so they need one last restart.
 #[test]
 fn a_dead_machine_is_replaced() {
-    let [replace] = blocks("Replacing a machine");
+    let [_, _, replace] = blocks("Replacing a machine");
     let mut operator = Operator::start(3, 4, &[]);
     operator.run("synod put precious value");
     operator.cluster.kill_node(3);
@@ -41,14 +41,13 @@ fn a_dead_machine_is_replaced() {
 #[test]
 #[ignore = "takes long: make test-members"]
 fn a_cluster_grows_and_shrinks() {
-    let [add] = blocks("Growing");
+    let [add, remove] = blocks("Growing and shrinking");
     let mut operator = Operator::init(5, &REDIS_FLAGS);
     let clients = Clients::start(&operator.cluster, true);
     launch(&mut operator, &[4, 5]);
     assert!(operator.run(&add).contains("voters n1 n2 n3 n4 n5; 2 may fail"));
     operator.check_voters(&[1, 2, 3, 4, 5]);
 
-    let [remove] = blocks("Shrinking");
     assert!(operator.run(&remove).contains("voters n1 n2 n3; 1 may fail. You can stop n4 and n5"));
     operator.stop_all_but(&[1, 2, 3]);
     operator.check_voters(&[1, 2, 3]);
