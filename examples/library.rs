@@ -1,4 +1,4 @@
-//! Short examples of the client library, one per topic. `docs/rust.md` shows most of them.
+//! Short examples of the client library, one per topic. `docs/rust.md` names them.
 //!
 //!     cargo run --example library -- [ENDPOINTS]
 //!

@@ -16,8 +16,8 @@ fn the_recipe_of_the_manual_undoes_a_delete() {
     Redis::connect(cluster.redis_address(1)).ask("SADD app/set x");
     run("synod del --prefix app/ --yes; synod put other 1").ok();
 
-    let (_, section) = include_str!("../../docs/history.md").split_once("## Recent history").expect("the section");
-    let recipe = Vec::from_iter(section.lines().filter_map(|line| line.strip_prefix("$ ")).take(2));
+    let (_, section) = include_str!("../../docs/history.md").split_once("## Undo").expect("the section");
+    let recipe = Vec::from_iter(section.lines().filter_map(|line| line.trim_start().strip_prefix("$ ")).take(2));
     let history = run(recipe[0].trim_end_matches(" --long")).reports(0, "7 changes after revision 0, up to 6").stdout;
     assert!(history.ends_with("4\twas\tapp/set\t\t(set)\n5\tdel\tapp/set\n"), "{history}");
     run(&format!("{} --dry-run", recipe[1].replace("1042", "5"))).reports(1, "would change 2 keys");

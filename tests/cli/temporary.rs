@@ -246,7 +246,7 @@ mod slow {
         assert_eq!(killed.len(), 2, "{ran:?}");
     }
 
-    /// The table in `docs/testing-applications.md`, with each way in which the other side can end.
+    /// The exit codes in `synod cluster --help`, with each way in which the other side can end.
     #[test]
     #[ignore = "make test-slow"]
     fn exit_code_for_every_order_and_outcome() {

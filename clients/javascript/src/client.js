@@ -22,6 +22,10 @@ const DELETION_KEYS = 500;
  *
  * An aborted operation rejects with the signal's reason, unless it is a write that may have run. That rejects with an
  * `UnknownOutcomeError`.
+ *
+ * An unknown option is ignored, except in `put`. So you can pass a larger object, such as a lock for its `signal`. A
+ * mistaken argument, such as `timeout` for `timeoutMs`, causes one warning. It is an error only if the call cannot do
+ * its job, as with a TTL that the key would not get.
  */
 export class Client {
   #transport;
@@ -77,6 +81,8 @@ export class Client {
 
   /**
    * Writes a key only if it has this version, where 0 means absent. Returns the new version, or else undefined.
+   * `options` may be an entry from `get`. That entry's `ttlMs` is ignored, so pass `{ version: entry.version, ttlMs }`
+   * to set a TTL.
    * @param {Bytes} key
    * @param {Bytes} value
    * @param {Abortable & { version: number, ttlMs?: number, lease?: string }} options

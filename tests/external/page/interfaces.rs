@@ -1,5 +1,5 @@
-//! Runs the table of `docs/interfaces.md`. Every cell starts from the same data, and must show and change the same as the
-//! others in its row.
+//! Runs the table of `docs/reference/interfaces.md`. Every cell starts from the same data, and must show and change the
+//! same as the others in its row.
 
 #![expect(clippy::unwrap_used, reason = "the panic shows the line")]
 
@@ -231,7 +231,8 @@ fn press(browser: &mut Browser, label: &str) {
 
 #[test]
 fn every_cell_of_the_table_has_the_result_of_its_row() {
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/interfaces.md")).unwrap();
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/interfaces.md");
+    let page = std::fs::read_to_string(path).unwrap();
     let rows = page.lines().filter(|line| line.starts_with("| ")).skip(1);
     let rows = Vec::from_iter(rows.map(|line| Vec::from_iter(line.split('|').skip(1).map(str::trim))));
     assert_eq!(Vec::from_iter(rows.iter().map(|row| row[0])), EXPECTED.map(|(name, ..)| name));

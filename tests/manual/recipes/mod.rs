@@ -75,7 +75,7 @@ fn page(name: &str) -> String {
     fs::read_to_string(recipes_root().join("docs").join(name)).expect("the page exists")
 }
 
-/// The code blocks of the page, by the file name in the comment that begins each.
+/// The shell scripts of `examples/recipes` and of the page, by name. A code block has its name in its first comment.
 fn files() -> BTreeMap<String, String> {
     let page = page("recipes.md");
     let blocks = page.split("\n```").skip(1).step_by(2).map(|block| {
@@ -83,7 +83,13 @@ fn files() -> BTreeMap<String, String> {
         let name = code.strip_prefix("# ").and_then(|rest| rest.split_whitespace().next());
         (name.expect("a block begins with its file name").into(), format!("{code}\n"))
     });
-    blocks.collect()
+    let entries = fs::read_dir(example("")).expect("the folder exists");
+    let names = entries.map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned());
+    let scripts = names.filter(|name| name.ends_with(".sh")).map(|name| {
+        let code = fs::read_to_string(example(&name)).expect("a script is text");
+        (name, code)
+    });
+    blocks.chain(scripts).collect()
 }
 
 /// A cluster, and a directory with the page's files. Dropping it kills the programs that it has started.
@@ -442,7 +448,8 @@ fn the_scenarios_know_every_file() {
     };
     let scripts = sorted(named(".sh"), &["lead.sh", "audit.sh", "traefik.sh"]);
     assert_eq!(BTreeSet::from_iter(files().into_keys()), scripts);
-    assert_eq!(listed(""), sorted([named(".py"), named(".mjs")].concat(), &["go", "synod.mjs"]));
+    let others = ["go", "synod.mjs", "nightly.sh", "enqueue.sh", "work.sh", "audit.sh", "traefik.sh"];
+    assert_eq!(listed(""), sorted([named(".py"), named(".mjs")].concat(), &others));
     assert_eq!(listed("go"), sorted(named(""), &["go.mod"]));
 }
 

@@ -160,16 +160,23 @@ fn tail_help_ping_and_quit_answer() {
 fn documented_names() -> BTreeMap<String, Vec<String>> {
     let page = include_str!("../../../docs/reference/debug-port.md");
     let mut names: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    let mut command = String::new();
+    let mut heading = "";
     for line in page.lines() {
-        if let Some(heading) = line.strip_prefix("## `") {
-            command = heading.split([' ', '`']).next().unwrap().to_string();
-        } else if line.starts_with("| `") {
-            let fields = line.split('|').nth(1).unwrap().split('`').skip(1).step_by(2);
-            names.entry(command.clone()).or_default().extend(fields.map(String::from));
+        let cells = Vec::from_iter(line.split('|'));
+        if let Some(title) = line.strip_prefix("## ") {
+            heading = title;
+        } else if heading == "Fields" && line.starts_with("| [`") {
+            names.insert(code_words(cells[1]).remove(0), code_words(cells[2]));
+        } else if heading == "`status`" && line.starts_with("| `") {
+            names.entry("status".into()).or_default().extend(code_words(cells[1]));
         }
     }
     names
+}
+
+/// The words between backticks.
+fn code_words(text: &str) -> Vec<String> {
+    text.split('`').skip(1).step_by(2).map(String::from).collect()
 }
 
 /// The names in the JSON output of a command.

@@ -34,6 +34,9 @@ class Client:
         on_retry: Gets each failure after which the client tries another node. It must not block or raise.
         calls_max: How many calls run at once. Further ones wait for their turn.
         turn_timeout: How long a call may wait for its turn. By default, it waits while other calls get answers.
+
+    A forked child may use its parent's client, and gets connections of its own. Locks and leases stay with the parent:
+    in the child, `held` is false, and releasing them does nothing.
     """
 
     def __init__(
@@ -71,7 +74,11 @@ class Client:
         return run(self._keys.delete(key))
 
     def delete_prefix(self, prefix: str | bytes) -> int:
-        """Deletes the keys with a prefix, 500 at a time, and returns their number. The prefix must not be empty."""
+        """Deletes the keys with a prefix, 500 at a time, and returns their number. The prefix must not be empty.
+
+        It is not atomic, so a key that is written meanwhile may remain. If it stops partway, it raises
+        `UnknownOutcomeError`, and a repeat deletes the rest.
+        """
         return run(self._keys.delete_prefix(prefix))
 
     def expire(self, key: str | bytes, ttl: float) -> bool:
@@ -97,7 +104,8 @@ class Client:
     def list(self, prefix: str | bytes = "", *, limit: int | None = None, at: int | None = None) -> Iterator[Entry]:
         """Yields the keys with a prefix in order, or the first `limit` of them, at the current revision or at `at`.
 
-        It reads each page when the loop needs it.
+        It reads each page when the loop needs it. Later pages come from the nodes' history, so a long list can raise
+        `CompactedError` if many keys change meanwhile. Use `delete_prefix` instead of deleting inside the loop.
         """
         listing = Listing(self._transport, prefix, limit, at)
         while entry := run(listing.next()):
@@ -136,6 +144,7 @@ class Client:
 
         After `wait` seconds it raises `LockHeldError`, or a few seconds later `UnavailableError` in an outage.
         `ttl` is at least 3. `holder` tells people who has the lock, and is the host name by default.
+        To tell the processes of a host apart, pass something like `f"{socket.gethostname()},pid={os.getpid()}"`.
         With `strict`, the end of a `with` block or `release` raises `LockLostError` if the lock was lost.
         """
         return Lock(*run(acquire(self._transport, name, ttl, holder, wait, strict)))
@@ -151,7 +160,10 @@ class Client:
         return run(self._keys.lock_holder(name))
 
     def close(self) -> None:
-        """Ends all requests, watches and renewals, also those of other threads. Leases can still be released."""
+        """Ends all requests, watches and renewals, also those of other threads. Leases can still be released.
+
+        Callers that wait for a lock leave its queue at once.
+        """
         run(self._transport.close())
         # The process may end next, and with it the threads that are leaving the queues of locks.
         self._transport.lines().block_until_empty(CLEANUP_SECONDS_MAX)

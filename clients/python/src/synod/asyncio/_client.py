@@ -29,6 +29,14 @@ class Client(Keys):
     """A client with the options, calls and promises of `synod.Client`. The tasks of one event loop may share it.
 
     Cancelling a task ends its call, and gives up its place in a lock's queue. A cancelled write may still run.
+    It also releases the lock of the task's `async with`. The task waits for that for at most a second, and the client
+    keeps trying in the background. `close` waits up to two seconds for these releases, even if it is cancelled itself.
+    If no node answers in time, the lock or place expires with its TTL.
+
+    The iterators of `list`, `watch` and `follow` survive a cancellation. After `asyncio.wait_for(anext(events), 1)` has
+    timed out, you can ask for the next event again, and miss nothing.
+
+    A client belongs to the event loop of its first call. Close it before that loop ends.
     """
 
     def __init__(

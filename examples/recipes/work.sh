@@ -1,0 +1,15 @@
+# work.sh [COMMAND...]
+#
+# Takes the oldest job that it can lock, and passes the job's text to COMMAND. It then deletes the job, provided that
+# it still holds the lock. If COMMAND fails or the worker dies, the job runs again.
+#
+# Workers look only at the oldest 100 jobs, so delete jobs that always fail before they block the queue. If you need
+# priorities or high rates, use a queue library on the Redis port.
+while sleep 1; do
+  synod list jobs/ --limit 100 | while read -r job; do
+    synod lock "$job" --ttl 5s --wait 0s -- sh -c '
+      text=$(synod get "$0") && "$@" "$text" &&
+      printf "%s\n" "if lock/$0 version $SYNOD_TOKEN" "del $0" "incr jobs-done" | synod txn - >/dev/null
+    ' "$job" "${@:-echo}" </dev/null
+  done
+done
