@@ -11,6 +11,7 @@ mod jobs;
 mod one_redis;
 mod programs;
 mod recorded;
+mod ring;
 mod sharding;
 mod slow_subscribers;
 mod way_back;
@@ -300,7 +301,7 @@ fn synod_recognises_the_redis_port() {
 
 #[test]
 fn the_documentation_has_a_row_for_every_command() {
-    let (_, section) = include_str!("../../docs/redis.md").split_once("\n## Commands\n").unwrap();
+    let (_, section) = include_str!("../../docs/reference/redis.md").split_once("\n## Commands\n").unwrap();
     let rows = section.split_once("\n## ").unwrap().0.lines().filter(|line| line.starts_with('|'));
     let quoted = rows.flat_map(|row| row.split('`').skip(1).step_by(2));
     let documented: BTreeSet<String> = quoted.map(str::to_lowercase).collect();

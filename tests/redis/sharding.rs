@@ -126,7 +126,7 @@ fn no_acknowledged_write_is_lost_or_repeated_behind_the_proxies_while_nodes_are_
         assert!(keys > replies.len() / 5, "a cluster has only {keys} keys");
     }
 
-    // The limits that docs/sharding.md warns of.
+    // The limits that twemproxy.yml warns of.
     let keys = Vec::from_iter(replies.iter().take(100).map(|(key, _)| key.as_str()));
     let existing: usize = client.call(&[&["EXISTS"], &keys[..]].concat())[1..].parse().unwrap();
     assert!(existing < keys.len(), "only the cluster of the first key is asked");
