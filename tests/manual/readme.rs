@@ -57,3 +57,25 @@ fn sessions_print_what_the_readme_shows() {
         cluster.count_lines(&["injected: fault acceptor down"]) == 2
     });
 }
+
+/// `make test-recipes` selects its tests by this name.
+mod recipes {
+    use super::*;
+    use synod_lab::cluster::local::API_ADDRESS;
+
+    #[test]
+    #[ignore = "needs Python: make test-recipes"]
+    fn program_numbers_invoices_under_a_lock() {
+        let (_, rest) = PAGE.split_once("```python\n").expect("the page has a program");
+        let (program, _) = rest.split_once("```").expect("the block ends");
+        let mut cluster = start_cluster(1, &["--api-listen", API_ADDRESS]);
+        cluster.wait_for_leader();
+        for number in 1..=2 {
+            let mut python = run::with_path(std::env::var("PYTHON").unwrap_or("python3".into()));
+            python.args(["-B", "-c", program]);
+            python.env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/clients/python/src"));
+            python.env("SYNOD_URLS", format!("http://{}", cluster.api_address(1)));
+            assert_eq!(python.run().ok().stdout, format!("invoice {number}\n"));
+        }
+    }
+}

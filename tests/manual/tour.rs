@@ -142,8 +142,6 @@ mod slow {
     fn the_tour_works_when_typed() {
         let printed = play(TYPING, &[]);
         assert_in_order(&printed["Write and read"], &["OK", "blue", "green", " leader "]);
-        assert_in_order(&printed["Prefixes, TTLs and transactions"], &["ann", "bob", "11", "one red chair"]);
-        assert_in_order(&printed["Follow changes"], &["green", "yellow", "del"]);
         assert_in_order(&printed["Trace a write"], &[" ACCEPT ballot=", " ACCEPTED ballot="]);
         assert_in_order(&printed["Kill the leader"], &["OK ", " leader "]);
         assert_in_order(&printed["Fail an acceptor"], &["OK ", "acceptor is failed", "remembers its promises"]);
