@@ -1,6 +1,43 @@
 //! Instructions and system calls per operation, counted by callgrind and strace in a cluster that runs in lockstep.
 //!
 //! Start-up is not counted. Instructions are those of user space, in all threads.
+//!
+//! `make test-cost` fails if a count differs from `benches/instructions.txt` by more than 5%. `.ci/release` runs it on
+//! the programs of `make release`, so a dearer command needs a new record, and a commit that says why. So does a
+//! cheaper one, because its gain could otherwise be lost unnoticed. This command writes the record:
+//!
+//! ```sh
+//! dist/release/compile && make test-cost BUILT=target/portable/bin RECORD=1
+//! ```
+//!
+//! # The loads
+//!
+//! * `put-64`, `get-64`: 64 native clients at the leader of three nodes, whose requests form one batch.
+//! * `http-put-64`, `http-get-64`: the same with the HTTP requests of the Python, Go and JavaScript libraries. A put is
+//!   a transaction with a ticket.
+//! * `SET-1`, `HSET-16` and so on: 50 Redis clients at a single node, each with 1 or 16 commands in flight. Collections
+//!   begin with 10,000 elements.
+//! * `EVALSHA-…`: a rate limiter of four commands.
+//! * `MULTI-…`: a transaction of `HSET`, `LPUSH`, `SADD` and `INCR`.
+//! * `DBSIZE@2000`, `RANDOMKEY@20000` and so on: that command, in a store with this many keys.
+//! * `resume@50`, `resume@500`: one of this many watches that resume together, after twenty times as many changes of
+//!   other keys.
+//! * `XADD@20`, `XADD@200`: an entry, which one of this many blocked readers of a group takes.
+//! * `DEL@200000`: 50 Redis clients at the leader of three nodes, each with 16 `DEL`s in flight, in a store with this
+//!   many keys.
+//!
+//! The other loads with `@` run at two sizes a factor of ten apart, to show that their cost does not follow the size.
+//!
+//! # Method
+//!
+//! Under callgrind, the nodes get clocks in which work takes no time, so other load on the machine matters little. The
+//! counts depend on the compiler, which the record names. A node's background work can add to a count, so a count that
+//! differs is taken up to three times, and the lowest decides.
+//!
+//! `make bench-instructions` also counts system calls, and the requests of a lone native client, whose counts vary by
+//! 15%. It leaves profiles in `target/figures/profiles`, for `callgrind_annotate --threshold=100`. The first rows there
+//! are calls that were still open, such as `main`. The rest is flat: no function takes more than a tenth of a `GET`
+//! with one in flight.
 
 use crate::conditions::Wrapper;
 use crate::counted_loads::{self, Load};

@@ -3,6 +3,16 @@
 //!
 //! Each entry of [`TABLES`] starts its subjects and describes its rows. `driver` measures the rows, prints them and saves
 //! them. Run `make bench TABLES="…"`. Not here: benchmarks of single components (micro.rs).
+//!
+//! `BUILT=DIR` measures another `synodd`, and `FLAGS` is passed to every node. Each table saves the figures of all
+//! rounds as `target/figures/TABLE.json`. Some examples:
+//!
+//! ```sh
+//! make bench TABLES=disks ETCD=etcd SYNCS="2 10" LOADS="w4 r1+w8"
+//! make bench TABLES=disks STORES=older SYNOD_RELEASE_DIR=DIR    # against another build
+//! make bench TABLES=references                                  # against an echo server and a bare replication loop
+//! make bench MIXES="put ycsb-a" NODES="3 5" SIZES="16 4096"     # any preset of `synod bench`
+//! ```
 
 mod archive;
 mod background;

@@ -1,7 +1,23 @@
 //! Recovers a node from its data directory: opens it, reads its log, and returns the turn with the resulting machine.
 //!
 //! The node and the simulator both start here, each with its own files. Damage is reported, and survived where that is
-//! safe: `docs/internals/safety.md`, "Damage".
+//! safe.
+//!
+//! A damaged entry body is harmless if a snapshot covers its slot: the entry is chosen, and the record's head still
+//! shows what was promised (`a_damaged_body_for_which_a_snapshot_stands_is_outlived_and_what_it_promised_is_kept`).
+//!
+//! Any other damage may have hidden a vote. The node then sets the whole log aside and starts a new one, whose first
+//! record says that state was lost, and recovers from its peers
+//! (`a_log_is_set_aside_and_no_crash_leaves_one_that_does_not_say_so`). Starting from an empty directory would be
+//! worse, because nodes that do not know that they were founded could found an empty store together. For the same
+//! reason, a node refuses a directory that holds only a snapshot of a founded cluster
+//! (`no_accident_to_one_file_or_one_kind_of_file_loses_a_write`).
+//!
+//! The only voter has no peer to recover from, so it exits and keeps its log. With `--join`, a node also does that if
+//! the damage hides all of its growth from a single voter. Started with an empty directory, it recovers from its peers.
+//!
+//! If `SYNCED` is missing too, a blank log has no roster. Its node takes a new incarnation (`one-id-one-store`), and
+//! its peers treat it like an emptied directory.
 
 use super::turn::Turn;
 use crate::kv::HISTORY_BYTES;

@@ -4,6 +4,11 @@
 //! raises the client's low mark, which drops the replies with lower numbers, and is then refused. So it caches no
 //! reply, uses no number and creates no record. The client's record stays, and refuses late copies of its writes. If a
 //! release is lost, the replies expire as usual.
+//!
+//! Redis, HTTP and debug clients do not report which writes have ended, so their node does it for them. It frees a
+//! large reply when it has delivered it, and small ones when the connection closes. Replies to writes with an
+//! idempotency key, and small replies on HTTP and debug connections, are freed only when they expire. The reply to a
+//! write with a ticket is freed by the write that uses the next ticket.
 
 use crate::reply_size::answer_bytes;
 use synod_engine::machine::SMALL_REPLY_BYTES;

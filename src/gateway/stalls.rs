@@ -7,6 +7,9 @@
 //!
 //! A request has waited through a stall if its last byte has, so each connection knows up to which position its input is old.
 //!
+//! The rule assumes the default sizes of Linux's socket buffers and accept queues. Anything that waits beyond them
+//! counts as a delay in the network, which no node can see.
+//!
 //! Not here: the refusal ([`Context::time_left`](crate::context::Context::time_left)).
 
 use crate::client::Client;

@@ -1,5 +1,11 @@
 //! Measures how close this process is to its memory limits.
 //!
+//! A node measures up to 40 times a second. Only gaps of 2 MiB or more in the heap count as free, so deleting keys may
+//! not lower `memory_used_bytes`.
+//!
+//! Nodes use the system's allocator. mimalloc is faster for some Redis commands, but under `ulimit -d` a node with it
+//! runs out of memory below its quota.
+//!
 //! Not here: what follows from a measurement ([`synod_engine::machine`]), and the default sizes (`memory`).
 
 use std::hint::black_box;

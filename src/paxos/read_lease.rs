@@ -21,6 +21,23 @@
 //! The caller passes the time to [`Grants::tick`] once per iteration of the event loop, after reading all input. So the
 //! clock is read after the arrival of the reads that a lease answers, and before that iteration sends anything.
 //!
+//! # Why there is no other leader during a lease
+//!
+//! Let L be the length of a lease. Assume that every clock's rate is off by at most ρ, and that leader H begins a
+//! heartbeat round at ballot b at real time s.
+//!
+//! 1. Each acceptor X in the confirming quorum grants its lease after s. X answers no PREPARE from other nodes until L
+//!    has elapsed on its clock, which is no earlier than s + L / (1 + ρ) (`lease-binds-acceptor`).
+//! 2. Another leader needs a promise from one such X, and X had not given it before the grant. So no other leader
+//!    chooses anything before s + L / (1 + ρ) (`lease-binds-quorum`).
+//! 3. H serves reads while less than L · (1 − 2ρ) has elapsed on its clock, counted from before s
+//!    (`lease-from-sending`). That period ends before s + L · (1 − 2ρ) / (1 − ρ), which is no later than s + L / (1 +
+//!    ρ).
+//!
+//! H checks its clock between a read's arrival and its reply. A process that is paused after the check sends a late
+//! reply, not a wrong one. Grants are kept only in memory, so an acceptor waits after a restart even if the option is
+//! now off.
+//!
 //! Not here: rounds and their answers (`rounds`), which reads use a lease (`machine`), where the length is stored
 //! (`machine`).
 

@@ -11,6 +11,20 @@
 //! * `recovered-disk-has-chosen`: A restart after the recovery reports every entry that was chosen before the loss.
 //! * `every-quorum-knows-loss`: After the recovery, every quorum has another node whose disk names the new incarnation.
 //!
+//! The proof also covers these cases, where q is the quorum size of n nodes, and w the number of witnesses:
+//!
+//! * *Several nodes at once.* If k nodes are recovering, a quorum contains at least q − k others, and the witnesses are
+//!   drawn from n − k nodes. These still intersect, because (q − k) + w > n − k. A recovering node answers no other
+//!   recovery (`recover-from-the-whole`).
+//! * *Copied entries are not votes.* A copy is reported in promises, where reporting more is always safe. It counts as
+//!   a vote only after an ACCEPT to the new incarnation (`copy_becomes_a_vote_only_by_accept`).
+//! * *Ballots.* If a ballot of the old incarnation became leader, a witness had promised it, so new ballots are higher.
+//!   If it never did, nothing was proposed at it, and reusing it is harmless (`one-entry-per-ballot`).
+//! * *Crashes.* A node that crashes during recovery asks again with a new nonce
+//!   (`answers_to_an_earlier_recovery_are_ignored`). What it had already stored is still true and can stay.
+//! * *Two processes with one id.* Peers refuse the older incarnation. If peers had confirmed that incarnation, it does
+//!   not take a new one. Otherwise the two would replace each other forever (`confirmed-node-keeps-incarnation`).
+//!
 //! Not here: how the loss is noticed and the incarnation chosen (`machine`), what peers answer (`replica`).
 
 use super::promises::{Promises, QuorumReport};

@@ -4,6 +4,13 @@
 //! answers proves that no higher ballot was promised before (read index; Ongaro's thesis, section 6.4). Votes for a
 //! slot that was first proposed after the read arrived prove the same. The age of a stale read needs no comparison of
 //! clocks: a heartbeat echoes a reading of the follower's own clock, so it was sent after that.
+//!
+//! A retry of an older slot confirms nothing new (`late_vote_confirms_no_read`). Although votes confirm a round too, a
+//! leader sends heartbeats for reads: their answers need no sync, so reads do not wait for writes.
+//!
+//! A stale read reports an upper bound on the age of its state. A follower sends the reading of its clock with each
+//! HEARTBEAT_ACK. The next heartbeat echoes it, and says how long ago a quorum confirmed the leader. Echoes from an
+//! earlier process are ignored, and a new leader confirms nothing until everything that phase 1 reported is chosen.
 
 use super::membership::MEMBERS_MAX;
 use super::{Membership, NodeId, Slot, VoterSet};

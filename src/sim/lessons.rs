@@ -5,6 +5,9 @@
 //!
 //! `catalog`: the lessons. `runs`: their smallest failing runs. `docs/internals/extending.md` explains how to add one.
 //!
+//! `make lessons` runs these searches. If a code change invalidates a recorded seed, the test searches for another.
+//! `cargo test --test all in_every_lesson -- --ignored --nocapture` prints the seeds to record.
+//!
 //! Not here: the code that keeps or breaks a rule (search for the name of its field in [`synod_paxos::rules`]), and the
 //! scripts that `synod lesson` shows (`playground::lesson`).
 

@@ -47,6 +47,11 @@
 //! | [`shrink`], [`lessons`] | small failing runs, and rules that are broken on purpose |
 //! | [`released`] | the lists of faults, lessons and rules, as earlier releases exported them |
 //!
+//! Every link, client and fault has its own random stream, so removing one does not disturb the others. That makes
+//! shrinking possible. Some runs change the members or upgrade the nodes, some have Redis or HTTP clients, one in eight
+//! evicts from a cache, and half have entries so small that many writes are chains. `synod sim --help` lists the flags
+//! that force each choice.
+//!
 //! `docs/internals/testing.md` explains how to replay a seed, and `docs/internals/extending.md` how to add a fault or a check.
 //!
 //! Not here: threads, flags and printing (`cli::sim`); real processes and scripted runs (`synod_lab`).

@@ -2,6 +2,18 @@
 //!
 //! Each threshold is lowered by itself, because a low one can hide the path behind another. The service phase has the
 //! real ones, because it also checks how long requests take. `crossings` counts which of them a run reaches.
+//!
+//! Some code runs only above a size: a snapshot, for example, is synced after every 32 MiB. Simulated data is far
+//! smaller, so half of the seeds lower these thresholds. `make test` fails unless a chosen seed or a scenario crosses
+//! each one. These limits keep their real values:
+//!
+//! * The chunks of the log's index, and the size from which an entry is written without a copy: ordinary runs exceed
+//!   them.
+//! * The log's reserve, and the slices in which it is read and scrubbed: they shrink with the segments, whose size
+//!   every seed draws.
+//! * The records that wait for disk space, and the distance at which a promise is refused: only a defect gets there.
+//! * The starts in `IDENTITY`, and the buffers of one write: they are limits of the file format and of the system.
+//! * The queues and syncs of a backup: no simulated client takes a backup.
 
 mod crossings;
 

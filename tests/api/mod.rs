@@ -1,4 +1,6 @@
 //! The HTTP API at real nodes. Every exchange is also checked against the OpenAPI file.
+//!
+//! A test fails if that file has a parameter, field or successful response that no exchange has shown.
 
 #![expect(clippy::unwrap_used, reason = "the panic shows the line")]
 

@@ -1,4 +1,6 @@
 //! `synod salvage`: on simulated clusters under faults, and on the directories of real processes.
+//!
+//! `SEEDS=500 cargo test --test all salvage::` salvages more simulated runs at random moments.
 
 use crate::support::run::{self, Ran, Run};
 use crate::support::{client, start_cluster};

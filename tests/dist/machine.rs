@@ -1,4 +1,7 @@
 //! A booted Debian machine with a real systemd and apt. The scripts `debian-root` and `boot` make and start it.
+//!
+//! A machine leaves nothing behind, unless a SIGKILL to the whole process group also kills `boot`. The cgroup
+//! `synod-test.*` then stays.
 
 use crate::hosts::Host;
 use crate::procedure::{Procedure, succeeds};

@@ -1,4 +1,6 @@
 //! Runs a block of commands from the manual. The test plays the programs that need a daemon, such as `docker`.
+//!
+//! A block is found by the comment in its first line.
 
 use crate::process::Process;
 use crate::tools::{poll, write};

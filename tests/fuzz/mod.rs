@@ -14,6 +14,10 @@
 //!   [`node`]: a real node, with fuzzed clients, peers and debug connections.
 //! * [`boundaries`]: the limits of every numeric argument. [`store`]: the cluster in memory behind it and [`redis`].
 //! * [`driver`], [`mutate`]: the fuzzer.
+//!
+//! No case may allocate a gigabyte. A failure prints the command that replays it, and `KEEP=1` adds inputs with new
+//! results to the corpus. `tests/released/fixtures` also has data directories from 0.2.0 with entries that crashed that
+//! release, and a node must start on each.
 
 mod boundaries;
 mod client;

@@ -1,4 +1,7 @@
 //! The three ways of docs/redis-failover.md, with the page's own commands and settings: `make test-clients`.
+//!
+//! The test stands in for `systemctl`, so no real systemd takes part. In a maintenance window behind HAProxy, Celery
+//! and Sidekiq may lose and repeat no job, and a go-redis subscriber must hear the last message.
 
 use super::sharding::UNKNOWN_SERVER;
 use crate::support::failover::{

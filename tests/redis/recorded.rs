@@ -1,4 +1,7 @@
 //! A simulated cluster gives the recorded answers of a real Redis server to random commands, however they are sent.
+//!
+//! They are sent as single commands, pipelines, transactions and scripts, while leaders are killed, and while the slots
+//! of earlier commands are still open. The recordings omit malformed input, `DUMP` and random pops.
 
 use fastrand::Rng;
 use std::cell::{Cell, RefCell};

@@ -1,4 +1,8 @@
 //! The scripts of the lessons. `mod.rs` checks that the simulator finds each broken rule without them.
+//!
+//! `synod lesson NAME` plays a script from `src/lab/playground/scripts/lessons`, or the solution of the challenge of
+//! that name. A script has at most 40 moves. It must break agreement or its own `never` command, and must pass when the
+//! rule is kept.
 
 use synod_lab::playground::catalog::script_of;
 use synod_lab::playground::lesson::Played;

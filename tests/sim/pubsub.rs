@@ -1,4 +1,6 @@
 //! Redis commands that concern all nodes, in simulated clusters: each gives the answer of one server, or an error.
+//!
+//! `SEEDS=500 cargo test --test all pubsub::` runs more seeds of subscribers and their counts under faults.
 
 use crate::support::redis::resp;
 use fastrand::Rng;

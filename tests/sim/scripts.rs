@@ -3,6 +3,17 @@
 //! A line that begins with `>` has commands (see src/lab/stage/commands.rs). The lines after it are the recorded messages
 //! and actions of the nodes. `make scripts` records them again: review the changes before you commit them.
 //! `SCRIPT=watermark cargo test --test all scripts` runs only the files whose names contain that word.
+//!
+//! After `show answers`, a script records only outcomes, which suits long schedules. `make scripts` also records the
+//! playground's scripts in `src/lab/playground/scripts`.
+//!
+//! A scenario runs the current protocol, so it begins with a line such as `> cluster 3 led by n1 version=5`. The test
+//! fails if one of its nodes has an older version. Scenarios about upgrades and older builds belong in
+//! `tests/scripts/old_versions`. A script that names no version gets an old one, so that scripts which users have saved
+//! keep their output.
+//!
+//! A real leader sends a heartbeat within a millisecond of a chosen entry, unless a proposal follows. The stage omits
+//! it, because its timer would change what `wait` does in saved scripts. `wake_ups.rs` tests it instead.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};

@@ -1,6 +1,9 @@
 //! A few short runs that together take every path of storage, recovery, membership and eviction.
 //!
 //! A change to a node or to the simulator changes what a seed does. `make seeds` then chooses them again.
+//!
+//! Each run counts the rare paths that it takes. `make test` runs one new seed and those of `seeds.txt`, and fails if
+//! they together miss a path that is listed here. `make seeds` takes about a minute.
 
 use super::{run, transfers};
 use std::collections::BTreeSet;

@@ -3,6 +3,23 @@
 //!
 //! A busy machine may pause any process for a second. So the nodes get [`PATIENT_TIMERS`], and a test begins only when
 //! its cluster has settled. The leader then stays until the test removes it.
+//!
+//! A test waits for conditions, and a time limit only ends a test that has failed.
+//!
+//! * `start_cluster` gives the nodes an election timeout of 2 s and a `--redis-timeout` of 20 s, and returns when all
+//!   of them follow one leader. A killed leader is still replaced at once.
+//! * For an election after a partition or a pause, add `SHORT_ELECTION_TIMEOUT`, and do not assume who leads.
+//! * `start_default_cluster` has the timers that users get.
+//! * `wait_for`, `wait_for_status` and `wait_for_line` wait for a state or a log line. Log lines arrive later than
+//!   replies.
+//! * `cluster.synod(…).run()` runs a program, and `ok`, `shows`, `reports` or `json` check its output. A `Process` ends
+//!   with the test.
+//! * `Ports::reserve` holds ports while a node is down, also against other test programs.
+//! * `Background` is a client that works meanwhile.
+//! * For a number of operations, use a workload with `repeat`, or wait for a counter. A busy machine falls behind any
+//!   `rate`.
+//! * A node's own timeouts are tested in `src/node/server/tests`. Those tests move the node's clock, which stands still
+//!   while the node is paused.
 
 #![allow(dead_code, unreachable_pub, reason = "each file of tests uses its own part")]
 

@@ -5,6 +5,13 @@
 //! exists before the cluster does. If the command is interrupted after writing it, the nodes that hold the roster prove
 //! that the recorded cluster has never served, so another attempt is allowed. Nodes that are merely empty prove
 //! nothing: their volumes may be copies from before the founding.
+//!
+//! So if the file exists, the command goes on only while half of the recorded founders hold that roster and are not
+//! founded. That cluster has never had a quorum, so nothing is lost if another takes its place. A single founder must
+//! instead have the recorded id, which proves that it has not restarted since.
+//!
+//! A single founder that restarts just after the file was written therefore looks like one that has lost its store. The
+//! operator must then remove the file, and repeat the command.
 
 use super::plan::Cluster;
 use crate::cli::{CliError, CliResult};

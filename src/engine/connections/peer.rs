@@ -5,6 +5,9 @@
 //! break: two connections exist, and a peer's newer connection replaces its older one. When a connection closes, both
 //! sides dial at once. Only a dial that is refused after such a close shows that the peer's process has ended. A
 //! refusal before the first contact, a timeout or silence shows nothing.
+//!
+//! A short answer carries the TCP acknowledgement of its request, which saves two packets on a single read. Everything
+//! that relies on order, such as watermarks, stays on the sender's own connection.
 
 use super::ConnectionId;
 use crate::limits::{DIAL_BACKOFF_BASE, DIAL_BACKOFF_MAX, LINK_SETTLED};

@@ -9,6 +9,9 @@
 //! under way, and clients that send at their own pace are not waited for. The clients must have been in time twice in a
 //! row, or a client that alternates between one write and two, as a worker with receipts does, would stall every other batch.
 //!
+//! A write that arrives just after a batch has left also waits for the sync of that batch. If the leader then waits for
+//! the next batch to grow, the delay can reach the time of three and a half syncs.
+//!
 //! Not here: the limit of open slots, and the writes themselves (`clients`).
 
 use std::time::Duration;

@@ -3,6 +3,9 @@
 //! All parts get their slots in one step, so nothing can come between them, and what waits for the batch waits for the last
 //! slot. The replica sends only a few parts at a time. Every node announces a pause before it applies a large chain.
 //!
+//! A chain must fit into the memory of every voter (`units-fit-memory`). The leader also checks that the disks of a
+//! quorum can take all of it, because no delete could overtake it.
+//!
 //! Not here: how parts are collected (`kv::state::chain`), how large a unit may be (`kv::programs::room`), and when a long write
 //! gets its turn (`clients`).
 

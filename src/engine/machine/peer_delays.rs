@@ -4,6 +4,9 @@
 //! The *delay* is the round trip less the shortest one of the connection, so distance is no delay. A peer is *slow* if its
 //! mean delay is long, and much longer than those of the rest of a quorum.
 //!
+//! A leader that loses packets or lacks CPU still sends heartbeats, so this rule looks only at the result. A rule that
+//! matches symptoms, such as gaps between heartbeats, misses a leader that is throttled or policed.
+//!
 //! Not here: what follows for a slow leader (`complaints`).
 
 use super::io::{Directive, Note, Settings};

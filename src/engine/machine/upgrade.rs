@@ -10,6 +10,9 @@
 //! refuse its connections from then on. The entry of a leader that died may be chosen later: until its slot is chosen,
 //! the status of each node that has accepted it shows it as proposed.
 //!
+//! All members must be connected because an absent one could return as an older build. It would stop at the slot of the
+//! entry, and if a majority did, so would the cluster.
+//!
 //! Not here: the formats of files that follow from the version (`turn`, `storage`).
 
 use super::admission::availability::not_yet;

@@ -16,7 +16,9 @@
 //! * `repair-only-from-sound-state`: Only complete memory repairs files: not while the acceptor is down, nor in a node
 //!   whose state differs from others'.
 //!
-//! `docs/internals/safety.md`, "Damage", has the argument. Not here: finding it (`storage::scrub`).
+//! The node keeps voting, because its memory still holds everything that the log protects.
+//!
+//! Not here: finding the damage (`storage::scrub`).
 
 use super::from_memory::Request;
 use super::transfer::Remote;

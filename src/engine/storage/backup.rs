@@ -12,6 +12,13 @@
 //!   late request from a client of the old cluster is refused, because it names another cluster or a session that does
 //!   not exist, and never runs.
 //!
+//! If a restored cluster kept sessions and client records, a late write from an old client could run a second time.
+//!
+//! The first stamped entry raises the revision to its date in microseconds, and clients are served only after that. The
+//! date cannot be stored in the restored files, because nodes are restored separately. If wall clocks are correct and
+//! revisions average under a million per second, no version or fencing token of an earlier cluster exceeds one of the
+//! new cluster. A backup from before version 3 raises the revision by 2^32 instead.
+//!
 //! Not here: how a backup is fetched from a running node (`cli::backup`), a restore that fails (`restore`), and when
 //! nodes agree on a base (`machine::identity`).
 

@@ -7,6 +7,9 @@
 //! A restore can always be repeated: it replaces what an unfinished one left, and accepts a finished one of the same
 //! backup, since a restore of several directories may have failed at a later one.
 //!
+//! A restore that cannot even create the file, or never runs, leaves an empty directory. `synod init --restored`
+//! refuses that.
+//!
 //! Not here: the snapshot that is written ([`backup`]).
 
 use super::backup::{self, Proven};

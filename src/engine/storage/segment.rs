@@ -9,6 +9,18 @@
 //! would have to record that, and every sync would wait for it. The old units stay in the file until new ones overwrite
 //! them. Each names the segment that it was written to, so none is mistaken for a unit of this one.
 //!
+//! A sync that changes no file metadata is about twice as fast. That is also why new segments get real zeros: with
+//! `fallocate`, the file system would journal every first write. The log goes through the page cache, because
+//! `O_DIRECT` helps a single client a little, but slows large values more.
+//!
+//! A spare is not zeroed before reuse, which halves the bytes written. Zeroing would help in only two rare cases:
+//!
+//! * A damaged last unit that is followed by one with a torn header would be recognized as damage, and not taken for a
+//!   torn tail.
+//! * A client could store a value that looks like a log record at exactly the right offset, and a torn write could lose
+//!   exactly the sectors that overwrite it. A client cannot forge a unit, because its header contains the log's secret
+//!   id.
+//!
 //! Not here: the content of a segment (unit.rs).
 
 pub use super::file_names::{segment_name, segment_of};

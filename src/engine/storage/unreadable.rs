@@ -9,6 +9,13 @@
 //! later turns (`crate::scrub`). The exception is an acceptor that restarts (`Wal::reread`): without the block the node
 //! must end, so it waits like a start.
 //!
+//! The reads span three seconds. The other blocks come from large files, because btrfs keeps small ones in its cached
+//! metadata.
+//!
+//! An outage of a ZFS pool can still look like damage. ZFS has its own cache, which a node cannot empty, and stores no
+//! blocks of zeros if it compresses. So other blocks may be readable while the disk is gone. Operators should keep the
+//! default `failmode=wait`, with which reads wait for the pool instead of failing.
+//!
 //! Not here: the consequences of the damage (recovery.rs, `snapshots::repair`).
 
 use super::error::{Damage, DamageKind, Failure, OpenError, is_unreadable};

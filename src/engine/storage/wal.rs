@@ -19,6 +19,10 @@
 //!
 //! * `ahead`: creates the next segment. `read`: reads the log back. `truncate`: removes its beginning.
 //!
+//! A failed sync is final because the kernel may have marked unwritten data as clean. For the same reason, a start
+//! writes a whole last unit again and does not merely sync it: the sync may have failed in an earlier process
+//! (`what_is_read_back_after_a_failed_sync_is_on_disk_before_it_is_acted_on`).
+//!
 //! Not here: the layout of a unit (unit.rs), and the start (recovery.rs).
 
 mod ahead;

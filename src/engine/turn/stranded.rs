@@ -5,6 +5,8 @@
 //!   manager restarts it.
 //!
 //! To the machine, a stranded node's disk is one that hangs: no sync ends, so no claim about it leaves.
+//!
+//! A node whose state does not match its own digest exits instead, because its memory is not worth keeping.
 
 use super::Turn;
 use super::file_work::PRESENCE_EVERY;

@@ -6,6 +6,9 @@
 //! * `failed-sync-is-final`: A failed write or sync ends the loop or strands the node, and nothing is retried. If the
 //!   disk is full, however, the records wait, and with them everything that depends on them. They are written again
 //!   later; meanwhile, new entries are refused.
+//!
+//! A disk is *fast* if the median of its last nine syncs is below 0.5 ms, and none of them took a heartbeat interval. A
+//! sync on the loop saves two thread switches.
 
 use super::Turn;
 use super::arrivals::entry_bytes;

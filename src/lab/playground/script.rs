@@ -1,6 +1,10 @@
 //! Golden scripts from outside: reading one, replaying it, and writing it with its output.
 //!
 //! A script either has the complete output of its commands, which must match the replay, or none.
+//!
+//! A script may have 1,000 commands, 1 MiB and nine nodes, and its run 10,000 events. If it includes the output of an
+//! earlier run, the replay must produce the same output. Otherwise the playground refuses it, and shows the first line
+//! that differs.
 
 use super::scene;
 use crate::stage::Stage;

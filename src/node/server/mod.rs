@@ -14,6 +14,21 @@
 //!   connection protocol. `links`: dialling and closing. `probes`: dialling the addresses of `--join`. `tls`: TLS
 //!   handshakes. `clients`: whose input a turn reads.
 //! * `environment`: the [`Environment`](synod_engine::env::Environment) for the turn. `host`: the same for the gateway.
+//!
+//! Sockets are non-blocking. The loop itself waits only in these calls:
+//!
+//! | call | bound |
+//! |---|---|
+//! | syncing the log of a fast disk, writing files, other syncs | none. The other nodes replace a blocked leader |
+//! | reading files for peers, backups and scrubbing | a byte budget per turn |
+//! | resolving `--listen`, and waiting for entropy | at startup only |
+//! | flushing log messages and replies at shutdown | 300 ms and 200 ms |
+//! | reading `/proc` and `/sys`, which a container may serve through FUSE | none. Memory limits are read every 2 s |
+//!
+//! A second signal kills a process whose loop is blocked.
+//!
+//! The loop busy-polls for up to 200 µs when at most four reads are waiting for peers. Sleeping and waking would take
+//! longer than the rest of such a read. Polling for votes or for many reads lowers the rate.
 
 mod accept;
 mod clients;

@@ -1,4 +1,17 @@
 //! Campaigns: pre-vote, phase 1, winning and losing.
+//!
+//! A replica is in one of four roles, and each role holds only its own state:
+//!
+//! | from | to | when |
+//! |---|---|---|
+//! | follower | pre-vote | no sign of a leader until the deadline |
+//! | follower | phase 1 | the leader hands over |
+//! | pre-vote | phase 1 | a quorum would promise |
+//! | pre-vote | follower | no quorum answers in time, or a leader is heard |
+//! | phase 1 | leader | it has the complete promises of a quorum |
+//! | phase 1 | follower | it is refused or too late, or a leader is heard |
+//! | leader | phase 1 | it is refused, but a quorum would still promise. Its clients stay |
+//! | leader | follower | it sees a higher ballot, or hears no quorum |
 
 use super::{DiskClaim, Proposer, REACH_SLOTS, Replica};
 use crate::election::PreVote;

@@ -3,6 +3,8 @@
 //!   may have lost, so the chosen one is fetched.
 //! * `fetch-waits-for-slow-link`: A request waits twice as long as the last answer took, and as long as its entries have been
 //!   awaited. On a slow link, each needless copy of an answer would delay the next answer, and so cause further copies.
+//!
+//! A node that lacks chosen slots fetches them from one peer at a time.
 
 use super::{AcceptorState, Proposer, Replica};
 use crate::acceptor::Vote;

@@ -3,6 +3,14 @@
 //! A claim waits for all records that were requested before it, even if it adds none: a repeated ACCEPT finds its vote
 //! in memory, while the record of that vote may still wait for the disk.
 //!
+//! Nodes apply and answer ahead of their own syncs, so a leader's disk may lack a write that it has acknowledged. Three
+//! rules keep memory from running ahead of the files:
+//!
+//! * A watermark is logged after its entries, or a restart would learn others (`one-chosen-entry-per-slot`). A
+//!   watermark in a message proves that slots are chosen, not that its sender stores them.
+//! * A node's own snapshot gets its name only after its watermark is synced (`named-snapshot-is-whole`).
+//! * A read of the log for a peer waits like a disk claim (`log-read-after-sync`).
+//!
 //! Not here: what a released claim causes ([`Replica::release`](super::Replica::release)).
 
 use crate::message::{AcceptedEntry, RecoverAnswer};

@@ -1,4 +1,7 @@
 //! The disk space that a replica may use for entries. An entry that does not fit is neither accepted nor learned.
+//!
+//! Entries that promises or votes show to be chosen must also fit. A candidate without space for them does not become
+//! leader, because it would treat those slots as free. A leader without space for them steps down.
 
 use crate::{Entry, EntryKind};
 

@@ -9,6 +9,11 @@
 //! * `vote-if-named-or-recovered`: A voter votes only if the configuration names its incarnation, or it has recovered in
 //!   this configuration.
 //! * `learner-never-counts`: A learner counts in no quorum, grants no lease, is no witness and never leads.
+//!
+//! The window counts from the applied prefix, because a change that is chosen but not applied is unknown to the
+//! proposer (`alpha_window_advances_on_apply`). It also covers entries that phase 1 reports: they stay open until the
+//! window reaches them (`recovered_slots_wait_for_the_window`). A leader that has applied a change fills the free slots
+//! of its configuration with no-ops, so a switch needs no client writes.
 
 use super::{DiskClaim, Proposer, Replica};
 use crate::configuration::{Announcement, Configuration, Configurations};

@@ -5,6 +5,9 @@
 //! * `stalled-node-does-not-campaign`: A node does not campaign once records have waited an election timeout for a sync.
 //! * `slow-leader-hands-over`: A leader hands over if its own votes keep trailing those of a quorum of other voters.
 //!
+//! A campaign's deadline counts from the sync of its ballot, and grows by twice the time of that sync. So elections
+//! succeed even if every sync outlasts the election timeout.
+//!
 //! Not here: the hand-over itself, which drains the open writes first (the machine).
 
 use super::{Proposer, Replica};

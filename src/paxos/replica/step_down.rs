@@ -1,5 +1,14 @@
 //! How a leadership ends: a peer refuses the ballot, no quorum answers, or the leader hands over. Invariant:
 //! * `leader-needs-quorum`: A leader that has heard no quorum for an election timeout steps down.
+//!
+//! A new leader treats every peer as recently heard, or it could step down before the first answer is due. If a
+//! leader's own loop was blocked, its peers got no heartbeats, so it waits that much longer for their answers, up to
+//! one election timeout. A blocked follower needs no extra time, because it reads the messages that have arrived before
+//! it checks its timeout.
+//!
+//! A NACK shows only that one node has promised a higher ballot, perhaps to a candidate that lost. So the leader first
+//! runs a pre-vote, which its own followers grant, because they hear no other leader. If a quorum agrees, it moves to a
+//! still higher ballot and keeps its clients. Otherwise it steps down.
 
 use super::{Proposer, Replica, Role};
 use crate::outbox::{Note, Outbox};

@@ -1,6 +1,17 @@
 //! The replica as an acceptor: promises, votes and refusals, and the failure and restart of the acceptor.
 //! Invariant:
 //! * `last-record-is-chosen`: Once a node knows a slot to be chosen, the slot's last record in its log holds that entry.
+//!
+//! A vote for a slot that is known to be chosen writes no entry. The acceptor syncs its promise and its watermark, and
+//! answers ACCEPTED. Every later promise reports the slot as chosen, which has the same effect as the vote
+//! (`sync-before-promise`). If the proposed entry differs from the chosen one, the acceptor does not vote, because its
+//! record would break the invariant above.
+//!
+//! An acceptor accepts nothing more than 65,536 slots beyond its chosen prefix (`slot_out_of_reach_is_refused`).
+//! Otherwise one message with a slot near 2^62 would make the next leader fill every slot up to it.
+//!
+//! An acceptor forgets a slot as soon as its own learner can send it to others, without waiting for peers to learn it.
+//! This keeps promises short.
 
 use super::slow_disk::VoteLag;
 use super::{AcceptorState, DiskClaim, Proposer, Replica, Thresholds};

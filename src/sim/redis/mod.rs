@@ -17,6 +17,9 @@
 //! | `model` | what commands do to keys and watches |
 //! | `search` | an order of all commands in which the model gives the same replies |
 //! | `history` | the rounds of a run |
+//!
+//! The simulator's clients also use lists and Lua scripts. To add a command, define it in `command`, generate it in
+//! `script` and compute its reply in `model`.
 
 mod cache;
 mod command;

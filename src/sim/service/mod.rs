@@ -18,6 +18,15 @@
 //! | `load` | large writes on slow links |
 //! | `drain`, `export` | taking the data out |
 //! | `dialect`, `commands` | the bytes of each port, and single Redis commands |
+//!
+//! Every run with all kinds of faults has this phase. The nodes restart with different amounts of memory, and with the
+//! real size limits divided by 256, 512 or 1,024, so that a value of 16 to 64 KB stands for one of 16 MB. `make test`
+//! and `make soak` fail if such a run does not reach the limits. The soak must also meet every pair of port and
+//! refusal.
+//!
+//! A node's clock advances by the steps of its programs and entries, and in this phase copying costs as much as it
+//! would at the real size. In all phases, no turn may take more than 250 ms without an announced pause, and no entry
+//! may take more than its leader has admitted.
 
 mod calls;
 mod commands;

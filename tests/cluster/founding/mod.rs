@@ -2,6 +2,10 @@
 //!
 //! * `refusals`, `races`: the rules of a node, on the `machines` that a test steps by hand.
 //! * `command`: the rules of the command, against scripted nodes. `killed`: the command dies after each of its steps.
+//!
+//! A mistake in the founding can create a second store, and random faults rarely reach the few orders that show it. So
+//! each reason for a refusal is tested directly. `races` takes a whole handshake as one step, and `synod_sim::founding`
+//! adds real connections, more commands and repeated crashes.
 
 mod command;
 mod killed;

@@ -5,6 +5,26 @@
 //! * `keyed-write-runs-once`: For [`KEY_KEPT_MS`] after a keyed write has run, a write with its id and number gets its
 //!   reply, and any other write with its id is refused.
 //!
+//! # Why a keyed write runs once
+//!
+//! The proof of `run-writes-once` needs all copies of a write to have the same time limit. An HTTP client knows no log
+//! time, so each node that it asks chooses a time limit, and the copies differ.
+//!
+//! Each of these limits is at most 14 s after the request arrived at its node. The node tries for up to 10 s, and sets
+//! the limit one second after that deadline. A pause postpones the deadline, but the node gives up once the deadline is
+//! more than 13 s after the arrival (`a_write_is_not_repeated_once_its_deadline_is_past_its_latest_end`).
+//!
+//! The client id is a hash of the user and the idempotency key, the write's number is a 61-bit hash of the request, and
+//! the low mark is 0. If that record has a reply, a copy of the same request gets it, whatever its time limit, and a
+//! different request is refused. If it has none, the usual rules for time limits apply.
+//!
+//! If the write runs at log time t, its record stays until t + 75 s. A request that arrives within 60 s of the first
+//! one has a time limit before that, so each of its copies finds the record or is too late.
+//!
+//! Clients of the binary port cannot send keyed writes, and their own writes are refused at such a record. A user who
+//! guesses another user's key can therefore block it, but can neither read nor forge its reply
+//! (`an_ordinary_client_can_neither_read_nor_drop_nor_supply_the_reply`).
+//!
 //! Not here: how the HTTP API derives the id and the number (`synod_gateway`).
 
 use super::records::Record;

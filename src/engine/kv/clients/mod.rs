@@ -15,6 +15,13 @@
 //!   outcome is unknown.
 //!
 //! All limits are constants of the state machine, so that replicas do not differ.
+//!
+//! A full table refuses new clients and evicts none. An evicted record could belong to a client with a write still in
+//! flight, and a late copy would then run again (`a_full_table_refuses_new_clients_and_evicts_nobody`). The leader
+//! refuses time limits more than 90 seconds ahead, so no client can hold a record for long without writing.
+//!
+//! If a settled write has not run, `never` is cached as its reply, and every later copy gets that answer
+//! (`settling_returns_the_reply_or_prevents_the_write`).
 
 pub(super) mod holdings;
 mod keyed;

@@ -10,6 +10,13 @@
 //!
 //! All limits are constants of the state machine, so that replicas do not differ.
 //!
+//! OPEN carries no write, and every write names the slot that OPEN returned
+//! (`a_late_copy_of_open_does_not_let_a_late_copy_of_a_write_run_again`).
+//!
+//! The leader refuses new sessions before the table is full. If an OPEN is nevertheless applied at the limit, it evicts
+//! the session whose last command is oldest. That is safe, because later writes of that session are refused
+//! (`at_the_bound_the_session_with_the_earliest_last_command_goes`).
+//!
 //! Not here: the table itself and its snapshot (`records`), the numbers and cached replies of one session (`replies`),
 //! the clients of version 2 ([`super::ClientRecords`]), and the effect of a command on the map (`store`).
 

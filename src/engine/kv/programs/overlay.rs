@@ -11,6 +11,13 @@
 //! * `overlay-is-bounded`: A collection has a limited number of layers, since each slows its searches. Copies that are
 //!   no longer needed are freed in steps.
 //!
+//! # Why the layers rest on the right collection
+//!
+//! Once slot s is applied, its layers are dropped. No program runs while an open one has a base below the floor, so all
+//! effects of s applied, and the stored collection is what the later layers rest on. This argument needs leadership:
+//! the entry in s is the leader's own, because a leader steps down, and drops its overlay, when another one fills one
+//! of its open slots.
+//!
 //! Not here: a running program ([`super::run`]), and why the expectation holds (`machine::clients::programs`).
 
 use super::journal::Journal;

@@ -6,6 +6,26 @@
 //! * `snapshot-precedes-chain`: A collected part changes nothing but the applied slot. So a snapshot that begins inside a
 //!   chain is that of the slot before it, and holds no parts.
 //!
+//! # Why a chain applies whole or not at all
+//!
+//! Paxos chooses each slot on its own, so after a leader failure the log may hold any mix of parts and other entries.
+//! Each part names its ballot and the slots of its chain. A ballot proposes one entry per slot, so consecutive parts
+//! that agree in these are cuts of one batch (`one-entry-per-ballot`). A node collects only such parts, and the last
+//! one applies the batch as if it were the entry of that slot, under all rules for entries. No read sees it before
+//! that. All of this follows from the log, so every node decides alike.
+//!
+//! A discarded chain has left no client record, so its repeat runs again (`chain_without_its_last_part_is_discarded`).
+//! One whose parts a new leader has all recovered applies, and its repeat gets the cached reply
+//! (`chain_recovered_whole_applies`).
+//!
+//! A read waits for the last slot of a chain that has been open for an election timeout, so
+//! `uncertain-write-is-decided` holds as for any entry (`read_waits_for_an_old_chain`). No program runs while a chain
+//! is open (`programs-wait-for-chains`), so none can have seen a discarded one.
+//!
+//! A snapshot never has to wait for a chain to end, and `synod salvage` drops an incomplete chain by the same rule. The
+//! members change without an entry, so a chain is discarded at the end of a configuration
+//! (`chain_ends_with_its_configuration`).
+//!
 //! Not here: the layout of a part (`wire::body`), and when a leader cuts a batch (`machine::chains`).
 
 use synod_paxos::{Ballot, Entry, Slot};

@@ -2,6 +2,9 @@
 //!
 //! `expire-in-order`: Keys expire in the order of their [`Expiry`] and version. No two keys have both in common, so the
 //! order is the same on every node.
+//!
+//! The order matters because each removal gets its own revision. Deadlines are log times (`expire-by-log-time`): with
+//! the nodes' own clocks, a `cas` could succeed on one node and fail on another.
 
 use crate::kv::data::expiry::Expiry;
 use crate::kv::tables::ordered_map::Place;

@@ -3,6 +3,17 @@
 //!   deadline, so they also become absent together.
 //! * An attached key stores the number of its lease in place of a deadline. So a keep-alive changes no key.
 //!
+//! A lease is part of the replicated state, and every keep-alive is an entry. So a new leader neither extends leases
+//! nor loses an acknowledged renewal (`renewal_outlasts_its_leader`), and `no-early-expiry` holds, counted from when
+//! the last keep-alive was sent.
+//!
+//! # Why all keys stay or all go
+//!
+//! All keys of a lease become due at the same log time, for reads, commands and programs alike. One function removes a
+//! due lease with all its keys in one revision, whether it is the next to expire or a command names it or one of its
+//! keys. That happens before the command runs, so a late keep-alive finds no lease, and cannot bring back a key that a
+//! read has missed. A revoke is part of its transaction's revision.
+//!
 //! Not here: the actions on leases (`txn::lease_actions`), and the removal of their keys (`expire`).
 
 use crate::kv::data::content;

@@ -1,6 +1,24 @@
 //! The limits that follow from this node's memory and its peers' reports: the quota in force, the memory that a unit
 //! may use, and the space for cached replies.
 //!
+//! # Memory for one request
+//!
+//! Every voter applies a write, and a job must be popped even if the quota is full, so the quota cannot decide how
+//! large one write may be. Instead, the leader estimates the memory that the changes will take: three times the logged
+//! bytes, and twice the strings that are rebuilt. It refuses or stops the write if that is more than any voter can
+//! spare:
+//!
+//! * If the voter reports its free memory, the leader subtracts the data that was added since that report, and allows
+//!   half of the rest. It always allows 8 MiB, so that deletes go on.
+//! * An older build or a node on macOS does not report it. The leader then allows the voter's unused quota plus an
+//!   eighth of its quota, and at least 32 MiB. This limit applies only to Redis commands and scripts.
+//! * If the voter is disconnected, the leader computes both amounts, and allows the larger one. Otherwise a voter that
+//!   reported little free memory just before it died would block large writes until it returned.
+//!
+//! A node also applies its own limit to a long request before it reads or assembles it. A script's heap and a reply
+//! exist only at the node that runs the command. Each may take half of what that node can spare, but at least 4 MiB, or
+//! at least 64 MiB if the node does not measure its memory.
+//!
 //! Not here: the limits themselves (`quota`, `memory`, `reply_room`).
 
 use super::memory::{Memory, RealMemory};

@@ -5,6 +5,11 @@
 //! * `quota-fits-memory`: The quota that a node applies and reports leaves space for its measured overhead and a
 //!   reserve.
 //!
+//! Cached replies count towards a lowered quota. While it is lowered, new writes are still accepted as long as they fit
+//! into memory that deletes have freed. The node logs `short of memory` when the usage reaches 90% of that quota, and
+//! logs again when it falls below 80%. It notices within two seconds that it has been given more memory. The other
+//! nodes stop applying a lowered quota when they have not heard from its node for ten seconds.
+//!
 //! Not here: the measurement (`synod_node::memory_meter`), and which quota counts (`capacity`).
 
 use crate::kv::{UnitMemory, native_footprint};

@@ -12,6 +12,10 @@
 //! user. A write that is not applied yet counts towards every share, so a burst can delay the large replies of others
 //! for that long. Without users, or before the upgrade to that version, there are no limits per user.
 //!
+//! A reply counts as 128 bytes, plus 64 bytes for each action of a transaction, plus the values that it returns. It is
+//! freed when its client reports that this write and all its earlier ones have ended, and at the latest two minutes
+//! after the client's last write. So one unfinished write keeps all later replies of its client in the cache.
+//!
 //! Not here: what each user holds (`kv::clients::holdings`), the fixed limits that apply with an entry (`kv::clients`),
 //! and replies that are too large to be cached (`clients::large_replies`).
 

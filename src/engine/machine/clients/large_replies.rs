@@ -6,6 +6,10 @@
 //! A frame cannot hold one either, so a node that forwarded the program fetches the reply part by part. It asks for each
 //! part after the last has arrived, which keeps heartbeats on the same connection from waiting for long. Any other
 //! reply that is too long for a frame is encoded, and fetched in the same way.
+//!
+//! A reply is too large for the record above 2 MiB. If its unit writes, the reply is in the chain
+//! (`removals-keep-their-reply`). It is lost only if the leader fails, and the next one has started from a later
+//! snapshot or has had too little memory to keep it. The client then learns that its command ran.
 
 use super::reply::Requester;
 use crate::kv::{Answer, Applied, Command, Done, Op, State};

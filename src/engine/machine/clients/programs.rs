@@ -12,6 +12,19 @@
 //! * `slow-write-meets-no-open-write`: A full attempt waits until all open writes are applied, and none is proposed
 //!   meanwhile. So nothing undoes it after all its work, and no reply to them waits for its pause.
 //!
+//! A refused program is repeated with the same number, so it still runs once. The client's record is consulted before
+//! the floor, so a repeat gets the cached reply (`repeated_pop_returns_its_element`). Even a program that fails waits
+//! for its entry (`failure_on_an_open_write_is_not_reported`).
+//!
+//! `WATCH` records a revision. The leader runs the transaction only after it has applied that revision. It checks the
+//! overlay, the versions of present keys, and its recent changes for absent ones
+//! (`a_watched_key_has_changed_if_it_came_and_went_or_expired`). If it has forgotten those changes, the transaction
+//! aborts.
+//!
+//! Rights travel with the program and are checked at each access, because a script may use keys that it does not
+//! declare (`rights_are_checked_for_every_key_that_is_touched`). A repeat keeps the rights that the user had when the
+//! command began, unless the user has been removed.
+//!
 //! Not here: the view that a program gets (`kv::programs::run`), and replies that the log does not keep (`large_replies`).
 
 #![expect(clippy::disallowed_types, reason = "the hash table is never iterated")]

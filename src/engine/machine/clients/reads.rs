@@ -4,6 +4,8 @@
 //! `reads-wait-for-expiry`: From version 3 of the protocol on, a linearizable read returns no key that is due by the
 //! leader's clock. It cannot just leave the key out, because the next leader's clock may be behind, and the key would be
 //! back. So it waits until an applied entry has reached that time. Reads of other keys do not wait.
+//!
+//! At a node that does not lead, the read index carries the leader's clock.
 
 use super::attempt::Attempt;
 use super::elements::Exports;

@@ -19,6 +19,18 @@
 //! Both lanes alternate between users, and between a user's scripts. A connection has one request at a time, so its later
 //! units wait behind it, and connections alternate by arrival.
 //!
+//! Together with `time_limits` and `pauses`, these rules let a flood of endless scripts delay a small command by only
+//! one pause. The leader keeps its role, and locks with the default TTL are not lost. This assumes that the node has a
+//! CPU core to itself, because compiling a script cannot be interrupted.
+//!
+//! Slow work does not weaken `uncertain-write-is-decided`, whose bounds are in real time:
+//!
+//! * Only a repeat, whose age is checked again, can run in the place of a write that was refused here.
+//! * The leader takes no read while a slow unit runs, and its entry counts as open since the turn began. So a read
+//!   after a long pause waits for that entry (`reads-wait-for-old-writes`).
+//! * A chain that advances extends only the wait for an answer (`progress-is-no-timeout`). A queued write keeps its
+//!   deadline, and so do the parts of a forwarded one, so no write begins later because of it.
+//!
 //! Not here: the queues of first attempts (`writes`, `reads`), and running a program (`runner`).
 
 use super::attempt::{Attempt, Connection};

@@ -2,6 +2,9 @@
 //!
 //! `repeated-overrun-is-short`: A call that has used up the time limit gets a tenth of it for the next minute. Applications
 //! repeat what has failed, and an endless script would otherwise take a long pause every time.
+//!
+//! Two calls count as the same if they have the same user, the same script or command, and the same keys. All admins
+//! count as one user.
 
 use crate::timer::{TimeLimit, WALL_FACTOR, time_of};
 use std::collections::BTreeMap;

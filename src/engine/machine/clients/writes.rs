@@ -3,6 +3,9 @@
 //! Invariant:
 //! * `entries-decode`: A leader proposes only commands that it has decoded. The Redis and debug ports build their
 //!   requests without the request decoder, and a chosen entry that cannot be decoded stops every node.
+//!
+//! An entry is encoded once, and peers, the log and later leaders all use those bytes. If another entry is chosen in
+//! its slot, the outcome of its writes is *unknown*, and each client's retry settles it.
 
 use super::attempt::Attempt;
 use super::large_replies::LargeReplies;

@@ -9,6 +9,9 @@
 //! * `cache-fits-the-disk`: The cache also yields near the limit of the leader's disk, unless a quorum has the space for one
 //!   more snapshot. No write waits for that, because deleted keys leave the disk only with later snapshots.
 //!
+//! Nodes cannot evict while they apply, as they do for TTLs, because their flags and quotas may differ. A tool outside
+//! the node would not do either: only the leader can make writes wait until there is space.
+//!
 //! Not here: which keys go (`victims`), the flag's values (`prefix`), and when a leader may propose (`batcher`).
 
 mod prefix;

@@ -6,6 +6,8 @@
 //!   the fewest witnesses. It writes nothing of that cluster to its disk before it takes the roster, so it can still change
 //!   to another, just as it could after a restart.
 //!
+//! An emptied read replica needs as many witnesses as a voter, so that a single leftover cannot take it over.
+//!
 //! Not here: what the reports mean (`state_loss`).
 
 use super::members::config_of;

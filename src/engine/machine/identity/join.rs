@@ -14,6 +14,17 @@
 //! * `later-roster-keeps-founders`: A roster replaces another only if it has all of its nodes. One of them may have
 //!   founded the first cluster, and then confirms no other.
 //!
+//! # Why a request founds at most one store
+//!
+//! Suppose that A, B and C found a cluster, but A crashes before it learns that the founding is complete. B and C serve
+//! clients, and later lose their disks. When A returns, it still has the request to found a cluster with B and C. If
+//! ids were enough, the three would now found an empty store. But the emptied B and C have new incarnations, so they do
+//! not match the request (`a_node_that_missed_the_end_of_a_founding_founds_nothing_by_itself_or_without_its_peers`).
+//!
+//! Two commands at once cannot both succeed on a common node, because a roster needs the confirmation of all its nodes
+//! (`later-roster-keeps-founders`). Commands without a common node can detect each other only through `--join`
+//! (`survey-before-init`).
+//!
 //! Not here: sending probes (`connections::survey`), and replying to the request (`machine::init`).
 
 use super::members::config_of;

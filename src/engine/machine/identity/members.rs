@@ -5,6 +5,13 @@
 //!   behind, or if the same one lists both. So a returning member accepts peers that it never knew, and a removed node
 //!   serves the log but receives none.
 //!
+//! A node fetches the log from a peer that announces a later configuration, but an announcement never changes who
+//! votes. Its sender may be the only node that knows the last slot of the old configuration to be chosen, and may die.
+//! The old voters must then choose that slot again (`announcement_changes_no_voter`).
+//!
+//! Removed nodes may hold the only copies of the log until the new voters have chosen their first entry. Only then is a
+//! change *complete*.
+//!
 //! Not here: who votes (`paxos::replica::reconfiguration`), and which changes a leader proposes (`machine::members`).
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -11,7 +11,8 @@
 //! * `match-data-to-cluster`: The roster of a founded cluster is taken only by a node whose state is part of its log
 //!   (`origin`).
 //! * `one-id-one-store`: The id of a cluster is a hash of its founders' incarnations. A directory without a roster takes a
-//!   new incarnation at every start, so copies from before a founding found a cluster with another id.
+//!   new incarnation at every start, so copies from before a founding found a cluster with another id, which pinned
+//!   clients refuse.
 //!
 //! [`Identity`] decides what involves several of its parts. Questions that one part answers go to that part: `links` (who
 //! is connected), `members` (configurations and addresses), `peer_identities` (the incarnations of peers) and

@@ -9,6 +9,19 @@
 //! * `restore-never-rejoins`. A restored directory joins only a cluster whose roster names it as a founder. Another cluster
 //!   may have begun with the same backup, but its later writes are what the restore is meant to undo.
 //!
+//! # How foreign data is kept apart
+//!
+//! 1. A node that is not founded serves no reads, does not vote (`nonvoter-stays-silent`) and takes no snapshots. No
+//!    test checks the last of these.
+//! 2. Its state is a chosen prefix of a cluster's log if it has no state, if the roster names the backup that it began
+//!    with, or if its snapshot has this cluster's id (`match-data-to-cluster`).
+//! 3. A restored directory also needs a roster that names its incarnation (`restore-never-rejoins`). A member whose log
+//!    was set aside is exempt, because it may still hold the backup that its cluster began with.
+//! 4. Founded nodes accept messages only from nodes with the same cluster id (`hello-before-messages`).
+//! 5. `--cluster` decides the members only at the founding. A founded node takes them from its directory, because a
+//!    smaller set could form a quorum on its own (`another_list_of_members_founds_no_second_cluster_from_a_directory`).
+//!    Its list then only supplies addresses.
+//!
 //! Not here: the incarnations and starts by which a node detects a replaced directory (`state_loss`).
 
 use super::candidates::is_founder;

@@ -9,6 +9,22 @@
 //!   record is durable before any peer learns of it.
 //! * `confirmed-node-keeps-incarnation`: A node that enough peers confirmed takes no new incarnation when it learns of
 //!   a newer one. Another process runs under its id, and one of the two must stop.
+//!
+//! An old copy must not destroy the evidence against it, so a node that discovers a loss stays silent until it has
+//! recorded the loss on disk.
+//!
+//! An id may have been in use before it was added. A named voter therefore ignores a peer in an earlier configuration
+//! that remembers another incarnation of it. That peer cannot have been a witness in this configuration. No test checks
+//! this rule.
+//!
+//! In three cases, a node recovers although it need not:
+//!
+//! * A new member that restarts before it has the roster takes a new incarnation. If a peer has met only the earlier
+//!   one, the member later counts as a lost disk.
+//! * If a disk is lost during a change, and the next configuration names the lost incarnation, the node counts as a
+//!   lost disk there too, even if it has already recovered in the old configuration.
+//! * If only an absent voter remembers a higher generation of a reused id, the added node must recover once more when
+//!   that voter returns.
 
 use super::node_info::NodeInfo;
 use fastrand::Rng;

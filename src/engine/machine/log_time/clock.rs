@@ -3,6 +3,10 @@
 //! `log-time-never-gains`: Between two applied entries, log time advances by no more than real time does, except by the
 //! error of clock rates. The base is either this node's own last stamp, or the log time of the state when the node applied
 //! another leader's entry, which is no earlier than that entry was created. Promises and heartbeats never set it.
+//!
+//! The invariant would not hold if a leader adopted the highest clock in its quorum, because a paused node remembers
+//! time that the others lost in a restart. So the clock in heartbeats is only an estimate, for the time limits of
+//! writes and for displayed TTLs.
 
 use std::time::Duration;
 use synod_paxos::LogTime;

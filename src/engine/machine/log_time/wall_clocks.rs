@@ -2,6 +2,28 @@
 //!
 //! `dates-by-majority`: No single wall clock decides a date. Every majority contains a clock that is right, so the true
 //! date lies between the earliest and the latest one, up to the error of that clock.
+//!
+//! # Why downtime ends no key early
+//!
+//! Downtime is the only jump of log time. A lock and a cache entry can be the same `SET PX`, and downtime looks like a
+//! clock that was set forward, so counting downtime means trusting wall clocks. Each stamped entry has an *earliest*
+//! and a *latest* date, which the leader derives from the heartbeat answers of the last second. The state stores the
+//! latest one.
+//!
+//! A new leader advances its clock to log time + (earliest − stored date) − 1 s (`count-downtime`). Both dates err
+//! towards less elapsed time, and the subtracted second covers two clock errors of 0.4 s.
+//!
+//! A single voter has no second clock to compare with. It skips the jump until the last expiry of a lease, or set by a
+//! conditional write, has passed, because locks are acquired with a condition (`single_voter_guards_its_locks`). The
+//! upgrade to version 3 treats all existing TTLs as conditional, up to one hour.
+//!
+//! # Why Redis' `TIME` never falls
+//!
+//! `TIME` counts microseconds from the entry's date (`unit-times-increase`). No Redis unit sees a time beyond the
+//! latest date in its entry's stamp, and the leader raises that date in all later entries to the time that it has
+//! reached. The state keeps the last such date, and a new leader continues after it. A higher date only makes
+//! `count-downtime` count less. One wrong clock can set that date, so a new leader follows it for at most a second
+//! beyond its own.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -5,6 +5,21 @@
 //! Every release must therefore read a ticket and derive that name in the same way.
 //!
 //! A ticket needs no signature: a forged one names a write that its user could also send to the binary port.
+//!
+//! # Why a write with a ticket runs once
+//!
+//! A ticket holds a cluster id, a random client id, a number and a log time. A node turns a request with a ticket into
+//! an ordinary write of that client. Its number is the ticket's, plus 1, plus the CRC-32 of the idempotency key. Its
+//! low mark equals its number, which frees the previous reply. Its time limit is the ticket's time plus `valid_ms`.
+//!
+//! None of these depends on the node or on the time of arrival. Two processes that share a ticket have different random
+//! keys, so their numbers differ, except with a chance of one in 2³², which nothing checks. If the higher number runs
+//! first, the lower one is refused as forgotten.
+//!
+//! After status 400, a client may send the write under its key alone. That gives it a new name, so the client must know
+//! that no copy under the old name has run or will run: each of its attempts was answered with *not done*. A repeat
+//! that the client does not know of breaks this argument. To make that harmless in most cases, a node that is behind,
+//! or has lost its data, never refuses a good ticket (`lagging_node_accepts_good_ticket`).
 
 use super::response::ApiError;
 use crate::local_client::ClusterView;

@@ -1,5 +1,9 @@
 //! An archiver that runs beside the faults, and is killed too. In the end, moments of the run are restored from its
 //! archive, and their digests are compared with those that the nodes had.
+//!
+//! The archiver is killed every few seconds. Its archive must have no damage, and about eight moments and the end are
+//! restored. Gaps are only counted, because one is correct if all nodes restart from snapshots while the archiver is
+//! down.
 
 use super::load::now;
 use crate::cluster::local::LocalCluster;

@@ -8,6 +8,10 @@
 //!
 //! No process outlives the driver, however it ends. Nodes end when a pipe from the driver closes, and a stopped node is
 //! woken by the operating system when its launcher dies (`synodd --exit-with-parent`).
+//!
+//! `make torture` has five nodes, and checks the history of each 20-second round. It also fails if a Redis client gets
+//! a wrong reply or is not served after the faults, a node exits on its own, or no write succeeds for 5 seconds while a
+//! majority is connected. `SEED=n` repeats the faults, but not the timing of the processes.
 
 mod archive;
 mod availability;

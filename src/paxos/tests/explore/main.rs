@@ -12,6 +12,9 @@
 //!
 //! `SEEDS=N` sets the number of runs. `SEED=N` prints one run, and first shrinks it if it fails.
 //!
+//! The schedules also have failing acceptors, full disks and reads, and every loss of state is detected. `make test`
+//! runs 3,000 seeds, and `make model` 300,000. `make test-model` checks that the search notices fourteen broken rules.
+//!
 //! Not here: how a loss is detected, how an incarnation is chosen, files, clients and clock drift (the simulator).
 
 mod claims;

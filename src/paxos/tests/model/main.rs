@@ -15,6 +15,22 @@
 //! `make model` visits larger worlds, and prints the path to each broken rule. `MODEL=WORDS` visits only the worlds with
 //! these words in their names. Not here: bytes, files, clients, reads,
 //! timeouts, and more than three nodes (the simulator, `synod_sim`).
+//!
+//! Each world combines only a few kinds of faults:
+//!
+//! | world | also has |
+//! |---|---|
+//! | three voters, one slot | a crash of each node; or fetched entries, with one crash or a leader that returns |
+//! | three voters, two slots | a crash of each node |
+//! | a change of the voters, with one or two before and after | one crash, or one lost disk |
+//!
+//! The model never tries a crash together with a lost disk, a second lost disk, or a lost disk among three voters. It
+//! has no snapshots, failing acceptors, full disks, reads, leases, pre-votes or clients, and a sync stores all of its
+//! records or none.
+//!
+//! It checks agreement in every state, and fails if it never reaches an important situation, such as a crash that loses
+//! a promise. It then breaks nine rules, one at a time, and must find the shortest path to the damage.
+//! `make test-model` visits the small worlds, and `make model` needs minutes and about a gigabyte for all of them.
 
 mod checks;
 mod coverage;

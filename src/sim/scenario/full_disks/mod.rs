@@ -8,6 +8,8 @@
 //!   damaged, once it has taken two.
 //!
 //! `shape` draws the sizes, `site` has the cluster and its client, and `disks` checks the free space.
+//!
+//! `make test` runs a few seeds, and `SEEDS=2000 cargo test --profile suite --test all drawn_disks -- --ignored` more.
 
 mod disks;
 mod shape;

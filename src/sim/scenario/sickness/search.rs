@@ -6,6 +6,10 @@
 //! These hold from the start:
 //! * `sick-follower-stays-follower`: Sick followers cause at most one hand-over, and do not lead.
 //! * `catch-up-without-copies`: A node behind a slow link catches up, and receives at most twice what it lacked.
+//!
+//! The cluster has three or five voters. A sick one loses packets, has a thin link, runs in slices or has a full disk.
+//! `make test` runs one seed of each case, and `make soak` more. `SEED=7 cargo test --test all sick_minority` replays
+//! one.
 
 use super::{Illness, LinkIllness, SEGMENT_BYTES, SickCluster};
 use crate::network::Host;

@@ -1,4 +1,6 @@
 //! Trees whose memory is freed in steps, because dropping millions of elements at once would stall a turn.
+//!
+//! A large collection is freed for a millisecond per turn, which takes many seconds for millions of elements.
 
 use super::Tree;
 use super::node::Node;

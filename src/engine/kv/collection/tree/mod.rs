@@ -9,6 +9,8 @@
 //! * `leaf`: packed elements. `node`: branches, splitting and merging. `range`: iteration.
 //! * `prefix`, `separators`: searching within a node.
 //! * `garbage`: freeing in steps. `layer`, `layered`: changes that leave the nodes alone.
+//!
+//! Snapshots, RENAME and COPY use the cheap clones.
 
 mod garbage;
 mod layer;

@@ -3,6 +3,9 @@
 //! * `conditions`: which list of actions runs.
 //! * `actions`: what each action does to keys. `lease_actions`: what it does to leases.
 //! * `changes`: the result of all actions, and its commit.
+//!
+//! A transaction is one command in one entry, so nothing runs between its conditions and its actions. One that only
+//! reads has no effect to order, so it needs no entry.
 
 mod actions;
 pub(in crate::kv) mod changes;

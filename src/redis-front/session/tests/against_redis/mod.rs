@@ -1,4 +1,7 @@
 //! A session gives the same replies as a real Redis server, to single commands and to pipelines.
+//!
+//! `make test-clients` sends random commands, including malformed ones, to both. `SEED=n` repeats a sequence.
+//! `differences` lists the intended differences, and `newer.rs` the replies to newer commands.
 
 mod differences;
 mod requests;
