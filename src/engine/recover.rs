@@ -13,11 +13,12 @@
 //! reason, a node refuses a directory that holds only a snapshot of a founded cluster
 //! (`no_accident_to_one_file_or_one_kind_of_file_loses_a_write`).
 //!
-//! The only voter has no peer to recover from, so it exits and keeps its log. With `--join`, a node also does that if
-//! the damage hides all of its growth from a single voter. Started with an empty directory, it recovers from its peers.
+//! The only voter has no peer to recover from, so it exits and keeps its log. If the damage hides that a single node
+//! has since grown into a cluster, a node with `--join` exits as if it were still the only voter. Started with an empty
+//! directory, it recovers from its peers.
 //!
-//! If `SYNCED` is missing too, a blank log has no roster. Its node takes a new incarnation (`one-id-one-store`), and
-//! its peers treat it like an emptied directory.
+//! Without `SYNCED`, a log that has lost all its records looks unused. It has no roster, so its node takes a new
+//! incarnation (`one-id-one-store`), and its peers treat it like an emptied directory.
 
 use super::turn::Turn;
 use crate::kv::HISTORY_BYTES;

@@ -31,8 +31,8 @@
 //! 2. Another leader needs a promise from one such X, and X had not given it before the grant. So no other leader
 //!    chooses anything before s + L / (1 + ρ) (`lease-binds-quorum`).
 //! 3. H serves reads while less than L · (1 − 2ρ) has elapsed on its clock, counted from before s
-//!    (`lease-from-sending`). That period ends before s + L · (1 − 2ρ) / (1 − ρ), which is no later than s + L / (1 +
-//!    ρ).
+//!    (`lease-from-sending`). That period ends before s + L · (1 − 2ρ) / (1 − ρ), which is no later than
+//!    s + L / (1 + ρ).
 //!
 //! H checks its clock between a read's arrival and its reply. A process that is paused after the check sends a late
 //! reply, not a wrong one. Grants are kept only in memory, so an acceptor waits after a restart even if the option is

@@ -22,14 +22,13 @@
 //! A request confirms the ballot that its voter follows, under the conditions of a HEARTBEAT_ACK. That is enough
 //! because the voter and the leader have both checked their promises after the read arrived
 //! (`confirmation_must_complete_a_quorum`). It confirms no other read, and grants no read lease.
+//! Two of five voters are no quorum, so there the leader still needs its round (`two_of_five_confirm_no_read`).
 //!
 //! A follower does not count the votes on a write that it has forwarded, although that would save a round trip. It
 //! could then answer ahead of the leader's read index, so every read would have to wait for open writes.
 //!
 //! Reads survive a leader change, but not a period without a leader. A node that is cut off refuses them, so that its
 //! clients try other nodes.
-//!
-//! Two of five voters are no quorum, so there the leader still needs its round (`two_of_five_confirm_no_read`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
