@@ -22,6 +22,9 @@ pub struct CertsArgs {
 #[derive(Clone, Debug, Subcommand)]
 enum Action {
     /// Create a CA, a certificate for each node, and one for the user `admin`
+    ///
+    /// The CA is valid for 20 years, and the certificates for 800 days. A node's certificate is valid for its own host,
+    /// `localhost` and the loopback addresses.
     Init {
         /// Output directory; it must not contain any of the files yet
         #[arg(value_name = "DIR", default_value = "certs")]
@@ -29,7 +32,8 @@ enum Action {
         /// The nodes, as in --cluster of synodd: 1=db1.example:7001,2=db2.example:7001,3=db3.example:7001
         #[arg(long, value_name = "LIST")]
         nodes: ClusterList,
-        /// Cluster name, as in --cluster-name of synodd
+        /// Cluster name, as in --cluster-name of synodd. Every certificate contains it, and Go programs reject one
+        /// unless the name looks like a host name, such as prod-eu
         #[arg(long, env = "SYNOD_CLUSTER_NAME", value_name = "NAME", default_value = "synod", value_parser = parse_name)]
         cluster_name: String,
         /// A further host name or IP address for every node's certificate, such as a load balancer's; may be repeated
@@ -54,6 +58,11 @@ enum Action {
         folder: PathBuf,
     },
     /// Renew the certificates and keys of all nodes and users
+    ///
+    /// The old files are kept as `*.old`. Copy the new ones over the deployed files. A node reloads all three once they
+    /// have been unchanged for 2 s, or on SIGHUP, and closes connections whose certificate it no longer accepts. If the
+    /// files do not match, it keeps the old ones. Each start and reload logs the beginning of the certificates' SHA-256
+    /// fingerprints.
     Renew {
         /// The directory that `init` created
         #[arg(value_name = "DIR", default_value = "certs")]

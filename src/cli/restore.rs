@@ -24,15 +24,25 @@ use synod_engine::storage::{Disk, Failure, OpenError, backup};
 use synod_proto::versions::Capability;
 
 /// Create the data directories of a new cluster from a backup
+///
+/// After a failure, it is safe to run the command again. Until it has succeeded, a node refuses to start on the
+/// directory, unless the command could not write to it at all. The exit code is 3 if the backup or the directory cannot
+/// be used, and 6 if the backup is damaged.
+///
+/// A node creates files even while it only waits for a cluster, so stop it, and move its directory away. If root runs
+/// the command, the files go to the owner of the directory, or of its parent if the directory is new. That owner must
+/// be the user that runs the node.
 #[derive(Args, Debug)]
 pub struct RestoreArgs {
-    /// A file written by `synod backup` or `synod salvage`, or a pipe; - means standard input
+    /// A file written by `synod backup` or `synod salvage`, or a pipe; - means standard input, as after `gzip -dc FILE
+    /// |`. A pipe is copied to $TMPDIR
     #[arg(value_name = "FILE")]
     backup: PathBuf,
     /// A new or empty directory (`lost+found` is ignored), or that of a failed restore; repeat for each node of the new cluster
     #[arg(long = "data-dir", required = true, value_name = "DIR")]
     data_dirs: Vec<PathBuf>,
-    /// Start the new cluster's revisions, and so its fencing tokens, above N. Use the same N for every node
+    /// Start the new cluster's revisions, and so its fencing tokens, above N, which may be up to 9 * 10^15. Use the
+    /// same N for every node
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(..=backup::MIN_REVISION_MAX))]
     min_revision: Option<u64>,
 }

@@ -36,6 +36,10 @@ use synod_proto::units::{UnitError, parse_positive_duration};
 ///
 /// Runs until Ctrl-C or SIGTERM, takes its own backups, and waits while the cluster is unavailable. In a cluster with
 /// users, this requires the admin right. See docs/archive.md.
+///
+/// When it is stopped, it copies the latest writes and prints where the archive ends. It exits with 3 if that has
+/// failed, or if the archive has no backup from which those writes can be restored. After a restart, it continues where
+/// it was. If a file since the last backup is missing, it takes a new backup.
 #[derive(Args, Debug)]
 pub(super) struct ArchiveArgs {
     /// The archive; it is created if it does not exist

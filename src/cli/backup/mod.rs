@@ -56,6 +56,10 @@ const SALVAGE: &str = "`synod salvage FILE --data-dir DIR` writes a backup from 
     neither a majority nor free space on their disks";
 
 /// Write a consistent, verified backup of the running cluster to a file
+///
+/// The file appears only after it has been synced, read back and verified. A backup for standard output is verified in
+/// $TMPDIR first. The exit code is 3 if the file exists or cannot be written, 5 if no node could provide a backup, and
+/// 6 if the data is damaged.
 #[derive(Args, Debug)]
 pub struct BackupArgs {
     /// The file to write; - means standard output

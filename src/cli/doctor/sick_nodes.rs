@@ -1,4 +1,8 @@
 //! Names the nodes that are sick but not dead, from the delays that the voters measure to each other.
+//!
+//! The metric `synod_peer_delay_seconds` has each voter's delay to every other one. The delay is the mean time by which
+//! the round trips of the last 1.6 s exceed the shortest one of their connection. With the default election timeout, it
+//! is capped at 160 ms.
 
 use super::Finding;
 use std::time::Duration;

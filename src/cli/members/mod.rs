@@ -36,10 +36,18 @@ pub struct MembersArgs {
 #[derive(Debug, Subcommand)]
 enum Action {
     /// List the members, with their roles and lag (the default)
+    ///
+    /// The number after `configuration` identifies this list of members, and grows with each change. The role `learner`
+    /// is a read replica, or a new node that is still catching up. `lag` counts the log entries that a member has yet
+    /// to apply.
     List,
     /// Add nodes, or change the address or role of a member; new nodes do not vote until they have caught up
+    ///
+    /// Once all new voters have kept up with the log for 3 s, the leader makes the whole change in one step. A new node
+    /// that lacks the cluster's TLS flags or --users gets no data, and the change is undone. If you start such a node
+    /// as a read replica more than 3 s after adding it, it stays in the list, with a note.
     Add {
-        /// Add read replicas, which serve clients but never vote or lead
+        /// Add read replicas, which serve clients but never vote or lead, or make voters into replicas
         #[arg(long)]
         replica: bool,
         /// The nodes, each with the address that it advertises: 4=db4.example:7001
@@ -47,12 +55,18 @@ enum Action {
         nodes: Vec<ClusterList>,
     },
     /// Remove members; keep them running until the command has finished
+    ///
+    /// A running node with a Redis port stops voting first, and stays a member for three more seconds, in which it
+    /// drains its clients. A removed node refuses clients, but does not delete its data. You can add the same id again
+    /// later, with or without that data.
     Remove {
         /// Ids of the members to remove
         #[arg(required = true, value_name = "ID", value_delimiter = ',', value_parser = parse_id)]
         nodes: Vec<NodeId>,
     },
     /// Remove and add members in one step, once the new ones have caught up
+    ///
+    /// A voter is replaced by a voter, and a read replica by a read replica.
     Replace {
         /// The ids to remove, and the nodes to add: 3 6=db6.example:7001
         #[arg(required = true, value_name = "ID | ID=HOST:PORT", value_delimiter = ',', value_parser = parse_named)]
@@ -67,6 +81,11 @@ enum Action {
         node: NodeId,
     },
     /// Set the voters that should lead whenever they can
+    ///
+    /// A preference does not slow down a failover, because any voter can still win the election. The winner then hands
+    /// over to a preferred node, once that node has kept up for 10 s. The wait doubles with each further attempt, up to
+    /// 10 minutes. After a sick leader has handed over, the preference rests for at least two minutes. A preferred node
+    /// that answers late is passed over.
     Prefer {
         /// Ids of the preferred voters, or `none`
         #[arg(required = true, value_name = "ID | none", value_delimiter = ',', value_parser = parse_preferred)]

@@ -48,7 +48,7 @@ enum UserCommand {
         #[command(flatten)]
         file: UsersFlag,
     },
-    /// Replace all rights of a user
+    /// Replace all rights of a user, and keep the secret
     #[command(after_help = RIGHTS_HELP)]
     SetRights {
         /// User name
@@ -86,11 +86,12 @@ enum UserCommand {
     ///
     /// It waits up to 15 s, or --timeout, for the nodes to reload their files. It then names each member that has another
     /// file or does not answer, and exits with 1. The files must be equal byte for byte. `--users -` reads standard input.
+    /// Any user may run it, but only an admin learns why a node has refused a file. It exits with 5 if no node answers.
     Check {
         #[command(flatten)]
         file: UsersFlag,
     },
-    /// List the users and their rights
+    /// List the users and their rights, and who has two secrets
     List {
         #[command(flatten)]
         file: UsersFlag,

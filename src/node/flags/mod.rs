@@ -103,7 +103,7 @@ pub struct Arguments {
     pub evict: Vec<CachePrefix>,
 
     /// A file to create once the node has opened its ports and its data directory, with or without a majority. The
-    /// systemd unit waits for it
+    /// systemd unit waits for it, and the node never removes it
     #[arg(long, env = "SYNOD_STARTED_FILE", value_name = "FILE")]
     pub started_file: Option<PathBuf>,
 
@@ -254,7 +254,7 @@ pub struct Flags {
     pub heartbeat: Duration,
 
     /// Start an election after this long without a heartbeat, randomized between one and two times the value; at least
-    /// 3 heartbeats
+    /// 3 heartbeats. Between distant nodes, set it to ten round trips
     #[arg(long, env = "SYNOD_ELECTION_TIMEOUT", value_name = "DURATION", default_value = "300ms", value_parser = units::parse_positive_duration)]
     pub election_timeout: Duration,
 
@@ -268,8 +268,8 @@ pub struct Flags {
     #[arg(long, env = "SYNOD_CLOCK_RATE_BOUND", value_name = "PPM", default_value_t = CLOCK_RATE_BOUND_PPM, value_parser = clap::value_parser!(u32).range(0..=300_000))]
     pub clock_rate_bound: u32,
 
-    /// Count time without a leader towards TTLs, as measured by a majority of the wall clocks. With `false`, restarting
-    /// all nodes extends every TTL by the downtime
+    /// Count time without a leader towards TTLs, as measured by a majority of the wall clocks. Keep those within 0.4 s,
+    /// as NTP does, or set `false` on all nodes. With `false`, restarting all nodes extends every TTL by the downtime
     #[arg(long, env = "SYNOD_COUNT_DOWNTIME", value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set)]
     pub count_downtime: bool,
 
@@ -277,7 +277,8 @@ pub struct Flags {
     #[arg(long, env = "SYNOD_REQUEST_TIMEOUT", value_name = "DURATION", default_value = "5s", value_parser = units::parse_positive_duration)]
     pub request_timeout: Duration,
 
-    /// Maximum number of client connections; reduced if the open file limit is lower
+    /// Maximum number of client connections of each kind: binary, Redis and HTTP API; reduced if the open file limit is
+    /// lower
     #[arg(long, env = "SYNOD_MAX_CONNECTIONS", value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub max_connections: u32,
 
@@ -286,7 +287,8 @@ pub struct Flags {
     pub segment_bytes: u64,
 
     /// Take a snapshot when the log has grown by this size, or by a quarter of the last snapshot if that is larger; the
-    /// older log is kept for a while
+    /// older log is kept for a while. A small change of a long string counts as a quarter of the string. Higher values
+    /// mean fewer snapshots and slower starts
     #[arg(long, env = "SYNOD_SNAPSHOT_BYTES", value_name = "SIZE", default_value = "64MiB", value_parser = units::parse_size)]
     pub snapshot_bytes: u64,
 
