@@ -113,6 +113,13 @@ pub(super) enum Command {
 ///
 /// Each line is a command without `synod`, such as: put color blue. Without a terminal, the exit code is that of the
 /// last command that failed, or 0.
+///
+/// There are no pipes, and `;` does not separate commands. An argument `-` reads a here-document, as in `txn - <<END`.
+/// At a terminal, it can also read the following lines up to Ctrl-D. Without bracketed paste, write a tab as `\x09` in
+/// double quotes. Only you can read the history file.
+///
+/// A script continues after a command has failed. It stops with exit code 2 if it is unclear where the next command
+/// begins, as after a quoting error.
 #[derive(Args, Clone, Debug)]
 #[command(mut_args(environment::clean))]
 pub struct ShellArgs {

@@ -1,4 +1,20 @@
 //! `synod run` and `synod bench`: run a script or a preset against a cluster and report the results.
+//!
+//! `--output json` prints one object with these fields:
+//! * `ops`, `done`, `not_done`, `unknown`: the number of operations, in total and by outcome. `no` counts those that
+//!   were done with a negative result.
+//! * `ops_per_s`: operations done per second. `elapsed_s`: the time from the first scheduled start to the last
+//!   completion.
+//! * `latency_us`: `p50`, `p90`, `p99`, `p999` and `max`. With a rate, `late_us` has the delay of starts, as `p50`,
+//!   `p99` and `max`.
+//! * `operations`: the same statistics for each command.
+//! * `causes`: counts of the reasons why operations were not done or unknown.
+//! * `seed`: the seed that reproduces the run. `run`: the key prefix, if a history is recorded.
+//! * `unmet`: failed expectations about the whole run. `stopped`: why the run ended early. `check`: the result of
+//!   `--check`.
+//! * `histogram_us`: pairs of a bucket's upper bound and its count. Each bound is 2^(1/4) times the previous one.
+//! * `seconds`: the per-second series, with one column for each statistic.
+//! * `generator`, `nodes`, `nodes_cpu_s_per_million`: CPU times.
 
 use super::{CliError, CliResult, Exit, Global, Output};
 use clap::Args;
@@ -63,6 +79,11 @@ pub struct RunFlags {
 ///
 /// Scripts use the same commands as the command line. See docs/reference/workloads.md for the language and workloads/
 /// for examples.
+///
+/// The exit code is 0 for success, 1 for a failed expectation or check, 2 for an invalid script, and 130 after an
+/// interrupt, which still prints the statistics. If no operation was done, it is 3 (not done), 4 (unknown) or 5 (no
+/// node was reachable). It is also 4 if the run stopped early, or --check was inconclusive or had nothing to check. A
+/// failure to write the statistics or the history is reported, but does not change the exit code.
 #[derive(Args, Clone, Debug)]
 pub struct RunArgs {
     /// The script; - means standard input

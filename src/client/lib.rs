@@ -5,7 +5,7 @@
 //!
 #![doc = include_str!("example.md")]
 //!
-//! It also offers transactions, TTLs, counters, range scans, watches and locks; `docs/rust.md` has an example of each.
+//! It also offers transactions, TTLs, counters, range scans, watches and locks; `examples/library.rs` shows each.
 //! The endpoints can be any nodes of the cluster; the client learns the others, and follows changes of the members.
 //! [`Options`] holds the timeouts, and [`Security`] pins the cluster and turns on TLS, which needs the `tls` feature.
 //!

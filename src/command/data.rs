@@ -43,11 +43,13 @@ pub enum DataCommand {
         /// Expire the key after this time, such as 30s, 5m or 7days [default: never]
         #[arg(long, value_name = "TIME", value_parser = word(), default_value_if(KEEP_TTL, "true", KEEP))]
         ttl: Option<Bytes>,
-        /// Delete the key when this lease ends; if it has ended, write nothing and exit with 1
+        /// Delete the key when this lease ends; if it has ended or is full, write nothing and exit with 1
         #[arg(long, value_name = "ID", value_parser = word(), allow_hyphen_values = true, conflicts_with = "ttl")]
         lease: Option<Bytes>,
     },
     /// Print the value of KEY, or KEY<tab>VALUE lines for several keys
+    ///
+    /// Several keys are read at one revision, as long as they total at most 1 MiB. Exits with 1 if a key is absent.
     Get {
         /// 1 to 1024 bytes
         #[arg(value_parser = word(), allow_hyphen_values = true)]
@@ -63,6 +65,11 @@ pub enum DataCommand {
         at_least: Option<Bytes>,
     },
     /// List keys in order, from one consistent snapshot
+    ///
+    /// A prefix is plain text, not a pattern. With --delimiter, the list is not one snapshot.
+    ///
+    /// All keys are read before the first is printed, and output beyond 64 MiB is buffered in a file in TMPDIR. If the
+    /// keys change faster than they can be read, the command fails with `busy`.
     #[command(visible_alias = "ls")]
     List {
         /// List only keys with this prefix
@@ -88,6 +95,9 @@ pub enum DataCommand {
         count: bool,
     },
     /// Delete keys
+    ///
+    /// Exits with 1 if a key is absent, or if you do not confirm --prefix. Deleting a prefix is not atomic: if it is
+    /// interrupted, run it again.
     #[command(group(ArgGroup::new("removed").required(true).args(["key", "prefix"])))]
     Del {
         /// 1 to 1024 bytes
@@ -127,11 +137,13 @@ pub enum DataCommand {
         /// Expire the key after this time, such as 30s, 5m or 7days [default: never]
         #[arg(long, value_name = "TIME", value_parser = word(), default_value_if(KEEP_TTL, "true", KEEP))]
         ttl: Option<Bytes>,
-        /// Delete the key when this lease ends; if it has ended, write nothing and exit with 1
+        /// Delete the key when this lease ends; if it has ended or is full, write nothing and exit with 1
         #[arg(long, value_name = "ID", value_parser = word(), allow_hyphen_values = true, conflicts_with = "ttl")]
         lease: Option<Bytes>,
     },
     /// Add N to the integer in KEY and print the result
+    ///
+    /// The key keeps its TTL or lease. Exits with 1 if the value or the sum is not a 64-bit integer.
     Incr {
         /// 1 to 1024 bytes; an absent key counts as 0
         #[arg(value_parser = word(), allow_hyphen_values = true)]
@@ -141,6 +153,8 @@ pub enum DataCommand {
         by: Bytes,
     },
     /// Set or remove the TTL of KEY
+    ///
+    /// The key gets a new version, and is detached from its lease. Exits with 1 if the key is absent.
     Expire {
         /// 1 to 1024 bytes
         #[arg(value_parser = word(), allow_hyphen_values = true)]
@@ -150,6 +164,8 @@ pub enum DataCommand {
         ttl: Bytes,
     },
     /// Print the remaining TTL of KEY
+    ///
+    /// Exits with 1 if the key is absent.
     Ttl {
         /// 1 to 1024 bytes
         #[arg(value_parser = word(), allow_hyphen_values = true)]
@@ -163,6 +179,13 @@ pub enum DataCommand {
         command: LeaseCommand,
     },
     /// Stream the changes to a key or prefix
+    ///
+    /// --initial prints each key as a put with its version, and buffers output beyond 4 MiB in TMPDIR. SYNOD_VALUE is
+    /// unset if the value is above 64 KiB or contains a NUL byte. SYNOD_PREVIOUS_VERSION works with `get --at`, and is
+    /// 0 if the key was absent.
+    ///
+    /// With --debounce, the command runs at the latest after ten times the delay. Changes that arrive during a run are
+    /// combined into the next run, and all keys of --initial together cause one run.
     #[command(group(ArgGroup::new("watched").required(true).args(["key", "prefix"])), after_help = WATCH_HELP)]
     Watch {
         /// 1 to 1024 bytes

@@ -18,6 +18,18 @@
 //! watches have no `key`; `forms` has the form of their values.
 //!
 //! A line with `"protocol":3` says that this version of the protocol was in force by its time.
+//! With version 3 or later, the checker requires every key written after that line to live for at least 90% of its TTL;
+//! the other 10% allows for clock drift. With older versions, it allows a further 10 s.
+//!
+//! `f` names the kind of command:
+//! * `get`, `put`, `delete` and `cas` are single-key commands. `put --if-absent` is a `cas` that expects `null`.
+//! * `txn` stands for `txn`, `incr`, `expire`, `put --ttl`, `cas --version`, `del` with several keys, and all writes
+//!   that name a lease. The actions on leases are `grant` (with `ttl_ms`), `keep_alive`, `revoke`, `put_with_lease` and
+//!   `attach`.
+//! * `range` stands for `list`, `ttl`, `get` with several keys, `lease show`, `lease keys` and `lease list`.
+//! * The result of a `watch` contains all changes after the revision `after`, up to its own `revision`.
+//!
+//! Each operation in flight in a pipeline counts as a separate process.
 //!
 //! Not here: what operations mean, and whether a history is linearizable ([`super::check`]).
 

@@ -32,6 +32,9 @@ const HOLDER_BYTES_MAX: usize = 4096;
 /// Waiters get the lock in the order of their arrival.
 ///
 /// Signals are forwarded to the command. After a signal or the loss of the lock, its descendants are terminated too.
+///
+/// After exit code 3 or 5, the cluster did not answer and the command did not run. A lock that cannot be renewed ends
+/// the command with SIGTERM at 70% of the TTL, and with SIGKILL at 90%.
 #[derive(Args, Clone, Debug)]
 pub struct LockArgs {
     /// Lock name. `synod get lock/NAME` shows the holder

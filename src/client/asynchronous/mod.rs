@@ -11,7 +11,8 @@
 //! # }
 //! ```
 //!
-//! The calls, retries and [`Error`]s are those of the [blocking client](crate::blocking).
+//! The calls, retries and [`Error`]s are those of the [blocking client](crate::blocking). Only `updates`,
+//! `change_members` and `finish_upgrade` are missing. A client can have 4,096 watches.
 //!
 //! # Concurrent calls
 //!
@@ -25,6 +26,9 @@
 //! that, the client retries it until its timeout, and it runs at most once. So **a dropped write has an unknown
 //! outcome**: it may even take effect after a later write of the same task. To learn the outcome, set
 //! [`Options::timeout`] instead of wrapping the call in a timeout of the runtime.
+//!
+//! Everything else is safe to drop, and dropping never blocks. The client cancels a watch, releases a lock and revokes
+//! a lease in the background, even if you drop the call that still waits for one.
 //!
 //! `mailbox`: what handles pass to the thread. `driver`: the thread. `signal`: how it wakes futures. `jobs`, `guard`:
 //! locks and leases on that thread.
@@ -219,6 +223,7 @@ impl Client {
 
     /// Decides a write whose outcome was unknown: [`Error::unknown_write`]. The cluster remembers a write for about 15
     /// seconds after its deadline, or until this client has made [`CALLS_MAX`] further writes.
+    /// It may forget the write sooner if those have large replies.
     ///
     /// # Errors
     /// [`Error::NotDone`]: `settle` may be called again. [`Error::Unknown`]: the cluster may have forgotten the write.

@@ -17,6 +17,8 @@ use std::task::{Context, Poll};
 use synod_proto::kv::{KeyChange, KeyChanges, Range};
 
 /// The changes of a range: [`Client::watch`]. The stream ends after an error. Dropping it cancels the watch.
+///
+/// If you read slowly, the watch pauses at 1 MiB of unread changes, and later resumes without a gap.
 #[derive(Debug)]
 pub struct Watch {
     subscription: Subscription,

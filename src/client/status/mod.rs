@@ -29,9 +29,10 @@ pub struct StatusView {
     pub role: String,
     /// The leader that it knows.
     pub leader: Option<u16>,
-    /// The ballot at which it leads or follows, as logs write it.
+    /// The ballot at which it leads or follows: `2.3` is round 2 of node 3, and `4:2.3` is that ballot in configuration
+    /// 4.
     pub ballot: Option<String>,
-    /// The highest ballot that it has promised.
+    /// The highest ballot that it has promised. `None` while its acceptor is down.
     pub promised: Option<String>,
     /// The highest ballot that it has used itself.
     pub used: Option<String>,
@@ -43,15 +44,17 @@ pub struct StatusView {
     pub applied: u64,
     /// The store's revision.
     pub revision: u64,
-    /// Digest of the log and its effects up to `applied`. Only for admins.
+    /// Digest of the log and its effects up to `applied`.
+    /// Needs the monitor right, and the right to read all keys.
     pub digest: Option<String>,
-    /// Digest of the stored data alone. Only for admins.
+    /// Digest of the stored data alone.
+    /// Needs the monitor right, and the right to read all keys.
     pub content: Option<String>,
     /// The number of keys. Only for users who may read all keys.
     pub keys: Option<u64>,
     /// The size of all keys and values. Only for users who may read all keys.
     pub data_bytes: Option<u64>,
-    /// Open sessions. Only for admins.
+    /// Open sessions. Needs the monitor right.
     pub sessions: Option<u64>,
     /// The peers that it can send to.
     pub peers_up: Vec<u16>,
@@ -63,7 +66,7 @@ pub struct StatusView {
     pub waits_for: Vec<u16>,
     /// Whether it votes, and a majority has confirmed its data directory.
     pub voter: bool,
-    /// Why, for people.
+    /// Why, for people. After a disk loss, it shows the progress of the recovery.
     pub voter_reason: String,
     /// Why, for tools. `None`: a reason of another version, which this build does not tell from others.
     #[serde(with = "code_name")]
@@ -74,13 +77,14 @@ pub struct StatusView {
     pub diverged: Option<u64>,
     /// From which nodes it differs.
     pub diverged_reason: String,
-    /// Unrepaired damage. Only for admins.
+    /// Unrepaired damage. Needs the monitor right.
     pub damage: Option<Vec<Damage>>,
     /// `false` only by fault injection.
     pub acceptor_up: bool,
-    /// Whether a sync of its log has run for an election timeout.
+    /// Whether a sync of its log has run for an election timeout. It cannot vote until that ends.
     pub disk_stalled: bool,
-    /// On the leader: whether it hears a quorum. On other nodes: whether they hear the leader.
+    /// On the leader: whether a quorum has answered within the election timeout. On other nodes: whether they hear the
+    /// leader.
     pub has_quorum: bool,
     /// Slots that it has proposed, and that are not chosen yet.
     pub open_slots: u64,
@@ -94,7 +98,7 @@ pub struct StatusView {
     pub waiting_reads: u64,
     /// Forwarded requests without a reply.
     pub relays: u64,
-    /// Ranges that its clients watch. Only for admins.
+    /// Ranges that its clients watch. Needs the monitor right.
     pub watches: Option<u64>,
     /// Free space on its disk.
     pub free_bytes: u64,
@@ -122,11 +126,14 @@ pub struct StatusView {
     pub election_timeout_ms: Option<u64>,
     /// Whether it uses `--join`.
     pub joins: bool,
-    /// How often it has promised a higher ballot in the last 30 minutes, up to 1,000. `None` before 0.7.0.
+    /// How often it has promised a higher ballot in the last 30 minutes, up to 1,000. Changes of members do not count.
+    /// `None` before 0.7.0.
     pub recent_elections: Option<u64>,
-    /// What it has found at those addresses. Empty until it has probed them.
+    /// The nodes that answered its last probe of the `--join` addresses or remember its lost state, and the silent
+    /// addresses. It probes only while it lacks a cluster or a peer.
     pub join_addresses: Vec<JoinAddress>,
-    /// The nodes that it dials. After a loss of state, all that it has heard of.
+    /// The nodes that it dials. After a loss of state, these include the read replicas and former members that it has
+    /// heard of.
     pub known_peers: Vec<KnownPeer>,
     /// The members that it reaches only by a guess.
     pub guessed_links: Vec<GuessedLink>,
@@ -140,27 +147,28 @@ pub struct StatusView {
     pub disk_relief_bytes: u64,
     /// The part of `free_bytes` that it keeps for its next snapshot.
     pub disk_withheld_bytes: u64,
-    /// Whether it has not applied a chosen entry for seconds.
+    /// Whether it has not applied a chosen entry for seconds, and counts as stalled.
     pub lagging: bool,
     /// The lowest revision that it can show. `None` before 0.4.0.
     pub oldest_revision: Option<u64>,
-    /// The memory of old values. Only for admins.
+    /// The memory of old values. Needs the monitor right.
     pub history_used_bytes: Option<u64>,
     /// The length of read leases; 0: they are off.
     pub lease_ms: u64,
-    /// What is left of the leader's read lease.
+    /// What is left of the leader's read lease. `None`: it has to ask a quorum.
     pub lease_left_ms: Option<u64>,
     /// The other node that holds a read lease on its acceptor.
     pub lease_holder: Option<u16>,
-    /// How much longer its acceptor ignores PREPARE because of a read lease.
+    /// How much longer its acceptor ignores PREPARE because of a read lease. After a restart, it waits without a
+    /// holder.
     pub lease_bound_ms: Option<u64>,
-    /// Reads that a read lease has confirmed.
+    /// Reads that a read lease has confirmed. Like the next three fields, this counts from its start.
     pub lease_reads: u64,
-    /// Read positions that it has requested.
+    /// Read indexes that it has requested.
     pub positions_asked: u64,
-    /// Read positions that it has sent.
+    /// Read indexes that it has sent.
     pub positions_told: u64,
-    /// Reads that it has served at a position.
+    /// Reads that it has served at a read index.
     pub position_reads: u64,
     /// The slot of its newest snapshot.
     pub snapshot_slot: Option<u64>,
@@ -184,9 +192,9 @@ pub struct StatusView {
     pub installing_bytes: Option<u64>,
     /// Keys with a TTL or a lease. Only for users who may read all keys.
     pub expiring_keys: Option<u64>,
-    /// Leases of clients. Only for admins.
+    /// Leases of clients. Needs the monitor right.
     pub leases: Option<u64>,
-    /// Clients whose recent writes are remembered. Only for admins.
+    /// Clients whose recent writes are remembered. Needs the monitor right.
     pub client_records: Option<u64>,
     /// The version of the protocol in force. `None` in 0.1.0.
     pub protocol_version: Option<u16>,
@@ -204,7 +212,7 @@ pub struct StatusView {
     pub quota_node: Option<u16>,
     /// Whether that voter has lowered its quota for lack of real memory.
     pub quota_lowered: bool,
-    /// Whether the version in force enforces that quota.
+    /// Whether the version in force enforces that quota. If not, only an explicit quota on the leader applies.
     pub quota_enforced: bool,
     /// This node's configured quota. `None` before 0.3.0.
     pub own_quota_bytes: Option<u64>,
@@ -212,17 +220,18 @@ pub struct StatusView {
     pub evict: Vec<String>,
     /// Keys that it has evicted as the leader since its start. Only for users who may read all keys.
     pub evicted_keys: Option<u64>,
-    /// What counts against the memory limit, if the system reports it.
+    /// What counts against the memory limit, if the system reports it. Above half of the limit, large free blocks of
+    /// the heap are subtracted.
     pub memory_used_bytes: Option<u64>,
-    /// The memory limit that its process is closest to.
+    /// The memory limit that its process is closest to. `None`: the system does not report its use.
     pub memory_limit_bytes: Option<u64>,
-    /// `off`, `allow` or `require`. `None` in 0.1.0.
+    /// `require`, `allow`, or `off` if it has no certificate. `None` in 0.1.0.
     pub tls_mode: Option<String>,
-    /// The peers with which TLS has failed.
+    /// The peers with which TLS has failed, until it succeeds.
     pub tls_failures: Vec<TlsFailure>,
     /// When the first certificate of its chain expires, in UTC.
     pub certificate_expires: Option<String>,
-    /// What an operator must know about the certificate.
+    /// Why changed TLS files were not loaded, or a warning that a certificate expires soon.
     pub certificate_problem: Option<String>,
     /// Connections with peers that do without TLS.
     pub plain_links: u64,
@@ -232,15 +241,18 @@ pub struct StatusView {
     pub plain_seen_ms: Option<u64>,
     /// The ports that `--redis-plaintext` exempts from TLS, such as `0.0.0.0:7201 (Redis)`.
     pub plain_ports: Vec<String>,
-    /// A warning if the Redis password is short, or has no user. Only for admins.
+    /// A warning if the Redis password is short, or has no user.
+    /// Only admins see the text. The monitor right shows that there is a problem.
     pub redis_password_problem: Option<String>,
     /// The values of its `--redis-redeliver`. Only for users who may read all keys.
     pub redis_redeliver: Vec<String>,
-    /// The last Redis command or script that it refused at a limit. Only for admins.
+    /// The last Redis command or script that it refused at a limit, with its user.
+    /// Needs the monitor right, and the right to read all keys.
     pub redis_refusal: Option<String>,
     /// The beginning of the SHA-256 of the users file in force, or `off`. `None` in 0.1.0.
     pub users: Option<String>,
-    /// Why the users file on disk was refused. Only for admins.
+    /// Why the users file on disk was refused.
+    /// Only admins see the text. The monitor right shows that there is a problem.
     pub users_problem: Option<String>,
 }
 

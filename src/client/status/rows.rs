@@ -11,7 +11,8 @@ pub struct Damage {
     pub file: String,
     /// Where in the file, in bytes.
     pub offset: u64,
-    /// A code for the damaged part, such as `record_body`, or `missing` or `unwritable`.
+    /// The damaged part: `identity`, `segment_header`, `unit_header`, `record_head`, `record_body`, `snapshot_header`,
+    /// `snapshot_block` or `snapshot_trailer`. It can also be `unreadable`, `missing` or `unwritable`.
     pub kind: String,
     /// What is wrong, for people.
     pub what: String,

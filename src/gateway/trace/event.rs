@@ -1,7 +1,15 @@
 //! One protocol event of a node, as `tail` and reports show it.
 //!
-//! The names of the fields are stable, and documented in `docs/reference/debug-port.md`. A field without a meaning for
-//! an event is left out.
+//! The names of the JSON fields are stable. A field without a meaning for an event is left out. Every event has `at_us`
+//! and `event`, which is `from`, `to`, `dropped`, `request`, `reply`, `synced`, `link_up`, `link_down`, `died` or
+//! `note`.
+//!
+//! * `from`, `to` and `dropped` have `peer`, `message`, `ballot`, `slot`, `last_slot`, `request`, `reason`,
+//!   `delayed_us` and `says`. `dialled_by` is the node that opened the connection, and `frame` is the frame's number on
+//!   it, counting from 1 in each direction. Both ends use the same numbers. A frame that was dropped before being sent
+//!   has no number.
+//! * `request` and `reply` have `connection`, `request`, `op` and `outcome`.
+//! * `synced` has `records`, `up_to` and `took_us`, and `note` has `text`.
 //!
 //! Not here: events in the node's memory, which are smaller (`monitor::event_log`).
 

@@ -1,7 +1,14 @@
 //! The trace: what several nodes did, with all times on the clock of one of them.
 //!
 //! Times are microseconds since the start of the viewpoint's process. They are negative for what other nodes did before.
-//! The JSON is what the page of the debug port draws; its names are documented in `docs/reference/debug-port.md`.
+//! The web UI gets the JSON from `/trace.json`. Its names are those of the fields below, with these additions:
+//! * A node has `up`. A message's `state` is `ok`, `lost`, or `unmatched` if its other end is not in the trace. The
+//!   `nodes` of a slot have the progress `accepted`, `chosen` or `applied`.
+//! * `entries` has the newest entries of the responding node: `slot`, `checksum`, the number of `commands`, and the
+//!   first `writes` as text. Values are included only with `--allow-faults`, or if the connection may use the HTTP API.
+//! * `cluster_name` and `allow_faults` are the values of these flags on the responding node.
+//! * `words` says for each `kind` of message what it `means`, why it is `safe` to send, and the names of its
+//!   `invariants`.
 //!
 //! Not here: how it is made (`join`).
 

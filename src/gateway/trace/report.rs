@@ -1,6 +1,6 @@
 //! What one node knows of the recent past: its events, requests and slots, with its own times.
 //!
-//! `report` at the debug port shows it. The names are stable, and documented in `docs/reference/debug-port.md`. All
+//! `report` at the debug port shows it. The JSON names are stable, and are those of the fields below. All
 //! times are microseconds since the start of the node. [`Trace::join`](super::Trace::join) brings several reports on
 //! one clock.
 //!
@@ -35,7 +35,7 @@ pub struct Report {
     /// The same moment on the clock of all other times.
     #[serde(deserialize_with = "json::time")]
     pub now_us: u64,
-    /// The start of the process. Times of two starts cannot be compared.
+    /// The number and token of this start of the process. Times of two starts cannot be compared.
     pub start: String,
     /// Version of the program.
     pub build: String,
@@ -49,11 +49,11 @@ pub struct Report {
     /// The newest events, in their order.
     #[serde(skip_deserializing)]
     pub events: Vec<Event>,
-    /// The last requests of clients that were answered, in the order of their replies.
+    /// The last 1,000 answered requests on any port, in the order of their replies. Those without keys are omitted.
     pub requests: Vec<Request>,
-    /// The slowest requests of the last hour, the slowest first.
+    /// The 100 slowest requests of the last hour, the slowest first.
     pub slowest: Vec<Request>,
-    /// The newest slots, in their order.
+    /// The newest 1,000 slots, in their order.
     pub slots: Vec<SlotTimes>,
     /// Duration of an append with its sync.
     pub sync_us: Times,
@@ -161,6 +161,8 @@ fn redis_command(op: &str) -> Option<&'static Spec> {
 }
 
 /// An operation, flattened into its request. In JSON, `op` is always that of the protocol, and a Redis command is `command`.
+/// For `program` and `read_program`, that is the first Redis command that writes or reads, such as `HSET`. `key` and
+/// `keys` then describe that command, up to its 256th word.
 pub(super) mod op {
     use super::{Name, PROGRAM, READ_PROGRAM, redis_command};
     use serde::de::Error;

@@ -9,12 +9,29 @@
 //! * A delete is a `:write` of `nil`, marked by `:delete true`.
 //! * A cas that found another value is `:fail`: it had no effect.
 //! * `:result` has Synod's reply where the completion alone does not determine it.
-//! * `:txn` and `:range` have Synod's own values, and `nil` as the key.
+//! * `:txn`, `:range` and `:watch` have Synod's own values, and `nil` as the key. Knossos does not support them.
 //! * `:slot`, `:revision` and `:version` are those of JSON lines. Jepsen ignores them, `:delete` and `:result`.
 //!
 //! The reader accepts maps one after the other, or in one vector or list. Keywords and symbols count as text, sets and
 //! lists as arrays. Tags (`#jepsen.history.Op{..}`) are skipped. The reader also accepts a history of one register
 //! without keys, maps with `:key` and the functions of JSON lines, and JSON objects in an array or over several lines.
+//!
+//! The model of Knossos is a single register, so check a history one key at a time:
+//!
+//! ```clojure
+//! (require '[knossos.cli :refer [read-history]] '[knossos.competition :as competition] '[knossos.model :as model])
+//! (into {} (for [[k ops] (group-by (comp first :value) (read-history "h.edn"))]
+//!            [k (:valid? (competition/analysis (model/cas-register) (mapv #(update % :value second) ops)))]))
+//! ```
+//!
+//! Inside Jepsen, `jepsen.independent/checker` does the same. It treats a pair as a key and value only if it is a
+//! `MapEntry`, but a pair read from a file is a vector. Convert it with `(update op :value (fn [[k v]]
+//! (independent/tuple k v)))`.
+//!
+//! The format follows these sources, in the repositories of `github.com/jepsen-io`:
+//! * `jepsen` at commit ccd1637b956e: `jepsen/src/jepsen/independent.clj`.
+//! * `knossos`: `src/knossos/model.clj` at 1d21b84cf7c4, `history.clj` at 0836e8f489b1, and `cli.clj` at 39f2dc60ce8c.
+//! * `history` at commit f05d4d7d7073: `src/jepsen/history.clj`.
 
 mod syntax;
 

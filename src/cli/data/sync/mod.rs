@@ -31,6 +31,13 @@ use writes::Written;
 /// It prints a line for each key that differs, asks if it runs at a terminal, and writes those keys in one revision. If
 /// one of them has changed meanwhile, it writes nothing and exits with 1. It never touches collections or the keys of
 /// leases, and it ignores .git and editors' backup files.
+///
+/// It writes nothing and exits with 2, also in a dry run, if the folder has no files, as after a failed checkout. To
+/// delete all keys, use `synod del --prefix`. It also refuses a file that is unreadable, is not a regular file, or
+/// exceeds the limits of a key or value. Symbolic links are followed, and refused if they are broken, form a loop, or
+/// lead out of the folder or to an ignored file.
+///
+/// PREFIX must end with one of / : . - _ because the prefix app would also cover the keys of apple/.
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct SyncArgs {
     /// The folder to read, with its subfolders

@@ -1,5 +1,12 @@
 //! `top`: the busiest clients and keys of this node, in the window of [`traffic`](crate::traffic).
 //! It also shows slow commands, clients that do not read, and hosts that fail to sign in.
+//!
+//! `TopView` documents the fields. These rules decide what the lists contain:
+//! * `clients` has the 20 clients with the most requests in the last 5 to 10 s, and of the others the 20 with the most
+//!   bytes. A row is an open connection, or a host with its closed connections. A host's row includes HTTP connections
+//!   that now serve another user. `name` has up to 64 characters. The last request is preferably one with a key.
+//! * `client_sums` adds the 20 sums with the most connections.
+//! * `keys` and `slow_commands` have up to 20 rows, and `slow_readers` up to 20 connected and 20 dropped clients.
 
 use crate::context::Context;
 use crate::trace::recorder::REQUESTS_MAX;
