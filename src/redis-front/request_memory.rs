@@ -3,6 +3,16 @@
 //! `large-requests-leave-room`: Requests above [`REQUEST_BYTES_MAX`] share half of `--buffer-bytes`, and one takes at most a
 //! third. A word is counted when its length arrives, and its request is dropped if it does not fit. So large requests never
 //! wait for each other's memory, and never take that of small ones. A client that falls silent in such a request is closed.
+//!
+//! # All limits on the memory of a large command
+//!
+//! * All requests above 4 MiB at one node may take half of `--buffer-bytes`. Beyond that, they get `OOM`.
+//! * Applying a command's changes takes about three times their size at every node. That may be half of the free memory
+//!   of the voter that has least, or the command gets `OOM`. This also applies at a full quota.
+//! * One reply may take a quarter of the free memory of the client's node, or the command gets `OOM`.
+//! * All unread replies above 4 KiB at one node may take three quarters of `--buffer-bytes`. Beyond that, a command
+//!   with such a reply waits, and gets `TRYAGAIN` after `--redis-timeout`. A blocking pop gets it after its own timeout
+//!   instead.
 
 use super::error::Error;
 use super::resp::reader::REQUEST_BYTES_MAX;
