@@ -36,6 +36,11 @@
 //! may have waited for longer than the timeout, and does not run it.
 //!
 //! Nodes may have different timeouts. The maximum is 59 s, because a node can safely repeat a write for only a minute.
+//!
+//! # Commands that close the connection
+//!
+//! If `SUBSCRIBE`, `PSUBSCRIBE`, `SSUBSCRIBE` or `SELECT` meets a transient failure, the node closes the connection
+//! instead of answering `LOADING` or `TRYAGAIN`. Libraries repeat these commands after a close, but not after an error.
 
 use crate::error::Error;
 use crate::run::Failure;

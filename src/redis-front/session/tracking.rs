@@ -15,6 +15,8 @@
 //!
 //! # Differences from Redis
 //!
+//! As in Redis, a cached value can be outdated until its invalidation arrives. These rules differ:
+//!
 //! * A node invalidates a client's whole cache after it has installed a snapshot, or when the connection tracks too
 //!   many keys. It closes the connection in the same cases in which it closes a subscriber's.
 //! * A script tracks the keys that it actually reads, whichever it declares. If their names exceed 1 MiB, the whole

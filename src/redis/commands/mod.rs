@@ -21,6 +21,9 @@
 //!   longer numbers as doubles. The last digits of a sum can differ from Redis', so compare it as a number and not as
 //!   text.
 //! * `SORT … ALPHA` compares bytes, as Redis does in the locale `C`.
+//! * With `--redis-flush off`, a transaction that contains `FLUSHDB` or `FLUSHALL` is discarded as a whole. In a
+//!   script, the call fails like any other command. Scripts run at the leader, so they are stopped only while the
+//!   leader has the flag.
 //!
 //! # How much one command can process
 //!

@@ -46,7 +46,9 @@
 //!
 //! ## Differences in Lua
 //!
-//! * Tail calls count towards the limit on nested calls.
+//! * About 20,000 calls can be nested, or 200 if they go through `pcall`, `gsub` or `sort`. Tail calls count too.
+//! * Tables can be nested 200 deep in a result, 500 deep in `cmsgpack.unpack`, and 1,000 deep in `cjson`, where
+//!   exceeding the limit is an ordinary error.
 //! * `_G.KEYS` and `_G.ARGV` are not defined, so use `KEYS` and `ARGV`.
 //! * `COMMAND` and `WAIT` are refused in a script, and `INFO` has only the version, mode, role and eviction policy.
 //! * A table's metamethod `__len` is called, and `__concat` may get a number's text instead of the number.
