@@ -115,11 +115,7 @@ pub(super) enum Command {
 /// last command that failed, or 0.
 ///
 /// There are no pipes, and `;` does not separate commands. An argument `-` reads a here-document, as in `txn - <<END`.
-/// At a terminal, it can also read the following lines up to Ctrl-D. Without bracketed paste, write a tab as `\x09` in
-/// double quotes. Only you can read the history file.
-///
-/// A script continues after a command has failed. It stops with exit code 2 if it is unclear where the next command
-/// begins, as after a quoting error.
+/// A script continues after a command has failed, but stops with exit code 2 after a quoting error.
 #[derive(Args, Clone, Debug)]
 #[command(mut_args(environment::clean))]
 pub struct ShellArgs {

@@ -15,6 +15,8 @@
 //! * `histogram_us`: pairs of a bucket's upper bound and its count. Each bound is 2^(1/4) times the previous one.
 //! * `seconds`: the per-second series, with one column for each statistic.
 //! * `generator`, `nodes`, `nodes_cpu_s_per_million`: CPU times.
+//!
+//! A failure to write the statistics or the history is reported, but does not change the exit code.
 
 use super::{CliError, CliResult, Exit, Global, Output};
 use clap::Args;
@@ -82,8 +84,7 @@ pub struct RunFlags {
 ///
 /// The exit code is 0 for success, 1 for a failed expectation or check, 2 for an invalid script, and 130 after an
 /// interrupt, which still prints the statistics. If no operation was done, it is 3 (not done), 4 (unknown) or 5 (no
-/// node was reachable). It is also 4 if the run stopped early, or --check was inconclusive or had nothing to check. A
-/// failure to write the statistics or the history is reported, but does not change the exit code.
+/// node was reachable). It is also 4 if the run stopped early, or --check was inconclusive or had nothing to check.
 #[derive(Args, Clone, Debug)]
 pub struct RunArgs {
     /// The script; - means standard input

@@ -179,13 +179,6 @@ pub enum DataCommand {
         command: LeaseCommand,
     },
     /// Stream the changes to a key or prefix
-    ///
-    /// --initial prints each key as a put with its version, and buffers output beyond 4 MiB in TMPDIR. SYNOD_VALUE is
-    /// unset if the value is above 64 KiB or contains a NUL byte. SYNOD_PREVIOUS_VERSION works with `get --at`, and is
-    /// 0 if the key was absent.
-    ///
-    /// With --debounce, the command runs at the latest after ten times the delay. Changes that arrive during a run are
-    /// combined into the next run, and all keys of --initial together cause one run.
     #[command(group(ArgGroup::new("watched").required(true).args(["key", "prefix"])), after_help = WATCH_HELP)]
     Watch {
         /// 1 to 1024 bytes

@@ -16,13 +16,8 @@ use synod_lab::cluster::temporary::{Directory, Reservation, stop_when_abandoned}
 
 /// Run a local cluster: until Ctrl-C, or for a command or script
 ///
-/// The command of --exec runs in /bin/sh. It does not inherit SYNOD_SECRET, SYNOD_SECRET_FILE, SYNOD_CLUSTER_ID,
-/// SYNOD_USERS or your certificates, because those belong to another cluster. With --tls, it gets SYNOD_TLS_CA,
-/// SYNOD_TLS_CERT and SYNOD_TLS_KEY for the user admin; pass these files to a Redis client yourself. If the cluster
+/// The command of --exec runs in /bin/sh, without the secrets and certificates of your other clusters. If the cluster
 /// does not start, the command does not run, and the exit code is not 0.
-///
-/// A temporary cluster has its own directory in TMPDIR, and takes --base-port but ignores SYNOD_BASE_PORT. Nodes
-/// inherit variables such as SYNOD_QUOTA, but no addresses. Set RUST_LOG=info to see their whole logs.
 ///
 /// With --run and --exec, the exit code is normally the command's. If the script fails, it is the script's, and the
 /// command gets SIGTERM, and SIGKILL after 10 s. If the command ends first, the rest of the script is skipped, unless

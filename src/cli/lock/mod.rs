@@ -26,15 +26,13 @@ const HOLDER_BYTES_MAX: usize = 4096;
 /// Run a command while holding a cluster-wide lock
 ///
 /// The command receives the fencing token in SYNOD_TOKEN. `synod lock` exits with the command's exit code, or with
-/// 128 + N after signal N. It exits with 1 if the lock stayed held by someone else and the command did not run, 4 if
-/// the lock was lost and the command was terminated, 126 if the command cannot be run, and 127 if it does not exist.
+/// 128 + N after signal N. It exits with 1 if the lock stayed held by someone else, and with 3 or 5 if the cluster did
+/// not answer; the command has then not run. It exits with 4 if the lock was lost and the command was terminated, 126
+/// if the command cannot be run, and 127 if it does not exist.
 ///
 /// Waiters get the lock in the order of their arrival.
 ///
 /// Signals are forwarded to the command. After a signal or the loss of the lock, its descendants are terminated too.
-///
-/// After exit code 3 or 5, the cluster did not answer and the command did not run. A lock that cannot be renewed ends
-/// the command with SIGTERM at 70% of the TTL, and with SIGKILL at 90%.
 #[derive(Args, Clone, Debug)]
 pub struct LockArgs {
     /// Lock name. `synod get lock/NAME` shows the holder

@@ -10,6 +10,9 @@
 //! `txn`. The shell could otherwise run the body of a transaction without its conditions. The script ends with exit
 //! code 2.
 //!
+//! At a terminal, an argument `-` can also read the following lines up to Ctrl-D. Without bracketed paste, a tab must
+//! be written as `\x09` in double quotes. Only its owner can read the history file.
+//!
 //! * `statement`: the lines of one command.
 //! * `prompt`: reading lines at a terminal, with history. `complete`: completion of commands, flags and keys.
 

@@ -32,17 +32,13 @@ use writes::Written;
 /// one of them has changed meanwhile, it writes nothing and exits with 1. It never touches collections or the keys of
 /// leases, and it ignores .git and editors' backup files.
 ///
-/// It writes nothing and exits with 2, also in a dry run, if the folder has no files, as after a failed checkout. To
-/// delete all keys, use `synod del --prefix`. It also refuses a file that is unreadable, is not a regular file, or
-/// exceeds the limits of a key or value. Symbolic links are followed, and refused if they are broken, form a loop, or
-/// lead out of the folder or to an ignored file.
-///
-/// PREFIX must end with one of / : . - _ because the prefix app would also cover the keys of apple/.
+/// It writes nothing and exits with 2 if the folder has no files, if a file is unreadable or too large, or if a
+/// symbolic link is broken or leads out of the folder.
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct SyncArgs {
     /// The folder to read, with its subfolders
     folder: PathBuf,
-    /// What precedes a file's path in its key, such as config/
+    /// What precedes a file's path in its key, such as config/; it must end with one of / : . - _
     prefix: OsString,
     /// Also delete the keys that have no file, unless they have a TTL
     #[arg(long)]

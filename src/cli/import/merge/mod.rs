@@ -4,7 +4,8 @@
 //! then adds the elements that are still missing ([`leader_load`]), so other clients neither lose a write nor delay the merge.
 //!
 //! A node before 0.9.0 cannot do that. There, a part is written on condition that the collection still has the version of
-//! the page, and is tried again otherwise.
+//! the page, and is tried again otherwise. The merge gives up if clients change the collection without a pause for the
+//! whole `--timeout`.
 //!
 //! Keys that do not exist go through the [`Writer`], which has many writes in flight. Lists never do, because a resumed import
 //! repeats the lines that were in flight.
