@@ -14,7 +14,23 @@
 //!
 //! [`fault`] has the fault injection commands, and [`text`] decodes files and escapes output.
 //! [`console`] prints the output of every command and tool, and handles the signals that end them.
-//! `docs/internals/extending.md` lists what a new command needs.
+//!
+//! # Adding a data command
+//!
+//! Add a variant to `DataCommand` in `data.rs`, and one with the same name and position to `Verb` in `verb.rs`. The
+//! compiler then lists everything that is left to decide, in these files under `src/`:
+//!
+//! | file | decision |
+//! |---|---|
+//! | `command/data.rs` | which arguments are keys, values, numbers or times |
+//! | `command/verb.rs` | whether it writes, whether `txn` accepts it, and its line in `help` |
+//! | `command/request.rs`, `txn.rs` | its request, alone and in a transaction |
+//! | `workload/script/expect.rs` | whether it counts in a workload's results |
+//! | `cli/help.txt`, `habits.rs` | its examples, and its names in other tools |
+//! | `cli/shell/mod.rs` | whether the shell runs it in its own process |
+//!
+//! Released variants keep their fields, so a new flag goes into `cli/data/flags.rs`. A new kind of answer is a variant
+//! of `AnswerKind` in `outcome.rs`, whose `class` determines the exit code of `synod debug`.
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone
 

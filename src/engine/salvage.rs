@@ -16,8 +16,9 @@
 //! * `directory`: what one directory holds. `damaged_log`: what is left of a damaged log. `error`: the refusals.
 //! * `replay`: applies the entries, and can stop at a revision or a date.
 //!
-//! Further directories, even outdated ones, cannot change the result of n − q + 1 voters. The last configuration is the
-//! one after the last entry (`voters_are_counted_in_the_last_configuration_and_in_any_with_undecided_slots`).
+//! An acknowledged write is in a chosen slot, and so are all earlier slots. Further directories, even outdated ones,
+//! cannot change what n − q + 1 voters show for these slots. The last configuration is the one after the last entry
+//! (`voters_are_counted_in_the_last_configuration_and_in_any_with_undecided_slots`).
 //!
 //! Not here: the output file and the report (`cli::salvage`), and the new cluster ([`crate::storage::backup`]).
 

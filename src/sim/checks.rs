@@ -30,9 +30,9 @@
 //!
 //! Some defects do harm only if the power fails within a certain millisecond, so the checker does not wait for that. It
 //! compares each acceptor's memory with its synced records, and fails the run if a file gets its final name before it
-//! is synced. A copy of a node's directory is also restarted after a recovery, after a repair of the log, and when a
-//! node that is behind deletes segments. In the same way, a missing grant of a read lease fails the run even if no
-//! stale read follows.
+//! is synced. It also restarts a copy of a node's directory after a recovery, after a repair of the log, and when a
+//! node that is behind deletes segments. Read leases are checked against real time, so a missing grant fails the run
+//! even if no stale read follows.
 //!
 //! Every applied program runs a second time, on a plain copy of the store at the program's place in the log. Its reply
 //! and its effects must be the same.

@@ -6,6 +6,16 @@
 //! | `disk_loss` | faults that destroy durable state |
 //! | `bad_hello` | handshakes that a node must refuse |
 //! | `gap` | the loss of the entry before the effects of a program |
+//!
+//! # Adding a fault
+//!
+//! 1. Append a variant to `Fault` and to `Fault::KINDS`, and give it a name.
+//! 2. Write its effect in `nemesis`, and count it with `cluster.fault(kind)`. Draw all random numbers from the `rng`
+//!    that you are given.
+//! 3. If it lasts for a while, queue a `FaultEnd`. It must also end when the liveness phase (`ending::liveness`)
+//!    begins. For a fault of one node, `SimNode::repair` does that.
+//! 4. Try it with `synod sim --only NAME --seeds 20`. Then run `make seeds`, because a new kind changes the plan of
+//!    most seeds.
 
 mod bad_hello;
 pub(super) mod disk_loss;

@@ -3,10 +3,20 @@
 //! Each lesson breaks one rule and runs seeds of its own small world until the checker reports a violation. With
 //! the rule kept, the same seed runs without one.
 //!
-//! `catalog`: the lessons. `runs`: their smallest failing runs. `docs/internals/extending.md` explains how to add one.
+//! `catalog`: the lessons. `runs`: their smallest failing runs.
 //!
 //! `make lessons` runs these searches. If a code change invalidates a recorded seed, the test searches for another.
 //! `cargo test --test all in_every_lesson -- --ignored --nocapture` prints the seeds to record.
+//!
+//! To add a lesson:
+//!
+//! 1. In `src/paxos/rules.rs`, add a field to `Switches`, and the name of its invariant to `SWITCH_FIELDS`.
+//! 2. Branch on it at the line that enforces the rule. A replica has `self.switches`, and the engine asks
+//!    `replica.switches()`. A simulated node gets its switches after it has read its log.
+//! 3. Add an entry to `catalog`, beside those of its topic. Find a configuration that fails quickly with
+//!    `synod sim --break NAME --only FAULTS --nodes 3 --storm 5s --seeds 300`, and record its seed.
+//! 4. Write a script that begins with `cluster 3 FIELD=off`, and list it in `src/lab/playground/catalog.rs`.
+//! 5. Add "lesson" to the rule's row in `docs/internals/invariants.md`, and run `make learn-paxos lessons`.
 //!
 //! Not here: the code that keeps or breaks a rule (search for the name of its field in [`synod_paxos::rules`]), and the
 //! scripts that `synod lesson` shows (`playground::lesson`).

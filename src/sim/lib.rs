@@ -52,7 +52,16 @@
 //! evicts from a cache, and half have entries so small that many writes are chains. `synod sim --help` lists the flags
 //! that force each choice.
 //!
-//! `docs/internals/testing.md` explains how to replay a seed, and `docs/internals/extending.md` how to add a fault or a check.
+//! `docs/internals/testing.md` explains how to replay a seed, and `docs/internals/extending.md` how to add a check.
+//!
+//! The simulator leaves these cases out:
+//!
+//! * It does not use the Sentinel port. Its subscribers meet faults only in `tests/sim/pubsub.rs`, one at a time, and
+//!   none during a change of members.
+//! * It never fills the table of client records. Its links have a bandwidth, and its clients block in pops, only in the
+//!   service phase.
+//! * It sends the requests of `synod export` and `synod import`, but does not run these commands or their JSON.
+//! * Wrong `--cluster` lists and two processes with the same id are tested by scenarios instead.
 //!
 //! Not here: threads, flags and printing (`cli::sim`); real processes and scripted runs (`synod_lab`).
 

@@ -18,6 +18,8 @@
 //! No case may allocate a gigabyte. A failure prints the command that replays it, and `KEEP=1` adds inputs with new
 //! results to the corpus. `tests/released/fixtures` also has data directories from 0.2.0 with entries that crashed that
 //! release, and a node must start on each.
+//!
+//! The fuzzer has no coverage feedback, which would need a nightly compiler.
 
 mod boundaries;
 mod client;

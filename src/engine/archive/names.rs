@@ -1,26 +1,8 @@
-//! The names in an archive. They are a released format, so later releases must read them.
+//! The names in an archive. They are a released format (`docs/internals/file-formats.md`).
 //!
 //! Each *folder* has one backup, and the log from shortly before that backup until the next folder begins.
 //!
-//! ```text
-//! TIME-CLUSTER-LINK/backup.snap
-//! TIME-CLUSTER-LINK/TIME-FIRST-LAST-REVISION-DIGEST-CRC.log
-//! SERIAL-SECONDSs.keep
-//! ```
-//!
-//! * `TIME` is UTC by a node's clock, such as `20260131T120005.871Z`. Folders are ordered by it. In a log file's name,
-//!   every write that was acknowledged before it has a slot up to `LAST`.
-//! * `CLUSTER` is the cluster id, in 16 hex digits.
-//! * `LINK` is `continued` if the log goes on from the folder before it, and otherwise `new`, `gap` or `rewound`.
-//! * `FIRST` and `LAST` are the slots of the file, in decimal. In a file without entries, `FIRST` is `LAST` + 1. Each
-//!   folder begins with such a file.
-//! * `REVISION` and `DIGEST` are a node's revision in decimal and its digest in 16 hex digits, after `LAST`.
-//! * `CRC` is the checksum of the entry in `LAST`, in 8 hex digits, or 0 if it is unknown.
-//! * `SERIAL` and `SECONDS` name an empty file that records a `--keep`. The highest serial number counts. Release 0.8.0
-//!   ignores this file.
-//!
-//! Readers ignore `unfinished.tmp`, in which files are written and synced before they get their names. Log files may
-//! overlap in a copy that has outlived some of its originals.
+//! Log files may overlap in a copy that has outlived some of its originals. Release 0.8.0 ignores `.keep` files.
 //!
 //! `backup.snap` is taken while the folder's log is already being copied, because the nodes' caches might not hold the
 //! entries of that time. So its slot lies somewhat after the folder's beginning.

@@ -2,14 +2,14 @@
 //!
 //! This is a data format: snapshots, backups and exports hold these bytes. Integers are big-endian.
 //!
-//! | kind | type | subkey | value |
-//! |---|---|---|---|
-//! | 1 | hash | field | value |
-//! | 2 | set | member | empty |
-//! | 3 | [`list`] | position | element |
-//! | 4 | [`sorted_set`] | `m`, member | score |
-//! | | | `s`, score, member | empty |
-//! | 5 | [`stream`] | see there | |
+//! | type | subkey | value |
+//! |---|---|---|
+//! | hash | field | value |
+//! | set | member | empty |
+//! | [`list`] | position | element |
+//! | [`sorted_set`] | `m`, member | score |
+//! | | `s`, score, member | empty |
+//! | [`stream`] | see there | |
 
 pub(crate) mod hyperloglog;
 pub mod list;

@@ -1,9 +1,6 @@
 //! The two indexes of a sorted set.
 //!
 //! A set of n members has 2n elements. Ranks 0 to n − 1 are ordered by member, and ranks n to 2n − 1 by score and member.
-//!
-//! A score is the 64 bits of a double, changed so that they sort like the numbers: a positive one has its sign bit set,
-//! and a negative one has all bits inverted.
 
 use super::u64_at;
 use std::ops::Deref;

@@ -10,15 +10,6 @@
 //! | `q`, length, group, length, consumer, id | empty: the pending entries of one consumer |
 //!
 //! An id is two `u64`s, and a length is a `u32`. The counters always exist, so a stream without entries has an element.
-//!
-//! The fields of each value are stored in this order:
-//!
-//! * [`Counters`]: the last id, the highest deleted id, and the entries added as a `u64`.
-//! * [`Group`]: the last delivered id, and the entries read as a `u64`. All ones mean unknown.
-//! * [`Activity`]: last seen as a `u64`, and then last active unless it is the same. Both are Unix milliseconds, and
-//!   all ones mean never.
-//! * [`Pending`]: the delivery in Unix milliseconds and the number of deliveries, each as a `u64`, and then the
-//!   consumer.
 
 use super::u64_at;
 use std::fmt;

@@ -20,6 +20,8 @@
 //!
 //! The simulator's clients also use lists and Lua scripts. To add a command, define it in `command`, generate it in
 //! `script` and compute its reply in `model`.
+//!
+//! The model lets a key with a TTL expire at any moment. Only the simulator checks when it does.
 
 mod cache;
 mod command;

@@ -10,7 +10,7 @@
 //!
 //! All limits are constants of the state machine, so that replicas do not differ.
 //!
-//! OPEN carries no write, and every write names the slot that OPEN returned
+//! OPEN carries no write, and every write names the slot that OPEN returned. So a late OPEN is harmless
 //! (`a_late_copy_of_open_does_not_let_a_late_copy_of_a_write_run_again`).
 //!
 //! The leader refuses new sessions before the table is full. If an OPEN is nevertheless applied at the limit, it evicts

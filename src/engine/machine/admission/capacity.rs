@@ -15,6 +15,8 @@
 //! * If the voter is disconnected, the leader computes both amounts, and allows the larger one. Otherwise a voter that
 //!   reported little free memory just before it died would block large writes until it returned.
 //!
+//! Read replicas do not count, so that a small one cannot limit everybody's writes.
+//!
 //! A node also applies its own limit to a long request before it reads or assembles it. A script's heap and a reply
 //! exist only at the node that runs the command. Each may take half of what that node can spare, but at least 4 MiB, or
 //! at least 64 MiB if the node does not measure its memory.

@@ -12,6 +12,9 @@
 //! `make torture` has five nodes, and checks the history of each 20-second round. It also fails if a Redis client gets
 //! a wrong reply or is not served after the faults, a node exits on its own, or no write succeeds for 5 seconds while a
 //! majority is connected. `SEED=n` repeats the faults, but not the timing of the processes.
+//!
+//! Torture checks each round separately. If a crash loses a value from an earlier round, it notices only if the nodes
+//! end up different. It uses no Sentinel port, RESP3, subscriptions or scripts.
 
 mod archive;
 mod availability;
