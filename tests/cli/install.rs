@@ -46,6 +46,7 @@ fn programs_pages_completions_and_the_unit_are_installed_below_the_prefix() {
         ("share/man/man1/synodd.1", "share/doc/synod/docs"),
         ("share/doc/synod/docs/troubleshooting.md", "\n## "),
         ("share/doc/synod/docs/reference/node.md", "--data-dir"),
+        ("share/doc/synod/CHANGELOG.md", "### Upgrading from"),
         ("share/doc/synod/THIRD-PARTY-NOTICES", "Roblox Corporation"),
         ("../etc/needrestart/conf.d/synod.conf", "override_rc"),
         ("share/synod/synodd-tls.conf", "\nLoadCredential="),
