@@ -8,10 +8,10 @@
 # The image runs as user 65532, who must own a mounted directory. The data is in /var/lib/synod/data, and the root file
 # system may be read-only. The memory quota follows from the container's memory limit.
 #
-# The node listens on all IPv4 addresses: on 7001 for clients and other nodes, and on 7401 for metrics and health checks.
-# SYNOD_API_LISTEN=0.0.0.0:7501 turns the HTTP API on. The debug port, which serves the web UI, is reachable only inside
-# the container. If all containers get the same flags, each node can take its id from its host name: see `--id` in
-# `synodd --help`. The health check tests only that this node is running.
+# The node listens on all IPv4 addresses: on 7001 for clients and other nodes, and on 7401 for metrics and health
+# checks. SYNOD_API_LISTEN=0.0.0.0:7501 turns the HTTP API on. The debug port, which serves the web UI, is reachable
+# only inside the container. If all containers get the same flags, each node can take its id from its host name: see
+# `--id` in `synodd --help`. The health check tests only that this node is running.
 #
 # BUILDER needs Rust and a C++ compiler. BASE needs C and C++ libraries at least as new as BUILDER's. Scheduled backups,
 # the Compose files and the chart's maintenance mode also need a shell and basic tools such as date, find, rm and sleep.

@@ -4,13 +4,13 @@
 #   docker compose up --wait
 #   docker compose run --rm --no-deps client status
 #
-# Redis clients need only the password, which has the rights `write` and `monitor`. All other access to the data needs TLS
-# and a user. Each node has only its own key, which does not work for a client. So run `synod` through the service
+# Redis clients need only the password, which has the rights `write` and `monitor`. All other access to the data needs
+# TLS and a user. Each node has only its own key, which does not work for a client. So run `synod` through the service
 # `client`, which is an admin, and not with `exec`.
 #
-# You can choose the password yourself, as REDIS_PASSWORD in .env. Put it in single quotes if it contains a dollar sign, #
-# or spaces. In a URL, percent-encode its special characters, such as %23 for #. To change it, edit .env and run `up`
-# again. Anyone who may use Docker on the machine can read it with `docker inspect`.
+# You can choose the password yourself, as REDIS_PASSWORD in .env. Put it in single quotes if it contains a dollar sign,
+# a hash sign or spaces. In a URL, percent-encode its special characters, such as %23 for #. To change it, edit .env and
+# run `up` again. Anyone who may use Docker on the machine can read it with `docker inspect`.
 #
 # The project and its data volumes have names of their own, so that compose.yaml cannot start this data without the
 # password, not even under the same project name. To move data from one cluster to the other, take a backup, run `down`,

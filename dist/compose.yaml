@@ -17,7 +17,8 @@
 #   SYNOD_EVICT              the keys that are a cache (docs/cache.md)
 #   SYNOD_REDIS_REDELIVER    the lists that are job queues (docs/redis-failover.md)
 #   SYNOD_REDIS_TIMEOUT      how long a Redis command waits for a majority
-#   ARCHIVE_DIR              the archive's directory. Create it first: the archiver cannot write to one that Docker creates
+#   ARCHIVE_DIR              the archive's directory. Create it first, because the archiver cannot write to one that
+#                            Docker creates
 #   ARCHIVE_KEEP             how far back the archive reaches; the default is 14d
 name: synod
 

@@ -58,6 +58,8 @@ groups:
         for: 10m
         annotations: { summary: "{{ $labels.instance }} has a p99 sync latency above 100 ms, which slows writes" }
       - alert: SynodArchiveStalled
+        # Fires when the archiver has not been up to date for five minutes, when a backup is overdue, and for about ten
+        # minutes after a gap.
         # Silent until an archiver has stored its first backup. If you stop archiving for good, delete this rule, or it
         # fires until two days after the nodes' next restart.
         expr: time() - max by (job) (max_over_time(synod_archive_timestamp_seconds[2d]) > 0) > 300

@@ -34,8 +34,8 @@ use synod_proto::versions::Capability;
 /// be the user that runs the node.
 #[derive(Args, Debug)]
 pub struct RestoreArgs {
-    /// A file written by `synod backup` or `synod salvage`, or a pipe; - means standard input, as after `gzip -dc FILE
-    /// |`. A pipe is copied to $TMPDIR
+    /// A file written by `synod backup` or `synod salvage`, or a pipe; - means standard input, such as the output of
+    /// `gzip -dc FILE`. A pipe is copied to $TMPDIR
     #[arg(value_name = "FILE")]
     backup: PathBuf,
     /// A new or empty directory (`lost+found` is ignored), or that of a failed restore; repeat for each node of the new cluster

@@ -46,7 +46,8 @@ pub struct SalvageArgs {
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// A data directory of the cluster, or a copy of one. Repeat it for all that survive, including those of
-    /// non-voting members
+    /// non-voting members. An outdated copy may be mistaken for an intact voter, unless another directory knows of a
+    /// later start of that node
     #[arg(long = "data-dir", required_unless_present = "archive", value_name = "DIR")]
     data_dirs: Vec<PathBuf>,
     /// Read the folder of `synod archive` instead of data directories

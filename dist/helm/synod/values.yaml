@@ -8,10 +8,10 @@ imagePullSecrets: []
 # The number of nodes. Pod N is node N + 1. After the first start, change it only together with `synod members`: see
 # "Growing and shrinking on Kubernetes" in docs/kubernetes.md. Changing it restarts no pod.
 #
-# When you shrink, `helm upgrade` refuses to remove a pod that is ready. If you have removed the pod of a member that was
-# down, remove that member too, or raise `replicas` again. Leave a pod that has no machine out of `kubectl wait`, because
-# it reports no readiness. The volumes of removed pods stay, and can be deleted or reused. Until a remaining pod restarts,
-# `synod status` in it may list the removed ones as down.
+# When you shrink, `helm upgrade` refuses to remove a pod that is ready. If you have removed the pod of a member that
+# was down, remove that member too, or raise `replicas` again. Leave a pod that has no machine out of `kubectl wait`,
+# because it reports no readiness. The volumes of removed pods stay, and can be deleted or reused. Until a remaining pod
+# restarts, `synod status` in it may list the removed ones as down.
 replicas: 3
 
 # The --cluster-name of the nodes. It is part of every certificate, and cannot change.
@@ -55,8 +55,8 @@ userId: 65532
 # The pause between the pods of a rolling update. If the cluster's DNS caches names for more than 30 s, set it to that
 # time: a new pod then also waits that much longer for its peers, so that they find it before the next one stops.
 minReadySeconds: 5
-# `RollingUpdate` goes from the highest pod down. Each new pod waits until it is connected to all voters and has caught up.
-# With `OnDelete`, an upgrade restarts no pod: each gets the new settings when you delete it.
+# `RollingUpdate` goes from the highest pod down. Each new pod waits until it is connected to all voters and has caught
+# up. With `OnDelete`, an upgrade restarts no pod: each gets the new settings when you delete it.
 updateStrategy: RollingUpdate
 # Makes every rolling update wait while a pod is down, also one by Argo CD, kubectl or `helm rollback`. It needs
 # Kubernetes 1.30, and the right to create a ValidatingAdmissionPolicy and its binding, which are in no namespace.
@@ -104,8 +104,8 @@ evict: []
 
 backup:
   # A cron schedule, such as "0 3 * * *", enables backups. The claim stays when you turn the schedule off.
-  # Many storage classes bind a claim only when a pod uses it. `helm install --wait` would then wait for the first backup,
-  # so use `kubectl rollout status` instead.
+  # Many storage classes bind a claim only when a pod uses it. `helm install --wait` would then wait for the first
+  # backup, so use `kubectl rollout status` instead.
   schedule: ""
   keep: 14
   # The chart creates a volume claim, which `helm uninstall` does not delete, unless you name an existing one.
@@ -116,9 +116,9 @@ backup:
   className: ""
 
 archive:
-  # Run `synod archive`, which copies the log continuously, so that any moment can be restored. Turning it on restarts no
-  # node, and the claim stays when you turn it off. Run the commands that read the archive in this pod, which also runs in
-  # maintenance mode.
+  # Run `synod archive`, which copies the log continuously, so that any moment can be restored. Turning it on restarts
+  # no node, and the claim stays when you turn it off. Run the commands that read the archive in this pod, which also
+  # runs in maintenance mode.
   enabled: false
   # How far back the archive reaches, in days (14d) or hours (36h). Empty: 14 days, or what an earlier value has kept.
   keep: ""

@@ -1,5 +1,7 @@
 //! Clients that the node has disconnected. A session notes the cause, and its end is logged and counted once.
 //!
+//! Closing an HTTP connection that is idle or has its response is not a drop.
+//!
 //! Not here: connections that are refused with an error code ([`Monitor::connection_error`]).
 
 use super::Monitor;
@@ -24,7 +26,7 @@ pub enum DropReason {
     Forbidden,
     /// A newer HTTP connection needed the place.
     Displaced,
-    /// The node cannot serve the client now.
+    /// The node cannot serve the client now: it is shutting down, cut off, stalled or overloaded.
     Unavailable,
     /// The input was malformed or too large.
     BadRequest,

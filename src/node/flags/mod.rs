@@ -58,7 +58,8 @@ An unknown SYNOD_ variable is ignored, with a warning in the log.";
 #[non_exhaustive]
 pub struct Arguments {
     /// Where to look for the cluster: HOST:PORT of any nodes, or one DNS name for all. The node never initializes a
-    /// cluster by itself; `synod init` does. A list as for --cluster works too, and then gives --id auto and the node's own address
+    /// cluster by itself; `synod init` does. A list as for --cluster works too, and then gives --id auto and the node's
+    /// own address. A node needs this flag or --cluster
     #[arg(long, env = "SYNOD_JOIN", value_name = "ADDRESSES")]
     pub join: Option<JoinList>,
 
@@ -212,8 +213,8 @@ pub struct Flags {
     #[arg(long, env = "SYNOD_SENTINEL_LISTEN", value_name = "HOST:PORT")]
     pub sentinel_listen: Option<String>,
 
-    /// Time limit of one Redis command, transaction or script: 10,000,000 steps allow one second. The node does nothing else
-    /// meanwhile
+    /// Time limit of one Redis command, transaction or script: 10,000,000 steps allow one second. The node does nothing
+    /// else meanwhile. Keep it equal on all nodes
     #[arg(long, env = "SYNOD_REDIS_STEPS", value_name = "STEPS", default_value_t = UNIT_STEPS, value_parser = clap::value_parser!(u64).range(100_000..=100_000_000_000))]
     pub redis_steps: u64,
 
@@ -259,8 +260,8 @@ pub struct Flags {
     pub election_timeout: Duration,
 
     /// Let the leader serve reads under a read lease of this length instead of asking a quorum; at least 3 heartbeats.
-    /// Fixed when the cluster is initialized. After a leader fails, the election waits for its read lease to expire
-    /// [default: no read leases]
+    /// Fixed when the cluster is initialized. After a leader fails, the election waits for its read lease to expire. Do
+    /// not use it on virtual machines that may be paused, migrated or restored [default: no read leases]
     #[arg(long, env = "SYNOD_READ_LEASE", value_name = "DURATION", value_parser = units::parse_positive_duration)]
     pub read_lease: Option<Duration>,
 
