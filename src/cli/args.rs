@@ -113,6 +113,9 @@ pub(super) enum Command {
 ///
 /// Each line is a command without `synod`, such as: put color blue. Without a terminal, the exit code is that of the
 /// last command that failed, or 0.
+///
+/// There are no pipes, and `;` does not separate commands. An argument `-` reads a here-document, as in `txn - <<END`.
+/// A script continues after a command has failed, but stops with exit code 2 after a quoting error.
 #[derive(Args, Clone, Debug)]
 #[command(mut_args(environment::clean))]
 pub struct ShellArgs {

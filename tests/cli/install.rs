@@ -46,12 +46,14 @@ fn programs_pages_completions_and_the_unit_are_installed_below_the_prefix() {
         ("share/man/man1/synodd.1", "share/doc/synod/docs"),
         ("share/doc/synod/docs/troubleshooting.md", "\n## "),
         ("share/doc/synod/docs/reference/node.md", "--data-dir"),
+        ("share/doc/synod/CHANGELOG.md", "### Upgrading from"),
         ("share/doc/synod/THIRD-PARTY-NOTICES", "Roblox Corporation"),
         ("../etc/needrestart/conf.d/synod.conf", "override_rc"),
         ("share/synod/synodd-tls.conf", "\nLoadCredential="),
         ("../etc/synod/synodd.env", "SYNOD_JOIN="),
         ("../etc/synod/backup.env", "KEEP=3"),
         ("share/synod/grafana-dashboard.json", "\"title\": \"Synod\""),
+        ("share/synod/synod-rules.yml", "- alert: SynodNodeDown"),
     ] {
         assert!(read(path).contains(part), "{path}");
     }

@@ -15,6 +15,13 @@ use synod_lab::cluster::run::{self, ClusterArgs};
 use synod_lab::cluster::temporary::{Directory, Reservation, stop_when_abandoned};
 
 /// Run a local cluster: until Ctrl-C, or for a command or script
+///
+/// The command of --exec runs in /bin/sh, without the secrets and certificates of your other clusters. If the cluster
+/// does not start, the command does not run, and the exit code is not 0.
+///
+/// With --run and --exec, the exit code is normally the command's. If the script fails, it is the script's, and the
+/// command gets SIGTERM, and SIGKILL after 10 s. If the command ends first, the rest of the script is skipped, unless
+/// the command has succeeded and the script has an `expect`. A --check that fails or is undecided also fails the run.
 // `ClusterArgs` is released with all its fields, so new flags go here.
 #[derive(Args, Clone, Debug)]
 pub(super) struct ClusterCommand {

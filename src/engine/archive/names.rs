@@ -1,6 +1,11 @@
 //! The names in an archive. They are a released format (`docs/internals/file-formats.md`).
 //!
 //! Each *folder* has one backup, and the log from shortly before that backup until the next folder begins.
+//!
+//! Log files may overlap in a copy that has outlived some of its originals. Release 0.8.0 ignores `.keep` files.
+//!
+//! `backup.snap` is taken while the folder's log is already being copied, because the nodes' caches might not hold the
+//! entries of that time. So its slot lies somewhat after the folder's beginning.
 
 use crate::salvage::RestorePoint;
 use std::fmt;

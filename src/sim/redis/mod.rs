@@ -17,6 +17,11 @@
 //! | `model` | what commands do to keys and watches |
 //! | `search` | an order of all commands in which the model gives the same replies |
 //! | `history` | the rounds of a run |
+//!
+//! The simulator's clients also use lists and Lua scripts. To add a command, define it in `command`, generate it in
+//! `script` and compute its reply in `model`.
+//!
+//! The model lets a key with a TTL expire at any moment. Only the simulator checks when it does.
 
 mod cache;
 mod command;

@@ -31,11 +31,14 @@ use writes::Written;
 /// It prints a line for each key that differs, asks if it runs at a terminal, and writes those keys in one revision. If
 /// one of them has changed meanwhile, it writes nothing and exits with 1. It never touches collections or the keys of
 /// leases, and it ignores .git and editors' backup files.
+///
+/// It writes nothing and exits with 2 if the folder has no files, if a file is unreadable or too large, or if a
+/// symbolic link is broken or leads out of the folder.
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct SyncArgs {
     /// The folder to read, with its subfolders
     folder: PathBuf,
-    /// What precedes a file's path in its key, such as config/
+    /// What precedes a file's path in its key, such as config/; it must end with one of / : . - _
     prefix: OsString,
     /// Also delete the keys that have no file, unless they have a TTL
     #[arg(long)]
