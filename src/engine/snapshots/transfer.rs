@@ -342,8 +342,12 @@ impl<F: File> SnapshotTransfer<F> {
         let Some(fetch) = self.fetch.as_mut().filter(is_requested) else {
             return Ok(());
         };
+        fetch.piece_time = context.now.since(fetch.arrived_at);
+        fetch.arrived_at = context.now;
         let Some(length) = fetch.pieces.missing_length(offset) else {
-            return Ok(()); // a late or a second copy
+            // The missing pieces may wait behind this second copy, and requesting them again would cause further copies.
+            fetch.extend_deadline(context);
+            return Ok(());
         };
         if bytes.len() != length || crc32fast::hash(bytes) != crc {
             if fetch.pieces.arrived_damaged(offset) {
@@ -356,8 +360,6 @@ impl<F: File> SnapshotTransfer<F> {
         fetch.file.write(offset, bytes, context.files)?;
         fetch.pieces.arrived(offset);
         fetch.silences = 0;
-        fetch.piece_time = context.now.since(fetch.arrived_at);
-        fetch.arrived_at = context.now;
         self.request_more(context);
         Ok(())
     }
@@ -633,5 +635,40 @@ mod tests {
         }
         let fetch = transfer.fetch.as_ref().expect("the pieces are kept");
         assert_eq!(fetch.source, None, "another node is asked after {patience:?}");
+    }
+
+    /// The link carries a piece in 2.1 s, as it does at 125 kB/s. That is longer than the first request waits.
+    #[test]
+    fn slow_source_sends_few_second_copies() {
+        const PIECES: u64 = 24;
+        let source = NodeId(2);
+        let files = SimDisk::new(1);
+        let settings = Settings::new(NodeId(1), vec![NodeId(1), source, NodeId(3)]);
+        let mut machine = Machine::new(Settings { piece_bytes: 1, ..settings });
+        let mut transfer = SnapshotTransfer::default();
+        let offer = Offer { slot: Slot(5), bytes: PIECES, content: 7 };
+        let file = files.create(&temporary_name(offer.slot)).unwrap();
+        let mut context = TransferContext {
+            now: Time::ZERO,
+            files: &files,
+            machine: &mut machine,
+            effects: &mut Vec::new(),
+            outgoing: &mut Vec::new(),
+        };
+        transfer.begin(source, offer, file, &mut context);
+        let piece = Bytes::from_static(b"x");
+        let mut sent = 0;
+        while transfer.view().expect("the fetch goes on").received < PIECES {
+            for _ in 0..21 {
+                context.now = context.now + Duration::from_millis(100);
+                transfer.tick(&mut context);
+            }
+            let Some((_, Transfer::Ask { offset, .. })) = context.outgoing.get(sent).cloned() else {
+                panic!("the source was left after {sent} pieces");
+            };
+            transfer.on_piece(source, offer.slot, (offset, crc32fast::hash(&piece), &piece), &mut context).unwrap();
+            sent += 1;
+        }
+        assert_eq!(context.outgoing.len(), PIECES as usize + 4, "only the first four pieces are requested twice");
     }
 }
