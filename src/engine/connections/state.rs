@@ -14,6 +14,9 @@ use synod_proto::wire::Frame;
 use synod_proto::wire::frame::{self, FRAME_BYTES_MAX, FrameType, HELLO_BYTES_MAX, Header};
 use synod_proto::wire::message::ErrorCode;
 
+/// No ping is repeated while this many are unanswered. So the peer does close a connection whose queue keeps growing.
+const OPEN_PINGS_MAX: u8 = 8;
+
 /// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -49,6 +52,8 @@ pub struct State {
     next_ping: Time,
     /// When the first unanswered ping was sent.
     pinged: Option<Time>,
+    /// The number of unanswered pings.
+    open_pings: u8,
 }
 
 /// What a missed deadline requires.
@@ -146,7 +151,15 @@ impl Role {
 impl State {
     /// A connection that takes this role now.
     pub fn new(role: Role, now: Time) -> State {
-        State { role, channel: Channel::Plain, is_guess: false, since: now, next_ping: now + PING_EVERY, pinged: None }
+        State {
+            role,
+            channel: Channel::Plain,
+            is_guess: false,
+            since: now,
+            next_ping: now + PING_EVERY,
+            pinged: None,
+            open_pings: 0,
+        }
     }
 
     /// The dial goes to an address that is not listed for the peer. Behind a NAT, any other cluster may answer there.
@@ -211,14 +224,17 @@ impl State {
     /// connection and send everything again.
     pub(super) fn begin_ping(&mut self, now: Time, received_at: Time) -> bool {
         self.next_ping = now + PING_EVERY;
-        let is_due = self.pinged.is_none() || now.since(received_at) <= PING_EVERY;
+        let is_receiving = now.since(received_at) <= PING_EVERY;
+        let is_due = self.pinged.is_none() || (is_receiving && self.open_pings < OPEN_PINGS_MAX);
         self.pinged.get_or_insert(now);
+        self.open_pings = self.open_pings.saturating_add(is_due.into());
         is_due
     }
 
     /// A PONG arrived.
     pub fn on_pong(&mut self) {
         self.pinged = None;
+        self.open_pings = self.open_pings.saturating_sub(1);
     }
 }
 
@@ -311,5 +327,12 @@ mod tests {
         assert!(state.begin_ping(ms(1000), ms(900)));
         assert!(state.begin_ping(ms(2000), ms(1900)));
         assert!(!state.begin_ping(ms(3000), ms(1900)));
+    }
+
+    #[test]
+    fn pings_behind_an_endless_queue_are_bounded() {
+        let mut state = State::new(Role::From(NodeId(2)), Time::ZERO);
+        let seconds = (1..60).map(|second| Time::from_millis(1000 * second));
+        assert_eq!(seconds.filter(|now| state.begin_ping(*now, *now)).count(), usize::from(OPEN_PINGS_MAX));
     }
 }
