@@ -59,8 +59,9 @@ impl Clients {
             return Err(needs_upgrade(&request, words));
         }
         check_forwarded_read(&request.op)?;
-        self.forward_window.check(bytes, self.relays.len(), self.relays.bytes())?;
-        let times = (self.runner.service_time(now), deadline);
+        let service_now = self.runner.service_time(now);
+        self.forward_window.check(service_now, bytes, &self.relays)?;
+        let times = (service_now, deadline);
         let (relay, request) = self.relays.add((id, to), times, request, Capability::LongForwards.is_in(version));
         let heartbeat = Some(agreement.heartbeat).filter(|_| agreement.identity.both_know(to, FEATURE_CLOCKS));
         if !author.is_nobody() && Capability::Authors.is_in(version) {
@@ -102,7 +103,7 @@ impl Clients {
         } else {
             let relay = self.relays.take(from, relay);
             let service_now = self.runner.service_time(now);
-            self.forward_window.on_reply(service_now, &reply.outcome, relay.as_ref(), self.relays.bytes());
+            self.forward_window.on_reply(service_now, &reply.outcome, relay.as_ref(), &self.relays);
             if let Some(relay) = relay {
                 directives.push(Directive::Reply { id: relay.id, reply: relay.complete(reply) });
             }
