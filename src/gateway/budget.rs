@@ -9,6 +9,9 @@
 //! that do not read their replies do not block the others. A value may be larger than the whole limit, so one reply
 //! counts as at most half of it.
 //!
+//! Subscribers. Their messages cannot wait elsewhere, so their backlogs may fill the whole limit. The gateway takes that memory
+//! back when others need it, so watches and large replies do not wait for it.
+//!
 //! Input. Near the limit, requests of up to 64 KiB are read in small pieces. Clients with a longer unfinished request wait,
 //! and their deadlines stand still meanwhile. Otherwise such requests could fill the memory, and none could be
 //! completed; so one client at a time may complete its request, whose deadline still applies. At the limit, no other
@@ -23,7 +26,6 @@ use crate::limits::{READ_BUDGET_BYTES, SMALL_ANSWER_BYTES, SMALL_READ_BYTES};
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use synod_client::tls::SESSION_BYTES;
-use synod_paxos::time::Time;
 use synod_proto::wire::frame::FRAME_BYTES_MAX;
 
 /// What one connection holds, or all of them together.
@@ -46,7 +48,7 @@ pub struct Held {
 /// How close output and replies are to the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pressure {
-    /// They hold less than half of it.
+    /// They hold less than half of it, apart from the backlogs of subscribers.
     Low,
     /// They hold half of it.
     High,
@@ -73,6 +75,8 @@ pub struct Budget {
     /// An additional cap on [`Budget::spare_reply_bytes`], which only the simulator sets.
     spare_bytes_max: Option<usize>,
     held: Held,
+    /// The output of subscribers whose sockets take no more, as of the last turn; 0 unless [`Budget::is_half_full`].
+    pub(crate) backlog_bytes: usize,
     /// Clients that are read again when the sum is below the limit.
     stalled: BTreeSet<u64>,
     /// Clients with an unfinished request. They are read again when the sum is far enough below the limit, or one at a
@@ -126,6 +130,17 @@ impl Budget {
         self.held.output + self.held.answers
     }
 
+    /// The unsent bytes for which watches and large replies wait. The cap bounds how far those can exceed the limit before
+    /// the next turn drops subscribers.
+    fn outgoing_without_backlogs(&self) -> usize {
+        self.outgoing().saturating_sub(self.backlog_bytes.min(self.bytes_max / 2))
+    }
+
+    /// Whether unsent bytes take half of the limit.
+    pub(crate) fn is_half_full(&self) -> bool {
+        self.outgoing() >= self.bytes_max / 2
+    }
+
     fn total(&self) -> usize {
         self.outgoing() + self.held.input + self.held.tls
     }
@@ -134,14 +149,6 @@ impl Budget {
     #[inline]
     pub fn is_full(&self) -> bool {
         self.total() >= self.bytes_max
-    }
-
-    /// Whether a subscriber may queue no further message. One whose socket takes no more has an `output_deadline`, and must go
-    /// before the others notice: before the limit stops all reading, and after that deadline also while watches wait.
-    #[inline]
-    pub fn is_full_for(&self, output_deadline: Option<Time>, now: Time) -> bool {
-        let eighths = |deadline| if now < deadline { 7 } else { 4 };
-        self.is_full() || output_deadline.is_some_and(|at| self.outgoing() >= self.bytes_max / 8 * eighths(at))
     }
 
     /// Whether the rest is reserved for small requests and for the one large request that may be completed.
@@ -153,7 +160,7 @@ impl Budget {
     pub(crate) fn pressure(&self) -> Pressure {
         match self.outgoing() {
             bytes if bytes >= self.bytes_max => Pressure::Full,
-            bytes if bytes >= self.bytes_max / 2 => Pressure::High,
+            _ if self.is_half_full() && self.outgoing_without_backlogs() >= self.bytes_max / 2 => Pressure::High,
             _ => Pressure::Low,
         }
     }
@@ -167,7 +174,8 @@ impl Budget {
     /// Whether a reply of this size may be reserved or queued now.
     #[inline]
     pub fn has_room_for_answer(&self, bytes: usize) -> bool {
-        bytes <= SMALL_ANSWER_BYTES || self.outgoing() + bytes.min(self.counted_bytes_max()) <= self.bytes_max / 4 * 3
+        bytes <= SMALL_ANSWER_BYTES
+            || self.outgoing_without_backlogs() + bytes.min(self.counted_bytes_max()) <= self.bytes_max / 4 * 3
     }
 
     /// The maximum that a write may reserve for a reply of unknown size. Such reservations use only the first quarter
@@ -181,7 +189,7 @@ impl Budget {
     /// What is left of the three quarters that large replies and many subscriptions may fill.
     #[inline]
     pub fn free_large_bytes(&self) -> usize {
-        (self.bytes_max / 4 * 3).saturating_sub(self.outgoing())
+        (self.bytes_max / 4 * 3).saturating_sub(self.outgoing_without_backlogs())
     }
 
     /// How many bytes may be read from a client now. `None`: it waits for memory.

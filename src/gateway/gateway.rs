@@ -11,7 +11,9 @@ use crate::first_line::Foreign;
 use crate::front::{Event, Front, OWN_SESSION};
 use crate::host::{Action, Node};
 use crate::kept_replies::RELEASE_ID;
-use crate::limits::{CLIENT_OUTPUT_LOW_BYTES, NO_DESCRIPTORS, READ_BUDGET_BYTES, USER_TIMEOUT};
+use crate::limits::{
+    CLIENT_OUTPUT_LOW_BYTES, NO_DESCRIPTORS, READ_BUDGET_BYTES, READING_GAP_MAX, SLOW_READER_TIMEOUT, USER_TIMEOUT,
+};
 use crate::monitor::Monitor;
 use crate::monitor::drops::DropReason;
 use crate::monitor::metrics::Gauges;
@@ -21,9 +23,10 @@ use crate::protocols::{self, Requester, binary};
 use crate::session::ProtocolSession;
 use crate::shared::Shared;
 use crate::stalls::forget_stalls;
-use crate::table::{Connection, Table};
+use crate::table::{Connection, SlowSubscriber, Table};
 use bytes::Bytes;
 use std::net::SocketAddr;
+use std::time::Duration;
 use synod_engine::connections::Channel;
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{Input, Machine, RequestId};
@@ -429,7 +432,10 @@ impl Gateway {
         for (port, is_open) in self.front.open_ports(&self.shared, node.machine, now) {
             self.keep_port(port, is_open, now);
         }
+        let mut slow = None;
         for id in self.front.on_turn(&mut self.shared, node, now) {
+            // At the limit, a message would end the connection that gets it, however well that one reads.
+            self.drop_subscribers(&mut slow, Duration::ZERO, now);
             if id == OWN_SESSION
                 && self.table.client(id).is_none()
                 && let Some(session) = self.front.own_session()
@@ -442,6 +448,8 @@ impl Gateway {
             });
             self.front.on_event(Event::Noticed(id));
         }
+        self.drop_subscribers(&mut slow, READING_GAP_MAX, now);
+        self.shared.budget.backlog_bytes = slow.iter().flatten().map(|slow| slow.bytes).sum();
         for id in self.shared.timers.due(now) {
             self.step(id, now, |driver| driver.on_timer(node));
         }
@@ -461,6 +469,20 @@ impl Gateway {
         let mut faults = Vec::new();
         self.shared.faults.end_due(now, &mut faults);
         self.shared.inputs.extend(faults.into_iter().map(TurnInput::from));
+    }
+
+    /// Drops slow subscribers while others need their memory: at the limit, which stops all reading, if they have been stuck
+    /// for `patience`; and near the limit, which slows it, after [`SLOW_READER_TIMEOUT`]. `slow` is listed once in a turn.
+    fn drop_subscribers(&mut self, slow: &mut Option<Vec<SlowSubscriber>>, patience: Duration, now: Time) {
+        while let budget = &self.shared.budget
+            && budget.is_half_full()
+            && let Some(worst) = slow.get_or_insert_with(|| self.table.slow_subscribers(now)).pop_if(|worst| {
+                budget.is_nearly_full() && worst.stuck >= if budget.is_full() { patience } else { SLOW_READER_TIMEOUT }
+            })
+        {
+            let detail = "its messages do not fit into --buffer-bytes, and are lost";
+            self.drop_client(worst.id, DropReason::SlowReader, detail, now);
+        }
     }
 
     /// Opens or closes a port. Closing it also closes its connections, each after the replies that are under way.

@@ -20,6 +20,8 @@ pub const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const FRAME_PROGRESS_BYTES: usize = 1 << 20;
 /// A client with unsent replies is closed if it has read nothing for this time.
 pub const SLOW_READER_TIMEOUT: Duration = Duration::from_secs(10);
+/// A subscriber whose socket has accepted output within this time counts as reading.
+pub(crate) const READING_GAP_MAX: Duration = Duration::from_millis(250);
 /// Time for a refused connection to read its error message before it is closed.
 pub const LINGER: Duration = Duration::from_secs(1);
 /// Above this many bytes of encoded replies, a client is not read. Further replies wait unencoded, and share their

@@ -106,6 +106,11 @@ pub trait ProtocolSession: Any + Debug + Send {
         Some(Duration::ZERO)
     }
 
+    /// Whether the client gets messages that nothing holds back if it reads slowly. It is dropped if others need their memory.
+    fn gets_pushes(&self) -> bool {
+        false
+    }
+
     /// The name that the client has given itself.
     fn client_name(&self) -> Option<&str> {
         None

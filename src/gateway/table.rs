@@ -4,6 +4,7 @@ use crate::client::Client;
 use crate::context::Context;
 use crate::driver::Driver;
 use crate::front::Front;
+use crate::limits::READING_GAP_MAX;
 use crate::session::ProtocolSession;
 use crate::shared::Shared;
 use crate::stalls::forget_stalls;
@@ -19,6 +20,16 @@ pub struct Connection {
     pub client: Client,
     /// What its protocol keeps.
     pub session: Box<dyn ProtocolSession>,
+}
+
+/// A subscriber whose socket takes no more output.
+#[derive(Debug)]
+pub(crate) struct SlowSubscriber {
+    pub(crate) id: u64,
+    /// Its output that counts towards the memory limit.
+    pub(crate) bytes: usize,
+    /// For how long its socket has accepted nothing.
+    pub(crate) stuck: Duration,
 }
 
 /// All connections.
@@ -80,6 +91,21 @@ impl Table {
 
     pub(crate) fn clients_mut(&mut self) -> impl Iterator<Item = &mut Client> {
         self.connections.iter_mut().flatten().map(|connection| &mut connection.client)
+    }
+
+    /// The subscribers with a backlog. The last one is most to blame: by size alone, that could be a reader that has just got
+    /// a burst, and by time alone a paused one that holds almost nothing.
+    pub(crate) fn slow_subscribers(&self, now: Time) -> Vec<SlowSubscriber> {
+        let mut all = Vec::new();
+        for Connection { client, session } in self.connections.iter().filter_map(Option::as_deref) {
+            if let Some(since) = client.buffers.stuck_since
+                && session.gets_pushes()
+            {
+                all.push(SlowSubscriber { id: client.id, bytes: client.counted.output, stuck: now.since(since) });
+            }
+        }
+        all.sort_by_key(|slow| (slow.stuck + READING_GAP_MAX).as_millis() * slow.bytes as u128);
+        all
     }
 
     /// The node has stood still for this long.

@@ -333,6 +333,10 @@ impl ProtocolSession for RedisSession {
         self.commands.drop_cause()
     }
 
+    fn gets_pushes(&self) -> bool {
+        self.commands.gets_pushes()
+    }
+
     fn client_name(&self) -> Option<&str> {
         self.commands.client_name()
     }
@@ -477,7 +481,7 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
         shared: &mut port.shared,
         unsent_bytes: client.buffers.output.len(),
         out: &mut out,
-        is_memory_full: shared.budget.is_full_for(client.buffers.output_deadline(), *now),
+        is_memory_full: shared.budget.is_full(),
     };
     let result = step(&mut client.buffers.input, &port.view, &mut inner);
     client.requests += port.shared.counts.commands - commands_before;

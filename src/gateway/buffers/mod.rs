@@ -40,7 +40,7 @@ pub struct Buffers {
     /// Bytes that were ever appended.
     received: u64,
     /// Since when the socket has accepted none of the waiting output.
-    stuck_since: Option<Time>,
+    pub(crate) stuck_since: Option<Time>,
 }
 
 impl Buffers {
@@ -162,7 +162,6 @@ impl Buffers {
     }
 
     /// When the socket must have accepted some output.
-    #[inline]
     pub fn output_deadline(&self) -> Option<Time> {
         self.stuck_since.map(|since| since + SLOW_READER_TIMEOUT)
     }

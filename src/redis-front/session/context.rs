@@ -89,7 +89,7 @@ pub struct ProcessorContext<'a> {
     pub shared: &'a mut Shared,
     /// Unsent bytes of this connection, without `out`.
     pub unsent_bytes: usize,
-    /// Whether the memory of all connections together has no space left for this one.
+    /// Whether all connections together are at their memory limit.
     pub is_memory_full: bool,
     /// The replies go here.
     pub out: &'a mut Vec<u8>,

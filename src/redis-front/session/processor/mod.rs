@@ -182,6 +182,11 @@ impl CommandProcessor {
         self.profile.given_name()
     }
 
+    /// Whether the client gets messages or invalidations.
+    pub(crate) fn gets_pushes(&self) -> bool {
+        self.pubsub.is_subscriber() || self.tracking.is_on()
+    }
+
     /// Whether FLUSHDB or FLUSHALL is running.
     pub(crate) fn is_flushing(&self) -> bool {
         matches!(&self.work, Work::Keyspace(task) if task.has_changed_keys())
@@ -386,7 +391,7 @@ impl CommandProcessor {
     /// Ends the connection if it would miss messages or invalidations. The client gets no error, because libraries
     /// reconnect after a close, but some exit on an error (`hiccup-ends-no-worker`).
     fn end_subscriptions(&mut self, reason: DropReason, why: &'static str, shared: &mut Shared) {
-        if self.pubsub.is_subscriber() || self.pubsub.is_waiting() || self.tracking.is_on() {
+        if self.gets_pushes() || self.pubsub.is_waiting() {
             self.replies.drop_client(reason, why);
         }
         if let Some(target) = self.tracking.redirect() {
