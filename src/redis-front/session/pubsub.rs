@@ -12,7 +12,7 @@ use super::replies::Replies;
 use super::tracking::Tracking;
 use crate::channels::Topic;
 use crate::count_exchange::Verdict;
-use crate::error::Error;
+use crate::error::{self, Error};
 use crate::resp::{Protocol, Reply};
 use crate::shared::{Shared, Signal};
 use crate::subscribers::{Delivery, Position};
@@ -40,6 +40,9 @@ const STARRED_BYTES_MAX: usize = 16 << 10;
 /// A subscriber is disconnected if its unread output exceeds its largest burst by more than this many bytes. Redis allows
 /// 32 MiB, beside up to 4 MiB in the socket.
 const UNREAD_BYTES_MAX: usize = 36 << 20;
+
+/// The only refusal of a subscription that is transient.
+const CROWDED: Error = error::fixed("ERR too many subscriptions: this node's --buffer-bytes are nearly used up");
 
 /// Where RESP2 clients get redirected invalidations.
 const INVALIDATIONS: &str = "__redis__:invalidate";
@@ -97,16 +100,25 @@ impl Pubsub {
         &mut self,
         topics: Vec<Topic>,
         since: Position,
-        protocol: Protocol,
+        replies: &mut Replies,
         context: &mut ProcessorContext<'_>,
     ) {
         self.change_subscriptions(context, |pubsub, context| {
             for topic in topics {
                 let reply = match pubsub.add(&topic, since, context) {
                     Ok(()) => pubsub.confirmation("subscribe", topic.kind, Reply::Bulk(topic.name)),
-                    Err(error) => error.into(),
+                    Err(error) => {
+                        // Libraries subscribe again only after a close.
+                        if error == CROWDED {
+                            replies.drop_client(
+                                DropReason::Unavailable,
+                                "its subscriptions do not fit into --buffer-bytes",
+                            );
+                        }
+                        error.into()
+                    }
                 };
-                pubsub.push(&reply, protocol, context);
+                pubsub.push(&reply, replies.protocol(), context);
             }
         });
     }
@@ -288,7 +300,7 @@ impl Pubsub {
         // The budget counts new subscriptions only after the command has ended. So require that all of this
         // connection's subscriptions fit into the free memory.
         if self.bytes + bytes > context.node.free_large_bytes().max(SURE_BYTES) {
-            return Err(Error::new("ERR too many subscriptions: this node's --buffer-bytes are nearly used up"));
+            return Err(CROWDED);
         }
         // The name must not keep the memory of all input that came with it.
         let topic = Topic { name: Bytes::copy_from_slice(&topic.name), ..*topic };

@@ -109,6 +109,21 @@ fn a_killed_subscriber_leaves_no_subscription_behind() {
 }
 
 #[test]
+fn subscription_without_memory_closes_the_connection() {
+    let channels = String::from_iter((0..40).map(|number| format!(" channel{number}")));
+    for is_crowded in [false, true] {
+        let mut bench = Bench::new(None);
+        let id = bench.connect(Port::Redis, "alice");
+        bench.hold(if is_crowded { 6 << 20 } else { 0 });
+        bench.send(id, format!("SUBSCRIBE{channels}\r\n").as_bytes());
+        let [(catch_up, _)] = bench.requests().try_into().expect("one request");
+        bench.reply(catch_up, found(""));
+        assert_eq!(bench.text(id).contains("nearly used up"), is_crowded);
+        assert_eq!(bench.is_open(id), !is_crowded);
+    }
+}
+
+#[test]
 fn a_new_users_file_closes_the_connections_of_removed_users_and_of_followers_that_are_no_admins() {
     let mut bench = Bench::new(Some(USERS));
     let removed = PROTOCOLS.map(|port| bench.connect(port, "alice"));

@@ -263,12 +263,15 @@ impl CommandProcessor {
         let since = context.node.position().max(self.prepared.cluster_position().unwrap_or_default());
         match command {
             ConnectionCommand::ClientReply(mode) => self.replies.set_mode(mode, context),
-            ConnectionCommand::Subscribe { channels } => {
-                self.pubsub.subscribe(channels.into_iter().map(Topic::from).collect(), since, protocol, context)
-            }
+            ConnectionCommand::Subscribe { channels } => self.pubsub.subscribe(
+                channels.into_iter().map(Topic::from).collect(),
+                since,
+                &mut self.replies,
+                context,
+            ),
             ConnectionCommand::ShardSubscribe { names } => {
                 let topics = names.into_iter().map(|name| Topic { kind: Kind::Shard, name });
-                self.pubsub.subscribe(topics.collect(), since, protocol, context)
+                self.pubsub.subscribe(topics.collect(), since, &mut self.replies, context)
             }
             ConnectionCommand::Unsubscribe { names, is_pattern } => self.pubsub.unsubscribe(
                 names,
