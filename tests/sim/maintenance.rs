@@ -6,6 +6,7 @@ use synod::paxos::{MemberRole, NodeId};
 use synod_gateway::Port;
 use synod_sim::Scenario;
 use synod_sim::scenario::Socket;
+use synod_sim::scenario::sickness::SickCluster;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -61,6 +62,65 @@ fn deployment_after_a_restart_repeats_no_job() {
     cluster.run_for(10 * SECOND);
     cluster.close(worker);
     assert_eq!(returned_jobs(&mut cluster, node), "*0");
+}
+
+#[test]
+fn moment_without_a_leader_repeats_no_job() {
+    let (mut cluster, [leader, node, _]) = start();
+    let worker = take_job(&mut cluster, node);
+    let timeout = cluster.machine(node).expect("it runs").replica().election().timeout();
+    cluster.pause(leader, timeout + SECOND / 5);
+    cluster.run_for(2 * SECOND);
+    cluster.close(worker);
+    assert_eq!(returned_jobs(&mut cluster, node), "*0");
+}
+
+/// The leader runs for a tenth of the time. Each node has a busy worker and two waiting ones, which are all deployed
+/// ten seconds after the hand-over.
+#[test]
+fn automatic_hand_over_runs_each_job_once() {
+    const STEP: Duration = Duration::from_millis(10);
+    for seed in 0..3 {
+        let mut sick = SickCluster::new(3, seed, Duration::ZERO);
+        sick.scenario.set_redis_timeout(10 * SECOND);
+        sick.scenario.set_redis_redeliver("jobs");
+        let nodes = sick.settle();
+        let cluster = &mut sick.scenario;
+        let busy = Vec::from_iter(nodes.iter().map(|node| take_job(cluster, *node)));
+        let producer = cluster.connect(nodes[1], Port::Redis);
+        let workers = Vec::from_iter(nodes.repeat(2).into_iter().map(|node| cluster.connect(node, Port::Redis)));
+        workers.iter().for_each(|worker| cluster.send(*worker, b"BLPOP jobs 0\n"));
+        let mut pushed = Vec::new();
+        let mut run: Vec<u32> = Vec::new();
+        let mut steps_since_hand_over = 0;
+        for step in 0..3_000_u32 {
+            if step.is_multiple_of(11) {
+                cluster.pause(nodes[0], 10 * STEP);
+            }
+            if step.is_multiple_of(3) && steps_since_hand_over < 5 {
+                cluster.send(producer, format!("RPUSH jobs {step}\n").as_bytes());
+                pushed.push(step);
+            }
+            cluster.run_for(STEP);
+            for worker in &workers {
+                assert!(cluster.is_open(*worker), "seed {seed}");
+                let reply = String::from_utf8(cluster.receive(*worker)).expect("it is text");
+                if let Some(job) = reply.lines().last() {
+                    run.push(job.parse().unwrap_or_else(|_| panic!("seed {seed}: {reply}")));
+                    cluster.send(*worker, b"BLPOP jobs 0\n");
+                }
+            }
+            steps_since_hand_over += cluster.count("hands over");
+            if steps_since_hand_over >= 1_000 {
+                break;
+            }
+        }
+        assert!(steps_since_hand_over >= 1_000 && cluster.leader() != Some(nodes[0]), "seed {seed}: no hand-over");
+        workers.into_iter().chain(busy).for_each(|worker| cluster.close(worker));
+        assert_eq!(returned_jobs(cluster, nodes[1]), "*0", "seed {seed}");
+        run.sort_unstable();
+        assert_eq!(run, pushed, "seed {seed}");
+    }
 }
 
 #[test]
