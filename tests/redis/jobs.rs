@@ -3,10 +3,11 @@
 use crate::support::failover::{Fault, ask_on};
 use crate::support::redis::Redis;
 use crate::support::run::Run;
-use crate::support::{SMALL, TLS, TestCluster, connect, directory, http_get, start_cluster};
+use crate::support::{SMALL, TLS, TestCluster, connect, directory, http_get, now, start_cluster};
 use rustix::process::Signal;
 use std::io::{Read, Write};
 use std::sync::mpsc;
+use std::time::Duration;
 use synod_lab::cluster::local::REDIS_ADDRESS;
 
 const DRAINS: &str = "handing out no more jobs";
@@ -73,6 +74,21 @@ fn leaving_node_answers_exactly_the_commands_that_it_runs() {
         answered += all.len();
         assert_eq!(Redis::connect(cluster.redis_address(node % 3 + 1)).ask("INCRBY count 0"), format!(":{answered}"));
     }
+}
+
+/// The machine's own shutdown gives a request only half a second, which slow disks or an election can exceed.
+#[test]
+fn stopping_node_waits_for_a_slow_command() {
+    let mut cluster = start_cluster(3, &FLAGS);
+    let client = connect(cluster.redis_address(1));
+    assert_eq!(ask_on(&client, "INCR count").as_deref(), Some(":1"));
+    [2, 3].into_iter().for_each(|id| Fault::Pause.begin(&mut cluster, id));
+    // The reply to PING shows that the node has read both commands.
+    assert_eq!(ask_on(&client, "PING\r\nINCR count").as_deref(), Some("+PONG"));
+    let began = now();
+    Fault::Stop.begin(&mut cluster, 1);
+    assert!(now() - began >= Duration::from_secs(2));
+    [2, 3].into_iter().for_each(|id| Fault::Pause.end(&mut cluster, id));
 }
 
 #[test]
