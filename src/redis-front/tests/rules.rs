@@ -202,3 +202,14 @@ fn a_redis_client_that_falls_silent_in_a_large_request_is_closed() {
     assert!(bench.text(id).contains("not continued in time"));
     assert_eq!(bench.held(), Held::default());
 }
+
+#[test]
+fn large_request_is_not_silent_while_the_node_does_not_read() {
+    let mut bench = Bench::with(None, |config| config.buffer_bytes = 256 << 20);
+    let id = bench.connect(Port::Redis, "alice");
+    bench.send(id, b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5000000\r\n");
+    bench.hold(256 << 20);
+    assert_eq!(bench.gateway.read_allowance(id), None);
+    bench.pass(2 * FRAME_TIMEOUT);
+    assert_eq!(bench.text(id), "");
+}
