@@ -10,7 +10,8 @@
 //! counts as at most half of it.
 //!
 //! Subscribers. Their messages cannot wait elsewhere, so their backlogs may fill the whole limit. The gateway takes that memory
-//! back when others need it, so watches and large replies do not wait for it.
+//! back when others need it, so watches do not wait for it. Large replies wait for a few seconds, because they would
+//! otherwise push out a subscriber that has only paused.
 //!
 //! Input. Near the limit, requests of up to 64 KiB are read in small pieces. Clients with a longer unfinished request wait,
 //! and their deadlines stand still meanwhile. Otherwise such requests could fill the memory, and none could be
@@ -77,6 +78,8 @@ pub struct Budget {
     held: Held,
     /// The output of subscribers whose sockets take no more, as of the last turn; 0 unless [`Budget::is_half_full`].
     pub(crate) backlog_bytes: usize,
+    /// The part of `backlog_bytes` whose subscribers have read nothing for more than a short pause.
+    pub(crate) stale_backlog_bytes: usize,
     /// Clients that are read again when the sum is below the limit.
     stalled: BTreeSet<u64>,
     /// Clients with an unfinished request. They are read again when the sum is far enough below the limit, or one at a
@@ -130,10 +133,10 @@ impl Budget {
         self.held.output + self.held.answers
     }
 
-    /// The unsent bytes for which watches and large replies wait. The cap bounds how far those can exceed the limit before
+    /// The unsent bytes for which watches or large replies wait. The cap bounds how far those can exceed the limit before
     /// the next turn drops subscribers.
-    fn outgoing_without_backlogs(&self) -> usize {
-        self.outgoing().saturating_sub(self.backlog_bytes.min(self.bytes_max / 2))
+    fn outgoing_without(&self, backlog_bytes: usize) -> usize {
+        self.outgoing().saturating_sub(backlog_bytes.min(self.bytes_max / 2))
     }
 
     /// Whether unsent bytes take half of the limit.
@@ -160,7 +163,7 @@ impl Budget {
     pub(crate) fn pressure(&self) -> Pressure {
         match self.outgoing() {
             bytes if bytes >= self.bytes_max => Pressure::Full,
-            _ if self.is_half_full() && self.outgoing_without_backlogs() >= self.bytes_max / 2 => Pressure::High,
+            _ if self.outgoing_without(self.backlog_bytes) >= self.bytes_max / 2 => Pressure::High,
             _ => Pressure::Low,
         }
     }
@@ -175,7 +178,8 @@ impl Budget {
     #[inline]
     pub fn has_room_for_answer(&self, bytes: usize) -> bool {
         bytes <= SMALL_ANSWER_BYTES
-            || self.outgoing_without_backlogs() + bytes.min(self.counted_bytes_max()) <= self.bytes_max / 4 * 3
+            || self.outgoing_without(self.stale_backlog_bytes) + bytes.min(self.counted_bytes_max())
+                <= self.bytes_max / 4 * 3
     }
 
     /// The maximum that a write may reserve for a reply of unknown size. Such reservations use only the first quarter
@@ -189,7 +193,7 @@ impl Budget {
     /// What is left of the three quarters that large replies and many subscriptions may fill.
     #[inline]
     pub fn free_large_bytes(&self) -> usize {
-        (self.bytes_max / 4 * 3).saturating_sub(self.outgoing_without_backlogs())
+        (self.bytes_max / 4 * 3).saturating_sub(self.outgoing_without(self.stale_backlog_bytes))
     }
 
     /// How many bytes may be read from a client now. `None`: it waits for memory.

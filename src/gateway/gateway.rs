@@ -435,7 +435,9 @@ impl Gateway {
         let mut slow = None;
         for id in self.front.on_turn(&mut self.shared, node, now) {
             // At the limit, a message would end the connection that gets it, however well that one reads.
-            self.drop_subscribers(&mut slow, Duration::ZERO, now);
+            if self.shared.budget.is_full() && self.table.get_mut(id).is_some_and(|it| it.session.gets_pushes()) {
+                self.drop_subscribers(&mut slow, Duration::ZERO, now);
+            }
             if id == OWN_SESSION
                 && self.table.client(id).is_none()
                 && let Some(session) = self.front.own_session()
@@ -449,7 +451,9 @@ impl Gateway {
             self.front.on_event(Event::Noticed(id));
         }
         self.drop_subscribers(&mut slow, READING_GAP_MAX, now);
-        self.shared.budget.backlog_bytes = slow.iter().flatten().map(|slow| slow.bytes).sum();
+        let backlog_bytes = |age| slow.iter().flatten().filter(|slow| slow.stuck >= age).map(|slow| slow.bytes).sum();
+        self.shared.budget.backlog_bytes = backlog_bytes(Duration::ZERO);
+        self.shared.budget.stale_backlog_bytes = backlog_bytes(SLOW_READER_TIMEOUT / 2);
         for id in self.shared.timers.due(now) {
             self.step(id, now, |driver| driver.on_timer(node));
         }

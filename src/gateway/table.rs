@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::context::Context;
 use crate::driver::Driver;
 use crate::front::Front;
-use crate::limits::READING_GAP_MAX;
+use crate::limits::{READING_GAP_MAX, SMALL_ANSWER_BYTES};
 use crate::session::ProtocolSession;
 use crate::shared::Shared;
 use crate::stalls::forget_stalls;
@@ -99,6 +99,7 @@ impl Table {
         let mut all = Vec::new();
         for Connection { client, session } in self.connections.iter().filter_map(Option::as_deref) {
             if let Some(since) = client.buffers.stuck_since
+                && client.counted.output > SMALL_ANSWER_BYTES
                 && session.gets_pushes()
             {
                 all.push(SlowSubscriber { id: client.id, bytes: client.counted.output, stuck: now.since(since) });

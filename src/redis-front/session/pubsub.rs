@@ -46,6 +46,8 @@ use synod_redis::subscribers::Kind;
 const BYTES_MAX: usize = 32 << 20;
 /// A connection may subscribe up to this many bytes even if others have filled the buffers.
 const SURE_BYTES: usize = 16 << 10;
+/// A connection with more subscriptions than this may be the one that fills the buffers, and would only be closed again.
+const RETRIED_BYTES_MAX: usize = 1 << 20;
 /// While a connection's subscriptions take at most this much memory, they may use the reserve in the node's table of
 /// counts.
 const SHARE_BYTES: usize = 64 << 10;
@@ -129,7 +131,7 @@ impl Pubsub {
                     Ok(()) => pubsub.confirmation("subscribe", topic.kind, Reply::Bulk(topic.name)),
                     Err(error) => {
                         // Libraries subscribe again only after a close.
-                        if error == CROWDED {
+                        if error == CROWDED && pubsub.bytes <= RETRIED_BYTES_MAX {
                             replies.drop_client(
                                 DropReason::Unavailable,
                                 "its subscriptions do not fit into --buffer-bytes",

@@ -27,15 +27,31 @@ fn backlog_holds_up_no_watch() {
 }
 
 #[test]
-fn backlog_holds_up_no_large_reply() {
+fn backlog_holds_up_a_large_reply_only_for_a_short_pause() {
+    for (pause, is_sent) in [(2 * SECOND, false), (5 * SECOND, true)] {
+        let mut bench = Bench::new(None);
+        let reader = bench.connect(Port::Redis, "alice");
+        let paused = stalled(&mut bench, 6_500);
+        bench.pass(pause);
+        bench.get(reader, Port::Redis);
+        for (asked, _) in bench.requests() {
+            bench.reply(asked, found(&"v".repeat(1_000_000)));
+        }
+        assert_eq!(bench.output(reader).starts_with(b"$1000000"), is_sent, "{pause:?}");
+        assert!(bench.is_open(paused), "{pause:?}");
+    }
+}
+
+#[test]
+fn limit_spares_a_subscriber_that_holds_almost_nothing() {
     let mut bench = Bench::new(None);
-    let reader = bench.connect(Port::Redis, "alice");
-    stalled(&mut bench, 6_500);
-    bench.pass(Duration::ZERO);
-    bench.get(reader, Port::Redis);
-    let [(asked, _)] = bench.requests().try_into().expect("one request");
-    bench.reply(asked, found(&"v".repeat(1_000_000)));
-    assert!(bench.output(reader).starts_with(b"$1000000"));
+    let subscriber = bench.connect(Port::Redis, "alice");
+    bench.watch(subscriber, Port::Redis);
+    bench.send(subscriber, &resp(&["PING", "m"]));
+    bench.block(subscriber);
+    bench.hold(8 << 20);
+    bench.pass(SECOND);
+    assert!(bench.is_open(subscriber));
 }
 
 #[test]
