@@ -49,8 +49,6 @@ const RESTARTS_MAX: u32 = 10;
 /// How long a node that has too little free space for a snapshot gets to free some. It reads its free space every
 /// second.
 const PATIENCE_WHEN_FULL: Duration = Duration::from_secs(2);
-/// The default of `--disk-reserve`, which a node keeps free beside a new snapshot.
-const DISK_RESERVE_BYTES: u64 = 16 << 20;
 /// The next step if the nodes cannot provide a backup.
 const SALVAGE: &str = "`synod salvage FILE --data-dir DIR` writes a backup from the nodes' data directories; it needs \
     neither a majority nor free space on their disks";
@@ -361,7 +359,7 @@ impl SnapshotWait {
             (self.free_bytes_max, self.freed_at) = (free_bytes, now);
         }
         let snapshot_bytes = status.snapshot_bytes.max(status.data_bytes).unwrap_or(0);
-        let is_full = taking == 0 && free_bytes < snapshot_bytes.saturating_add(DISK_RESERVE_BYTES);
+        let is_full = taking == 0 && free_bytes < snapshot_bytes;
         let is_overdue = now - self.progress_at > self.timeout;
         if is_full && (is_overdue || now - self.progress_at.max(self.freed_at) > PATIENCE_WHEN_FULL) {
             let free = round_size(free_bytes);

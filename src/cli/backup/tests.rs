@@ -69,6 +69,7 @@ fn a_full_disk_ends_the_wait_soon_and_progress_prolongs_it() {
     assert_eq!(second(&|now| status(7, now.min(10))), Some(13), "it removes files");
     assert_eq!(second(&|now| status(7, now)), Some(61), "but never enough");
     assert_eq!(second(&|now| status(7 + now, 9 * GIB)), Some(61), "an unknown cause");
+    assert_eq!(second(&|now| status(7 + now, GIB)), Some(61), "a snapshot may use the reserve");
     assert_eq!(second(&|now| status(now / 50, 9 * GIB)), Some(411), "it catches up");
     let writing = |now: u64| json!({ "snapshot_taking": 7, "snapshot_written": now / 50, "free_bytes": 0 });
     assert_eq!(second(&writing), None);
