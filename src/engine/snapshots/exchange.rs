@@ -123,6 +123,7 @@ impl<Fs: Files> Snapshots<Fs> {
         }
         self.retire_discarded(context.storage.files());
         let lacking_bytes = self.lacking_bytes(offer.bytes, context)?;
+        self.disk.is_awaited |= lacking_bytes > 0; // the spare segments go, so that the next offer may fit
         self.retired.remove_spare();
         self.retired.release_name(slot);
         if lacking_bytes > 0 && !self.drop_fallback(lacking_bytes, context) {

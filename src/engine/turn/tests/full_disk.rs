@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::recover::recover;
+use crate::snapshots::Offer;
 use crate::storage::snapshot::snapshot_of;
 use std::collections::BTreeMap;
 
@@ -264,6 +265,25 @@ fn a_snapshot_that_meets_a_full_disk_costs_only_the_fallback() {
 }
 
 #[test]
+fn a_fetch_keeps_the_files_that_a_start_needs() {
+    for is_full in [false, true] {
+        let mut node = Node::on_disk_of(100);
+        node.churn(20);
+        node = node.with_trial_starts();
+        let before = node.snapshots();
+        if is_full {
+            node.disk.set_capacity(node.disk.used_bytes());
+        }
+        let offer = Offer { slot: Slot(1_000), bytes: 6 * SEGMENT_BYTES, content: 0 };
+        let (snapshots, mut context) = node.turn.snapshots_at(node.env.now);
+        snapshots.begin_fetch(NodeId(2), offer, &mut context).unwrap();
+        node.rest();
+        assert!(node.turn.storage_status().fetch.is_some(), "the fetch is under way");
+        assert_eq!(node.snapshots(), before[usize::from(is_full)..], "only a full disk costs the older snapshot");
+    }
+}
+
+#[test]
 fn a_log_without_space_ends_the_snapshot_that_holds_it() {
     let mut node = Node::on_disk_of(100).with_trial_starts();
     assert!((0..15).all(|_| node.put_new()));
@@ -312,4 +332,17 @@ fn a_cache_stays_within_its_disk() {
     // A third of what two segments and the reserve leave.
     let usage = node.turn.machine().state().usage();
     assert!((14 * SEGMENT_BYTES..16 * SEGMENT_BYTES).contains(&usage), "{usage}");
+}
+
+#[test]
+fn spare_segments_make_way_for_a_fetch() {
+    let mut node = Node::on_disk_of(100);
+    node.churn(20);
+    let spare_bytes = node.turn.storage.wal().spare_bytes();
+    assert!(spare_bytes > 0, "{:?}", node.disk.list());
+    let offer = Offer { slot: Slot(1_000), bytes: node.disk.capacity(), content: 0 };
+    let (snapshots, mut context) = node.turn.snapshots_at(node.env.now);
+    snapshots.begin_fetch(NodeId(2), offer, &mut context).unwrap();
+    node.rest();
+    assert_eq!(node.turn.storage.wal().spare_bytes(), 0);
 }
