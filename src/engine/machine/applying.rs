@@ -153,7 +153,10 @@ impl Applier {
             }
         }
         consensus.replica.next_to_apply();
+        let counted_bytes = state.snapshot_bytes_max() + whole.body.len() as u64;
         let applied = self.apply_entry((slot, whole), stamp, &content, state, consensus, &mut clients.writes)?;
+        // `next-snapshot-fits`: small keys, `COPY` and `SETRANGE` take more in a snapshot than in the log.
+        consensus.replica.use_disk_space(state.snapshot_bytes_max().saturating_sub(counted_bytes));
         if entry.kind == EntryKind::Part {
             clients.on_chain_part(now);
         }

@@ -67,7 +67,6 @@ mod work;
 
 pub use adjustment::Adjustment;
 pub use admission::capacity::{DiskLimits, Limits};
-pub(crate) use admission::cost::reserve_left_by;
 pub use admission::delays::{QUEUE_WAIT_MAX, busy_for};
 pub use admission::memory::{Memory, is_quota_lowered};
 pub use admission::quota::{Quota, QuotaView};

@@ -115,6 +115,8 @@ impl<Fs: Files> Snapshots<Fs> {
             let offered = outlook.offered(self.is_freeing(&outlook, context.machine), wal.sure_bytes(), unapplied);
             limits.withheld_bytes = free_bytes.saturating_sub(offered);
             limits.reserve_bytes = outlook.reserve;
+            // A snapshot takes its space only for a while, and a successor would write the open entries again.
+            limits.leading_bytes = outlook.reserve.saturating_sub(if self.write.is_some() { unapplied } else { 0 });
         }
         context.machine.disk = limits;
         self.set_room(free_bytes >= Self::roomy_bytes(context));

@@ -11,8 +11,7 @@
 //!
 //! Not here: the measurements, and what is done about them (`disk_space`).
 
-use crate::machine::{DiskLimits, reserve_left_by};
-use crate::program::Allowance;
+use crate::machine::DiskLimits;
 
 /// A disk and what it must hold, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -87,14 +86,14 @@ impl Outlook {
     /// The most that the node reports as free. `allocated`: what the log can take without a new segment. `unapplied`: the
     /// entries whose data the state lacks.
     pub(super) fn offered(&self, is_freeing: bool, allocated: u64, unapplied: u64) -> u64 {
+        // New data takes space in the log, and again in the snapshot. So each byte of it lowers the offer by one, as a leader
+        // assumes between two reports, and the offer equals the reserve when the headroom does.
         let headroom = self.headroom().min(self.lasting_headroom());
-        if headroom > self.reserve {
-            // New data takes space in the log, and again in the snapshot.
-            return self.reserve + ((headroom - self.reserve) / 2).saturating_sub(unapplied);
-        }
+        // Open entries alone must not make a leader hand over, because its successor would write them again.
+        let least = if headroom > self.reserve { self.reserve } else { self.reserve / 2 };
+        let offered = headroom.midpoint(self.reserve).saturating_sub(unapplied).max(least);
         // Deletes wait for a snapshot that frees the disk. Without one, they may take its space, since only they can shrink it.
-        let for_deletes = if is_freeing { self.headroom().max(allocated) } else { u64::MAX };
-        headroom.max(for_deletes.min(reserve_left_by(Allowance::Reserve, self.reserve)))
+        if is_freeing { offered.min(self.headroom().max(allocated)) } else { offered }
     }
 
     /// The limits for data like the present, which has this `usage` in memory.
@@ -108,6 +107,7 @@ impl Outlook {
             data_bytes: as_usage(snapshot_bytes),
             relief_bytes: if self.next_fits() { 0 } else { as_usage(self.disk.saturating_sub(self.kept)) },
             reserve_bytes,
+            leading_bytes: reserve_bytes,
             snapshot_bytes,
             withheld_bytes: 0,
         }

@@ -52,4 +52,11 @@ impl DiskSpace {
     pub(super) fn take_unchecked(&mut self, entry: &Entry) {
         self.left_bytes = self.left_bytes.saturating_sub(record_bytes(entry));
     }
+
+    /// Counts space that is needed beside the records.
+    pub(super) fn take_bytes(&mut self, bytes: u64) {
+        if self.left_bytes != u64::MAX {
+            self.left_bytes = self.left_bytes.saturating_sub(bytes);
+        }
+    }
 }

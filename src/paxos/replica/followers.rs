@@ -45,6 +45,8 @@ pub struct PeerProgress {
 struct Proposed {
     /// Bytes on disk of the entries proposed at this ballot.
     bytes: u64,
+    /// The part of `bytes` that applying has added since the last mark. A follower may answer the next round before it applies.
+    applied_bytes: u64,
     /// Oldest first.
     marks: VecDeque<Mark>,
     /// The bound of `marks`; `None`: [`MARKS_MAX`].
@@ -64,7 +66,7 @@ impl Proposed {
         if self.marks.len() == self.marks_max.unwrap_or(MARKS_MAX) {
             self.marks.pop_front();
         }
-        self.marks.push_back(Mark { round, bytes: self.bytes });
+        self.marks.push_back(Mark { round, bytes: self.bytes - std::mem::take(&mut self.applied_bytes) });
     }
 
     /// The newest mark that was made at or before `round`.
@@ -86,6 +88,12 @@ impl Followers {
     /// The leader has proposed an entry that takes `bytes` on each disk.
     pub(super) fn on_proposed(&mut self, bytes: u64) {
         self.proposed.bytes += bytes;
+    }
+
+    /// An entry that the leader has applied takes `bytes` more on each disk than its record.
+    pub(super) fn on_applied(&mut self, bytes: u64) {
+        self.proposed.bytes += bytes;
+        self.proposed.applied_bytes += bytes;
     }
 
     /// The leader begins `round` with a heartbeat to all peers.
@@ -130,11 +138,9 @@ impl Followers {
         self.clocks_ms.get(&node).copied().unwrap_or(0)
     }
 
-    /// Whether `node` has `bytes` free after writing all proposed entries. A peer that has not answered yet is no reason
-    /// to refuse writes, so it counts as having space.
-    pub(super) fn has_room(&self, node: NodeId, bytes: u64) -> bool {
-        let peer = self.peers.get(&node);
-        peer.is_none_or(|peer| peer.capacity_bytes >= bytes.saturating_add(self.proposed.bytes))
+    /// Whether `node` has `bytes` free after writing all proposed entries. `None`: it has not answered yet.
+    pub(super) fn has_room(&self, node: NodeId, bytes: u64) -> Option<bool> {
+        Some(self.peers.get(&node)?.capacity_bytes >= bytes.saturating_add(self.proposed.bytes))
     }
 
     /// The follower with the longest chosen prefix among those that have answered since `heard_since`, have enough disk
@@ -172,6 +178,15 @@ mod tests {
         };
         assert_eq!(mark(2..6, [1, 2, 3, 9]), [0, 20, 20, 40]);
         assert_eq!(mark(6..2 * MARKS_MAX as u64 + 6, [1, 6, 7, 8]), [60, 60, 60, 80], "the oldest marks are gone");
+    }
+
+    #[test]
+    fn applied_bytes_stay_out_of_the_next_mark() {
+        let mut followers = Followers::default();
+        followers.on_proposed(10);
+        followers.on_applied(500);
+        (1..=2).for_each(|round| followers.on_full_round(round));
+        assert_eq!([1, 2].map(|round| followers.proposed.mark_of(round).bytes), [10, 510]);
     }
 
     #[test]

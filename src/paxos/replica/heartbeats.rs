@@ -154,20 +154,32 @@ impl Replica {
     }
 
     /// Whether a quorum has at least `bytes` free on disk, after writing everything that this leader has proposed.
+    /// A voter that has not answered yet counts as having space.
     pub fn has_room_at_quorum(&self, bytes: u64) -> bool {
+        self.quorum_reports(bytes, |has_room| has_room != Some(false))
+    }
+
+    /// Whether a quorum has reported that much. A voter that is down would otherwise stand in for one that is full, and that
+    /// the quorum needs. Until a quorum has answered, this node's own disk decides.
+    pub fn has_reported_room(&self, bytes: u64) -> bool {
+        self.quorum_reports(bytes, |has_room| has_room == Some(true))
+            || self.space.left_bytes() >= bytes && !self.quorum_reports(bytes, |has_room| has_room.is_some())
+    }
+
+    /// Whether the voters suffice whose report `counts`. A report is whether the voter has `bytes` free; `None`: unknown.
+    fn quorum_reports(&self, bytes: u64, counts: impl Fn(Option<bool>) -> bool) -> bool {
         let Proposer::Leader(leader) = &self.proposer else {
             return true;
         };
         let has_room = |node: &NodeId| {
             if *node == self.config.node {
-                self.space.left_bytes() >= bytes
+                Some(self.space.left_bytes() >= bytes)
             } else {
                 leader.followers.has_room(*node, bytes)
             }
         };
         let membership = &self.config.membership;
-        let with_room = membership.voters().iter().filter(|node| has_room(node)).count();
-        membership.suffice(with_room)
+        membership.suffice(membership.voters().iter().filter(|node| counts(has_room(node))).count())
     }
 
     /// The last report of each follower.

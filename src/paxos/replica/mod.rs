@@ -252,6 +252,15 @@ impl Replica {
         self.space = DiskSpace::measured(free_bytes);
     }
 
+    /// An entry that was just applied takes `bytes` more on each node's disk than its record. They count as used until that
+    /// node has measured its disk again.
+    pub fn use_disk_space(&mut self, bytes: u64) {
+        self.space.take_bytes(bytes);
+        if let Proposer::Leader(leader) = &mut self.proposer {
+            leader.followers.on_applied(bytes);
+        }
+    }
+
     /// Free bytes on the disk, as [`Replica::set_free_bytes`] was last given them.
     #[inline]
     pub fn free_bytes(&self) -> u64 {

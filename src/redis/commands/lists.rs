@@ -13,6 +13,7 @@ use crate::reply::{OK, Reply};
 use crate::spec::{self, BLOCKING, DENY_OOM, Keys, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
 use bytes::Bytes;
 use synod_engine::kv::Tree;
+use synod_engine::program::Allowance;
 
 pub(super) const ENDS: [&str; 2] = ["left", "right"];
 
@@ -156,6 +157,7 @@ fn move_element(cx: &mut CommandContext<'_>, names: &[Bytes], from: End, to: End
     let target = cx.key(&names[1])?;
     push_all(cx, &target, std::slice::from_ref(&value), to)?;
     drop_end(cx, &source, from, 1, length + usize::from(source == target))?;
+    cx.allowance = cx.allowance.max(Allowance::Move);
     Ok(Reply::Bulk(value))
 }
 

@@ -180,8 +180,10 @@ pub enum Allowance {
     /// Up to the quota.
     #[default]
     Quota,
-    /// Up to the quota, but into the reserve of the disks, for a write that also removes data, such as `LMOVE`.
+    /// Up to the quota, but a little into the reserve of the disks, for a write that also removes data.
     DiskReserve,
+    /// Up to the quota, but further into the reserve of the disks, for a write that moves an element, as `LMOVE` does.
+    Move,
     /// Up to the first half of the reserve, for a write that may either help to remove data or add some.
     HalfReserve,
     /// All of the reserve.

@@ -64,6 +64,8 @@ pub struct DiskLimits {
     pub relief_bytes: u64,
     /// `--disk-reserve`, or a segment if that is more and the node keeps the space for its next snapshot.
     pub(crate) reserve_bytes: u64,
+    /// A leader that offers less hands over.
+    pub(crate) leading_bytes: u64,
     /// `data_bytes` as the size of a snapshot.
     pub(crate) snapshot_bytes: u64,
     /// `next-snapshot-fits`: the free space that the replica was not told of.
@@ -72,7 +74,14 @@ pub struct DiskLimits {
 
 impl DiskLimits {
     pub(in crate::machine) fn unmeasured(reserve_bytes: u64) -> DiskLimits {
-        DiskLimits { data_bytes: u64::MAX, relief_bytes: 0, reserve_bytes, snapshot_bytes: u64::MAX, withheld_bytes: 0 }
+        DiskLimits {
+            data_bytes: u64::MAX,
+            relief_bytes: 0,
+            reserve_bytes,
+            leading_bytes: reserve_bytes,
+            snapshot_bytes: u64::MAX,
+            withheld_bytes: 0,
+        }
     }
 
     /// `cache-fits-the-disk`: the usage to which a cache yields now. That is two thirds of what the disk can hold, which
@@ -80,7 +89,9 @@ impl DiskLimits {
     pub(in crate::machine) fn cache_level(&self, state: &State, replica: &Replica) -> u64 {
         let bytes = state.snapshot_bytes_max();
         let excess = bytes.saturating_sub(self.snapshot_bytes / 3 * 2);
-        if excess == 0 || replica.has_room_at_quorum(self.reserve_bytes.saturating_add(bytes / 2)) {
+        // Beyond its own limit, a leader is about to hand over, and its successor knows better what must go.
+        let for_snapshot = if bytes > self.snapshot_bytes { 0 } else { bytes / 2 };
+        if excess == 0 || replica.has_room_at_quorum(self.reserve_bytes.saturating_add(for_snapshot)) {
             return u64::MAX;
         }
         // The other disks may be larger, so the quorum is asked again after each small step.

@@ -113,7 +113,7 @@ impl Admission<'_> {
         if cost.data_bytes > 0 && !self.quota.state.keeps_no_reply_for(command) {
             needed = needed.max(reserve_left_by(allowance, reserve_bytes).saturating_add(total.data_bytes));
         }
-        has_room(replica, needed)
+        replica.has_reported_room(needed)
     }
 
     /// `cache-yields-first`. The `pending` bytes of earlier writes may be keys of the cache, which can go once they are applied.
@@ -144,23 +144,19 @@ impl<'a> Disks<'a> {
     /// formed only when all open entries have been sent, so all of them are already subtracted.
     pub(in crate::machine) fn of(replica: &'a Replica, disk_reserve: u64, reserve_bytes: u64) -> Disks<'a> {
         let plenty = BODY_BYTES_MAX as u64;
-        let sure_bytes = if has_room(replica, reserve_bytes.saturating_add(plenty)) { plenty } else { 0 };
+        let sure_bytes = if replica.has_reported_room(reserve_bytes.saturating_add(plenty)) { plenty } else { 0 };
         Disks { replica, votes_bytes: disk_reserve / RESERVE_FOR_VOTES, reserve_bytes, sure_bytes }
     }
 }
 
-/// Whether a quorum has `bytes` free. Until one has reported its space, a new leader checks only its own disk.
-fn has_room(replica: &Replica, bytes: u64) -> bool {
-    let is_informed = || replica.peer_progress().len() + 1 >= replica.membership().quorum();
-    replica.has_room_at_quorum(bytes) && (replica.left_bytes() >= bytes || is_informed())
-}
-
-/// The part of the disk's reserve that new data with this allowance must leave.
-pub(crate) fn reserve_left_by(allowance: Allowance, reserve_bytes: u64) -> u64 {
+/// The part of the disk's reserve that new data with this allowance must leave. At half of the reserve, the next snapshot no
+/// longer fits.
+fn reserve_left_by(allowance: Allowance, reserve_bytes: u64) -> u64 {
     match allowance {
         Allowance::Quota => reserve_bytes,
-        Allowance::DiskReserve | Allowance::HalfReserve => reserve_bytes / 8 * 5,
-        Allowance::Reserve => reserve_bytes / 2,
+        // Producers get this allowance too, so it must leave the consumers their part.
+        Allowance::DiskReserve | Allowance::HalfReserve => reserve_bytes / 8 * 7,
+        Allowance::Move | Allowance::Reserve => reserve_bytes / 8 * 5,
     }
 }
 

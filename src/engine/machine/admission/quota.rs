@@ -97,7 +97,7 @@ impl QuotaCheck<'_> {
         let used = pending + self.used_bytes();
         let reserve = RESERVE_BYTES_MIN.max(limit / QUOTA_PER_RESERVE);
         let reserve = match allowance {
-            Allowance::Quota | Allowance::DiskReserve => 0,
+            Allowance::Quota | Allowance::DiskReserve | Allowance::Move => 0,
             Allowance::HalfReserve => reserve / 2,
             Allowance::Reserve => reserve,
         };

@@ -64,6 +64,19 @@ fn leader_subtracts_proposals_from_reported_space() {
 }
 
 #[test]
+fn silent_voter_reports_no_space() {
+    let mut cluster = Cluster::new(config(3));
+    cluster.cut_off = vec![3];
+    cluster[2].set_free_bytes(1000);
+    cluster.skip(LEASE);
+    cluster.elect(1);
+    cluster.run(ms(150));
+    assert!(cluster[1].has_reported_room(500));
+    assert!(!cluster[1].has_reported_room(2000));
+    assert!(cluster[1].has_room_at_quorum(2000));
+}
+
+#[test]
 fn full_leader_hands_over_to_a_node_with_space() {
     let mut cluster = Cluster::led(config(3));
     cluster[2].set_free_bytes(99);
