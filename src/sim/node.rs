@@ -98,6 +98,8 @@ pub(super) struct SimNode {
     pub has_power: bool,
     /// Whether its disk is full.
     pub is_full: bool,
+    /// The most that its files have taken after a turn while its disk was full, since a test has reset it; bytes.
+    pub used_bytes_max: u64,
     /// Its current or last start.
     pub start: Start,
     /// The number of nodes in the `--cluster` of that start; [`usize::MAX`]: it has `--join`.
@@ -184,6 +186,7 @@ impl SimNode {
             process: None,
             has_power: true,
             is_full: false,
+            used_bytes_max: 0,
             start: Start::default(),
             started_with: 0,
             join: Vec::new(),
@@ -398,6 +401,9 @@ impl SimNode {
         process.env.is_fetching = process.env.heap.is_some() && process.turn.storage_status().fetch.is_some();
         let ran = process.turn.run(&mut process.env);
         process.env.syncs.check_untouched(self.id)?;
+        if self.is_full {
+            self.used_bytes_max = self.used_bytes_max.max(self.disk.used_bytes());
+        }
         process.env.count_crossings(&process.turn, &self.disk);
         let (worked, clock) =
             (std::mem::take(&mut process.env.worked), process.turn.machine().clients().service_clock());

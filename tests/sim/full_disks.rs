@@ -103,18 +103,40 @@ fn deletes_free_the_only_full_disk() {
     seeds().for_each(|seed| fill_and_delete(seed, [SMALL, UNLIMITED, UNLIMITED]));
 }
 
+fn passes(seed: u64) -> Reached {
+    eprintln!("seed {seed}");
+    full_disks::run(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
+}
+
 fn search(seeds: impl IntoIterator<Item = u64>) {
-    let reached: Vec<Reached> = Vec::from_iter(seeds.into_iter().map(|seed| {
-        eprintln!("seed {seed}");
-        full_disks::run(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
-    }));
+    let reached = Vec::from_iter(seeds.into_iter().map(passes));
     assert!(reached.iter().any(|run| run.evicted_keys > 0), "no cache was full");
     assert!(reached.iter().any(|run| run.fallbacks > 0), "no snapshot was damaged");
 }
 
 #[test]
 fn drawn_disks_keep_their_promises() {
-    search([0, 3, 4, 6, 12, 52, 64, 148]);
+    search([4, 6, 8, 13, 15, 18, 47]);
+}
+
+#[test]
+fn producers_that_delete_leave_space_for_blmove() {
+    passes(17);
+}
+
+#[test]
+fn data_that_outgrows_its_log_stays_within_the_limit() {
+    passes(27);
+}
+
+#[test]
+fn silent_voter_does_not_stand_in_for_a_full_one() {
+    passes(536);
+}
+
+#[test]
+fn snapshot_does_not_cause_a_hand_over_within_a_chain() {
+    passes(505);
 }
 
 mod slow {

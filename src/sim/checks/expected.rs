@@ -24,6 +24,9 @@ use std::time::Duration;
 use synod_paxos::{Ballot, LogTime, Slot};
 use synod_proto::kv::{Answer, ChangeCause, Done, EntryContent, Expect, Op, Previous, Stamp, Versioned};
 
+/// An entry expires at most this many keys. The keys of leases count too, but no run has that many.
+const EXPIRED_KEYS_MAX: usize = 500;
+
 /// One value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Item {
@@ -108,7 +111,7 @@ impl Expected {
         let leases = leases.map(|(index, lease)| (lease.deadline, true, index, 0, lease.id.clone()));
         let mut due: Vec<_> = expiries.chain(leases).collect();
         due.sort_unstable();
-        for (_, is_lease, _, _, name) in due {
+        for (_, is_lease, _, _, name) in due.into_iter().take(EXPIRED_KEYS_MAX) {
             self.provenances.timeout = Some(if is_lease { ChangeCause::LeaseEnd } else { ChangeCause::Expiry });
             if is_lease {
                 self.expire_lease(&name);

@@ -26,6 +26,8 @@ pub(super) struct Operations {
     /// Operations of which a client was told that they did not run, and never will.
     denied: BTreeSet<Bytes>,
     transactions: u64,
+    /// Whether different puts may have the same value, which then names no operation.
+    has_equal_values: bool,
     /// What each number was first sent with, by client id and the slot of its session.
     sent: BTreeMap<(u128, Slot, u64), Op>,
 }
@@ -74,6 +76,9 @@ impl Operations {
     /// A command runs for the first time under its number.
     pub(super) fn runs(&mut self, slot: Slot, command: &Command) -> CheckResult {
         self.transactions += u64::from(matches!(command.op, Op::Txn(_)));
+        if self.has_equal_values {
+            return Ok(());
+        }
         let Some(name) = name_of(&command.op) else {
             return Ok(());
         };
@@ -93,6 +98,11 @@ impl Operations {
 }
 
 impl Checks {
+    /// Clients may put the same value twice. Only the numbers of writes then show one that has run twice.
+    pub(crate) fn allow_equal_values(&mut self) {
+        self.operations.has_equal_values = true;
+    }
+
     /// A client learns that an operation of this name has not run, and never will.
     ///
     /// # Errors

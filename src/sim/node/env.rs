@@ -122,6 +122,8 @@ pub(crate) struct SimEnvironment {
     /// Files that the turn has reported as damaged or repaired. The machine may have forgotten them since.
     pub told_of: Vec<String>,
     pub log_changes: LogChanges,
+    /// Whether the fetch of a snapshot has begun since a test has reset this.
+    pub has_fetched: bool,
     /// `None`: no threshold is lowered.
     pub crossings: Option<Crossings>,
 }
@@ -167,6 +169,7 @@ impl SimEnvironment {
             clients: BTreeMap::new(),
             told_of: Vec::new(),
             log_changes: LogChanges::default(),
+            has_fetched: false,
             crossings: None,
         }
     }
@@ -552,6 +555,7 @@ impl SimEnvironment {
             self.told_of.push(file.clone());
         }
         self.log_changes.on_note(note);
+        self.has_fetched |= matches!(note, Note::FetchesSnapshot { .. });
         if let Some(crossings) = &mut self.crossings {
             crossings.on_note(note);
         }

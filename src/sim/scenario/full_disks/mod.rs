@@ -1,15 +1,17 @@
 //! A search of full disks. A run fills the disks until refusals last, may renew a TTL for two disks' worth of log, and then
-//! empties the store. Or it overfills a cache. It checks:
+//! empties the store. Or it overfills a cache. Beside the checker's rules, it checks:
 //!
 //! * `full-store-can-be-emptied`: No refusal of a write that adds nothing lasts, nor one of a consumer. Afterwards, puts succeed.
 //! * `refusal-needs-full-disks`: No refusal lasts while a majority can hold two snapshots, three segments and the reserve.
-//! * `eviction-needs-full-disks`: Nothing is evicted while a majority has always had the reserve and one snapshot free.
-//! * `fallback-stays`: A node that always had the reserve, four segments and one snapshot free starts with its newest snapshot
+//! * `eviction-needs-full-disks`: Nothing is evicted while a majority has the reserve and one snapshot free, beside the space
+//!   for the next one.
+//! * `fallback-stays`: A node that always had the reserve, 16 MiB and one snapshot free starts with its newest snapshot
 //!   damaged, once it has taken two.
 //!
-//! `shape` draws the sizes, `site` has the cluster and its client, and `disks` checks the free space.
+//! `shape` draws the sizes, `site` has the cluster and its client, `drain` empties the store, and `disks` checks the free space.
 
 mod disks;
+mod drain;
 mod shape;
 mod site;
 
@@ -19,17 +21,22 @@ use crate::report::Violation;
 use fastrand::Rng;
 use shape::SEGMENT_BYTES;
 use site::Site;
-use std::time::Duration;
+use synod_engine::limits::FREE_SPACE_EVERY;
+use synod_paxos::time::Time;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_redis::testing::Value;
 
 /// A run writes about this many keys or jobs of the drawn size at most. Large values, the *ballast*, take the rest of the space.
-const ITEMS_MAX: u64 = 1_000;
-const BALLAST_BYTES: u64 = SEGMENT_BYTES / 4;
+const ITEMS_MAX: u64 = 300;
+const BALLAST_BYTES: u64 = SEGMENT_BYTES / 2;
 /// The most commands in a pipeline.
 const PIPELINE_MAX: u64 = 24;
+/// The most jobs in one list or stream. The checker copies a whole collection for each command.
+const QUEUE_JOBS_MAX: u64 = PIPELINE_MAX;
 /// The keys of the drawn size begin with this.
 const PREFIX: &str = "k";
+/// The TTL of keys that are written with one. It outlasts the filling of the disks.
+const TTL_SECONDS: u64 = 30;
 
 /// What a run has reached.
 #[derive(Clone, Copy, Debug, Default)]
@@ -47,6 +54,11 @@ struct Run {
     shape: Shape,
     site: Site,
     rng: Rng,
+    /// The keys of the ballast that were written, or at least sent.
+    ballast_keys: u64,
+    /// The lists or streams that may have jobs.
+    queues: u64,
+    may_evict_until: Time,
     reached: Reached,
 }
 
@@ -55,159 +67,183 @@ pub fn run(seed: u64) -> Result<Reached, Violation> {
     let shape = Shape::of(seed);
     let is_cache = shape.workload == Workload::Cache;
     let site = Site::new(seed, &shape, is_cache.then_some(PREFIX));
-    let mut run = Run { shape, site, rng: Rng::with_seed(seed), reached: Reached::default() };
-    let ran = if is_cache { run.overfill_cache() } else { run.fill_and_empty() };
-    ran.map(|()| run.reached).map_err(|Violation { rule, text }| Violation {
+    let mut run = Run {
+        shape,
+        site,
+        rng: Rng::with_seed(seed),
+        ballast_keys: 0,
+        queues: 0,
+        may_evict_until: Time::ZERO,
+        reached: Reached::default(),
+    };
+    let filled = run.take_snapshots().and_then(|()| if is_cache { run.overfill_cache() } else { run.fill() });
+    filled.and_then(|()| run.empty()).map(|()| run.reached).map_err(|Violation { rule, text }| Violation {
         rule,
         text: format!("{text}\n  {:?}{}", run.shape, run.site.describe()),
     })
 }
 
 impl Run {
-    fn fill_and_empty(&mut self) -> Result<(), Violation> {
-        let session = "s".repeat(KEY_BYTES_MAX);
-        self.must(vec![format!("SET {session} 1 EX 9000")])?;
-        if self.shape.workload == Workload::Group {
-            self.must(vec!["XGROUP CREATE jobs workers 0 MKSTREAM".into()])?;
+    /// Beside a large reserve, growing data would leave too little space for `fallback-stays` by the second snapshot. So one
+    /// key is overwritten first.
+    fn take_snapshots(&mut self) -> Result<(), Violation> {
+        if self.shape.kept_bytes() <= 4 * SEGMENT_BYTES {
+            return Ok(());
         }
-        let ballast = self.add_ballast(2)?;
-        (0..2).for_each(|_| self.site.crowd());
+        for _ in 0..2 * (self.shape.snapshot_bytes + SEGMENT_BYTES) / BALLAST_BYTES {
+            self.add(vec![format!("SET draft {}", value(BALLAST_BYTES))])?;
+        }
+        self.must(vec!["DEL draft".into()]).map(drop)
+    }
+
+    fn fill(&mut self) -> Result<(), Violation> {
+        self.must(vec![format!("SET {} 1 EX 9000", session_key())])?;
+        self.add_ballast((self.shape.data_bytes() / 2).saturating_sub(ITEMS_MAX * self.shape.item_bytes()))?;
+        (0..self.shape.crowdings).for_each(|_| self.site.crowd());
         while self.add_items()? {}
+        if self.shape.has_deleting_producers {
+            self.fill_reserve()?;
+        }
         if self.shape.has_restart {
             // A node that starts beyond its limit keeps no space, so it would help to overfill the others.
             self.site.restart(self.shape.majority_bytes());
             while self.add_items()? {}
         }
-        let renewed_bytes = if self.shape.has_renewals { 2 * self.shape.majority_bytes() } else { 0 };
-        for round in 0..renewed_bytes / (6 * KEY_BYTES_MAX as u64) {
-            self.must(Vec::from_iter((0..6).map(|number| format!("EXPIRE {session} {}", 9_000 + round + number))))?;
-        }
-        self.drain()?;
-        self.for_each(ballast, |_, number| format!("DEL ballast{number}"))?;
-        self.must(vec![format!("DEL {session} jobs")])?;
-        let left = self.must(vec!["DBSIZE".into()])?;
-        if left[0].integer() != Some(0) {
-            return Err(wedge(format!("DBSIZE is {left:?} in the end")));
-        }
-        self.must(vec![format!("SET report {}", "v".repeat(BALLAST_BYTES as usize))]).map(drop)
-    }
-
-    fn overfill_cache(&mut self) -> Result<(), Violation> {
-        self.add_ballast(4)?;
-        let items = (self.shape.majority_bytes() / self.shape.item_bytes()).min(3 * ITEMS_MAX);
-        for round in 0..8 {
-            let mut is_checked = false;
-            while self.reached.items <= items * (round + 1) / 8 {
-                if !self.add_items()? {
-                    return Ok(());
-                }
-                let machines = self.site.nodes().iter().filter_map(|node| node.machine());
-                let evicted: u64 = machines.map(|machine| machine.evictor().evicted_keys()).sum();
-                let newly_evicted = evicted - std::mem::replace(&mut self.reached.evicted_keys, evicted);
-                if newly_evicted > 0 && !std::mem::replace(&mut is_checked, true) {
-                    let bytes = self.snapshot_bytes_with(newly_evicted + self.pipeline());
-                    disks::check_eviction(&self.shape, &self.site.records, bytes)?;
-                }
-            }
-            self.site.crowd();
+        if self.shape.has_renewals {
+            self.renew()?;
         }
         Ok(())
     }
 
-    /// Adds so much ballast that [`ITEMS_MAX`] items bring the data to this fraction of the disk. Returns the number of keys.
-    fn add_ballast(&mut self, fraction: u64) -> Result<u64, Violation> {
-        let share = (self.shape.majority_bytes() - self.shape.kept_bytes() - 3 * SEGMENT_BYTES) / fraction;
-        let keys = share.saturating_sub(ITEMS_MAX * self.shape.item_bytes()) / BALLAST_BYTES;
-        let value = "v".repeat(BALLAST_BYTES as usize - 50);
-        for number in 0..keys {
-            self.add(vec![format!("SET ballast{number} {value}")])?;
+    /// Adds data in transactions that also delete a key, and so may use a part of the reserve. Small values take the rest of that part.
+    fn fill_reserve(&mut self) -> Result<(), Violation> {
+        for bytes in [SEGMENT_BYTES / 8, SEGMENT_BYTES / 128] {
+            loop {
+                let set = self.next_ballast(bytes);
+                if !self.add(vec![format!("MULTI; SET draft 1; DEL draft; {set}; EXEC")])? {
+                    break;
+                }
+            }
         }
-        Ok(keys)
+        Ok(())
+    }
+
+    /// Renews a TTL until that has written the log of two disks.
+    fn renew(&mut self) -> Result<(), Violation> {
+        const PIPELINE: u64 = 6;
+        let key = session_key();
+        for round in 0..2 * self.shape.majority_bytes() / (PIPELINE * key.len() as u64) {
+            self.must(Vec::from_iter((0..PIPELINE).map(|number| format!("EXPIRE {key} {}", 9_000 + round + number))))?;
+        }
+        Ok(())
+    }
+
+    /// The cache is still small when the other program comes, so that only its disk could be a reason to evict.
+    fn overfill_cache(&mut self) -> Result<(), Violation> {
+        let items_of = |bytes: u64| (bytes / self.shape.item_bytes()).min(ITEMS_MAX);
+        let few = items_of(self.shape.data_bytes() / 8) / 2;
+        let many = 2 * items_of(self.shape.data_bytes() / 2);
+        while self.reached.items < few && self.add_items()? {}
+        for _ in 0..self.shape.crowdings {
+            self.site.crowd();
+            self.add(vec![format!("SET {PREFIX} 1")])?;
+        }
+        self.add_ballast((self.shape.data_bytes() / 3).saturating_sub((few + ITEMS_MAX) * self.shape.item_bytes()))?;
+        while self.reached.items <= few + many && self.add_items()? {}
+        Ok(())
+    }
+
+    fn add_ballast(&mut self, bytes: u64) -> Result<(), Violation> {
+        for _ in 0..bytes / BALLAST_BYTES {
+            let set = self.next_ballast(BALLAST_BYTES - 50);
+            self.add(vec![set])?;
+        }
+        Ok(())
+    }
+
+    /// The command that writes one more key of the ballast.
+    fn next_ballast(&mut self, value_bytes: u64) -> String {
+        self.ballast_keys += 1;
+        self.set(&ballast_key(self.ballast_keys - 1), value_bytes)
+    }
+
+    /// The command that writes a new key.
+    fn set(&self, key: &str, value_bytes: u64) -> String {
+        if self.shape.has_sparse_values {
+            format!("SETRANGE {key} {} v", value_bytes - 1)
+        } else {
+            format!("SET {key} {}", value(value_bytes))
+        }
     }
 
     /// Sends one pipeline of new keys or jobs. Returns `false` if the disks are full.
     fn add_items(&mut self) -> Result<bool, Violation> {
         let first = self.reached.items;
+        let queue = first / self.pipeline() / (QUEUE_JOBS_MAX / self.pipeline());
+        let is_new_stream = self.shape.workload == Workload::Group && queue == self.queues;
+        if is_new_stream && !self.add(vec![format!("XGROUP CREATE jobs{queue} workers 0 MKSTREAM")])? {
+            return Ok(false);
+        }
+        self.queues = queue + 1;
         self.reached.items += self.pipeline();
         let commands = Vec::from_iter((first..self.reached.items).map(|number| {
-            let value = "v".repeat(self.rng.u64(self.shape.value_bytes.clone()) as usize);
+            let bytes = self.rng.u64(self.shape.value_bytes.clone());
             match self.shape.workload {
-                Workload::Pops | Workload::Moves => format!("RPUSH jobs {value}"),
-                Workload::Group => format!("XADD jobs * job {value}"),
-                _ => format!("SET {} {value}", self.key(number)),
+                Workload::Pops | Workload::Moves => format!("RPUSH jobs{queue} {}", value(bytes)),
+                Workload::Group => format!("XADD jobs{queue} * job {}", value(bytes)),
+                Workload::Expiry => format!("SET {} {} EX {TTL_SECONDS}", self.key(number), value(bytes)),
+                _ => self.set(&self.key(number), bytes),
             }
         }));
         self.add(commands)
     }
 
+    /// Sends commands that add data. Returns `false` if the disks are full.
     fn add(&mut self, commands: Vec<String>) -> Result<bool, Violation> {
-        if let Err(error) = self.site.ask(commands) {
-            if !error.contains("MISCONF") {
-                return Err(wedge(error));
+        let sent_bytes = commands.iter().map(|command| added_bytes(command)).sum();
+        let asked = self.site.ask(commands);
+        self.check_fallbacks()?;
+        self.check_evictions(sent_bytes)?;
+        match asked {
+            Ok(_) => Ok(true),
+            Err(refusal) if refusal.is_for_disk() => {
+                let snapshot_bytes = disks::snapshot_bytes(self.site.state()) + added_bytes(&refusal.command);
+                disks::check_refusal(&self.shape, snapshot_bytes).map(|()| false)
             }
-            return disks::check_refusal(&self.shape, self.snapshot_bytes_with(1)).map(|()| false);
+            Err(refusal) => Err(refusal.into()),
         }
-        for (node, record) in self.site.disks() {
-            self.reached.fallbacks += u64::from(record.check_fallback(node, &self.shape)?);
-        }
-        Ok(true)
-    }
-
-    fn drain(&mut self) -> Result<(), Violation> {
-        let items = self.reached.items;
-        match self.shape.workload {
-            Workload::Deletes => self.for_each(items, |run, number| format!("DEL {}", run.key(number)))?,
-            Workload::Flush | Workload::Cache => drop(self.must(vec!["FLUSHALL".into()])?),
-            Workload::Expiry => {
-                self.for_each(items, |run, number| format!("EXPIRE {} 2", run.key(number)))?;
-                self.site.pause(Duration::from_secs(3));
-            }
-            Workload::Pops | Workload::Moves | Workload::Group => while self.consume()? {},
-        }
-        Ok(())
-    }
-
-    /// Takes some jobs, and acknowledges them. Returns `false` if none was left.
-    fn consume(&mut self) -> Result<bool, Violation> {
-        let workload = self.shape.workload;
-        let length = self.must(vec![if workload == Workload::Group { "XLEN jobs" } else { "LLEN jobs" }.into()])?;
-        let count = self.pipeline().min(length[0].integer().expect("a length").cast_unsigned()) as usize;
-        if count == 0 {
-            return Ok(false);
-        }
-        // The manual promises this only for jobs up to an eighth of the reserve. Larger ones must be removed unread.
-        let is_promised = *self.shape.value_bytes.end() <= self.shape.kept_bytes() / 8;
-        let taken = self.site.ask(match workload {
-            Workload::Pops => vec!["LPOP jobs".into(); count],
-            Workload::Moves => vec!["BLMOVE jobs running LEFT RIGHT 0.01".into(); count],
-            _ => vec![format!("XREADGROUP GROUP workers one COUNT {count} STREAMS jobs >")],
-        });
-        let acknowledgements = match (taken, workload) {
-            (Err(error), _) if is_promised => return Err(wedge(error)),
-            (_, Workload::Group) => {
-                let oldest = self.must(vec![format!("XRANGE jobs - + COUNT {count}")])?;
-                let ids = oldest[0].items().iter().map(|entry| text_of(&entry.items()[0]));
-                let ids = Vec::from_iter(ids).join(" ");
-                vec![format!("XACK jobs workers {ids}"), format!("XDEL jobs {ids}")]
-            }
-            (Err(_), _) => vec!["LTRIM jobs 1 -1".into()],
-            (Ok(_), Workload::Moves) => vec!["LTRIM running 1 0".into()],
-            (Ok(_), _) => return Ok(true),
-        };
-        self.must(acknowledgements).map(|_| true)
-    }
-
-    /// Sends a command for each number below `count`.
-    fn for_each(&mut self, count: u64, command: impl Fn(&Run, u64) -> String) -> Result<(), Violation> {
-        for numbers in Vec::from_iter(0..count).chunks(PIPELINE_MAX as usize) {
-            self.must(numbers.iter().map(|number| command(self, *number)).collect())?;
-        }
-        Ok(())
     }
 
     /// Sends commands whose refusal must not last.
     fn must(&mut self, commands: Vec<String>) -> Result<Vec<Value>, Violation> {
-        self.site.ask(commands).map_err(wedge)
+        let replies = self.site.ask(commands)?;
+        self.check_fallbacks().map(|()| replies)
+    }
+
+    fn check_fallbacks(&mut self) -> Result<(), Violation> {
+        for (node, record) in self.site.disks() {
+            self.reached.fallbacks += u64::from(record.check_fallback(node, &self.shape)?);
+        }
+        Ok(())
+    }
+
+    /// Checks the evictions since the last call. The commands that were just sent may have caused them.
+    fn check_evictions(&mut self, sent_bytes: u64) -> Result<(), Violation> {
+        let machines = self.site.nodes().iter().filter_map(|node| node.machine());
+        let evicted_keys: u64 = machines.map(|machine| machine.evictor().evicted_keys()).sum();
+        let newly_evicted = evicted_keys - std::mem::replace(&mut self.reached.evicted_keys, evicted_keys);
+        if newly_evicted == 0 {
+            return Ok(());
+        }
+        let missing_bytes = newly_evicted * self.item_bytes_max() + sent_bytes;
+        let check = |bytes: u64| disks::check_eviction(&self.shape, &self.site.records, bytes + missing_bytes);
+        // Mostly the keys and values alone are reason enough, which saves encoding them.
+        let checked = check(self.site.state().bytes()).or_else(|_| check(disks::snapshot_bytes(self.site.state())));
+        // A leader learns only from the next reports that its evictions have made enough space.
+        if checked.is_ok() {
+            self.may_evict_until = self.site.now() + FREE_SPACE_EVERY;
+        }
+        if self.site.now() < self.may_evict_until { Ok(()) } else { checked }
     }
 
     /// The number of items in a pipeline.
@@ -219,10 +255,6 @@ impl Run {
         self.shape.key_bytes + self.shape.value_bytes.end() + 50
     }
 
-    fn snapshot_bytes_with(&self, more_items: u64) -> u64 {
-        disks::snapshot_bytes(self.site.state()) + more_items * self.item_bytes_max()
-    }
-
     fn key(&self, number: u64) -> String {
         let number = number.to_string();
         let padding = (self.shape.key_bytes as usize).saturating_sub(PREFIX.len() + number.len());
@@ -230,11 +262,21 @@ impl Run {
     }
 }
 
-fn text_of(value: &Value) -> String {
-    let Value::Bulk(_, bytes) = value else { panic!("{value:?} is no string") };
-    String::from_utf8_lossy(bytes).into_owned()
+/// The key whose TTL is renewed. It is long, so that few renewals fill the log.
+fn session_key() -> String {
+    "s".repeat(KEY_BYTES_MAX)
 }
 
-fn wedge(text: String) -> Violation {
-    Violation { rule: "full-store-can-be-emptied", text }
+fn ballast_key(number: u64) -> String {
+    format!("ballast{number}")
+}
+
+fn value(bytes: u64) -> String {
+    "v".repeat(bytes as usize)
+}
+
+/// About the data that a command adds.
+fn added_bytes(command: &str) -> u64 {
+    let offset = command.split(' ').skip_while(|word| *word != "SETRANGE").nth(2);
+    command.len() as u64 + offset.map_or(0, |offset| offset.parse().expect("the offset is a number"))
 }

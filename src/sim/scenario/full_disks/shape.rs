@@ -21,8 +21,10 @@ pub enum Workload {
     Deletes,
     /// It fills them with keys, and sends `FLUSHALL`.
     Flush,
-    /// It fills them with keys, and gives each a TTL.
+    /// It fills them with keys that have a TTL, and waits.
     Expiry,
+    /// It fills them with keys, and then gives each a TTL.
+    LateTtls,
     /// It writes more than they hold to a cache.
     Cache,
 }
@@ -33,8 +35,12 @@ pub enum Workload {
 pub struct Shape {
     /// What the client does.
     pub workload: Workload,
-    /// Whether another program fills the disk of the first leader.
-    pub has_other_program: bool,
+    /// How often another program takes half of the free space at the first leader.
+    pub(super) crowdings: u8,
+    /// Whether producers that also delete go on when the others are refused.
+    pub(super) has_deleting_producers: bool,
+    /// Whether values are written with `SETRANGE`, so that they take almost no space in the log.
+    pub(super) has_sparse_values: bool,
     /// Whether the nodes restart when their disks are full.
     pub(super) has_restart: bool,
     /// Whether a TTL is renewed before the store is emptied.
@@ -53,29 +59,31 @@ pub struct Shape {
 impl Shape {
     /// The shape of a seed. Consecutive seeds take the workloads in turn.
     pub fn of(seed: u64) -> Shape {
-        use Workload::{Cache, Deletes, Expiry, Flush, Group, Moves, Pops};
+        use Workload::{Cache, Deletes, Expiry, Flush, Group, LateTtls, Moves, Pops};
         let rng = &mut Prng::new(seed).stream(Stream::Shape, 0, 9);
-        let workload = [Pops, Moves, Group, Deletes, Flush, Expiry, Cache][(seed % 7) as usize];
+        let workload = [Pops, Moves, Group, Deletes, Flush, Expiry, LateTtls, Cache][(seed % 8) as usize];
         let nodes = [1, 1, 1, 3, 3, 3, 3, 5][rng.usize(..8)];
-        let disks = 6 * SEGMENT_BYTES..=200 * SEGMENT_BYTES;
-        let mut disk_bytes = vec![any_magnitude(disks.clone(), rng); nodes];
+        let mut disk_bytes = vec![any_disk(rng); nodes];
         let has_other_program = nodes > 1 && rng.u8(..4) == 0;
         if !has_other_program && rng.bool() {
-            disk_bytes.fill_with(|| any_magnitude(disks.clone(), rng));
+            disk_bytes.fill_with(|| any_disk(rng));
         }
         let half_disk = disk_bytes.iter().min().map_or(0, |least| least / 2);
         let reserves = [SEGMENT_BYTES, any_magnitude(1..=SEGMENT_BYTES, rng) - 1, rng.u64(..=half_disk)];
         let longest_value = any_magnitude(1..=SEGMENT_BYTES, rng);
         Shape {
             workload,
-            has_other_program,
             has_restart: rng.u8(..3) == 0,
             disk_bytes,
             reserve_bytes: reserves[rng.usize(..3)],
             snapshot_bytes: SEGMENT_BYTES * [4, 4, 16][rng.usize(..3)],
             key_bytes: any_magnitude(1..=KEY_BYTES_MAX as u64, rng),
             value_bytes: if rng.bool() { 1 } else { longest_value }..=longest_value,
-            has_renewals: rng.bool(),
+            // On a large disk, renewals take most of a run's time.
+            has_renewals: rng.bool() && rng.u64(..half_disk) < 16 * SEGMENT_BYTES,
+            crowdings: if has_other_program { rng.u8(1..=8) } else { 0 },
+            has_deleting_producers: rng.bool(),
+            has_sparse_values: rng.u8(..4) == 0,
         }
     }
 
@@ -91,12 +99,24 @@ impl Shape {
         self.reserve_bytes.max(SEGMENT_BYTES)
     }
 
+    /// What the disks of a majority have for snapshots, beside the reserve and three segments.
+    pub(super) fn data_bytes(&self) -> u64 {
+        self.majority_bytes() - self.kept_bytes() - 3 * SEGMENT_BYTES
+    }
+
     /// The mean size of a key or job in a snapshot, roughly.
     pub(super) fn item_bytes(&self) -> u64 {
         let is_job = matches!(self.workload, Workload::Pops | Workload::Moves | Workload::Group);
         let overhead = if is_job { 20 } else { self.key_bytes + 30 };
         overhead + self.value_bytes.start().midpoint(*self.value_bytes.end())
     }
+}
+
+/// Draws a disk of 6 to 200 segments. Small ones are more likely: their margins are the tightest, and the time of a run grows
+/// with the square of the size.
+fn any_disk(rng: &mut Rng) -> u64 {
+    let sizes = 6 * SEGMENT_BYTES..=200 * SEGMENT_BYTES;
+    any_magnitude(sizes.clone(), rng).min(any_magnitude(sizes, rng))
 }
 
 /// Draws a number so that each power of two in the range is about equally likely.

@@ -3,12 +3,14 @@
 use super::disks::DiskRecord;
 use super::shape::{SEGMENT_BYTES, Shape};
 use crate::node::SimNode;
+use crate::report::Violation;
 use crate::scenario::{Scenario, Socket, place};
 use std::time::Duration;
 use synod_engine::kv::State;
 use synod_engine::machine::Settings;
 use synod_gateway::Port;
 use synod_paxos::NodeId;
+use synod_paxos::time::Time;
 use synod_redis::testing::Value;
 
 /// A refusal *lasts* if no command succeeds for this time.
@@ -29,19 +31,46 @@ pub(super) struct Site {
     crowded: Option<NodeId>,
 }
 
+/// A refusal that lasts.
+pub(super) struct Refusal {
+    pub(super) command: String,
+    error: String,
+}
+
+impl Refusal {
+    pub(super) const RULE: &str = "full-store-can-be-emptied";
+
+    pub(super) fn is_for_disk(&self) -> bool {
+        self.error.contains("MISCONF")
+    }
+}
+
+impl From<Refusal> for Violation {
+    fn from(Refusal { command, error }: Refusal) -> Violation {
+        Violation { rule: Refusal::RULE, text: format!("`{command:.30}` gets {error}") }
+    }
+}
+
 impl Site {
     pub(super) fn new(seed: u64, shape: &Shape, cache_prefix: Option<&str>) -> Site {
-        let mut scenario = Scenario::with_equal_values(shape.disk_bytes.len(), seed);
+        let mut scenario = Scenario::new(shape.disk_bytes.len(), seed);
+        scenario.world.cluster.shared.checks.borrow_mut().allow_equal_values();
         scenario.set_latency(STEP / 5, STEP);
-        // The checker's model of the store would take most of a run's time.
-        scenario.world.cluster.shared.checks.borrow_mut().is_off = true;
         for (node, disk_bytes) in scenario.world.cluster.nodes.iter_mut().zip(&shape.disk_bytes) {
             scale_down(node, shape);
-            node.evict.extend(cache_prefix.map(|prefix| prefix.parse().expect("it covers no lock")));
+            if let Some(prefix) = cache_prefix {
+                node.evict.push(prefix.parse().expect("it covers no lock"));
+                scenario.world.cluster.shared.checks.borrow_mut().evictions.allow(node.id, prefix.into());
+            }
             node.disk.set_capacity(disk_bytes + SMALL_FILES_BYTES);
         }
-        scenario.run_until(LASTING, |scenario| scenario.leader().is_some()).expect("a leader is elected");
-        let crowded = if shape.has_other_program { scenario.leader() } else { None };
+        // A new cluster raises its protocol version only while it has no data.
+        let is_ready = |scenario: &Scenario| {
+            let leader = scenario.leader().and_then(|leader| scenario.machine(leader));
+            leader.is_some_and(|leader| leader.state().version() == leader.settings().version)
+        };
+        scenario.run_until(LASTING, is_ready).expect("the cluster starts");
+        let crowded = if shape.crowdings > 0 { scenario.leader() } else { None };
         let others = scenario.ids().into_iter().filter(|id| Some(*id) != crowded);
         let largest = others.max_by_key(|id| shape.disk_bytes[place(*id)]).expect("a majority is left");
         let socket = scenario.connect(largest, Port::Redis);
@@ -52,9 +81,13 @@ impl Site {
         &self.scenario.world.cluster.nodes
     }
 
+    pub(super) fn now(&self) -> Time {
+        self.scenario.world.cluster.now
+    }
+
     /// Each node with the record of its disk.
-    pub(super) fn disks(&mut self) -> impl Iterator<Item = (&SimNode, &mut DiskRecord)> {
-        self.scenario.world.cluster.nodes.iter().zip(&mut self.records)
+    pub(super) fn disks(&mut self) -> impl Iterator<Item = (&mut SimNode, &mut DiskRecord)> {
+        self.scenario.world.cluster.nodes.iter_mut().zip(&mut self.records)
     }
 
     /// The state at the client's node.
@@ -67,7 +100,7 @@ impl Site {
         let Some(node) = self.crowded else { return };
         let disk = &self.nodes()[place(node)].disk;
         disk.set_capacity(disk.capacity().midpoint(disk.used_bytes()));
-        self.pause(2 * PAUSE_MAX);
+        self.wait(2 * PAUSE_MAX);
     }
 
     /// Cuts the power of the nodes whose disk has at least this size.
@@ -80,24 +113,33 @@ impl Site {
         self.scenario.run_until(LASTING, |scenario| scenario.leader().is_some());
     }
 
-    pub(super) fn pause(&mut self, span: Duration) {
+    /// Lets at least this time pass.
+    pub(super) fn wait(&mut self, span: Duration) {
+        (0..span.as_millis().div_ceil(PAUSE_MAX.as_millis())).for_each(|_| self.pause(PAUSE_MAX));
+    }
+
+    fn pause(&mut self, span: Duration) {
         self.scenario.run_for(span);
+        self.note_free_space();
         self.scenario.sync_directories();
     }
 
-    /// Sends a pipeline, and repeats the commands that fail. Returns the replies in the order of their arrival.
-    ///
-    /// # Errors
-    /// The last error of a refusal that lasts.
-    pub(super) fn ask(&mut self, mut commands: Vec<String>) -> Result<Vec<Value>, String> {
+    fn note_free_space(&mut self) {
+        let now = self.now();
+        self.disks().for_each(|(node, record)| record.note_free_space(node, now));
+    }
+
+    /// Sends a pipeline, and repeats the commands that fail. Returns the replies in the order of their arrival. A
+    /// transaction counts as one command, with `; ` between its parts.
+    pub(super) fn ask(&mut self, mut commands: Vec<String>) -> Result<Vec<Value>, Refusal> {
         let mut done = Vec::new();
-        let mut progress = (self.scenario.world.cluster.now, 0, self.state().keys());
+        let mut progress = (self.now(), 0, self.state().keys());
         loop {
             let mut replies = self.exchange(&commands).into_iter();
             let mut error = None;
-            commands.retain(|command| {
+            commands.retain(|_| {
                 match replies.next().unwrap_or_else(|| Value::Line("-no reply".into())) {
-                    Value::Line(line) if line.starts_with('-') => error = Some(format!("`{command:.30}` gets {line}")),
+                    Value::Line(line) if line.starts_with('-') => drop(error.get_or_insert(line)),
                     reply => {
                         done.push(reply);
                         return false;
@@ -107,12 +149,12 @@ impl Site {
             });
             let Some(error) = error else { return Ok(done) };
             let (since, replies, keys) = progress;
-            let now = self.scenario.world.cluster.now;
+            let now = self.now();
             // A refused FLUSHALL may have deleted some keys.
             if done.len() > replies || self.state().keys() < keys {
                 progress = (now, done.len(), self.state().keys());
             } else if now.since(since) > LASTING {
-                return Err(error);
+                return Err(Refusal { command: commands.swap_remove(0), error });
             }
             self.pause(now.since(progress.0).clamp(STEP, PAUSE_MAX));
         }
@@ -125,23 +167,29 @@ impl Site {
             self.scenario.run_for(STEP);
         }
         self.scenario.lift_reply_limit(self.socket.node);
-        self.scenario.send(self.socket, String::from_iter(commands.iter().map(|line| encode(line))).as_bytes());
-        let until = self.scenario.world.cluster.now + 20 * LASTING;
-        let mut synced_at = self.scenario.world.cluster.now;
+        let parts = commands.iter().flat_map(|command| command.split("; "));
+        self.scenario.send(self.socket, String::from_iter(parts.map(encode)).as_bytes());
+        let until = self.now() + 20 * LASTING;
+        let mut synced_at = self.now();
         let mut input = Vec::new();
         let mut replies = Vec::new();
+        let mut answered_parts = 0;
         while replies.len() < commands.len() && self.scenario.is_open(self.socket) {
-            assert!(self.scenario.world.cluster.now < until, "`{:.30}` gets no reply", commands[replies.len()]);
+            assert!(self.now() < until, "`{:.30}` gets no reply", commands[replies.len()]);
             self.scenario.run_for(STEP);
-            if self.scenario.world.cluster.now >= synced_at + PAUSE_MAX {
-                synced_at = self.scenario.world.cluster.now;
+            if self.now() >= synced_at + PAUSE_MAX {
+                synced_at = self.now();
                 self.scenario.sync_directories();
             }
-            self.disks().for_each(|(node, record)| record.note_free_space(node));
+            self.note_free_space();
             input.extend(self.scenario.receive(self.socket));
             while let Some((reply, length)) = Value::parse(&input) {
                 input.drain(..length);
-                replies.push(reply);
+                answered_parts += 1;
+                if answered_parts == commands[replies.len()].split("; ").count() {
+                    answered_parts = 0;
+                    replies.push(reply);
+                }
             }
         }
         replies
