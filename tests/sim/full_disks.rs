@@ -116,7 +116,7 @@ fn search(seeds: impl IntoIterator<Item = u64>) {
 
 #[test]
 fn drawn_disks_keep_their_promises() {
-    search([4, 6, 8, 13, 15, 18, 47]);
+    search([4, 8, 13, 15, 18, 19, 29, 47]);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Disks that are full, slow or hanging.
 
+use super::cluster::LEASE;
 use super::*;
 
 /// n1 proposes an entry, and the other voters choose it. n3 votes first.
