@@ -76,6 +76,11 @@ impl DiskRecord {
         if self.snapshots < 2 || spare_bytes < self.snapshot_bytes_max || self.is_tried && slots.len() > 1 {
             return Ok(false);
         }
+        // The data may have grown since the newest snapshot.
+        self.snapshot_bytes_max = self.snapshot_bytes_max.max(snapshot_bytes(machine.state()));
+        if spare_bytes < self.snapshot_bytes_max {
+            return Ok(false);
+        }
         self.is_tried = true;
         let copy = node.disk.fork();
         copy.flip_bit(&snapshot_name(newest), 200, 0);
