@@ -1,5 +1,6 @@
 //! Disks that are full, slow or hanging.
 
+use super::cluster::LEASE;
 use super::*;
 
 /// n1 proposes an entry, and the other voters choose it. n3 votes first.
@@ -61,6 +62,19 @@ fn leader_subtracts_proposals_from_reported_space() {
         assert!(has_exactly(&cluster[1], 1000 - 130), "a repeated round does not subtract the entry twice");
         assert_eq!(cluster[1].peer_progress()[0].1.chosen_upto, Slot(1));
     }
+}
+
+#[test]
+fn silent_voter_reports_no_space() {
+    let mut cluster = Cluster::new(config(3));
+    cluster.cut_off = vec![3];
+    cluster[2].set_free_bytes(1000);
+    cluster.skip(LEASE);
+    cluster.elect(1);
+    cluster.run(ms(150));
+    assert!(cluster[1].has_reported_room(500));
+    assert!(!cluster[1].has_reported_room(2000));
+    assert!(cluster[1].has_room_at_quorum(2000));
 }
 
 #[test]
