@@ -111,7 +111,7 @@ pub(super) fn write_obstacle(
     }
     match replica.role() {
         Role::Leader(_) if !replica.hears_quorum(now) => Some(Code::NoQuorum),
-        Role::Leader(_) => (!replica.has_room_at_quorum(reserve)).then_some(Code::NoSpace),
+        Role::Leader(_) => (!replica.has_reported_room(reserve)).then_some(Code::NoSpace),
         // It campaigns for a higher ballot, and continues to lead if a quorum promises.
         Role::Candidate { keeps_clients: true } => None,
         Role::Follower | Role::Candidate { keeps_clients: false } => {

@@ -111,7 +111,7 @@ impl DiskLimits {
         let excess = bytes.saturating_sub(self.snapshot_bytes / 3 * 2);
         // Beyond its own limit, a leader is about to hand over, and its successor knows better what must go.
         let for_snapshot = if bytes > self.snapshot_bytes { 0 } else { bytes / 2 };
-        if excess == 0 || replica.has_room_at_quorum(self.reserve_bytes.saturating_add(for_snapshot)) {
+        if excess == 0 || replica.has_reported_room(self.reserve_bytes.saturating_add(for_snapshot)) {
             return u64::MAX;
         }
         // The other disks may be larger, so the quorum is asked again after each small step.

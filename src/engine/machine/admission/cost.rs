@@ -4,13 +4,14 @@
 //! take its [`WriteCost`], beside that of the writes before it. No write takes more than that cost. A refused one has
 //! no effect.
 //!
-//! Of its free disk space above the reserve, a node reports half, because new data goes to both the log and the
-//! snapshot. The less is free, the more is refused:
+//! A node reports the mean of the reserve and the space that its next snapshot leaves, because new data goes to both the
+//! log and the snapshot. The less is free, the more is refused:
 //!
 //! | free space on a majority of nodes, after the write | refused, in addition |
 //! |---|---|
 //! | less than `--disk-reserve` (16 MiB) | new data, with `no_space` |
-//! | less than about half of it | overwrites, locks, and consumers that add a little |
+//! | less than seven eighths of it | scripts and transactions that add data, but also delete some |
+//! | less than five eighths of it | overwrites, locks, and consumers that add a little |
 //! | less than a quarter of it | deletes and sessions |
 //! | only the last 64 KiB of the log | votes: ACCEPT and CHOSEN are dropped. Reads, promises and barriers still work |
 
