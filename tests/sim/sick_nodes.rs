@@ -103,3 +103,12 @@ fn hand_over_harms_no_client() {
         assert_eq!(cluster.scenario.count("hands over"), 1, "seed {seed}");
     }
 }
+
+mod slow {
+    /// Two of five voters lose large packets, and the first hands over to the second.
+    #[test]
+    #[ignore = "simulates more than two minutes: make test-slow"]
+    fn two_sick_voters_do_not_alternate() {
+        super::search::run(731).unwrap_or_else(|violation| panic!("seed 731: {violation}"));
+    }
+}

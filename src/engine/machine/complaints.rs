@@ -18,6 +18,8 @@ pub(super) struct Complaints {
     /// How long a leader bears complaints, 1.8 s by default. An ordinary failover ends sooner.
     patience: Duration,
     series: Option<Series>,
+    /// The last other node that has announced a trial. Its illness need not show while it follows a sick leader.
+    pub(super) deposed: Option<NodeId>,
 }
 
 /// Complaints about this leader, with gaps of less than half the patience. The times are those of the service clock.
@@ -38,7 +40,7 @@ pub(super) struct Voters<'a> {
 
 impl Complaints {
     pub(super) fn new(settings: &Settings) -> Complaints {
-        Complaints { patience: 6 * settings.delay_scale(), series: None }
+        Complaints { patience: 6 * settings.delay_scale(), series: None, deposed: None }
     }
 
     /// A part of a large write has reached this leader. PINGs have waited behind it, but a trial would waste the upload.
@@ -62,7 +64,7 @@ impl Complaints {
         if service_now.since(first) < self.patience {
             return None;
         }
-        let to = voters.successor(&critics, self.patience)?;
+        let to = voters.successor(&critics, self.deposed, self.patience)?;
         let critics = Vec::from_iter(critics.iter().map(NodeId::to_string)).join(" and ");
         let delays = voters.delays.describe();
         let why = format!("it answers {critics} late: check its network and CPU; delays measured here: {delays}");
@@ -97,7 +99,7 @@ impl Voters<'_> {
 
     /// A voter that would serve a critic better, and has been prompt for `span`. A lone critic is never chosen. A critic
     /// that is slow for the other voters too is itself the sick node, and so finds no successor.
-    fn successor(&self, critics: &[NodeId], span: Duration) -> Option<NodeId> {
+    fn successor(&self, critics: &[NodeId], deposed: Option<NodeId>, span: Duration) -> Option<NodeId> {
         let successors = self.alive().filter(|&to| {
             let supporters = 1 + self.alive().filter(|other| self.lists(*other, to)).count();
             critics.iter().any(|critic| self.lists(to, *critic) && self.lists(*critic, to))
@@ -106,7 +108,7 @@ impl Voters<'_> {
                 && self.has_sound_log(to)
                 && self.delays.is_prompt_for(self.now, to, span)
         });
-        successors.min_by_key(|to| (!self.sends_reports(*to), critics.contains(to)))
+        successors.min_by_key(|to| (deposed == Some(*to), !self.sends_reports(*to), critics.contains(to)))
     }
 
     /// Whether `node` keeps up, and would not hand the leadership back because of its disk.

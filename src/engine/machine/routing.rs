@@ -151,6 +151,7 @@ impl Machine {
                 }
                 if progress.connected.contains(&from) {
                     self.leadership.on_trial(now);
+                    self.complaints.deposed = Some(from);
                 }
                 reports.on_progress(now, from, progress, &mut consensus.replica);
             }
