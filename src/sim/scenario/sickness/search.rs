@@ -3,6 +3,8 @@
 //! * `service-despite-sickness`: In each 10 s, 90% of its requests succeed within 100 ms.
 //! * `ballots-are-few`: At most four ballots begin.
 //!
+//! A second sick voter may show no symptom until it has succeeded the first. The cluster then has two more minutes.
+//!
 //! These hold from the start:
 //! * `sick-follower-stays-follower`: Sick followers cause at most one hand-over, and do not lead.
 //! * `catch-up-without-copies`: A node behind a slow link catches up, and receives at most twice what it lacked.
@@ -23,6 +25,11 @@ const WINDOW: Duration = Duration::from_secs(10);
 const BALLOTS_MAX: u64 = 4;
 /// What a lagging node has missed.
 const MISSED_BYTES: usize = 800_000;
+/// A peer keeps only so much log for a node that fetches its snapshot (`snapshot-in-transfer-stays`). On a slower link, the
+/// client writes more than that during the transfer, and the node needs a second snapshot.
+const SNAPSHOT_BYTES_PER_SECOND_MIN: u64 = 45_000;
+/// `trials-are-rare`: how long the successor of a sick leader stays.
+const TRIAL_WAIT: Duration = Duration::from_secs(120);
 /// A node has caught up if it lacks at most this many slots, which are the writes of about a second.
 const LAG_MAX: u64 = 10;
 
@@ -57,7 +64,8 @@ pub fn run(seed: u64) -> Result<(), Violation> {
     let mut cluster = SickCluster::new(size, seed, read_lease);
     // With a short log, a node that is behind needs a snapshot.
     let segment_bytes = SEGMENT_BYTES / 4;
-    let snapshot_bytes = if rng.bool() { segment_bytes.into() } else { 1 << 30 };
+    let has_short_log = rng.bool();
+    let snapshot_bytes = if has_short_log { segment_bytes.into() } else { 1 << 30 };
     for node in cluster.scenario.ids() {
         cluster.scenario.set_log_sizes(node, segment_bytes, snapshot_bytes);
     }
@@ -75,7 +83,7 @@ pub fn run(seed: u64) -> Result<(), Violation> {
         Case::Leader | Case::ReelectedLeader => run.sick_leader(case == Case::ReelectedLeader),
         Case::Followers => run.sick_followers(),
         Case::FullDisk => run.full_disk(),
-        Case::SlowCatchUp => run.slow_catch_up(),
+        Case::SlowCatchUp => run.slow_catch_up(has_short_log),
     }
 }
 
@@ -97,6 +105,10 @@ impl Run {
             self.cluster.elect(self.sick[0]);
         }
         self.cluster.serve(&[self.client], WINDOW);
+        let leader = self.cluster.scenario.leader();
+        if self.sick[1..].iter().any(|node| leader == Some(*node)) {
+            self.cluster.serve(&[self.client], TRIAL_WAIT);
+        }
         self.check_service()
     }
 
@@ -129,11 +141,12 @@ impl Run {
         self.check_service()
     }
 
-    fn slow_catch_up(&mut self) -> Result<(), Violation> {
+    fn slow_catch_up(&mut self, needs_snapshot: bool) -> Result<(), Violation> {
         let node = self.sick[0];
         self.cluster.scenario.kill(node);
         self.cluster.fill(self.client, MISSED_BYTES);
-        let bytes_per_second = self.rng.u64(30_000..100_000);
+        let least = if needs_snapshot { SNAPSHOT_BYTES_PER_SECOND_MIN } else { 0 };
+        let bytes_per_second = self.rng.u64(30_000..100_000).max(least);
         self.sicken(node, Illness::Link(LinkIllness::Thin(bytes_per_second)));
         self.cluster.scenario.start(node);
         // In this time, the link carries the new writes and twice what the node has missed.
