@@ -186,7 +186,7 @@ fn recovered_disks_hold_what_is_chosen() {
 #[test]
 fn a_node_that_sends_a_snapshot_still_bounds_its_replay() {
     let options = |seed| Options { fault_duration: Duration::from_secs(8), nodes: Some(3), ..Options::new(seed) };
-    let seed = (36..200).find(|seed| run(&options(*seed)).counts.marked("renews just after a fetch") > 0);
+    let seed = (117..300).find(|seed| run(&options(*seed)).counts.marked("renews just after a fetch") > 0);
     eprintln!("the search should begin at seed {}", seed.expect("no node sent a snapshot"));
 }
 
