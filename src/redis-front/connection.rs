@@ -37,6 +37,8 @@ pub(crate) struct RedisSession {
     /// The bytes that the current operation has reserved for its reply. It is `None` until a reservation succeeds, and
     /// until then no attempt has reached the machine.
     reserved_bytes: Option<usize>,
+    /// When half of the current operation's time is over.
+    half_time: Time,
     /// How many bytes the client had sent when it got its last unconfirmed job. It has read the job if it sends more.
     job_position: Option<u64>,
     /// The receipts of the jobs that are still in the output. Nothing confirms these.
@@ -56,6 +58,7 @@ impl RedisSession {
             active_at: now,
             waited,
             reserved_bytes: None,
+            half_time: now,
             job_position: None,
             unsent_jobs: Vec::new(),
         }
@@ -82,6 +85,7 @@ impl RedisSession {
             if self.commands.is_flushing() {
                 audit_deletion(context, &op);
             }
+            self.half_time = context.now + timeout / 2;
             self.cluster.set_cluster(front(context).cluster);
             let next = self.cluster.begin(context.clocks(), Task::Request(op), timeout, || context.shared.random_id());
             ask = self.follow(context, next);
@@ -149,8 +153,12 @@ impl RedisSession {
     }
 
     /// When a blocked command stops waiting for memory. None of its attempts is in doubt, so it can end at any time.
+    /// At half time it begins a new operation, because an attempt with almost no time left would end as unknown.
     fn space_deadline(&self) -> Option<Time> {
-        self.commands.end_of_wait().filter(|_| self.reserved_bytes.is_none() && self.cluster.is_busy())
+        if self.reserved_bytes.is_some() || !self.commands.is_blocked() || !self.cluster.is_busy() {
+            return None;
+        }
+        earliest([self.commands.end_of_wait(), Some(self.half_time)])
     }
 
     /// Runs a step that was caused by something other than input. If it ends a wait, the input that was read meanwhile
