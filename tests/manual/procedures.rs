@@ -143,7 +143,8 @@ fn deleted_keys_come_back_from_a_backup_and_the_log_says_who_deleted_them() {
 #[test]
 fn a_repair_of_overwritten_keys_spares_later_writes() {
     let [list, import] = blocks("Many overwritten keys");
-    let (mut cluster, place) = (start_cluster(1, &[]), directory());
+    let mut cluster = start_cluster(1, &[]);
+    let place = directory();
     let archiver = Archiver::start(&mut cluster, &place.path().join("log"), &[]);
     let mistake = r#"set_key() { synod put "$1" "$2" | cut -c4-; }
         set_list() { echo "{\"key\":\"$1\",\"type\":\"list\",\"elements\":[\"$2\"]}" | synod import - >&2; }
