@@ -139,6 +139,12 @@ fn snapshot_does_not_cause_a_hand_over_within_a_chain() {
     passes(505);
 }
 
+#[test]
+fn passing_shortage_causes_no_hand_over_with_open_entries() {
+    passes(1798);
+    passes(1971);
+}
+
 mod slow {
     #[test]
     #[ignore = "takes a minute: make test-slow"]

@@ -179,7 +179,7 @@ impl Machine {
             Input::Deadline => self.on_deadline(now, directives),
             // Here too, `after_step` can wait for the turn's `Gathered`.
             Input::Clock { clock, unix_ms } => return self.on_turn(now, clock, unix_ms, directives),
-            Input::FreeSpace { bytes } => consensus.on_free_space(now, bytes, self.disk.leading_bytes),
+            Input::FreeSpace { bytes } => consensus.on_free_space(now, bytes, &self.disk),
             Input::FreeMemory { from, bytes, usage } if consensus.replica.membership().is_member(from) => {
                 return reports.note_free_memory(from, bytes, usage);
             }

@@ -112,11 +112,14 @@ impl<Fs: Files> Snapshots<Fs> {
         }
         if self.disk.has_fitted {
             let unapplied = waiting_bytes + wal.bytes_after(context.machine.state().snapshot_slot());
-            let offered = outlook.offered(self.is_freeing(&outlook, context.machine), wal.sure_bytes(), unapplied);
+            let is_freeing = self.is_freeing(&outlook, context.machine);
+            let offered = outlook.offered(is_freeing, wal.sure_bytes(), unapplied);
             limits.withheld_bytes = free_bytes.saturating_sub(offered);
             limits.reserve_bytes = outlook.reserve;
-            // A snapshot takes its space only for a while, and a successor would write the open entries again.
-            limits.leading_bytes = outlook.reserve.saturating_sub(if self.write.is_some() { unapplied } else { 0 });
+            // A successor would write the open entries again, which can take the space of the next snapshot. So they do not
+            // count while the shortage will pass.
+            let will_pass = (is_freeing || outlook.holds_data()) && !wal.is_refused();
+            limits.leading_bytes = outlook.reserve.saturating_sub(if will_pass { unapplied } else { 0 });
         }
         context.machine.disk = limits;
         self.set_room(free_bytes >= Self::roomy_bytes(context));

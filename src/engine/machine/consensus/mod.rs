@@ -12,6 +12,7 @@
 mod peers;
 mod queries;
 
+use super::DiskLimits;
 use super::identity::{Identity, Records};
 use super::io::{Directive, Note, Settings};
 use super::log_time::Timekeeper;
@@ -138,10 +139,10 @@ impl Consensus {
     }
 
     /// A leader that is short of disk space hands over to a node that is not.
-    pub(super) fn on_free_space(&mut self, now: Time, bytes: u64, reserve_bytes: u64) {
+    pub(super) fn on_free_space(&mut self, now: Time, bytes: u64, disk: &DiskLimits) {
         self.replica.set_free_bytes(bytes);
-        if bytes < reserve_bytes {
-            self.replica.hand_over_for_space(now, reserve_bytes, &mut self.out);
+        if bytes < disk.leading_bytes {
+            self.replica.hand_over_for_space(now, disk.reserve_bytes, &mut self.out);
         }
     }
 
