@@ -28,6 +28,8 @@ pub struct Applier {
     is_pausing: bool,
     /// Keys that had expired since the start when a snapshot replaced the state.
     expired_before: u64,
+    /// The bytes of the entries that were applied since the start.
+    pub(super) applied_bytes: u64,
 }
 
 /// What [`Applier::apply_next`] has done.
@@ -43,7 +45,14 @@ pub(super) enum Step {
 
 impl Applier {
     pub(super) fn new(version_max: u16) -> Applier {
-        Applier { work: WorkMeter::new(), version_max, is_halted: false, is_pausing: false, expired_before: 0 }
+        Applier {
+            work: WorkMeter::new(),
+            version_max,
+            is_halted: false,
+            is_pausing: false,
+            expired_before: 0,
+            applied_bytes: 0,
+        }
     }
 
     /// The clock was read.
@@ -153,6 +162,7 @@ impl Applier {
             }
         }
         consensus.replica.next_to_apply();
+        self.applied_bytes += entry.body.len() as u64;
         let counted_bytes = state.snapshot_bytes_max() + whole.body.len() as u64;
         let applied = self.apply_entry((slot, whole), stamp, &content, state, consensus, &mut clients.writes)?;
         // `next-snapshot-fits`: small keys, `COPY` and `SETRANGE` take more in a snapshot than in the log.

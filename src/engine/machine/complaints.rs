@@ -1,6 +1,7 @@
 //! Complaints about a leader that is sick but not dead. Only `liveness` depends on this. Invariants:
 //! * `sick-leader-steps-aside`: A voter *complains* about a slow peer by omitting it from its PROGRESS report. One lasting
 //!   complaint makes a leader hand over, as a *trial*. The followers decide, because a leader cannot tell busy from sick.
+//!   It overrules them only while it gets megabytes chosen.
 //! * `trials-are-rare`: The critic may be the sick node, or any leader may be as busy. So a node announces its trial by listing
 //!   itself in its reports, and the others wait for minutes before they make one.
 //!
@@ -12,6 +13,10 @@ use super::reports::Reports;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Replica, Role};
+
+/// A leader that gets this many bytes chosen in a second is busy, not sick: PINGs wait behind its entries, and would do so at
+/// any successor.
+const BUSY_BYTES_PER_SECOND: f64 = 4e6;
 
 #[derive(Debug)]
 pub(super) struct Complaints {
@@ -27,6 +32,8 @@ pub(super) struct Complaints {
 struct Series {
     first: Time,
     last: Time,
+    /// The bytes that this node had applied at `first`.
+    applied_bytes: u64,
 }
 
 /// The other voters as this node sees them now.
@@ -49,7 +56,12 @@ impl Complaints {
     }
 
     /// Called at each report of this node. If it leads and should hand over, returns the successor and the reason.
-    pub(super) fn review(&mut self, service_now: Time, voters: &Voters<'_>) -> Option<(NodeId, String)> {
+    pub(super) fn review(
+        &mut self,
+        service_now: Time,
+        applied_bytes: u64,
+        voters: &Voters<'_>,
+    ) -> Option<(NodeId, String)> {
         if !matches!(voters.replica.role(), Role::Leader(_)) {
             self.series = None;
             return None;
@@ -59,9 +71,11 @@ impl Complaints {
             self.series.take_if(|series| service_now.since(series.last) >= self.patience / 2);
             return None;
         }
-        let first = self.series.map_or(service_now, |series| series.first);
-        self.series = Some(Series { first, last: service_now });
-        if service_now.since(first) < self.patience {
+        let busy_bytes = (BUSY_BYTES_PER_SECOND * self.patience.as_secs_f64()) as u64;
+        self.series.take_if(|series| applied_bytes - series.applied_bytes >= busy_bytes);
+        let series = self.series.get_or_insert(Series { first: service_now, last: service_now, applied_bytes });
+        series.last = service_now;
+        if service_now.since(series.first) < self.patience {
             return None;
         }
         let to = voters.successor(&critics, self.deposed, self.patience)?;

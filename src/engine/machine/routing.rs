@@ -523,7 +523,7 @@ impl Machine {
         let clock = self.clients.service_clock();
         delays.sample(now, clock, replica.membership(), identity.links.connected(), directives);
         let voters = Voters { now, settings, replica, reports, delays };
-        if let Some((to, why)) = self.complaints.review(clock.read(now), &voters) {
+        if let Some((to, why)) = self.complaints.review(clock.read(now), self.applier.applied_bytes, &voters) {
             self.leadership.step_aside(now, to, why);
         }
     }

@@ -1,6 +1,7 @@
 //! Nodes that are sick but not dead.
 
 use super::cluster::{Cluster, others};
+use crate::kv::testing::put_of;
 use crate::machine::Input;
 use std::time::Duration;
 use synod_paxos::NodeId;
@@ -49,6 +50,18 @@ fn late_leader_steps_aside() {
     let (mut cluster, sick) = start();
     assert_eq!(delay(&mut cluster, 1, move |pong| pong.from == sick), [sick]);
     assert_eq!(delay(&mut cluster, 3, move |pong| pong.from == sick).len(), 2);
+}
+
+#[test]
+fn leader_that_gets_much_chosen_stays() {
+    let (mut cluster, busy) = start();
+    for _ in 0..4 {
+        for _ in 0..8 {
+            cluster.write(busy, put_of("k", vec![0; 1_000_000]));
+        }
+        assert_eq!(delay(&mut cluster, 1, move |pong| pong.from == busy), [busy]);
+    }
+    assert_eq!(delay(&mut cluster, 3, move |pong| pong.from == busy).len(), 2, "it is late without the load too");
 }
 
 #[test]
