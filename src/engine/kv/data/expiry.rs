@@ -1,5 +1,6 @@
 //! When a key expires: at a deadline of its own, or with its lease.
 
+use std::num::NonZeroU64;
 use synod_paxos::ids::LogTime;
 
 /// Bits for the number of an action within its transaction.
@@ -53,48 +54,48 @@ impl Lifetime {
 /// When a key expires: a log time, and the number of the action that changed the key. A transaction gives many keys the
 /// same time and version; the number distinguishes them. A key with a lease has that lease's number instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Expiry(u64);
+pub struct Expiry(NonZeroU64); // one above its word, so that an `Option` of it takes no second word
 
 impl Expiry {
     /// An expiry at `time`, set by the action with this index. Times too large to encode, over 140,000 years, are
     /// clamped.
     pub fn new(time: LogTime, index: usize) -> Expiry {
         let latest = u64::MAX >> INDEX_BITS;
-        Expiry(time.0.min(latest) << INDEX_BITS | index as u64)
+        Expiry::from_word(time.0.min(latest) << INDEX_BITS | index as u64)
     }
 
     /// As [`Expiry::new`], for any lifetime.
     pub fn of(lifetime: Lifetime, index: usize) -> Expiry {
         match lifetime {
             Lifetime::Until(time) => Expiry::new(time, index),
-            Lifetime::Leased(number) => Expiry(number.0 << INDEX_BITS | LEASED),
+            Lifetime::Leased(number) => Expiry::from_word(number.0 << INDEX_BITS | LEASED),
         }
     }
 
     /// The expiry with this encoded value.
     pub(crate) fn from_word(word: u64) -> Expiry {
-        Expiry(word)
+        Expiry(NonZeroU64::MIN.saturating_add(word))
     }
 
     /// The encoded value.
     pub fn word(self) -> u64 {
-        self.0
+        self.0.get() - 1
     }
 
     /// The deadline or the lease.
     pub fn lifetime(self) -> Lifetime {
         match self.is_leased() {
-            true => Lifetime::Leased(LeaseNumber(self.0 >> INDEX_BITS)),
+            true => Lifetime::Leased(LeaseNumber(self.word() >> INDEX_BITS)),
             false => Lifetime::Until(self.time()),
         }
     }
 
     pub(in crate::kv) fn is_leased(self) -> bool {
-        self.0 & LEASED == LEASED
+        self.word() & LEASED == LEASED
     }
 
     pub(in crate::kv) fn time(self) -> LogTime {
-        LogTime(self.0 >> INDEX_BITS)
+        LogTime(self.word() >> INDEX_BITS)
     }
 }
 
