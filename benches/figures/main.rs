@@ -29,6 +29,7 @@ mod failover;
 mod figure;
 mod generator;
 mod instructions;
+mod large_store;
 mod libraries;
 mod lockstep;
 mod matrix;
@@ -79,6 +80,7 @@ const TABLES: &[Table] = &[
     ("cache", "hit rate with --evict beside Redis, and the write rate; needs redis-benchmark", cache::cache),
     ("memory", "memory of keys and elements, beside Redis", size::memory),
     ("growth", "CPU time of commands on ten times the data; needs redis-benchmark", size::growth),
+    ("large-store", "memory, rates, pauses and restarts with ten million keys; needs 12 GiB", large_store::large_store),
     ("instructions", "instructions and system calls per operation; needs valgrind, strace", instructions::instructions),
     ("cost", "instructions per operation, against benches/instructions.txt; needs valgrind", instructions::cost),
 ];
