@@ -100,7 +100,7 @@ fn key_count(address: SocketAddr) -> f64 {
 /// Every write adds a key, so a full cache evicts one for each.
 fn write_rates(settings: &Settings, driver: &mut Driver) {
     let requests = settings.requests;
-    let quota = (2 * requests * (settings.size_or(256) + 160)).to_string();
+    let quota = (2 * requests * (settings.size_or(256) + 80)).to_string();
     let write = |address, requests, pipeline| {
         redis_benchmark(settings, address, (requests, pipeline, DISTINCT_KEYS), &["-t", "SET"])
     };

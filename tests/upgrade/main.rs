@@ -5,6 +5,7 @@
 mod builds;
 mod import;
 mod queue;
+mod quota;
 #[path = "../support/mod.rs"]
 mod support;
 

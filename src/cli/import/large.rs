@@ -290,12 +290,15 @@ fn usage(load: &Load) -> u64 {
     elements_bytes(&load.elements) as u64 + Tree::ELEMENT_OVERHEAD_BYTES * load.elements.len() as u64
 }
 
+/// What a node of 0.9.0 counts for a collection beyond [`key_usage`]. Newer nodes admit a load by that count too.
+const SURPLUS_BYTES: u64 = 224;
+
 /// The space that writing the collection needs. The quota admits each load as if it created the key.
 fn usage_max(entry: &Entry) -> u64 {
     let Content::Collection(kind, whole) = &entry.content else { return 0 };
     let usage = |elements| key_usage(&entry.key, Value::Collection { kind: *kind as u8, elements });
     let empty = Tree::default();
-    usage(whole) + usage(&empty)
+    usage(whole) + usage(&empty) + 2 * SURPLUS_BYTES
 }
 
 fn is_over_quota(end: &End) -> bool {

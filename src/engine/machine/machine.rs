@@ -155,6 +155,7 @@ impl Machine {
             started: self.standing.started(),
             chosen_upto: self.consensus.replica.learner().chosen_upto(),
             quota: self.limits().quota(),
+            state: &self.state,
         };
         let is_occupied =
             self.clients.writes.awaits(EntryKind::Config) || self.leadership.holds_writes() || self.is_ending();

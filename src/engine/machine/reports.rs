@@ -8,13 +8,14 @@
 use super::consensus::Consensus;
 use super::identity::{Identity, Weakness};
 use super::io::{Directive, Settings};
+use crate::kv::State;
 use crate::limits::DIAL_BACKOFF_MAX;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Health, Membership, NodeId, Replica, Slot};
 use synod_proto::wire::Progress;
-use synod_proto::wire::hello::{FEATURE_FREE_MEMORY, FEATURE_PROGRESS};
+use synod_proto::wire::hello::{FEATURE_COMPACT, FEATURE_FREE_MEMORY, FEATURE_PROGRESS};
 
 /// A lowered quota lapses after this time without a report. Its node has probably ended, and will start with a compact
 /// heap. Until then it could not raise the quota again, however much is deleted.
@@ -47,6 +48,8 @@ struct Report {
     at: Time,
     /// The last reported quota that was not lowered; `u64::MAX`: none.
     configured_quota_bytes: u64,
+    /// Whether the peer counts its usage as this node does.
+    is_compact: bool,
     /// Since when the peer is connected, healthy and keeps up with the log; `None`: it does not.
     keeps_up_since: Option<Time>,
 }
@@ -92,7 +95,8 @@ impl Reports {
     }
 
     /// Takes the report of a peer, and passes on what concerns the replica. A report of a non-member is ignored.
-    pub(super) fn on_progress(&mut self, now: Time, from: NodeId, progress: Progress, replica: &mut Replica) {
+    pub(super) fn on_progress(&mut self, now: Time, from: NodeId, progress: Progress, consensus: &mut Consensus) {
+        let Consensus { replica, identity, .. } = consensus;
         let members = replica.membership();
         if !members.is_member(from) {
             return;
@@ -103,7 +107,13 @@ impl Reports {
         // A node that announces a trial (`trials-are-rare`) is no successor either.
         replica.note_stalled(from, progress.is_stalled || progress.connected.contains(&from));
         self.note_chosen(now, replica.learner().chosen_upto());
-        self.insert(now, from, progress);
+        // A report can arrive while this node's own connection is down, which leaves the peer's features unknown.
+        let is_compact = if identity.links.connected().contains(&from) {
+            identity.both_know(from, FEATURE_COMPACT)
+        } else {
+            self.last.get(&from).is_none_or(|report| report.is_compact)
+        };
+        self.insert(now, from, progress, is_compact);
     }
 
     /// Whether a quorum has `bytes` free on disk, by the last reports. A peer that has not reported is no reason to
@@ -127,6 +137,11 @@ impl Reports {
     pub(super) fn recent(&self, peer: NodeId, now: Time, age_max: Duration) -> Option<&Progress> {
         let report = self.last.get(&peer)?;
         (now.since(report.at) < age_max).then_some(&report.progress)
+    }
+
+    /// How much more than this node a peer counts for `state`, bytes.
+    pub(super) fn surplus(&self, peer: NodeId, state: &State) -> u64 {
+        if self.last.get(&peer).is_some_and(|report| !report.is_compact) { state.surplus() } else { 0 }
     }
 
     /// Since when all reports of a peer show it healthy, with everything applied that was chosen an election timeout
@@ -201,7 +216,7 @@ impl Reports {
     }
 
     /// Replaces the report of a peer. If the previous one is older than `age_max`, the peer has not kept up in between.
-    fn insert(&mut self, now: Time, from: NodeId, progress: Progress) {
+    fn insert(&mut self, now: Time, from: NodeId, progress: Progress, is_compact: bool) {
         let is_healthy =
             !progress.is_recovering && !progress.is_diverged && !progress.is_stopping && !progress.is_stalled;
         let keeps_up = is_healthy && self.chosen.front().is_some_and(|(_, upto)| progress.applied >= *upto);
@@ -211,7 +226,8 @@ impl Reports {
             true => (self.last.get(&from)).map_or(u64::MAX, |report| report.configured_quota_bytes),
             false => progress.quota_bytes,
         };
-        let report = Report { configured_quota_bytes, progress, at: now, keeps_up_since: keeps_up.then_some(since) };
+        let report =
+            Report { configured_quota_bytes, is_compact, progress, at: now, keeps_up_since: keeps_up.then_some(since) };
         self.last.insert(from, report);
         self.weaknesses.remove(&from);
     }
@@ -255,11 +271,22 @@ mod tests {
         let (mut reports, now) = (Reports::new(&parts.settings), parts.now);
         let progress = own_progress(now, &parts.consensus, Slot(7), u64::MAX, Duration::ZERO, false);
         for (node, is_member) in [(NodeId(2), true), (NodeId(9), false)] {
-            reports.on_progress(now, node, progress.clone(), &mut parts.consensus.replica);
+            reports.on_progress(now, node, progress.clone(), &mut parts.consensus);
             assert_eq!(reports.of(node).is_some(), is_member);
             assert_eq!(reports.of(node).map(|report| report.applied), is_member.then_some(Slot(7)));
         }
         assert!(reports.recent(NodeId(2), now + reports.age_max, reports.age_max).is_none());
+    }
+
+    #[test]
+    fn peer_of_unknown_features_is_no_older_build() {
+        let mut parts = Parts::of(3);
+        let mut reports = Reports::new(&parts.settings);
+        let progress = own_progress(parts.now, &parts.consensus, Slot(0), 0, Duration::ZERO, false);
+        let peer = NodeId(3);
+        parts.consensus.identity.links.on_link_down(peer);
+        reports.on_progress(parts.now, peer, progress, &mut parts.consensus);
+        assert!(reports.last[&peer].is_compact);
     }
 
     #[test]
@@ -268,11 +295,10 @@ mod tests {
         let mut reports = Reports::new(&parts.settings);
         let full =
             Progress { free_bytes: 0, ..own_progress(parts.now, &parts.consensus, Slot(0), 0, Duration::ZERO, false) };
-        let replica = &mut parts.consensus.replica;
-        replica.set_free_bytes(100);
+        parts.consensus.replica.set_free_bytes(100);
         for (node, has_room) in [(2, true), (3, false)] {
-            reports.on_progress(parts.now, NodeId(node), full.clone(), replica);
-            assert_eq!(reports.has_room_at_quorum(100, replica), has_room);
+            reports.on_progress(parts.now, NodeId(node), full.clone(), &mut parts.consensus);
+            assert_eq!(reports.has_room_at_quorum(100, &parts.consensus.replica), has_room);
         }
     }
 }

@@ -153,7 +153,7 @@ impl Machine {
                     self.leadership.on_trial(now);
                     self.complaints.deposed = Some(from);
                 }
-                reports.on_progress(now, from, progress, &mut consensus.replica);
+                reports.on_progress(now, from, progress, consensus);
             }
             Input::Pong { from, nonce } => return self.delays.on_pong(now, clients.service_clock(), from, nonce),
             Input::Reached { peer, address } => consensus.identity.members.on_reached(peer, &address),

@@ -69,6 +69,8 @@ pub const FEATURE_PROBE: u64 = 1 << 20;
 pub const FEATURE_LOST_STATE: u64 = 1 << 21;
 /// Feature bit: the node reads and answers SUBSCRIBERS.
 pub const FEATURE_SUBSCRIBERS: u64 = 1 << 23;
+/// Feature bit: the node counts 80 bytes of its quota for a key and 48 more for a collection, instead of 160 and 192.
+pub const FEATURE_COMPACT: u64 = 1 << 24;
 /// Feature bits that every node of this build offers.
 pub const FEATURES: u64 = FEATURE_RECOVERY
     | FEATURE_SNAPSHOTS
@@ -81,6 +83,7 @@ pub const FEATURES: u64 = FEATURE_RECOVERY
     | FEATURE_PROGRESS
     | FEATURE_FREE_MEMORY
     | FEATURE_SUBSCRIBERS
+    | FEATURE_COMPACT
     | FEATURE_PAUSE;
 
 /// Longest lease: after the loss of a leader, the cluster may be unavailable for this time.

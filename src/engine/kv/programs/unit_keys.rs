@@ -8,7 +8,7 @@
 use super::journal::{Changed, Replaced};
 use super::overlay::{Overlay, Pending, Undo};
 use crate::kv::collection::tree::{PATH_BYTES, Tree};
-use crate::kv::cost::usage::key_usage;
+use crate::kv::cost::usage::KeysUsage;
 use crate::kv::data::found::{Found, Value};
 use crate::kv::data::stored::Stored;
 use crate::kv::state::State;
@@ -40,14 +40,14 @@ pub(in crate::kv) struct UnitKeys<'a> {
     /// Keys that are due at this time are absent.
     pub(in crate::kv) absent_by: LogTime,
     slot: Slot,
-    /// The usage of the changed keys before the unit, bytes.
-    usage_before: u64,
+    /// The usage of the changed keys before the unit.
+    usage_before: KeysUsage,
 }
 
 impl<'a> UnitKeys<'a> {
     /// For units whose effects go into the entry of `slot`.
     pub(in crate::kv) fn new(state: &'a State, overlay: Box<Overlay>, slot: Slot, absent_by: LogTime) -> UnitKeys<'a> {
-        UnitKeys { state, overlay, absent_by, slot, usage_before: 0 }
+        UnitKeys { state, overlay, absent_by, slot, usage_before: KeysUsage::default() }
     }
 
     #[inline]
@@ -123,23 +123,23 @@ impl<'a> UnitKeys<'a> {
 
     /// By how many bytes this unit has raised the usage. A key that it leaves due counts, because it is stored until it expires.
     pub(super) fn growth(&self) -> u64 {
-        let usage = |changed: &Changed| {
+        let mut after = KeysUsage::default();
+        for changed in &self.overlay.journal.keys {
             let (key, pending) = self.overlay.keys.at(changed.place);
-            pending.draft.as_ref().map_or(0, |draft| key_usage(key, draft.found(self.state.store().leases()).value))
-        };
-        let after: u64 = self.overlay.journal.keys.iter().map(usage).sum();
-        after.saturating_sub(self.usage_before)
+            after.add(key, pending.draft.as_ref().map(Draft::value));
+        }
+        after.growth_since(self.usage_before)
     }
 
     /// The usage that the changed keys had before this unit, bytes.
     pub(in crate::kv) fn usage_before(&self) -> u64 {
-        self.usage_before
+        self.usage_before.own
     }
 
     /// Ends the unit, and keeps its changes.
     pub(in crate::kv) fn commit(&mut self) {
         self.overlay.commit(self.slot);
-        self.usage_before = 0;
+        self.usage_before = KeysUsage::default();
     }
 
     /// Ends the unit, and takes its changes back.
@@ -176,34 +176,27 @@ impl<'a> UnitKeys<'a> {
         }
         resting.retain(|place| *place < removed_from);
         journal.clear(garbage);
-        self.usage_before = 0;
-    }
-
-    #[inline]
-    fn usage(&self, key: &[u8], found: Option<Found<'_>>) -> u64 {
-        let found = found.filter(|found| !found.is_due(self.absent_by));
-        found.map_or(0, |found| key_usage(key, found.value))
-    }
-
-    fn usage_at(&self, place: Place) -> u64 {
-        let ((key, pending), leases) = (self.overlay.keys.at(place), self.state.store().leases());
-        self.usage(key, pending.draft.as_ref().map(|draft| draft.found(leases)))
+        self.usage_before = KeysUsage::default();
     }
 
     /// Must precede every change of a key. `is_replaced`: the change does not need the stored value.
     fn note_change(&mut self, Located { key, place }: Located<'_>, is_replaced: bool) -> Place {
+        let store = self.state.store();
+        let mut count = |found: Option<Found<'_>>| {
+            let found = found.filter(|found| !found.is_due(self.absent_by));
+            self.usage_before.add(key, found.map(|found| found.value));
+        };
         if let Some(place) = place {
             let pending = self.overlay.keys.at_mut(place);
             if pending.undo.is_none() {
                 pending.undo = Some(Undo::ByElement);
                 self.overlay.journal.keys.push(Changed { place, base_slot_before: pending.base_slot });
-                self.usage_before += self.usage_at(place);
+                count(pending.draft.as_ref().map(|draft| draft.found(store.leases())));
             }
             return place;
         }
-        let store = self.state.store();
         let stored = store.get(key);
-        self.usage_before += self.usage(key, stored.map(|stored| store.found(stored)));
+        count(stored.map(|stored| store.found(stored)));
         let mut draft = stored.filter(|_| !is_replaced).map(Draft::of);
         let is_resting = draft.as_mut().and_then(Draft::collection).is_some();
         let pending = Pending { draft, slot: None, base_slot: Slot::ZERO, is_resting, undo: Some(Undo::Whole) };

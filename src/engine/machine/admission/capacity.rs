@@ -10,7 +10,7 @@
 //!
 //! * If the voter reports its free memory, the leader subtracts the data that was added since that report, and allows
 //!   half of the rest. It always allows 8 MiB, so that deletes go on.
-//! * An older build or a node on macOS does not report it. The leader then allows the voter's unused quota plus an
+//! * A build without FREE_MEMORY or a node on macOS does not report it. The leader then allows the voter's unused quota plus an
 //!   eighth of its quota, and at least 32 MiB. This limit applies only to Redis commands and scripts.
 //! * If the voter is disconnected, the leader computes both amounts, and allows the larger one. Otherwise a voter that
 //!   reported little free memory just before it died would block large writes until it returned.
@@ -206,11 +206,14 @@ impl Capacity {
 }
 
 impl Limits<'_> {
-    /// The usage, and the quotas that this node knows of.
+    /// The usage, and the quotas that this node knows of. That of 0.9.0 or older is converted to this node's counts.
     pub fn quota(&self) -> QuotaView {
         let own = (self.capacity.own_quota_bytes(), self.capacity.node);
         let voters = self.members.voters().iter();
-        let reported = voters.filter_map(|node| Some((self.reports.of(*node)?.quota_bytes, *node)));
+        let reported = voters.filter_map(|node| {
+            let quota = self.reports.of(*node)?.quota().less(self.reports.surplus(*node, self.state));
+            Some((quota.bytes(), *node))
+        });
         QuotaView {
             usage: self.state.usage(),
             own: self.capacity.quota.bytes,
@@ -248,7 +251,7 @@ impl Limits<'_> {
     /// The memory that a unit may use at a member. It follows from the quota only if the member's free memory is
     /// unknown, because a full quota may leave too little to pop even one element (`accepted-data-comes-out`).
     fn unit_memory_at(&self, node: NodeId, quota_bytes: u64) -> UnitMemory {
-        let usage = self.state.usage();
+        let usage = self.state.usage() + self.reports.surplus(node, self.state);
         let scaled =
             |bytes: u64| (bytes * self.capacity.entry_bytes as u64 / BODY_BYTES_MAX as u64).max(SCALED_UNIT_BYTES_MIN);
         let unused = quota_bytes.saturating_sub(usage).saturating_add(quota_bytes / QUOTA_PER_UNIT_RESERVE);
@@ -297,7 +300,7 @@ mod tests {
         let (capacity, mut reports) = (Capacity::new(&parts.settings), Reports::new(&parts.settings));
         let report =
             own_progress(parts.now, &parts.consensus, Default::default(), 500 << 20, Default::default(), false);
-        reports.on_progress(parts.now, NodeId(3), report, &mut parts.consensus.replica);
+        reports.on_progress(parts.now, NodeId(3), report, &mut parts.consensus);
         let limit = |parts: &Parts| capacity.limits(&parts.state, &parts.consensus, &reports).quota_limit();
         assert_eq!(limit(&parts), (QuotaLimit::configured(900 << 20), OWN));
         parts.state.raise_version(parts.settings.version);
@@ -319,7 +322,7 @@ mod tests {
         let (mut parts, small) = (Parts::of(2), NodeId(2));
         let (capacity, mut reports) = (Capacity::new(&parts.settings), Reports::new(&parts.settings));
         let report = own_progress(parts.now, &parts.consensus, Default::default(), 0, Default::default(), false);
-        reports.on_progress(parts.now, small, report, &mut parts.consensus.replica);
+        reports.on_progress(parts.now, small, report, &mut parts.consensus);
         reports.note_free_memory(small, 78 << 20, 0);
         for (role, does_limit) in [(MemberRole::Voter, true), (MemberRole::Learner, false)] {
             let members =

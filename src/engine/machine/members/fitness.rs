@@ -11,6 +11,7 @@
 
 use super::plan;
 use super::plan::names;
+use crate::kv::State;
 use crate::machine::admission::quota::QuotaView;
 use crate::machine::identity::Identity;
 use crate::machine::io::Settings;
@@ -40,6 +41,7 @@ pub(in crate::machine) struct Fitness<'a> {
     /// End of the prefix that is known as chosen.
     pub(in crate::machine) chosen_upto: Slot,
     pub(in crate::machine) quota: QuotaView,
+    pub(in crate::machine) state: &'a State,
 }
 
 impl Fitness<'_> {
@@ -90,18 +92,17 @@ impl Fitness<'_> {
     /// within the last lease would not answer PREPARE yet (`wait-for-leases`).
     pub(super) fn check_ready(&self, node: NodeId, voters: &[NodeId], span: Duration) -> Result<(), String> {
         let current_for = self.current_for(node, voters).map_err(|problem| format!("{node} {problem}"))?;
+        let needed_bytes = self.quota.usage.min(self.quota.lowest.0) + self.reports.surplus(node, self.state);
         match self.report(node) {
             Some(report) if report.free_bytes < self.settings.disk_reserve => Err(format!(
                 "{node} is short of disk space: it has {} MiB for data, and needs the leader's --disk-reserve of {} MiB",
                 report.free_bytes >> 20,
                 self.settings.disk_reserve >> 20
             )),
-            Some(report) if report.quota_bytes < self.quota.usage.min(self.quota.lowest.0) => {
-                Err(match report.quota().is_lowered() {
-                    true => format!("{node} is short of memory"),
-                    false => format!("the data exceeds the --quota of {node}"),
-                })
-            }
+            Some(report) if report.quota_bytes < needed_bytes => Err(match report.quota().is_lowered() {
+                true => format!("{node} is short of memory"),
+                false => format!("the data exceeds the --quota of {node}"),
+            }),
             _ if current_for < span.max(self.identity.read_lease_length()) => {
                 Err(format!("{node} has only just caught up"))
             }

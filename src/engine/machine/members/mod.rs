@@ -313,6 +313,7 @@ mod tests {
             started: *now,
             chosen_upto: state.applied(),
             quota: Capacity::new(settings).limits(state, consensus, &reports).quota(),
+            state,
         };
         let upgrade = Upgrade::of(settings, consensus, state, &clients.writes);
         Planner { consensus, state, fitness, upgrade, is_occupied }.decide(&MembersRequest { config, op })
