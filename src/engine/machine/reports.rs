@@ -107,8 +107,8 @@ impl Reports {
         // A node that announces a trial (`trials-are-rare`) is no successor either.
         replica.note_stalled(from, progress.is_stalled || progress.connected.contains(&from));
         self.note_chosen(now, replica.learner().chosen_upto());
-        // A report can arrive while this node's own connection is down, which leaves the peer's features unknown.
-        let is_compact = if identity.links.connected().contains(&from) {
+        // A report can arrive after this node's own connection has closed, which makes it forget the peer's features.
+        let is_compact = if identity.links.features().contains_key(&from) {
             identity.both_know(from, FEATURE_COMPACT)
         } else {
             self.last.get(&from).is_none_or(|report| report.is_compact)

@@ -75,7 +75,7 @@ impl Links {
     }
 
     /// The feature bits of all peers that have sent a HELLO on their current connection.
-    pub(super) fn features(&self) -> &BTreeMap<NodeId, u64> {
+    pub(in crate::machine) fn features(&self) -> &BTreeMap<NodeId, u64> {
         &self.features
     }
 
