@@ -289,10 +289,10 @@ mod slow {
     #[test]
     #[ignore = "make test-slow"]
     fn split_deletes_first_only_to_free_space() {
-        let site = Site::with_flags(&["--quota", "512KiB"], &[]);
+        let site = Site::with_flags(&["--quota", "592KiB"], &[]);
         site.write("old/0", vec![0; 300_000]);
         site.run("sync old app/").ok();
-        (1..2100).for_each(|number| site.write(&format!("new/{number}"), ""));
+        (1..2100).for_each(|number| site.write(&format!("new/{number}"), [0; 80]));
         let line = "sync new app/ --delete --split --timeout 2s";
         let ran = site.run(line).shows(3, "1024 of 2100 keys were already written");
         site.run(ran.stderr.split_once("to take it back: synod ").unwrap().1.trim_end()).ok();
@@ -312,8 +312,8 @@ mod slow {
         }
         site.run("sync first app/ --split").ok();
         // This goes past the quota, into its reserve.
-        let fill = "#!lua flags=allow-oom\nreturn redis.call('setrange', 'other', 370000, 'x')";
-        assert_eq!(Redis::connect(site.cluster.redis_address(1)).call(&["EVAL", fill, "0"]), ":370001");
+        let fill = "#!lua flags=allow-oom\nreturn redis.call('setrange', 'other', 490000, 'x')";
+        assert_eq!(Redis::connect(site.cluster.redis_address(1)).call(&["EVAL", fill, "0"]), ":490001");
         site.run("sync second app/ --split --delete --timeout 3s").shows(0, "added 1500, changed 0 and deleted 1500");
     }
 

@@ -12,7 +12,7 @@ const QUOTA_BYTES: u64 = 1 << 20;
 
 /// Adds counters through node 1 until the quota refuses one. Returns the number of keys.
 fn fill(cluster: &mut TestCluster, prefix: &str) -> u64 {
-    cluster.synod(["members", "leader", "1"]).run().ok();
+    cluster.wait_for("n1 can lead", |cluster| cluster.synod(["members", "leader", "1"]).run().code == Some(0));
     cluster.wait_for_status(1, |status| status["role"] == "leader");
     let mut redis = Redis::connect(cluster.redis_address(1));
     let is_refused = (0..200).any(|batch| {
@@ -21,7 +21,7 @@ fn fill(cluster: &mut TestCluster, prefix: &str) -> u64 {
         redis.pipeline(commands.each_ref().map(|words| &words[..])).iter().any(|reply| reply.starts_with("-OOM"))
     });
     assert!(is_refused, "the quota does not apply");
-    redis.ask("DBSIZE")[1..].parse().expect("it is a number")
+    redis.call_patiently(&["DBSIZE"])[1..].parse().expect("it is a number")
 }
 
 #[test]

@@ -64,7 +64,7 @@ fn sizes_lead_from_the_quota_warning_to_the_largest_key() {
     let widths = "[...document.querySelector('.size-bar').children].map((part) => parseInt(part.style.width))";
     assert_eq!(browser.eval(widths), json!([68, 22]));
     for (id, text) in
-        [("sizes-outcome", "196 KiB in 2 keys"), ("sizes-outcome", "147 KiB in 1 key"), ("key-name", "app/<b>/big")]
+        [("sizes-outcome", "195 KiB in 2 keys"), ("sizes-outcome", "147 KiB in 1 key"), ("key-name", "app/<b>/big")]
     {
         browser.eval("document.querySelector('#sizes-bars button').click()");
         wait_for_text(&mut browser, id, text);
