@@ -3,6 +3,16 @@
 //! The subjects run at the same time, because they mostly wait. Each of their turns has one fault. *Gap*: the longest time in
 //! a turn without an acknowledged write, or without a job that has run.
 //!
+//! Each store has three machines, whose syncs are delayed by 2 ms. A kill is `kill -9`, which closes the connections, so Synod
+//! notices it at once. A partition cuts the leader off from the other servers, but not from the clients. Before each fault, the
+//! benchmark lets the suspicion of the last one end. It then moves Synod's leadership and its Sentinel clients to the next
+//! node, because a fault of Redis' master always hits the clients.
+//!
+//! Each load has one producer, which sends at most 50 jobs a second. Celery has a worker with two processes, and Sidekiq one with
+//! five threads. A worker that exits is started again. Sentinel clients have the settings of docs/reference/redis-libraries.md,
+//! and the replica's clients their defaults. Synod runs with `--redis-timeout 10s`. Redis runs with `appendfsync always` and
+//! `down-after-milliseconds 2000`, where the default is 30,000.
+//!
 //! The last rows measure what `--redis-redeliver` costs without a fault.
 
 use crate::conditions::Wrapper;
