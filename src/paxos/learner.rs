@@ -180,6 +180,11 @@ impl Learner {
         Some((slot, entry))
     }
 
+    /// See [`Replica::set_cache_bytes`](crate::Replica::set_cache_bytes).
+    pub(crate) fn set_cache_bytes(&mut self, bytes: usize) {
+        self.cache_bytes = bytes;
+    }
+
     /// The oldest entry in memory.
     fn first_recent(&self) -> Slot {
         Slot(self.chosen_upto.0 + 1 - self.recent.len() as u64)

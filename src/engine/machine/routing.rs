@@ -349,6 +349,7 @@ impl Machine {
     fn on_memory(&mut self, memory: Memory, directives: &mut Vec<Directive>) {
         directives.extend(self.capacity.measure(memory, &self.state).map(Directive::Note));
         self.reports.note_free_memory(self.settings.node, memory.free_bytes(), self.state.usage());
+        self.consensus.replica.set_cache_bytes(self.capacity.log_cache_bytes(self.settings.cache_bytes, &self.state));
         self.fit_memory();
         self.clients.limit_units(self.limits().unit_memories(), self.state.has(Capability::Chains));
     }

@@ -246,6 +246,11 @@ impl Replica {
         self.may_vote = may_vote;
     }
 
+    /// Changes how many bytes of applied entries stay in memory, from the next entry on.
+    pub fn set_cache_bytes(&mut self, bytes: usize) {
+        self.learner.set_cache_bytes(bytes);
+    }
+
     /// Sets how many bytes of records fit on the disk, without the reserve for promises and used ballots. Entries that
     /// do not fit are neither accepted nor learned.
     pub fn set_free_bytes(&mut self, free_bytes: u64) {

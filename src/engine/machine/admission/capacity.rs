@@ -199,6 +199,17 @@ impl Capacity {
         limit
     }
 
+    /// The part of `--log-cache-bytes` that the data leaves. Small keys take more than they count, and the entries that bring
+    /// them leave gaps in the heap. So the cache shrinks, down to a quarter, once the keys fit the default quota only by the
+    /// compact counts.
+    pub(in crate::machine) fn log_cache_bytes(&self, setting: usize, state: &State) -> usize {
+        if self.quota.is_explicit {
+            return setting;
+        }
+        let excess = (state.usage() + state.surplus()).saturating_sub(self.quota.bytes);
+        setting - excess.min(setting as u64 / 4 * 3) as usize
+    }
+
     /// Caps the space for cached replies, below what any quota would allow. For tests.
     pub(in crate::machine) fn limit_reply_room(&mut self, bytes: u64) {
         self.reply_room_limit = bytes;
@@ -305,6 +316,20 @@ mod tests {
         assert_eq!(limit(&parts), (QuotaLimit::configured(900 << 20), OWN));
         parts.state.raise_version(parts.settings.version);
         assert_eq!(limit(&parts), (QuotaLimit::configured(500 << 20), NodeId(3)));
+    }
+
+    #[test]
+    fn log_cache_yields_to_small_keys() {
+        let mut log = crate::kv::testing::ClientLog::new();
+        (0..100).for_each(|key| _ = log.write(crate::kv::testing::put_of(key.to_string(), "1")));
+        let usage = log.state.usage();
+        let mut capacity = Capacity::new(&Parts::of(3).settings);
+        for (spare_bytes, is_explicit, expected) in
+            [(8_000, false, 4_000), (7_000, false, 3_000), (0, false, 1_000), (0, true, 4_000)]
+        {
+            capacity.quota = Quota { bytes: usage + spare_bytes, is_explicit };
+            assert_eq!(capacity.log_cache_bytes(4_000, &log.state), expected);
+        }
     }
 
     #[test]
