@@ -118,7 +118,7 @@ impl<Fs: Files> Snapshots<Fs> {
             limits.reserve_bytes = outlook.reserve;
             // A successor would write the open entries again, which can take the space of the next snapshot. So they do not
             // count while the shortage will pass.
-            let will_pass = (is_freeing || outlook.holds_data()) && !wal.is_refused();
+            let will_pass = is_freeing || outlook.holds_data();
             limits.leading_bytes = outlook.reserve.saturating_sub(if will_pass { unapplied } else { 0 });
         }
         context.machine.disk = limits;
