@@ -3,6 +3,9 @@
 //! *Outage*: the time from just before a kill to the end of the first write that began after the process had ended. So no
 //! reply of the killed process counts, and the outage includes the duration of one write. *Silence*: the longest time
 //! without any acknowledged write.
+//!
+//! The table `members` measures the pause of a change: the configuration, the no-ops up to the switch, the new ballot, its
+//! promises, and the barrier each take a sync or a round trip.
 
 use crate::background::{Writes, answer_all, beside};
 use crate::cluster::{Cluster, KEYS, TIMEOUT};

@@ -13,6 +13,8 @@
 //! make bench TABLES=references                                  # against an echo server and a bare replication loop
 //! make bench MIXES="put ycsb-a" NODES="3 5" SIZES="16 4096"     # any preset of `synod bench`
 //! ```
+//!
+//! `make bench-compare` takes five minutes, and also measures distant nodes and a leader with a slow disk.
 
 mod archive;
 mod background;
