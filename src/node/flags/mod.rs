@@ -318,8 +318,8 @@ pub struct Flags {
     #[arg(long, env = "SYNOD_BUFFER_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
     pub buffer_bytes: Option<u64>,
 
-    /// Size of the cache of recent log entries, for peers that are catching up. It has nothing to do with --evict. It shrinks
-    /// to as little as a quarter when small keys fill the default quota
+    /// Size of the cache of recent log entries, for peers that are catching up. It has nothing to do with --evict. Without
+    /// --quota, it shrinks to as little as a quarter when memory is short or small keys fill the quota
     /// [default: 64MiB, at most 1/8 of the memory]
     #[arg(long, visible_alias = "log-cache-bytes", env = "SYNOD_CACHE_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
     pub cache_bytes: Option<u64>,

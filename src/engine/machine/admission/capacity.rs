@@ -199,15 +199,19 @@ impl Capacity {
         limit
     }
 
-    /// The part of `--log-cache-bytes` that the data leaves. Small keys take more than they count, and the entries that bring
-    /// them leave gaps in the heap. So the cache shrinks, down to a quarter, once the keys fit the default quota only by the
-    /// compact counts.
+    /// The part of `--log-cache-bytes` that the node can afford. The default quota leaves no margin, so the cache shrinks, down
+    /// to a quarter, in two cases:
+    ///
+    /// * The keys fit that quota only by the compact counts. Small keys take more than they count, and the entries that bring
+    ///   them leave gaps in the heap, so a measurement would come too late.
+    /// * The measured memory runs short, as when a flood fills every buffer while a snapshot holds a copy of the data.
     pub(in crate::machine) fn log_cache_bytes(&self, setting: usize, state: &State) -> usize {
         if self.quota.is_explicit {
             return setting;
         }
         let excess = (state.usage() + state.surplus()).saturating_sub(self.quota.bytes);
-        setting - excess.min(setting as u64 / 4 * 3) as usize
+        let shortfall = self.memory.last().map_or(0, Memory::shortfall_bytes);
+        setting - excess.max(shortfall).min(setting as u64 / 4 * 3) as usize
     }
 
     /// Caps the space for cached replies, below what any quota would allow. For tests.
@@ -329,6 +333,19 @@ mod tests {
         {
             capacity.quota = Quota { bytes: usage + spare_bytes, is_explicit };
             assert_eq!(capacity.log_cache_bytes(4_000, &log.state), expected);
+        }
+    }
+
+    #[test]
+    fn log_cache_follows_the_free_memory() {
+        let state = crate::kv::testing::ClientLog::new().state;
+        let mut capacity = Capacity::new(&Parts::of(3).settings);
+        capacity.quota = Quota { bytes: 128 << 20, is_explicit: false };
+        for (limit, used, expected) in
+            [(512, 384, 64), (512, 400, 48), (512, 600, 16), (512, 300, 64), (9000, 7900, 64)]
+        {
+            capacity.measure(Memory { limit: limit << 20, used: used << 20 }, &state);
+            assert_eq!(capacity.log_cache_bytes(64 << 20, &state) >> 20, expected, "{used} of {limit} MiB");
         }
     }
 

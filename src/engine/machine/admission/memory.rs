@@ -57,6 +57,11 @@ impl Memory {
         self.limit.saturating_sub(self.used)
     }
 
+    /// How much less than twice the reserve is free. A cache that yields this much does so before the reserve is touched.
+    pub(super) fn shortfall_bytes(self) -> u64 {
+        (2 * self.reserve()).saturating_sub(self.free_bytes())
+    }
+
     /// The highest usage that leaves the reserve free, if the overhead stays as it is at `usage`.
     fn usage_max(self, usage: u64) -> u64 {
         let overhead = self.used.saturating_sub(usage);
