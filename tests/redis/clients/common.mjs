@@ -36,16 +36,19 @@ export async function runAllCommands(call) {
 
 /** Takes a lock, waits while the test kills the leader, and looks whether it still holds. */
 export async function holdALock(call) {
-  const lock = token => call(['SET', 'lock', token, 'NX', 'PX', '60000'])
-  assert.equal(await lock('a'), 'OK')
+  const lock = token => ['SET', 'lock', token, 'NX', 'PX', '60000']
+  assert.equal(await call(lock('a')), 'OK')
   console.log('locked')
   await lines.next()
-  // The killed node may be that of this client, which may learn of it only when its next command fails.
-  assert.equal(await read(call, 'lock'), 'a')
-  assert.equal(await lock('b'), null)
-  assert.equal(await call(['DELIFEQ', 'lock', 'b']), 0)
-  assert.equal(await call(['DELIFEQ', 'lock', 'a']), 1)
-  assert.equal(await lock('b'), 'OK')
+  // Any command can fail, because ioredis closes its connection at `+switch-master` even if it has already moved.
+  assert.equal(await patiently(call, lock('b')), null)
+  assert.equal(await patiently(call, ['DELIFEQ', 'lock', 'b']), 0)
+  assert.equal(await patiently(call, ['GET', 'lock']), 'a')
+  // A repeated write may have run already, so only a read shows its result.
+  await patiently(call, ['DELIFEQ', 'lock', 'a'])
+  assert.equal(await patiently(call, ['GET', 'lock']), null)
+  await patiently(call, lock('b'))
+  assert.equal(await patiently(call, ['GET', 'lock']), 'b')
 }
 
 /** Increments until the test says a word. Every reply must be the next number. */
@@ -64,7 +67,7 @@ export async function countUp(call) {
       }
       breaks += 1
       await sleep(FATE_OPEN_MS)
-      now = Number(await read(call, 'sum'))
+      now = Number(await patiently(call, ['GET', 'sum']))
       assert.ok(now === total || now === total + 1, `${now} after ${total}`)
       total = now
       continue
@@ -75,12 +78,12 @@ export async function countUp(call) {
   console.log(`${total} ${breaks}`)
 }
 
-/** Reads a key, and tries again until the client has found a node that serves. */
-async function read(call, key) {
+/** Sends a command, and tries again until the client has found a node that serves. */
+async function patiently(call, words) {
   const deadline = performance.now() + PATIENCE_MS
   for (;;) {
     try {
-      return await call(['GET', key])
+      return await call(words)
     } catch (error) {
       if (performance.now() > deadline) throw error
       await sleep(50)
