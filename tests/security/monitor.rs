@@ -1,9 +1,9 @@
 //! The monitor right: it diagnoses all nodes, changes nothing, and reveals only what its user may read.
 
-use crate::support::connect;
 use crate::support::http::{Request, Response};
 use crate::support::run::Run;
 use crate::support::secured::{SLOW_SCRIPT, Secured};
+use crate::support::{connect, wait_for};
 
 const USERS: [&str; 4] = ["app write", "reader read", "full read monitor", "narrow read=open/ monitor"];
 
@@ -11,17 +11,38 @@ fn send(secured: &Secured, request: &Request) -> Response {
     request.send(connect(secured.cluster.debug_address(1))).expect("the node answers")
 }
 
+/// Runs `synod` until it succeeds, because a relayed command has a fixed timeout. Returns what it prints.
+fn output(secured: &Secured, user: &str, line: &str) -> String {
+    let mut text = String::new();
+    wait_for(&format!("{user} runs {line}"), || {
+        let ran = secured.synod(user, line).run();
+        println!("{user}: {line}: {:?} {}", ran.code, ran.stderr);
+        text = ran.stdout;
+        ran.code == Some(0)
+    });
+    text
+}
+
 /// The application is at node 2, so node 1 must redact its peer's answers.
 #[test]
 fn monitor_sees_only_readable_keys() {
-    let secured = Secured::start(2, &USERS, &["--allow-faults"]);
+    let secured = Secured::start(2, &USERS, &["--allow-faults", "--redis-steps", "400000000"]);
     let mut app = secured.redis("app", 2);
-    assert_eq!(app.call(&["EVAL", SLOW_SCRIPT, "1", "hidden-count", "hidden-argument"]), ":1");
+    let app_address = app.address();
     for (user, reads_all) in [("full", true), ("narrow", false)] {
-        let check = |text: &str, expected: &str| {
-            assert!(text.contains(expected), "{user} does not see {expected}: {text}");
-            assert_eq!(text.contains("hidden"), reads_all, "{user}: {text}");
-            assert!(reads_all || !(text.contains("checksum\":") || text.contains("\"digest\":")), "{text}");
+        assert!(app.call(&["EVAL", SLOW_SCRIPT, "1", "hidden-count", "hidden-argument"]).starts_with(':'));
+        // A report leaves out a node that does not answer within a second. Such a report must not reveal anything either.
+        let mut check = |expected: &str, ask: &dyn Fn() -> String| {
+            wait_for(&format!("{user} sees {expected}"), || {
+                for write in ["SET open/door 1", "PUBLISH hidden-channel hidden-message", "SET hidden-key hidden-value"]
+                {
+                    assert!(!app.ask(write).starts_with('-'));
+                }
+                let text = ask();
+                let reveals = ["hidden", "checksum\":", "\"digest\":"].iter().any(|part| text.contains(part));
+                assert!(reads_all || !reveals, "{user}: {text}");
+                text.contains(expected) && text.contains("hidden") == reads_all
+            });
         };
         for line in [
             "top --once --interval 1ms --output json",
@@ -32,15 +53,13 @@ fn monitor_sees_only_readable_keys() {
             "debug 1 json on 2 report",
             "debug 1 json trace",
         ] {
-            for write in ["SET open/door 1", "PUBLISH hidden-channel hidden-message", "SET hidden-key hidden-value"] {
-                assert!(!app.ask(write).starts_with('-'));
-            }
-            check(&secured.synod(user, line).run().ok().stdout, "open/door");
+            check("open/door", &|| output(&secured, user, line));
         }
-        check(send(&secured, &secured.request(user, "GET /trace.json")).text(), "open/door");
-        check(&secured.synod(user, "explain").run().ok().stdout, "reached node 2");
-        check(&secured.redis(user, 1).whole_reply(&["SLOWLOG", "GET"]), &app.address());
-        let status = secured.synod(user, "debug 1 on 2 status").run().shows(0, "\ndamage ").stdout;
+        check("open/door", &|| send(&secured, &secured.request(user, "GET /trace.json")).text().to_owned());
+        check("reached node 2", &|| output(&secured, user, "explain"));
+        check(&app_address, &|| secured.redis(user, 1).whole_reply(&["SLOWLOG", "GET"]));
+        let status = output(&secured, user, "debug 1 on 2 status");
+        assert!(status.contains("\ndamage "), "{status}");
         assert!(status.contains("\ndigest ") == reads_all && !status.contains("users_problem"), "{status}");
     }
     let readable = &send(&secured, &secured.request("narrow", "GET /v1")).ok()["readable"];
