@@ -123,7 +123,7 @@ fn serve(mut stream: TcpStream, node: u16) -> io::Result<()> {
                     if has_snapshot {
                         send(&offer, 0)?;
                     }
-                    let status = json!({ "id": node, "applied": 7, "free_bytes": u64::from(node - 1) << 40 });
+                    let status = json!({ "id": node, "applied": 7, "snapshot_bytes": 1, "free_bytes": u64::from(node - 1) << 40 });
                     let outcome = Outcome::Done(Served::Status(status.to_string()));
                     send(&Frame::Reply(Reply { outcome, leader: None }), header.request_id)?;
                 }
