@@ -17,12 +17,6 @@ fn sick_minority_slows_no_healthy_node() {
     assert!(failures.is_empty(), "{failures}");
 }
 
-/// Five voters answer a node whose link is so slow that their pings wait behind entries for more than three seconds.
-#[test]
-fn slow_connection_is_not_closed_as_half_open() {
-    search::run(76).unwrap_or_else(|violation| panic!("seed 76: {violation}"));
-}
-
 /// A large entry takes 400 ms to each follower, and the load is more than twice what the links carry.
 #[test]
 fn overloaded_links_cause_few_ballots() {
@@ -38,37 +32,6 @@ fn overloaded_links_cause_few_ballots() {
         }
         let ballots = cluster.scenario.campaigns() - before;
         assert!(ballots <= 10, "seed {seed}: {ballots} ballots");
-    }
-}
-
-/// The writers' requests need more than two seconds on the follower's link, and the leader refuses those that are late.
-#[test]
-fn overloaded_link_still_carries_forwarded_writes() {
-    const LINK_BYTES_PER_SECOND: usize = 125_000;
-    for (seed, writers, value_bytes) in [(2, 60, 5_000), (3, 300, 1_000)] {
-        let mut cluster = SickCluster::new(3, seed, Duration::ZERO);
-        let nodes = cluster.settle();
-        let thin = Illness::Link(LinkIllness::Thin(LINK_BYTES_PER_SECOND as u64));
-        nodes.iter().for_each(|node| cluster.sicken(*node, thin));
-        let scenario = &mut cluster.scenario;
-        let mut writes = (0..).map(|number| format!("SET k {number:_<value_bytes$}\r\n"));
-        let sockets = Vec::from_iter((0..writers).map(|_| scenario.connect(nodes[1], Port::Redis)));
-        sockets.iter().for_each(|socket| scenario.send(*socket, writes.next().unwrap().as_bytes()));
-        let mut revision_after = |seconds| {
-            for _ in 0..10 * seconds {
-                scenario.run_for(100 * MILLISECOND);
-                for socket in &sockets {
-                    if !scenario.receive(*socket).is_empty() {
-                        scenario.send(*socket, writes.next().unwrap().as_bytes());
-                    }
-                }
-            }
-            scenario.status(nodes[1]).revision as usize
-        };
-        let before = revision_after(10);
-        let written_bytes = (revision_after(20) - before) * value_bytes;
-        let capacity_bytes = 20 * LINK_BYTES_PER_SECOND / 2; // the leader sends each write twice
-        assert!(written_bytes >= capacity_bytes / 2, "seed {seed}: {written_bytes} of {capacity_bytes} bytes");
     }
 }
 
@@ -105,10 +68,51 @@ fn hand_over_harms_no_client() {
 }
 
 mod slow {
+    use super::*;
+
     /// Two of five voters lose large packets, and the first hands over to the second.
     #[test]
     #[ignore = "simulates more than two minutes: make test-slow"]
     fn two_sick_voters_do_not_alternate() {
-        super::search::run(731).unwrap_or_else(|violation| panic!("seed 731: {violation}"));
+        search::run(731).unwrap_or_else(|violation| panic!("seed 731: {violation}"));
+    }
+
+    /// Five voters answer a node whose link is so slow that their pings wait behind entries for more than three seconds.
+    #[test]
+    #[ignore = "takes several seconds: make test-slow"]
+    fn slow_connection_is_not_closed_as_half_open() {
+        search::run(76).unwrap_or_else(|violation| panic!("seed 76: {violation}"));
+    }
+
+    /// The writers' requests need more than two seconds on the follower's link, and the leader refuses those that are late.
+    #[test]
+    #[ignore = "takes several seconds: make test-slow"]
+    fn overloaded_link_still_carries_forwarded_writes() {
+        const LINK_BYTES_PER_SECOND: usize = 125_000;
+        for (seed, writers, value_bytes) in [(2, 60, 5_000), (3, 300, 1_000)] {
+            let mut cluster = SickCluster::new(3, seed, Duration::ZERO);
+            let nodes = cluster.settle();
+            let thin = Illness::Link(LinkIllness::Thin(LINK_BYTES_PER_SECOND as u64));
+            nodes.iter().for_each(|node| cluster.sicken(*node, thin));
+            let scenario = &mut cluster.scenario;
+            let mut writes = (0..).map(|number| format!("SET k {number:_<value_bytes$}\r\n"));
+            let sockets = Vec::from_iter((0..writers).map(|_| scenario.connect(nodes[1], Port::Redis)));
+            sockets.iter().for_each(|socket| scenario.send(*socket, writes.next().unwrap().as_bytes()));
+            let mut revision_after = |seconds| {
+                for _ in 0..10 * seconds {
+                    scenario.run_for(100 * MILLISECOND);
+                    for socket in &sockets {
+                        if !scenario.receive(*socket).is_empty() {
+                            scenario.send(*socket, writes.next().unwrap().as_bytes());
+                        }
+                    }
+                }
+                scenario.status(nodes[1]).revision as usize
+            };
+            let before = revision_after(10);
+            let written_bytes = (revision_after(20) - before) * value_bytes;
+            let capacity_bytes = 20 * LINK_BYTES_PER_SECOND / 2; // the leader sends each write twice
+            assert!(written_bytes >= capacity_bytes / 2, "seed {seed}: {written_bytes} of {capacity_bytes} bytes");
+        }
     }
 }
