@@ -97,7 +97,7 @@ fn monitor_learns_of_a_refused_users_file() {
     std::fs::write(&secured.users_file, "hidden\n").expect("the file is writable");
     assert!(secured.cluster.signal(1, rustix::process::Signal::HUP));
     let status = |user| secured.synod(user, "debug 1 status").run().ok().stdout;
-    crate::support::wait_for("the refusal", || status("narrow").contains("its log says why"));
+    wait_for("the refusal", || status("narrow").contains("its log says why"));
     assert!(!status("narrow").contains("hidden"));
     assert!(!status("reader").contains("users_problem"));
 }
