@@ -55,6 +55,23 @@ fn fetch_rotates_through_silent_peers() {
 }
 
 #[test]
+fn fetch_leaves_a_dead_peer_at_once() {
+    for (dead, wait_ms) in [(1, 0), (2, 300)] {
+        let mut cluster = n3_fetching(config(3));
+        cluster.step(3, |replica, now, out| replica.on_died(now, NodeId(dead), out));
+        assert_eq!(cluster.timer(3, "catch_up"), Some(ms(wait_ms)), "n{dead} has died");
+    }
+}
+
+#[test]
+fn lowered_cache_drops_entries() {
+    let mut cluster = n3_behind(config(3));
+    cluster[1].set_cache_bytes(6);
+    cluster.commit(1, b"jkl");
+    assert_eq!([1, 2].map(|id| cluster[id].learner().cached_bytes()), [6, 12]);
+}
+
+#[test]
 fn answer_reveals_further_chosen_slots() {
     let mut cluster = n3_behind(config(3));
     cluster.inject(3, 1, Message::Fetch { from: Slot(1), to: Slot(1) });
@@ -81,6 +98,22 @@ fn leader_steps_aside_if_its_fetch_fails() {
     cluster.take("FETCH");
     cluster.run(ms(300));
     assert_eq!((cluster.leaders(), cluster[3].used()), (vec![1], ballot(2, 3)));
+}
+
+#[test]
+fn leader_does_not_step_aside_for_a_follower_that_is_behind() {
+    let mut cluster = Cluster::led(config(5));
+    cluster.cut_off = vec![3, 4];
+    cluster.commit(1, b"abc");
+    cluster.cut_off = vec![1, 5];
+    cluster[4].set_free_bytes(0);
+    cluster.campaign(3);
+    cluster.deliver(&[3, 4, 3, 2, 3]);
+    cluster.take("FETCH");
+    cluster.run(ms(290));
+    cluster[3].note_stalled(NodeId(2), true);
+    cluster.run(ms(10));
+    assert_eq!(cluster[3].used(), ballot(3, 3));
 }
 
 #[test]

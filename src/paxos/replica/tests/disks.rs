@@ -65,6 +65,26 @@ fn leader_subtracts_proposals_from_reported_space() {
 }
 
 #[test]
+fn applied_entry_uses_space_on_each_disk() {
+    for small_disks in [[1, 2], [2, 3]] {
+        let mut cluster = Cluster::led(config(3));
+        small_disks.into_iter().for_each(|id| cluster[id].set_free_bytes(1000));
+        cluster.run(ms(150));
+        cluster[1].use_disk_space(400);
+        assert_eq!([600, 601].map(|bytes| cluster[1].has_reported_room(bytes)), [true, false], "{small_disks:?}");
+    }
+}
+
+#[test]
+fn own_disk_decides_until_a_quorum_reports() {
+    let mut cluster = Cluster::new(config(3));
+    cluster.campaign(1);
+    cluster.deliver(&[1, 2, 1]);
+    cluster[1].set_free_bytes(1000);
+    assert_eq!([1000, 1001].map(|bytes| cluster[1].has_reported_room(bytes)), [true, false]);
+}
+
+#[test]
 fn silent_voter_reports_no_space() {
     let mut cluster = Cluster::new(config(3));
     cluster.cut_off = vec![3];

@@ -15,6 +15,7 @@ mod reads;
 mod recovery;
 mod replication;
 mod single;
+mod timeouts;
 
 use super::*;
 use crate::election::Timing;

@@ -515,3 +515,12 @@ fn lowered_threshold_keeps_fewer_digests() {
     (1..=3).for_each(|slot| n1.note_digest(Slot(slot), 0));
     assert_eq!(n1.digests().first(), Slot(2));
 }
+
+#[test]
+fn switches_are_set_in_either_form() {
+    let mut n1 = replica(1);
+    n1.set_basics(Basics { ballots: false, promises: false, adoption: false });
+    assert_eq!(n1.switches(), Switches::breaking(|name| ["ballots", "promises", "adoption"].contains(&name)));
+    n1.set_switches(Switches::default());
+    assert_eq!(n1.switches(), Switches::default());
+}
