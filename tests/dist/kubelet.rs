@@ -105,7 +105,9 @@ impl<'a> Kubelet<'a> {
                 self.plane.request("PATCH", &path, &json!({"status": {"phase": "Bound"}}));
             }
         }
-        for object in items(&self.plane.get("api/v1", "pods")["items"]) {
+        let listed = &self.plane.get("api/v1", "pods")["items"];
+        self.stop_unlisted(listed);
+        for object in items(listed) {
             let name = text(&object["metadata"]["name"]);
             if self.dead.contains(&object["metadata"]["uid"]) {
                 continue;
@@ -137,6 +139,16 @@ impl<'a> Kubelet<'a> {
                 let patch = json!({"status": {"phase": "Running", "conditions": conditions}});
                 self.plane.call("PATCH", &(path_of(name) + "/status"), &patch);
             }
+        }
+    }
+
+    /// A pod whose deletion overlaps its binding gets no grace period, so it vanishes while its container runs.
+    fn stop_unlisted(&mut self, listed: &Value) {
+        let is_listed =
+            |object: &Value| items(listed).any(|other| other["metadata"]["uid"] == object["metadata"]["uid"]);
+        let running = self.pods.values().map(|pod| &pod.object);
+        for object in Vec::from_iter(running.filter(|object| !is_listed(object)).cloned()) {
+            self.delete(text(&object["metadata"]["name"]), &object);
         }
     }
 
