@@ -29,8 +29,8 @@ fn monitor_sees_only_readable_keys() {
     let secured = Secured::start(2, &USERS, &["--allow-faults", "--redis-steps", "400000000"]);
     let mut app = secured.redis("app", 2);
     let app_address = app.address();
-    for (user, reads_all) in [("full", true), ("narrow", false)] {
-        assert!(app.call(&["EVAL", SLOW_SCRIPT, "1", "hidden-count", "hidden-argument"]).starts_with(':'));
+    for (user, reads_all, count) in [("full", true, ":1"), ("narrow", false, ":2")] {
+        assert_eq!(app.call(&["EVAL", SLOW_SCRIPT, "1", "hidden-count", "hidden-argument"]), count);
         // A report leaves out a node that does not answer within a second. Such a report must not reveal anything either.
         let mut check = |expected: &str, ask: &dyn Fn() -> String| {
             wait_for(&format!("{user} sees {expected}"), || {

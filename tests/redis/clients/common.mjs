@@ -44,10 +44,11 @@ export async function holdALock(call) {
   assert.equal(await patiently(call, lock('b')), null)
   assert.equal(await patiently(call, ['DELIFEQ', 'lock', 'b']), 0)
   assert.equal(await patiently(call, ['GET', 'lock']), 'a')
-  // A repeated write may have run already, so only a read shows its result.
-  await patiently(call, ['DELIFEQ', 'lock', 'a'])
+  // A write that has failed may have run, so only the first attempt has a certain reply.
+  const write = (words, expected) => call(words).then(reply => assert.equal(reply, expected), () => patiently(call, words))
+  await write(['DELIFEQ', 'lock', 'a'], 1)
   assert.equal(await patiently(call, ['GET', 'lock']), null)
-  await patiently(call, lock('b'))
+  await write(lock('b'), 'OK')
   assert.equal(await patiently(call, ['GET', 'lock']), 'b')
 }
 
