@@ -51,6 +51,7 @@
 ##   make test-released-libraries                       the library tests of every release with today's libraries, and a workload beside the last one
 ##   make test-oldest-python                            the Python library on its oldest version, from `.ci/install oldest-python`
 ##   make test-model                                    the model checker's small worlds; both searches must notice broken rules
+##   make test-thin-links                               the two simulations of thin links in test-slow
 ##   make test-checker                                  the unit tests of the linearizability checker
 ##   make test-unit PACKAGES="gateway node" [FILTER=word]   the unit tests of these packages of src/
 ##   make lint-apps                                     Ruff, ESLint and RuboCop on the job applications of test-clients
@@ -404,7 +405,10 @@ sim: build
 model:
 	MODEL=all SEEDS=300000 SEED= $(TEST) $(PRODUCT) --test model --test explore -- --include-ignored --nocapture
 
-.PHONY: test-model test-checker
+.PHONY: test-model test-checker test-thin-links
+test-thin-links:
+	$(TEST) $(PRODUCT) --test all -- --ignored slow_connection_is_not_closed overloaded_link_still_carries
+
 test-model:
 	$(TEST) $(PRODUCT) --test model --test explore -- --include-ignored --skip lemmas_hold
 
