@@ -141,19 +141,21 @@ fn deleted_keys_come_back_from_a_backup_and_the_log_says_who_deleted_them() {
 }
 
 #[test]
-fn a_repair_of_overwritten_keys_spares_later_writes() {
+fn a_repair_of_overwritten_keys_spares_later_writes_and_other_keys() {
     let [list, import] = blocks("Many overwritten keys");
     let mut cluster = start_cluster(1, &[]);
     let place = directory();
     let archiver = Archiver::start(&mut cluster, &place.path().join("log"), &[]);
-    let mistake = r#"set_key() { synod put "$1" "$2" | cut -c4-; }
-        set_list() { echo "{\"key\":\"$1\",\"type\":\"list\",\"elements\":[\"$2\"]}" | synod import - >&2; }
+    let mistake = r#"set_key() { synod put "app/$1" "$2" | cut -c4-; }
+        set_list() { echo "{\"key\":\"app/$1\",\"type\":\"list\",\"elements\":[\"$2\"]}" | synod import - >&2; }
         set_all() { set_list 'list a' $1; set_list list-b $1; set_key text-a $1 >&2; set_key text-b $1; }
+        synod put other earlier
         good=$(set_all good)
+        synod put other meanwhile
         last=$(set_all bad)
         set_list list-b later
         set_key text-b later
-        synod undo $((good + 1))..$last || echo $good $last >revisions"#;
+        synod undo $((good + 1))..$last --prefix app/ || echo $good $last >revisions"#;
     run(&cluster, place.path(), mistake);
     archiver.stop();
     let revisions = run(&cluster, place.path(), "cat revisions");
@@ -165,10 +167,11 @@ fn a_repair_of_overwritten_keys_spares_later_writes() {
     run(&cluster, place.path(), &list.replace("70124", good).replace("70424", last));
     run(&cluster, place.path(), &import);
     for (key, value) in [("list a", "good"), ("list-b", "later"), ("text-a", "good"), ("text-b", "later")] {
-        let exported = run(&cluster, place.path(), &format!("synod export '{key}'"));
+        let exported = run(&cluster, place.path(), &format!("synod export 'app/{key}'"));
         assert!(exported.contains(&format!("\"{value}\"")), "{exported}");
     }
-    assert_eq!(run(&cluster, place.path(), "sort changed"), "list-b\ntext-a\ntext-b\n");
+    assert_eq!(run(&cluster, place.path(), "sort changed"), "app/list-b\napp/text-a\napp/text-b\n");
+    assert_eq!(run(&cluster, place.path(), "synod get other"), "meanwhile\n");
 }
 
 #[test]
