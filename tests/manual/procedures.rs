@@ -6,6 +6,7 @@ use crate::support::ports::Ports;
 use crate::support::process::Process;
 use crate::support::redis::REDIS_FLAGS;
 use crate::support::run::{Run, with_path};
+use crate::support::secured::Secured;
 use crate::support::{self, PATIENCE, TLS, TestCluster, directory, start_cluster};
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -141,37 +142,51 @@ fn deleted_keys_come_back_from_a_backup_and_the_log_says_who_deleted_them() {
 }
 
 #[test]
-fn a_repair_of_overwritten_keys_spares_later_writes_and_other_keys() {
+fn a_repair_of_overwritten_keys_spares_later_writes_and_those_of_others() {
     let [list, import] = blocks("Many overwritten keys");
-    let mut cluster = start_cluster(1, &[]);
+    let mut secured = Secured::start(1, &["bob write"], &[]);
     let place = directory();
-    let archiver = Archiver::start(&mut cluster, &place.path().join("log"), &[]);
-    let mistake = r#"set_key() { synod put "app/$1" "$2" | cut -c4-; }
-        set_list() { echo "{\"key\":\"app/$1\",\"type\":\"list\",\"elements\":[\"$2\"]}" | synod import - >&2; }
-        set_all() { set_list 'list a' $1; set_list list-b $1; set_key text-a $1 >&2; set_key text-b $1; }
-        synod put other earlier
-        good=$(set_all good)
-        synod put other meanwhile
-        last=$(set_all bad)
-        set_list list-b later
-        set_key text-b later
-        synod undo $((good + 1))..$last --prefix app/ || echo $good $last >revisions"#;
-    run(&cluster, place.path(), mistake);
+    let archiver = Archiver::start(&mut secured.cluster, &place.path().join("log"), &[]);
+    let cluster = &secured.cluster;
+    let admin = |script: &str| run(cluster, place.path(), script);
+    let revision = || admin("synod put marker 1 | cut -c4-").trim().to_owned();
+    let mut bob = secured.redis("bob", 1);
+    let mut set_all = |value: &str| {
+        for key in ["app/list a", "app/list-b"] {
+            bob.call(&["DEL", key]);
+            bob.call(&["RPUSH", key, value]);
+        }
+        for key in ["app/text-a", "app/text-b", "app/text-c", "other"] {
+            bob.call(&["SET", key, value]);
+        }
+    };
+    set_all("good");
+    let good = revision();
+    set_all("new");
+    admin("synod put app/text-c meanwhile");
+    let last = revision();
+    bob.ask("RPUSH app/list-b later");
+    bob.ask("SET app/text-b later");
+    admin(&format!("! synod undo {good}..{last} --prefix app/ --user bob"));
     archiver.stop();
-    let revisions = run(&cluster, place.path(), "cat revisions");
-    let [good, last] = Vec::from_iter(revisions.split_whitespace())[..] else { panic!("{revisions}") };
-    run(&cluster, place.path(), &format!("synod salvage good.snap --archive /backup/log --at {good}"));
+    admin(&format!("synod salvage good.snap --archive /backup/log --at {good}"));
 
     // An empty list must not stand for the whole backup.
     shell(&[], place.path(), &format!(": >damaged; {import}")).envs(cluster.variables()).run();
-    run(&cluster, place.path(), &list.replace("70124", good).replace("70424", last));
-    run(&cluster, place.path(), &import);
-    for (key, value) in [("list a", "good"), ("list-b", "later"), ("text-a", "good"), ("text-b", "later")] {
-        let exported = run(&cluster, place.path(), &format!("synod export 'app/{key}'"));
+    admin(&list.replace("70124", &good).replace("70424", &last));
+    admin(&import);
+    for (key, value) in [
+        ("app/list a", "good"),
+        ("app/list-b", "later"),
+        ("app/text-a", "good"),
+        ("app/text-b", "later"),
+        ("app/text-c", "meanwhile"),
+        ("other", "new"),
+    ] {
+        let exported = admin(&format!("synod export '{key}'"));
         assert!(exported.contains(&format!("\"{value}\"")), "{exported}");
     }
-    assert_eq!(run(&cluster, place.path(), "sort changed"), "app/list-b\napp/text-a\napp/text-b\n");
-    assert_eq!(run(&cluster, place.path(), "synod get other"), "meanwhile\n");
+    assert_eq!(admin("sort changed"), "app/list-b\napp/text-a\napp/text-b\napp/text-c\n");
 }
 
 #[test]
