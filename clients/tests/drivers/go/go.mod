@@ -2,6 +2,6 @@ module driver
 
 go 1.23
 
-require synod.invalid/synod v0.10.0
+require synod.invalid/synod v0.11.0
 
 replace synod.invalid/synod => ../../../go
