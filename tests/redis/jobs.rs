@@ -5,7 +5,7 @@ use crate::support::redis::Redis;
 use crate::support::run::Run;
 use crate::support::{SMALL, TLS, TestCluster, connect, directory, http_get, now, start_cluster};
 use rustix::process::Signal;
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::sync::mpsc;
 use std::time::Duration;
 use synod_lab::cluster::local::REDIS_ADDRESS;
@@ -80,15 +80,28 @@ fn leaving_node_answers_exactly_the_commands_that_it_runs() {
 #[test]
 fn stopping_node_waits_for_a_slow_command() {
     let mut cluster = start_cluster(3, &FLAGS);
-    let client = connect(cluster.redis_address(1));
-    assert_eq!(ask_on(&client, "INCR count").as_deref(), Some(":1"));
-    [2, 3].into_iter().for_each(|id| Fault::Pause.begin(&mut cluster, id));
-    // The reply to PING shows that the node has read both commands.
-    assert_eq!(ask_on(&client, "PING\r\nINCR count").as_deref(), Some("+PONG"));
-    let began = now();
-    Fault::Stop.begin(&mut cluster, 1);
-    assert!(now() - began >= Duration::from_secs(2));
-    [2, 3].into_iter().for_each(|id| Fault::Pause.end(&mut cluster, id));
+    // On a busy machine, the majority may return only after the two seconds for which the node waits.
+    for attempt in 0..10 {
+        let client = connect(cluster.redis_address(1));
+        assert_eq!(ask_on(&client, &format!("INCR count{attempt}")).as_deref(), Some(":1"));
+        [2, 3].into_iter().for_each(|id| Fault::Pause.begin(&mut cluster, id));
+        // The reply to PING shows that the node has read both commands.
+        assert_eq!(ask_on(&client, &format!("PING\r\nINCR count{attempt}")).as_deref(), Some("+PONG"));
+        let began = now();
+        assert!(cluster.signal(1, Signal::TERM));
+        std::thread::sleep(Duration::from_millis(900)); // longer than a shutdown without a drain
+        [2, 3].into_iter().for_each(|id| Fault::Pause.end(&mut cluster, id));
+        let reply = BufReader::new(client).lines().next().and_then(Result::ok);
+        let waited = now() - began;
+        assert!(cluster.wait_for_end(1).success());
+        if reply.as_deref() == Some(":2") {
+            return;
+        }
+        assert!(waited >= Duration::from_secs(2), "{reply:?} after {waited:?}");
+        Fault::Stop.end(&mut cluster, 1);
+        cluster.wait_for_quorum(1);
+    }
+    panic!("the command never got its result");
 }
 
 #[test]
