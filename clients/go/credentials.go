@@ -65,6 +65,9 @@ func (c *Client) loadCredentials() (err error) {
 	if previous != nil && loaded.secret == "" { // the file is being written
 		loaded.secret = previous.secret
 	}
+	if path, ok := c.paths["SYNOD_SECRET_FILE"]; ok && loaded.secret == "" {
+		return fmt.Errorf("SYNOD_SECRET_FILE=%s is empty", path)
+	}
 	if err := c.checkSecret(loaded.secret); err != nil {
 		return err
 	}

@@ -61,6 +61,16 @@ def test_secret_in_a_pipe_is_read_once(command, tmp_path):
         assert call("put", "k") == 1
 
 
+def test_empty_secret_file_is_refused(start, tmp_path):
+    file = tmp_path / "shop.secret"
+    for content in ["", "\ufeff \r\n"]:
+        file.write_text(content, "utf-8")
+        with scripted(done(), host="127.0.0.1") as (url, _):
+            reply = start(url, SYNOD_SECRET_FILE=file)("put", "k")
+            assert f"SYNOD_SECRET_FILE={file} is empty" in str(reply)
+            assert start(url, SYNOD_SECRET_FILE=file, SYNOD_SECRET="secret")("put", "k") == 1
+
+
 def test_try_lock_keeps_no_place(start):
     with scripted(response({"id": "lock/k/1"}, 201), response({"held": False}), done()) as (url, seen):
         assert start(url)("try_lock", "k", "", 60_000) is None

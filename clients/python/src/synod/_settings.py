@@ -108,6 +108,8 @@ class Settings:
         if self._secret_file and (self._secret is None or self._secret_file.is_file()):
             self._secret = self._secret_file.read_text("utf-8-sig", "replace")
         secret = (self._secret or "").strip()
+        if self._secret_file and not secret:
+            raise ValueError(f"SYNOD_SECRET_FILE={self._secret_file} is empty")
         if not (secret.isascii() and secret.isprintable()):
             raise ValueError("the secret must be one line of ASCII")
         for node in self.nodes:
