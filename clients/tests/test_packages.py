@@ -69,6 +69,14 @@ def test_npm_and_typescript(packages, cluster, tmp_path):
           await client.txn({ if: [lock.fence], then: [{ op: 'put', key: 'a', value: 'b', ttlMs: 1 }] });
           return lock.token;
         });
+        const none = undefined;
+        new Client({ urls: none, secret: process.env.SECRET, timeoutMs: none });
+        if (entry) await client.compareAndSet('a', 'b', entry);
+        await client.put('a', 'b', { ttlMs: entry?.ttlMs, lease: none, signal: none });
+        await client.txn({ if: none, then: [{ op: 'put', key: 'a', value: 'b', ttlMs: entry?.ttlMs }] });
+        await client.list('a', { limit: none, at: none });
+        await client.lock('a', { ttlMs: none, holder: none, signal: none });
+        client.watch('a', { after: entry?.revision });
         // @ts-expect-error: a put needs a value
         await client.txn({ then: [{ op: 'put', key: 'a' }] });
     """)
@@ -76,6 +84,9 @@ def test_npm_and_typescript(packages, cluster, tmp_path):
     (tmp_path / "old.cts").write_text("import { Client } from 'synod-client'; export const it: Client = new Client();")
     tsc = [TOOLS / "node_modules/.bin/tsc", "--strict", "--noEmit", "--module", "node16"]
     run(*tsc, *types, "app.mts", "old.cts", cwd=tmp_path)
+    (tmp_path / "old.cts").unlink()
+    run(tsc[0], "--init", cwd=tmp_path)
+    run(tsc[0], "--noEmit", *types, cwd=tmp_path)
 
 
 def test_bundled_into_an_es_module(packages, cluster, tmp_path):

@@ -11,7 +11,7 @@ import { watch } from './watch.js';
 /** @import { Answer, Bytes, Entry, Json, Snapshot, Txn, TxnResult, WatchEvent } from './data.js' */
 /** @import { Holder, Lock, LockOptions } from './lease.js' */
 /** @import { ClientOptions, Urls } from './transport.js' */
-/** @typedef {{ signal?: AbortSignal }} Abortable */
+/** @typedef {{ signal?: AbortSignal | undefined }} Abortable */
 
 const PAGE_KEYS = 1000;
 // The keys that one transaction of `deletePrefix` deletes.
@@ -52,7 +52,7 @@ export class Client {
   /**
    * Reads a key, now or as it was at the revision `at`. The result is undefined if it does not exist.
    * @param {Bytes} key
-   * @param {Abortable & { at?: number }} [options]
+   * @param {Abortable & { at?: number | undefined }} [options]
    * @returns {Promise<Entry | undefined>}
    */
   async get(key, options) {
@@ -68,7 +68,7 @@ export class Client {
    * Writes a key, and returns its new version. It expires after `ttlMs`, or with the lease whose id is `lease`.
    * @param {Bytes} key
    * @param {Bytes} value
-   * @param {Abortable & { ttlMs?: number, lease?: string }} [options]
+   * @param {Abortable & { ttlMs?: number | undefined, lease?: string | undefined }} [options]
    * @returns {Promise<number>}
    */
   async put(key, value, options = {}) {
@@ -85,7 +85,7 @@ export class Client {
    * to set a TTL.
    * @param {Bytes} key
    * @param {Bytes} value
-   * @param {Abortable & { version: number, ttlMs?: number, lease?: string }} options
+   * @param {Abortable & { version: number, ttlMs?: number | undefined, lease?: string | undefined }} options
    * @returns {Promise<number | undefined>}
    */
   async compareAndSet(key, value, options) {
@@ -192,7 +192,7 @@ export class Client {
    * Yields the keys with a prefix in order, all at one revision. It reads each page when the loop needs it.
    * `limit` is the most keys to yield, and `at` an earlier revision to read.
    * @param {Bytes} [prefix]
-   * @param {Abortable & { limit?: number, at?: number }} [options]
+   * @param {Abortable & { limit?: number | undefined, at?: number | undefined }} [options]
    * @returns {AsyncGenerator<Entry, void, void>}
    */
   async *list(prefix = '', options = {}) {
@@ -209,7 +209,7 @@ export class Client {
   /**
    * Returns the number of keys with a prefix, at the current revision or at `at`.
    * @param {Bytes} [prefix]
-   * @param {Abortable & { at?: number }} [options]
+   * @param {Abortable & { at?: number | undefined }} [options]
    * @returns {Promise<number>}
    */
   async count(prefix = '', options = {}) {
@@ -228,7 +228,7 @@ export class Client {
    * @param {Bytes} prefix
    * @param {string} query
    * @param {Json | undefined} previous The page before this one.
-   * @param {Abortable & { at?: number }} options
+   * @param {Abortable & { at?: number | undefined }} options
    * @returns {Promise<Json>}
    */
   async #page(prefix, query, previous, { at, signal }) {
@@ -243,7 +243,7 @@ export class Client {
    * It begins after the revision `after`, or else when the loop has first reached a node.
    * It throws a `CompactedError` if no node has the next change any more.
    * @param {Bytes} key
-   * @param {Abortable & { prefix?: boolean, after?: number }} [options]
+   * @param {Abortable & { prefix?: boolean | undefined, after?: number | undefined }} [options]
    * @param {never[]} surplus
    * @returns {AsyncGenerator<WatchEvent, void, void>}
    */
@@ -272,7 +272,7 @@ export class Client {
 
   /**
    * Creates a lease that renews itself. Its id begins with `prefix`, which the user must have rights to write.
-   * @param {Abortable & { ttlMs?: number, prefix?: string }} [options]
+   * @param {Abortable & { ttlMs?: number | undefined, prefix?: string | undefined }} [options]
    * @returns {Promise<Lease>}
    */
   async lease(options = {}) {

@@ -14,13 +14,13 @@ import { isUint8Array } from 'node:util/types';
 
 /**
  * `expire` with neither `ttlMs` nor `lease` removes the key's TTL or lease.
- * @typedef {{ op: 'get' | 'delete', key: Bytes } | { op: 'incr', key: Bytes, by?: number }
- *   | { op: 'put', key: Bytes, value: Bytes, ttlMs?: number, lease?: string }
- *   | { op: 'expire', key: Bytes, ttlMs?: number, lease?: string }
+ * @typedef {{ op: 'get' | 'delete', key: Bytes } | { op: 'incr', key: Bytes, by?: number | undefined }
+ *   | { op: 'put', key: Bytes, value: Bytes, ttlMs?: number | undefined, lease?: string | undefined }
+ *   | { op: 'expire', key: Bytes, ttlMs?: number | undefined, lease?: string | undefined }
  *   | { op: 'append', key: Bytes, value: Bytes }} Action
  */
 
-/** @typedef {{ if?: Condition[], then?: Action[], else?: Action[] }} Txn */
+/** @typedef {{ if?: Condition[] | undefined, then?: Action[] | undefined, else?: Action[] | undefined }} Txn */
 
 /**
  * @typedef {object} Answer The result of one action of a transaction.

@@ -3,7 +3,7 @@ export class SynodError extends Error {
   /**
    * @param {string} code
    * @param {string} message
-   * @param {{ status?: number, cause?: unknown }} [details]
+   * @param {{ status?: number | undefined, cause?: unknown }} [details]
    */
   constructor(code, message, { status, ...cause } = {}) {
     super(message, cause);
