@@ -18,7 +18,7 @@ const pollMax = 5 * time.Second
 // places of others. A node reads the whole queue for that, so only about this many do it in the time of one poll.
 const rechecksPerPoll = 32
 
-// waitInLine waits for a lock until it has it, or its lease has expired.
+// waitInLine waits for a lock until it has it, or has lost its lease or its place.
 func (c *Client) waitInLine(ctx context.Context, name string, options LockOptions) (*Lock, error) {
 	w := c.lockTurns.enter(name)
 	defer c.lockTurns.leave(w)
@@ -31,6 +31,7 @@ func (c *Client) claim(ctx context.Context, name string, options LockOptions, w 
 	holder := cmp.Or(options.Holder, host)
 	ttl := cmp.Or(options.TTL, 10*time.Second)
 	id := ""
+	var joined int64
 	defer func() {
 		if lock == nil && id != "" {
 			c.withdraw(id)
@@ -61,7 +62,10 @@ func (c *Client) claim(ctx context.Context, name string, options LockOptions, w 
 			return &Lock{lease, reply.Token}, nil
 		case err == nil && w == nil:
 			return nil, newError(ErrLockHeld, "lock_held", fmt.Sprintf("the lock %q is taken", name))
+		case err == nil && joined != 0 && reply.Joined > joined:
+			return nil, newError(ErrUnavailable, "no_place", "the place in the lock's queue was deleted")
 		case err == nil:
+			joined = cmp.Or(joined, reply.Joined)
 			c.lockTurns.endJoin(w)
 			c.awaitPollTurn(ctx, w, parkedLease{id, ttl, reply.sent})
 		case errors.As(err, &failure) && failure.Code == "no_lease":

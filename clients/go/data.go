@@ -175,6 +175,7 @@ type reply struct {
 	item
 	Held                       bool
 	Revision, Token, Count     int64
+	Joined                     int64
 	ID, Next, Message, Outcome string
 	Entries, Answers, Changes  []item
 

@@ -65,6 +65,8 @@ func (r *reply) scan(data []byte) bool {
 			return r.Held || s.skip("false")
 		case "revision":
 			return s.number(&r.Revision)
+		case "joined":
+			return s.number(&r.Joined)
 		case "count":
 			return s.number(&r.Count)
 		case "next":

@@ -111,7 +111,7 @@ func (c *Client) Lease(ctx context.Context, prefix string, ttl time.Duration) (*
 func (c *Client) Lock(ctx context.Context, name string, options LockOptions) (*Lock, error) {
 	for {
 		lock, err := c.waitInLine(ctx, name, options)
-		if !errors.Is(err, ErrUnavailable) { // otherwise, the lease has expired, and the place with it
+		if !errors.Is(err, ErrUnavailable) { // otherwise, the waiter has lost its lease or its place
 			return lock, err
 		}
 		if ctx.Err() != nil {

@@ -12,7 +12,8 @@ import (
 //
 // The queue stands still if a parked waiter is at its head. So a waiter must not join it ahead of lockWaitersMax
 // earlier ones. It can pass only those that join at the same time: directMax that do so with their first poll, and
-// fewer than joinsMax others.
+// fewer than joinsMax others. A waiter whose place was deleted starts over, so that the line keeps the order of the
+// queue.
 const (
 	directMax      = 8
 	joinsMax       = 4

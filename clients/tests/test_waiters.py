@@ -53,16 +53,21 @@ def test_late_waiter_passes_none(commands, cluster):
         assert list(results) == [{name: str(WAITERS)} for name in names]
 
 
-@pytest.mark.parametrize("loss", ["leases", "places"])
+@pytest.mark.parametrize("loss", ["leases", "places", "order"])
 def test_waiters_survive_a_loss(commands, cluster, loss):
     with crowds(commands, cluster, loss) as names:
+        leases = cluster.request(0, f"/v1/leases?prefix=lock/{loss}")["leases"]
         if loss == "leases":
-            leases = cluster.request(0, f"/v1/leases?prefix=lock/{loss}")["leases"]
             cluster.write(*({"op": "revoke", "lease": lease["id"]} for lease in leases))
         else:  # a parked waiter is now at the head of each queue
+            ids = [lease["id"] for lease in leases]
+            owners = {it["key"]: lease for lease in ids for it in cluster.request(0, f"/v1/leases/{lease}")["keys"]}
             for name in names:
                 entries = cluster.request(0, f"/v1/keys?prefix=lock-queue/{name}/")["entries"]
                 earlier = sorted(entries, key=lambda entry: entry["created"])[:-1]
                 cluster.write(*({"op": "delete", "key": entry["key"]} for entry in earlier))
+                if loss == "order":  # the worst order in which the waiters could join again
+                    for key in (entry["key"] for entry in reversed(earlier)):
+                        cluster.write({"op": "put", "key": key, "value": "", "lease": owners[key]})
         cluster.write(*({"op": "delete", "key": f"lock/{name}"} for name in names))
         wait_for("all have had the lock", lambda: cluster.read(loss) == dict.fromkeys(names, str(WAITERS)))

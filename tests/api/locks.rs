@@ -25,10 +25,12 @@ pub(super) fn at_one_node(api: &mut Api<'_>) {
     let key = api.get("/v1/keys/lock/job").ok();
     assert_eq!([&key["version"], &key["value"], &key["lease"]], [&held["token"], &held["owner"], &json!(first)]);
     assert!(held["owner"].as_str().unwrap().starts_with("db1,id="));
-    for waiter in [&gives_up, &second, &gives_up] {
+    let joined = [&gives_up, &second, &gives_up].map(|waiter| {
         let waits = api.post(JOB, &[], &claim(waiter)).ok();
         assert_eq!((&waits["held"], waits.get("token")), (&json!(false), None));
-    }
+        waits["joined"].as_u64().unwrap()
+    });
+    assert!(joined[0] < joined[1] && joined[0] == joined[2], "{joined:?}");
     assert_eq!(api.post(JOB, &[], &json!({ "lease": first, "holder": "renamed" })).ok()["token"], held["token"]);
     let tries = grant(api, 600_000);
     let attempt = json!({ "lease": tries, "keep_place": false });

@@ -40,7 +40,8 @@ export class Locks {
     for (;;) {
       const waiter = this.#lines.enter(name);
       try {
-        return /** @type {Lock} */ (await this.#claim(name, options, waiter));
+        const lock = await this.#claim(name, options, waiter);
+        if (lock) return lock;
       } catch (error) {
         options.signal?.throwIfAborted();
         if (!(error instanceof UnavailableError)) throw error; // otherwise, the lease has expired, and the place with it
@@ -51,14 +52,14 @@ export class Locks {
   }
 
   /**
-   * Asks for a lock with one lease. Without a waiter, it asks once.
+   * Asks for a lock with one lease. Without a waiter, it asks once. With one, it gives up if its place was deleted.
    * @type {(name: string, options: LockOptions, waiter?: Waiter) => Promise<Lock | undefined>}
    */
   async #claim(name, { ttlMs = 10_000, holder = hostname(), strict, signal }, waiter) {
     const transport = this.#transport;
     const path = `/v1/locks/${escape(name)}`;
     const pollMs = Math.ceil(Math.min(RENEW_AFTER * ttlMs, POLL_MS_MAX));
-    let id, lock;
+    let id, lock, joined;
     try {
       do {
         try {
@@ -70,6 +71,8 @@ export class Locks {
           const times = { timeoutMs: poll + transport.timeoutMs, attemptTimeoutMs: poll + attemptMs(transport, ttlMs) };
           const { result, sent } = await transport.send({ path, body, signal, waits: poll > 0, ...times });
           if (result.held) return (lock = new Lock(transport, { id, ttlMs, sent, strict }, name, result.token));
+          joined ??= result.joined;
+          if (result.joined > joined) break;
           waiter?.endJoin();
           if (waiter && !waiter.mayPoll) {
             this.#lines.park(waiter, id, ttlMs, sent);

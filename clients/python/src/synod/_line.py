@@ -4,7 +4,7 @@ Those *poll*: they wait for the lock at a node. The others are *parked*: a backg
 
 The queue stands still if a parked waiter is at its head. So a waiter must not join it ahead of `POLLS_MAX` earlier
 ones. It can pass only those that join at the same time: `DIRECT_MAX` that do so with their first poll, and fewer than
-`JOINS_MAX` others.
+`JOINS_MAX` others. A waiter whose place was deleted starts over, so that the line keeps the order of the queue.
 """
 
 from __future__ import annotations

@@ -40,7 +40,7 @@ async def acquire(
         try:
             with transport.lines().entered(name) as waiter:
                 return await Claim(transport, name, ttl, holder, is_strict, waiter, until).run()
-        except UnavailableError:  # if time is left, the lease has expired, and the place with it
+        except UnavailableError:  # if time is left, the waiter has lost its lease or its place
             if time.monotonic() >= until:
                 raise
 
@@ -61,6 +61,7 @@ class Claim:
     async def run(self) -> tuple[Keeper, int]:
         waiter = self.waiter
         lease = None
+        joined = None
         try:
             while not waiter or await waiter.await_join_turn(self._left()):
                 try:
@@ -81,6 +82,9 @@ class Claim:
                     return Keeper(self.transport, lease, self.ttl, reply.sent, fence, self.is_strict), token
                 if not waiter or self._left() <= 0:
                     raise self._held_error()
+                if joined and joined != reply.json.get("joined", joined):
+                    raise UnavailableError("no_place", "the place in the lock's queue was deleted")
+                joined = reply.json.get("joined", joined)
                 waiter.end_join()
                 await self._park(waiter, lease, reply.sent)
         except BaseException as failure:

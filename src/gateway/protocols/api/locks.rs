@@ -213,6 +213,10 @@ impl Acquire {
             if let Some((token, owner)) = held {
                 object.value("token", &token);
                 object.value("owner", &String::from_utf8_lossy(owner));
+            } else if !self.is_leaving
+                && let Some(joined) = self.claim.as_ref().and_then(Claim::ticket)
+            {
+                object.value("joined", &joined);
             }
             object.value("ttl_ms", &self.ttl.as_millis());
             object.value("revision", &self.revision);
