@@ -172,8 +172,8 @@ fn connect_and_write(cluster: &mut TestCluster, proxy: SocketAddr) -> (TcpStream
 /// HAProxy with the page's configuration.
 struct Proxy {
     address: SocketAddr,
-    _process: Process,
-    _directory: tempfile::TempDir,
+    process: Process,
+    directory: tempfile::TempDir,
     _ports: Ports,
 }
 
@@ -197,7 +197,13 @@ impl Proxy {
             assert_eq!(process.0.try_wait().unwrap(), None, "HAProxy refuses the configuration");
             ask(address, "PING").is_some()
         });
-        Proxy { address, _process: process, _directory: directory, _ports: ports }
+        Proxy { address, process, directory, _ports: ports }
+    }
+
+    /// Starts the process that takes over, as a reload does.
+    fn reload(&self) -> Process {
+        let flags = ["-f", "haproxy.cfg", "-db", "-n", "100", "-sf", &self.process.0.id().to_string()];
+        Process::spawn(Command::new("haproxy").args(flags).current_dir(&self.directory))
     }
 }
 
@@ -307,4 +313,16 @@ fn haproxy_moves_a_client_whose_node_is_killed_stopped_paused_or_cut_off() {
         let nodes = [(); 3].map(|()| connect_and_write(&mut cluster, proxy.address).1);
         assert!(nodes == [next; 3] || ask_on(&moved, "PING").is_none(), "{nodes:?} instead of {next}");
     }
+}
+
+#[test]
+#[ignore = "needs HAProxy: make test-clients"]
+fn haproxy_reload_leaves_no_client_at_the_old_process() {
+    let mut cluster = start_voters(Path::new(SYNODD), &["--http-listen", API_ADDRESS]);
+    let proxy = Proxy::start(&mut cluster);
+    let (mut stream, _) = connect_and_write(&mut cluster, proxy.address);
+    let _successor = proxy.reload();
+    let end = read_some(&mut stream, &mut [0]).map_err(|error| error.kind());
+    assert!(matches!(end, Ok(0) | Err(ErrorKind::ConnectionReset)), "the client is left with {end:?}");
+    connect_and_write(&mut cluster, proxy.address);
 }
