@@ -16,6 +16,8 @@
 #   SYNOD_IMAGE              the image; the default is `synod`
 #   SYNOD_EVICT              the keys that are a cache (docs/cache.md)
 #   SYNOD_REDIS_REDELIVER    the lists that are job queues (docs/redis-failover.md)
+#   SYNOD_REDIS_KEYSPACE_EVENTS
+#                            what notify-keyspace-events is in a redis.conf, such as Ex
 #   SYNOD_REDIS_TIMEOUT      how long a Redis command waits for a majority
 #   ARCHIVE_DIR              the archive's directory. Create it first, because the archiver cannot write to one that
 #                            Docker creates
@@ -33,6 +35,7 @@ x-environment: &environment
   # An empty variable counts as unset.
   SYNOD_EVICT: ${SYNOD_EVICT:-}
   SYNOD_REDIS_REDELIVER: ${SYNOD_REDIS_REDELIVER:-}
+  SYNOD_REDIS_KEYSPACE_EVENTS: ${SYNOD_REDIS_KEYSPACE_EVENTS:-}
   SYNOD_REDIS_TIMEOUT: ${SYNOD_REDIS_TIMEOUT:-}
   SYNOD_ENDPOINTS: synod-1:7001,synod-2:7001,synod-3:7001 # for `synod` inside a container
   TMPDIR: /var/lib/synod # on disk: a copy of a backup in a tmpfs would count towards the memory limit

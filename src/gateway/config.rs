@@ -84,6 +84,8 @@ pub struct Config {
     pub redis_scripts: bool,
     pub redis_flush: bool,
     pub redis_redeliver: Vec<QueuePrefix>,
+    /// The value of notify-keyspace-events at the start. `None`: it is not set.
+    pub redis_keyspace_events: Option<String>,
     pub redis_plaintext: bool,
     /// `None`: Redis clients sign in only with secrets and certificates.
     pub redis_password: Option<Password>,
@@ -161,6 +163,7 @@ impl Config {
             redis_scripts: true,
             redis_flush: true,
             redis_redeliver: Vec::new(),
+            redis_keyspace_events: None,
             redis_plaintext: false,
             redis_password: None,
             http_hosts: Vec::new(),

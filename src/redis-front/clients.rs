@@ -5,6 +5,7 @@
 //! Not here: the replies of these commands (`session::clients`).
 
 use super::command::KillFilter;
+use super::notifications::Flags;
 use bytes::Bytes;
 use std::net::SocketAddr;
 use synod_proto::wire::frame::DEBUG_REPLY_BYTES_MAX;
@@ -48,6 +49,8 @@ pub(super) enum Action {
     Kill(KillFilter),
     /// The answer is 1 if the client was blocked.
     Unblock { id: u64, is_error: bool },
+    /// Sets the user's notify-keyspace-events, also for later connections. The answer is empty.
+    Notify(Flags),
 }
 
 impl ClientInfo {
@@ -75,6 +78,7 @@ impl ClientQuestion {
                 words.extend(["kill".into(), kind.into()].into_iter().chain(filter.fields.iter().cloned()));
             }
             Action::Unblock { id, is_error } => words.extend(["unblock".into(), id.to_string(), is_error.to_string()]),
+            Action::Notify(flags) => words.extend(["notify".into(), flags.to_string()]),
         }
         words.into_iter().map(Bytes::from).collect()
     }
@@ -90,6 +94,7 @@ impl ClientQuestion {
                 ..KillFilter::default()
             }),
             ["unblock", id, is_error] => Action::Unblock { id: id.parse().ok()?, is_error: is_error.parse().ok()? },
+            ["notify", flags] => Action::Notify(Flags::parse(flags.as_bytes())?),
             _ => return None,
         };
         Some(ClientQuestion { user: Some(user.to_string()).filter(|user| !user.is_empty()), action })
@@ -104,6 +109,7 @@ impl ClientQuestion {
                 filter.fields.iter().filter_map(|field| field.strip_prefix("id=")?.parse().ok()).any(|id| is_there(&id))
             }
             Action::Unblock { id, .. } => is_there(id),
+            Action::Notify(_) => false,
         }
     }
 
@@ -116,6 +122,7 @@ impl ClientQuestion {
             }
             Action::Kill(filter) => client.matches(filter),
             Action::Unblock { id, .. } => client.id == *id,
+            Action::Notify(_) => false,
         });
         clients
     }

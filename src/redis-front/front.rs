@@ -3,6 +3,7 @@
 use super::clerk::Clerk;
 use super::connection::{RedisSession, SentinelSession, describe_clients};
 use super::count_exchange::{Link, Peers};
+use super::notifications::Flags;
 use super::port::RedisFront;
 use super::questions::Question;
 use super::sentinel::Sentinel;
@@ -26,6 +27,11 @@ impl RedisFront {
     pub fn new(gateway: &mut Shared, process: Option<fn() -> Process>) -> RedisFront {
         let mut front = RedisFront::default();
         front.configure(&gateway.config);
+        if let Some(flags) =
+            gateway.config.redis_keyspace_events.as_ref().and_then(|text| Flags::parse(text.as_bytes()))
+        {
+            front.shared.subscribers.set_flags(None, flags);
+        }
         front.facts.run_id = gateway.random_id();
         front.shared.process = process;
         front.shared.deliveries.run = front.facts.run_id as u64;

@@ -2,6 +2,7 @@
 
 use super::channels::{keyevent_channel, keyspace_channel};
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::fmt;
 use synod_redis::database;
 
@@ -10,12 +11,18 @@ const LETTERS: &[u8; 14] = b"g$lshzxetdnKEm";
 /// The letters that `A` stands for.
 const ALL: u16 = (1 << 10) - 1;
 
-/// The letter `m`, whose events never occur.
-const KEY_MISS: u16 = 1 << 13;
-
 /// A value of notify-keyspace-events. Each bit is one of `LETTERS`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flags(u16);
+
+/// The values of notify-keyspace-events at one node.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Choices {
+    /// The key `None` holds the node's own value, which applies to admins and to users who have chosen nothing.
+    by_user: BTreeMap<Option<String>, Flags>,
+    /// Each value once, so that many users with the same choice cost no more than one.
+    pub(super) distinct: Vec<Flags>,
+}
 
 /// What happened to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,12 +51,6 @@ impl Flags {
         Flags(self.0 | other.0)
     }
 
-    /// Whether every event of `other` is on.
-    pub(super) fn covers(self, other: Flags) -> bool {
-        let on = self.union(Flags(KEY_MISS));
-        on.union(other) == on
-    }
-
     pub(super) fn has(self, letter: u8) -> bool {
         Flags::parse(&[letter]).is_some_and(|wanted| self.0 & wanted.0 == wanted.0)
     }
@@ -73,6 +74,20 @@ impl fmt::Display for Flags {
         };
         let letters = letters.iter().filter(|letter| self.has(**letter));
         write!(f, "{all}{}", letters.map(|letter| char::from(*letter)).collect::<String>())
+    }
+}
+
+impl Choices {
+    pub(super) fn set(&mut self, user: Option<String>, flags: Flags) {
+        self.by_user.insert(user, flags);
+        self.distinct = self.by_user.values().copied().collect();
+        self.distinct.sort_by_key(|flags| flags.0);
+        self.distinct.dedup();
+    }
+
+    /// The value that applies to a user. `None`: neither the user nor the node has one.
+    pub(super) fn of(&self, user: &Option<String>) -> Option<Flags> {
+        self.by_user.get(user).or(self.by_user.get(&None)).copied()
     }
 }
 

@@ -37,7 +37,7 @@ pub enum Question {
     Script(Bytes),
     /// Forget all scripts.
     FlushScripts,
-    /// Set notify-keyspace-events.
+    /// Set the node's notify-keyspace-events.
     Notify(Flags),
     /// The channels that match this pattern, with their numbers of subscribers.
     Channels(Bytes),
@@ -53,7 +53,7 @@ pub enum Question {
     ShardChannels(Bytes),
     /// [`Question::Subscribers`] for shard channels.
     ShardSubscribers(Vec<Bytes>),
-    /// List, close or unblock connections.
+    /// List, close or unblock connections, or choose one user's keyspace events.
     Clients(ClientQuestion),
 }
 
@@ -100,6 +100,7 @@ impl Question {
             Question::Script(_)
                 | Question::FlushScripts
                 | Question::Notify(_)
+                | Question::Clients(ClientQuestion { action: Action::Notify(_), .. })
                 | Question::SlowLog(SlowLogCommand::Reset)
         )
     }
@@ -245,6 +246,10 @@ mod tests {
             Question::Channels("a b\n*".into()),
             Question::Subscribers(vec!["".into(), "x".into()]),
             Question::Patterns,
+            Question::Clients(ClientQuestion {
+                user: Some("a".into()),
+                action: Action::Notify(Flags::parse(b"").unwrap()),
+            }),
             Question::SlowLog(SlowLogCommand::Reset),
             Question::Claims(ClaimList { node: NodeId(2), claims: vec![(7, 30); 256] }),
             Question::ShardChannels("*".into()),

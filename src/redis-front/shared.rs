@@ -222,26 +222,31 @@ impl Shared {
         let mut content = Some(Bytes::new());
         match question {
             Question::FlushScripts => self.scripts.clear(),
-            Question::Notify(flags) => self.subscribers.set_flags(*flags),
+            Question::Notify(flags) => self.subscribers.set_flags(None, *flags),
             Question::Claims(list) => self.waiters.claims.on_list(list),
             Question::Script(hash) => content = self.scripts.get(hash).or(content),
             Question::SlowLog(command) => content = Some(command.answer(&self.slow_log).into()),
-            Question::Clients(question) => content = Some(self.act_on_clients(question, clients()).into()),
+            Question::Clients(question) => content = Some(self.act_on_clients(question, clients).into()),
             _ => content = question.own_counts(&self.subscribers).map(|counts| questions::lines(counts).into()),
         }
         questions::answer(content)
     }
 
-    fn act_on_clients(&mut self, question: &ClientQuestion, clients: Vec<ClientInfo>) -> String {
-        let selected = question.select(clients);
+    fn act_on_clients(&mut self, question: &ClientQuestion, clients: impl FnOnce() -> Vec<ClientInfo>) -> String {
+        let select = || question.select(clients());
         match question.action {
-            Action::List(_) => clients::page(&selected),
+            Action::List(_) => clients::page(&select()),
             Action::Kill(_) => {
+                let selected = select();
                 self.killed.extend(selected.iter().map(|client| client.connection));
                 selected.len().to_string()
             }
             Action::Unblock { is_error, .. } => {
-                selected.iter().filter(|client| self.unblock(client.connection, is_error)).count().to_string()
+                select().iter().filter(|client| self.unblock(client.connection, is_error)).count().to_string()
+            }
+            Action::Notify(flags) => {
+                self.subscribers.set_flags(question.user.clone(), flags);
+                String::new()
             }
         }
     }

@@ -10,7 +10,7 @@
 
 use super::channels::{Channel, Topic};
 use super::count_exchange::Exchange;
-use super::notifications::{Event, Flags};
+use super::notifications::{Choices, Event, Flags};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_engine::kv::{Notice, Recorded, State, What};
@@ -40,8 +40,20 @@ pub(super) struct Delivery {
     pub(super) message: Bytes,
 }
 
-/// The connections of one channel or pattern, and where each subscription began.
-type Connections = BTreeMap<u64, Position>;
+/// One connection's subscription to a channel or pattern.
+#[derive(Debug, Default)]
+pub(super) struct Subscription {
+    /// It gets the messages after this position.
+    pub(super) since: Position,
+    /// The user whose choice of keyspace events applies. `None`: an admin.
+    pub(super) user: Option<String>,
+}
+
+/// The subscriptions to one channel or pattern, by connection.
+type Connections = BTreeMap<u64, Subscription>;
+
+/// Whether a subscription gets a message.
+type Filter<'a> = &'a dyn Fn(&Subscription) -> bool;
 
 /// All subscriptions.
 #[derive(Debug, Default)]
@@ -59,8 +71,8 @@ pub struct Subscribers {
     inboxes: BTreeMap<u64, Vec<Delivery>>,
     /// The work of the current turn.
     work: usize,
-    /// notify-keyspace-events; `None`: it was never set.
-    pub(super) flags: Option<Flags>,
+    /// notify-keyspace-events.
+    pub(super) flags: Choices,
 }
 
 /// The node has forgotten messages that were not delivered.
@@ -93,10 +105,10 @@ impl Subscribers {
         self.of_kind(kind).get(name).map_or(0, Connections::len)
     }
 
-    /// Sets notify-keyspace-events.
-    pub(super) fn set_flags(&mut self, flags: Flags) {
-        self.flags = Some(flags);
-        self.exchange.totals.want_new_keys(flags.has(Event::NEW.class));
+    /// Sets notify-keyspace-events for a user, or with `None` for the node.
+    pub(super) fn set_flags(&mut self, user: Option<String>, flags: Flags) {
+        self.flags.set(user, flags);
+        self.exchange.totals.want_new_keys(self.flags.distinct.iter().any(|flags| flags.has(Event::NEW.class)));
     }
 
     /// All connections that have a subscription.
@@ -104,14 +116,13 @@ impl Subscribers {
         self.by_kind.iter().flat_map(BTreeMap::values).flat_map(Connections::keys).copied().collect()
     }
 
-    /// Begins a subscription to the messages after `since`. That position must be at least `applied`, the last one that
-    /// the node has applied.
-    pub(super) fn add(&mut self, connection: u64, topic: &Topic, since: Position, applied: Position) {
+    /// Begins a subscription. Its position must be at least `applied`, the last one that the node has applied.
+    pub(super) fn add(&mut self, connection: u64, topic: &Topic, subscription: Subscription, applied: Position) {
         if self.is_empty() {
             self.position = applied;
         }
         let connections = self.by_kind[topic.kind as usize].entry(topic.name.clone()).or_default();
-        connections.insert(connection, since);
+        connections.insert(connection, subscription);
         self.exchange.set(topic, connections.len());
         if connections.len() == 1 && topic.kind != Kind::Shard {
             let channel = topic.channel();
@@ -221,7 +232,7 @@ impl Subscribers {
     }
 
     fn on_change(&mut self, change: &Recorded, has_publish: bool) {
-        let is_new = |since: &Position| change.revision() > since.revision;
+        let is_new = |to: &Subscription| change.revision() > to.since.revision;
         self.work += 1;
         let event = match change.value() {
             _ if change.has_expired() => Event::EXPIRED,
@@ -230,9 +241,9 @@ impl Subscribers {
             None => Event::DEL,
         };
         if change.is_creation() {
-            self.notify(Event::NEW, change.key(), &is_new);
+            self.notify(Event::NEW, change.key(), false, &is_new);
         }
-        self.notify(event, change.key(), &is_new);
+        self.notify(event, change.key(), true, &is_new);
         if !has_publish && event != Event::SET {
             let release = |lock: &Channel| Some((lock.clone(), lock.release_channel(change.key())?));
             for (lock, channel) in self.lock_channels.iter().filter_map(release).collect::<Vec<_>>() {
@@ -242,7 +253,7 @@ impl Subscribers {
     }
 
     fn on_notice(&mut self, notice: &Notice, previous: Option<&Notice>) {
-        let is_new = |since: &Position| notice.slot > since.slot;
+        let is_new = |to: &Subscription| notice.slot > to.since.slot;
         self.work += 1;
         let (key, code) = match &notice.what {
             What::Message { channel, message } => return self.publish(channel, message, &is_new),
@@ -252,42 +263,49 @@ impl Subscribers {
             What::Event { key, code } => (key, *code),
         };
         let Some(event) = event_of(code) else { return };
-        if self.flags.is_some() {
-            return self.notify(event, key, &is_new);
-        }
         // SET with a TTL has two events. Unless notify-keyspace-events is set, subscribers get only one `set` for it.
         let follows_set = |previous: &Notice| match &previous.what {
             What::Event { key: other, code } => other == key && event_of(*code) == Some(Event::SET),
             What::Message { .. } | What::ShardMessage { .. } => false,
         };
         let is_same_program = |previous: &&Notice| previous.revision == notice.revision;
-        if event.name != "expire" || !previous.filter(is_same_program).is_some_and(follows_set) {
-            self.notify(event.simplified(), key, &is_new);
-        }
+        let is_default = event.name != "expire" || !previous.filter(is_same_program).is_some_and(follows_set);
+        self.notify(event, key, is_default, &is_new);
     }
 
-    fn notify(&mut self, event: Event, key: &[u8], is_new: &dyn Fn(&Position) -> bool) {
-        if self.keyspace_channels > 0 {
-            let messages = self.flags.unwrap_or(Flags::DEFAULT).messages(event, key);
-            for (channel, message) in messages.iter().flatten() {
-                self.publish(channel, message, is_new);
+    /// `is_default`: subscribers get the event even if notify-keyspace-events was never set.
+    fn notify(&mut self, event: Event, key: &[u8], is_default: bool, is_new: Filter<'_>) {
+        if self.keyspace_channels == 0 {
+            return;
+        }
+        let choices = std::mem::take(&mut self.flags);
+        let mut send = |choice: Option<Flags>, event| {
+            for (channel, message) in choice.unwrap_or(Flags::DEFAULT).messages(event, key).iter().flatten() {
+                self.publish(channel, message, &|to| is_new(to) && choices.of(&to.user) == choice);
             }
+        };
+        if is_default && choices.of(&None).is_none() {
+            send(None, event.simplified());
         }
+        for flags in &choices.distinct {
+            send(Some(*flags), event);
+        }
+        self.flags = choices;
     }
 
-    fn publish(&mut self, channel: &Bytes, message: &Bytes, is_new: &dyn Fn(&Position) -> bool) {
+    fn publish(&mut self, channel: &Bytes, message: &Bytes, is_due: Filter<'_>) {
         let patterns = self.of_kind(Kind::Pattern);
         let matching = patterns.keys().filter(|pattern| synod_redis::glob::matches(pattern, channel));
         let matching: Vec<Topic> = matching.map(|name| Topic { kind: Kind::Pattern, name: name.clone() }).collect();
         self.work += patterns.len() * (1 + channel.len() / BYTES_PER_WORK);
         for topic in std::iter::once(Topic { kind: Kind::Channel, name: channel.clone() }).chain(matching) {
-            self.deliver(&topic, channel, message, is_new);
+            self.deliver(&topic, channel, message, is_due);
         }
     }
 
-    fn deliver(&mut self, to: &Topic, channel: &Bytes, message: &Bytes, is_new: &dyn Fn(&Position) -> bool) {
+    fn deliver(&mut self, to: &Topic, channel: &Bytes, message: &Bytes, is_due: Filter<'_>) {
         let connections = self.by_kind[to.kind as usize].get(&to.name);
-        for (connection, _) in connections.into_iter().flatten().filter(|(_, since)| is_new(since)) {
+        for (connection, _) in connections.into_iter().flatten().filter(|(_, subscription)| is_due(subscription)) {
             self.work += 1 + message.len() / BYTES_PER_WORK;
             let delivery = Delivery { to: to.clone(), channel: channel.clone(), message: message.clone() };
             self.inboxes.entry(*connection).or_default().push(delivery);

@@ -8,6 +8,7 @@ mod applications;
 mod failover;
 mod flush;
 mod jobs;
+mod keyspace_events;
 mod one_redis;
 mod programs;
 mod recorded;

@@ -98,6 +98,8 @@ redis:
   # The lists that are job queues, whose jobs return if a node fails while a worker fetches them: prefixes or databases.
   # For Celery, Sidekiq and RQ: [celery, "queue:", "rq:queue:"].
   redeliver: []
+  # The keyspace events that subscribers get, in the letters of Redis' notify-keyspace-events, such as Ex. Empty: every change.
+  keyspaceEvents: ""
 
 # The keys that are a cache, and may be deleted when memory runs short: prefixes or Redis databases, as in ["cache:", db=1].
 evict: []

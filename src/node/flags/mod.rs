@@ -32,6 +32,7 @@ use synod_engine::program::{UNIT_BYTES, UNIT_STEPS};
 use synod_engine::version::VERSION;
 use synod_gateway::config::{QueuePrefix, REDIS_TIMEOUT};
 use synod_proto::units;
+use synod_redis_front::notifications;
 use synod_redis_front::session::TIMEOUT_MAX;
 
 /// The lowest `--redis-timeout`. With less, a write could time out during an ordinary sync, with an unknown outcome.
@@ -82,6 +83,11 @@ pub struct Arguments {
     #[arg(long, env = "SYNOD_REDIS_REDELIVER", value_name = "PREFIX|db=N", value_delimiter = ',')]
     pub redis_redeliver: Vec<QueuePrefix>,
 
+    /// The keyspace events that Redis subscribers get until CONFIG SET chooses others, in the letters of Redis'
+    /// notify-keyspace-events, such as Ex for expiries. Keep it equal on all nodes [default: every change]
+    #[arg(long, env = "SYNOD_REDIS_KEYSPACE_EVENTS", value_name = "LETTERS", value_parser = keyspace_events)]
+    pub redis_keyspace_events: Option<String>,
+
     /// Let Redis and Sentinel clients sign in without TLS. Anyone who can watch the network then sees their passwords and
     /// data. Needs --users, and all other ports still require TLS
     #[arg(long, env = "SYNOD_REDIS_PLAINTEXT", value_parser = BoolishValueParser::new())]
@@ -122,6 +128,7 @@ impl Arguments {
             redis_bytes: UNIT_BYTES,
             redis_flush: "on".into(),
             redis_redeliver: Vec::new(),
+            redis_keyspace_events: None,
             redis_plaintext: false,
             redis_password_file: None,
             history_bytes: None,
@@ -130,6 +137,10 @@ impl Arguments {
             flags,
         }
     }
+}
+
+fn keyspace_events(text: &str) -> Result<String, &'static str> {
+    notifications::Flags::parse(text.as_bytes()).map(|_| text.into()).ok_or("use only the letters Ag$lshzxeKEtmdn")
 }
 
 fn redis_bytes(text: &str) -> Result<usize, String> {

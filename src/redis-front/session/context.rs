@@ -111,9 +111,9 @@ impl ProcessorContext<'_> {
         Capability::ReplyLimits.is_in(self.node.version()).then(|| self.node.spare_reply_bytes())
     }
 
-    /// The value of notify-keyspace-events.
+    /// The value of notify-keyspace-events for the connection's user.
     pub(super) fn notifications(&self) -> Flags {
-        self.shared.subscribers.flags.unwrap_or(Flags::DEFAULT)
+        self.shared.subscribers.flags.of(&self.restricted_user()).unwrap_or(Flags::DEFAULT)
     }
 
     pub(super) fn unix_ms(&self) -> u64 {

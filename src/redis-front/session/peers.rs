@@ -10,6 +10,7 @@ use super::context::ProcessorContext;
 use super::failure::{Pipeline, overload};
 use super::item::Item;
 use super::scripts;
+use crate::clients::{Action, ClientQuestion};
 use crate::command::ConnectionCommand;
 use crate::count_exchange::Verdict;
 use crate::error::Error;
@@ -150,6 +151,9 @@ pub(super) fn question_of(command: &ConnectionCommand, context: &ProcessorContex
         // Only admins may flush the scripts: all users share them, and not every client loads one again after NOSCRIPT.
         ConnectionCommand::ScriptFlush if context.is_admin() => Some(Question::FlushScripts),
         ConnectionCommand::SetNotifications(flags) if context.is_admin() => Some(Question::Notify(*flags)),
+        ConnectionCommand::SetNotifications(flags) => {
+            Some(Question::Clients(ClientQuestion { user: context.restricted_user(), action: Action::Notify(*flags) }))
+        }
         _ => None,
     }
 }

@@ -35,7 +35,7 @@ use crate::count_exchange::Verdict;
 use crate::error::{self, Error};
 use crate::resp::{Protocol, Reply};
 use crate::shared::{Shared, Signal};
-use crate::subscribers::{Delivery, Position};
+use crate::subscribers::{Delivery, Position, Subscription};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use synod_gateway::front::DropReason;
@@ -326,7 +326,8 @@ impl Pubsub {
         }
         // The name must not keep the memory of all input that came with it.
         let topic = Topic { name: Bytes::copy_from_slice(&topic.name), ..*topic };
-        context.shared.subscribers.add(self.connection, &topic, since, context.node.position());
+        let subscription = Subscription { since, user: context.restricted_user() };
+        context.shared.subscribers.add(self.connection, &topic, subscription, context.node.position());
         self.counts[topic.kind as usize] += 1;
         self.starred_bytes = starred_bytes;
         self.bytes += bytes;

@@ -48,12 +48,6 @@ pub(super) fn judge(item: &Item<'_>, db: u8, context: &ProcessorContext<'_>) -> 
         Item::Command(_, Command::Connection(ConnectionCommand::SlowLog(SlowLogCommand::Reset))) => judge(Right::Admin),
         // It shows the commands of all users.
         Item::Command(_, Command::Connection(ConnectionCommand::SlowLog(_))) => judge(Right::Monitor),
-        // The setting concerns all users. Libraries set it when they start, so asking for what is on already succeeds.
-        Item::Command(_, Command::Connection(ConnectionCommand::SetNotifications(flags)))
-            if !context.notifications().covers(*flags) =>
-        {
-            judge(Right::Admin)
-        }
         _ => Ok(()),
     }
 }
@@ -126,6 +120,11 @@ impl ProcessorContext<'_> {
     pub(super) fn user(&self) -> &str {
         let user = self.node.users().and_then(|users| users.user(self.identity));
         user.map_or(DEFAULT_USER, |user| &user.name)
+    }
+
+    /// The name of the connection's user, unless that is an admin.
+    pub(super) fn restricted_user(&self) -> Option<String> {
+        (!self.is_admin()).then(|| self.user().into())
     }
 
     /// The rights that a program carries. `None`: all.

@@ -79,6 +79,8 @@ fn redis_values_reach_the_nodes() {
         ("redis.passwordKey=redis-password", r#"key: "redis-password""#),
         ("users=admin no-secret admin\ndefault no-secret write=app:", "write=app:"),
         ("redis.enabled=true", "sessionAffinity: ClientIP"),
+        ("redis.enabled=true", "clientIP: { timeoutSeconds: 86400 }"),
+        ("redis.keyspaceEvents=Ex", r#""SYNOD_REDIS_KEYSPACE_EVENTS", value: "Ex""#),
         ("users=false", "default no-secret write monitor"),
     ] {
         assert!(render(values).contains(part), "{values}");

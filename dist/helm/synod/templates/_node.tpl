@@ -93,6 +93,9 @@ containers:
       {{- with join "," .Values.redis.redeliver }}
       {{- $_ := set $env "SYNOD_REDIS_REDELIVER" . }}
       {{- end }}
+      {{- with .Values.redis.keyspaceEvents }}
+      {{- $_ := set $env "SYNOD_REDIS_KEYSPACE_EVENTS" . }}
+      {{- end }}
       {{- with join "," .Values.evict }}
       {{- $_ := set $env "SYNOD_EVICT" . }}
       {{- end }}

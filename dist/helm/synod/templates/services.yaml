@@ -23,6 +23,8 @@ spec:
   {{- if .Values.redis.enabled }}
   # Keeps a worker's connections on one node, which then knows whether the worker has its job.
   sessionAffinity: ClientIP
+  sessionAffinityConfig:
+    clientIP: { timeoutSeconds: 86400 } # the maximum, counted from a pod's last new connection
   {{- end }}
   selector: {{- include "synod.nodeLabels" . | nindent 4 }}
   ports: {{- include "synod.ports" . | nindent 4 }}

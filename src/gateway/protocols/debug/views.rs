@@ -269,6 +269,7 @@ pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
         redis_scripts,
         redis_flush,
         redis_redeliver,
+        redis_keyspace_events,
         redis_plaintext,
         redis_password: _, // a secret
         http_hosts,
@@ -331,6 +332,7 @@ pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
         "redis_timeout": format_duration(*redis_timeout),
         "redis_scripts": redis_scripts,
         "redis_flush": redis_flush,
+        "redis_keyspace_events": redis_keyspace_events,
         "redis_redeliver": Vec::from_iter(redis_redeliver.iter().map(ToString::to_string)),
         "redis_plaintext": redis_plaintext,
         "redis_advertise": redis_listen.as_ref().map(|_| &redis_advertise.store),

@@ -12,7 +12,7 @@ fn subscriber(store: &mut Store, id: u64, line: &str) -> Client {
 }
 
 /// The last word of each message.
-fn messages(client: &mut Client, store: &mut Store) -> String {
+pub(super) fn messages(client: &mut Client, store: &mut Store) -> String {
     let output = client.listen(store);
     let contents = output.split('*').filter_map(|message| message.split_whitespace().last());
     contents.collect::<Vec<_>>().join(" ")

@@ -115,17 +115,27 @@ fn a_script_has_the_rights_of_its_user_for_keys_that_it_does_not_declare() {
 }
 
 #[test]
-fn only_an_admin_changes_the_notifications_of_all_users() {
-    let (mut store, mut shop) = (Store::new(), user("shop"));
-    for (flags, reply) in [("KEA", "+OK"), ("Egx", "+OK"), ("KEAm", "+OK"), ("KEAn", "-NOPERM ")] {
-        let line = format!("CONFIG SET notify-keyspace-events {flags}");
-        assert!(shop.talk(&mut store, &line).starts_with(reply), "{flags}");
-        shop.talk(&mut store, &format!("MULTI | {line} | EXEC"));
-        assert_eq!([store.shared.subscribers.flags, store.peer.subscribers.flags], [None; 2]);
+fn each_user_chooses_its_own_keyspace_events() {
+    let mut store = Store::new();
+    let mut listeners = [(2, "shop"), (3, "monitor"), (4, "ops")].map(|(id, name)| {
+        let mut client = Client { session: Client::numbered(id).session, ..user(name) };
+        client.talk(&mut store, "SUBSCRIBE __keyspace@0__:cart/n");
+        client
+    });
+    for (name, flags, heard) in [
+        ("shop", "gK", ["del", "set del", "set del"]),
+        ("ops", "$K", ["del", "incrby", "incrby"]),
+        ("shop", "AnK", ["new incrby del", "incrby", "incrby"]),
+        ("monitor", "AnK", ["new incrby del", "new incrby del", "incrby"]),
+        ("shop", "xE", ["", "new incrby del", "incrby"]),
+    ] {
+        assert_eq!(user(name).talk(&mut store, &format!("CONFIG SET notify-keyspace-events {flags}")), "+OK");
+        let shown = user(name).talk(&mut store, "CONFIG GET notify-keyspace-events");
+        assert!(shown.ends_with(flags), "{shown}");
+        user("ops").talk(&mut store, "INCR cart/n | DEL cart/n");
+        assert_eq!(listeners.each_mut().map(|client| pubsub::messages(client, &mut store)), heard, "{name} {flags}");
+        assert_eq!(store.peer.subscribers.flags, store.shared.subscribers.flags);
     }
-    assert_eq!(user("ops").talk(&mut store, "CONFIG SET notify-keyspace-events Kl"), "+OK");
-    assert!(shop.talk(&mut store, "CONFIG SET notify-keyspace-events Egx").starts_with("-NOPERM "));
-    assert_eq!(store.shared.subscribers.flags.unwrap().to_string(), "lK");
 }
 
 #[test]
