@@ -45,8 +45,8 @@ pub struct Client {
     pub is_paused: bool,
     /// The client has closed its direction. Its requests still get their replies.
     pub has_input_ended: bool,
-    /// The poll has reported that, and input before the end may still be unread.
-    pub has_hung_up: bool,
+    /// The time of the last poll before the one that reported that close. Input before the end may still be unread.
+    pub hung_up_after: Option<Time>,
     /// It has begun a watch, so the machine must learn when it closes.
     pub(crate) has_watched: bool,
     pub(crate) state: State,
@@ -121,7 +121,7 @@ impl Client {
             stalled: StalledInput::default(),
             is_paused: false,
             has_input_ended: false,
-            has_hung_up: false,
+            hung_up_after: None,
             has_watched: false,
             state: State::Open,
             counted: Held::default(),

@@ -288,7 +288,7 @@ impl Gateway {
     /// The poll has reported that the client has closed its direction. Its input may be read only some turns later.
     pub fn on_hang_up(&mut self, id: u64) {
         if let Some(connection) = self.table.get_mut(id) {
-            connection.client.has_hung_up = true;
+            connection.client.hung_up_after.get_or_insert(self.shared.clock.0);
         }
     }
 

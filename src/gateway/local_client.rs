@@ -200,6 +200,11 @@ impl LocalClient {
         self.latest_end = Some(latest_end);
     }
 
+    /// Makes no further attempt of the current write. If an earlier one is in doubt, the write is settled.
+    pub fn stop_attempts(&mut self) {
+        self.attempts_until = Time::ZERO;
+    }
+
     /// Whether an attempt of the last operation has lost its leader, or found none.
     pub fn has_lost_leader(&self) -> bool {
         self.has_lost_leader
@@ -277,7 +282,7 @@ impl LocalClient {
     /// Takes back the attempt of a write that [`LocalStep::Ask`] has asked for, and makes no further one. If an earlier
     /// attempt is in doubt, the write is settled.
     fn withhold(&mut self, now: Now, request_id: u64) -> LocalStep {
-        let outcome = not_done(Code::Busy, "slow commands or a stall have held up this node for too long".into());
+        let outcome = not_done(Code::Busy, "slow commands, a stall or an outage have delayed this write".into());
         let next = self.on_reply(now, request_id, Reply { outcome, leader: None });
         match self.settle_doubtful_write(now) {
             true => next,

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_gateway::Node;
 use synod_gateway::access::Users;
+use synod_gateway::config::REDIS_TIMEOUT;
 use synod_gateway::front::{
     Answer, CONNECTION_LOST, Client, Connection, Context, Cost, DropCause, DropReason, LocalClient, LocalStep,
     NO_ANSWER, Occasion, Pressure, ProtocolSession, Purpose, Shared, Step, Table, Task, audit_deletion,
@@ -39,6 +40,8 @@ pub(crate) struct RedisSession {
     reserved_bytes: Option<usize>,
     /// When half of the current operation's time is over.
     half_time: Time,
+    /// When the current operation would end under the default `--redis-timeout`.
+    default_end: Time,
     /// How many bytes the client had sent when it got its last unconfirmed job. It has read the job if it sends more.
     job_position: Option<u64>,
     /// The receipts of the jobs that are still in the output. Nothing confirms these.
@@ -59,6 +62,7 @@ impl RedisSession {
             waited,
             reserved_bytes: None,
             half_time: now,
+            default_end: now,
             job_position: None,
             unsent_jobs: Vec::new(),
         }
@@ -72,6 +76,7 @@ impl RedisSession {
     /// Continues until a request is in flight, or the commands that were begun have their replies or are blocked.
     fn go_on(&mut self, context: &mut Context<'_>, mut ask: Option<Ask>) {
         while let Some(Ask::Cluster { op, timeout }) = ask {
+            self.default_end = context.now + REDIS_TIMEOUT - self.waited;
             // A blocked command waits for as long as its connection is open.
             let timeout = match context.time_left(&op, timeout, &mut self.waited) {
                 _ if self.commands.has_waited() => timeout,
@@ -117,7 +122,7 @@ impl RedisSession {
     #[cold]
     fn on_job(&mut self, context: &mut Context<'_>, receipt: Receipt) {
         let client = &context.client;
-        if !client.has_hung_up && !client.has_input_ended {
+        if client.hung_up_after.is_none() && !client.has_input_ended {
             self.unsent_jobs.push(receipt);
             self.job_position = Some(client.buffers.received());
         }
@@ -149,7 +154,15 @@ impl RedisSession {
 
     /// Whether the client of a blocked command is gone. No further attempt may take an element for it.
     fn is_abandoned(&self, client: &Client) -> bool {
-        (client.has_hung_up || client.has_input_ended) && self.commands.has_waited()
+        (client.hung_up_after.is_some() || client.has_input_ended) && self.commands.has_waited()
+    }
+
+    /// A client that closes after a long wait has timed out, and may send its write again on another connection. One that
+    /// closes early may have closed only its own direction, as `nc -N` does, and still expects the write to run.
+    fn stop_if_given_up(&mut self, client: &Client) {
+        if client.hung_up_after >= Some(self.default_end) {
+            self.cluster.stop_attempts();
+        }
     }
 
     /// When a blocked command stops waiting for memory. None of its attempts is in doubt, so it can end at any time.
@@ -244,6 +257,7 @@ impl ProtocolSession for RedisSession {
     }
 
     fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
+        self.stop_if_given_up(context.client);
         let next = self.cluster.on_reply(context.clocks(), request, reply);
         self.wake(context, |session, context| session.follow(context, next));
     }
@@ -302,6 +316,7 @@ impl ProtocolSession for RedisSession {
                 return run(context, |_, _, inner| session.commands.on_timeout(inner));
             }
             session.cluster.set_cluster(front(context).cluster);
+            session.stop_if_given_up(context.client);
             session.cluster.settle_late(context.clocks(), context.stall().min(front(context).shared.timeout()));
             let next = match session.space_deadline().is_some_and(|deadline| deadline <= context.now) {
                 true => session.cluster.give_up()?,

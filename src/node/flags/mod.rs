@@ -64,8 +64,8 @@ pub struct Arguments {
     #[arg(long, env = "SYNOD_JOIN", value_name = "ADDRESSES")]
     pub join: Option<JoinList>,
 
-    /// How long a Redis command waits for a majority and for its result, from 100ms to 59s. Use 10s for job queues such as
-    /// Celery and RQ, and keep it below the time after which clients resend a command
+    /// How long a Redis command waits for a majority and for its result, from 100ms to 59s. Use 4s to 10s for job queues such
+    /// as Celery and RQ, and keep it below the time after which clients resend a command
     #[arg(long, env = "SYNOD_REDIS_TIMEOUT", value_name = "DURATION", default_value = "1500ms", value_parser = redis_timeout)]
     pub redis_timeout: Duration,
 

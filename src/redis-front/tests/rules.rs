@@ -2,9 +2,8 @@
 
 use super::bench::{Bench, found};
 use super::resp;
-use crate::limits::REDIS_READER_PATIENCE;
 use std::time::Duration;
-use synod_gateway::limits::{FRAME_TIMEOUT, LINGER, SLOW_READER_TIMEOUT};
+use synod_gateway::limits::FRAME_TIMEOUT;
 use synod_gateway::{Held, Port};
 use synod_proto::wire::{Code, Outcome, Reply};
 
@@ -136,21 +135,24 @@ fn a_new_users_file_closes_the_connections_of_removed_users_and_of_followers_tha
 }
 
 #[test]
-fn a_client_that_reads_nothing_is_closed_and_a_redis_client_later() {
-    for port in PROTOCOLS {
-        let mut bench = Bench::new(None);
-        let id = bench.connect(port, "alice");
-        bench.get(id, port);
-        let [(asked, _)] = bench.requests().try_into().expect("one request");
-        bench.reply(asked, found("blue"));
-        bench.block(id);
-        let patience = REDIS_READER_PATIENCE * u32::from(port == Port::Redis);
-        bench.pass(SLOW_READER_TIMEOUT + patience - Duration::from_millis(1));
-        assert!(!bench.gateway.is_lingering(id), "{port}");
-        bench.pass(Duration::from_millis(1));
-        assert!(bench.gateway.is_lingering(id), "{port}");
-        bench.pass(LINGER);
-        assert_eq!((bench.is_open(id), bench.held()), (false, Held::default()), "{port}");
+fn write_is_not_retried_after_its_client_gave_up() {
+    let outcome = Outcome::NotDone { code: Code::NoQuorum, retry_after_ms: 50, detail: String::new() };
+    // A client that closes its direction at once, as `nc -N` does, still waits for the reply.
+    for (closes_after_s, is_retried) in [(None, true), (Some(0), true), (Some(2), false), (Some(5), false)] {
+        let mut bench = Bench::with(None, |config| config.redis_timeout = Duration::from_secs(10));
+        let id = bench.connect(Port::Redis, "alice");
+        bench.send(id, b"SET k v\r\n");
+        for second in 0..6 {
+            for (asked, _) in bench.requests() {
+                bench.reply(asked, Reply { outcome: outcome.clone(), leader: None });
+            }
+            if closes_after_s == Some(second) {
+                bench.gateway.on_hang_up(id);
+            }
+            bench.pass(Duration::from_secs(1));
+        }
+        assert_eq!(bench.requests().iter().any(|(_, op)| op.has_effect()), is_retried, "{closes_after_s:?}");
+        assert_eq!(bench.text(id).starts_with("-LOADING"), !is_retried, "{closes_after_s:?}");
     }
 }
 
