@@ -23,10 +23,11 @@
 //!
 //! Peers are always read, because their frames free memory. Each has its own limits, and their bytes count, too.
 
-use crate::limits::{READ_BUDGET_BYTES, SMALL_ANSWER_BYTES, SMALL_READ_BYTES};
+use crate::limits::{READ_BUDGET_BYTES, SLOW_READER_TIMEOUT, SMALL_ANSWER_BYTES, SMALL_READ_BYTES};
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use synod_client::tls::SESSION_BYTES;
+use synod_paxos::time::Time;
 use synod_proto::wire::frame::FRAME_BYTES_MAX;
 
 /// What one connection holds, or all of them together.
@@ -80,6 +81,8 @@ pub struct Budget {
     pub(crate) backlog_bytes: usize,
     /// The part of `backlog_bytes` whose subscribers have read nothing for more than a short pause.
     pub(crate) stale_backlog_bytes: usize,
+    /// When a large reply last did not fit. `None`: never.
+    pub(crate) refused_at: Option<Time>,
     /// Clients that are read again when the sum is below the limit.
     stalled: BTreeSet<u64>,
     /// Clients with an unfinished request. They are read again when the sum is far enough below the limit, or one at a
@@ -158,6 +161,11 @@ impl Budget {
     #[inline]
     pub(crate) fn is_nearly_full(&self) -> bool {
         self.total() + self.held.unused + FRAME_BYTES_MAX >= self.bytes_max / 8 * 7
+    }
+
+    /// Whether a lack of memory holds up watches or uploads, or has just held up a large reply.
+    pub(crate) fn is_short(&self, now: Time) -> bool {
+        self.is_half_full() || self.is_nearly_full() || self.refused_at.is_some_and(|at| now < at + SLOW_READER_TIMEOUT)
     }
 
     pub(crate) fn pressure(&self) -> Pressure {

@@ -89,7 +89,8 @@ pub struct Limits {
     pub(crate) reserved_read_bytes: Option<usize>,
     /// Time for the client to read the last bytes.
     pub(crate) linger: Duration,
-    /// Whether the connection counts towards the limit of its port while it lingers.
+    /// Whether the connection counts towards the limit of its port while it lingers. Only then may it linger until its
+    /// output is read.
     pub(crate) counts_while_lingering: bool,
 }
 

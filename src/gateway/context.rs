@@ -178,6 +178,9 @@ impl Context<'_> {
             return true;
         }
         let has_memory = cost.has_memory || self.shared.budget.has_room_for_answer(cost.reply_bytes);
+        if !has_memory {
+            self.shared.budget.refused_at = Some(self.now);
+        }
         // After a long wait the deadline is near, and the requests of other clients are more likely to be in time.
         let is_accepted = cost.waited <= QUEUE_WAIT_MAX && has_memory;
         let reserved_bytes = if is_accepted { cost.reply_bytes } else { 0 };

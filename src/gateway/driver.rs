@@ -5,7 +5,7 @@ use crate::budget::{Held, Pressure};
 use crate::client::{Client, Limits, State};
 use crate::context::Context;
 use crate::host::{Action, Node};
-use crate::limits::{READ_BUDGET_BYTES, USER_TIMEOUT};
+use crate::limits::{READ_BUDGET_BYTES, SLOW_READER_CHECK_EVERY, USER_TIMEOUT};
 use crate::monitor::drops::DropReason;
 use crate::port::Port;
 use crate::reply_size::answer_bytes;
@@ -96,6 +96,7 @@ impl Driver<'_> {
             let fits = budget.has_room_for_answer(bytes.saturating_sub(open.answer_bytes));
             if !fits && (open.is_read || has_large_value(&reply)) {
                 reply.outcome = busy_for(Duration::ZERO);
+                shared.budget.refused_at = Some(now);
                 self.session.on_reply_dropped(bytes);
             } else {
                 client.note_reply(bytes, budget);
@@ -197,16 +198,26 @@ impl Driver<'_> {
     fn deadlines(&self) -> [Option<Time>; 4] {
         let client = &self.context.client;
         if let State::Lingering(until) = client.state {
-            return [Some(until), None, None, None];
+            // Only HTTP connections keep their port here. Their last response can be large, and gets as much time as any other.
+            let output = if client.port.is_some() { self.output_deadline() } else { None };
+            return [output.or(Some(until)), None, None, None];
         }
-        let output = client.buffers.output_deadline();
         let request = client.buffers.frame_deadline();
         [
             self.session.deadline(),
             client.authenticate_by,
-            output.and_then(|deadline| Some(deadline + self.session.reader_patience()?)),
+            self.output_deadline(),
             request.filter(|_| !client.is_paused && self.is_request_timed()),
         ]
+    }
+
+    /// When the socket must have accepted more output. The node sees a client read only when its TCP window opens, which
+    /// can take a slow reader minutes. So the deadline keeps moving unless others need the memory.
+    #[inline]
+    fn output_deadline(&self) -> Option<Time> {
+        let Context { client, shared, now, .. } = &self.context;
+        let deadline = client.buffers.output_deadline()? + self.session.reader_patience()?;
+        Some(if shared.budget.is_short(*now) { deadline } else { deadline.max(*now + SLOW_READER_CHECK_EVERY) })
     }
 
     /// A client may pause in a short line or between two words of a Redis command, unless others need its memory.

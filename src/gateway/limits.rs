@@ -18,8 +18,10 @@ pub const STALL_AFTER: Duration = Duration::from_millis(250);
 pub const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 /// That time restarts whenever this many bytes of the frame have arrived.
 pub(crate) const FRAME_PROGRESS_BYTES: usize = 1 << 20;
-/// A client with unsent replies is closed if it has read nothing for this time.
+/// While memory is short, a client is closed if its socket has accepted no output for this time.
 pub const SLOW_READER_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often the node checks whether it needs the memory of a client that is past [`SLOW_READER_TIMEOUT`].
+pub(crate) const SLOW_READER_CHECK_EVERY: Duration = Duration::from_millis(500);
 /// A subscriber whose socket has accepted output within this time counts as reading.
 pub(crate) const READING_GAP_MAX: Duration = Duration::from_millis(250);
 /// Time for a refused connection to read its error message before it is closed.
@@ -50,7 +52,7 @@ pub const DEBUG_CONNECTIONS_MAX: usize = 512;
 /// Maximum number of connections that speak HTTP, on both ports. A new one closes the oldest, so that idle connections
 /// cannot lock out probes.
 pub const HTTP_CONNECTIONS_MAX: usize = 64;
-/// Time for an HTTP request to arrive, and then for its response to be read.
+/// Time for an HTTP request to arrive, and for the client to close the connection after the last response.
 pub const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time after which an idle connection of the HTTP API is closed. Load balancers close theirs after a minute, and should be first.
 pub const API_IDLE_TIMEOUT: Duration = Duration::from_secs(75);

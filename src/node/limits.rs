@@ -47,13 +47,17 @@ pub(crate) const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
 pub(crate) const KEEPALIVE_EVERY: Duration = Duration::from_secs(10);
 /// TCP keepalive: number of unanswered probes after which the connection is closed.
 pub(crate) const KEEPALIVE_PROBES: u32 = 6;
-/// The system closes a connection if sent data stays unacknowledged for this time (TCP_USER_TIMEOUT).
+/// The system closes a connection to a peer if sent data stays unacknowledged for this time (TCP_USER_TIMEOUT).
 pub(crate) const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum unsent bytes that the system buffers for an accepted connection (TCP_NOTSENT_LOWAT). Under cgroup v2, they count
 /// towards the container's memory limit.
 pub(crate) const UNSENT_BYTES_MAX: u32 = 128 * 1024;
 /// [`UNSENT_BYTES_MAX`] for a connection to a peer, which carries the entries.
 pub(crate) const PEER_UNSENT_BYTES_MAX: u32 = 512 * 1024;
+/// A node counts as small up to this `--buffer-bytes`, which is the default with 512 MiB of memory.
+pub(crate) const SMALL_NODE_BUFFER_BYTES: usize = 64 << 20;
+/// The receive buffer of a small node's clients (SO_RCVBUF). Linux doubles it, to allow for its own overhead.
+pub(crate) const SMALL_NODE_RECEIVE_BYTES: usize = 128 * 1024;
 
 /// Time that one turn spends on TLS handshakes. The rest waits, so that a thousand new clients delay no heartbeat.
 pub(crate) const HANDSHAKE_TIME_PER_TURN: Duration = Duration::from_millis(5);

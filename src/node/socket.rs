@@ -1,10 +1,12 @@
 //! Socket options of the node.
 
-use super::limits::{KEEPALIVE_AFTER, KEEPALIVE_EVERY, KEEPALIVE_PROBES, UNACKNOWLEDGED_TIMEOUT};
+use super::limits::{
+    KEEPALIVE_AFTER, KEEPALIVE_EVERY, KEEPALIVE_PROBES, SMALL_NODE_BUFFER_BYTES, SMALL_NODE_RECEIVE_BYTES,
+};
 use mio::net::{TcpListener, TcpStream};
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
-use synod_gateway::Port;
+use std::time::Duration;
 use synod_platform as platform;
 
 /// Extends the queue of connections that are not accepted yet to the maximum of the system (`net.core.somaxconn`).
@@ -17,16 +19,23 @@ pub(crate) fn lengthen_queue(listener: &TcpListener) -> io::Result<()> {
 /// Sets the options of a connection. The connection works without them, so errors are ignored.
 ///
 /// The system sends keepalive probes on an idle connection, so that the connection of a vanished machine is closed.
-pub(crate) fn set_options(stream: &TcpStream, port: Port, unsent_bytes_max: u32) {
+/// `timeout` limits how long data may stay unacknowledged. Clients get none, because it would also close one that reads slowly.
+pub(crate) fn set_options(stream: &TcpStream, timeout: Option<Duration>, unsent_bytes_max: u32) {
     let socket = SockRef::from(stream);
     // Frames are written whole, so waiting for more data would only delay them.
     let _ = socket.set_tcp_nodelay(true);
     let keepalive =
         TcpKeepalive::new().with_time(KEEPALIVE_AFTER).with_interval(KEEPALIVE_EVERY).with_retries(KEEPALIVE_PROBES);
     let _ = socket.set_tcp_keepalive(&keepalive);
-    // The timeout also closes a living client that does not read. On the other ports, that may be a person or a paused subscriber.
-    let timeout = (port == Port::Binary).then_some(UNACKNOWLEDGED_TIMEOUT);
     // The socket becomes writable after the other side has read a little. This distinguishes a slow reader from one
     // that hangs.
     let _ = platform::limit_unsent_data(&socket, timeout, unsent_bytes_max);
+}
+
+/// Keeps the system from growing a client's receive buffer on a small node. Requests that wait for memory stay in that
+/// buffer, which cgroup v2 charges to the container. Larger nodes do without the limit, because it slows distant uploads.
+pub(crate) fn limit_unread_input(stream: &TcpStream, buffer_bytes: usize) {
+    if buffer_bytes <= SMALL_NODE_BUFFER_BYTES {
+        let _ = SockRef::from(stream).set_recv_buffer_size(SMALL_NODE_RECEIVE_BYTES);
+    }
 }

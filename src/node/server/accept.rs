@@ -256,7 +256,11 @@ impl Server {
         let interest = Interest::READABLE | Interest::WRITABLE;
         let registered = self.poll.registry().register(&mut stream, Token(number as usize), interest);
         let is_binary = port == Port::Binary;
-        socket::set_options(&stream, port, UNSENT_BYTES_MAX);
+        socket::set_options(&stream, None, UNSENT_BYTES_MAX);
+        // On the binary port, only the HELLO tells a client from a peer.
+        if !is_binary {
+            socket::limit_unread_input(&stream, self.config.buffer_bytes);
+        }
         let mut connection = Connection::new(stream, remote, now);
         let may_use_tls = self.tls.certificates.is_some();
         if may_use_tls {

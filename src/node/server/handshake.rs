@@ -4,6 +4,7 @@
 use super::Server;
 use crate::link::Link;
 use crate::peer_addresses::PeerAddresses;
+use crate::socket;
 use bytes::Bytes;
 use std::io::{self, ErrorKind};
 use synod_engine::connections::Role;
@@ -43,7 +44,10 @@ impl Server {
         actions.into_iter().for_each(|action| self.carry_out(action, now));
         if is_client && let Some(connection) = self.detach(number, "", now) {
             self.gateway.adopt(connection, channel, &hello, now);
-            self.links.get_mut(number).into_iter().for_each(|link| link.is_adopted = true);
+            if let Some(link) = self.links.get_mut(number) {
+                link.is_adopted = true;
+                socket::limit_unread_input(link.connection.stream(), self.config.buffer_bytes);
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 use super::Server;
 use super::handshake::dial_failure;
 use crate::connection::Connection;
-use crate::limits::PEER_UNSENT_BYTES_MAX;
+use crate::limits::{PEER_UNSENT_BYTES_MAX, UNACKNOWLEDGED_TIMEOUT};
 use crate::link::Link;
 use crate::peer_addresses::{Incoming, PeerAddresses};
 use crate::socket;
@@ -207,7 +207,7 @@ impl Server {
         let mut stream = TcpStream::connect(remote)?;
         let interest = Interest::READABLE | Interest::WRITABLE;
         self.poll.registry().register(&mut stream, Token(number as usize), interest)?;
-        socket::set_options(&stream, Port::Binary, PEER_UNSENT_BYTES_MAX);
+        socket::set_options(&stream, Some(UNACKNOWLEDGED_TIMEOUT), PEER_UNSENT_BYTES_MAX);
         Ok(stream)
     }
 }

@@ -4,6 +4,7 @@
 mod bench;
 mod floods;
 mod rules;
+mod slow_readers;
 mod slow_subscribers;
 mod stalls;
 

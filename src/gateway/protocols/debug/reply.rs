@@ -23,7 +23,7 @@
 //! * `no_tls`: the client started a TLS handshake, but the node has no certificate.
 //! * `binary_port`: this is the node's binary port; the message gives the debug port.
 //! * `too_slow`, `slow_reader`: a line over 64 KiB was neither completed nor grew by 1 MiB within 10 s, or no output
-//!   was read for 10 s. The connection is closed.
+//!   was read for 10 s while memory was short. The connection is closed.
 //! * `internal`: the operating system could not provide random numbers.
 //! * Any code in the table of outcomes of `protocol.md`: the data command was not done, or its outcome is unknown; the
 //!   `outcome` line says which.

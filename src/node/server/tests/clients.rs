@@ -486,3 +486,25 @@ fn a_slow_reader_receives_every_change_and_an_ended_watch_leaves_nothing_in_flig
     let watches = node.ask(|node| node.machine().status(Time::ZERO).watches);
     assert_eq!((watches, node.gauges().in_flight), (0, 0));
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn only_a_small_node_limits_receive_buffers() {
+    for (buffer_bytes, expected) in [(32 << 20, 2), (128 << 20, 0)] {
+        let node = OneNode::start_with(100, Vec::new(), |config| config.buffer_bytes = buffer_bytes);
+        let _binary = node.client();
+        let _redis = TcpStream::connect(node.ask(|node| node.server().address(Port::Redis).unwrap())).unwrap();
+        let _possible_peer = TcpStream::connect(node.address).unwrap();
+        wait_for("all are accepted", || node.ask(|node| node.server().links.len()) == 3);
+        let limited = node.ask(|node| {
+            let links = &mut node.server_mut().links;
+            let mut numbers = Vec::from_iter(links.numbers());
+            numbers.retain(|number| {
+                let stream = links.get_mut(*number).unwrap().connection.stream();
+                socket2::SockRef::from(&*stream).recv_buffer_size().unwrap() == 256 << 10
+            });
+            numbers.len()
+        });
+        assert_eq!(limited, expected, "{buffer_bytes} bytes of buffers");
+    }
+}

@@ -346,15 +346,15 @@ fn the_system_looks_after_machines_that_vanish_on_every_connection() {
         let numbers = FIRST_CONNECTION..server.links.next_number();
         let of = |number| {
             let link = server.links.get_mut(number)?;
-            let is_program = link.port == Port::Binary;
+            let is_peer = link.peer_side.is_some();
             let socket = socket2::SockRef::from(&*link.connection.stream());
             let is_kept_alive = socket.keepalive().unwrap();
             // Without the limit, a slow reader looks for a long time like one that hangs.
             let is_limited = match socket.tcp_notsent_lowat().unwrap() {
-                PEER_UNSENT_BYTES_MAX => is_program,
+                PEER_UNSENT_BYTES_MAX => is_peer,
                 bytes => bytes == UNSENT_BYTES_MAX,
             };
-            Some((is_kept_alive, is_limited && socket.tcp_user_timeout().unwrap().is_some() == is_program))
+            Some((is_kept_alive, is_limited && socket.tcp_user_timeout().unwrap().is_some() == is_peer))
         };
         numbers.filter_map(of).collect::<Vec<(bool, bool)>>()
     });

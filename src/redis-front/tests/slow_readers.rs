@@ -1,0 +1,87 @@
+//! Clients whose sockets take no output for a long time, in a node that has 32 MiB for its connections.
+
+use super::bench::{Bench, found};
+use crate::limits::REDIS_READER_PATIENCE;
+use std::time::Duration;
+use synod_gateway::limits::{LINGER, SLOW_READER_TIMEOUT};
+use synod_gateway::{Held, Port};
+
+const HOUR: Duration = Duration::from_secs(3600);
+const SECOND: Duration = Duration::from_secs(1);
+/// Each port, with the `Connection` header if it speaks HTTP.
+const READERS: [(Port, &str); 5] =
+    [(Port::Binary, ""), (Port::Redis, ""), (Port::Debug, ""), (Port::Api, "keep-alive"), (Port::Api, "close")];
+
+fn node() -> Bench {
+    Bench::with(None, |config| config.buffer_bytes = 32 << 20)
+}
+
+/// A client that has asked for this value, or by HTTP for a document, and whose socket is full.
+fn stalled(bench: &mut Bench, (port, connection): (Port, &str), value: &str) -> u64 {
+    let id = bench.connect(port, "alice");
+    if port == Port::Api {
+        let head = format!("GET /v1/openapi.json HTTP/1.1\r\nHost: localhost\r\nConnection: {connection}\r\n\r\n");
+        bench.send(id, head.as_bytes());
+    } else {
+        bench.get(id, port);
+        let [(asked, _)] = bench.requests().try_into().expect("one request");
+        bench.reply(asked, found(value));
+    }
+    bench.block(id);
+    id
+}
+
+#[test]
+fn slow_reader_stays_while_memory_is_spare() {
+    let dropped = READERS.into_iter().filter(|reader| {
+        let mut bench = node();
+        let id = stalled(&mut bench, *reader, "blue");
+        bench.hold(15 << 20);
+        (0..10).for_each(|_| bench.pass(HOUR));
+        !bench.text(id).contains(if reader.0 == Port::Api { "\"paths\"" } else { "blue" })
+    });
+    assert_eq!(Vec::from_iter(dropped), []);
+}
+
+#[test]
+fn slow_reader_has_a_deadline_while_memory_is_short() {
+    for reader in READERS {
+        let mut bench = node();
+        let id = stalled(&mut bench, reader, "blue");
+        bench.hold(16 << 20);
+        let patience = REDIS_READER_PATIENCE * u32::from(reader.0 == Port::Redis);
+        bench.pass(SLOW_READER_TIMEOUT + patience - Duration::from_millis(1));
+        assert!(bench.is_open(id), "{reader:?}");
+        assert_eq!(bench.gateway.is_lingering(id), reader.1 == "close", "{reader:?}");
+        bench.pass(Duration::from_millis(1));
+        bench.pass(LINGER);
+        bench.hold(0);
+        assert_eq!((bench.is_open(id), bench.held()), (false, Held::default()), "{reader:?}");
+    }
+}
+
+#[test]
+fn later_shortage_ends_a_slow_reader() {
+    for reader in READERS {
+        let mut bench = node();
+        let id = stalled(&mut bench, reader, "blue");
+        bench.pass(HOUR);
+        bench.hold(16 << 20);
+        bench.pass(SECOND);
+        bench.pass(LINGER);
+        assert!(!bench.is_open(id), "{reader:?}");
+    }
+}
+
+#[test]
+fn refused_reply_ends_a_slow_reader() {
+    let mut bench = node();
+    let value = "x".repeat(13 << 20);
+    let slow = stalled(&mut bench, (Port::Redis, ""), &value);
+    bench.pass(HOUR);
+    assert!(!bench.gateway.is_lingering(slow));
+    let other = stalled(&mut bench, (Port::Redis, ""), &value);
+    assert_eq!(bench.text(other), "");
+    bench.pass(SECOND);
+    assert!(bench.gateway.is_lingering(slow));
+}
