@@ -71,6 +71,15 @@ def test_empty_secret_file_is_refused(start, tmp_path):
             assert start(url, SYNOD_SECRET_FILE=file, SYNOD_SECRET="secret")("put", "k") == 1
 
 
+def test_empty_tls_file_is_refused(start, tmp_path):
+    file = tmp_path / "empty.pem"
+    file.touch()
+    for variable in ["SYNOD_TLS_CA", "SYNOD_TLS_CERT"]:
+        with scripted() as (url, _):
+            call = start(url.replace("http:", "https:"), timeout_ms=1000, **{variable: file})
+            assert variable.removeprefix("SYNOD_TLS") in str(call("put", "k"))
+
+
 def test_try_lock_keeps_no_place(start):
     with scripted(response({"id": "lock/k/1"}, 201), response({"held": False}), done()) as (url, seen):
         assert start(url)("try_lock", "k", "", 60_000) is None

@@ -79,9 +79,11 @@ export class Credentials {
    * @returns {Identity}
    */
   #identityOf(files) {
+    // An empty file must not count as none: without a CA, for example, Node.js trusts all public ones.
+    for (const [variable, path] of this.#paths) {
+      if (!files[variable].trim()) throw new Error(`${variable}=${path} is empty`);
+    }
     const secret = (this.#secret ?? files.SYNOD_SECRET_FILE ?? '').trim(); // also without a byte-order mark
-    const secretPath = Object.fromEntries(this.#paths).SYNOD_SECRET_FILE;
-    if (secretPath && !secret) throw new Error(`SYNOD_SECRET_FILE=${secretPath} is empty`);
     if (/[^ -~]/.test(secret)) throw new TypeError('the secret must be one line of ASCII');
     const { SYNOD_TLS_CA: ca, SYNOD_TLS_CERT: cert, SYNOD_TLS_KEY: key } = files;
     const agents = this.#urls.map((url) => {
