@@ -7,6 +7,7 @@ use crate::time::Time;
 use crate::{NodeId, Slot};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 /// The maximum number of marks kept. A follower that lags by more rounds is treated as if it had answered the oldest
 /// marked round.
@@ -19,6 +20,8 @@ pub(super) struct Followers {
     /// The newest clock reading of each member, which heartbeats echo.
     clocks_ms: BTreeMap<NodeId, u64>,
     proposed: Proposed,
+    /// When the last answer of any follower arrived.
+    heard_at: Time,
 }
 
 /// The last report of a follower.
@@ -115,6 +118,7 @@ impl Followers {
             marked_round: mark.round.max(peer.marked_round),
             ..*peer
         };
+        self.heard_at = now;
         self.note_clock(from, ack.clock_ms);
     }
 
@@ -138,9 +142,11 @@ impl Followers {
         self.clocks_ms.get(&node).copied().unwrap_or(0)
     }
 
-    /// Whether `node` has `bytes` free after writing all proposed entries. `None`: it has not answered yet.
-    pub(super) fn has_room(&self, node: NodeId, bytes: u64) -> Option<bool> {
-        Some(self.peers.get(&node)?.capacity_bytes >= bytes.saturating_add(self.proposed.bytes))
+    /// Whether `node` has `bytes` free after writing all proposed entries. `None`: it has not answered yet, or has been
+    /// silent for longer than `silence_max` while another follower answered.
+    pub(super) fn has_room(&self, node: NodeId, bytes: u64, silence_max: Duration) -> Option<bool> {
+        let peer = self.peers.get(&node).filter(|peer| self.heard_at.since(peer.heard_at) <= silence_max)?;
+        Some(peer.capacity_bytes >= bytes.saturating_add(self.proposed.bytes))
     }
 
     /// The follower with the longest chosen prefix among those that have answered since `heard_since`, have enough disk

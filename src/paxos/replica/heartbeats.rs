@@ -154,7 +154,7 @@ impl Replica {
     }
 
     /// Whether a quorum has at least `bytes` free on disk, after writing everything that this leader has proposed.
-    /// A voter that has not answered yet counts as having space.
+    /// A silent voter counts as having space.
     pub fn has_room_at_quorum(&self, bytes: u64) -> bool {
         self.quorum_reports(bytes, |has_room| has_room != Some(false))
     }
@@ -175,7 +175,7 @@ impl Replica {
             if *node == self.config.node {
                 Some(self.space.left_bytes() >= bytes)
             } else {
-                leader.followers.has_room(*node, bytes)
+                leader.followers.has_room(*node, bytes, self.config.timing.election_timeout)
             }
         };
         let membership = &self.config.membership;

@@ -98,6 +98,19 @@ fn silent_voter_reports_no_space() {
 }
 
 #[test]
+fn reported_space_expires_with_the_election_timeout() {
+    let mut cluster = Cluster::led(config(3));
+    cluster[2].set_free_bytes(1000);
+    cluster.run(ms(150));
+    for (cut_off, span, has_room) in [(vec![3], 150, true), (vec![3], 300, false), (vec![], 150, true)] {
+        cluster.cut_off = cut_off;
+        cluster.run(ms(span));
+        assert_eq!(cluster[1].has_reported_room(2000), has_room);
+        assert!(cluster[1].has_reported_room(500));
+    }
+}
+
+#[test]
 fn full_leader_hands_over_to_a_node_with_space() {
     let mut cluster = Cluster::led(config(3));
     cluster[2].set_free_bytes(99);
