@@ -122,7 +122,7 @@ fn workers_go_on_without_space_for_receipts() {
     let (mut cluster, mut redis) = start(&[]);
     assert_eq!(redis.call(&["RPUSH", "jobs", "a", "b", &"c".repeat(200_000)]), ":3");
     // With this reserve, the disk takes only writes that add nothing.
-    let reserve = (3 * cluster.status(1).unwrap()["free_bytes"].as_u64().unwrap()).to_string();
+    let reserve = (2 * cluster.status(1).unwrap()["free_bytes"].as_u64().unwrap()).to_string();
     for (flag, value, refusal) in [("--quota", "64KiB", "-OOM"), ("--disk-reserve", reserve.as_str(), "-MISCONF")] {
         restart(&mut cluster, 1, &["--redis-redeliver", "db=0", flag, value]);
         let mut redis = Redis::connect(cluster.redis_address(1));

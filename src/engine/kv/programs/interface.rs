@@ -188,6 +188,8 @@ pub enum Allowance {
     HalfReserve,
     /// All of the reserve.
     Reserve,
+    /// Also the last space of the disks, for a write that removes data without returning it, as `DEL` and `LTRIM` do.
+    Removal,
 }
 
 /// The callback of [`View::scan`].

@@ -19,6 +19,8 @@ use synod_proto::units::round_size;
 const HEAP_PER_UNIT: usize = 4;
 /// However little memory is free, a script's heap and a reply may each take this much.
 const WORKING_BYTES_MIN: usize = 4 << 20;
+/// A reply of `OK` or a count takes at most this many bytes, with its framing.
+const COUNT_REPLY_BYTES_MAX: usize = 16;
 
 /// How large one unit may be.
 #[derive(Clone, Copy, Debug)]
@@ -124,10 +126,26 @@ pub(in crate::kv) struct Progress {
     /// What the program adds to the usage; 0 if the current unit adds nothing.
     pub(in crate::kv) data_bytes: u64,
     pub(super) allowance: Allowance,
-    /// Whether an earlier unit has a part in the reply.
-    pub(super) has_earlier_units: bool,
+    /// The part of the reply that belongs to earlier units; `None`: there are none.
+    pub(super) earlier_reply_bytes: Option<usize>,
+    /// Whether the current unit changes anything.
+    pub(super) has_effects: bool,
     /// Whether the current unit removes a key or an element, or is [marked](crate::program::View::mark_consuming).
     pub(super) removes_data: bool,
+}
+
+impl Progress {
+    /// The allowance that the current unit has by what it does, whatever its commands are.
+    fn least_allowance(&self) -> Allowance {
+        let returns_value = self.reply_bytes > self.earlier_reply_bytes.unwrap_or(0) + COUNT_REPLY_BYTES_MAX;
+        if self.data_bytes == 0 && !returns_value && (self.removes_data || !self.has_effects) {
+            Allowance::Removal
+        } else if self.removes_data {
+            Allowance::DiskReserve
+        } else {
+            Allowance::Quota
+        }
+    }
 }
 
 impl EntryRoom<'_> {
@@ -142,7 +160,8 @@ impl EntryRoom<'_> {
         let Progress { effect_bytes, reply_bytes, data_bytes, .. } = progress;
         let is_logged = self.logs_reply(effect_bytes, reply_bytes, limits);
         let logged_bytes = if is_logged { reply_bytes } else { 0 };
-        let needs_own_entry = progress.has_earlier_units && !fits(effect_bytes, reply_bytes, self.entry_bytes);
+        let needs_own_entry =
+            progress.earlier_reply_bytes.is_some() && !fits(effect_bytes, reply_bytes, self.entry_bytes);
         let needs_chain = effect_bytes + logged_bytes > self.entry_bytes && limits.has_chains;
         if !needs_own_entry && (!is_logged || reply_bytes > ANSWER_BYTES_MAX) {
             (self.admit_large_reply)()?;
@@ -157,8 +176,7 @@ impl EntryRoom<'_> {
                 data_bytes,
                 reply_bytes: (REPLY_OVERHEAD_BYTES + kept_bytes) as u64,
             };
-            let least = if progress.removes_data { Allowance::DiskReserve } else { Allowance::Quota };
-            (self.admit)(cost, progress.allowance.max(least))
+            (self.admit)(cost, progress.allowance.max(progress.least_allowance()))
         } else if limits.has_chains {
             Err(Stop::UnitBytes(limits.bytes))
         } else if fits(effect_bytes, reply_bytes, UNIT_BYTES_MAX) {

@@ -49,8 +49,8 @@ pub struct Run<'a> {
     /// `None`: no leader runs the program, so only its terms limit it.
     room: Option<EntryRoom<'a>>,
     limits: UnitLimits,
-    /// Whether a unit has reserved its reply.
-    has_reply: bool,
+    /// The length of the reply that the earlier units have reserved; `None`: there are none.
+    reply_bytes: Option<usize>,
     /// These are of the current unit.
     allowance: Allowance,
     removes_data: bool,
@@ -129,7 +129,7 @@ impl<'a> Run<'a> {
             room: None,
             limits: UnitLimits::DEFAULT,
             footprint: Footprint::default(),
-            has_reply: false,
+            reply_bytes: None,
             allowance: Allowance::Quota,
             removes_data: false,
         }

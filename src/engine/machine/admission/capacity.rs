@@ -104,6 +104,11 @@ impl DiskLimits {
         }
     }
 
+    /// The free space at which Redis clients can only delete.
+    pub(crate) fn kept_for_deletes(reserve_bytes: u64) -> u64 {
+        reserve_bytes / 8 * 3
+    }
+
     /// `cache-fits-the-disk`: the usage to which a cache yields now. That is two thirds of what the disk can hold, which
     /// leaves the space of one more snapshot for the log.
     pub(in crate::machine) fn cache_level(&self, state: &State, replica: &Replica) -> u64 {

@@ -12,9 +12,11 @@
 //! | less than `--disk-reserve` (16 MiB) | new data, with `no_space` |
 //! | less than seven eighths of it | scripts and transactions that add data, but also delete some |
 //! | less than five eighths of it | overwrites, locks, and consumers that add a little |
+//! | less than three eighths of it | pops, and all other Redis writes but those that remove data unread |
 //! | less than a quarter of it | deletes and sessions |
 //! | only the last 64 KiB of the log | votes: ACCEPT and CHOSEN are dropped. Reads, promises and barriers still work |
 
+use super::capacity::DiskLimits;
 use super::quota::QuotaCheck;
 use super::reply_room::ReplyRoom;
 use crate::kv::{Action, Command, Held, Op, UnitMemory, WriteCost, lock};
@@ -124,6 +126,10 @@ impl Admission<'_> {
         if cost.data_bytes > 0 && !self.quota.state.keeps_no_reply_for(command) {
             needed = needed.max(reserve_left_by(allowance, reserve_bytes).saturating_add(total.data_bytes));
         }
+        // A pop logs as much as it frees, so it must leave space for the deletes that make the next snapshot fit.
+        if matches!(command.op, Op::Program(_)) && allowance != Allowance::Removal {
+            needed = needed.max(DiskLimits::kept_for_deletes(reserve_bytes) + total.log_bytes);
+        }
         replica.has_reported_room(needed)
     }
 
@@ -167,7 +173,7 @@ fn reserve_left_by(allowance: Allowance, reserve_bytes: u64) -> u64 {
         Allowance::Quota => reserve_bytes,
         // Producers get this allowance too, so it must leave the consumers their part.
         Allowance::DiskReserve | Allowance::HalfReserve => reserve_bytes / 8 * 7,
-        Allowance::Move | Allowance::Reserve => reserve_bytes / 8 * 5,
+        Allowance::Move | Allowance::Reserve | Allowance::Removal => reserve_bytes / 8 * 5,
     }
 }
 

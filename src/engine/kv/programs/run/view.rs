@@ -397,7 +397,8 @@ impl View for Run<'_> {
             reply_bytes: bytes,
             data_bytes: if growth > 0 { self.growth + growth } else { 0 },
             allowance: self.allowance,
-            has_earlier_units: self.has_reply,
+            earlier_reply_bytes: self.reply_bytes,
+            has_effects: self.effect_bytes() > self.unit_start,
             removes_data: self.removes_data,
         };
         if let Some(room) = self.room {
@@ -406,7 +407,7 @@ impl View for Run<'_> {
                 self.check_memory(bytes)?;
             }
         }
-        self.has_reply = true;
+        self.reply_bytes = Some(bytes);
         Ok(())
     }
 
