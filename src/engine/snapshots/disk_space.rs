@@ -10,6 +10,7 @@
 //! The disk is then freed once a snapshot of the data fits into its free space and the fallback.
 //! * Until then, the fallback's log stays, unless the disk has refused a snapshot that seemed to fit. Otherwise writes would
 //!   use up its space too. The newest snapshot never goes before its successor is durable.
+//! * Pops and overwrites do not bring that snapshot nearer, so they must leave three quarters of its space.
 //! * A node whose log is full cannot learn of the deletes, so it asks a peer for a snapshot instead.
 //!
 //! This file extends [`Snapshots`], because it decides which of its files stay.
@@ -164,7 +165,7 @@ impl<Fs: Files> Snapshots<Fs> {
             if is_needed {
                 outlook.fits_barely(0) && self.is_freeing(&outlook, machine)
             } else {
-                outlook.fits_barely(wal.bytes_after(machine.state().snapshot_slot()))
+                outlook.needs_deletes() || outlook.fits_barely(wal.bytes_after(machine.state().snapshot_slot()))
             }
         }
     }

@@ -39,7 +39,7 @@ impl Outlook {
         self.disk.saturating_sub(self.kept - self.unwritten + self.next + self.segment)
     }
 
-    /// The headroom that every later snapshot restores.
+    /// What the log can take right after a snapshot, however large writes without new data make the snapshots.
     fn lasting_headroom(&self) -> u64 {
         self.disk.saturating_sub(2 * (self.largest + self.segment))
     }
@@ -56,6 +56,12 @@ impl Outlook {
     /// Whether the next snapshot fits, but not beside one more segment once it has grown by `growth`.
     pub(super) fn fits_barely(&self, growth: u64) -> bool {
         self.next_fits() && self.kept + self.next + growth + self.segment > self.disk
+    }
+
+    /// Whether the next snapshot does not fit, and after one more segment, deleting a quarter of the data might not
+    /// make it fit.
+    pub(super) fn needs_deletes(&self) -> bool {
+        !self.next_fits() && self.kept + self.segment + self.segment.max(self.next / 4 * 3) > self.disk
     }
 
     /// Whether the data is within the limit, or only as far beyond it as consumers take it. A disk of a few segments has no limit.
@@ -92,6 +98,9 @@ impl Outlook {
         // Open entries alone must not make a leader hand over, because its successor would write them again.
         let least = if headroom > self.reserve { self.reserve } else { self.reserve / 2 };
         let offered = headroom.midpoint(self.reserve).saturating_sub(unapplied).max(least);
+        if self.needs_deletes() && !is_freeing {
+            return offered.min(allocated.max(DiskLimits::kept_for_deletes(self.reserve)));
+        }
         // Deletes wait for a snapshot that frees the disk. Without one, they may take its space, since only they can shrink it.
         if is_freeing { offered.min(self.headroom().max(allocated)) } else { offered }
     }
