@@ -187,6 +187,8 @@ fn a_disk_that_data_has_filled_takes_deletes_for_ever() {
 fn a_disk_that_data_has_filled_takes_overwrites() {
     let mut node = Node::on_disk_of(21);
     node.fill();
+    assert!(node.keys.len() * VALUE_BYTES > 7 * SEGMENT_BYTES as usize, "only {} keys fit", node.keys.len());
+    assert!(!node.put_new(), "the disk is full");
     for key in Vec::from_iter(node.keys.keys().cloned()) {
         if !node.put(key.clone()) {
             node.rest();
