@@ -11,6 +11,7 @@ mod exits;
 mod gateway;
 mod heap;
 mod receipts;
+mod shortages;
 pub(super) mod sockets;
 pub(super) mod syncs;
 #[cfg(test)]
@@ -100,6 +101,7 @@ pub(super) struct SimNode {
     pub is_full: bool,
     /// The most that its files have taken after a turn while its disk was full, since a test has reset it; bytes.
     pub used_bytes_max: u64,
+    pub shortages: shortages::Shortages,
     /// Its current or last start.
     pub start: Start,
     /// The number of nodes in the `--cluster` of that start; [`usize::MAX`]: it has `--join`.
@@ -187,6 +189,7 @@ impl SimNode {
             has_power: true,
             is_full: false,
             used_bytes_max: 0,
+            shortages: shortages::Shortages::default(),
             start: Start::default(),
             started_with: 0,
             join: Vec::new(),
@@ -403,6 +406,7 @@ impl SimNode {
         process.env.syncs.check_untouched(self.id)?;
         if self.is_full {
             self.used_bytes_max = self.used_bytes_max.max(self.disk.used_bytes());
+            self.shortages.count(&process.turn, self.segment_bytes, self.entry_bytes);
         }
         process.env.count_crossings(&process.turn, &self.disk);
         let (worked, clock) =
