@@ -15,6 +15,7 @@ const VALUE_BYTES: usize = 11_000;
 const SMALL: u64 = 560 << 10;
 const LARGE: u64 = 1_100 << 10;
 const UNLIMITED: u64 = 1 << 40;
+const REPLAY: &str = "synod sim --search full-disks --seed";
 
 /// Whether a command of the debug port succeeds.
 fn is_done(cluster: &mut Scenario, socket: Socket, line: &str) -> bool {
@@ -104,8 +105,8 @@ fn deletes_free_the_only_full_disk() {
 }
 
 fn passes(seed: u64) -> Reached {
-    eprintln!("seed {seed}");
-    full_disks::run(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
+    eprintln!("{REPLAY} {seed}"); // the checker reports its rules by a panic
+    full_disks::run(seed).unwrap_or_else(|violation| panic!("{violation}\nto repeat it: {REPLAY} {seed}"))
 }
 
 fn search(seeds: impl IntoIterator<Item = u64>) {
@@ -119,30 +120,55 @@ fn drawn_disks_keep_their_promises() {
     search([4, 8, 13, 15, 18, 19, 29, 47]);
 }
 
+/// Runs seeds until one reaches the case. The later ones have similar shapes, and stand in when the timing of the nodes changes.
+fn passes_case(seeds: &[u64], is_reached: fn(&Reached) -> bool) {
+    let is_found = seeds.iter().any(|seed| is_reached(&passes(*seed)));
+    assert!(is_found, "none of the seeds {seeds:?} reaches the case any more: {REPLAY} {}", seeds[0]);
+}
+
 #[test]
 fn producers_that_delete_leave_space_for_blmove() {
-    passes(17);
+    passes_case(&[417, 937, 1433], |run| run.reserve_writes > 0 && run.moved_jobs > 0);
 }
 
 #[test]
 fn data_that_outgrows_its_log_stays_within_the_limit() {
-    passes(27);
+    passes_case(&[27, 30, 46], |run| run.sparse_refusals > 0);
 }
 
 #[test]
 fn silent_voter_does_not_stand_in_for_a_full_one() {
-    passes(536);
+    passes_case(&[58, 75, 185], |run| run.refusals_beside_unheard_voter > 0);
+}
+
+#[test]
+fn dead_voter_lends_no_space() {
+    passes_case(&[56, 0, 170], |run| run.refusals_beside_dead_voter > 0);
+}
+
+#[test]
+fn paused_voter_lends_no_space() {
+    passes_case(&[272, 435, 489], |run| run.refusals_beside_paused_voter > 0);
+}
+
+#[test]
+fn pops_leave_space_for_deletes_beside_another_file() {
+    passes_case(&[832, 624, 872], |run| run.popped_jobs > 0 && run.has_followed_advice);
+}
+
+#[test]
+fn renewals_leave_space_for_deletes_beside_another_file() {
+    passes_case(&[1632, 944, 528], |run| run.popped_jobs == 0 && run.has_followed_advice);
 }
 
 #[test]
 fn snapshot_does_not_cause_a_hand_over_within_a_chain() {
-    passes(505);
+    passes_case(&[505, 460, 462, 786], |run| run.shortages_in_chain > 0);
 }
 
 #[test]
 fn passing_shortage_causes_no_hand_over_with_open_entries() {
-    passes(1798);
-    passes(1971);
+    passes_case(&[1971, 1798, 72, 304], |run| run.shortages_between_snapshots > 0);
 }
 
 mod slow {

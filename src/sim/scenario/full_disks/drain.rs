@@ -1,15 +1,37 @@
 //! The ways to empty a full store, for `full-store-can-be-emptied`.
 
 use super::shape::SEGMENT_BYTES;
-use super::site::Refusal;
+use super::site::{Refusal, Site};
 use super::{PIPELINE_MAX, Run, TTL_SECONDS, Workload, ballast_key, session_key, value};
 use crate::report::Violation;
 use std::time::Duration;
+use synod_engine::limits::FREE_SPACE_EVERY;
 use synod_redis::testing::Value;
 
 impl Run {
     /// Removes the items in the workload's way, while the ballast still takes its space. Then removes the rest, and writes again.
     pub(super) fn empty(&mut self) -> Result<(), Violation> {
+        if let Err(violation) = self.remove_items() {
+            let is_crowded = self.reached.has_late_file && self.site.state().usage() > self.site.advised_usage();
+            if violation.rule != Refusal::RULE || !is_crowded {
+                return Err(violation);
+            }
+            self.follow_advice()?;
+            self.must(vec!["FLUSHALL".into()])?;
+        }
+        self.for_each(self.ballast_keys, |_, number| format!("DEL {}", ballast_key(number)))?;
+        self.must(vec![format!("DEL {}", session_key())])?;
+        let left = self.count("DBSIZE")?;
+        if left > 0 {
+            return Err(Violation { rule: Refusal::RULE, text: format!("{left} keys are left in the end") });
+        }
+        self.must(vec![format!("SET report {}", value(SEGMENT_BYTES / 4))]).map(drop)
+    }
+
+    fn remove_items(&mut self) -> Result<(), Violation> {
+        if self.shape.has_renewals && self.shape.workload != Workload::Cache {
+            self.renew()?;
+        }
         let items = self.reached.items;
         match self.shape.workload {
             Workload::Deletes => self.for_each(items, |run, number| format!("DEL {}", run.key(number)))?,
@@ -23,13 +45,27 @@ impl Run {
                 (0..self.queues).try_for_each(|queue| self.consume(&format!("jobs{queue}")))?
             }
         }
-        self.for_each(self.ballast_keys, |_, number| format!("DEL {}", ballast_key(number)))?;
-        self.must(vec![format!("DEL {}", session_key())])?;
-        let left = self.count("DBSIZE")?;
-        if left > 0 {
-            return Err(Violation { rule: Refusal::RULE, text: format!("{left} keys are left in the end") });
+        Ok(())
+    }
+
+    /// Deletes as much as `synod doctor` asks for, large keys first. Then new data must be accepted.
+    fn follow_advice(&mut self) -> Result<(), Violation> {
+        self.reached.has_followed_advice = true;
+        let names = self.must(vec!["KEYS *".into()])?;
+        let mut keys = Vec::from_iter(names[0].items().iter().map(text_of));
+        keys.sort(); // the ballast, the queues, and then the small keys
+        let is_enough = |site: &Site| site.state().usage() <= site.advised_usage();
+        for key in keys {
+            if is_enough(&self.site) {
+                // The deletes take space too, so the operator asks again.
+                self.site.wait(2 * FREE_SPACE_EVERY);
+                if is_enough(&self.site) {
+                    break;
+                }
+            }
+            self.must(vec![format!("DEL {key}")])?;
         }
-        self.must(vec![format!("SET report {}", value(SEGMENT_BYTES / 4))]).map(drop)
+        self.must(vec!["SET report 1".into()]).map(drop)
     }
 
     /// Takes the jobs of a list or stream, and acknowledges them.
@@ -60,8 +96,14 @@ impl Run {
             _ => format!("LMOVE {queue} running LEFT RIGHT"),
         });
         let acknowledgements = match self.site.ask(takes.collect()) {
-            Ok(jobs) if moves => Vec::from_iter(jobs.iter().map(|job| format!("LREM running 1 {}", text_of(job)))),
-            Ok(_) => return Ok(()),
+            Ok(jobs) if moves => {
+                self.reached.moved_jobs += jobs.len() as u64;
+                Vec::from_iter(jobs.iter().map(|job| format!("LREM running 1 {}", text_of(job))))
+            }
+            Ok(jobs) => {
+                self.reached.popped_jobs += jobs.len() as u64;
+                return Ok(());
+            }
             Err(refusal) => {
                 let first = self.must(vec![format!("LINDEX {queue} 0")])?;
                 self.excuse(refusal, &first[0])?;

@@ -1,7 +1,9 @@
 //! A search of full disks. A run fills the disks until refusals last, may renew a TTL for two disks' worth of log, and then
-//! empties the store. Or it overfills a cache. Beside the checker's rules, it checks:
+//! empties the store. Or it overfills a cache. Voters may be dead or paused, and another program may take space. Beside the
+//! checker's rules, it checks:
 //!
 //! * `full-store-can-be-emptied`: No refusal of a write that adds nothing lasts, nor one of a consumer. Afterwards, puts succeed.
+//!   If another program's file has put the data beyond the limit, deleting what `synod doctor` advises ends any refusal.
 //! * `refusal-needs-full-disks`: No refusal lasts while a majority can hold two snapshots, three segments and the reserve.
 //! * `eviction-needs-full-disks`: Nothing is evicted while a majority has the reserve and one snapshot free, beside the space
 //!   for the next one.
@@ -31,6 +33,8 @@ use synod_redis::testing::Value;
 /// A run writes about this many keys or jobs of the drawn size at most. Large values, the *ballast*, take the rest of the space.
 const ITEMS_MAX: u64 = 300;
 const BALLAST_BYTES: u64 = SEGMENT_BYTES / 2;
+/// About what a single `DEL` takes in the log beside its key.
+const DELETE_OVERHEAD_BYTES: u64 = 200;
 /// The most commands in a pipeline.
 const PIPELINE_MAX: u64 = 24;
 /// The most jobs in one list or stream. The checker copies a whole collection for each command.
@@ -50,6 +54,28 @@ pub struct Reached {
     pub evicted_keys: u64,
     /// The starts with a damaged snapshot.
     pub fallbacks: u64,
+    /// The writes of producers that also delete, after the others were refused.
+    pub reserve_writes: u64,
+    /// The jobs that were popped.
+    pub popped_jobs: u64,
+    /// The jobs that were moved to another list.
+    pub moved_jobs: u64,
+    /// The lasting refusals of values that take far less space in the log than in a snapshot.
+    pub sparse_refusals: u64,
+    /// The lasting refusals by a leader with space, which has never heard from an absent voter.
+    pub refusals_beside_unheard_voter: u64,
+    /// The lasting refusals by a leader with space, to which a voter reported space before it died.
+    pub refusals_beside_dead_voter: u64,
+    /// The lasting refusals by a leader with space, to which a voter reported space before it was paused.
+    pub refusals_beside_paused_voter: u64,
+    /// Whether another program has written a file to the full disks.
+    pub has_late_file: bool,
+    /// Whether the workload was refused beside that file, so that the operator had to delete data.
+    pub has_followed_advice: bool,
+    /// The turns after which a leader was short of space and led on, while it wrote a snapshot and a chain was open.
+    pub shortages_in_chain: u64,
+    /// The turns after which a leader was short of space and led on, with open entries and no snapshot under way.
+    pub shortages_between_snapshots: u64,
 }
 
 struct Run {
@@ -66,9 +92,9 @@ struct Run {
 
 /// Runs the [`Shape`] of a seed.
 pub fn run(seed: u64) -> Result<Reached, Violation> {
-    let shape = Shape::of(seed);
+    let mut shape = Shape::of(seed);
     let is_cache = shape.workload == Workload::Cache;
-    let site = Site::new(seed, &shape, is_cache.then_some(PREFIX));
+    let site = Site::new(seed, &mut shape, is_cache.then_some(PREFIX));
     let mut run = Run {
         shape,
         site,
@@ -79,13 +105,22 @@ pub fn run(seed: u64) -> Result<Reached, Violation> {
         reached: Reached::default(),
     };
     let filled = run.take_snapshots().and_then(|()| if is_cache { run.overfill_cache() } else { run.fill() });
-    filled.and_then(|()| run.empty()).map(|()| run.reached).map_err(|Violation { rule, text }| Violation {
+    filled.and_then(|()| run.empty()).map(|()| run.summary()).map_err(|Violation { rule, text }| Violation {
         rule,
         text: format!("{text}\n  {:?}{}", run.shape, run.site.describe()),
     })
 }
 
 impl Run {
+    fn summary(&self) -> Reached {
+        let shortages = || self.site.nodes().iter().map(|node| &node.shortages);
+        Reached {
+            shortages_in_chain: shortages().map(|turns| turns.in_chain).sum(),
+            shortages_between_snapshots: shortages().map(|turns| turns.between_snapshots).sum(),
+            ..self.reached
+        }
+    }
+
     /// Beside a large reserve, growing data would leave too little space for `fallback-stays` by the second snapshot. So one
     /// key is overwritten first.
     fn take_snapshots(&mut self) -> Result<(), Violation> {
@@ -111,8 +146,11 @@ impl Run {
             self.site.restart(self.shape.majority_bytes());
             while self.add_items()? {}
         }
-        if self.shape.has_renewals {
-            self.renew()?;
+        // A delete logs its key. If that takes most of what it frees, only more space can make a snapshot fit again.
+        let deletes_bytes = self.site.state().keys() as u64 * (self.shape.key_bytes + DELETE_OVERHEAD_BYTES);
+        if self.shape.late_file_eighths > 0 && deletes_bytes < self.site.state().bytes() / 3 * 2 {
+            self.site.add_late_file(&self.shape, deletes_bytes);
+            self.reached.has_late_file = true;
         }
         Ok(())
     }
@@ -125,6 +163,7 @@ impl Run {
                 if !self.add(vec![format!("MULTI; SET draft 1; DEL draft; {set}; EXEC")])? {
                     break;
                 }
+                self.reached.reserve_writes += 1;
             }
         }
         Ok(())
@@ -209,6 +248,14 @@ impl Run {
         match asked {
             Ok(_) => Ok(true),
             Err(refusal) if refusal.is_for_disk() => {
+                let is_sparse = added_bytes(&refusal.command) > 4 * refusal.command.len() as u64;
+                self.reached.sparse_refusals += u64::from(is_sparse);
+                match self.site.stand_in(&self.shape) {
+                    Some(true) if self.shape.are_absent_paused => self.reached.refusals_beside_paused_voter += 1,
+                    Some(true) => self.reached.refusals_beside_dead_voter += 1,
+                    Some(false) => self.reached.refusals_beside_unheard_voter += 1,
+                    None => {}
+                }
                 let snapshot_bytes = disks::snapshot_bytes(self.site.state()) + added_bytes(&refusal.command);
                 disks::check_refusal(&self.shape, snapshot_bytes).map(|()| false)
             }

@@ -45,7 +45,11 @@ pub struct Shape {
     pub(super) has_restart: bool,
     /// Whether a TTL is renewed before the store is emptied.
     pub(super) has_renewals: bool,
-    /// The size of each node's disk.
+    /// The eighths of the free space that another program's file takes on every disk, once the store is full.
+    pub(super) late_file_eighths: u64,
+    /// Whether the absent voters are paused, and so keep their connections. Otherwise they are dead.
+    pub(super) are_absent_paused: bool,
+    /// The size of each node's disk. 0: the voter is *absent*. It reports a large disk, and then falls silent.
     pub(super) disk_bytes: Vec<u64>,
     /// `--disk-reserve`.
     pub(super) reserve_bytes: u64,
@@ -71,7 +75,7 @@ impl Shape {
         let half_disk = disk_bytes.iter().min().map_or(0, |least| least / 2);
         let reserves = [SEGMENT_BYTES, any_magnitude(1..=SEGMENT_BYTES, rng) - 1, rng.u64(..=half_disk)];
         let longest_value = any_magnitude(1..=SEGMENT_BYTES, rng);
-        Shape {
+        let mut shape = Shape {
             workload,
             has_restart: rng.u8(..3) == 0,
             disk_bytes,
@@ -84,7 +88,13 @@ impl Shape {
             crowdings: if has_other_program { rng.u8(1..=8) } else { 0 },
             has_deleting_producers: rng.bool(),
             has_sparse_values: rng.u8(..4) == 0,
+            late_file_eighths: if workload != Cache && rng.u8(..3) == 0 { rng.u64(1..=8) } else { 0 },
+            are_absent_paused: rng.bool(),
+        };
+        if nodes > 1 && !has_other_program && rng.u8(..3) == 0 {
+            shape.disk_bytes[1..=rng.usize(1..=nodes / 2)].fill(0);
         }
+        shape
     }
 
     /// The largest disk size that a majority has.

@@ -4,9 +4,10 @@ use super::disks::DiskRecord;
 use super::shape::{SEGMENT_BYTES, Shape};
 use crate::node::SimNode;
 use crate::report::Violation;
-use crate::scenario::{Scenario, Socket, place};
+use crate::scenario::{NO_END, Scenario, Socket, place};
 use std::time::Duration;
 use synod_engine::kv::State;
+use synod_engine::limits::FREE_SPACE_EVERY;
 use synod_engine::machine::Settings;
 use synod_gateway::Port;
 use synod_paxos::NodeId;
@@ -21,6 +22,8 @@ const STEP: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The files beside the log and the snapshots take this much. On a real disk, they are negligible.
 const SMALL_FILES_BYTES: u64 = 12 << 10;
+/// The disk of an absent voter. No drawn one is larger.
+const LARGE_DISK_BYTES: u64 = 1_000 * SEGMENT_BYTES;
 
 pub(super) struct Site {
     scenario: Scenario,
@@ -29,6 +32,8 @@ pub(super) struct Site {
     socket: Socket,
     /// The node whose disk another program fills.
     crowded: Option<NodeId>,
+    /// The voters that are neither dead nor paused.
+    present: Vec<NodeId>,
 }
 
 /// A refusal that lasts.
@@ -52,17 +57,18 @@ impl From<Refusal> for Violation {
 }
 
 impl Site {
-    pub(super) fn new(seed: u64, shape: &Shape, cache_prefix: Option<&str>) -> Site {
+    /// The first leader gets the first disk of `shape`, whichever node wins the election. The list is rotated to match.
+    pub(super) fn new(seed: u64, shape: &mut Shape, cache_prefix: Option<&str>) -> Site {
         let mut scenario = Scenario::new(shape.disk_bytes.len(), seed);
         scenario.world.cluster.shared.checks.borrow_mut().allow_equal_values();
         scenario.set_latency(STEP / 5, STEP);
-        for (node, disk_bytes) in scenario.world.cluster.nodes.iter_mut().zip(&shape.disk_bytes) {
+        for node in &mut scenario.world.cluster.nodes {
             scale_down(node, shape);
             if let Some(prefix) = cache_prefix {
                 node.evict.push(prefix.parse().expect("it covers no lock"));
                 scenario.world.cluster.shared.checks.borrow_mut().evictions.allow(node.id, prefix.into());
             }
-            node.disk.set_capacity(disk_bytes + SMALL_FILES_BYTES);
+            node.disk.set_capacity(LARGE_DISK_BYTES);
         }
         // A new cluster raises its protocol version only while it has no data.
         let is_ready = |scenario: &Scenario| {
@@ -70,11 +76,22 @@ impl Site {
             leader.is_some_and(|leader| leader.state().version() == leader.settings().version)
         };
         scenario.run_until(LASTING, is_ready).expect("the cluster starts");
+        shape.disk_bytes.rotate_right(place(scenario.leader().expect("the cluster is ready")));
+        let (absent, present): (Vec<_>, Vec<_>) =
+            scenario.ids().into_iter().partition(|id| shape.disk_bytes[place(*id)] == 0);
+        for at in present.iter().copied().map(place) {
+            scenario.world.cluster.nodes[at].disk.set_capacity(shape.disk_bytes[at] + SMALL_FILES_BYTES);
+        }
+        scenario.run_for(PAUSE_MAX);
+        for id in absent {
+            if shape.are_absent_paused { scenario.pause(id, NO_END) } else { scenario.kill(id) }
+        }
+        scenario.run_for(FREE_SPACE_EVERY);
         let crowded = if shape.crowdings > 0 { scenario.leader() } else { None };
         let others = scenario.ids().into_iter().filter(|id| Some(*id) != crowded);
         let largest = others.max_by_key(|id| shape.disk_bytes[place(*id)]).expect("a majority is left");
         let socket = scenario.connect(largest, Port::Redis);
-        Site { scenario, records: vec![DiskRecord::NEW; shape.disk_bytes.len()], socket, crowded }
+        Site { scenario, records: vec![DiskRecord::NEW; shape.disk_bytes.len()], socket, crowded, present }
     }
 
     pub(super) fn nodes(&self) -> &[SimNode] {
@@ -103,9 +120,41 @@ impl Site {
         self.wait(2 * PAUSE_MAX);
     }
 
+    /// Another program writes a file to every disk. It leaves a segment, the reserve and `deletes_bytes` free, and a disk that
+    /// can hold some data.
+    pub(super) fn add_late_file(&mut self, shape: &Shape, deletes_bytes: u64) {
+        for SimNode { disk, .. } in self.nodes() {
+            let left_bytes =
+                disk.used_bytes().max(3 * SEGMENT_BYTES) + SEGMENT_BYTES + shape.kept_bytes() + deletes_bytes;
+            let file_bytes = disk.capacity().saturating_sub(left_bytes) * shape.late_file_eighths / 8;
+            disk.set_capacity(disk.capacity() - file_bytes);
+        }
+        self.wait(2 * PAUSE_MAX);
+    }
+
+    /// The usage down to which `synod doctor` tells the operator to delete, for the disks of a majority.
+    pub(super) fn advised_usage(&self) -> u64 {
+        let disks = self.present.iter().filter_map(|id| Some(self.scenario.machine(*id)?.disk()));
+        let mut goals = Vec::from_iter(disks.map(|disk| match disk.relief_bytes {
+            0 => disk.data_bytes / 4 * 3,
+            relief_bytes => relief_bytes.min(disk.data_bytes / 4 * 3),
+        }));
+        goals.sort_unstable();
+        goals[goals.len() - 1 - self.nodes().len() / 2]
+    }
+
+    /// Whether the leader has the reserve, and an absent voter could pass for a follower that has it too. If so, returns
+    /// whether that voter has ever answered this leader.
+    pub(super) fn stand_in(&self, shape: &Shape) -> Option<bool> {
+        let leader = self.scenario.machine(self.scenario.leader()?)?.replica();
+        let absent = self.scenario.ids().into_iter().find(|id| !self.present.contains(id))?;
+        let has_space = leader.free_bytes() > shape.kept_bytes() + 2 * SEGMENT_BYTES;
+        has_space.then(|| leader.peer_progress().iter().any(|(id, _)| *id == absent))
+    }
+
     /// Cuts the power of the nodes whose disk has at least this size.
     pub(super) fn restart(&mut self, disk_bytes_min: u64) {
-        for id in self.scenario.ids() {
+        for &id in &self.present {
             if self.nodes()[place(id)].disk.capacity() >= disk_bytes_min + SMALL_FILES_BYTES {
                 self.scenario.cut_power(id);
             }
