@@ -260,19 +260,43 @@ fn sparse_checkout_is_refused_without_git() {
 mod slow {
     use super::*;
 
+    fn git(site: &Site, line: &str) {
+        let mut git = Command::new("git");
+        git.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        git.args("-c user.name=test -c user.email=test@example.invalid -c protocol.file.allow=always".split(' '));
+        git.args(line.split(' ')).current_dir(&site.folder).run().ok();
+    }
+
+    #[test]
+    #[ignore = "make test-slow"]
+    fn sparse_checkout_keeps_submodules_and_linked_folders() {
+        let site = Site::with_files(&["rates/eu/tax", "rates/us/tax", "shop/web/port", "shop/live/.gitkeep"]);
+        let git = |lines: &str| lines.split("; ").for_each(|line| git(&site, line));
+        symlink("../web", site.folder.path().join("shop/live/web")).expect("the folder is writable");
+        git("init rates; -C rates add .; -C rates commit -m first");
+        git("init shop; -C shop submodule add ../rates shared/rates; -C shop add .; -C shop commit -m first");
+        site.run("sync shop app/").ok();
+        for (lines, folder, missing) in [
+            ("clone --sparse shop a; -C a sparse-checkout set web live", "a", "shared/rates"),
+            ("clone --recursive shop b; -C b sparse-checkout set web shared", "b", "live/web"),
+            ("clone --recursive shop c; -C c/shared/rates sparse-checkout set eu", "c", "shared/rates/us/tax"),
+        ] {
+            git(lines);
+            site.run(&format!("sync {folder} app/ --delete")).shows(2, &format!("{missing}\" is in git but not"));
+        }
+        site.remove("shop/shared/rates/us/tax");
+        site.run("sync shop app/ --delete").shows(0, "delete\tapp/shared/rates/us/tax");
+    }
+
     #[test]
     #[ignore = "make test-slow"]
     fn sparse_checkout_is_refused() {
         let site = Site::with_files(&["in/eu/a", "in/eu/b", "in/us/a"]);
-        let git = |line: &str| {
-            let mut git = Command::new("git");
-            git.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
-            git.args(line.split(' ')).current_dir(&site.folder).run().ok();
-        };
+        let git = |line| git(&site, line);
         site.run("sync in app/").ok();
         git("init");
         git("add .");
-        git("-c user.name=test -c user.email=test@example.invalid commit -m first");
+        git("commit -m first");
         git("sparse-checkout set in/eu");
         site.run("sync in app/ --delete").shows(2, "not in this sparse checkout");
         site.remove("in/eu/b");

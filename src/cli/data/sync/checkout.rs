@@ -7,6 +7,7 @@
 
 use super::folder::EmptyFolder;
 use crate::cli::{CliError, CliResult};
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
@@ -17,12 +18,14 @@ use synod_command::render::quote;
 
 /// The rest of a longer configuration file of git is not read.
 const CONFIG_BYTES_MAX: u64 = 1 << 20;
+/// The file modes in git's listing, after the tag.
+const SUBMODULE_MODE: &[u8] = b" 160000";
+const LINK_MODE: &[u8] = b" 120000";
 const OVERRIDE: &str = "To delete such keys anyway, add --allow-incomplete";
 
 /// Refuses to delete the keys of a missing submodule, and warns about other empty folders. `deleted` is sorted.
 pub(super) fn check_empty(folder: &EmptyFolder, deleted: &[&[u8]]) -> CliResult<()> {
-    let first = deleted.partition_point(|key| *key < &folder.prefix[..]);
-    let count = deleted[first..].partition_point(|key| key.starts_with(&folder.prefix));
+    let count = with_prefix(deleted, &folder.prefix).len();
     if count == 0 {
         return Ok(());
     }
@@ -38,7 +41,8 @@ pub(super) fn check_empty(folder: &EmptyFolder, deleted: &[&[u8]]) -> CliResult<
     Ok(())
 }
 
-/// Refuses to delete a key whose file a sparse checkout has left out. `deleted` is sorted.
+/// Refuses to delete a key whose file a sparse checkout has left out, also in submodules and linked folders.
+/// `deleted` is sorted.
 pub(super) fn check_sparse(folder: &Path, prefix: &[u8], deleted: &[&[u8]]) -> CliResult<()> {
     let real = folder.canonicalize().unwrap_or_default();
     let Some(root) = real.ancestors().find(|above| above.join(".git").exists()) else { return Ok(()) };
@@ -51,22 +55,43 @@ pub(super) fn check_sparse(folder: &Path, prefix: &[u8], deleted: &[&[u8]]) -> C
              be deleted. Use a complete checkout. {OVERRIDE}"
         )));
     };
-    let mut skipped = files.split(|byte| *byte == 0).filter_map(|line| line.strip_prefix(b"S "));
-    match skipped.find(|path| deleted.binary_search(&&[prefix, path].concat()[..]).is_ok()) {
-        Some(path) => Err(CliError::usage(format!(
-            "{} is in git but not in this sparse checkout, so its key would be deleted. Run `git sparse-checkout disable`. \
-             {OVERRIDE}",
-            quote(path)
-        ))),
-        None => Ok(()),
+    for line in files.split(|byte| *byte == 0) {
+        // A line is `TAG MODE OBJECT STAGE`, a tab, and the path.
+        let Some(path) = line.splitn(2, |byte| *byte == b'\t').nth(1) else { continue };
+        let key = [prefix, path].concat();
+        let inner_prefix = [&key[..], b"/"].concat();
+        // Git lists a submodule or a link to a folder as one entry.
+        let is_folder = [SUBMODULE_MODE, LINK_MODE].iter().any(|mode| line[1..].starts_with(mode));
+        let inner_keys = if is_folder { with_prefix(deleted, &inner_prefix) } else { &[] };
+        let path = folder.join(OsStr::from_bytes(path));
+        if line.starts_with(b"S")
+            && (deleted.binary_search(&&key[..]).is_ok() || !inner_keys.is_empty() && !path.is_dir())
+        {
+            return Err(CliError::usage(format!(
+                "{} is in git but not in this sparse checkout, so its {} would be deleted. Run `git sparse-checkout disable` in \
+                 its repository. {OVERRIDE}",
+                quote(path.as_os_str().as_bytes()),
+                counted(inner_keys.len().max(1) as u64, "key")
+            )));
+        }
+        if !inner_keys.is_empty() && path.is_dir() {
+            check_sparse(&path, &inner_prefix, inner_keys)?;
+        }
     }
+    Ok(())
 }
 
-/// The output of `git ls-files -t -z`. `None`: git is not installed, or refuses the repository.
+/// The sorted `keys` that begin with `prefix`.
+fn with_prefix<'a>(keys: &'a [&'a [u8]], prefix: &[u8]) -> &'a [&'a [u8]] {
+    let rest = &keys[keys.partition_point(|key| *key < prefix)..];
+    &rest[..rest.partition_point(|key| key.starts_with(prefix))]
+}
+
+/// The output of `git ls-files -t --stage -z`. `None`: git is not installed, or refuses the repository.
 fn tracked_files(folder: &Path) -> Option<Vec<u8>> {
     let mut git = Command::new("git");
     // `core.fsmonitor` would let the repository's configuration start a program.
-    git.args(["-c", "core.fsmonitor=", "ls-files", "-t", "-z"]).current_dir(folder);
+    git.args(["-c", "core.fsmonitor=", "ls-files", "-t", "--stage", "-z"]).current_dir(folder);
     // In a git hook, these describe the hook's repository.
     git.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
     git.output().ok().filter(|output| output.status.success()).map(|output| output.stdout)
