@@ -2,7 +2,8 @@
 //!
 //! The loads go to a *staging key*, which the leader then moves to the real one. The staging key expires if the import dies.
 //! It can also be evicted or deleted, so each load and the move require the version that the last load has given it.
-//! It never waits for space in the quota, because the writes of other clients would be refused meanwhile.
+//! It never waits for space in the quota, because the writes of other clients would be refused meanwhile. It waits
+//! for the disks only if they seem to hold it, because a snapshot takes their space for a while.
 //!
 //! Where that is impossible, the loads go to the key itself, with a warning. Other clients then see a valid collection
 //! after each load. If one of them changes it, the next load fails: it could contradict that change, and leave a sorted set
@@ -11,7 +12,7 @@
 //! A collection needs several loads above 256 KiB or 10,000 elements, or 5,000 for a sorted set. Its staging key
 //! expires after twice the `--timeout` plus ten seconds. In a full cache, it evicts other keys. The key is written in
 //! place in these cases:
-//! * The old and the new content together would exceed the quota, or leave other clients little of it: less than a
+//! * The old and the new content together would exceed the quota or the disks, or leave other clients little: less than a
 //!   sixteenth, and less than the old content takes.
 //! * The staging key was evicted. A cached key with a TTL counts as evicted instead, and loses its old content too.
 //! * A node runs a release before 0.9.0.
@@ -24,11 +25,13 @@ use super::cache::is_cached;
 use super::entry::Entry;
 use super::loads::Loads;
 use super::requests::{LeaderAnswer, Requests, Stop, number, refusal, write};
-use super::space::Fit;
+use super::space::{Fit, disk_capacity};
 use crate::cli::Global;
+use crate::cli::diagnosis::STATUS_TIMEOUT;
 use bytes::Bytes;
 use std::io;
 use std::num::NonZeroU64;
+use synod_client::probe::Survey;
 use synod_client::{Cause, End, Failure};
 use synod_command::console::Progress;
 use synod_command::render::quote;
@@ -47,6 +50,7 @@ use synod_redis::leader_load;
 const SPARE_TTL_MS: u64 = 10_000;
 const OLDER_NODE: &str = "a node runs a release before 0.9.0";
 const NO_SPACE: &str = "the quota has no space for both the old and the new content";
+const NO_DISK_SPACE: &str = "the disks have no space for both the old and the new content";
 
 /// How the write of a collection has ended.
 pub(super) enum Outcome {
@@ -74,6 +78,9 @@ enum Staged {
 
 /// Writes large collections, one at a time.
 pub(super) struct Replacer {
+    global: Global,
+    /// The usage that the disks can hold; `None`: the nodes were not asked yet. A silent node makes asking slow.
+    disk_capacity: Option<u64>,
     requests: Requests,
     progress: Progress,
     is_if_absent: bool,
@@ -87,6 +94,8 @@ impl Replacer {
     pub(super) fn new(global: &Global, is_if_absent: bool) -> io::Result<Replacer> {
         let ttl_ms = (2 * global.timeout.as_millis() + u128::from(SPARE_TTL_MS)).min(TTL_MS_MAX.into());
         Ok(Replacer {
+            global: global.clone(),
+            disk_capacity: None,
             requests: Requests::new(global)?,
             progress: global.progress(),
             is_if_absent,
@@ -138,17 +147,52 @@ impl Replacer {
             Fit::Exceeds(quota) if new_bytes > quota && is_cached(&status, &entry.key) == Some(false) => {
                 Err(too_large(entry, new_bytes, quota))
             }
+            _ if old_bytes > 0
+                && status.evict.is_empty()
+                && self.disk_fit(old_bytes, new_bytes)? == Fit::InsteadOfOld =>
+            {
+                Ok(Staged::Impossible(NO_DISK_SPACE.into()))
+            }
             _ => self.stage(entry, staging_key, old_bytes),
         }
+    }
+
+    /// Whether the disks hold `new_bytes` more. Their capacity changes with the data, so a shortage rests on a new survey.
+    fn disk_fit(&mut self, old_bytes: u64, new_bytes: u64) -> Result<Fit, Stop> {
+        let mut status = self.requests.status();
+        // A cache yields its space, so only the other data counts, whose size is unknown.
+        if !status.evict.is_empty() {
+            status.data_bytes = Some(0);
+        }
+        let fit = |capacity| Fit::within(capacity, &status, old_bytes, new_bytes);
+        if let Some(known @ (Fit::BesideOld | Fit::Unknown)) = self.disk_capacity.map(fit) {
+            return Ok(known);
+        }
+        let nodes = self.global.survey(STATUS_TIMEOUT).and_then(Survey::statuses).map_err(Stop::Io)?;
+        let statuses = nodes.iter().filter(|node| node.stray.is_none()).flat_map(|node| &node.answer);
+        Ok(fit(*self.disk_capacity.insert(disk_capacity(statuses).unwrap_or(u64::MAX))))
     }
 
     fn stage(&mut self, entry: &Entry, staging_key: Bytes, old_bytes: u64) -> Result<Staged, Stop> {
         let mut loads = Loads::of(entry);
         let mut version = None;
+        let mut unstaged_bytes = usage_max(entry);
         while let Some(load) = loads.next() {
             let load = Load { key: staging_key.clone(), continues: version, ttl: self.staging_ttl, ..load };
             let load_bytes = usage(&load);
-            let end = match self.requests.run_if_within_quota(write(load)) {
+            let op = write(load);
+            let mut ended = self.requests.run_if_within_quota(op.clone());
+            if matches!(&ended, Err(Stop::Request(end)) if is_disk_full(end)) {
+                match self.disk_fit(old_bytes, unstaged_bytes)? {
+                    Fit::BesideOld | Fit::Unknown => ended = self.requests.run(op),
+                    Fit::InsteadOfOld => {
+                        return self.remove(staging_key).map(|()| Staged::Impossible(NO_DISK_SPACE.into()));
+                    }
+                    Fit::Exceeds(_) => {}
+                }
+            }
+            unstaged_bytes = unstaged_bytes.saturating_sub(load_bytes);
+            let end = match ended {
                 Ok(done) if matches!(done.answer, Answer::Written { .. }) => {
                     version = NonZeroU64::new(done.revision);
                     continue;
@@ -269,6 +313,7 @@ impl Replacer {
                 self.remove(entry.key.clone())?;
                 self.requests.run(first)
             }
+            Err(Stop::Request(end)) if is_disk_full(&end) => self.requests.run(first),
             ended => ended,
         }
     }
@@ -304,6 +349,10 @@ fn usage_max(entry: &Entry) -> u64 {
 fn is_over_quota(end: &End) -> bool {
     let End::NotDone(Failure { cause: Cause::Code(code), detail, .. }) = end else { return false };
     RefusalCause::of(*code, detail) == Some(RefusalCause::OverQuota)
+}
+
+fn is_disk_full(end: &End) -> bool {
+    matches!(end, End::NotDone(failure) if failure.cause == Cause::Code(Code::NoSpace)) && !is_over_quota(end)
 }
 
 fn too_large(entry: &Entry, bytes: u64, quota: u64) -> Stop {

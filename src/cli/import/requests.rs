@@ -42,7 +42,7 @@ impl Requests {
         self.run_with(op, Client::run)
     }
 
-    /// As [`Requests::run`], but the first refusal at the quota is final.
+    /// As [`Requests::run`], but the first refusal at the quota or the limit of the disks is final.
     pub(super) fn run_if_within_quota(&mut self, op: RequestOp) -> Result<Done, Stop> {
         self.run_with(op, Client::run_if_within_quota)
     }

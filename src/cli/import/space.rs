@@ -1,15 +1,16 @@
-//! Whether the quota has space for the new content of a collection, by the status of a node.
+//! Whether the quota and the disks have space for the new content of a collection, by the status of the nodes.
 
+use serde_json::Value;
 use synod_client::status::StatusView;
 
-/// A staging key leaves this fraction of the quota to other clients.
+/// A staging key leaves this fraction of the quota or the disks to other clients.
 const QUOTA_PER_HEADROOM: u64 = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fit {
     BesideOld,
     InsteadOfOld,
-    /// It exceeds this quota, unless keys are evicted.
+    /// It exceeds this limit, unless keys are evicted.
     Exceeds(u64),
     /// The user may not see the usage, or the status is too coarse to tell.
     Unknown,
@@ -18,33 +19,67 @@ pub(super) enum Fit {
 impl Fit {
     /// The sizes are those that the quota counts.
     pub(super) fn of(status: &StatusView, old_bytes: u64, new_bytes: u64) -> Fit {
+        match status.quota_bytes {
+            Some(quota) if status.quota_enforced && !status.is_learner() => {
+                Fit::within(quota, status, old_bytes, new_bytes)
+            }
+            _ => Fit::Unknown,
+        }
+    }
+
+    /// As [`Fit::of`], for any limit of the usage.
+    pub(super) fn within(limit: u64, status: &StatusView, old_bytes: u64, new_bytes: u64) -> Fit {
         // The usage includes cached replies, which the quota usually does not count. The data lacks the overhead of keys.
-        let (Some(quota), Some(used_max), Some(used_min)) =
-            (status.quota_bytes, status.quota_used_bytes, status.data_bytes)
-        else {
+        let (Some(used_max), Some(used_min)) = (status.quota_used_bytes, status.data_bytes) else {
             return Fit::Unknown;
         };
-        let fits = |others: u64| others.saturating_add(new_bytes) <= quota;
+        let fits = |others: u64| others.saturating_add(new_bytes) <= limit;
         // Writing in place would leave other clients only the space of the old content more.
-        let headroom = old_bytes.min(quota / QUOTA_PER_HEADROOM);
-        if !status.quota_enforced || status.is_learner() {
-            Fit::Unknown
-        } else if fits(used_max.saturating_add(headroom)) {
+        let headroom = old_bytes.min(limit / QUOTA_PER_HEADROOM);
+        if fits(used_max.saturating_add(headroom)) {
             Fit::BesideOld
         } else if fits(used_max.saturating_sub(old_bytes)) {
             Fit::InsteadOfOld
         } else if fits(used_min.saturating_sub(old_bytes)) {
             Fit::Unknown
         } else {
-            Fit::Exceeds(quota)
+            Fit::Exceeds(limit)
         }
     }
+}
+
+/// The usage that the disks of a majority can hold, by the statuses of the members that answer.
+pub(super) fn disk_capacity<'a>(statuses: impl Iterator<Item = &'a Value>) -> Option<u64> {
+    let mut capacities = Vec::new();
+    let mut voters = 0;
+    for json in statuses {
+        let status = StatusView::from_json(json);
+        // Releases without this field accept far more than the capacity that they report.
+        let is_enforced = json.get("disk_withheld_bytes").is_some();
+        if status.voter {
+            voters = status.voters?.len();
+            capacities.push(if is_enforced { status.disk_capacity_bytes? } else { u64::MAX });
+        }
+    }
+    capacities.sort_unstable();
+    capacities.into_iter().nth_back(voters / 2)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn disks_of_a_majority_decide() {
+        let voter = |bytes: u64| json!({ "voter": true, "voters": [1, 2, 3], "disk_capacity_bytes": bytes, "disk_withheld_bytes": 0 });
+        let older = json!({ "voter": true, "voters": [1, 2, 3], "disk_capacity_bytes": 1 });
+        let replica = json!({ "voter": false, "disk_capacity_bytes": 99, "disk_withheld_bytes": 0 });
+        assert_eq!(disk_capacity([voter(10), voter(30), voter(20)].iter()), Some(20));
+        assert_eq!(disk_capacity([voter(10), voter(30), replica].iter()), Some(10));
+        assert_eq!(disk_capacity([voter(10), voter(30), older].iter()), Some(30));
+        assert_eq!(disk_capacity([voter(10)].iter()), None);
+    }
 
     #[test]
     fn staging_leaves_headroom() {

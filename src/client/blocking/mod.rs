@@ -143,7 +143,7 @@ impl Client {
         self.run_to_end(|pool, now, token, timeout| pool.submit(now, 0, token, op, timeout))
     }
 
-    /// As [`Client::run`], but a write that exceeds the memory quota is not retried.
+    /// As [`Client::run`], but a write that exceeds the memory quota or the disks is not retried.
     #[doc(hidden)]
     pub fn run_if_within_quota(&mut self, op: RequestOp) -> io::Result<End> {
         self.pool.set_waits_for_quota(0, false);

@@ -67,7 +67,7 @@ pub struct ClientMachine {
     operations: Operations,
     closing: Option<Time>,
     closed: bool,
-    /// Whether a write that exceeds the memory quota is retried, in case that keys are deleted meanwhile.
+    /// Whether a write that exceeds the memory quota or the disks is retried, in case that keys are deleted meanwhile.
     pub(crate) waits_for_quota: bool,
 }
 

@@ -129,7 +129,7 @@ impl ClientMachine {
                     self.writes.release_unknown();
                 }
                 operation.refuse_attempt(Failure::new(Cause::Code(code), detail));
-                if cause == Some(RefusalCause::OverQuota) && !self.waits_for_quota {
+                if code == Code::NoSpace && !self.waits_for_quota {
                     return self.give_up(serial, effects);
                 }
                 let refusal =

@@ -151,3 +151,38 @@ fn eviction_stops_no_import() {
         }
     }
 }
+
+#[cfg(target_os = "linux")]
+mod slow {
+    use super::*;
+    use crate::support::directory;
+    use crate::support::run::with_path;
+
+    /// The disk holds 10 MiB of data. An import that waited there for its `--timeout` would be ended by `timeout`.
+    #[test]
+    #[ignore = "make test-slow"]
+    fn staging_key_does_not_wait_at_a_full_disk() {
+        let folder = directory();
+        for (name, fields) in [("small", 1_000), ("half", 6_000), ("huge", 14_000)] {
+            std::fs::write(folder.path().join(name), hash_line(fields, "n")).expect("the folder is writable");
+        }
+        let imports =
+            "for name in small half half huge; do timeout 30 synod --timeout 10m import $name 2>&1; echo exit $?; done
+            synod export | wc -c";
+        let line = r#"mkdir disk && mount -t tmpfs -o size=32m none disk && TMPDIR=$PWD/disk exec synod cluster --temporary \
+            --nodes 1 --exec "$0" -- --segment-bytes 4MiB --disk-reserve 4MiB"#;
+        let mut unshare = with_path("unshare");
+        unshare.args(["--map-root-user", "--mount", "sh", "-c", line, imports]).current_dir(&folder);
+        let said = unshare.run().ok().stdout;
+        let parts = Vec::from_iter(said.split("exit "));
+        assert_eq!(
+            Vec::from_iter(parts[1..].iter().flat_map(|part| part.lines().next())),
+            ["0", "0", "0", "3"],
+            "{said}"
+        );
+        let in_place = Vec::from_iter(parts[..4].iter().map(|part| part.contains("the disks have no space for both")));
+        assert_eq!(in_place, [false, false, true, false], "{said}");
+        let exported_bytes: u64 = said.lines().last().and_then(|line| line.parse().ok()).expect("a number");
+        assert_eq!(exported_bytes / 1_000_000, 6, "the old content stays");
+    }
+}
