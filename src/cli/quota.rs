@@ -8,6 +8,8 @@ use synod_proto::units::round_size;
 
 /// From this share of the quota on, operators are warned.
 const WARN_PERCENT: u64 = 80;
+/// A higher share is not shown. The quota of an older release is reduced by what it counts in addition, which can leave nothing.
+const SHOWN_PERCENT_MAX: u64 = 1_000;
 /// Time limit for the status of the nodes. A node that does not answer prevents the upgrade anyway.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -60,7 +62,12 @@ impl Usage {
             true => ", which is lowered to what its real memory can hold",
             false => "",
         };
-        format!("the data uses {used}, {percent}% of the {quota} memory quota of n{node}{cause}{consequence}")
+        let share = if percent > SHOWN_PERCENT_MAX {
+            "far more than fits the".into()
+        } else {
+            format!("{percent}% of the {quota}")
+        };
+        format!("the data uses {used}, {share} memory quota of n{node}{cause}{consequence}")
     }
 
     pub(super) fn advice(&self) -> &'static str {
@@ -79,5 +86,24 @@ pub(super) fn warn_before_upgrade(global: &Global) {
     let usage = Usage::fullest(statuses.iter());
     if let Some(usage) = usage.filter(Usage::is_high) {
         print_note(format!("synod: warning: {}: {}", usage.text(), usage.advice()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn vanishing_quota_has_no_percentage() {
+        let text = |quota| Usage { used: 4 << 20, quota, node: 2, is_enforced: true, is_lowered: false }.text();
+        for (quota, share) in
+            [(0, "far more than fits the"), (256, "far more than fits the"), (2 << 20, "200% of the 2 MiB")]
+        {
+            assert!(
+                text(quota).starts_with(&format!("the data uses 4 MiB, {share} memory quota of n2;")),
+                "{}",
+                text(quota)
+            );
+        }
     }
 }

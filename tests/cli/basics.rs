@@ -88,6 +88,17 @@ fn replies_go_to_standard_output_and_a_negative_one_is_exit_code_1() {
     assert!(stderr.starts_with("synod: stale: at most "), "{stderr}");
 }
 
+#[test]
+fn oversized_input_is_given_no_wrong_size() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    file.as_file().set_len(20_000_000).expect("it grows");
+    for line in [r#"synod put key "@$0""#, r#"synod put key - <"$0""#, r#"echo "put key @$0" | synod txn -"#] {
+        let mut shell = run::with_path("sh");
+        shell.args(["-c", line]).arg(file.path()).env("SYNOD_ENDPOINTS", Ports::reserve().address(1));
+        shell.run().reports(2, ": it is too large: a value has at most 16777216 bytes\n");
+    }
+}
+
 /// One command after another: its line, exit code, standard output, and a part of the error output.
 #[test]
 fn keys_are_listed_expired_counted_and_changed_together() {
@@ -142,7 +153,7 @@ fn keys_are_listed_expired_counted_and_changed_together() {
         (&no_txn, 2, "", "the transaction is empty"),
         ("del z none", 1, "OK ", "1 of 2 keys were absent"),
         ("del --prefix user:", 2, "", "--yes"),
-        ("del --prefix user: --yes", 0, "removed 2 keys\n", ""),
+        ("del --prefix user: --yes", 0, "removed 2 keys\n", "to take it back: synod undo "),
         ("del --prefix user: --yes", 0, "removed 0 keys\n", ""),
         ("finish-upgrade", 0, "the cluster uses version 5 of the protocol\n", ""),
         ("settle nonsense", 2, "", "not a token"),

@@ -135,7 +135,7 @@ fn a_write_is_followed_in_the_cluster_and_in_a_bundle() {
     let picture = std::fs::read_to_string(picture).expect("it is written");
     assert!(picture.contains("&lt;img") && !picture.contains("<img"), "{picture}");
 
-    let written = synod(&cluster, &["bundle", &bundle]);
+    let written = synod(&cluster, &["bundle", &bundle]).reports(0, "addresses and log lines");
     assert!(written.stdout.contains("3 reports"), "{written:?}");
     assert_eq!(synod(&cluster, &["bundle", &bundle]).code, Some(3), "it exists");
     let text = std::fs::read_to_string(&bundle).expect("it is written");

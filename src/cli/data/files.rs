@@ -28,9 +28,10 @@ pub(super) fn fetch_values(command: &mut DataCommand) -> CliResult<()> {
                 is_stdin_read = true;
                 read_bounded(io::stdin().lock()).map_err(|error| CliError::usage(format!("standard input: {error}")))?
             }
-            [b'@', path @ ..] if !path.is_empty() => read_file(path).map_err(|why| {
-                CliError::usage(format!("{why}; --literal treats {} as text", String::from_utf8_lossy(value)))
-            })?,
+            [b'@', path @ ..] if !path.is_empty() => {
+                let hint = format!("--literal treats {} as text", String::from_utf8_lossy(value));
+                read_file(path, &hint).map_err(CliError::usage)?
+            }
             _ => continue,
         };
         *value = Bytes::from(fetched);
@@ -47,7 +48,7 @@ pub(super) fn fetch_transaction(command: &mut DataCommand, is_literal: bool) -> 
     let text = text::read(path, TXN_FILE_BYTES_MAX).map_err(CliError::usage)?;
     let mut bytes = 0;
     let mut read_value = |path: &[u8]| {
-        let value = read_file(path).map_err(|why| format!("{why}; in quotes it is text"))?;
+        let value = read_file(path, "in quotes it is text")?;
         bytes += value.len();
         match bytes <= TXN_BYTES_MAX {
             true => Ok(value),
@@ -60,15 +61,23 @@ pub(super) fn fetch_transaction(command: &mut DataCommand, is_literal: bool) -> 
     Ok(())
 }
 
-fn read_file(path: &[u8]) -> Result<Vec<u8>, String> {
+/// `text_hint` says how to write a value that is not meant as a file name.
+fn read_file(path: &[u8], text_hint: &str) -> Result<Vec<u8>, String> {
     let path = Path::new(OsStr::from_bytes(path));
     let read = File::open(path).and_then(read_bounded);
-    read.map_err(|error| format!("{}: {error}; a value that begins with @ names a file", path.display()))
+    read.map_err(|error| match error.kind() {
+        io::ErrorKind::FileTooLarge => format!("{}: {error}", path.display()),
+        _ => format!("{}: {error}; a value that begins with @ names a file; {text_hint}", path.display()),
+    })
 }
 
-/// Reads to the end, but not much further than the longest legal value: checking the length then reports the error.
+/// Reads to the end, but not much further than the longest legal value, so the size of a longer input is unknown.
 fn read_bounded(input: impl Read) -> io::Result<Vec<u8>> {
     let mut value = Vec::new();
     input.take(VALUE_BYTES_MAX as u64 + 1).read_to_end(&mut value)?;
+    if value.len() > VALUE_BYTES_MAX {
+        let why = format!("it is too large: a value has at most {VALUE_BYTES_MAX} bytes");
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
+    }
     Ok(value)
 }

@@ -83,7 +83,7 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
     if code != Exit::Done && removed > 0 {
         print_error(&format!("{} removed so far; repeat the command to remove the rest", counted(removed, "key")));
     }
-    undo::offer(global, client, &prefix, revisions);
+    undo::print_command(global, client, &prefix, revisions);
     Ok(code)
 }
 

@@ -1,6 +1,7 @@
 // The warning of a nearly full memory quota, above both views. It has the figure and the threshold of `synod status`.
 
 const QUOTA_WARN_PERCENT = 80;
+const QUOTA_SHOWN_PERCENT_MAX = 1000;
 
 /** 512 B, 1.5 KiB, 64 MiB. */
 function sizeText(bytes) {
@@ -18,7 +19,8 @@ function showQuota(reports) {
   const [fullest] = reports.filter((report) => percentOf(report) >= QUOTA_WARN_PERCENT).sort((a, b) => percentOf(b) - percentOf(a));
   byId("quota").hidden = !fullest;
   if (!fullest) return false;
-  const quota = `the ${sizeText(fullest.quota_bytes)} memory quota of n${fullest.quota_node}`;
-  say(byId("quota-figure"), `The data uses ${sizeText(fullest.quota_used_bytes)}, ${percentOf(fullest)}% of ${quota}.`);
+  const percent = percentOf(fullest);
+  const share = percent > QUOTA_SHOWN_PERCENT_MAX ? "far more than fits the" : `${percent}% of the ${sizeText(fullest.quota_bytes)}`;
+  say(byId("quota-figure"), `The data uses ${sizeText(fullest.quota_used_bytes)}, ${share} memory quota of n${fullest.quota_node}.`);
   return true;
 }
