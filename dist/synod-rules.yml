@@ -53,10 +53,15 @@ groups:
       - alert: SynodFrequentElections
         expr: changes(synod_ballot_round[30m]) > 6
         annotations: { summary: "{{ $labels.instance }} saw more than 6 elections in 30 minutes; run synod doctor" }
+      - alert: SynodSlowNode
+        # A node counts if a peer finds it slow most of the time. Distance alone, or a load on all nodes, makes none slow.
+        expr: max by (job, peer) (avg_over_time(synod_peer_slow[5m]) and synod_peer_connected == 1) > 0.5
+        for: 5m
+        annotations: { summary: "node {{ $labels.peer }} of {{ $labels.job }} answers much later than the others; run synod status" }
       - alert: SynodSlowDisk
         expr: histogram_quantile(0.99, rate(synod_log_sync_duration_seconds_bucket[5m])) > 0.1
         for: 10m
-        annotations: { summary: "{{ $labels.instance }} has a p99 sync latency above 100 ms, which slows writes" }
+        annotations: { summary: "{{ $labels.instance }} has a p99 sync latency above 100 ms, which slows writes; check its disk and its CPU" }
       - alert: SynodArchiveStalled
         # Fires when the archiver has not been up to date for five minutes, when a backup is overdue, and for about ten
         # minutes after a gap.

@@ -3,7 +3,8 @@
 //! With `--output json`, each of these commands prints one object:
 //! * `status`: `nodes[]`, first the endpoints in their order, then the other members: `endpoint`, `id`, and `status` or
 //!   `error`. If another node had to relay the status, there are both, and `via`. If an endpoint's node is not a
-//!   member, `not_a_member` says why. `diagnosis` is null, or has the `name`, `text` and `advice`.
+//!   member, `not_a_member` says why. `diagnosis` is null, or has the `name`, `text` and `advice`. `slow_nodes[]`
+//!   has the ids of the sick nodes.
 //! * `verify`: `verdict` (`equal`, `differ` or `apart`) about the `nodes` that were compared, `missing` (the other
 //!   members), `slot`, `or_before`, `groups[]`.
 //! * `top`: `nodes[]`: `id`, `role`, `requests_per_s`, `refused_per_s` (by code), `evicted_per_s`, `read_us`,

@@ -74,6 +74,7 @@ mod restore_owner;
 pub mod salvage;
 mod secret;
 pub mod shell;
+mod sick_nodes;
 pub mod sim;
 pub mod status;
 mod table;

@@ -3,10 +3,12 @@
 use super::cache::Eviction;
 use super::diagnosis::{self, STATUS_TIMEOUT};
 use super::quota::Usage;
+use super::sick_nodes::{self, SickNode};
 use super::table::table;
 use super::{CliResult, Exit, Global, Output};
 use serde_json::{Value, json};
 use std::fmt::Display;
+use std::io;
 use std::time::Duration;
 use synod_client::probe::{NoStatus, NodeStatus};
 use synod_client::status::StatusView;
@@ -15,6 +17,9 @@ use synod_command::text::escape;
 
 /// The columns that fit a terminal of 80 characters; `--output json` has everything.
 const COLUMNS: [&str; 9] = ["id", "address", "role", "leader", "ballot", "applied", "lag", "peers", "note"];
+
+/// By default, the delays between nodes cover 1.6 s. So a single stall no longer shows after this time.
+const SECOND_LOOK_AFTER: Duration = Duration::from_secs(2);
 
 /// The reply of one node.
 pub(super) type Answer = Result<StatusView, NoStatus>;
@@ -26,8 +31,13 @@ pub(super) fn execute(global: &Global) -> CliResult {
     let own = nodes.iter().filter(|node| node.stray.is_none());
     let answers: Vec<Answer> = own.map(NodeStatus::view).collect();
     let diagnosis = diagnosis::of(global, &nodes)?;
+    let sick = lastingly_sick(global, &nodes)?;
     let text = match global.output {
-        Output::Json => escape::json_line(diagnosis::added_to(as_json(&nodes), diagnosis.as_ref())),
+        Output::Json => {
+            let mut object = as_json(&nodes);
+            object["slow_nodes"] = sick.iter().map(|node| node.id).collect();
+            escape::json_line(diagnosis::added_to(object, diagnosis.as_ref()))
+        }
         Output::Text => {
             let lines = [
                 cluster_id(&answers),
@@ -37,6 +47,9 @@ pub(super) fn execute(global: &Global) -> CliResult {
                 users(&answers),
                 Eviction::of(answers.iter().flatten()).map(Eviction::lines),
                 quota(&answers),
+                Some(
+                    sick.iter().map(|node| format!("n{}: {}\n-> {}\n", node.id, node.text(), node.advice())).collect(),
+                ),
             ];
             table(&rows(&nodes))
                 + &lines.into_iter().flatten().collect::<String>()
@@ -51,6 +64,21 @@ pub(super) fn execute(global: &Global) -> CliResult {
     } else {
         Exit::No
     })
+}
+
+/// The nodes that seem sick in this survey, and again in a later one.
+fn lastingly_sick(global: &Global, nodes: &[NodeStatus]) -> io::Result<Vec<SickNode>> {
+    let find = |nodes: &[NodeStatus]| {
+        let statuses = Vec::from_iter(nodes.iter().filter(|node| node.stray.is_none()).flat_map(NodeStatus::view));
+        sick_nodes::find(&Vec::from_iter(&statuses))
+    };
+    let mut sick = find(nodes);
+    if !sick.is_empty() {
+        std::thread::sleep(SECOND_LOOK_AFTER.min(global.timeout));
+        let later = find(&global.survey(STATUS_TIMEOUT)?.statuses()?);
+        sick.retain(|node| later.iter().any(|again| again.id == node.id));
+    }
+    Ok(sick)
 }
 
 fn as_json(nodes: &[NodeStatus]) -> Value {

@@ -142,3 +142,17 @@ fn data_near_the_limit_of_a_disk_is_reported() {
     assert_firing(&input("81x9"), "30m", &[("SynodDataNearDiskLimit", "synod")]);
     assert_firing(&input("75x9"), "30m", &[]);
 }
+
+#[test]
+#[ignore = "needs promtool: make test-promtool"]
+fn only_a_connected_node_that_stays_slow_is_reported() {
+    let input = |slow, link| {
+        let metrics =
+            [("synod_peer_slow", slow), ("synod_peer_connected", link), ("synod_peer_delay_seconds", "0.1x9")];
+        metrics.map(|(name, values)| series(&format!(r#"{name} peer="2""#), "synod", 1, values))
+    };
+    assert_firing(&input("1x9", UP), "30m", &[("SynodSlowNode", "synod")]);
+    assert_firing(&input("0x9", UP), "30m", &[]);
+    assert_firing(&input("0x5 1 0", UP), "30m", &[]);
+    assert_firing(&input("1x9", DOWN), "30m", &[("SynodMemberUnreachable", "synod")]);
+}

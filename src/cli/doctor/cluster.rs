@@ -2,10 +2,11 @@
 //!
 //! Not here: a machine before its first start ([`super::machine`]), and what to do about symptoms (`diagnosis`).
 
-use super::{Finding, sick_nodes, space};
+use super::{Finding, Level, space};
 use crate::cli::cache::{self, Eviction};
 use crate::cli::observe::{Facts, Node, Observation};
 use crate::cli::quota::Usage;
+use crate::cli::sick_nodes::{self, SickNode};
 use crate::cli::{status, verify};
 use std::collections::BTreeSet;
 use synod_client::probe::NoStatus;
@@ -33,12 +34,15 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
         findings.extend(facts.iter().flat_map(|node| state(node)));
         findings.extend(linked.iter().flat_map(|node| links(node, &linked)));
         findings.extend(members.iter().flat_map(|node| guessed_links(node)));
-        findings.extend(sick_nodes::examine(&Vec::from_iter(members.iter().map(|node| &node.status))));
+        let sick = sick_nodes::find(&Vec::from_iter(members.iter().map(|node| &node.status)));
+        findings
+            .extend(sick.iter().map(|node| Finding::hint("slow_node", node.text(), node.advice()).at(node.id.into())));
         findings.extend(lag(&members));
         // A node with a full disk may not have learned of the latest deletes.
         let usage = members.iter().max_by_key(|node| node.status.applied).and_then(|node| node.status.quota_used_bytes);
-        findings
-            .extend(facts.iter().flat_map(|node| [sync(node), Some(space::free_space(&node.status, usage))]).flatten());
+        findings.extend(
+            facts.iter().flat_map(|node| [sync(node, &sick), Some(space::free_space(&node.status, usage))]).flatten(),
+        );
         findings.extend(memory(&members));
         findings.extend(small_quota(&members));
         findings.extend(members.iter().filter_map(|node| space::small_disk(&node.status)));
@@ -237,9 +241,20 @@ fn lag(facts: &[&Facts]) -> Vec<Finding> {
     findings.collect()
 }
 
-fn sync(node: &Facts) -> Option<Finding> {
+/// A sync's time includes any wait for the CPU. A slow disk alone does not delay a node's answers to its peers.
+fn sync(node: &Facts, sick: &[SickNode]) -> Option<Finding> {
     let (median, p99) = node.sync?;
-    at(node, vec![Finding::sync(median, p99)]).pop()
+    let mut finding = Finding::sync(median, p99).at(node.status.id.into());
+    if finding.level == Level::Fine {
+        return Some(finding);
+    }
+    if sick.iter().any(|sick| sick.id == node.status.id) {
+        finding.advice = "look for a lack of CPU first, because the node also answers its peers late".into();
+    } else {
+        finding.advice += ". A lack of CPU also lengthens syncs";
+    }
+    finding.advice += "; `synod doctor --data-dir DIR` on its machine measures the disk";
+    Some(finding)
 }
 
 fn memory(facts: &[&Facts]) -> Option<Finding> {
@@ -328,11 +343,10 @@ fn at(node: &Facts, findings: Vec<Finding>) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Level;
     use super::*;
     use serde_json::json;
     use std::time::Duration;
-    use synod_client::status::Damage;
+    use synod_client::status::{Damage, PeerDelay};
 
     fn millis(count: u64) -> Duration {
         Duration::from_millis(count)
@@ -498,6 +512,17 @@ mod tests {
         };
         assert!(advice(50).contains("delete about 20 MiB of data, or add 76 MiB"), "{}", advice(50));
         assert_eq!(advice(30), "");
+    }
+
+    #[test]
+    fn slow_syncs_of_a_sick_node_point_to_the_cpu() {
+        for (is_sick, advice) in [(true, "look for a lack of CPU"), (false, "use a faster disk")] {
+            let mut all = [1, 2, 3].map(node);
+            all[0].status.peer_delays = vec![PeerDelay::new(2, 80_000, is_sick)];
+            all[1].sync = Some((millis(2), millis(200)));
+            let found = examined(all.map(Ok)).into_iter().find(|found| found.level == Level::Change).unwrap();
+            assert!(found.advice.starts_with(advice), "{found:?}");
+        }
     }
 
     #[test]

@@ -10,7 +10,6 @@ mod clients;
 mod cluster;
 mod machine;
 mod network;
-mod sick_nodes;
 mod space;
 
 use super::diagnosis::{self, Diagnosis};

@@ -187,6 +187,28 @@ fn one_line_says_whether_the_cluster_is_healthy() {
 }
 
 #[test]
+fn sick_node_needs_attention() {
+    let mut cluster = start_default_cluster(3, &["--allow-faults"]);
+    let leader = cluster.wait_for_leader();
+    let sick = leader % 3 + 1;
+    let mut browser = Browser::start(&[]);
+    open(&mut browser, &cluster, leader);
+    let line = "document.getElementById('health').textContent";
+    browser.wait_for(&format!("{line}.startsWith('Healthy')"));
+    // The faults are at the other ends, because a node is named only for its first problem.
+    let others = [leader, sick % 3 + 1];
+    for node in others {
+        cluster.ask(node, &format!("fault delay {sick} 100ms 2m")).expect("it runs");
+    }
+    browser.wait_for(&format!("/^Needs attention.*slow answers from node {sick}/.test({line})"));
+    for node in others {
+        cluster.ask(node, "fault clear").expect("it runs");
+    }
+    browser.wait_for(&format!("{line}.startsWith('Healthy')"));
+    assert_eq!(browser.complaints(), [""; 0]);
+}
+
+#[test]
 fn a_phone_clips_no_time_label() {
     let mut cluster = start_default_cluster(3, &["--allow-faults", "--election-timeout", "2s"]);
     let mut browser = Browser::start(&[]);

@@ -158,6 +158,7 @@ pub(super) const METRICS: &[Metric] = &[
     Labelled("synod_peer_connected", "peer", peer_links, "Whether the node can send to a peer."),
     Seconds("synod_peer_delay_seconds", "peer", peer_delays,
         "Mean time by which recent round trips to another voter exceed the shortest one."),
+    Labelled("synod_peer_slow", "peer", slow_peers, "Whether a voter answers much later than the rest of a majority."),
     // Files.
     Both("scrub_passes", "synod_scrub_passes_total", |_, now| now.scrub_passes, "Complete checks of all files."),
     Both("damage_found", "synod_damage_found_total", |_, now| now.damage_found, "Damaged places found in files."),
@@ -268,6 +269,12 @@ fn peer_lags(&Observation { status, .. }: &Observation<'_>) -> Rows {
 fn peer_delays(now: &Observation<'_>) -> Rows<Duration> {
     let means = now.machine.into_iter().flat_map(|machine| machine.peer_delays().means());
     means.map(|(peer, delay)| (peer.0.to_string(), delay)).collect()
+}
+
+fn slow_peers(now: &Observation<'_>) -> Rows {
+    let Some(machine) = now.machine else { return Rows::new() };
+    let delays = machine.peer_delays();
+    rows(delays.means().map(|(peer, _)| (peer.0, delays.is_slow(peer).into())))
 }
 
 fn peer_links(&Observation { status, .. }: &Observation<'_>) -> Rows {

@@ -37,23 +37,24 @@ const answers = (rates) =>
 function showCluster() {
   const { trace } = seen;
   const leader = leaderOf(trace);
-  const cards = trace.nodes.map((node) => cardOf(node, leader));
+  const sick = sickNodes(trace);
+  const cards = trace.nodes.map((node) => cardOf(node, leader, sick.includes(node.id)));
   showCards(cards);
   drawMap(trace, leader, cards);
   const isQuotaHigh = showQuota(trace.nodes.map((node) => node.status).filter((status) => status?.role !== "learner"));
-  showHealth(trace, leader, isQuotaHigh);
+  showHealth(trace, leader, isQuotaHigh, sick);
 }
 
-function cardOf(node, leader) {
+function cardOf(node, leader, isSick) {
   const { status } = node;
   const known = samples.get(node.id);
   const rate = known.requests.at(-1);
   const faults = (status?.faults ?? []).map((fault) => (typeof fault === "string" ? fault : JSON.stringify(fault)));
   return {
     id: node.id,
-    ...roleOf(node, leader),
+    ...roleOf(node, leader, isSick),
     href: node.id === seen.trace.viewpoint ? null : pageOf(node),
-    problem: node.up ? faults.join("; ") : node.problem,
+    problem: node.up ? faults.join("; ") || (isSick ? "check its network and CPU" : "") : node.problem,
     facts: [["promised", status?.promised], ["applied slot", status?.applied]],
     children: [make("dl", { class: "plots" },
       plot("requests", known.requests, rate === null ? "–" : `${rate < 10 ? rate.toFixed(rate > 0 ? 1 : 0) : Math.round(rate)}/s`),
@@ -63,13 +64,14 @@ function cardOf(node, leader) {
 }
 
 /** The tone marks a node that suffers from a fault, not the one at which the fault was injected. */
-function roleOf({ id, up, status }, leader) {
+function roleOf({ id, up, status }, leader, isSick) {
   const warn = (role) => ({ role, tone: "warning" });
   if (!up) return { role: "no answer", tone: "down" };
   if (status.disk_stalled) return warn("disk stalled");
   if (status.acceptor_up === false) return warn("not voting");
   if (id === leader) return { role: "leader", tone: "leader" };
   if (status.role === "leader") return warn("old leader");
+  if (isSick && status.has_quorum) return warn("slow");
   if (status.has_quorum || status.role === "removed") return { role: status.role };
   // A node that duels follows no leader either, but the leader's messages reach it.
   if (leader !== null && !hasHeard(id, leader)) return warn("cut off");

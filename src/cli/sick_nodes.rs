@@ -4,10 +4,31 @@
 //! the round trips of the last 1.6 s exceed the shortest one of their connection. With the default election timeout, it
 //! is capped at 160 ms.
 
-use super::Finding;
 use std::time::Duration;
 use synod_client::status::StatusView;
 use synod_proto::units::round_duration;
+
+/// A voter that answers much later than the others.
+pub(super) struct SickNode {
+    pub(super) id: u16,
+    /// The other end of its slowest link, and the delay on that link.
+    other: u16,
+    delay: Duration,
+}
+
+impl SickNode {
+    pub(super) fn text(&self) -> String {
+        let delay = round_duration(self.delay);
+        format!("it is slower than the others: round trips with node {} take {delay} longer than usual", self.other)
+    }
+
+    pub(super) fn advice(&self) -> String {
+        let other = self.other;
+        format!(
+            "look for lost packets, a wrong MTU, and limits on its bandwidth or CPU; if there are none, check node {other}"
+        )
+    }
+}
 
 /// A link on which the first end finds the second one slow. Either end may be the cause.
 struct SlowLink {
@@ -16,12 +37,12 @@ struct SlowLink {
 }
 
 /// Blames the node at the most slow links, until all are explained. Of the two ends of a single link, the leader is the
-/// less likely cause, because its other links carry the same entries.
-pub(super) fn examine(nodes: &[&StatusView]) -> Vec<Finding> {
+/// less likely cause, because its other links carry the same entries. The web UI has the same rule in `health.js`.
+pub(super) fn find(nodes: &[&StatusView]) -> Vec<SickNode> {
     let mut links = Vec::from_iter(nodes.iter().flat_map(|node| slow_links(node)));
     // A node that does not answer has a finding of its own.
     links.retain(|link| nodes.iter().any(|node| node.id == link.ends[1]));
-    let mut findings = Vec::new();
+    let mut found = Vec::new();
     loop {
         let links_of = |id: u16| links.iter().filter(move |link| link.ends.contains(&id));
         let suspicion = |node: &&&StatusView| {
@@ -31,16 +52,10 @@ pub(super) fn examine(nodes: &[&StatusView]) -> Vec<Finding> {
         let Some(sick) = nodes.iter().max_by_key(suspicion) else { break };
         let Some(worst) = links_of(sick.id).max_by_key(|link| link.delay) else { break };
         let other = worst.ends[usize::from(worst.ends[0] == sick.id)];
-        let delay = round_duration(worst.delay);
-        let text =
-            format!("it is slower than the others: round trips with node {other} take {delay} longer than usual");
-        let advice = format!(
-            "look for lost packets, a wrong MTU, and limits on its bandwidth or CPU; if there are none, check node {other}"
-        );
-        findings.push(Finding::hint("slow_node", text, advice).at(sick.id.into()));
+        found.push(SickNode { id: sick.id, other, delay: worst.delay });
         links.retain(|link| !link.ends.contains(&sick.id));
     }
-    findings
+    found
 }
 
 fn slow_links(node: &StatusView) -> impl Iterator<Item = SlowLink> {
@@ -54,7 +69,7 @@ mod tests {
     use synod_client::status::PeerDelay;
 
     /// Node 1 leads five nodes. In each pair, the first node finds the second one slow.
-    fn blamed(pairs: &[(u16, u16)]) -> Vec<u64> {
+    fn blamed(pairs: &[(u16, u16)]) -> Vec<u16> {
         let nodes = [1, 2, 3, 4, 5].map(|id| {
             let mut status = StatusView::default();
             status.id = id;
@@ -63,7 +78,7 @@ mod tests {
             status.peer_delays = slow.map(|pair| PeerDelay::new(pair.1, 80_000, true)).collect();
             status
         });
-        examine(&nodes.each_ref()).iter().filter_map(|finding| finding.node).collect()
+        find(&nodes.each_ref()).iter().map(|sick| sick.id).collect()
     }
 
     #[test]
