@@ -132,6 +132,20 @@ fn workers_go_on_without_space_for_receipts() {
 }
 
 #[test]
+fn last_disk_space_takes_a_transaction_of_deletes_but_no_pop() {
+    let (mut cluster, mut redis) = start(&[]);
+    assert_eq!(redis.call(&["RPUSH", "jobs", &"j".repeat(100)]), ":1");
+    assert_eq!(redis.ask("MSET a 1 b 2 c 3"), "+OK");
+    // A third of the reserve is free, which is enough only for deletes.
+    let reserve = (3 * cluster.status(1).unwrap()["free_bytes"].as_u64().unwrap()).to_string();
+    restart(&mut cluster, 1, &["--disk-reserve", reserve.as_str()]);
+    let mut redis = Redis::connect(cluster.redis_address(1));
+    assert!(redis.ask("LPOP jobs").starts_with("-MISCONF"));
+    let replies = ["MULTI", "DEL a", "DEL b", "DEL c", "EXEC"].map(|line| redis.ask(line));
+    assert_eq!(replies, ["+OK", "+QUEUED", "+QUEUED", "+QUEUED", "*3"]);
+}
+
+#[test]
 fn workers_go_on_if_the_hash_has_another_type() {
     let (_cluster, mut redis) = start(&["--redis-redeliver", "jobs"]);
     redis.ask("SET __popped__ text");

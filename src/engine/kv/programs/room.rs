@@ -130,17 +130,19 @@ pub(in crate::kv) struct Progress {
     pub(super) earlier_reply_bytes: Option<usize>,
     /// Whether the current unit changes anything.
     pub(super) has_effects: bool,
-    /// Whether the current unit removes a key or an element, or is [marked](crate::program::View::mark_consuming).
-    pub(super) removes_data: bool,
+    /// How many effects of the current unit remove data; at least 1 if it is [marked](crate::program::View::mark_consuming).
+    pub(super) removals: usize,
 }
 
 impl Progress {
     /// The allowance that the current unit has by what it does, whatever its commands are.
     fn least_allowance(&self) -> Allowance {
-        let returns_value = self.reply_bytes > self.earlier_reply_bytes.unwrap_or(0) + COUNT_REPLY_BYTES_MAX;
-        if self.data_bytes == 0 && !returns_value && (self.removes_data || !self.has_effects) {
+        // A transaction returns one count for each of its deletes.
+        let count_bytes = COUNT_REPLY_BYTES_MAX * self.removals.max(1);
+        let returns_value = self.reply_bytes > self.earlier_reply_bytes.unwrap_or(0) + count_bytes;
+        if self.data_bytes == 0 && !returns_value && (self.removals > 0 || !self.has_effects) {
             Allowance::Removal
-        } else if self.removes_data {
+        } else if self.removals > 0 {
             Allowance::DiskReserve
         } else {
             Allowance::Quota
@@ -168,7 +170,7 @@ impl EntryRoom<'_> {
         }
         if needs_own_entry || needs_chain && !(self.may_chain)() {
             Err(Stop::Later)
-        } else if is_logged || !progress.removes_data || effect_bytes == 0 {
+        } else if is_logged || progress.removals == 0 || effect_bytes == 0 {
             // A longer reply is held outside the replicated state, so it does not count towards the reply cache.
             let kept_bytes = if logged_bytes <= ANSWER_BYTES_MAX { logged_bytes } else { 0 };
             let cost = WriteCost {

@@ -53,7 +53,7 @@ pub struct Run<'a> {
     reply_bytes: Option<usize>,
     /// These are of the current unit.
     allowance: Allowance,
-    removes_data: bool,
+    removals: usize,
     footprint: Footprint,
 }
 
@@ -131,7 +131,7 @@ impl<'a> Run<'a> {
             footprint: Footprint::default(),
             reply_bytes: None,
             allowance: Allowance::Quota,
-            removes_data: false,
+            removals: 0,
         }
     }
 

@@ -323,13 +323,13 @@ impl View for Run<'_> {
             self.bound_layers(at)?;
         }
         self.log(effect, work)?;
-        self.removes_data |= removes_data;
+        self.removals += usize::from(removes_data);
         draft::apply(effect, at, &mut self.keys);
         Ok(())
     }
 
     fn mark_consuming(&mut self) {
-        self.removes_data = true;
+        self.removals = self.removals.max(1);
     }
 
     fn mark_conditional(&mut self) {
@@ -399,7 +399,7 @@ impl View for Run<'_> {
             allowance: self.allowance,
             earlier_reply_bytes: self.reply_bytes,
             has_effects: self.effect_bytes() > self.unit_start,
-            removes_data: self.removes_data,
+            removals: self.removals,
         };
         if let Some(room) = self.room {
             room.check(progress, &self.limits)?;
@@ -432,7 +432,7 @@ impl View for Run<'_> {
             self.keys.overlay.effects.truncate(self.unit_start);
         }
         self.keys.undo();
-        (self.allowance, self.removes_data, self.footprint) = (Allowance::Quota, false, Footprint::default());
+        (self.allowance, self.removals, self.footprint) = (Allowance::Quota, 0, Footprint::default());
     }
 }
 
