@@ -101,7 +101,7 @@ pub(super) enum Command {
     Bench(load::BenchArgs),
     Check(CheckArgs),
     Cluster(ClusterCommand),
-    Sim(sim::SimArgs),
+    Sim(sim::SimCommand),
     Lesson(lesson::LessonArgs),
     Playground(playground::PlaygroundArgs),
     Shell(ShellArgs),

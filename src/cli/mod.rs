@@ -145,7 +145,7 @@ fn run(cli: &Cli) -> CliResult {
         Command::Init(args) => init::execute(&cli.global, args),
         Command::Members(args) => members::execute(&cli.global, args),
         Command::Check(args) => check::execute(args, cli.global.output == Output::Json),
-        Command::Sim(args) => sim::execute(args),
+        Command::Sim(command) => command.execute(),
         Command::Lesson(args) => lesson::execute(args),
         Command::Playground(args) => playground::execute(args),
         Command::Shell(args) => shell::execute(&cli.global, args),

@@ -3,6 +3,10 @@
 //! Before a seed runs, the command that replays it is printed; afterwards, the digest over all its events. A seed that
 //! fails is shrunk, and the smallest failing run is printed as a transcript, with the command that replays it.
 
+mod search;
+
+pub(super) use search::SimCommand;
+
 use super::{CliResult, Exit};
 use clap::Args;
 use std::collections::BTreeSet;
@@ -146,7 +150,19 @@ struct Sum {
 released!(pub fn run(args: &SimArgs) => execute);
 
 #[expect(clippy::disallowed_methods, reason = "measures the speed of the simulator; no run depends on it")]
-pub(super) fn execute(args: &SimArgs) -> CliResult {
+fn execute(args: &SimArgs) -> CliResult {
+    let begun = Instant::now();
+    let runs = run_seeds(args, |runs, seed| run_seed(args, runs, seed))?;
+    if args.seed.is_none() {
+        let sum = runs.sum.lock().unwrap_or_else(PoisonError::into_inner);
+        runs.print_line(format_args!("{}", sum.words(begun.elapsed(), args.threads())));
+    }
+    Ok(if runs.has_failed.load(Ordering::Relaxed) { Exit::No } else { Exit::Done })
+}
+
+/// Calls `run` for each seed that the flags choose, on several threads.
+#[expect(clippy::disallowed_methods, reason = "limits the number of seeds; no run depends on it")]
+fn run_seeds(args: &SimArgs, run: impl Fn(&SeedRuns, u64) + Sync) -> io::Result<SeedRuns> {
     let begun = Instant::now();
     let first = match args.seed.or(args.from) {
         Some(seed) => seed,
@@ -163,56 +179,54 @@ pub(super) fn execute(args: &SimArgs) -> CliResult {
         sum: Mutex::default(),
     };
     let until = (has_many_seeds && args.seeds.is_none()).then_some(args.duration);
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let jobs = if has_many_seeds { args.jobs.unwrap_or(cores) } else { 1 };
+    let work = || {
+        while until.is_none_or(|until| begun.elapsed() < until)
+            && let Some(seed) = runs.next_seed()
+        {
+            run(&runs, seed);
+        }
+    };
     std::thread::scope(|scope| {
-        for _ in 0..jobs.max(1) {
-            scope.spawn(|| work(args, &runs, || until.is_some_and(|until| begun.elapsed() >= until)));
+        for _ in 0..args.threads() {
+            scope.spawn(work);
         }
     });
-    if has_many_seeds {
-        let sum = runs.sum.lock().unwrap_or_else(PoisonError::into_inner);
-        runs.print_line(format_args!("{}", sum.words(begun.elapsed(), jobs.max(1))));
-    }
-    Ok(if runs.has_failed.load(Ordering::Relaxed) { Exit::No } else { Exit::Done })
+    Ok(runs)
 }
 
-fn work(args: &SimArgs, runs: &SeedRuns, is_late: impl Fn() -> bool) {
-    while !runs.is_over() && !is_late() {
-        let took = runs.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
-        if took.is_err() {
-            return;
-        }
-        let seed = runs.next.fetch_add(1, Ordering::Relaxed);
-        let options = args.options(seed);
-        let replay = replay(&options);
-        runs.print_line(format_args!("seed {seed}: {replay}"));
-        let transcript = Transcript::of_last(if args.tell { args.transcript } else { 0 });
-        match sim::attempt(&options, &transcript) {
-            Ok(report) => {
-                runs.print_transcript(&transcript);
-                let (line, digest) = (one_line(&report), report.digest);
-                if args.seed.is_some() {
-                    runs.print_line(format_args!("{}{line}\ndigest {digest:016x}", report.counts));
-                } else {
-                    runs.print_line(format_args!("seed {seed}: {line}\ndigest {digest:016x}"));
-                }
-                let mut sum = runs.sum.lock().unwrap_or_else(PoisonError::into_inner);
-                sum.add(&report);
+fn run_seed(args: &SimArgs, runs: &SeedRuns, seed: u64) {
+    let options = args.options(seed);
+    let replay = replay(&options);
+    runs.print_line(format_args!("seed {seed}: {replay}"));
+    let transcript = Transcript::of_last(if args.tell { args.transcript } else { 0 });
+    match sim::attempt(&options, &transcript) {
+        Ok(report) => {
+            runs.print_transcript(&transcript);
+            let (line, digest) = (one_line(&report), report.digest);
+            if args.seed.is_some() {
+                runs.print_line(format_args!("{}{line}\ndigest {digest:016x}", report.counts));
+            } else {
+                runs.print_line(format_args!("seed {seed}: {line}\ndigest {digest:016x}"));
             }
-            Err(violation) => {
-                // Only the first failure is reported; other threads drop theirs.
-                if !runs.has_failed.swap(true, Ordering::Relaxed) {
-                    runs.report_failure(args, &options, &violation, &replay);
-                }
+            let mut sum = runs.sum.lock().unwrap_or_else(PoisonError::into_inner);
+            sum.add(&report);
+        }
+        Err(violation) => {
+            // Only the first failure is reported; other threads drop theirs.
+            if !runs.has_failed.swap(true, Ordering::Relaxed) {
+                runs.report_failure(args, &options, &violation, &replay);
             }
         }
     }
 }
 
 impl SeedRuns {
-    fn is_over(&self) -> bool {
-        self.has_failed.load(Ordering::Relaxed) || self.is_stdout_closed.load(Ordering::Relaxed)
+    fn next_seed(&self) -> Option<u64> {
+        if self.has_failed.load(Ordering::Relaxed) || self.is_stdout_closed.load(Ordering::Relaxed) {
+            return None;
+        }
+        self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).ok()?;
+        Some(self.next.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Prints a line. A closed standard output is not an error: it ends the run.
@@ -296,6 +310,11 @@ fn one_line(report: &Report) -> String {
 }
 
 impl SimArgs {
+    fn threads(&self) -> usize {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        if self.seed.is_some() { 1 } else { self.jobs.unwrap_or(cores).max(1) }
+    }
+
     fn options(&self, seed: u64) -> Options {
         let all = if self.only.is_empty() { FaultSet::ALL } else { FaultSet::NONE };
         let faults = self.only.iter().fold(all, |set, fault| set.with(*fault));

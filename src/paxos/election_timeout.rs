@@ -18,6 +18,7 @@ const CALM: u32 = 8;
 pub(crate) struct ElectionTimeout {
     configured: Duration,
     current: Duration,
+    longest: Duration,
     /// When the current silence began. It is in the future during a pause, and before the first leader or ballot.
     heard_at: Time,
     /// When the last long silence ended. `None`: silence has caused no ballot since the cluster was last calm.
@@ -26,7 +27,18 @@ pub(crate) struct ElectionTimeout {
 
 impl ElectionTimeout {
     pub(crate) fn new(configured: Duration) -> ElectionTimeout {
-        ElectionTimeout { configured, current: configured, heard_at: Time(u64::MAX), strained_at: None }
+        ElectionTimeout {
+            configured,
+            current: configured,
+            longest: FACTOR_MAX * configured,
+            heard_at: Time(u64::MAX),
+            strained_at: None,
+        }
+    }
+
+    /// Keeps the timeout from growing.
+    pub(crate) fn fix(&mut self) {
+        self.longest = self.configured;
     }
 
     pub(crate) fn get(&self) -> Duration {
@@ -63,7 +75,7 @@ impl ElectionTimeout {
             return;
         }
         if self.strained_at.replace(now).is_some() {
-            self.current = (STEP * self.current).min(FACTOR_MAX * self.configured);
+            self.current = (STEP * self.current).min(self.longest);
         }
         self.heard_at = now; // the ballots of rival candidates count once
     }

@@ -292,6 +292,11 @@ fn record_bytes(record: &Record) -> u64 {
 }
 
 impl Checks {
+    /// The nodes have this election timeout instead of the default.
+    pub(crate) fn set_election_timeout(&mut self, timeout: Duration) {
+        self.time.election_timeout = timeout;
+    }
+
     /// The checker of a new cluster.
     pub(super) fn new(nodes: usize) -> Checks {
         Checks {

@@ -123,6 +123,8 @@ pub enum Fault {
     MemoryShortage,
     /// All heartbeats are lost, and no other frame: only votes confirm a leader, and renew its read lease.
     HeartbeatLoss,
+    /// The link of a node loses packets, is thin or flaps, for long enough that a leader may step aside.
+    SickLink,
 }
 
 /// A set of kinds.
@@ -178,6 +180,7 @@ impl Fault {
         Fault::SmallQuota,
         Fault::MemoryShortage,
         Fault::HeartbeatLoss,
+        Fault::SickLink,
     ];
 
     /// The name in flags and summaries.
@@ -229,6 +232,7 @@ impl Fault {
             Fault::SmallQuota => "small-quota",
             Fault::MemoryShortage => "memory-shortage",
             Fault::HeartbeatLoss => "heartbeat-loss",
+            Fault::SickLink => "sick-link",
         }
     }
 

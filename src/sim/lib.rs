@@ -44,6 +44,7 @@
 //! | [`salvage`] | runs whose disks are salvaged at random moments |
 //! | [`founding`] | runs with several `synod init` commands, in which any disks are lost |
 //! | [`scenario`] | a cluster whose faults a test chooses |
+//! | [`searches`] | scenarios that a seed draws: harm by safeguards, sick nodes and full disks |
 //! | [`shrink`], [`lessons`] | small failing runs, and rules that are broken on purpose |
 //! | [`released`] | the lists of faults, lessons and rules, as earlier releases exported them |
 //!
@@ -58,8 +59,8 @@
 //!
 //! * It does not use the Sentinel port. Its subscribers meet faults only in `tests/sim/pubsub.rs`, one at a time, and
 //!   none during a change of members.
-//! * It never fills the table of client records. Its links have a bandwidth, and its clients block in pops, only in the
-//!   service phase.
+//! * It never fills the table of client records. Its healthy links have a bandwidth, and its clients block in pops, only
+//!   in the service phase.
 //! * It sends the requests of `synod export` and `synod import`, but does not run these commands or their JSON.
 //! * Wrong `--cluster` lists and two processes with the same id are tested by scenarios instead.
 //!
@@ -87,6 +88,7 @@ pub mod released;
 pub mod report;
 pub mod salvage;
 pub mod scenario;
+pub mod searches;
 mod service;
 mod shared;
 pub mod shrink;

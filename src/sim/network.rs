@@ -71,6 +71,11 @@ pub(super) struct Connection {
 }
 
 impl Connection {
+    /// Whether it runs between `node` and another node.
+    pub(super) fn links_to_peer(&self, node: Host) -> bool {
+        matches!(self.dialler, Host::Node(_)) && [self.dialler, Host::Node(self.acceptor)].contains(&node)
+    }
+
     /// Delays everything sent in one direction until `until`.
     pub(super) fn stall(&mut self, to_acceptor: bool, until: Time) {
         let stalled_until = &mut self.stalled_until[usize::from(!to_acceptor)];

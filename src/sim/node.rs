@@ -85,6 +85,8 @@ pub(super) struct SimNode {
     pub entry_bytes: usize,
     /// As a leader, it sends a heartbeat soon after a chosen entry.
     pub has_early_heartbeats: bool,
+    /// Whether it has the adaptive rules that [`Adjustment::NoSafeguards`] turns off.
+    pub has_safeguards: bool,
     /// The rules that it keeps, beside those in its settings.
     pub switches: Switches,
     /// The real memory of its next processes; `None`: they do not measure it.
@@ -177,6 +179,7 @@ impl SimNode {
             never_blocks: false,
             entry_bytes: usize::MAX,
             has_early_heartbeats: true,
+            has_safeguards: true,
             switches: Switches::default(),
             memory_bytes: None,
             byte_scale: 1,
@@ -366,6 +369,9 @@ impl SimNode {
         }
         if !self.has_early_heartbeats {
             process.turn.omit_early_heartbeats();
+        }
+        if !self.has_safeguards {
+            process.turn.adjust(Adjustment::NoSafeguards);
         }
         if self.build() == BUILDS[0] {
             process.turn.set_cache(self.evict.clone());

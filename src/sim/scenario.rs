@@ -6,6 +6,7 @@
 //! Every node has a client of its own that reaches no other node, so its writes show whether the node serves.
 
 pub mod full_disks;
+pub mod harm;
 pub mod jobs;
 pub mod sickness;
 
@@ -14,12 +15,13 @@ use super::clients::library::start_lanes;
 use super::cluster::connections::shown_by;
 use super::faults::FaultSet;
 use super::faults::disk_loss::UNITS_BEGIN;
+use super::network::sick_links::{LinkIllness, SickLink};
 use super::network::{Conditions, Host};
 use super::node::env::Arrival;
 use super::node::syncs::DiskSpeed;
 use super::node::{FlippedBit, StopCause};
 use super::options::Options;
-use super::prng::Prng;
+use super::prng::{Prng, Stream};
 use super::queue::Queue;
 use super::report::transcript::{Line, LineKind, Transcript};
 use super::report::{Counts, Violation};
@@ -233,6 +235,19 @@ impl Scenario {
             most_us: most.as_micros() as u64,
             ..Conditions::default()
         };
+    }
+
+    /// Changes the link between a node and its peers for good.
+    fn set_link(&mut self, node: NodeId, illness: LinkIllness) {
+        let cluster = &mut self.world.cluster;
+        let rng = cluster.prng.stream(Stream::Sickness, node.0.into(), 0);
+        cluster.network.sick_links.insert(Host::of(node), SickLink::new(illness, cluster.now + NO_END, rng));
+    }
+
+    /// Whether a node has recently handed over because of complaints.
+    fn has_stepped_aside(&self, node: NodeId) -> bool {
+        let node = &self.world.cluster.nodes[place(node)];
+        node.machine().is_some_and(|machine| machine.has_stepped_aside(node.clock.at(self.world.cluster.now)))
     }
 
     /// Kills the process of a node for good.
@@ -449,8 +464,7 @@ impl Scenario {
 
     /// Whether the node still has a connection.
     pub fn is_open(&self, socket: Socket) -> bool {
-        let process = self.world.cluster.nodes[place(socket.node)].process.as_ref();
-        process.is_some_and(|process| process.env.connections().contains(&socket.id))
+        self.world.cluster.is_open_at(socket.id, Host::of(socket.node))
     }
 
     fn deliver(&mut self, node: NodeId, arrival: Arrival) {

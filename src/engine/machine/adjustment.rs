@@ -32,4 +32,7 @@ pub enum Adjustment {
     NoEarlyHeartbeats,
     /// See [`synod_paxos::Replica::set_thresholds`].
     Thresholds(Thresholds),
+    /// Turns off the adaptive rules: complaints, the growing election timeout and the forward window. For the control runs
+    /// of `safeguards-do-no-harm`.
+    NoSafeguards,
 }

@@ -50,6 +50,10 @@ impl Complaints {
         Complaints { patience: 6 * settings.delay_scale(), series: None, deposed: None }
     }
 
+    pub(super) fn disable(&mut self) {
+        self.patience = Duration::MAX;
+    }
+
     /// A part of a large write has reached this leader. PINGs have waited behind it, but a trial would waste the upload.
     pub(super) fn excuse(&mut self) {
         self.series = None;

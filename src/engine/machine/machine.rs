@@ -131,6 +131,11 @@ impl Machine {
         &self.delays
     }
 
+    /// Whether this node has recently handed over because of complaints.
+    pub fn has_stepped_aside(&self, now: Time) -> bool {
+        self.leadership.announces_trial(now)
+    }
+
     // Views of several components.
 
     /// The quota and the other limits in force.

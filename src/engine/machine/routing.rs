@@ -52,6 +52,11 @@ impl Machine {
             Adjustment::Switches(switches) => self.consensus.replica.set_switches(switches),
             Adjustment::NoEarlyHeartbeats => self.consensus.replica.omit_early_heartbeats(),
             Adjustment::Thresholds(thresholds) => self.consensus.replica.set_thresholds(thresholds),
+            Adjustment::NoSafeguards => {
+                self.complaints.disable();
+                self.consensus.replica.fix_election_timeout();
+                self.clients.forward_window.disable();
+            }
         }
     }
 

@@ -241,6 +241,11 @@ impl Replica {
         self.has_early_heartbeats = false;
     }
 
+    /// Keeps the election timeout at its setting. For the simulator, which compares runs with and without its growth.
+    pub fn fix_election_timeout(&mut self) {
+        self.election.timeout.fix();
+    }
+
     /// Sets whether this node may vote, which requires that its cluster is founded and its durable state is intact.
     pub fn set_may_vote(&mut self, may_vote: bool) {
         self.may_vote = may_vote;

@@ -45,6 +45,7 @@ pub(crate) struct ClockErrors {
 #[derive(Debug)]
 pub(super) struct TimeCheck {
     pub(super) errors: ClockErrors,
+    pub(super) election_timeout: Duration,
     /// Whether the cluster has, or has had, a single voter.
     pub(super) is_single_voter: bool,
     /// When each write first reached a node, and when its last attempt did.
@@ -93,6 +94,7 @@ impl TimeCheck {
     pub(super) fn new(nodes: usize) -> TimeCheck {
         TimeCheck {
             errors: ClockErrors::default(),
+            election_timeout: Settings::new(NodeId(1), Vec::new()).election_timeout,
             is_single_voter: nodes == 1,
             writes: BTreeMap::new(),
             created: BTreeMap::new(),
@@ -184,8 +186,8 @@ impl TimeCheck {
         let Some((arrived, last)) = self.writes.get(&name_of(command.writer, command.number)).copied() else {
             return Ok(());
         };
-        let election_timeout = Settings::new(NodeId(1), Vec::new()).election_timeout;
-        let decided_at = created.min(last + on_slow_clock(2 * MESSAGE_AGE)) + on_slow_clock(election_timeout);
+        let message_age = MESSAGE_AGE.max(3 * self.election_timeout);
+        let decided_at = created.min(last + on_slow_clock(2 * message_age)) + on_slow_clock(self.election_timeout);
         if self.last_read > decided_at {
             let (number, read) = (command.number, self.last_read);
             let text = format!(

@@ -6,6 +6,7 @@ use super::plan::{Action, Plan, PlannedFault};
 use super::{Fault, FaultSet};
 use crate::clients::Clients;
 use crate::cluster::Cluster;
+use crate::network::sick_links::{LinkIllness, SickLink};
 use crate::network::{Conditions, Host};
 use crate::node::clock::clock_off_by;
 use crate::node::env::Arrival;
@@ -26,6 +27,8 @@ use synod_paxos::time::Time;
 const STALL_US: u64 = 2_900_000;
 /// Longest loss of heartbeats, microseconds: three times the longest read lease.
 const HEARTBEAT_LOSS_US: u64 = 3_000_000;
+/// Longest illness of a link, microseconds: several times the patience of a leader.
+const SICK_LINK_US: u64 = 8_000_000;
 /// Approximate number of file operations while a node fetches a snapshot.
 const INSTALL_OPERATIONS: u64 = 40;
 
@@ -63,6 +66,7 @@ impl Nemesis {
             Action::HealNetwork => {
                 cluster.network.heal();
                 cluster.network.heal_clients();
+                cluster.network.sick_links.clear();
                 cluster.network.conditions = Conditions::healthy(&mut rng);
                 cluster.log(|| "the network is well again".into());
                 Ok(())
@@ -131,6 +135,7 @@ impl Nemesis {
                 cluster.queue.push(until, Event::FaultEnds(FaultEnd::Client(client, node)));
             }
             Fault::Stall => stall(cluster, node, rng),
+            Fault::SickLink => sicken_link(cluster, node, rng),
             Fault::Reset => reset(cluster, clients, rng)?,
             Fault::ClientDeath => {
                 cluster.fault(kind);
@@ -380,13 +385,20 @@ fn stall(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
     let node = Host::Node(node);
     for connection in cluster.connections.values_mut() {
         let (drawn, to_acceptor) = (rng.u8(0..3) > 0, rng.bool());
-        let is_between_nodes = matches!(connection.dialler, Host::Node(_));
-        if drawn && is_between_nodes && [connection.dialler, Host::Node(connection.acceptor)].contains(&node) {
+        if drawn && connection.links_to_peer(node) {
             connection.stall(to_acceptor, until);
         }
     }
     cluster.fault(Fault::Stall);
     cluster.log(|| format!("connections of {node} stand still until {until}"));
+}
+
+fn sicken_link(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
+    let illness = LinkIllness::draw(rng.u8(..5), Duration::from_millis(rng.u64(60..300)), rng);
+    let until = cluster.time_within(SICK_LINK_US, rng).min(Time::ZERO + cluster.options.fault_duration);
+    cluster.network.sick_links.insert(Host::Node(node), SickLink::new(illness, until, rng.fork()));
+    cluster.fault(Fault::SickLink);
+    cluster.log_at(Host::Node(node), || format!("has a sick link until {until}: {illness:?}"));
 }
 
 fn reset(cluster: &mut Cluster, clients: &mut Clients, rng: &mut Rng) -> Result<(), Violation> {

@@ -10,7 +10,6 @@ pub use crate::network::sick_links::LinkIllness;
 
 use super::{Scenario, Served, Socket, place};
 use crate::network::Host;
-use crate::network::sick_links::SickLink;
 use crate::prng::Stream;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,7 +24,9 @@ const PROMPT: Duration = Duration::from_millis(100);
 const CONNECTIONS_MAX: usize = 8;
 /// What one client writes.
 const LOAD_BYTES_PER_SECOND: u64 = 10_000;
-const PART_BYTES: usize = 32 << 10;
+/// The number of real bytes that a byte stands for.
+pub(super) const SCALE: usize = 32;
+const PART_BYTES: usize = (1 << 20) / SCALE;
 const SEGMENT_BYTES: u32 = 256 << 10;
 const SETUP_TIME_MAX: Duration = Duration::from_secs(20);
 
@@ -36,6 +37,8 @@ pub enum Illness {
     Link(LinkIllness),
     /// Its process is stopped for nine tenths of each period of this length.
     Starved(Duration),
+    /// One of its connections with other nodes is reset in each period of this length.
+    Resets(Duration),
 }
 
 /// What has become of the requests of a period.
@@ -53,8 +56,8 @@ pub struct Tally {
 pub struct SickCluster {
     /// For all other faults, and for observations.
     pub scenario: Scenario,
-    /// The period of each starved node, and when its next one begins.
-    starved: BTreeMap<NodeId, (Duration, Time)>,
+    /// The illnesses that strike periodically, and when they do so next.
+    periodic: BTreeMap<NodeId, (Illness, Time)>,
     /// Whether the clients delete keys instead of setting them.
     deletes: bool,
     requests: usize,
@@ -80,10 +83,10 @@ impl SickCluster {
             settings.part_bytes = PART_BYTES;
             settings.piece_bytes = PART_BYTES as u32;
         });
-        let starved = BTreeMap::new();
+        scenario.world.cluster.nodes.iter_mut().for_each(|node| node.byte_scale = SCALE as u64);
         SickCluster {
             scenario,
-            starved,
+            periodic: BTreeMap::new(),
             deletes: false,
             requests: 0,
             sent_bytes: 0,
@@ -104,13 +107,29 @@ impl SickCluster {
 
     /// Makes a node sick for good.
     pub fn sicken(&mut self, node: NodeId, illness: Illness) {
-        let cluster = &mut self.scenario.world.cluster;
-        match illness {
-            Illness::Link(illness) => {
-                let rng = cluster.prng.stream(Stream::Sickness, node.0.into(), 0);
-                cluster.network.sick_links.insert(Host::of(node), SickLink::new(illness, rng));
+        let period = match illness {
+            Illness::Link(illness) => return self.scenario.set_link(node, illness),
+            Illness::Starved(period) => {
+                self.scenario.pause(node, period * 9 / 10);
+                period
             }
-            Illness::Starved(period) => _ = self.starved.insert(node, (period, cluster.now)),
+            Illness::Resets(period) => {
+                self.reset_connection(node);
+                period
+            }
+        };
+        self.periodic.insert(node, (illness, self.now() + period));
+    }
+
+    fn reset_connection(&mut self, node: NodeId) {
+        let cluster = &mut self.scenario.world.cluster;
+        let host = Host::of(node);
+        let open =
+            cluster.connections.iter().filter(|(id, link)| link.links_to_peer(host) && cluster.is_open_at(**id, host));
+        let mut rng = cluster.prng.stream(Stream::Sickness, node.0.into(), cluster.now.0);
+        if let Some((&id, &link)) = rng.choice(Vec::from_iter(open)) {
+            cluster.close_connection(id, link.dialler, cluster.now);
+            cluster.close_connection(id, Host::Node(link.acceptor), cluster.now);
         }
     }
 
@@ -196,11 +215,10 @@ impl SickCluster {
         while let now = self.now()
             && now < until
         {
-            for (node, (period, due)) in self.starved.iter_mut().filter(|(_, (_, due))| *due <= now) {
-                self.scenario.pause(*node, *period * 9 / 10);
-                *due = now + *period;
+            for (node, (illness, _)) in self.periodic.clone().into_iter().filter(|(_, (_, due))| *due <= now) {
+                self.sicken(node, illness);
             }
-            let next = self.starved.values().map(|(_, due)| *due).fold(until, Time::min);
+            let next = self.periodic.values().map(|(_, due)| *due).fold(until, Time::min);
             self.scenario.run_for(next.since(now));
         }
     }

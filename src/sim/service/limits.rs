@@ -17,7 +17,7 @@ pub(super) const FREE_BYTES: u64 = 512 << 10;
 
 /// The number of real bytes that a byte stands for.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Scale(usize);
+pub(crate) struct Scale(pub(crate) usize);
 
 impl Scale {
     /// The factor by which the seed has reduced the segments: 256, 512 or 1,024. With a lower one, a window of entries would
@@ -32,7 +32,7 @@ impl Scale {
     }
 
     /// Gives a node these limits from its next start on.
-    pub(super) fn apply(self, node: &mut SimNode) {
+    pub(crate) fn apply(self, node: &mut SimNode) {
         let (real, settings) = (Settings::new(node.id, vec![node.id]), &mut node.settings);
         (settings.batch_bytes, settings.part_bytes) = (self.bytes(real.batch_bytes), self.bytes(real.part_bytes));
         (settings.window_bytes, settings.backlog_bytes) =

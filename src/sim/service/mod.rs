@@ -35,7 +35,7 @@ mod dialect;
 mod drain;
 mod export;
 mod kept_replies;
-mod limits;
+pub(crate) mod limits;
 mod load;
 mod neighbour;
 mod phase;

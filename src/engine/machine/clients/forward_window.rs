@@ -19,10 +19,11 @@ const LIMIT_TIME: Duration = Duration::from_secs(30);
 
 /// All times are those of the service clock.
 #[derive(Debug)]
-pub(super) struct ForwardWindow {
+pub(in crate::machine) struct ForwardWindow {
     limit: Option<Limit>,
     /// An ordinary `busy` that takes this long is blamed on the link.
     late_after: Duration,
+    is_enabled: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +36,11 @@ struct Limit {
 impl ForwardWindow {
     /// `time_slack`: the age at which the leader refuses a write.
     pub(super) fn new(time_slack: Duration) -> ForwardWindow {
-        ForwardWindow { limit: None, late_after: time_slack / 2 }
+        ForwardWindow { limit: None, late_after: time_slack / 2, is_enabled: true }
+    }
+
+    pub(in crate::machine) fn disable(&mut self) {
+        self.is_enabled = false;
     }
 
     /// Whether a write of `write_bytes` may join those in flight.
@@ -53,6 +58,7 @@ impl ForwardWindow {
     #[inline]
     pub(super) fn on_reply(&mut self, now: Time, outcome: &Outcome, relay: Option<&Relay>, in_flight: &Relays) {
         if let Outcome::NotDone { code: Code::Busy, retry_after_ms: BUSY_RETRY_AFTER_MS, .. } = outcome
+            && self.is_enabled
             && relay.is_none_or(|relay| now.since(relay.sent_at) >= self.late_after)
         {
             let half = in_flight.bytes() / 2;

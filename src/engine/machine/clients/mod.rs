@@ -82,7 +82,7 @@ pub struct Clients {
     /// The memory that one write may use. It is the lowest limit among the members that measure their memory.
     pub(super) spare_memory: UnitMemory,
     relays: Relays,
-    forward_window: ForwardWindow,
+    pub(super) forward_window: ForwardWindow,
     uploads: Uploads,
     /// When deadlines are checked next; `None` while nothing waits.
     sweep_at: Option<Time>,

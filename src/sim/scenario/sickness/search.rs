@@ -9,9 +9,8 @@
 //! * `sick-follower-stays-follower`: Sick followers cause at most one hand-over, and do not lead.
 //! * `catch-up-without-copies`: A node behind a slow link catches up, and receives at most twice what it lacked.
 //!
-//! The cluster has three or five voters. A sick one loses packets, has a thin link, runs in slices or has a full disk.
-//! `make test` runs one seed of each case, and `make soak` more. `SEED=7 cargo test --test all sick_minority` replays
-//! one.
+//! The cluster has three or five voters. A sick one loses packets or connections, has a thin link, runs in slices or has a
+//! full disk. `make test` runs one seed of each case, and `synod sim --search sickness` more.
 
 use super::{Illness, LOAD_BYTES_PER_SECOND, LinkIllness, SEGMENT_BYTES, SickCluster};
 use crate::network::Host;
@@ -56,8 +55,20 @@ impl Case {
     }
 }
 
+/// What a run has reached, so that a test can tell whether its seed still has the same subject.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Reached {
+    /// The kind of the run.
+    pub case: Case,
+    /// Whether a second sick voter has succeeded the sick leader.
+    pub has_sick_successor: bool,
+    /// The longest time that a frame has needed on a sick link.
+    pub longest_wait: Duration,
+}
+
 /// Runs one seed. A violation of safety panics, as in every [`Scenario`](crate::Scenario).
-pub fn run(seed: u64) -> Result<(), Violation> {
+pub fn run(seed: u64) -> Result<Reached, Violation> {
     let mut rng = Prng::new(seed).stream(Stream::Sickness, 0, 0);
     let size = if rng.u8(..5) == 0 { 5 } else { 3 };
     let read_lease = Duration::from_millis(if rng.u8(..3) == 0 { rng.u64(150..1_000) } else { 0 });
@@ -78,13 +89,16 @@ pub fn run(seed: u64) -> Result<(), Violation> {
     let sick = Vec::from_iter(healthy.drain(..rng.usize(1..=size / 2)));
     let client = healthy[rng.usize(..healthy.len())];
     let story = format!("{case:?} with {size} voters, read leases of {read_lease:?} and a client at {client}");
-    let mut run = Run { cluster, rng, sick, healthy, client, story };
+    let mut run = Run { cluster, rng, sick, healthy, client, story, has_sick_successor: false };
     match case {
         Case::Leader | Case::ReelectedLeader => run.sick_leader(case == Case::ReelectedLeader),
         Case::Followers => run.sick_followers(),
         Case::FullDisk => run.full_disk(),
         Case::SlowCatchUp => run.slow_catch_up(has_short_log),
-    }
+    }?;
+    let links = run.cluster.scenario.world.cluster.network.sick_links.values();
+    let longest_wait = links.map(|link| link.longest_wait).max().unwrap_or_default();
+    Ok(Reached { case, has_sick_successor: run.has_sick_successor, longest_wait })
 }
 
 struct Run {
@@ -95,6 +109,7 @@ struct Run {
     client: NodeId,
     /// What was drawn, for the text of a violation.
     story: String,
+    has_sick_successor: bool,
 }
 
 impl Run {
@@ -106,7 +121,8 @@ impl Run {
         }
         self.cluster.serve(&[self.client], WINDOW);
         let leader = self.cluster.scenario.leader();
-        if self.sick[1..].iter().any(|node| leader == Some(*node)) {
+        self.has_sick_successor = self.sick[1..].iter().any(|node| leader == Some(*node));
+        if self.has_sick_successor {
             self.cluster.serve(&[self.client], TRIAL_WAIT);
         }
         self.check_service()
@@ -173,13 +189,10 @@ impl Run {
         for node in self.sick.clone() {
             let rng = &mut self.rng;
             let period = Duration::from_millis(rng.u64(60..300));
-            let illness = match rng.u8(..6) {
-                0 => Illness::Link(LinkIllness::LosesLargePackets),
-                1 => Illness::Link(LinkIllness::Lossy(rng.u8(5..30))),
-                2 => Illness::Link(LinkIllness::Thin(rng.u64(3_000..12_000))),
-                3 => Illness::Link(LinkIllness::PolicedInbound(rng.u64(3_000..12_000))),
-                4 => Illness::Link(LinkIllness::Flapping { down: period, period: 2 * period }),
-                _ => Illness::Starved(period),
+            let illness = match rng.u8(..7) {
+                5 => Illness::Starved(period),
+                6 => Illness::Resets(period),
+                kind => Illness::Link(LinkIllness::draw(kind, period, rng)),
             };
             self.sicken(node, illness);
         }

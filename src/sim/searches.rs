@@ -1,0 +1,56 @@
+//! The searches beside the random faults. Each draws one kind of trouble from a seed, and checks how well the cluster
+//! serves in it. `synod sim --search NAME` runs them.
+
+use crate::report::Violation;
+use crate::scenario::{full_disks, harm, sickness};
+use crate::{PANIC, text_of};
+use std::panic;
+
+/// A search that a seed replays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Search {
+    /// [`harm`]: safeguards leave a healthy cluster alone.
+    Harm,
+    /// [`sickness::search`]: a sick minority slows no healthy node.
+    Sickness,
+    /// [`full_disks`]: a store that has filled its disks can be emptied.
+    FullDisks,
+}
+
+impl Search {
+    /// Every search.
+    pub const ALL: &[Search] = &[Search::Harm, Search::Sickness, Search::FullDisks];
+
+    /// The value of `--search`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Search::Harm => "harm",
+            Search::Sickness => "sickness",
+            Search::FullDisks => "full-disks",
+        }
+    }
+
+    /// The search of this name, or a message that lists the names.
+    pub fn named(name: &str) -> Result<Search, String> {
+        Search::ALL.iter().copied().find(|search| search.name() == name).ok_or_else(|| {
+            let names = Vec::from_iter(Search::ALL.iter().map(|search| search.name()));
+            format!("there is no such search; the searches are: {}", names.join(", "))
+        })
+    }
+
+    /// The command that replays a seed.
+    pub fn command(self, seed: u64) -> String {
+        format!("synod sim --search {} --seed {seed}", self.name())
+    }
+
+    /// Runs a seed, and describes what it has reached. A panic is reported as a violation.
+    pub fn attempt(self, seed: u64) -> Result<String, Violation> {
+        let ran = panic::catch_unwind(|| match self {
+            Search::Harm => harm::run(seed).map(|seen| format!("{seen:?}")),
+            Search::Sickness => sickness::search::run(seed).map(|reached| format!("{reached:?}")),
+            Search::FullDisks => full_disks::run(seed).map(|reached| format!("{reached:?}")),
+        });
+        ran.unwrap_or_else(|panicked| Err(Violation { rule: PANIC, text: text_of(panicked.as_ref()) }))
+    }
+}
