@@ -2,7 +2,8 @@
 //! * `timeout-outgrows-delay`: If silence causes ballots in close succession, each triples the timeout. On overloaded links,
 //!   heartbeats wait behind entries. Every new ballot sends those entries again, so a fixed timeout would never be met.
 //!
-//! A hand-over causes no silence, and a node that is cut off sees no ballot. Neither changes the timeout.
+//! A leader that falls silent after regular heartbeats has failed, and was not overloaded. A hand-over causes no silence, and a
+//! node that is cut off sees no ballot. None of these changes the timeout.
 
 use crate::time::Time;
 use std::time::Duration;
@@ -13,6 +14,8 @@ const STEP: u32 = 3;
 /// The timeout shrinks by one step after this many configured and current timeouts without a long silence: 5 to 24 s by
 /// default. A heavy overload comes in waves, and each return to a short timeout would cost several ballots.
 const CALM: u32 = 8;
+/// A leader has served well if its heartbeats were regular for this many configured timeouts.
+const REGULAR: u32 = 2;
 
 #[derive(Clone, Debug)]
 pub(crate) struct ElectionTimeout {
@@ -74,7 +77,7 @@ impl ElectionTimeout {
         if now.since(self.heard_at) <= self.configured {
             return;
         }
-        if self.strained_at.replace(now).is_some() {
+        if self.strained_at.replace(now).is_some_and(|at| self.heard_at.since(at) < REGULAR * self.configured) {
             self.current = (STEP * self.current).min(self.longest);
         }
         self.heard_at = now; // the ballots of rival candidates count once

@@ -200,6 +200,8 @@ pub enum Note {
     },
     /// An injected fault begins or ends: the node campaigns without asking first.
     Duels { is_on: bool },
+    /// This node has lost a duel, and campaigns again only if it hears no leader for this time.
+    BacksOff { wait: Duration },
 }
 
 impl fmt::Display for PeerFault {
@@ -376,6 +378,11 @@ impl fmt::Display for Note {
             Note::CatchesUp { from, first, last } => write!(f, "catches up from {from}, slots={first}..{last}"),
             Note::Duels { is_on: true } => write!(f, "duels: it campaigns without asking first"),
             Note::Duels { is_on: false } => write!(f, "duels no longer"),
+            Note::BacksOff { wait } => write!(
+                f,
+                "ends the duel, backoff={}ms: it campaigns only if it hears no leader by then",
+                wait.as_millis()
+            ),
             Note::DiskTrails { by } => write!(f, "its disk is {}ms behind those of a quorum", by.as_millis()),
             Note::HandsOver { to } => write!(f, "hands leadership over to {to}"),
         }

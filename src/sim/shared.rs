@@ -91,6 +91,7 @@ pub(super) fn counter_of(note: &Note) -> &'static str {
             paxos::Note::HandsOver { .. } => "hands over",
             paxos::Note::DiskTrails { .. } => "leads with a slow disk",
             paxos::Note::Duels { .. } => "duels",
+            paxos::Note::BacksOff { .. } => "ends a duel",
             paxos::Note::Grants { .. } => "grants leases",
             paxos::Note::BoundByLease { .. } => "is bound by a lease",
             paxos::Note::HoldsLease { .. } => "reads by a lease",

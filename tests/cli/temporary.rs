@@ -299,7 +299,8 @@ mod slow {
     #[ignore = "make test-slow"]
     fn duel_loses_no_increment() {
         let script = format!("{ROOT}/workloads/duel.workload");
-        Place::new().cluster("3", &["--run", &script, "--check"]).run().shows(0, "linearizable");
+        let ran = Place::new().cluster("3", &["--run", &script, "--check"]).run().shows(0, "linearizable");
+        assert!(ran.text().contains("ends the duel, backoff="), "{ran:?}");
     }
 
     #[test]

@@ -137,6 +137,17 @@ impl Replica {
             self.duel_at = is_on.then_some(now);
             self.election.forget_tries();
             out.note(Note::Duels { is_on });
+            self.duel_ended_at = (!is_on).then_some(now);
+            self.note_end_of_duel(now, out);
+        }
+    }
+
+    /// Logs the first wait with which the loser of a duel lets its rival finish.
+    fn note_end_of_duel(&mut self, now: Time, out: &mut Outbox) {
+        if matches!(self.proposer, Proposer::Follower)
+            && self.duel_ended_at.take().is_some_and(|at| now.since(at) < self.election.timeout())
+        {
+            out.note(Note::BacksOff { wait: self.election.deadline().since(now) });
         }
     }
 
@@ -336,14 +347,18 @@ impl Replica {
     }
 
     /// The campaign failed. This node waits before the next one (`backoff`), unless it hears a leader.
-    pub(super) fn lose_election(&mut self, now: Time, reason: String, out: &mut Outbox) {
+    pub(super) fn lose_election(&mut self, now: Time, mut reason: String, out: &mut Outbox) {
         let ballot = match &self.proposer {
             Proposer::Candidate { phase1, .. } => phase1.ballot,
             _ => self.highest_seen,
         };
         let in_pre_vote = matches!(self.proposer, Proposer::PreCandidate(_));
         self.proposer = Proposer::Follower;
-        let backoff = self.election.back_off(now);
+        let mut backoff = self.election.back_off(now);
+        if let Some(due) = self.duel_at {
+            backoff = backoff.min(due.since(now));
+            reason += "; the duel skips the backoff";
+        }
         out.note(Note::LostElection { ballot, reason, backoff, in_pre_vote, tries: self.election.tries() });
     }
 
@@ -382,6 +397,7 @@ impl Replica {
         }
         if self.election.follow(ballot, now) {
             out.note(Note::Follows { ballot });
+            self.note_end_of_duel(now, out);
         }
         true
     }

@@ -169,6 +169,8 @@ pub struct Replica {
     health: Health,
     /// The next campaign of a duel, which is an injected fault.
     duel_at: Option<Time>,
+    /// When the last duel ended; `None`: the wait after it is logged.
+    duel_ended_at: Option<Time>,
     /// When this node's last announced pause ends. Delays before that time do not count as a slow disk.
     paused_until: Time,
     /// This node has stepped aside as unfit to lead, and does not campaign before this time.
@@ -209,6 +211,7 @@ impl Replica {
             digests: Digests::default(),
             health: Health::Sound,
             duel_at: None,
+            duel_ended_at: None,
             paused_until: Time::ZERO,
             aside_until: Time::ZERO,
             config,

@@ -31,6 +31,12 @@ impl Replica {
         }
     }
 
+    /// Since when this node leads at its ballot; `None`: it does not lead.
+    pub fn leads_since(&self) -> Option<Time> {
+        let Proposer::Leader(leader) = &self.proposer else { return None };
+        Some(leader.since)
+    }
+
     /// Whether a quorum, this node included, was heard within the election timeout (`leader-needs-quorum`).
     pub fn hears_quorum(&self, now: Time) -> bool {
         let Proposer::Leader(leader) = &self.proposer else {
@@ -69,9 +75,7 @@ impl Replica {
     /// must have led for an election timeout, so that two nodes without space do not alternate. If no follower has
     /// space, it stays.
     pub fn hand_over_for_space(&mut self, now: Time, bytes: u64, out: &mut Outbox) {
-        if let Proposer::Leader(leader) = &self.proposer
-            && now >= leader.since + self.config.timing.election_timeout
-        {
+        if self.leads_since().is_some_and(|since| now >= since + self.config.timing.election_timeout) {
             self.hand_over_with_space(now, bytes, out);
         }
     }
@@ -84,7 +88,7 @@ impl Replica {
     }
 
     /// Hands leadership to the most up-to-date follower that has answered recently, and steps down. `None` if there is
-    /// none, or if this node does not lead.
+    /// none, or if this node does not lead. A Synod node knows more about its followers, and calls [`Replica::hand_over_to`].
     pub fn hand_over(&mut self, now: Time, out: &mut Outbox) -> Option<NodeId> {
         self.hand_over_with_space(now, 0, out)
     }

@@ -28,10 +28,12 @@ fn election_timeout_shrinks_in_steps() {
 }
 
 #[test]
-fn long_calm_forgets_an_overload() {
-    for (calm_ms, timeout_ms) in [(12_750, 300), (12_800, 100)] {
-        let mut timeout = after_calm(calm_ms);
-        timeout.on_ballot(Time::from_millis(20_000));
+fn silence_after_regular_heartbeats_keeps_the_timeout() {
+    for (calm_ms, timeout_ms) in [(150, 300), (200, 100)] {
+        let mut timeout = ElectionTimeout::new(ms(100));
+        [0, 200].into_iter().for_each(|at| timeout.on_ballot(Time::from_millis(at)));
+        (200..=200 + calm_ms).step_by(50).for_each(|at| timeout.on_contact(Time::from_millis(at)));
+        timeout.on_ballot(Time::from_millis(600));
         assert_eq!(timeout.get(), ms(timeout_ms), "after {calm_ms} ms");
     }
 }
@@ -43,6 +45,14 @@ fn grown_timeout_delays_a_candidates_retries() {
     assert_eq!(cluster.timer(2, "resend_prepare"), Some(ms(100 + 600)));
     let backoff = cluster.step(2, |replica, now, _| replica.election.back_off(now));
     assert!((ms(600)..=ms(660)).contains(&backoff), "{backoff:?}");
+}
+
+#[test]
+fn fixed_timeout_does_not_grow() {
+    let mut cluster = Cluster::led(config(3));
+    cluster[2].fix_election_timeout();
+    campaign_in_silence(&mut cluster);
+    assert_eq!(cluster[2].election.timeout(), ms(300));
 }
 
 #[test]
@@ -72,5 +82,29 @@ fn recovery_backs_off_to_a_limit() {
     for wait_ms in [300, 300, 600, 900, 1_200, 1_200] {
         assert_eq!(cluster[3].recovery_deadline(), Some(cluster.now + ms(wait_ms)));
         cluster.run_alone(3, ms(wait_ms));
+    }
+}
+
+#[test]
+fn duel_logs_the_waits_that_it_keeps() {
+    let mut cluster = Cluster::led(config(3));
+    cluster.step(2, |replica, now, out| replica.set_duel(now, true, out));
+    cluster.campaign(2);
+    cluster.step(2, |replica, now, out| replica.lose_election(now, "refused".into(), out));
+    assert_eq!(cluster.logged(2, "backoff=0ms: refused; the duel skips the backoff"), 1);
+    assert_eq!(cluster.logged(2, "ends the duel"), 0);
+    cluster.step(2, |replica, now, out| replica.set_duel(now, false, out));
+    let wait = cluster[2].election.deadline().since(cluster.now);
+    assert_eq!(cluster.logged(2, &format!("ends the duel, backoff={}ms", wait.as_millis())), 1);
+}
+
+#[test]
+fn winner_of_a_duel_backs_off_only_if_it_is_outbid_at_once() {
+    for (lead_ms, backoffs) in [(299, 1), (300, 0)] {
+        let mut cluster = Cluster::led(config(3));
+        cluster.step(1, |replica, now, out| [true, false].map(|is_on| replica.set_duel(now, is_on, out)));
+        cluster.skip(ms(lead_ms));
+        cluster.step(1, |replica, now, out| replica.on_leader_contact(now, Ballot { round: 9, node: NodeId(2) }, out));
+        assert_eq!(cluster.logged(1, "ends the duel"), backoffs);
     }
 }
