@@ -62,6 +62,7 @@ impl Clients {
         if std::mem::replace(&mut self.leader, leader) != leader && leader.is_some() {
             // The last leader will not answer what it was sent, or has lost it.
             self.lose_relays(|relay| Some(relay.to) != leader, agreement, directives);
+            self.forward_window.reset();
             self.reads.resend_now(now);
         }
         let before = std::mem::replace(&mut self.role, agreement.role);

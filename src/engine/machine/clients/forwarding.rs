@@ -101,10 +101,10 @@ impl Clients {
                 heartbeat: None,
             }));
         } else {
-            let relay = self.relays.take(from, relay);
+            let answered = self.relays.take(from, relay);
             let service_now = self.runner.service_time(now);
-            self.forward_window.on_reply(service_now, &reply.outcome, relay.as_ref(), &self.relays);
-            if let Some(relay) = relay {
+            self.forward_window.on_reply(service_now, &reply.outcome, relay, answered.as_ref(), &self.relays);
+            if let Some(relay) = answered {
                 directives.push(Directive::Reply { id: relay.id, reply: relay.complete(reply) });
             }
         }

@@ -74,6 +74,10 @@ impl Relays {
         self.in_flight.len()
     }
 
+    pub(super) fn last_number(&self) -> u64 {
+        self.last
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
