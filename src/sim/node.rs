@@ -303,6 +303,7 @@ impl SimNode {
         }
         let is_reused = self.find_reused_block();
         let mut records = Vec::new();
+        let mut has_lost_log = false;
         let history_bytes = [0, 1 << 10, 1 << 14, 1 << 20, 1 << 20][(seed % 5) as usize];
         let opened =
             recover::recover_with_history(
@@ -312,7 +313,10 @@ impl SimNode {
                 history_bytes,
                 |reading| match reading {
                     Progress::Record(record) => records.push(record.clone()),
-                    Progress::LogLost => records.clear(),
+                    Progress::LogLost => {
+                        records.clear();
+                        has_lost_log = true;
+                    }
                 },
             );
         let turn = match opened {
@@ -340,6 +344,9 @@ impl SimNode {
             shared.transcript.event(now, Host::of(self.id), found);
         }
         let base = turn.machine().consensus().restored();
+        if has_lost_log && base.0 > 0 && self.read_lease(seed) != self.settings.read_lease {
+            shared.counts.borrow_mut().mark("has a snapshot and no lease length");
+        }
         if !self.has_foreign_data {
             let checks = shared.checks.borrow();
             checks.unless_ignored(checks.check_snapshot_slot(self.id, base))?;

@@ -342,7 +342,7 @@ fn without_faults_every_operation_is_done() {
 /// The seed draws long pauses for many lanes, and the options leave two lanes.
 #[test]
 fn the_liveness_phase_asks_no_more_than_the_remaining_lanes_can_do() {
-    run(&Options {
+    let report = run(&Options {
         clients: Some(1),
         lanes: Some(2),
         watchers: Some(2),
@@ -353,6 +353,7 @@ fn the_liveness_phase_asks_no_more_than_the_remaining_lanes_can_do() {
         fault_duration: Duration::from_secs(4),
         ..Options::new(1117)
     });
+    assert!(report.counts.marked("asks less of few lanes") > 0, "the seed no longer reaches its case");
 }
 
 #[test]

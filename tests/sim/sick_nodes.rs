@@ -1,20 +1,49 @@
 //! Nodes that are sick but not dead, and healthy leaders that must not be taken for sick.
 
+use crate::support::run::{Run, synod};
 use std::time::Duration;
 use synod_gateway::Port;
 use synod_sim::scenario::sickness::{Illness, LinkIllness, SickCluster, search};
+use synod_sim::searches::Search;
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// `make soak` runs more seeds, and `SEED=n` one.
+/// Runs the seeds from `first` on: `count` of them, or as many as `make soak` asks for.
+fn run_seeds(search: Search, first: u64, count: u64) {
+    let count = std::env::var("SEEDS").map_or(count, |seeds| seeds.parse().expect("SEEDS is a number"));
+    let failure = |seed| Some(format!("{}\nto run it again: {}\n", search.attempt(seed).err()?, search.command(seed)));
+    let failures = String::from_iter((first..first + count).filter_map(failure));
+    assert!(failures.is_empty(), "{failures}");
+}
+
 #[test]
 fn sick_minority_slows_no_healthy_node() {
-    let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
-    let seeds = number("SEED").map_or(9..9 + number("SEEDS").unwrap_or(6), |seed| seed..seed + 1);
-    let failures = seeds.filter_map(|seed| Some(format!("seed {seed}: {}\n", search::run(seed).err()?)));
-    let failures = String::from_iter(failures);
-    assert!(failures.is_empty(), "{failures}");
+    run_seeds(Search::Sickness, 9, 6);
+}
+
+#[test]
+fn safeguards_do_no_harm() {
+    run_seeds(Search::Harm, 3, 10);
+}
+
+#[test]
+fn lost_connections_depose_only_their_own_node() {
+    for (seed, sick) in [(1, 0), (2, 0), (3, 1), (4, 2)] {
+        let mut cluster = SickCluster::new(3, seed, Duration::ZERO);
+        let nodes = cluster.settle();
+        cluster.sicken(nodes[sick], Illness::Resets(150 * MILLISECOND));
+        cluster.serve(&nodes[1..2], 6 * SECOND);
+        assert_eq!(cluster.scenario.leader() == Some(nodes[0]), sick != 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn command_line_replays_a_search() {
+    for search in Search::ALL {
+        let command = search.command(4);
+        synod(command.split(' ').skip(1)).run().shows(0, "1 seed passed, and 0 failed");
+    }
 }
 
 /// A large entry takes 400 ms to each follower, and the load is more than twice what the links carry.
@@ -70,18 +99,24 @@ fn hand_over_harms_no_client() {
 mod slow {
     use super::*;
 
-    /// Two of five voters lose large packets, and the first hands over to the second.
+    fn reached(seed: u64) -> search::Reached {
+        eprintln!("{}", Search::Sickness.command(seed));
+        search::run(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
+    }
+
+    /// Two of five voters are sick, and the first hands over to the second.
     #[test]
     #[ignore = "simulates more than two minutes: make test-slow"]
     fn two_sick_voters_do_not_alternate() {
-        search::run(731).unwrap_or_else(|violation| panic!("seed 731: {violation}"));
+        assert!(reached(301).has_sick_successor, "the seed no longer reaches its case");
     }
 
     /// Five voters answer a node whose link is so slow that their pings wait behind entries for more than three seconds.
     #[test]
     #[ignore = "takes several seconds: make test-slow"]
     fn slow_connection_is_not_closed_as_half_open() {
-        search::run(76).unwrap_or_else(|violation| panic!("seed 76: {violation}"));
+        let run = reached(76);
+        assert!(run.voters == 5 && run.longest_wait > 3 * SECOND, "the seed no longer reaches its case: {run:?}");
     }
 
     /// The writers' requests need more than two seconds on the follower's link, and the leader refuses those that are late.

@@ -8,7 +8,6 @@ use super::applying::Applier;
 use super::batcher::Batcher;
 use super::bounds::Bounded;
 use super::clients::Clients;
-use super::complaints::Complaints;
 use super::consensus::Consensus;
 use super::eviction::Evictor;
 use super::identity::Identity;
@@ -50,7 +49,6 @@ pub struct Machine {
     pub(crate) disk: DiskLimits,
     pub(super) reports: Reports,
     pub(super) delays: PeerDelays,
-    pub(super) complaints: Complaints,
     pub(super) leadership: Leadership,
     pub(super) standing: Standing,
     pub(super) init: Init,
@@ -74,8 +72,7 @@ impl Machine {
             disk: DiskLimits::unmeasured(settings.disk_reserve),
             reports: Reports::new(&settings),
             delays: PeerDelays::new(&settings),
-            complaints: Complaints::new(&settings),
-            leadership: Leadership::new(settings.prefer_after, settings.election_timeout),
+            leadership: Leadership::new(&settings),
             standing: Standing::new(settings.election_timeout),
             init: Init::default(),
             notices: Notices::default(),
@@ -161,10 +158,19 @@ impl Machine {
             chosen_upto: self.consensus.replica.learner().chosen_upto(),
             quota: self.limits().quota(),
             state: &self.state,
+            reserve_bytes: self.disk.reserve_bytes,
         };
         let is_occupied =
             self.clients.writes.awaits(EntryKind::Config) || self.leadership.holds_writes() || self.is_ending();
         Planner { consensus: &self.consensus, state: &self.state, fitness, upgrade: self.upgrade_view(), is_occupied }
+    }
+
+    /// Lets the leadership decide with the planner's view, which borrows all other components.
+    pub(super) fn with_planner<T>(&mut self, now: Time, decide: impl FnOnce(&mut Leadership, &Planner<'_>) -> T) -> T {
+        let mut leadership = std::mem::replace(&mut self.leadership, Leadership::new(&self.settings));
+        let decided = decide(&mut leadership, &self.member_planner(now));
+        self.leadership = leadership;
+        decided
     }
 
     /// The state and the log, to write their files.

@@ -27,7 +27,6 @@ mod batcher;
 mod bounds;
 mod chains;
 mod clients;
-mod complaints;
 mod consensus;
 mod eviction;
 mod identity;

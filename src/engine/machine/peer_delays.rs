@@ -4,10 +4,12 @@
 //! The *delay* is the round trip less the shortest one of the connection, so distance is no delay. A peer is *slow* if its
 //! mean delay is long, and much longer than those of the rest of a quorum.
 //!
+//! A PING that has waited no longer than this node's own data needs on a thin link has met *load*, and counts as no delay.
+//!
 //! A leader that loses packets or lacks CPU still sends heartbeats, so this rule looks only at the result. A rule that
 //! matches symptoms, such as gaps between heartbeats, misses a leader that is throttled or policed.
 //!
-//! Not here: what follows for a slow leader (`complaints`).
+//! Not here: what follows for a slow leader (`leadership`).
 
 use super::io::{Directive, Note, Settings};
 use super::pauses::ServiceClock;
@@ -16,12 +18,18 @@ use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Membership, NodeId};
 
-/// The mean covers this many reports. That is less than a leader's patience, so one stall deposes no leader.
+/// The mean covers this many reports.
 const SAMPLES: usize = 32;
 /// A peer is slow only if its delay is more than this many times that of the others, so a general overload cancels out.
 const CONTRAST: u32 = 4;
 /// A sample counts as at most this many thresholds.
 const SAMPLE_THRESHOLDS_MAX: u32 = 8;
+/// A lost connection counts as this many of the longest samples. So a nearby peer is slow if it loses two within the samples.
+const LOST_CONNECTION_SAMPLES: usize = 3;
+/// What a link of 4 Mbit/s carries. A link that carries less while data waits is sick.
+const THIN_LINK_BYTES_PER_SECOND: u32 = 450_000;
+/// For how long a delay is held against a peer. A link that loses few packets is prompt most of the time.
+pub(super) const MEMORY: Duration = Duration::from_secs(5);
 /// A peer is logged once it was slow in this many reports.
 const LOGGED_AFTER: u64 = 16;
 
@@ -32,21 +40,28 @@ pub struct PeerDelays {
     /// The least mean delay of a slow peer, 20 ms by default. 64 busy clients cause about 1 ms.
     threshold: Duration,
     quorum: usize,
+    /// The time that the entries and forwarded requests under way need on a thin link.
+    load: Duration,
     peers: BTreeMap<NodeId, Peer>,
 }
 
 #[derive(Debug, Default)]
 struct Peer {
     ping: Option<Ping>,
-    /// The last round trip, without announced pauses.
+    /// The last round trip, without announced pauses, and the load at its beginning.
     last_trip: Duration,
+    last_load: Duration,
     /// `None`: the peer has not answered on the current connection.
     shortest_trip: Option<Duration>,
     /// The delays at the last reports, oldest first, and their sum.
     samples: [Duration; SAMPLES],
     sum: Duration,
-    /// When the peer was last unconnected, or half way to being slow.
+    /// A sum like `sum` of the waits that load explains. Old ones fade out.
+    explained: Duration,
+    /// When the peer was last doubtful.
     doubted_at: Option<Time>,
+    /// When its delay was last long enough for that, whatever those of the others were.
+    late_at: Option<Time>,
     /// The reports at which the peer was slow since it was last prompt.
     slow_reports: u64,
 }
@@ -58,11 +73,18 @@ struct Ping {
     at: Time,
     /// The service clock at that time. An announced pause is no delay.
     service_at: Time,
+    load: Duration,
 }
 
 impl PeerDelays {
     pub(super) fn new(settings: &Settings) -> PeerDelays {
-        PeerDelays { node: settings.node, threshold: settings.delay_scale() / 15, quorum: 1, peers: BTreeMap::new() }
+        PeerDelays {
+            node: settings.node,
+            threshold: settings.delay_scale() / 15,
+            quorum: 1,
+            load: Duration::ZERO,
+            peers: BTreeMap::new(),
+        }
     }
 
     /// The mean delay of each other voter that is connected, or has been.
@@ -75,17 +97,50 @@ impl PeerDelays {
         self.stands_out(node, self.threshold)
     }
 
+    /// Whether `node` is half way to being slow.
+    pub(super) fn is_doubtful(&self, node: NodeId) -> bool {
+        self.stands_out(node, self.threshold / 2)
+    }
+
+    /// Whether `node` is slow, and has been late in both halves of the samples. A brief stall fills only one of them.
+    pub(super) fn complains_about(&self, node: NodeId) -> bool {
+        let is_late = |half: &[Duration]| half.iter().sum::<Duration>() >= self.threshold * SAMPLES as u32 / 4;
+        self.is_slow(node) && self.peers[&node].samples.chunks(SAMPLES / 2).all(is_late)
+    }
+
+    /// Whether each of the last PINGs to `node` was late, as on a route that has become longer.
+    pub(super) fn is_always_late(&self, node: NodeId) -> bool {
+        self.peers
+            .get(&node)
+            .is_some_and(|peer| peer.samples[SAMPLES / 2..].iter().all(|delay| *delay >= self.threshold))
+    }
+
+    /// Whether the PINGs to `node` wait, and mostly for this node's own data.
+    pub(super) fn is_loaded(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.explained > peer.sum.max(self.threshold * SAMPLES as u32 / 2))
+    }
+
+    /// Sets the bytes of the entries and requests that this node has sent, and that are not answered yet.
+    pub(super) fn set_load(&mut self, bytes: u64) {
+        self.load = Duration::from_secs(bytes) / THIN_LINK_BYTES_PER_SECOND;
+    }
+
     /// Whether `node` has answered about as promptly as the others for the last `span`.
     pub(super) fn is_prompt_for(&self, now: Time, node: NodeId, span: Duration) -> bool {
         self.peers.get(&node).and_then(|peer| peer.doubted_at).is_none_or(|at| now.since(at) >= span)
     }
 
+    /// Whether a quorum has had no delay worth mentioning within [`MEMORY`]. This node's own link is then sound.
+    pub(super) fn has_prompt_quorum(&self, now: Time) -> bool {
+        let connected = self.peers.values().filter(|peer| peer.shortest_trip.is_some());
+        1 + connected.filter(|peer| peer.late_at.is_none_or(|at| now.since(at) >= MEMORY)).count() >= self.quorum
+    }
+
     fn stands_out(&self, node: NodeId, threshold: Duration) -> bool {
         let Some(peer) = self.peers.get(&node) else { return false };
-        let jitter = peer.shortest_trip.unwrap_or_default() / 2; // long links have more of it
         let prompt =
             self.peers.values().filter(|other| other.shortest_trip.is_some() && CONTRAST * other.sum < peer.sum);
-        peer.sum >= (threshold + jitter) * SAMPLES as u32 && 1 + prompt.count() >= self.quorum
+        peer.is_late(threshold) && 1 + prompt.count() >= self.quorum
     }
 
     /// Nonces rise, so a PING that was dropped is settled by the next one that keeps the connection alive.
@@ -93,14 +148,23 @@ impl PeerDelays {
         let Some(peer) = self.peers.get_mut(&from) else { return };
         let Some(ping) = peer.ping.take_if(|ping| ping.at.0 <= nonce) else { return };
         peer.last_trip = clock.read(now).since(ping.service_at);
+        peer.last_load = ping.load;
         peer.shortest_trip = Some(now.since(ping.at).min(peer.shortest_trip.unwrap_or(Duration::MAX)));
     }
 
-    pub(super) fn on_link_down(&mut self, now: Time, node: NodeId) {
+    pub(super) fn on_link_down(&mut self, node: NodeId) {
         if let Some(peer) = self.peers.get_mut(&node) {
             peer.ping = None;
             peer.shortest_trip = None;
-            peer.doubted_at = Some(now);
+        }
+        self.on_connection_lost(node);
+    }
+
+    /// A connection with `node` has closed or was replaced. Losing both at once, as in a restart, counts once.
+    pub(super) fn on_connection_lost(&mut self, node: NodeId) {
+        if let Some(peer) = self.peers.get_mut(&node) {
+            peer.samples[SAMPLES - LOST_CONNECTION_SAMPLES..].fill(SAMPLE_THRESHOLDS_MAX * self.threshold);
+            peer.sum = peer.samples.iter().sum();
         }
     }
 
@@ -119,16 +183,22 @@ impl PeerDelays {
         self.quorum = members.quorum();
         self.peers.retain(|node, _| is_peer(node));
         for to in connected.iter().copied().filter(is_peer) {
-            let is_doubted = self.stands_out(to, self.threshold / 2);
+            let is_doubted = self.is_doubtful(to);
             let is_slow = is_doubted && self.is_slow(to);
             let peer = self.peers.entry(to).or_default();
             let ping = peer.ping.get_or_insert_with(|| {
                 directives.push(Directive::SendPing { to, nonce: now.0 });
-                Ping { at: now, service_at: service_now }
+                Ping { at: now, service_at: service_now, load: self.load }
             });
             let trip = peer.last_trip.max(service_now.since(ping.service_at));
             let delay = trip.saturating_sub(peer.shortest_trip.unwrap_or_default());
-            peer.add_sample(delay.min(SAMPLE_THRESHOLDS_MAX * self.threshold));
+            let sample = delay.min(SAMPLE_THRESHOLDS_MAX * self.threshold);
+            let explained = if delay <= ping.load.max(peer.last_load) { sample } else { Duration::ZERO };
+            peer.explained = peer.explained - peer.explained / SAMPLES as u32 + explained;
+            peer.add_sample(sample - explained);
+            if peer.is_late(self.threshold / 2) {
+                peer.late_at = Some(now);
+            }
             if is_doubted {
                 peer.doubted_at = Some(now);
                 peer.slow_reports += u64::from(is_slow);
@@ -148,6 +218,11 @@ impl PeerDelays {
 }
 
 impl Peer {
+    fn is_late(&self, threshold: Duration) -> bool {
+        let jitter = self.shortest_trip.unwrap_or_default() / 2; // long links have more of it
+        self.sum >= (threshold + jitter) * SAMPLES as u32
+    }
+
     fn add_sample(&mut self, delay: Duration) {
         self.sum = self.sum - self.samples[0] + delay;
         self.samples.copy_within(1.., 0);

@@ -9,10 +9,10 @@ use super::admission::memory::Memory;
 use super::applying::Step;
 use super::batcher::BatchTerms;
 use super::clients::{Requester, reply};
-use super::complaints::Voters;
 use super::consensus::Consensus;
 use super::identity::{Origin, Weakness};
 use super::io::{Directive, Input};
+use super::leadership::Cause;
 use super::log_time::{Demand, Stamps};
 use super::machine::Machine;
 use super::members::Decision;
@@ -23,7 +23,7 @@ use crate::kv::State;
 use std::time::Duration;
 use synod_paxos::message::HeartbeatId;
 use synod_paxos::time::{Boottime, Time};
-use synod_paxos::{EntryKind, Incarnation, Message, NodeId, Role};
+use synod_paxos::{EntryKind, Incarnation, Message, NodeId, Note, Role};
 use synod_proto::kv::Author;
 use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, MembersRequest, Outcome, Record, Request, RequestOp, Served};
@@ -53,7 +53,7 @@ impl Machine {
             Adjustment::NoEarlyHeartbeats => self.consensus.replica.omit_early_heartbeats(),
             Adjustment::Thresholds(thresholds) => self.consensus.replica.set_thresholds(thresholds),
             Adjustment::NoSafeguards => {
-                self.complaints.disable();
+                self.leadership.complaints.disable();
                 self.consensus.replica.fix_election_timeout();
                 self.clients.forward_window.disable();
             }
@@ -134,6 +134,9 @@ impl Machine {
                 consensus.on_hello(from, &hello, dialled, state, directives);
                 // A peer answers on the connection that it has dialled, so answers on its last one may be lost.
                 if dialled {
+                    if consensus.replica.leader().is_some_and(|ballot| ballot.node == from) {
+                        self.delays.on_connection_lost(from);
+                    }
                     clients.on_link_down(from, &consensus.agreement(), directives);
                 }
             }
@@ -154,10 +157,7 @@ impl Machine {
                 if let Some(config) = &progress.config {
                     consensus.on_announcement(now, from, config);
                 }
-                if progress.connected.contains(&from) {
-                    self.leadership.on_trial(now);
-                    self.complaints.deposed = Some(from);
-                }
+                self.leadership.on_report(now, from, &progress.connected);
                 reports.on_progress(now, from, progress, consensus);
             }
             Input::Pong { from, nonce } => return self.delays.on_pong(now, clients.service_clock(), from, nonce),
@@ -171,7 +171,7 @@ impl Machine {
             Input::LinkDown { peer } => {
                 consensus.identity.links.on_link_down(peer);
                 reports.on_link_down(peer);
-                self.delays.on_link_down(now, peer);
+                self.delays.on_link_down(peer);
                 clients.runner.pauses.on_pause(now, peer, Duration::ZERO, consensus);
                 clients.on_link_down(peer, &consensus.agreement(), directives);
             }
@@ -184,7 +184,7 @@ impl Machine {
             Input::Deadline => self.on_deadline(now, directives),
             // Here too, `after_step` can wait for the turn's `Gathered`.
             Input::Clock { clock, unix_ms } => return self.on_turn(now, clock, unix_ms, directives),
-            Input::FreeSpace { bytes } => consensus.on_free_space(now, bytes, &self.disk),
+            Input::FreeSpace { bytes } => self.on_free_space(now, bytes),
             Input::FreeMemory { from, bytes, usage } if consensus.replica.membership().is_member(from) => {
                 return reports.note_free_memory(from, bytes, usage);
             }
@@ -222,8 +222,10 @@ impl Machine {
         heartbeat: Option<HeartbeatId>,
         directives: &mut Vec<Directive>,
     ) {
+        self.leadership.complaints.hear(node);
+        // The PINGs of all voters may have waited behind this part, and a trial would waste the upload.
         if matches!(&request.op, RequestOp::WritePart(part) if !part.bytes.is_empty()) {
-            self.complaints.excuse();
+            self.leadership.complaints.excuse();
         }
         let requester = Requester::Peer { node, relay };
         let Machine { consensus, state, clients, .. } = self;
@@ -312,7 +314,7 @@ impl Machine {
                 self.clients.await_change(now, EntryKind::Config, requester, deadline)
             }
             Decision::HandOver(to) => {
-                self.leadership.hand_over(now, to, Some(requester));
+                self.leadership.hand_over_to(now, to, Cause::Request(requester));
                 Ok(())
             }
         });
@@ -349,6 +351,16 @@ impl Machine {
             _ => {}
         }
         consensus.on_message(now, from, message, is_of_configuration, state, directives);
+    }
+
+    fn on_free_space(&mut self, now: Time, bytes: u64) {
+        self.consensus.replica.set_free_bytes(bytes);
+        // A leader stays for an election timeout, so that two nodes without space do not alternate.
+        if bytes < self.disk.leading_bytes
+            && self.replica().leads_since().is_some_and(|since| now.since(since) >= self.settings.election_timeout)
+        {
+            self.hand_over(now, Cause::FullDisk);
+        }
     }
 
     fn on_memory(&mut self, memory: Memory, directives: &mut Vec<Directive>) {
@@ -494,29 +506,40 @@ impl Machine {
     fn on_deadline(&mut self, now: Time, directives: &mut Vec<Directive>) {
         if self.consensus.replica.deadline().is_some_and(|due| now >= due) {
             self.consensus.replica.on_deadline(now, &mut self.consensus.out);
-            self.leadership.hand_over_if_slow(now, &mut self.consensus);
+            if let Some(slow) = self.replica().slow_leader(now)
+                && self.leadership.is_due_for_slow_disk(now, slow.hangs)
+                && self.hand_over(now, Cause::SlowDisk).is_some()
+            {
+                self.consensus.out.note(Note::DiskTrails { by: slow.lag });
+            }
         }
         self.clients.on_deadline(now, &self.consensus.agreement(), directives);
         if self.reports.deadline().is_some_and(|due| now >= due) {
-            self.review_delays(now, directives);
+            self.sample_delays(now, directives);
+            self.review_leadership(now);
             self.send_progress(now, directives);
-            // Only a leader past its barrier pursues targets, so other nodes need not build the planner.
-            if !self.upgrade_view().is_sure_of_version() {
-                return;
-            }
-            match self.member_planner(now).pursue_targets(self.leadership.preference_wait(now)) {
-                Some(Decision::Propose(entry)) => {
-                    members::propose(now, entry, &mut self.consensus, &mut self.clients.writes)
-                }
-                Some(Decision::HandOver(to)) => self.leadership.hand_over(now, to, None),
-                None => {}
-            }
         }
+    }
+
+    fn review_leadership(&mut self, now: Time) {
+        if self.replica().leads_since().is_none() {
+            return self.leadership.complaints.excuse();
+        }
+        if let Some(entry) = self.member_planner(now).pursue_targets() {
+            members::propose(now, entry, &mut self.consensus, &mut self.clients.writes);
+        }
+        let service_now = self.clients.service_clock().read(now);
+        let applied_bytes = self.applier.applied_bytes * self.applier.work.byte_scale();
+        self.with_planner(now, |leadership, planner| leadership.review(planner, service_now, applied_bytes));
+    }
+
+    fn hand_over(&mut self, now: Time, cause: Cause) -> Option<NodeId> {
+        self.with_planner(now, |leadership, planner| leadership.hand_over(planner, cause))
     }
 
     fn send_progress(&mut self, now: Time, directives: &mut Vec<Directive>) {
         let mut progress = self.own_progress(now);
-        progress.connected.retain(|peer| !self.delays.is_slow(*peer));
+        progress.connected.retain(|peer| !self.delays.complains_about(*peer));
         if self.leadership.announces_trial(now) {
             progress.connected.push(self.settings.node);
             progress.connected.sort_unstable();
@@ -524,14 +547,13 @@ impl Machine {
         self.reports.send(now, &progress, &self.consensus.identity, directives);
     }
 
-    fn review_delays(&mut self, now: Time, directives: &mut Vec<Directive>) {
-        let Machine { consensus: Consensus { replica, identity, .. }, settings, reports, delays, .. } = self;
-        let clock = self.clients.service_clock();
-        delays.sample(now, clock, replica.membership(), identity.links.connected(), directives);
-        let voters = Voters { now, settings, replica, reports, delays };
-        if let Some((to, why)) = self.complaints.review(clock.read(now), self.applier.applied_bytes, &voters) {
-            self.leadership.step_aside(now, to, why);
-        }
+    fn sample_delays(&mut self, now: Time, directives: &mut Vec<Directive>) {
+        let Consensus { replica, identity, .. } = &self.consensus;
+        let connected = identity.links.connected();
+        let (_, open_bytes) = replica.open_size();
+        let sent_bytes = (open_bytes * connected.len() + self.clients.waiting().relay_bytes) as u64;
+        self.delays.set_load(sent_bytes * self.applier.work.byte_scale());
+        self.delays.sample(now, self.clients.service_clock(), replica.membership(), connected, directives);
     }
 
     /// Applies what is chosen, and replies to the clients that wait for it. This is not part of [`Machine::step`], so
@@ -593,10 +615,7 @@ impl Machine {
     fn after_step(&mut self, now: Time, directives: &mut Vec<Directive>) {
         self.consensus.after_input(now, &self.state, directives);
         self.keep_time(now, directives);
-        if let Some(result) = self.leadership.advance(now, self.state.applied(), &mut self.consensus) {
-            let result = result.map(|()| self.member_planner(now).outcome());
-            self.leadership.end(now, result, &mut self.consensus, directives);
-        }
+        self.advance_transfer(now, directives);
         self.standing.note_caught_up(&self.consensus, &self.state);
         self.batcher.update_wait(now, &self.consensus.replica, &self.clients);
         self.consensus.drain(&self.state, directives);
@@ -609,11 +628,38 @@ impl Machine {
         requests::follow_agreement(now, &self.consensus, &mut self.clients, &mut self.watches, directives);
         self.read_path().answer(now, directives);
         self.notices.update(now, &self.consensus.replica, &self.consensus.identity, directives);
+        if self.shutdown.is_some_and(|shutdown| shutdown.is_drained(now, &self.clients)) {
+            self.leave(now, directives);
+        }
         if let Some(shutdown) = &mut self.shutdown {
             shutdown.advance(now, &self.state, &mut self.consensus, &mut self.clients, directives);
         }
         self.consensus.drain(&self.state, directives);
         self.consensus.replica.check();
+    }
+
+    #[inline]
+    fn advance_transfer(&mut self, now: Time, directives: &mut Vec<Directive>) {
+        if let Some(transfer) = &mut self.leadership.transfer
+            && let Some(result) = transfer.advance(now, self.state.applied(), &mut self.consensus)
+        {
+            self.end_transfer(now, result, directives);
+        }
+    }
+
+    fn end_transfer(&mut self, now: Time, result: Result<(), Outcome>, directives: &mut Vec<Directive>) {
+        if let Some(transfer) = self.leadership.transfer.take() {
+            let result = result.map(|()| self.member_planner(now).outcome());
+            transfer.end(now, result, &mut self.consensus, directives);
+        }
+    }
+
+    /// A stopping leader hands over at once. A transfer that is under way would make it wait.
+    fn leave(&mut self, now: Time, directives: &mut Vec<Directive>) {
+        self.end_transfer(now, Err(not_done(Code::NotLeader)), directives);
+        let successor = self.hand_over(now, Cause::Shutdown);
+        self.advance_transfer(now, directives);
+        self.shutdown = Some(Shutdown::leave(now, successor));
     }
 
     /// A leader passes its barrier, serves the requests that have waited for that, and advances log time.

@@ -5,8 +5,8 @@ use super::consensus::Consensus;
 use super::io::Directive;
 use crate::kv::State;
 use std::time::Duration;
+use synod_paxos::NodeId;
 use synod_paxos::time::Time;
-use synod_paxos::{NodeId, Outbox, Replica, Role};
 
 /// Longest time for open requests to finish before leadership is handed over.
 const FINISH: Duration = Duration::from_millis(500);
@@ -14,24 +14,34 @@ const FINISH: Duration = Duration::from_millis(500);
 const SUCCEED: Duration = Duration::from_millis(300);
 
 /// A clean end in progress.
-#[derive(Debug)]
-pub(super) struct Shutdown {
-    begun: Time,
-    handed_over: Option<(NodeId, Time)>,
-    is_finished: bool,
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Shutdown {
+    /// Open requests may finish until this time.
+    Draining(Time),
+    /// The node waits until its successor leads, at most until this time. `None`: it has handed nothing over.
+    Leaving(Option<NodeId>, Time),
+    Finished,
 }
 
 impl Shutdown {
     pub(super) fn begin(now: Time) -> Shutdown {
-        Shutdown { begun: now, handed_over: None, is_finished: false }
+        Shutdown::Draining(now + FINISH)
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {
-        match self.handed_over {
-            _ if self.is_finished => None,
-            Some((_, at)) => Some(at + SUCCEED),
-            None => Some(self.begun + FINISH),
+        match *self {
+            Shutdown::Draining(until) | Shutdown::Leaving(_, until) => Some(until),
+            Shutdown::Finished => None,
         }
+    }
+
+    /// Whether a leader must hand over now. [`Shutdown::leave`] follows at any node.
+    pub(super) fn is_drained(self, now: Time, clients: &Clients) -> bool {
+        matches!(self, Shutdown::Draining(until) if now >= until || clients.is_idle())
+    }
+
+    pub(super) fn leave(now: Time, successor: Option<NodeId>) -> Shutdown {
+        Shutdown::Leaving(successor, now + SUCCEED)
     }
 
     /// Called after each step. At the end, the remaining clients get their replies, and the process may exit.
@@ -43,32 +53,13 @@ impl Shutdown {
         clients: &mut Clients,
         directives: &mut Vec<Directive>,
     ) {
-        self.go_on(now, clients.is_idle(), &mut consensus.replica, &mut consensus.out);
-        if self.ends_now(now, &consensus.replica) {
+        let Shutdown::Leaving(successor, until) = *self else { return };
+        if now >= until || successor.is_none() || successor == consensus.replica.leader().map(|ballot| ballot.node) {
+            *self = Shutdown::Finished;
             clients.shut_down(&consensus.agreement(), directives);
             consensus.replica.record_chosen_upto(&mut consensus.out);
             consensus.drain(state, directives);
             directives.push(Directive::Finished);
         }
-    }
-
-    /// Hands leadership over once no request is open, or [`FINISH`] has passed.
-    fn go_on(&mut self, now: Time, is_idle: bool, replica: &mut Replica, out: &mut Outbox) {
-        let is_due = is_idle || now >= self.begun + FINISH;
-        if is_due && self.handed_over.is_none() && matches!(replica.role(), Role::Leader(_)) {
-            self.handed_over = replica.hand_over(now, out).map(|to| (to, now));
-        }
-        if self.handed_over.is_none() && is_due {
-            self.begun = self.begun.min(now - FINISH); // there is no successor to wait for
-        }
-    }
-
-    /// Returns `true` once, when the process may end.
-    fn ends_now(&mut self, now: Time, replica: &Replica) -> bool {
-        let is_over = match self.handed_over {
-            Some((to, at)) => now >= at + SUCCEED || replica.leader().is_some_and(|ballot| ballot.node == to),
-            None => now >= self.begun + FINISH,
-        };
-        is_over && !std::mem::replace(&mut self.is_finished, true)
     }
 }

@@ -48,6 +48,10 @@ impl WorkMeter {
         self.byte_scale = scale.max(1);
     }
 
+    pub(super) fn byte_scale(&self) -> u64 {
+        self.byte_scale
+    }
+
     pub(super) fn steps(&self) -> u64 {
         self.steps
     }

@@ -156,5 +156,8 @@ fn last_requests(cluster: &Cluster) -> u32 {
     let missing = REQUESTS.saturating_sub(cluster.shared.counts.borrow().operations());
     // The pauses were drawn for all lanes of the seed, and the options may have left only a few.
     let possible = cluster.clients[0].operations_within(PATIENCE);
+    if missing.div_ceil(lanes as u64) > possible {
+        cluster.shared.counts.borrow_mut().mark("asks less of few lanes");
+    }
     LAST_REQUESTS.max(missing.div_ceil(lanes as u64).min(possible) as u32)
 }

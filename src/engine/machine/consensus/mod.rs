@@ -12,7 +12,6 @@
 mod peers;
 mod queries;
 
-use super::DiskLimits;
 use super::identity::{Identity, Records};
 use super::io::{Directive, Note, Settings};
 use super::log_time::Timekeeper;
@@ -136,14 +135,6 @@ impl Consensus {
         let parts = records.into_iter().flat_map(translate::parts);
         let writes = parts.filter_map(|record| translate::write(record).ok());
         self.replica.on_reread(writes, more, &mut self.out);
-    }
-
-    /// A leader that is short of disk space hands over to a node that is not.
-    pub(super) fn on_free_space(&mut self, now: Time, bytes: u64, disk: &DiskLimits) {
-        self.replica.set_free_bytes(bytes);
-        if bytes < disk.leading_bytes {
-            self.replica.hand_over_for_space(now, disk.reserve_bytes, &mut self.out);
-        }
     }
 
     pub(super) fn on_synced(&mut self, now: Time, up_to: u64, directives: &mut Vec<Directive>) {

@@ -42,6 +42,8 @@ pub(in crate::machine) struct Fitness<'a> {
     pub(in crate::machine) chosen_upto: Slot,
     pub(in crate::machine) quota: QuotaView,
     pub(in crate::machine) state: &'a State,
+    /// The free disk space below which this node takes no new data.
+    pub(in crate::machine) reserve_bytes: u64,
 }
 
 impl Fitness<'_> {
@@ -73,7 +75,7 @@ impl Fitness<'_> {
             true => Some(self.started),
             false => self.reports.keeps_up_since(node),
         };
-        // A report omits slow voters, although it reaches them. This node may be one.
+        // A voter leaves slow peers out of its report, so a missing peer may be slow and not down.
         let is_slow = |voter| self.delays.is_slow(voter) && self.report(voter).is_some();
         let may_omit = |voter| [node, self.settings.node].contains(&voter) || is_slow(voter);
         let reached = voters.iter().filter(|voter| may_omit(**voter) || report.connected.contains(voter));
@@ -92,14 +94,13 @@ impl Fitness<'_> {
     /// within the last lease would not answer PREPARE yet (`wait-for-leases`).
     pub(super) fn check_ready(&self, node: NodeId, voters: &[NodeId], span: Duration) -> Result<(), String> {
         let current_for = self.current_for(node, voters).map_err(|problem| format!("{node} {problem}"))?;
-        let needed_bytes = self.quota.usage.min(self.quota.lowest.0) + self.reports.surplus(node, self.state);
         match self.report(node) {
             Some(report) if report.free_bytes < self.settings.disk_reserve => Err(format!(
                 "{node} is short of disk space: it has {} MiB for data, and needs the leader's --disk-reserve of {} MiB",
                 report.free_bytes >> 20,
                 self.settings.disk_reserve >> 20
             )),
-            Some(report) if report.quota_bytes < needed_bytes => Err(match report.quota().is_lowered() {
+            Some(report) if self.lacks_memory(node) => Err(match report.quota().is_lowered() {
                 true => format!("{node} is short of memory"),
                 false => format!("the data exceeds the --quota of {node}"),
             }),
@@ -110,10 +111,10 @@ impl Fitness<'_> {
         }
     }
 
-    /// Whether the syncs of `node` take so long that it would hand over again as a leader.
-    pub(super) fn has_slow_disk(&self, node: NodeId) -> bool {
-        let median = self.report(node).map(|report| Duration::from_micros(report.sync_median_us.into()));
-        median.is_some_and(|median| median > self.settings.heartbeat)
+    /// Whether the data exceeds the quota of `node`.
+    pub(in crate::machine) fn lacks_memory(&self, node: NodeId) -> bool {
+        let needed_bytes = self.quota.usage.min(self.quota.lowest.0) + self.reports.surplus(node, self.state);
+        self.report(node).is_some_and(|report| report.quota_bytes < needed_bytes)
     }
 
     /// The problem of a member that this node reaches only by a guess, as the rest of a sentence that begins with its name.

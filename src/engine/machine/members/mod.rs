@@ -1,5 +1,4 @@
-//! A leader's decisions about members: it answers requests, promotes learners that have caught up, and hands leadership
-//! over.
+//! A leader's decisions about members: it answers requests, and promotes learners that have caught up.
 //!
 //! Everything that a change still has to do is in the configuration, as target roles. So any leader continues it, and
 //! nothing depends on the client that asked for it. Invariant:
@@ -9,8 +8,7 @@
 //! * `plan`: the members after a request. `fitness`: whether the nodes are ready for it.
 //! * `addresses`: where the members are.
 //!
-//! Not here: what every node does when the configuration changes (`consensus`), and the course of a transfer
-//! (`leadership`).
+//! Not here: what every node does when the configuration changes (`consensus`), and hand-overs (`leadership`).
 
 mod addresses;
 mod fitness;
@@ -124,27 +122,20 @@ impl Planner<'_> {
         }
     }
 
-    /// A leader completes the change in progress, stores addresses, and hands over to a preferred voter, once the nodes
-    /// are ready for it. `preference_wait`: for how long that voter must have been ready; `None`: no attempt is due.
-    pub(super) fn pursue_targets(&self, preference_wait: Option<Duration>) -> Option<Decision> {
+    /// The configuration with which a leader completes the change in progress or stores addresses, once the nodes are ready.
+    pub(super) fn pursue_targets(&self) -> Option<Entry> {
         if !self.is_settled() || !self.state.has(Capability::Members) {
             return None;
         }
-        if let Some(next) = self.next_members() {
-            // If the window is full, the next report brings another try.
-            return self.proposal(self.state.configurations().number(), next).ok();
-        }
-        let current = self.state.configurations().current()?;
-        let is_preferred = current.member(self.consensus.node).is_some_and(|own| own.is_preferred);
-        let wait = preference_wait.filter(|_| !is_preferred)?;
-        let (fitness, voters) = (&self.fitness, self.consensus.replica.membership().voters());
-        let is_fit = |node| {
-            fitness.check_ready(node, voters, wait).is_ok()
-                && !fitness.has_slow_disk(node)
-                && fitness.delays.is_prompt_for(fitness.now, node, wait)
-        };
-        let to = current.members.iter().find(|member| member.is_preferred && is_fit(member.node))?;
-        Some(Decision::HandOver(to.node))
+        // If the window is full, the next report brings another try.
+        self.proposal(self.state.configurations().number(), self.next_members()?).ok()
+    }
+
+    /// Whether no change is under way, and `node` has been ready and prompt for `span`.
+    pub(super) fn may_lead_after(&self, node: NodeId, span: Duration) -> bool {
+        self.is_settled()
+            && self.fitness.check_ready(node, self.consensus.replica.membership().voters(), span).is_ok()
+            && self.fitness.delays.is_prompt_for(self.fitness.now, node, span)
     }
 
     fn addresses(&self) -> Addresses<'_> {
@@ -221,11 +212,11 @@ impl Planner<'_> {
             add.iter().try_for_each(|new| self.addresses().check_place(new, &members)).map_err(refused)?;
         }
         self.fitness.check_change(&members, &next).map_err(refused)?;
-        self.proposal(number, next)
+        self.proposal(number, next).map(Decision::Propose)
     }
 
     /// The configuration after `number`, with the newest incarnation of each voter.
-    fn proposal(&self, number: u64, mut members: Vec<Member>) -> Result<Decision, Outcome> {
+    fn proposal(&self, number: u64, mut members: Vec<Member>) -> Result<Entry, Outcome> {
         if number == CONFIG_MAX {
             return Err(refused(format!(
                 "all {CONFIG_MAX} configuration numbers are used: restore a backup into a new cluster"
@@ -241,7 +232,7 @@ impl Planner<'_> {
             return Err(not_yet(""));
         };
         let next = Configuration { number: number + 1, first: self.consensus.replica.first_slot_of_next(), members };
-        Ok(Decision::Propose(body::config(ballot, &next)))
+        Ok(body::config(ballot, &next))
     }
 
     /// The members that a leader proposes by itself now: the end of the change in progress, or new addresses.
@@ -314,6 +305,7 @@ mod tests {
             chosen_upto: state.applied(),
             quota: Capacity::new(settings).limits(state, consensus, &reports).quota(),
             state,
+            reserve_bytes: settings.disk_reserve,
         };
         let upgrade = Upgrade::of(settings, consensus, state, &clients.writes);
         Planner { consensus, state, fitness, upgrade, is_occupied }.decide(&MembersRequest { config, op })

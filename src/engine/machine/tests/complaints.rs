@@ -1,4 +1,4 @@
-//! Nodes that are sick but not dead.
+//! Nodes that are sick but not dead, and the choice of a successor.
 
 use super::cluster::{Cluster, others};
 use crate::kv::testing::put_of;
@@ -113,5 +113,50 @@ fn stuck_connection_is_a_complaint() {
         }));
         cluster.run(Duration::from_secs(3));
         assert_eq!(cluster.leader(), if is_other_dead { leader } else { other });
+    }
+}
+
+#[test]
+fn two_brief_stalls_depose_no_leader() {
+    let (mut cluster, leader) = start();
+    for _ in 0..2 {
+        cluster.holds = Some(Box::new(move |_, input| matches!(input, Input::Pong { from, .. } if *from == leader)));
+        cluster.run(Duration::from_millis(290));
+        cluster.release();
+        cluster.run(Duration::from_secs(1));
+    }
+    assert_eq!(delay(&mut cluster, 2, |_| false), [leader]);
+}
+
+/// Each follower has each ailment once, so that the order of the ids cannot decide.
+#[test]
+fn successor_is_the_voter_without_an_ailment() {
+    type Step = fn(&mut Cluster, NodeId);
+    let ailments: [(&str, Step, bool); 4] = [
+        ("slow", |cluster, sick| _ = delay(cluster, 2, move |pong| pong.from == sick), true),
+        ("full", |cluster, sick| cluster.set_free_bytes(sick, 1 << 20), false),
+        ("silent", |cluster, sick| _ = cluster.paused.insert(sick), false),
+        ("not preferred", |cluster, sick| operate(cluster, MembersOp::Prefer(others(sick).into())), false),
+    ];
+    for (ailment, sicken, may_be_named) in ailments {
+        for (cause, place) in
+            ["shutdown", "full disk", "operator"].into_iter().flat_map(|cause| [(cause, 0), (cause, 1)])
+        {
+            let (mut cluster, leader) = start();
+            let sick = others(leader)[place];
+            let mut expected = others(leader)[1 - place];
+            sicken(&mut cluster, sick);
+            cluster.run(Duration::from_millis(400));
+            match cause {
+                "shutdown" => cluster.send(expected, leader, Input::Shutdown),
+                "full disk" => cluster.set_free_bytes(leader, 1 << 10),
+                _ => {
+                    operate(&mut cluster, MembersOp::Leader(sick));
+                    expected = if may_be_named { sick } else { leader };
+                }
+            }
+            cluster.run(Duration::from_millis(50));
+            assert!(cluster.machine(expected).replica().leads_since().is_some(), "{cause}, and {sick} is {ailment}");
+        }
     }
 }

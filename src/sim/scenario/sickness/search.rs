@@ -61,6 +61,8 @@ impl Case {
 pub struct Reached {
     /// The kind of the run.
     pub case: Case,
+    /// The size of the cluster.
+    pub voters: usize,
     /// Whether a second sick voter has succeeded the sick leader.
     pub has_sick_successor: bool,
     /// The longest time that a frame has needed on a sick link.
@@ -98,7 +100,7 @@ pub fn run(seed: u64) -> Result<Reached, Violation> {
     }?;
     let links = run.cluster.scenario.world.cluster.network.sick_links.values();
     let longest_wait = links.map(|link| link.longest_wait).max().unwrap_or_default();
-    Ok(Reached { case, has_sick_successor: run.has_sick_successor, longest_wait })
+    Ok(Reached { case, voters: size, has_sick_successor: run.has_sick_successor, longest_wait })
 }
 
 struct Run {

@@ -1,0 +1,175 @@
+//! The health of the other voters as a leader sees it, and the choice of its successor. Invariant:
+//! * `healthiest-voter-succeeds`: Unless an operator names one, the voter with the best [`Rank`] gets the leadership. A
+//!   cause decides only which ailments are worse than no hand-over.
+//!
+//! Not here: a new leader that lacks chosen entries, which the replica replaces by a follower that has them.
+
+use super::transfer::Cause;
+use crate::kv::State;
+use crate::machine::members::{Fitness, Planner};
+use crate::machine::peer_delays::MEMORY;
+use std::cmp::Reverse;
+use std::time::Duration;
+use synod_paxos::{NodeId, Slot};
+
+/// A voter is unresponsive if it has missed this many heartbeats that another one has answered.
+const MISSED_HEARTBEATS: u32 = 3;
+
+/// What counts against a voter as a successor, gravest first. The lowest rank is the best.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rank {
+    /// The voter would probably not take over: it is unconnected, silent, stopping or recovering, or its disk hangs.
+    pub(super) is_unresponsive: bool,
+    pub(super) lacks_space: bool,
+    /// The voter does not keep up with the log.
+    pub(super) lags: bool,
+    /// Its syncs take so long that it would hand over again.
+    pub(super) has_slow_disk: bool,
+    /// The voter answers this leader later than the others do.
+    pub(super) is_slow: bool,
+    /// The voter was the last to step aside. Its illness need not show while it follows.
+    pub(super) has_stepped_aside: bool,
+    pub(super) lacks_memory: bool,
+    pub(super) is_not_preferred: bool,
+    /// The voter has been slow in the last seconds.
+    pub(super) was_slow: bool,
+}
+
+/// A voter that has recently reported, or answered a heartbeat.
+#[derive(Debug)]
+pub(super) struct Health<'a> {
+    pub(super) node: NodeId,
+    pub(super) rank: Rank,
+    /// The end of the prefix that the voter knows as chosen.
+    pub(super) chosen_upto: Slot,
+    /// The members that its last report lists as connected and prompt.
+    pub(super) prompt_peers: &'a [NodeId],
+}
+
+/// The living voters besides the leader.
+#[derive(Debug)]
+pub(super) struct Voters<'a> {
+    pub(super) others: Vec<Health<'a>>,
+    pub(super) leader_lacks_space: bool,
+}
+
+impl<'a> Voters<'a> {
+    /// `deposed`: the last other voter that has stepped aside.
+    pub(super) fn of(planner: &Planner<'a>, deposed: Option<NodeId>) -> Voters<'a> {
+        let Fitness { now, settings, identity, reports, delays, state, reserve_bytes, .. } = planner.fitness;
+        let replica = &planner.consensus.replica;
+        let answers = replica.peer_progress();
+        // A leader that has stood still has sent no heartbeats, so the voters are compared with each other.
+        let least_silence = answers.iter().map(|(_, answer)| now.since(answer.heard_at)).min().unwrap_or_default();
+        let silence_max = reports.age_max.min(least_silence + MISSED_HEARTBEATS * settings.heartbeat);
+        let health = |node: NodeId| {
+            let answer = answers.iter().find(|(from, _)| *from == node).map(|(_, answer)| answer);
+            let silence = answer.map_or(Duration::MAX, |answer| now.since(answer.heard_at));
+            if silence >= reports.age_max {
+                reports.recent(node, now, reports.age_max)?;
+            }
+            let report = reports.of(node);
+            let rank = Rank {
+                is_unresponsive: silence > silence_max
+                    || report.is_some_and(|report| report.is_stalled || report.is_stopping || report.is_recovering)
+                    || !identity.links.connected().contains(&node),
+                lacks_space: answer.is_some_and(|answer| answer.free_bytes < reserve_bytes),
+                lags: report.is_some() && reports.keeps_up_since(node).is_none(),
+                has_slow_disk: report
+                    .is_some_and(|report| u128::from(report.sync_median_us) > settings.heartbeat.as_micros()),
+                is_slow: delays.is_doubtful(node),
+                has_stepped_aside: deposed == Some(node),
+                lacks_memory: planner.fitness.lacks_memory(node),
+                is_not_preferred: !is_preferred(state, node),
+                was_slow: !delays.is_prompt_for(now, node, MEMORY),
+            };
+            let chosen_upto = answer.map_or(Slot(0), |answer| answer.chosen_upto);
+            Some(Health { node, rank, chosen_upto, prompt_peers: report.map_or(&[], |report| &report.connected) })
+        };
+        let others = replica.membership().voters().iter().copied().filter_map(health).collect();
+        Voters { others, leader_lacks_space: replica.free_bytes() < reserve_bytes }
+    }
+
+    /// The best voter that `cause` accepts, among those that are `eligible`.
+    pub(super) fn successor(&self, cause: &Cause, eligible: impl Fn(&Health<'_>) -> bool) -> Option<NodeId> {
+        let accepted = self.others.iter().filter(|voter| self.accepts(cause, voter.rank) && eligible(voter));
+        accepted.min_by_key(|voter| (voter.rank, Reverse(voter.chosen_upto))).map(|voter| voter.node)
+    }
+
+    fn accepts(&self, cause: &Cause, rank: Rank) -> bool {
+        let would_hand_back = rank.has_slow_disk || rank.is_slow || rank.lacks_space && !self.leader_lacks_space;
+        let is_fit = !rank.is_unresponsive && !rank.lags && !would_hand_back;
+        match cause {
+            Cause::Preference => is_fit && !rank.lacks_memory && !rank.is_not_preferred,
+            Cause::Complaints(_) => is_fit,
+            Cause::FullDisk => !rank.is_unresponsive && !rank.lacks_space,
+            Cause::Shutdown => !rank.is_unresponsive,
+            // A leader whose disk hangs cannot count the answers of a voter that has restarted. The planner has checked the
+            // voter that an operator names.
+            Cause::SlowDisk | Cause::Request(_) => true,
+        }
+    }
+}
+
+impl Health<'_> {
+    /// Whether this voter reaches `other`, and does not complain about it.
+    pub(super) fn vouches_for(&self, other: NodeId) -> bool {
+        self.node != other && self.prompt_peers.contains(&other)
+    }
+}
+
+pub(super) fn is_preferred(state: &State, node: NodeId) -> bool {
+    state.configurations().current().and_then(|current| current.member(node)).is_some_and(|member| member.is_preferred)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn successor(cause: &Cause, ranks: &[Rank], leader_lacks_space: bool) -> Option<u16> {
+        let health = |(id, rank): (u16, &Rank)| Health {
+            node: NodeId(id),
+            rank: *rank,
+            chosen_upto: Slot(0),
+            prompt_peers: &[],
+        };
+        let voters = Voters { others: (1..).zip(ranks).map(health).collect(), leader_lacks_space };
+        voters.successor(cause, |_| true).map(|node| node.0)
+    }
+
+    #[test]
+    fn every_cause_with_every_ailment() {
+        let causes =
+            [Cause::Preference, Cause::Complaints(String::new()), Cause::FullDisk, Cause::Shutdown, Cause::SlowDisk];
+        let sound = Rank::default();
+        // Gravest first. The marks are the causes that accept such a voter.
+        let table = [
+            (Rank { is_unresponsive: true, ..sound }, "----x"),
+            (Rank { lacks_space: true, ..sound }, "---xx"),
+            (Rank { lags: true, ..sound }, "--xxx"),
+            (Rank { has_slow_disk: true, ..sound }, "--xxx"),
+            (Rank { is_slow: true, ..sound }, "--xxx"),
+            (Rank { has_stepped_aside: true, ..sound }, "xxxxx"),
+            (Rank { lacks_memory: true, ..sound }, "-xxxx"),
+            (Rank { is_not_preferred: true, ..sound }, "-xxxx"),
+            (Rank { was_slow: true, ..sound }, "xxxxx"),
+            (sound, "xxxxx"),
+        ];
+        for (column, cause) in causes.iter().enumerate() {
+            for (row, (rank, marks)) in table.iter().enumerate() {
+                let is_accepted = marks.as_bytes()[column] == b'x';
+                assert_eq!(successor(cause, &[*rank], false).is_some(), is_accepted, "{cause:?}, {rank:?}");
+                for (graver, _) in table[..row].iter().filter(|_| is_accepted) {
+                    assert_eq!(successor(cause, &[*graver, *rank], false), Some(2), "{cause:?}, {graver:?}, {rank:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn sick_leader_is_replaced_although_all_disks_are_full() {
+        let full = [Rank { lacks_space: true, ..Rank::default() }];
+        assert_eq!(successor(&Cause::Complaints(String::new()), &full, true), Some(1));
+        assert_eq!(successor(&Cause::FullDisk, &full, true), None);
+    }
+}
