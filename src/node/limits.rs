@@ -47,7 +47,7 @@ pub(crate) const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
 pub(crate) const KEEPALIVE_EVERY: Duration = Duration::from_secs(10);
 /// TCP keepalive: number of unanswered probes after which the connection is closed.
 pub(crate) const KEEPALIVE_PROBES: u32 = 6;
-/// The system closes a connection to a peer if sent data stays unacknowledged for this time (TCP_USER_TIMEOUT).
+/// The system closes a connection that this node has dialled if sent data stays unacknowledged for this time (TCP_USER_TIMEOUT).
 pub(crate) const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum unsent bytes that the system buffers for an accepted connection (TCP_NOTSENT_LOWAT). Under cgroup v2, they count
 /// towards the container's memory limit.

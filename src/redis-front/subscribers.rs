@@ -305,8 +305,9 @@ impl Subscribers {
 
     fn deliver(&mut self, to: &Topic, channel: &Bytes, message: &Bytes, is_due: Filter<'_>) {
         let connections = self.by_kind[to.kind as usize].get(&to.name);
+        self.work += connections.map_or(0, |connections| connections.len());
         for (connection, _) in connections.into_iter().flatten().filter(|(_, subscription)| is_due(subscription)) {
-            self.work += 1 + message.len() / BYTES_PER_WORK;
+            self.work += message.len() / BYTES_PER_WORK;
             let delivery = Delivery { to: to.clone(), channel: channel.clone(), message: message.clone() };
             self.inboxes.entry(*connection).or_default().push(delivery);
         }
