@@ -153,12 +153,19 @@ impl Changes {
         self.bytes > self.bound_bytes() + self.headroom.bytes()
     }
 
-    /// Notes the change of a key. Without a value, the key was removed.
-    pub(in crate::kv) fn push(&mut self, (revision, mark): (u64, Mark), key: Key, value: Option<&[u8]>) {
+    /// Notes the change of a key. Without a value, the key was removed. `shared`: the same value in an allocation
+    /// of its own, which saves a copy.
+    pub(in crate::kv) fn push(
+        &mut self,
+        (revision, mark): (u64, Mark),
+        key: Key,
+        value: Option<&[u8]>,
+        shared: Option<Bytes>,
+    ) {
         let last = self.recent.back().map_or(0, Recorded::revision);
         assert!(revision >= last, "changes-without-gaps: revision {revision} after {last}");
         let bytes_before = self.bytes;
-        let value = value.map(|value| self.keep(value));
+        let value = value.map(|value| self.keep(value, shared));
         let change = Recorded {
             revision,
             mark,
@@ -208,8 +215,8 @@ impl Changes {
     }
 
     /// Returns `value` as a slice of the current entry. If the entry does not contain it, as with the result of an
-    /// addition, returns a copy.
-    fn keep(&mut self, value: &[u8]) -> Bytes {
+    /// addition, returns `shared` or a copy.
+    fn keep(&mut self, value: &[u8], shared: Option<Bytes>) -> Bytes {
         if value.is_empty() {
             return Bytes::new();
         }
@@ -231,7 +238,7 @@ impl Changes {
         self.copied_bytes = self.copied_bytes.saturating_add(if is_part { 0 } else { bytes });
         match is_part {
             true => self.entry.slice_ref(value),
-            false => Bytes::copy_from_slice(value),
+            false => shared.unwrap_or_else(|| Bytes::copy_from_slice(value)),
         }
     }
 
@@ -307,7 +314,7 @@ mod tests {
         let mut changes = Changes::default();
         changes.begin_after(5);
         for revision in [6, 7, 7, 9] {
-            changes.push((revision, Mark::NONE), key(b'k', 1), Some(b"v"));
+            changes.push((revision, Mark::NONE), key(b'k', 1), Some(b"v"), None);
         }
         assert_eq!(revisions(&changes, 5), Some(vec![6, 7, 7, 9]));
         assert_eq!(revisions(&changes, 7), Some(vec![9]));
@@ -321,7 +328,7 @@ mod tests {
         let key = key(b'k', 1_000);
         let most = (CHANGES_BYTES_MAX / (size_of::<Recorded>() + 1_000)) as u64;
         for revision in 1..=most + 10 {
-            changes.push((revision, Mark::NONE), key.clone(), None);
+            changes.push((revision, Mark::NONE), key.clone(), None, None);
         }
         assert!(changes.bytes <= CHANGES_BYTES_MAX);
         assert_eq!(revisions(&changes, 9), None);
@@ -334,7 +341,7 @@ mod tests {
         changes.fit_memory(Some(80 << 20));
         changes.begin_after(0);
         for (revisions, value) in [(1..100_000, None), (100_000..100_100, Some(&value[..]))] {
-            revisions.for_each(|revision| changes.push((revision, Mark::NONE), key(b'k', 1), value));
+            revisions.for_each(|revision| changes.push((revision, Mark::NONE), key(b'k', 1), value, None));
             let empty_bytes = (changes.recent.capacity() - changes.recent.len()) * size_of::<Recorded>();
             assert!((4 << 20..=5 << 20).contains(&changes.bytes), "{} bytes", changes.bytes);
             assert!(empty_bytes < changes.bytes / 4, "{empty_bytes} bytes are empty");
@@ -352,10 +359,10 @@ mod tests {
         for revision in 1..=100 {
             let entry = entry(revision as u8);
             changes.share(&entry);
-            changes.push((2 * revision, Mark::NONE), key(b'a', 1), Some(&entry[10..20]));
-            changes.push((2 * revision, Mark::NONE), key(b'b', 1), Some(&entry[20..20]));
-            changes.push((2 * revision, Mark::NONE), key(b'c', 1), Some(b"a sum"));
-            changes.push((2 * revision + 1, Mark::NONE), key(b'd', 1), Some(&entry[30..40]));
+            changes.push((2 * revision, Mark::NONE), key(b'a', 1), Some(&entry[10..20]), None);
+            changes.push((2 * revision, Mark::NONE), key(b'b', 1), Some(&entry[20..20]), None);
+            changes.push((2 * revision, Mark::NONE), key(b'c', 1), Some(b"a sum"), None);
+            changes.push((2 * revision + 1, Mark::NONE), key(b'd', 1), Some(&entry[30..40]), None);
         }
         let kept: Vec<&Recorded> = changes.after(changes.complete_after()).expect("they are there").collect();
         assert_eq!(kept.len(), 4 * 32, "whole revisions, and one entry beyond the bound");
@@ -373,7 +380,7 @@ mod tests {
         let (mut changes, value) = (Changes::default(), vec![b'v'; 1 << 20]);
         for (revisions, value) in [(1..=1, &value[..1]), (2..=41, &value[..]), (42..=42, &value[..1])] {
             changes.share(&Bytes::from_static(b"entry"));
-            revisions.for_each(|revision| changes.push((revision, Mark::NONE), key(b'k', 1), Some(value)));
+            revisions.for_each(|revision| changes.push((revision, Mark::NONE), key(b'k', 1), Some(value), None));
         }
         changes.on_turn(Time(29_000_000_000));
         assert_eq!(revisions(&changes, 0), Some(Vec::from_iter(1..=42)));
@@ -385,7 +392,7 @@ mod tests {
     fn copies_raise_the_bound_only_so_far() {
         let (mut changes, value) = (Changes::default(), vec![b'v'; 1 << 20]);
         changes.share(&Bytes::from_static(b"entry"));
-        (1..=120).for_each(|revision| changes.push((revision, Mark::NONE), key(b'k', 1), Some(&value)));
+        (1..=120).for_each(|revision| changes.push((revision, Mark::NONE), key(b'k', 1), Some(&value), None));
         assert!(changes.bytes <= (1 + COPIED_PER_BOUND) * CHANGES_BYTES_MAX + value.len());
         assert_eq!(revisions(&changes, 119), Some(vec![120]));
     }
@@ -394,11 +401,11 @@ mod tests {
     fn a_revision_beyond_the_bound_is_forgotten_whole() {
         let mut changes = Changes::default();
         let value = vec![b'v'; 1 << 20];
-        changes.push((1, Mark::NONE), key(b'a', 1), Some(&value));
+        changes.push((1, Mark::NONE), key(b'a', 1), Some(&value), None);
         for _ in 0..100 {
-            changes.push((2, Mark::NONE), key(b'k', 1), Some(&value));
+            changes.push((2, Mark::NONE), key(b'k', 1), Some(&value), None);
         }
-        changes.push((3, Mark::NONE), key(b'z', 1), None);
+        changes.push((3, Mark::NONE), key(b'z', 1), None, None);
         assert_eq!(changes.complete_after(), 2);
         assert_eq!(revisions(&changes, 2), Some(vec![3]));
         assert_eq!(changes.bytes, changes.recent[0].head_bytes());

@@ -14,6 +14,7 @@ use std::fmt;
 use std::ops::{Bound, ControlFlow};
 use synod_paxos::LogTime;
 
+pub use crate::kv::collection::tree::Element;
 pub use crate::kv::{Found, Value};
 pub use crate::timer::{Clocks, TimeLimit, Timer};
 
@@ -83,6 +84,9 @@ pub trait View {
     /// Hints that these pairs of key and subkey will soon be looked up. This affects only the speed of those lookups.
     fn prefetch<'e>(&'e self, _elements: &mut dyn Iterator<Item = (&'e [u8], &'e [u8])>) {}
 
+    /// Hints that these keys will soon be looked up.
+    fn prefetch_keys(&self, _keys: &mut dyn Iterator<Item = &[u8]>) {}
+
     /// Shows `visit` the keys within the bounds, in order, until it breaks.
     fn scan(&mut self, bounds: (Bound<&[u8]>, Bound<&[u8]>), visit: &mut Visitor<'_>) -> Result<(), Stop>;
 
@@ -102,6 +106,11 @@ pub trait View {
 
     /// Applies an effect, so that later reads see it. It becomes real with the program's entry.
     fn emit(&mut self, effect: Effect<'_>) -> Result<(), Stop>;
+
+    /// Emits an [`Effect::Insert`] for each element.
+    fn insert_all(&mut self, key: &[u8], elements: &[Element<'_>]) -> Result<(), Stop> {
+        elements.iter().try_for_each(|(subkey, value)| self.emit(Effect::Insert { key, subkey, value }))
+    }
 
     /// Declares that this program sets deadlines only under a condition, so its keys may be locks. A cluster with a
     /// single voter then does not count its downtime towards those deadlines.

@@ -4,7 +4,8 @@
 //! A program sees the applied state through the overlay, so it can run while earlier entries are open. A key is removed
 //! from the overlay when the entry of its last change is applied.
 //!
-//! A collection here is the stored one under [layers](crate::kv::collection::tree) of changes. Invariants:
+//! A collection here is the stored one under [layers](crate::kv::collection::tree) of changes. If it is small
+//! compared with its changes, it is a copy instead. Invariants:
 //! * `layers-rest-on-the-state`: Once the entry that has set a collection is applied, the stored collection is what
 //!   lies below the layers of the open entries. The layers are attached to the stored tree (they *rest* on it) only
 //!   while a program runs. So the tree's nodes are not shared when an entry is applied, and need not be copied.

@@ -7,7 +7,7 @@
 
 use super::journal::{Changed, Replaced};
 use super::overlay::{Overlay, Pending, Undo};
-use crate::kv::collection::tree::{PATH_BYTES, Tree};
+use crate::kv::collection::tree::{Element, PATH_BYTES, Touched, Tree};
 use crate::kv::cost::usage::KeysUsage;
 use crate::kv::data::found::{Found, Value};
 use crate::kv::data::stored::Stored;
@@ -22,6 +22,9 @@ const CUT_IN_PLACE_MAX: usize = 8;
 const JOURNALED_MAX: usize = 512;
 /// Maximum layers of a collection that only the running unit has changed. Searching more costs more than copying nodes.
 const UNIT_LAYERS_MAX: usize = 8;
+/// An insertion into a layer costs as much as copying the nodes of this many elements. So a long run of insertions into
+/// a small collection changes a copy instead.
+const COPIED_PER_INSERTION: usize = 16;
 /// Keys for which [`Overlay::resting`] keeps memory between programs.
 const KEPT_KEYS: usize = 64;
 
@@ -29,8 +32,8 @@ const KEPT_KEYS: usize = 64;
 pub(in crate::kv) enum Relief {
     /// The unit waits until this slot, the last to change it, is applied.
     Wait(Slot),
-    /// No earlier unit has changed the collection. So its layers, which hold this many changes, are merged into a copy
-    /// of its tree. Later changes in this entry go directly into that copy.
+    /// The layers, which hold this many changes, are merged into a copy of the tree. Later changes in this entry go
+    /// directly into that copy.
     Flatten(usize),
 }
 
@@ -95,19 +98,28 @@ impl<'a> UnitKeys<'a> {
         resting.shrink_to(KEPT_KEYS);
     }
 
-    /// `overlay-is-bounded`: what must happen before the next change of one of the key's elements.
+    /// `overlay-is-bounded`: what must happen before the next change of the key's elements. `run_len`: the length of
+    /// a run of insertions that the unit has begun, or 0.
     #[inline]
-    pub(super) fn relief(&self, at: Located<'_>) -> Option<Relief> {
+    pub(super) fn relief(&self, at: Located<'_>, run_len: usize) -> Option<Relief> {
         let pending = self.pending(at)?;
         let Value::Collection { elements, .. } = pending.draft.as_ref()?.value() else { return None };
+        if run_len >= COPIED_PER_INSERTION.max(elements.len() / COPIED_PER_INSERTION)
+            && let changes @ 1.. = elements.layered_changes()
+            && changes / COPIED_PER_INSERTION <= run_len
+        {
+            return Some(Relief::Flatten(changes));
+        }
         let layers_max = self.overlay.layers_max().min(pending.slot.map_or(UNIT_LAYERS_MAX, |_| usize::MAX));
         let is_full = elements.layer_count() >= layers_max && elements.needs_layer(self.slot);
         is_full.then(|| pending.slot.map_or_else(|| Relief::Flatten(elements.layered_changes()), Relief::Wait))
     }
 
-    /// See [`Relief::Flatten`].
+    /// See [`Relief::Flatten`]. The running unit must have changed the key already.
     pub(in crate::kv) fn flatten(&mut self, at: Located<'_>) {
-        let pending = self.overlay.keys.at_mut(at.place.expect("it has layers"));
+        let place = at.place.expect("it has layers");
+        self.keep_whole(place);
+        let pending = self.overlay.keys.at_mut(place);
         pending.base_slot = self.slot;
         if let Some(elements) = pending.elements() {
             self.overlay.garbage.note_growth(PATH_BYTES * elements.layered_changes());
@@ -215,23 +227,22 @@ impl<'a> UnitKeys<'a> {
         pending
     }
 
-    /// Changes up to `count` elements of a collection. `change` shows each subkey that it touches, with its old value.
-    fn change_elements(
-        &mut self,
-        at: Located<'_>,
-        count: usize,
-        change: impl FnOnce(&mut Tree, &mut dyn FnMut(&[u8], Option<&[u8]>)),
-    ) {
+    /// Changes a collection, and removes up to `count` of its elements.
+    fn change_elements(&mut self, at: Located<'_>, count: usize, change: impl FnOnce(&mut Tree, &mut Touched<'_>)) {
         let place = self.note_change(at, false);
         if count > CUT_IN_PLACE_MAX || self.overlay.journal.change_count() >= JOURNALED_MAX {
             self.keep_whole(place);
         }
         let pending = self.overlay.keys.at_mut(place);
+        if pending.slot.is_none() && pending.elements().is_some_and(|elements| elements.is_flat()) {
+            pending.base_slot = self.slot;
+        }
         let (needs_journal, is_own) = (pending.undo == Some(Undo::ByElement), pending.base_slot == self.slot);
         let Some(elements) = pending.elements() else { return };
-        match is_own && elements.layer_count() == 0 {
-            true => self.overlay.garbage.note_growth(PATH_BYTES),
-            false => elements.open_layer(self.slot),
+        if !is_own || elements.layer_count() > 0 {
+            elements.open_layer(self.slot);
+        } else if !elements.is_flat() {
+            self.overlay.garbage.note_growth(PATH_BYTES);
         }
         change(elements, &mut |subkey, old| {
             if needs_journal {
@@ -280,13 +291,9 @@ impl Drafts for UnitKeys<'_> {
         }
     }
 
-    fn insert(&mut self, at: Located<'_>, subkey: &[u8], value: &[u8]) {
-        self.overlay.garbage.note_element(subkey, value);
-        self.change_elements(at, 1, |elements, touched| {
-            if elements.insert_with(subkey, value, |old| touched(subkey, Some(old))) {
-                touched(subkey, None);
-            }
-        });
+    fn insert(&mut self, at: Located<'_>, run: &[Element<'_>]) {
+        run.iter().for_each(|(subkey, value)| self.overlay.garbage.note_element(subkey, value));
+        self.change_elements(at, 0, |elements, touched| elements.insert_all(run, touched));
     }
 
     fn cut(&mut self, at: Located<'_>, rank: usize, count: usize) {

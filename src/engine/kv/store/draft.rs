@@ -1,19 +1,22 @@
 //! What an effect does to its key.
 //!
-//! `effects-have-one-meaning`: [`apply`] is the only function that interprets effects. The leader's overlay and every
-//! node's state both use it, so they agree. It skips an effect that does not fit, and never panics.
+//! `effects-have-one-meaning`: Only [`apply`] and [`insert_all`] interpret effects. The leader's overlay and every
+//! node's state both use them, so they agree. They skip an effect that does not fit, and never panic.
 //!
 //! Not here: where drafts are kept (`programs::overlay` at the leader, [`super::staged`] while an entry is applied).
 
 use super::leases::Leases;
 use crate::kv::collection::Collection;
-use crate::kv::collection::tree::Garbage;
+use crate::kv::collection::tree::{Element, Garbage};
 use crate::kv::data::expiry::Lifetime;
 use crate::kv::data::found::{Found, Value};
 use crate::kv::data::stored::Stored;
 use crate::kv::tables::ordered_map::Place;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use synod_proto::kv::effect::{Deadline, Effect};
+
+/// Maximum number of elements that callers collect for [`insert_all`].
+pub(in crate::kv) const RUN_LEN_MAX: usize = 128;
 
 /// A key that effects are changing. It has no revisions yet.
 #[derive(Clone, Debug)]
@@ -24,6 +27,7 @@ pub(in crate::kv) struct Draft {
 
 #[derive(Clone, Debug)]
 pub(in crate::kv) enum Content {
+    /// Never a slice of a larger buffer, because the store may keep it.
     String(Bytes),
     Collection(Collection),
 }
@@ -60,8 +64,8 @@ pub(in crate::kv) trait Drafts {
     /// Replaces or removes a key.
     fn set(&mut self, at: Located<'_>, draft: Option<Draft>);
 
-    /// Sets an element of a collection that [`Drafts::find`] finds.
-    fn insert(&mut self, at: Located<'_>, subkey: &[u8], value: &[u8]);
+    /// Sets elements of a collection that [`Drafts::find`] finds.
+    fn insert(&mut self, at: Located<'_>, run: &[Element<'_>]);
 
     /// Removes elements that exist in such a collection.
     fn cut(&mut self, at: Located<'_>, rank: usize, count: usize);
@@ -77,7 +81,10 @@ pub(in crate::kv) fn retire(draft: Option<Draft>, garbage: &mut Garbage) {
 /// Applies `effect`, which has passed [`Effect::check`], to its [changed key](Effect::changed_key).
 #[inline]
 pub(in crate::kv) fn apply(effect: Effect<'_>, key: Located<'_>, keys: &mut impl Drafts) {
-    let found = keys.find(key);
+    let found = match effect {
+        Effect::Put { deadline: Deadline::Never | Deadline::At(_), .. } | Effect::Create { .. } => None, // keeps nothing
+        _ => keys.find(key),
+    };
     let kept = found.and_then(|found| found.lifetime());
     let resolve = |deadline| match deadline {
         Deadline::Never => None,
@@ -114,7 +121,7 @@ pub(in crate::kv) fn apply(effect: Effect<'_>, key: Located<'_>, keys: &mut impl
             }
         }
         (Effect::Create { kind, .. }, _) => keys.set(key, new(Content::Collection(Collection::new(kind)), None)),
-        (Effect::Insert { subkey, value, .. }, Some(Value::Collection { .. })) => keys.insert(key, subkey, value),
+        (Effect::Insert { subkey, value, .. }, Some(Value::Collection { .. })) => keys.insert(key, &[(subkey, value)]),
         (Effect::Cut { rank, count, .. }, Some(Value::Collection { elements, .. })) => {
             let count = count.min((elements.len() as u64).saturating_sub(rank));
             if count > 0 {
@@ -135,13 +142,34 @@ pub(in crate::kv) fn apply(effect: Effect<'_>, key: Located<'_>, keys: &mut impl
     }
 }
 
+/// Applies an [`Effect::Insert`] for each element.
+#[inline]
+pub(in crate::kv) fn insert_all(key: &[u8], run: &[Element<'_>], keys: &mut impl Drafts) {
+    if run.is_empty() {
+        return;
+    }
+    let at = keys.locate(key);
+    if let Some(Found { value: Value::Collection { .. }, .. }) = keys.find(at) {
+        keys.insert(at, run);
+    }
+}
+
 /// `value` with `part` at `offset`. Copies `value` only if it is shared.
 fn written(value: Bytes, offset: u32, part: &[u8]) -> Bytes {
-    let mut value = BytesMut::from(value);
     let (start, end) = (offset as usize, offset as usize + part.len());
-    value.resize(value.len().max(end), 0);
+    let length = value.len().max(end);
+    let mut value = value.try_into_mut().map(Vec::from).unwrap_or_else(|shared| {
+        let mut copy = Vec::with_capacity(length);
+        copy.extend_from_slice(&shared);
+        copy
+    });
+    if length > value.capacity() {
+        // A series of appends needs spare capacity to take linear time. There is little, because no quota counts it.
+        value.reserve_exact(length - value.len() + value.len() / 64);
+    }
+    value.resize(length, 0);
     value[start..end].copy_from_slice(part);
-    value.freeze()
+    value.into()
 }
 
 impl Draft {

@@ -39,7 +39,7 @@ impl Store {
             _ => Collection::new(load.kind),
         };
         for (subkey, value) in &load.elements {
-            collection.insert(subkey.as_ref(), value.as_ref());
+            collection.insert(&[(subkey.as_ref(), value.as_ref())]);
             self.garbage.note_element(subkey.as_ref(), value.as_ref());
         }
         let expiry = lifetime.map(|lifetime| Expiry::of(lifetime, 0));

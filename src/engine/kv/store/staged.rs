@@ -10,10 +10,11 @@ use super::Store;
 use super::calendar::Calendar;
 use super::draft::{self, Content, Draft, Drafts, Located, Staging};
 use crate::kv::collection::Collection;
-use crate::kv::collection::tree::Tree;
+use crate::kv::collection::tree::{Element, Tree};
 use crate::kv::data::expiry::{Expiry, Lifetime};
 use crate::kv::data::found::Found;
-use crate::kv::data::stored::Stored;
+use crate::kv::data::stored::{self, Stored};
+use std::ops::Range;
 use synod_paxos::LogTime;
 use synod_proto::kv::command::{Command, Op, SMALL_VALUE_BYTES_MAX};
 use synod_proto::kv::effect::Effect;
@@ -25,6 +26,8 @@ const REVISION_BYTES_MAX: usize = 2 * SMALL_VALUE_BYTES_MAX;
 /// Effects that are prefetched at once. The leaves for more would displace each other from the cache.
 const PREFETCHED_EFFECTS: usize = 2048;
 
+/// A program's keys are prefetched if it changes more than the first number, but only up to the second.
+const PREFETCHED_KEYS: Range<usize> = 16..1024;
 /// Keys for which the staging table keeps memory between programs.
 const KEPT_KEYS: usize = 64;
 
@@ -42,13 +45,29 @@ impl Store {
         now: LogTime,
     ) -> Option<LogTime> {
         let mut staged = Staged { store: self, now };
+        // Consecutive insertions into one collection are applied together.
+        let mut run = Vec::new();
+        let mut run_key: &[u8] = b"";
         for effect in effects {
-            if let Some(key) = effect.changed_key() {
-                draft::apply(effect, staged.locate(key), &mut staged);
+            let Some(key) = effect.changed_key() else { continue };
+            match effect {
+                Effect::Insert { subkey, value, .. } if key == run_key && run.len() < draft::RUN_LEN_MAX => {
+                    run.push((subkey, value));
+                }
+                _ => {
+                    draft::insert_all(run_key, &run, &mut staged);
+                    run.clear();
+                    run_key = key;
+                    draft::apply(effect, staged.locate(key), &mut staged);
+                }
             }
         }
+        draft::insert_all(run_key, &run, &mut staged);
         let (mut index, mut bytes, mut latest) = (0, 0, None);
         let mut keys = std::mem::take(&mut self.staging);
+        if keys.iter().nth(PREFETCHED_KEYS.start).is_some() {
+            self.prefetch_keys(keys.iter().take(PREFETCHED_KEYS.end).map(|(key, _)| &**key));
+        }
         for (key, Staging { draft, was_removed }) in keys.drain_sorted() {
             let size = key.len()
                 + match draft.as_ref().map(|draft| &draft.content) {
@@ -95,8 +114,13 @@ impl Store {
     ) {
         self.revision += u64::from(takes_revision);
         match changed {
-            Some((Content::String(value), expiry)) => self.set(key, &value, None, expiry, is_new),
-            Some((Content::Collection(collection), expiry)) => self.set(key, b"", Some(collection), expiry, is_new),
+            Some((Content::String(value), expiry)) => {
+                let shared = (value.len() > stored::SMALL_BYTES_MAX).then(|| stored::Content::String(value.clone()));
+                self.set(key, &value, shared, expiry, is_new);
+            }
+            Some((Content::Collection(collection), expiry)) => {
+                self.set(key, b"", Some(stored::Content::Collection(collection)), expiry, is_new)
+            }
             None if self.remove(key, Calendar::mark_write) => {}
             // The program created the key and removed it. A transaction that watches it must notice that.
             None => {
@@ -177,11 +201,11 @@ impl Drafts for Staged<'_> {
         draft::retire(old, &mut self.store.garbage);
     }
 
-    fn insert(&mut self, at: Located<'_>, subkey: &[u8], value: &[u8]) {
+    fn insert(&mut self, at: Located<'_>, run: &[Element<'_>]) {
         if let Some(collection) = self.edit(at).and_then(Draft::collection) {
-            collection.insert(subkey, value);
+            collection.insert(run);
         }
-        self.store.garbage.note_element(subkey, value);
+        run.iter().for_each(|(subkey, value)| self.store.garbage.note_element(subkey, value));
     }
 
     fn cut(&mut self, at: Located<'_>, rank: usize, count: usize) {

@@ -4,7 +4,7 @@ use super::Store;
 use crate::kv::collection::Collection;
 use crate::kv::data::expiry::Expiry;
 use crate::kv::data::item::ItemRef;
-use crate::kv::data::stored::Stored;
+use crate::kv::data::stored::{Content, Stored};
 use crate::kv::store::calendar::Calendar;
 use fastrand::Rng;
 use std::collections::BTreeMap;
@@ -43,11 +43,11 @@ fn set_drawn(store: &mut Store, model: &mut Model, rng: &mut Rng) {
     let mut entry = Entry { version: store.revision, expiry, value: Vec::new(), elements: Vec::new() };
     if let Some(collection) = &mut collection {
         entry.elements = (0..rng.u8(30..36)).map(|index| (vec![index], vec![rng.u8(..)])).collect();
-        entry.elements.iter().for_each(|(key, value)| collection.insert(key, value));
+        entry.elements.iter().for_each(|(key, value)| collection.insert(&[(key, value)]));
     } else {
         entry.value = vec![rng.u8(..); [0, 5, 5, 1024, 1025][rng.usize(..5)]];
     }
-    store.set(&key, &entry.value, collection, expiry, rng.bool());
+    store.set(&key, &entry.value, collection.map(Content::Collection), expiry, rng.bool());
     model.insert(key, entry);
 }
 

@@ -662,3 +662,48 @@ fn a_unit_that_meets_a_bound_has_no_effect_even_if_it_ignores_the_error() {
     });
     assert!(log.state.keys() == 1 && log.state.get(b"kept").is_some());
 }
+
+#[test]
+fn run_of_insertions_logs_the_same_effects() {
+    let subkeys = Vec::from_iter((0..700_u32).map(|number| (number * 37 % 600).to_be_bytes()));
+    let mut elements = Vec::from_iter(subkeys.iter().map(|subkey| (&subkey[..], &b"new"[..])));
+    elements[300].1 = &[7; 5000];
+    for stored in [1, 500, 20_000] {
+        let mut log = Programs::new();
+        log.run(|view| fill(view, b"key", 0..stored));
+        let mut single = log.view();
+        for (subkey, value) in &elements {
+            single.emit(Effect::Insert { key: b"key", subkey, value }).unwrap();
+        }
+        let mut together = log.view();
+        together.insert_all(b"key", &elements).unwrap();
+        assert!(together.get(b"key") == single.get(b"key"));
+        let [together, single] = [together, single].map(|mut run| run.end_unit().map(|()| run.finish()).unwrap());
+        assert_eq!(together.encoded, single.encoded);
+    }
+}
+
+#[test]
+fn new_deadline_does_not_copy_a_large_string() {
+    let mut log = Programs::new();
+    log.run(|view| set(view, b"key", &[7; 5000])).unwrap();
+    let before = log.state.visible(b"key").unwrap().clone();
+    log.run(|view| view.emit(Effect::SetDeadline { key: b"key", deadline: Deadline::At(LogTime(9_000)) })).unwrap();
+    assert_eq!(log.state.visible(b"key").unwrap().value().as_ptr(), before.value().as_ptr());
+    log.run(|view| view.emit(Effect::Write { key: b"key", offset: 0, part: b"x" })).unwrap();
+    assert_eq!(before.value(), [7; 5000]);
+}
+
+#[test]
+fn long_runs_into_a_small_collection_leave_no_layers() {
+    let subkeys = Vec::from_iter((0..100_u32).map(u32::to_be_bytes));
+    let elements = Vec::from_iter(subkeys.iter().map(|subkey| (&subkey[..], &b"new"[..])));
+    for (stored, layers) in [(200, 0), (5_000, 1)] {
+        let mut log = Programs::new();
+        log.run(|view| fill(view, b"key", 0..stored));
+        let mut run = log.view();
+        run.insert_all(b"key", &elements).unwrap();
+        let found = run.get(b"key").unwrap().unwrap().value;
+        assert!(matches!(found, Value::Collection { elements, .. } if elements.layer_count() == layers));
+    }
+}

@@ -160,6 +160,12 @@ impl Program {
                         Effect::Write { key, offset: old.len() as u32, part: value }
                     }
                     Some(Value::Collection { .. }) if choice == 7 => Effect::Cut { key, rank: 0, count: 1 },
+                    // The longer runs replace the layers by a copy.
+                    Some(Value::Collection { .. }) if choice < 10 => {
+                        let subkeys = Vec::from_iter((0..rng.u8(..40)).map(|_| [rng.u8(b'a'..b'k')]));
+                        return view
+                            .insert_all(key, &Vec::from_iter(subkeys.iter().map(|subkey| (&subkey[..], &value[..]))));
+                    }
                     Some(Value::Collection { .. }) => Effect::Insert { key, subkey: value, value: from },
                     Some(Value::String(_)) | None => Effect::Create { key, kind: KIND },
                 };

@@ -53,8 +53,8 @@ impl Flat {
         search(0..ends.len() / 2, key, |index| self.part(ends, 2 * index))
     }
 
-    /// Replaces the elements at `indexes` by `new`. Returns false, and changes nothing, if the result would be too large.
-    pub(super) fn splice(&mut self, indexes: Range<usize>, new: Option<(&[u8], &[u8])>) -> bool {
+    /// A copy in which `new` replaces the elements at `indexes`; `None`: it would be too large.
+    pub(super) fn spliced(&self, indexes: Range<usize>, new: Option<(&[u8], &[u8])>) -> Option<Flat> {
         let (key, value) = new.unwrap_or_default();
         let ends = self.ends();
         let earlier = &ends[..2 * indexes.start];
@@ -66,7 +66,7 @@ impl Flat {
         let own = [key_end, value_end].map(|end| (end as u16).to_le_bytes());
         let own = if new.is_some() { &own[..] } else { &[] };
         if earlier.len() + own.len() + later.len() > 2 * LEN_MAX || value_end + after.len() > BYTES_MAX {
-            return false;
+            return None;
         }
         let mut flat =
             joined([before, key, value, after, earlier.as_flattened(), own.as_flattened(), later.as_flattened()]);
@@ -75,7 +75,6 @@ impl Flat {
         for end in all.iter_mut().rev().take(later.len()) {
             *end = u16::from_le_bytes(*end).wrapping_add(shift).to_le_bytes();
         }
-        self.0 = flat;
-        true
+        Some(Flat(flat))
     }
 }

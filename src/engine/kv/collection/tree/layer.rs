@@ -57,8 +57,12 @@ pub(super) enum Located<'a> {
 impl Layer {
     /// A layer that changes nothing.
     pub(super) fn over(len: usize, slot: Slot) -> Layer {
-        let count = len.min(1);
-        let (pieces, starts) = (vec![Piece { below: 0, own: None }; count], vec![0; count]);
+        let mut pieces = Vec::with_capacity(4);
+        let mut starts = Vec::with_capacity(4);
+        if len > 0 {
+            pieces.push(Piece { below: 0, own: None });
+            starts.push(0);
+        }
         Layer { slot, len_below: len, len, pieces, starts, bytes: Vec::new() }
     }
 

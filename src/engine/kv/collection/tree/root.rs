@@ -1,8 +1,8 @@
 //! The two forms in which a tree stores the elements below its layers: flat while they fit, and else in nodes.
 
-use super::flat::Flat;
+use super::flat::{self, Flat};
 use super::leaf::Leaf;
-use super::node::{Edges, Node};
+use super::node::{Edges, Element, Node, Touched};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -26,33 +26,35 @@ impl Root {
         }
     }
 
-    /// Returns whether the key is new.
-    pub(super) fn insert(&mut self, key: &[u8], value: &[u8], replaced: &mut dyn FnMut(&[u8])) -> bool {
-        let flat = match self {
-            Root::Flat(flat) => flat,
-            Root::Node(node) => {
-                let (is_new, split) = Arc::make_mut(node).insert(key, value, Edges::BOTH, replaced);
-                if let Some(right) = split {
-                    *node = Arc::new(Node::above(node.clone(), right));
+    /// Inserts the elements in their order.
+    pub(super) fn insert(&mut self, mut run: &[Element<'_>], touched: &mut Touched<'_>) {
+        while let [(key, value), rest @ ..] = run {
+            match self {
+                Root::Node(node) => {
+                    if let (_, Some(right)) = Arc::make_mut(node).insert(&mut run, Edges::BOTH, touched) {
+                        *node = Arc::new(Node::above(node.clone(), right));
+                    }
                 }
-                return is_new;
+                Root::Flat(flat) => {
+                    let found = flat.find(key);
+                    let (Ok(index) | Err(index)) = found;
+                    if run.len() <= flat::LEN_MAX
+                        && let Some(new) = flat.spliced(index..index + usize::from(found.is_ok()), Some((key, value)))
+                    {
+                        touched(key, found.is_ok().then(|| flat.at(index).1));
+                        *flat = new;
+                        run = rest;
+                        continue;
+                    }
+                    let mut leaf = Leaf::default();
+                    for index in 0..flat.len() {
+                        let (key, value) = flat.at(index);
+                        leaf.insert(index, key, value);
+                    }
+                    *self = Root::Node(Arc::new(Node::Leaf(leaf)));
+                }
             }
-        };
-        let found = flat.find(key);
-        if let Ok(index) = found {
-            replaced(flat.at(index).1);
         }
-        let (Ok(index) | Err(index)) = found;
-        if !flat.splice(index..index + usize::from(found.is_ok()), Some((key, value))) {
-            let mut leaf = Leaf::default();
-            for index in 0..flat.len() {
-                let (key, value) = flat.at(index);
-                leaf.insert(index, key, value);
-            }
-            *self = Root::Node(Arc::new(Node::Leaf(leaf)));
-            self.insert(key, value, &mut |_| {});
-        }
-        found.is_err()
     }
 
     /// The elements must exist.
@@ -60,7 +62,7 @@ impl Root {
         match self {
             Root::Flat(flat) => {
                 ranks.clone().map(|index| flat.at(index)).for_each(|(key, value)| removed(key, value));
-                flat.splice(ranks, None);
+                *flat = flat.spliced(ranks, None).expect("fewer elements fit too");
             }
             Root::Node(node) => {
                 Arc::make_mut(node).cut(ranks, removed);

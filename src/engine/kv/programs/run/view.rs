@@ -3,7 +3,7 @@
 use super::{Access, Run};
 use crate::kv::cost::footprint::Footprint;
 use crate::kv::data::found::{Found, Value};
-use crate::kv::programs::interface::{Allowance, BYTES_PER_STEP, Stop, View, Visitor};
+use crate::kv::programs::interface::{Allowance, BYTES_PER_STEP, Element, Stop, View, Visitor};
 use crate::kv::programs::room::Progress;
 use crate::kv::programs::unit_keys::Relief;
 use crate::kv::store::databases;
@@ -29,6 +29,9 @@ const EFFECT_COST: u64 = 50;
 const CHANGED_KEY_COST: u64 = 100;
 const CUT_ELEMENT_COST: u64 = 4;
 const FLATTENED_CHANGE_COST: u64 = 50;
+
+/// A larger element is not part of a run, whose size is checked only after it has been copied.
+const RUN_ELEMENT_BYTES_MAX: usize = 512;
 
 impl Run<'_> {
     fn effect_bytes(&self) -> usize {
@@ -63,8 +66,8 @@ impl Run<'_> {
 
     /// Enforces the limit on a collection's layers, by waiting or by flattening them. Must precede each change of an
     /// element.
-    fn bound_layers(&mut self, at: Located<'_>) -> Result<(), Stop> {
-        match self.keys.relief(at) {
+    fn bound_layers(&mut self, at: Located<'_>, run_len: usize) -> Result<(), Stop> {
+        match self.keys.relief(at, run_len) {
             None => Ok(()),
             Some(Relief::Wait(slot)) => Err(self.meter.wait_for(slot)),
             Some(Relief::Flatten(changes)) => {
@@ -78,6 +81,12 @@ impl Run<'_> {
         self.footprint.add(effect, work * BYTES_PER_STEP as u64);
         let before = self.effect_bytes();
         self.keys.overlay.effects.push(effect).map_err(Stop::Invalid)?;
+        self.check_logged(before)
+    }
+
+    /// Charges for the effects after the first `before` bytes, and checks the unit's limits.
+    #[inline]
+    fn check_logged(&mut self, before: usize) -> Result<(), Stop> {
         let after = self.effect_bytes();
         if after > EFFECTS_BYTES_MAX && self.unit_start > 0 {
             return Err(self.meter.stop(Stop::Later)); // a large unit must be the first of its program
@@ -163,6 +172,10 @@ impl View for Run<'_> {
 
     fn prefetch<'e>(&'e self, elements: &mut dyn Iterator<Item = (&'e [u8], &'e [u8])>) {
         self.keys.state.store().prefetch_elements(elements);
+    }
+
+    fn prefetch_keys(&self, keys: &mut dyn Iterator<Item = &[u8]>) {
+        self.keys.state.prefetch_keys(keys);
     }
 
     fn scan(&mut self, bounds: (Bound<&[u8]>, Bound<&[u8]>), visit: &mut Visitor<'_>) -> Result<(), Stop> {
@@ -320,11 +333,35 @@ impl View for Run<'_> {
             self.footprint.add_key();
         }
         if changes_elements {
-            self.bound_layers(at)?;
+            self.bound_layers(at, 0)?;
         }
         self.log(effect, work)?;
         self.removals += usize::from(removes_data);
         draft::apply(effect, at, &mut self.keys);
+        Ok(())
+    }
+
+    fn insert_all(&mut self, key: &[u8], mut elements: &[Element<'_>]) -> Result<(), Stop> {
+        while let [(subkey, value), rest @ ..] = elements {
+            // The first element of each run makes the checks that concern the key.
+            self.emit(Effect::Insert { key, subkey, value })?;
+            let small = rest.iter().take_while(|(subkey, value)| subkey.len() + value.len() <= RUN_ELEMENT_BYTES_MAX);
+            let run;
+            (run, elements) = rest.split_at(small.take(draft::RUN_LEN_MAX).count());
+            let at = self.open(key, EFFECT_COST * run.len() as u64)?;
+            if !run.is_empty() && self.keys.has_changed(at) {
+                self.bound_layers(at, rest.len())?;
+            }
+            let before = self.effect_bytes();
+            for (subkey, value) in run {
+                let effect = Effect::Insert { key, subkey, value };
+                self.footprint.add(effect, 0);
+                self.keys.overlay.effects.push(effect).expect("the key is valid, and the element is small");
+            }
+            self.check_logged(before)?;
+            self.prefetch(&mut run.iter().map(|(subkey, _)| (key, *subkey)));
+            draft::insert_all(key, run, &mut self.keys);
+        }
         Ok(())
     }
 

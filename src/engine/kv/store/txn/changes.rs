@@ -3,6 +3,7 @@
 use super::lease_actions::LeaseDrafts;
 use crate::kv::collection::Collection;
 use crate::kv::data::expiry::{Expiry, LeaseNumber};
+use crate::kv::data::stored::Content;
 use crate::kv::store::Store;
 use crate::kv::store::calendar::Calendar;
 use std::borrow::Cow;
@@ -41,7 +42,9 @@ impl Store {
         let revoked = BTreeSet::from_iter(changes.leases.revoked());
         for (key, change) in &changes.keys {
             match change {
-                Some(new) => self.set(key, &new.value, new.collection.clone(), new.expiry, new.is_new),
+                Some(new) => {
+                    self.set(key, &new.value, new.collection.clone().map(Content::Collection), new.expiry, new.is_new)
+                }
                 None if !revoked.is_empty() && self.lease_of(key).is_some_and(|lease| revoked.contains(&lease)) => {
                     self.remove(key, Calendar::mark_revocation);
                 }
