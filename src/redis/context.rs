@@ -16,6 +16,7 @@ use crate::reply::{Protocol, Reply};
 use crate::spec::Spec;
 use crate::tracking::{self, Accesses};
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow, Range};
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -29,7 +30,14 @@ use synod_proto::kv::{Deadline, Effect};
 /// Steps for finding and starting a command.
 const COMMAND_STEPS: u64 = 20;
 /// Steps for one element that is copied into a reply, beside those for its bytes.
-const ELEMENT_STEPS: u64 = 6;
+const ELEMENT_STEPS: u64 = 2;
+/// Steps for a reply that are taken in advance, so that the budget and the limits are not checked for each element.
+const PREPAID_STEPS: u64 = 64;
+/// A run of insertions ends at this number of elements or bytes. That bounds the work before the view checks its limits.
+pub(crate) const RUN_LEN_MAX: usize = 1024;
+const RUN_BYTES_MAX: usize = 256 << 10;
+/// With fewer keys, prefetching costs more than it saves.
+const PREFETCHED_KEYS_MIN: usize = 8;
 /// Every node has the memory for a reply of this size.
 const UNCHECKED_REPLY_BYTES: usize = 1 << 20;
 /// A unit is timed for the slow log once its reply has this size. Ordinary commands thus read no clock.
@@ -43,6 +51,8 @@ pub(crate) struct Caches {
     pub(crate) cursors: Cursors,
     pub(crate) key_cursors: KeyCursors,
     pub(crate) scripts: Scripts,
+    /// The last result of PFCOUNT for each stored key, after the hash of the value that it was computed from.
+    pub(crate) counts: BTreeMap<Vec<u8>, (u64, i64)>,
 }
 
 /// The state that the commands of one unit share.
@@ -60,6 +70,8 @@ pub struct CommandContext<'a> {
     has_emitted: bool,
     /// The bytes that the current command has copied into its reply.
     reply_bytes: usize,
+    /// What is left of [`PREPAID_STEPS`]. The first ones are part of the cost of a unit.
+    prepaid_steps: u64,
     /// The wall clock at the first [`CommandContext::start_timing`].
     pub(crate) timed_from: Option<Duration>,
     /// Set by a blocking command that found nothing: the arguments for its next attempt.
@@ -151,6 +163,7 @@ impl<'a> CommandContext<'a> {
             halt: None,
             has_emitted: false,
             reply_bytes: 0,
+            prepaid_steps: PREPAID_STEPS,
             timed_from: None,
             blocked: None,
             allowance: Allowance::Reserve,
@@ -252,13 +265,25 @@ impl<'a> CommandContext<'a> {
     }
 
     /// Accounts for a string of this length in the reply.
+    #[inline]
     pub fn spend_reply(&mut self, bytes: usize) -> Result<(), Error> {
         self.reply_bytes += bytes;
+        let steps = ELEMENT_STEPS + (bytes / BYTES_PER_STEP) as u64;
+        if steps > self.prepaid_steps {
+            return self.prepay_reply(steps);
+        }
+        self.prepaid_steps -= steps;
+        Ok(())
+    }
+
+    #[cold]
+    fn prepay_reply(&mut self, steps: u64) -> Result<(), Error> {
         if self.reply_bytes > PROGRAM_REPLY_BYTES_MAX {
             return Err(error::REPLY_TOO_LONG);
         }
         self.check_reply(self.reply_bytes)?;
-        self.spend(ELEMENT_STEPS + (bytes / BYTES_PER_STEP) as u64)
+        let left = std::mem::replace(&mut self.prepaid_steps, PREPAID_STEPS);
+        self.spend(steps - left + PREPAID_STEPS)
     }
 
     /// Ends the unit if the node has no memory for a reply of this size.
@@ -277,11 +302,6 @@ impl<'a> CommandContext<'a> {
     /// Copies stored bytes into a reply, within the budget and the limit of a reply.
     pub fn bulk(&mut self, bytes: &[u8]) -> Result<Reply, Error> {
         self.spend_reply(bytes.len()).map(|()| Reply::copy(bytes))
-    }
-
-    /// The same for several strings.
-    pub fn bulks(&mut self, strings: &mut dyn Iterator<Item = &[u8]>) -> Result<Vec<Reply>, Error> {
-        strings.map(|bytes| self.bulk(bytes)).collect()
     }
 
     /// Whether a pattern matches, within the budget.
@@ -354,6 +374,18 @@ impl CommandContext<'_> {
         let stored = database::stored_key(db, name);
         self.program.user.as_ref().map_or(Ok(()), |user| user.may_read(&stored))?;
         Ok(Key(stored))
+    }
+
+    /// The stored keys for several names. Their cache misses overlap, which speeds up the lookups that follow.
+    pub(crate) fn keys<'n>(&self, names: impl Iterator<Item = &'n Bytes>) -> Result<Vec<Key>, Error> {
+        let mut keys = Vec::with_capacity(names.size_hint().0);
+        for name in names {
+            keys.push(self.key(name)?);
+        }
+        if keys.len() >= PREFETCHED_KEYS_MIN {
+            self.view.prefetch_keys(&mut keys.iter().map(|key| &key[..]));
+        }
+        Ok(keys)
     }
 
     /// Reads a key of any type.
@@ -517,6 +549,31 @@ impl CommandContext<'_> {
     /// Adds an element to a collection, or replaces its value.
     pub fn insert(&mut self, key: &Key, subkey: &[u8], value: &[u8]) -> Result<(), Error> {
         self.emit(Effect::Insert { key, subkey, value })
+    }
+
+    /// Inserts several elements, in their order. That is fastest if they are sorted by their subkeys.
+    pub(crate) fn insert_all(
+        &mut self,
+        key: &Key,
+        mut elements: impl Iterator<Item = (impl AsRef<[u8]>, impl AsRef<[u8]>)>,
+    ) -> Result<(), Error> {
+        while let Some((subkey, value)) = elements.next() {
+            self.insert(key, subkey.as_ref(), value.as_ref())?; // checks the rights, and tracks the key
+            let mut run = Vec::with_capacity(elements.size_hint().0.min(RUN_LEN_MAX));
+            let mut bytes = 0;
+            while run.len() < RUN_LEN_MAX
+                && bytes < RUN_BYTES_MAX
+                && let Some((subkey, value)) = elements.next()
+            {
+                bytes += subkey.as_ref().len() + value.as_ref().len();
+                run.push((subkey, value));
+            }
+            if !run.is_empty() {
+                let run = Vec::from_iter(run.iter().map(|(subkey, value)| (subkey.as_ref(), value.as_ref())));
+                self.view.insert_all(key, &run).map_err(|stop| self.halt(stop.into()))?;
+            }
+        }
+        Ok(())
     }
 
     /// Removes the elements with these ranks.

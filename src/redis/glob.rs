@@ -22,6 +22,9 @@ pub fn matches_within<E>(pattern: &[u8], text: &[u8], spend: &mut dyn FnMut(u64)
         }
         if pattern.get(at) == Some(&b'*') {
             at += 1;
+            if at == pattern.len() {
+                break true;
+            }
             star = Some((at, read));
             continue;
         }

@@ -15,7 +15,7 @@
 //! 4. [`layout`]: how each type is stored in an ordered map. This is a data format. [`dump`] hides it from `export` and
 //!    `import`, and [`rdb`] reads and writes values in the format of Redis. A [`leader_load`] is a step of `import`.
 //! 5. [`reply`], [`error`], [`event`], [`number`] and [`glob`]: replies, error texts, keyspace notifications, numbers and
-//!    patterns, all as in the version of Redis that [`info`] names.
+//!    patterns, all as in the version of Redis that [`info`] names. `items` builds the replies that have many elements.
 //!
 //! Not here: connections, MULTI queues, waiting and subscriptions (`synod-redis-front`); the overlay and the log
 //! (`synod-engine`).
@@ -34,6 +34,7 @@ pub mod excerpt;
 pub mod executor;
 pub mod glob;
 pub mod info;
+mod items;
 pub mod key_cursors;
 pub mod layout;
 pub mod leader_load;

@@ -108,6 +108,25 @@ pub fn format_double(value: f64) -> String {
     }
 }
 
+/// Shows `take` the text of [`format_double`]. The usual scores need no allocation.
+pub(crate) fn with_double(value: f64, take: impl FnOnce(&[u8])) {
+    if (1e-3..1e15).contains(&value.abs()) || value.to_bits() == 0 {
+        if value as i64 as f64 == value {
+            return take(itoa::Buffer::new().format(value as i64).as_bytes());
+        }
+        let mut buffer = zmij::Buffer::new();
+        let text = buffer.format_finite(value).as_bytes();
+        let places = text.iter().rev().take_while(|byte| **byte != b'.').count();
+        // If two texts are equally close, `zmij` chooses the even one, and `format_double` the higher one.
+        let scaled = value.abs() * f64::from(1 << places);
+        let is_tie = scaled - scaled as i64 as f64 == 0.5;
+        if !is_tie && (places <= 6 || value.abs() < 1e4) {
+            return take(text);
+        }
+    }
+    take(format_double(value).as_bytes());
+}
+
 /// A double with 1 to 17 significant digits, as C's `%g` prints it.
 pub fn format_general(value: f64, precision: usize) -> String {
     let places = precision - 1;
@@ -181,6 +200,19 @@ mod tests {
             let bits = text.parse().ok().map(f64::to_bits);
             assert_eq!(double(text.as_bytes()).ok().map(f64::to_bits), bits, "{text}");
             assert_eq!(lenient_double(text.as_bytes()).map(f64::to_bits), bits, "{text}");
+        }
+    }
+
+    #[test]
+    fn quick_doubles_have_the_same_digits() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        let special = [0.0, -0.0, 1e-3, 1e4, 1e15, f64::INFINITY, f64::NAN];
+        let random = (0..30_000).map(|_| {
+            let digits = (rng.i64(..) >> rng.u32(..64)) as f64;
+            digits / if rng.bool() { 10_f64.powi(rng.i32(0..20)) } else { 2_f64.powi(rng.i32(0..30)) }
+        });
+        for value in special.into_iter().chain(random) {
+            with_double(value, |text| assert_eq!(str::from_utf8(text).unwrap(), format_double(value)));
         }
     }
 

@@ -1,4 +1,4 @@
-//! Tells the view in advance which elements the next commands of a pipeline will look up, so that it can prefetch them.
+//! Tells the view in advance which keys and elements the next commands of a pipeline will look up, so that it can prefetch them.
 //!
 //! A lookup in a large collection spends most of its time on cache misses. The view overlaps those of several lookups.
 
@@ -16,9 +16,17 @@ const BY_SUBKEY: [&str; 7] = ["sadd", "srem", "sismember", "hset", "hget", "hdel
 /// Longer words are not copied for this purpose.
 const WORD_BYTES_MAX: usize = 1024;
 
-/// Asks the view to prefetch the element that each command names. If a command names several, only the first is
+/// Asks the view to prefetch the key and the element that each command names. If a command names several, only the first is
 /// prefetched.
 pub(crate) fn announce(units: &[RedisUnit], view: &dyn View) {
+    let mut keys = units.iter().filter_map(|unit| match &unit.body {
+        Body::Command(words) if unit.db == 0 => Some(&words.get(1)?[..]).filter(|key| key.len() <= WORD_BYTES_MAX),
+        _ => None,
+    });
+    // A pipeline on one key has no misses to overlap.
+    if keys.clone().next() != keys.clone().next_back() {
+        view.prefetch_keys(&mut keys);
+    }
     let mut elements: Vec<(Cow<'_, [u8]>, &[u8])> = Vec::new();
     let mut members: Vec<(Cow<'_, [u8]>, [Subkey; 2])> = Vec::new();
     for unit in units {

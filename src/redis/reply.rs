@@ -53,9 +53,9 @@ pub enum Reply {
     NullArray,
     /// Several replies.
     Array(Vec<Reply>),
-    /// The same, with their bytes.
+    /// An array whose replies are encoded already.
     Written {
-        /// Number of replies.
+        /// Number of replies. If it is 0 although there are bytes, those are a whole set or map with its own head.
         count: usize,
         /// Their bytes.
         items: Vec<u8>,
@@ -113,12 +113,13 @@ impl Reply {
         Reply::Number(i64::try_from(count).unwrap_or(i64::MAX))
     }
 
-    /// The bytes of all strings in it.
+    /// The bytes of all strings and encoded parts in it.
     pub fn bytes(&self) -> usize {
         match self {
             Reply::Bulk(bytes) | Reply::BigNumber(bytes) | Reply::Verbatim(_, bytes) => bytes.len(),
             Reply::Map(pairs) => pairs.iter().map(|(key, value)| key.bytes() + value.bytes()).sum(),
             Reply::Array(items) | Reply::Set(items) | Reply::Push(items) => items.iter().map(Reply::bytes).sum(),
+            Reply::Written { items, .. } => items.len(),
             _ => 0,
         }
     }
@@ -132,8 +133,8 @@ impl Reply {
             // A line end in a client's own words would begin another reply.
             Reply::Error(Error(text)) => line(out, b'-', text.replace(['\r', '\n'], " ").as_bytes()),
             Reply::Number(number) => head(out, b':', *number),
-            Reply::Double(value) if is_new => line(out, b',', number::format_double(*value).as_bytes()),
-            Reply::Double(value) => string(out, number::format_double(*value).as_bytes()),
+            Reply::Double(value) if is_new => number::with_double(*value, |text| line(out, b',', text)),
+            Reply::Double(value) => number::with_double(*value, |text| string(out, text)),
             Reply::Bool(is_true) if is_new => line(out, b'#', if *is_true { b"t" } else { b"f" }),
             Reply::Bool(is_true) => head(out, b':', u8::from(*is_true)),
             Reply::BigNumber(digits) if is_new => {
@@ -149,7 +150,9 @@ impl Reply {
             Reply::NullArray => out.extend_from_slice(b"*-1\r\n"),
             Reply::Array(items) => list(out, b'*', items, protocol),
             Reply::Written { count, items } => {
-                head(out, b'*', *count);
+                if *count > 0 || items.is_empty() {
+                    length(out, b'*', *count);
+                }
                 out.extend_from_slice(items);
             }
             Reply::Set(items) => list(out, if is_new { b'~' } else { b'*' }, items, protocol),
@@ -184,8 +187,21 @@ fn head(out: &mut Vec<u8>, kind: u8, number: impl itoa::Integer) {
     line(out, kind, itoa::Buffer::new().format(number).as_bytes());
 }
 
-fn string(out: &mut Vec<u8>, bytes: &[u8]) {
-    head(out, b'$', bytes.len());
+/// The head of a string or an aggregate. Most are short, and a copy of a fixed size needs no call of `memcpy`.
+#[inline(always)]
+pub(crate) fn length(out: &mut Vec<u8>, kind: u8, count: usize) {
+    let digit = |unit: usize| b'0' + (count / unit % 10) as u8;
+    match count {
+        0..10 => out.extend_from_slice(&[kind, digit(1), b'\r', b'\n']),
+        10..100 => out.extend_from_slice(&[kind, digit(10), digit(1), b'\r', b'\n']),
+        _ => head(out, kind, count),
+    }
+}
+
+#[inline(always)]
+pub(crate) fn string(out: &mut Vec<u8>, bytes: &[u8]) {
+    length(out, b'$', bytes.len());
+    out.reserve(bytes.len() + 2); // the line end after a large string must not double the buffer
     out.extend_from_slice(bytes);
     out.extend_from_slice(b"\r\n");
 }

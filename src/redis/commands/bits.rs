@@ -2,7 +2,7 @@
 
 mod operations;
 
-use super::strings::{copied, write_at};
+use super::strings::{copied, length, write_at};
 use crate::context::CommandContext;
 use crate::error::{self, Error};
 use crate::event::Event;
@@ -18,7 +18,9 @@ const BIT_OFFSET: &str = "ERR bit offset is not an integer or out of range";
 const FIELD_TYPE: &str = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 \
                           is.";
 /// Bytes whose bits can be counted, searched or combined in one step.
-const BYTES_PER_STEP: usize = 8;
+const BYTES_PER_STEP: usize = 64;
+/// BITPOS is charged for this many bits at first, and then for as many as it has searched.
+const FIRST_SEARCHED_BITS: usize = 1 << 15;
 
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[
@@ -57,11 +59,11 @@ fn setbit(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 
 fn bitcount(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
-    let value = cx.string(&key)?.unwrap_or_default();
+    let bytes = length(cx, &key)?;
     let part = if args.len() == 2 { Err(error::SYNTAX) } else { part(&args[1..], false) };
-    let (count, length) = (operations::count(value, part?), value.len());
-    cx.spend((length / BYTES_PER_STEP) as u64)?;
-    Ok(Reply::count(count))
+    let bits = operations::range(bytes, part?);
+    cx.spend((bits.len() / 8 / BYTES_PER_STEP) as u64)?;
+    Ok(Reply::count(operations::count(cx.string(&key)?.unwrap_or_default(), bits)))
 }
 
 fn bitpos(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -76,9 +78,19 @@ fn bitpos(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let Some(value) = value else {
         return Ok(Reply::Number(if is_set { -1 } else { 0 }));
     };
-    let (position, length) = (operations::position(value, is_set, part), value.len());
-    cx.spend((length / BYTES_PER_STEP) as u64)?;
-    Ok(position.map_or(Reply::Number(-1), Reply::count))
+    let bits = operations::range(value.len(), part);
+    let mut start = bits.start;
+    while start < bits.end {
+        let end = bits.end.min(start + FIRST_SEARCHED_BITS.max(start - bits.start));
+        cx.spend(((end - start) / 8 / BYTES_PER_STEP) as u64)?;
+        if let Some(position) = operations::position(cx.string(&key)?.unwrap_or_default(), is_set, start..end) {
+            return Ok(Reply::count(position));
+        }
+        start = end;
+    }
+    // Without an end, the value continues with bits that are 0.
+    let is_open = !bits.is_empty() && part.is_none_or(|part| part.end.is_none());
+    Ok(if is_open && !is_set { Reply::count(bits.end) } else { Reply::Number(-1) })
 }
 
 fn bitop(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -89,12 +101,11 @@ fn bitop(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         return Err(Error::new("ERR BITOP NOT must be called with a single source key."));
     }
     let (to, mut result) = (cx.key(&args[1])?, copied(cx, &args[2])?);
-    if operation == BitOperation::Not {
-        result = operations::combine(operation, &[&result]);
-    }
-    for name in &args[3..] {
-        result = operations::combine(operation, &[&result, &copied(cx, name)?]);
-        cx.spend((result.len() / BYTES_PER_STEP) as u64)?;
+    for name in &args[if operation == BitOperation::Not { 2 } else { 3 }..] {
+        let key = cx.key(name)?;
+        let bytes = length(cx, &key)?.max(result.len());
+        cx.spend((bytes / BYTES_PER_STEP) as u64)?;
+        operations::combine(operation, &mut result, cx.string(&key)?.unwrap_or_default());
     }
     if !result.is_empty() {
         cx.put(&to, &result, Deadline::Never)?;

@@ -3,6 +3,7 @@
 use crate::context::{CommandContext, Key, LOOKUP_STEPS};
 use crate::error::{self, Error};
 use crate::event::Event;
+use crate::items::Items;
 use crate::layout::Kind;
 use crate::number;
 use crate::reply::Reply;
@@ -14,7 +15,7 @@ use synod_engine::kv::Tree;
 use synod_engine::program::BYTES_PER_STEP;
 
 /// Steps for printing a score.
-pub(super) const SCORE_STEPS: u64 = 20;
+pub(super) const SCORE_STEPS: u64 = 8;
 
 /// One of the two ends of a list or a sorted set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +69,18 @@ pub(super) fn length(cx: &mut CommandContext<'_>, name: &Bytes, kind: Kind) -> R
     Ok(Reply::count(kind.length(&open(cx, name, kind)?.1)))
 }
 
+/// The reply of a command with an optional count: all strings as an `aggregate`, or without one only the first.
+pub(super) fn one_or_all<'s>(
+    cx: &mut CommandContext<'_>,
+    mut strings: impl Iterator<Item = &'s [u8]>,
+    aggregate: Option<impl Fn(Items) -> Reply>,
+) -> Result<Reply, Error> {
+    match aggregate {
+        Some(aggregate) => Items::of(cx, strings).map(aggregate),
+        None => strings.next().map_or(Ok(Reply::Null), |bytes| cx.bulk(bytes)),
+    }
+}
+
 /// Takes the steps for one search.
 pub(super) fn spend_lookup(cx: &mut CommandContext<'_>, subkey: &[u8]) -> Result<(), Error> {
     cx.spend(LOOKUP_STEPS + (subkey.len() / BYTES_PER_STEP) as u64)
@@ -83,20 +96,26 @@ pub(super) fn lookup<'t>(
     Ok(elements.get(subkey))
 }
 
+/// The rank of a subkey, within the budget.
+pub(super) fn find(cx: &mut CommandContext<'_>, elements: &Tree, subkey: &[u8]) -> Result<Option<usize>, Error> {
+    spend_lookup(cx, subkey).map(|()| elements.find(subkey).ok())
+}
+
 /// Removes a subkey. Returns whether it existed.
 pub(super) fn remove(cx: &mut CommandContext<'_>, key: &Key, kind: Kind, subkey: &[u8]) -> Result<bool, Error> {
     spend_lookup(cx, subkey)?;
-    let found = cx.elements(key, kind)?.find(subkey);
+    let found = cx.collection(key, kind)?.and_then(|elements| elements.find(subkey).ok());
     found.map_or(Ok(false), |rank| cx.cut(key, rank..rank + 1).map(|()| true))
 }
 
-/// Removes the elements with these distinct ranks, with one effect for each run of them.
-pub(super) fn cut_each(cx: &mut CommandContext<'_>, key: &Key, mut ranks: Vec<usize>) -> Result<(), Error> {
+/// Removes the elements with these ranks, with one effect for each run of them. Returns the number of distinct ranks.
+pub(super) fn cut_each(cx: &mut CommandContext<'_>, key: &Key, mut ranks: Vec<usize>) -> Result<usize, Error> {
     ranks.sort_unstable();
+    ranks.dedup();
     for run in ranks.chunk_by(|one, next| one + 1 == *next).rev() {
         cx.cut(key, run[0]..run[0] + run.len())?;
     }
-    Ok(())
+    Ok(ranks.len())
 }
 
 /// Reports that elements were removed, and deletes the key if none is left.
@@ -112,11 +131,13 @@ pub(super) fn remove_subkeys(
     kind: Kind,
     event: Event,
 ) -> Result<Reply, Error> {
-    let key = cx.key(&args[0])?;
-    let mut removed = 0;
+    let (key, elements) = open(cx, &args[0], kind)?;
+    let mut ranks = Vec::new();
     for subkey in &args[1..] {
-        removed += usize::from(remove(cx, &key, kind, subkey)?);
+        ranks.extend(find(cx, &elements, subkey)?);
     }
+    drop(elements);
+    let removed = cut_each(cx, &key, ranks)?;
     if removed > 0 {
         finish_removal(cx, &key, kind, event)?;
     }

@@ -5,11 +5,13 @@ use super::scan;
 use crate::context::{CommandContext, Key};
 use crate::error::{self, Error};
 use crate::event::Event;
+use crate::items::Items;
 use crate::layout::Kind::Hash;
 use crate::number;
-use crate::reply::{OK, Reply};
+use crate::reply::{OK, Protocol, Reply};
 use crate::spec::{DENY_OOM, ONE_KEY, READ, Spec, WRITE, spec};
 use bytes::Bytes;
+use synod_engine::program::Element;
 
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
@@ -41,9 +43,7 @@ pub(super) fn set(cx: &mut CommandContext<'_>, args: &[Bytes], name: &str) -> Re
     if before == 0 {
         cx.create(&key, Hash)?;
     }
-    for [field, value] in pairs {
-        cx.insert(&key, field, value)?;
-    }
+    cx.insert_all(&key, pairs.iter().map(|[field, value]| (field, value)))?;
     cx.notify(&key, Event::Hset)?;
     Ok(cx.collection(&key, Hash)?.map_or(0, |hash| hash.len() - before))
 }
@@ -60,8 +60,14 @@ fn hget(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 
 fn hmget(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, hash) = open(cx, &args[0], Hash)?;
-    let value = |field: &Bytes| lookup(cx, &hash, field)?.map_or(Ok(Reply::Null), |value| cx.bulk(value));
-    args[1..].iter().map(value).collect::<Result<_, _>>().map(Reply::Array)
+    let mut items = Items::new(cx);
+    for field in &args[1..] {
+        match lookup(cx, &hash, field)? {
+            Some(value) => items.bulk(cx, value)?,
+            None => items.push(&Reply::Null),
+        }
+    }
+    Ok(items.into_array())
 }
 
 fn hexists(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -76,27 +82,43 @@ fn hstrlen(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
 
 fn hgetall(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, hash) = open(cx, &args[0], Hash)?;
-    let pairs = hash.iter().map(|(field, value)| Ok((cx.bulk(field)?, cx.bulk(value)?)));
-    pairs.collect::<Result<_, _>>().map(Reply::Map)
+    pairs(cx, hash.iter(), false).map(Items::into_map)
+}
+
+/// Fields with their values. `is_nested`: each pair is an array of its own.
+fn pairs<'t>(
+    cx: &mut CommandContext<'_>,
+    elements: impl Iterator<Item = Element<'t>>,
+    is_nested: bool,
+) -> Result<Items, Error> {
+    let mut items = Items::new(cx);
+    for (field, value) in elements {
+        if is_nested {
+            items.nest(2);
+        }
+        items.bulk(cx, field)?;
+        items.bulk(cx, value)?;
+    }
+    Ok(items)
 }
 
 fn hkeys(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, hash) = open(cx, &args[0], Hash)?;
-    cx.bulks(&mut hash.iter().map(|(field, _)| field)).map(Reply::Array)
+    Items::of(cx, hash.iter().map(|(field, _)| field)).map(Items::into_array)
 }
 
 fn hvals(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, hash) = open(cx, &args[0], Hash)?;
-    cx.bulks(&mut hash.iter().map(|(_, value)| value)).map(Reply::Array)
+    Items::of(cx, hash.iter().map(|(_, value)| value)).map(Items::into_array)
 }
 
 fn hincrby(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let by = number::integer(&args[2])?;
     let key = cx.key(&args[0])?;
-    let old = cx.elements(&key, Hash)?.get(&args[1]).map_or(Some(0), number::parse);
+    let old = cx.collection(&key, Hash)?.and_then(|hash| hash.get(&args[1])).map_or(Some(0), number::parse);
     let old = old.ok_or(error::fixed("ERR hash value is not an integer"))?;
     let sum = old.checked_add(by).ok_or(error::WOULD_OVERFLOW)?;
-    store_sum(cx, &key, &args[1], &sum.to_string(), Event::Hincrby)?;
+    store_sum(cx, &key, &args[1], itoa::Buffer::new().format(sum), Event::Hincrby)?;
     Ok(Reply::Number(sum))
 }
 
@@ -129,10 +151,7 @@ fn hrandfield(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Erro
     let mut chosen = ranks.into_iter().map(|rank| element(&hash, rank));
     match arguments {
         None => chosen.next().map_or(Ok(Reply::Null), |(field, _)| cx.bulk(field)),
-        Some((_, false)) => cx.bulks(&mut chosen.map(|(field, _)| field)).map(Reply::Array),
-        Some((_, true)) => {
-            let pairs = chosen.map(|(field, value)| Ok((cx.bulk(field)?, cx.bulk(value)?)));
-            Ok(Reply::pairs(pairs.collect::<Result<_, Error>>()?, cx.protocol))
-        }
+        Some((_, false)) => Items::of(cx, chosen.map(|(field, _)| field)).map(Items::into_array),
+        Some((_, true)) => pairs(cx, chosen, cx.protocol == Protocol::Resp3).map(Items::into_array),
     }
 }

@@ -4,15 +4,22 @@ use super::strings::write_at;
 use crate::context::{CommandContext, Key};
 use crate::error::{self, Error};
 use crate::event::Event;
-use crate::layout::hyperloglog::{Invalid, REGISTERS, Sketch, estimate};
+use crate::layout::hyperloglog::{Invalid, REGISTERS, Sketch, covers, estimate, for_each_used};
 use crate::reply::{OK, Reply};
 use crate::spec::{ALL_KEYS, DENY_OOM, Keys, ONE_KEY, READ, Spec, WRITE, spec};
 use bytes::Bytes;
+use foldhash::quality::FixedState;
+use std::hash::BuildHasher;
 use synod_proto::kv::Deadline;
 use synod_proto::versions::Capability::Redis72;
 
 /// Steps for a pass over all registers.
-const PASS_STEPS: u64 = REGISTERS as u64 / 5;
+const PASS_STEPS: u64 = REGISTERS as u64 / 20;
+/// Limits of the keys whose counts a node remembers: their number, and the length of each.
+const COUNTED_KEYS_MAX: usize = 4096;
+const COUNTED_KEY_BYTES_MAX: usize = 256;
+/// No valid sketch is longer.
+const SKETCH_BYTES_MAX: usize = 3 * REGISTERS;
 /// A change is logged as blocks of this size if it touches at most [`BLOCKS_MAX`], and otherwise as the whole string.
 const BLOCK_BYTES: usize = 32;
 const BLOCKS_MAX: usize = 8;
@@ -27,7 +34,7 @@ pub(crate) static COMMANDS: &[Spec] = &[
 fn load(cx: &mut CommandContext<'_>, key: &Key) -> Result<Option<Sketch>, Error> {
     let Some(bytes) = cx.string(key)? else { return Ok(None) };
     let (sketch, length) = (Sketch::decode(bytes), bytes.len().min(2 * REGISTERS));
-    cx.spend(length as u64 / if sketch.as_ref().is_ok_and(Sketch::is_dense) { 32 } else { 2 })?;
+    cx.spend(length as u64 / if sketch.as_ref().is_ok_and(Sketch::is_dense) { 128 } else { 2 })?;
     sketch.map(Some).map_err(|invalid| match invalid {
         Invalid::Foreign => error::fixed("WRONGTYPE Key is not a valid HyperLogLog string value."),
         Invalid::Corrupt => error::fixed("INVALIDOBJ Corrupted HLL object detected"),
@@ -40,7 +47,7 @@ fn store(cx: &mut CommandContext<'_>, key: &Key, sketch: &Sketch) -> Result<(), 
     let changed = cx.string(key)?.filter(|old| old.len() == new.len()).map(|old| {
         let blocks = old.chunks(BLOCK_BYTES).zip(new.chunks(BLOCK_BYTES)).enumerate();
         // The header is always written, because a merge that changes nothing still counts for WATCH.
-        let changed = blocks.filter(|(number, (old, new))| *number == 0 || old != new);
+        let changed = blocks.filter(|(number, (old, new))| *number == 0 || differ(old, new));
         changed.map(|(number, (_, new))| (number * BLOCK_BYTES, new)).collect::<Vec<_>>()
     });
     cx.spend_bytes(2 * new.len())?;
@@ -49,6 +56,11 @@ fn store(cx: &mut CommandContext<'_>, key: &Key, sketch: &Sketch) -> Result<(), 
         None => cx.put(key, &new, Deadline::Keep)?,
     }
     cx.notify(key, Event::Pfadd)
+}
+
+/// Compares two blocks. Whole ones need no call of `memcmp`.
+fn differ(old: &[u8], new: &[u8]) -> bool {
+    old.first_chunk::<BLOCK_BYTES>().map_or_else(|| old != new, |old| Some(old) != new.first_chunk())
 }
 
 /// Steps for raising one register, which may move all runs.
@@ -71,10 +83,13 @@ fn union(cx: &mut CommandContext<'_>, names: &[Bytes]) -> Result<([u8; REGISTERS
 
 fn pfadd(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
+    args[1..].iter().try_for_each(|element| cx.spend_bytes(element.len()))?;
+    if args.len() > 1 && cx.string(&key)?.is_some_and(|bytes| args[1..].iter().all(|element| covers(bytes, element))) {
+        return Ok(Reply::yes(false));
+    }
     let found = load(cx, &key)?;
     let (mut has_changed, mut sketch) = (found.is_none(), found.unwrap_or_default());
     for element in &args[1..] {
-        cx.spend_bytes(element.len())?;
         cx.spend(raise_steps(&sketch))?;
         has_changed |= sketch.add(element);
     }
@@ -84,25 +99,43 @@ fn pfadd(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::yes(has_changed))
 }
 
-/// Unlike Redis, this does not cache the count in the string: it is a read, which any node serves.
+/// Redis caches the count in the string. Here it is a read, which any node serves, so each node remembers its own counts.
 fn pfcount(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    if let [name] = args
-        && let Some(count) = load(cx, &cx.key(name)?)?.map_or(Some(0), |sketch| sketch.cached_count())
-    {
-        return Ok(Reply::Number(count));
+    let [name] = args else { return Ok(Reply::Number(estimate(&union(cx, args)?.0))) };
+    let key = cx.key(name)?;
+    cx.spend(PASS_STEPS / 16)?;
+    let Some(bytes) = cx.string(&key)? else { return Ok(Reply::Number(0)) };
+    let hash = FixedState::default().hash_one(&bytes[..bytes.len().min(SKETCH_BYTES_MAX)]);
+    if let Some((_, count)) = cx.caches.counts.get(&key[..]).filter(|(known, _)| *known == hash) {
+        return Ok(Reply::Number(*count));
     }
-    Ok(Reply::Number(estimate(&union(cx, args)?.0)))
+    let count = match load(cx, &key)?.and_then(|sketch| sketch.cached_count()) {
+        Some(count) => count,
+        None => estimate(&union(cx, args)?.0),
+    };
+    if cx.caches.counts.len() == COUNTED_KEYS_MAX {
+        cx.caches.counts.clear();
+    }
+    if key.len() <= COUNTED_KEY_BYTES_MAX {
+        cx.caches.counts.insert(key.to_vec(), (hash, count));
+    }
+    Ok(Reply::Number(count))
 }
 
 fn pfmerge(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let ((registers, is_dense), key) = (union(cx, args)?, cx.key(&args[0])?);
     let mut sketch = load(cx, &key)?.unwrap_or_default();
     if is_dense {
-        sketch.make_dense();
-    }
-    for (index, value) in registers.into_iter().enumerate().filter(|(_, value)| *value > 0) {
-        cx.spend(raise_steps(&sketch))?;
-        sketch.raise(index, value);
+        sketch.set_dense(&registers);
+    } else {
+        let mut own = [0; REGISTERS];
+        sketch.merge_into(&mut own);
+        let mut higher = Vec::new();
+        for_each_used(&registers, |index, value| higher.extend((value > own[index]).then_some(index)));
+        for index in higher {
+            cx.spend(raise_steps(&sketch))?;
+            sketch.raise(index, registers[index]);
+        }
     }
     store(cx, &key, &sketch).map(|()| OK)
 }

@@ -45,7 +45,7 @@ pub(crate) static COMMANDS: &[Spec] = &[
 
 pub(super) fn del(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let mut deleted = 0;
-    for key in args.iter().map(|name| cx.key(name)).collect::<Result<Vec<Key>, Error>>()? {
+    for key in cx.keys(args.iter())? {
         if cx.get(&key)?.is_some() {
             cx.delete(&key)?;
             deleted += 1;

@@ -4,6 +4,7 @@
 
 use crate::context::CommandContext;
 use crate::error::{self, Error};
+use crate::items::Items;
 use crate::key_cursors::{Cursor, Resume};
 use crate::layout::type_name;
 use crate::number::integer;
@@ -109,16 +110,16 @@ fn matches(
     options: &ScanOptions,
     prefix: &[u8],
     mut from: Vec<u8>,
-) -> Result<(Vec<Reply>, Option<Bytes>), Error> {
+) -> Result<(Items, Option<Bytes>), Error> {
     let (pattern, count) = (options.pattern.as_deref().unwrap_or(b"*"), options.count as usize);
-    let mut found = Vec::new();
+    let mut found = Items::new(cx);
     while let keys @ [_, ..] = &chunk(cx, (cx.db, prefix), &mut from, count.min(CHUNK_KEYS) + 1)?[..] {
         for (name, kind) in keys {
             if found.len() == count {
                 return Ok((found, Some(name.clone())));
             }
             if options.kind.as_ref().is_none_or(|wanted| is(wanted, kind)) && cx.matches(pattern, name)? {
-                found.push(cx.bulk(name)?);
+                found.bulk(cx, name)?;
             }
         }
     }
@@ -127,7 +128,7 @@ fn matches(
 
 fn keys(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let options = ScanOptions { cursor: 0, pattern: Some(args[0].clone()), count: u32::MAX, kind: None };
-    matches(cx, &options, &glob::prefix(&args[0]), Vec::new()).map(|(keys, _)| Reply::Array(keys))
+    matches(cx, &options, &glob::prefix(&args[0]), Vec::new()).map(|(keys, _)| keys.into_array())
 }
 
 fn scan(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -142,7 +143,7 @@ fn scan(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         let seed = cx.random();
         cx.caches.key_cursors.issue(options.cursor, seed, &prefix, &next)
     });
-    Ok(Reply::Array(vec![Reply::text(cursor.to_string()), Reply::Array(keys)]))
+    Ok(Reply::Array(vec![Reply::text(cursor.to_string()), keys.into_array()]))
 }
 
 /// Where the page of a cursor begins. The search starts at `near`, and wraps around.

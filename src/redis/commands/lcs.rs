@@ -79,7 +79,7 @@ pub(super) fn lcs(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, 
         let text = "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len";
         return Err(Error::new(text));
     }
-    cx.spend(cells as u64)?;
+    cx.spend(cells as u64 / 3)?;
     let table = Table::new(one, other);
     let length = Reply::Number(table.at(one.len(), other.len()).into());
     Ok(match answer {

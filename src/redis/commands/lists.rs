@@ -6,6 +6,7 @@ use super::receipts;
 use crate::context::{CommandContext, Key};
 use crate::error::{self, Error};
 use crate::event::Event;
+use crate::items::Items;
 use crate::layout::Kind::List;
 use crate::layout::list as position;
 use crate::number;
@@ -13,7 +14,7 @@ use crate::reply::{OK, Reply};
 use crate::spec::{self, BLOCKING, DENY_OOM, Keys, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
 use bytes::Bytes;
 use synod_engine::kv::Tree;
-use synod_engine::program::Allowance;
+use synod_engine::program::{Allowance, BYTES_PER_STEP};
 
 pub(super) const ENDS: [&str; 2] = ["left", "right"];
 
@@ -58,15 +59,13 @@ fn push_all(cx: &mut CommandContext<'_>, key: &Key, values: &[Bytes], end: End) 
     let beyond = if end == First { position::before } else { position::after };
     let list = cx.elements(key, List)?;
     let outermost = if end == First { list.first() } else { list.last() };
-    let (length, mut next) = (list.len(), outermost.map_or(position::nth(0), |(outermost, _)| beyond(outermost)));
+    let (length, next) = (list.len(), outermost.map_or(position::nth(0), |(outermost, _)| beyond(outermost)));
     drop(list);
     if length == 0 {
         cx.create(key, List)?;
     }
-    for value in values {
-        cx.insert(key, &next, value)?;
-        next = beyond(&next);
-    }
+    let positions = std::iter::successors(Some(next), |last| Some(beyond(last)));
+    cx.insert_all(key, positions.zip(values))?;
     cx.notify(key, if end == First { Event::Lpush } else { Event::Rpush })?;
     Ok(length + values.len())
 }
@@ -77,20 +76,21 @@ fn pop(cx: &mut CommandContext<'_>, args: &[Bytes], end: End, name: &str) -> Res
     }
     let count = common::pop_count(args.get(1))?;
     let key = cx.key(&args[0])?;
-    let mut popped = pop_up_to(cx, &key, end, count.unwrap_or(1))?;
-    Ok(match count {
-        None => popped.pop().unwrap_or(Reply::Null),
-        Some(_) if popped.is_empty() && cx.get(&key)?.is_none() => Reply::NullArray,
-        Some(_) => Reply::Array(popped),
-    })
+    pop_up_to(cx, &key, end, count)
 }
 
-fn pop_up_to(cx: &mut CommandContext<'_>, key: &Key, end: End, count: usize) -> Result<Vec<Reply>, Error> {
+/// With a count, the reply is an array. Without one, it is a single element.
+fn pop_up_to(cx: &mut CommandContext<'_>, key: &Key, end: End, count: Option<usize>) -> Result<Reply, Error> {
     let list = cx.elements(key, List)?;
     let length = list.len();
-    let popped = cx.bulks(&mut end.walk(&list, end.take(0..length, count)).map(|(_, value)| value))?;
+    if length == 0 && count.is_some() {
+        return Ok(Reply::NullArray);
+    }
+    let ranks = end.take(0..length, count.unwrap_or(1));
+    let values = end.walk(&list, ranks.clone()).map(|(_, value)| value);
+    let popped = common::one_or_all(cx, values, count.map(|_| Items::into_array))?;
     drop(list);
-    drop_end(cx, key, end, popped.len(), length)?;
+    drop_end(cx, key, end, ranks.len(), length)?;
     Ok(popped)
 }
 
@@ -107,8 +107,8 @@ fn multi_pop(cx: &mut CommandContext<'_>, pop: &MultiPop<'_>) -> Result<Reply, E
     let Some((name, key)) = common::first_present(cx, pop.keys, List)? else {
         return Ok(Reply::NullArray);
     };
-    let popped = pop_up_to(cx, &key, pop.end, pop.count)?;
-    Ok(Reply::Array(vec![Reply::Bulk(name.clone()), Reply::Array(popped)]))
+    let popped = pop_up_to(cx, &key, pop.end, Some(pop.count))?;
+    Ok(Reply::Array(vec![Reply::Bulk(name.clone()), popped]))
 }
 
 fn blmpop(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -121,12 +121,11 @@ fn blocking_pop(cx: &mut CommandContext<'_>, args: &[Bytes], end: End) -> Result
     let Some((name, key)) = common::first_present(cx, common::before_timeout(args)?, List)? else {
         return Ok(common::or_block(cx, args, Reply::NullArray));
     };
-    let mut reply = pop_up_to(cx, &key, end, 1)?;
-    if let [Reply::Bulk(element)] = &reply[..] {
+    let popped = pop_up_to(cx, &key, end, None)?;
+    if let Reply::Bulk(element) = &popped {
         receipts::issue(cx, (name, end), element, None)?;
     }
-    reply.insert(0, Reply::Bulk(name.clone()));
-    Ok(Reply::Array(reply))
+    Ok(Reply::Array(vec![Reply::Bulk(name.clone()), popped]))
 }
 
 fn lmove(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -192,7 +191,7 @@ fn lrange(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (start, stop) = (number::integer(&args[1])?, number::integer(&args[2])?);
     let (_, list) = open(cx, &args[0], List)?;
     let elements = list.ranks(common::index_range(start, stop, list.len()));
-    cx.bulks(&mut elements.map(|(_, value)| value)).map(Reply::Array)
+    Items::of(cx, elements.map(|(_, value)| value)).map(Items::into_array)
 }
 
 fn ltrim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -225,7 +224,7 @@ fn occurrences(
     let mut ranks = Vec::new();
     let searched = if searched == 0 { list.len() } else { searched };
     for (distance, (_, other)) in from.walk(list, 0..list.len()).take(searched).enumerate() {
-        cx.spend_bytes(if other.len() == value.len() { value.len() } else { 0 })?;
+        cx.spend_bytes(if other.len() == value.len() { BYTES_PER_STEP + value.len() } else { 0 })?;
         if other == value {
             ranks.push(if from == First { distance } else { list.len() - 1 - distance });
             if ranks.len() == count {

@@ -13,6 +13,7 @@ use super::common;
 use super::keyspace::ScanOptions;
 use crate::context::CommandContext;
 use crate::error::{self, Error};
+use crate::items::Items;
 use crate::layout::{Kind, sorted_set};
 use crate::number;
 use crate::reply::Reply;
@@ -24,8 +25,8 @@ const SMALL_LENGTH_MAX: usize = 128;
 const PAGE_LENGTH_MAX: usize = 50_000;
 const PAGE_BYTES_MAX: usize = 16 << 20;
 
-fn page(cursor: u64, items: Vec<Reply>) -> Reply {
-    Reply::Array(vec![Reply::text(cursor.to_string()), Reply::Array(items)])
+fn page(cursor: u64, items: Items) -> Reply {
+    Reply::Array(vec![Reply::text(cursor.to_string()), items.into_array()])
 }
 
 pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, Error> {
@@ -34,7 +35,7 @@ pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind
     let (key, elements) = common::open(cx, &args[0], kind)?;
     let length = kind.length(&elements);
     if length == 0 {
-        return Ok(page(0, Vec::new()));
+        return Ok(page(0, Items::new(cx)));
     }
     let options = ScanOptions::parse(&args[1..])?;
     if options.kind.is_some() {
@@ -52,16 +53,16 @@ pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind
             start..length.min(start + PAGE_LENGTH_MAX.min(options.count as usize))
         }
     };
-    let (mut items, mut bytes, mut next) = (Vec::new(), 0, ranks.start);
+    let (mut items, mut bytes, mut next) = (Items::new(cx), 0, ranks.start);
     for (subkey, value) in elements.ranks(ranks) {
         let (name, score) = if kind == Kind::SortedSet { sorted_set::decode((subkey, value)) } else { (subkey, 0.0) };
         if options.pattern.as_ref().map_or(Ok(true), |pattern| cx.matches(pattern, name))? {
-            items.push(cx.bulk(name)?);
+            items.bulk(cx, name)?;
             match kind {
-                Kind::Hash => items.push(cx.bulk(value)?),
+                Kind::Hash => items.bulk(cx, value)?,
                 Kind::SortedSet => {
                     cx.spend(common::SCORE_STEPS)?;
-                    items.push(cx.bulk(number::format_double(score).as_bytes())?);
+                    number::with_double(score, |text| items.push_bulk(text));
                 }
                 _ => {}
             }

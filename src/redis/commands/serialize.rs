@@ -14,8 +14,8 @@ use synod_engine::program::Value;
 use synod_proto::kv::{Deadline, Effect, Ttl};
 
 /// Bytes that are written and added to the checksum in one step.
-const BYTES_PER_STEP: u64 = 3;
-const ELEMENT_STEPS: u64 = 10;
+const BYTES_PER_STEP: u64 = 12;
+const ELEMENT_STEPS: u64 = 4;
 
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
@@ -100,6 +100,6 @@ fn write(cx: &mut CommandContext<'_>, key: &Key, content: &Content, deadline: De
         Content::Collection(kind, elements) => (*kind, elements),
     };
     cx.create(key, kind)?;
-    elements.iter().try_for_each(|(subkey, value)| cx.insert(key, subkey, value))?;
+    cx.insert_all(key, elements.iter())?;
     cx.emit(Effect::SetDeadline { key, deadline })
 }

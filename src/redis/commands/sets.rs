@@ -2,14 +2,16 @@
 
 use super::common::{self, element, lookup, open};
 use super::scan;
-use crate::context::CommandContext;
+use crate::context::{CommandContext, RUN_LEN_MAX};
 use crate::error::{self, Error};
 use crate::event::Event;
+use crate::items::Items;
 use crate::layout::Kind::Set;
 use crate::number;
 use crate::reply::Reply;
 use crate::spec::{ALL_KEYS, DENY_OOM, Keys, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
 use bytes::Bytes;
+use smallvec::SmallVec;
 use synod_engine::kv::Tree;
 
 const INTO_FIRST: Keys = Keys::Into { target: 1, first: 2, last: -1 };
@@ -48,15 +50,20 @@ fn sadd(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 fn add(cx: &mut CommandContext<'_>, name: &Bytes, members: &[Bytes]) -> Result<usize, Error> {
     let key = cx.key(name)?;
     let mut added = 0;
-    for member in members {
-        common::spend_lookup(cx, member)?;
-        match cx.collection(&key, Set)? {
-            Some(set) if set.contains(member) => continue,
-            Some(_) => {}
-            None => cx.create(&key, Set)?,
+    for members in members.chunks(RUN_LEN_MAX) {
+        members.iter().try_for_each(|member| common::spend_lookup(cx, member))?;
+        let set = cx.collection(&key, Set)?;
+        let mut new = SmallVec::<[&[u8]; 4]>::with_capacity(members.len());
+        new.extend(
+            members.iter().map(|member| &member[..]).filter(|member| set.is_none_or(|set| !set.contains(member))),
+        );
+        if set.is_none() {
+            cx.create(&key, Set)?;
         }
-        cx.insert(&key, member, b"")?;
-        added += 1;
+        new.sort();
+        new.dedup();
+        cx.insert_all(&key, new.iter().map(|member| (member, b"")))?;
+        added += new.len();
     }
     if added > 0 {
         cx.notify(&key, Event::Sadd)?;
@@ -112,7 +119,7 @@ pub(super) fn order_for_reply(members: &mut [&[u8]]) {
 
 fn set_reply(cx: &mut CommandContext<'_>, mut members: Vec<&[u8]>) -> Result<Reply, Error> {
     order_for_reply(&mut members);
-    cx.bulks(&mut members.into_iter()).map(Reply::Set)
+    Items::of(cx, members.into_iter()).map(Items::into_set)
 }
 
 fn spop(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -122,13 +129,14 @@ fn spop(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let count = common::pop_count(args.get(1))?;
     let (key, set) = open(cx, &args[0], Set)?;
     let ranks = common::sample(cx, set.len(), count.unwrap_or(1) as i64)?;
-    let mut popped = cx.bulks(&mut ranks.iter().map(|rank| element(&set, *rank).0))?;
+    let popped =
+        common::one_or_all(cx, ranks.iter().map(|rank| element(&set, *rank).0), count.map(|_| Items::into_set))?;
     drop(set);
     if !ranks.is_empty() {
         common::cut_each(cx, &key, ranks)?;
         common::finish_removal(cx, &key, Set, Event::Spop)?;
     }
-    Ok(if count.is_some() { Reply::Set(popped) } else { popped.pop().unwrap_or(Reply::Null) })
+    Ok(popped)
 }
 
 fn srandmember(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -138,8 +146,7 @@ fn srandmember(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Err
     let count = args.get(1).map(|count| common::symmetric_integer(count)).transpose()?;
     let (_, set) = open(cx, &args[0], Set)?;
     let ranks = common::sample(cx, set.len(), count.unwrap_or(1))?;
-    let mut chosen = cx.bulks(&mut ranks.iter().map(|rank| element(&set, *rank).0))?;
-    Ok(if count.is_some() { Reply::Array(chosen) } else { chosen.pop().unwrap_or(Reply::Null) })
+    common::one_or_all(cx, ranks.iter().map(|rank| element(&set, *rank).0), count.map(|_| Items::into_array))
 }
 
 fn open_all(cx: &mut CommandContext<'_>, names: &[Bytes]) -> Result<Vec<Tree>, Error> {
@@ -156,7 +163,7 @@ fn store(cx: &mut CommandContext<'_>, args: &[Bytes], operation: Operation, even
     let sets = open_all(cx, &args[1..])?;
     let members = operation(cx, &sets)?;
     common::store(cx, &args[0], (Set, event), members.len(), &mut |cx, key| {
-        members.iter().try_for_each(|member| cx.insert(key, member, b""))
+        cx.insert_all(key, members.iter().map(|member| (member, b"")))
     })
 }
 

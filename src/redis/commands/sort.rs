@@ -5,11 +5,13 @@ use super::sets;
 use crate::context::CommandContext;
 use crate::error::{self, Error};
 use crate::event::Event;
+use crate::items::Items;
 use crate::layout::{Kind, list, sorted_set};
 use crate::number;
 use crate::reply::Reply;
 use crate::spec::{DENY_OOM, Keys, ONE_KEY, READ, Spec, WRITE, is, spec};
 use bytes::Bytes;
+use std::borrow::Cow;
 use synod_engine::kv::Tree;
 use synod_engine::program::Value;
 
@@ -76,18 +78,20 @@ fn sort(cx: &mut CommandContext<'_>, args: &[Bytes], may_store: bool) -> Result<
         _ => return Err(error::WRONG_TYPE),
     };
     let patterns = if options.get.is_empty() { &[&b"#"[..]][..] } else { &options.get };
-    let mut values = Vec::new();
-    for item in items {
-        for pattern in patterns {
-            values.push(resolve(cx, pattern, item)?);
-        }
-    }
+    let wanted = items.into_iter().flat_map(|item| patterns.iter().map(move |pattern| (pattern, item)));
+    let values: Vec<_> = wanted.map(|(pattern, item)| resolve(cx, pattern, item)).collect::<Result<_, _>>()?;
     let Some(target) = options.target else {
-        return Ok(Reply::Array(values.into_iter().map(Reply::optional).collect()));
+        let mut reply = Items::new(cx);
+        for value in values {
+            match value {
+                Some(value) => reply.push_bulk(&value),
+                None => reply.push(&Reply::Null),
+            }
+        }
+        return Ok(reply.into_array());
     };
     common::store(cx, target, (Kind::List, Event::Sortstore), values.len(), &mut |cx, key| {
-        let mut values = (0..).zip(&values);
-        values.try_for_each(|(index, value)| cx.insert(key, &list::nth(index), value.as_deref().unwrap_or_default()))
+        cx.insert_all(key, (0..).map(list::nth).zip(values.iter().map(|value| value.as_deref().unwrap_or_default())))
     })
 }
 
@@ -130,7 +134,9 @@ fn sorted<'t>(
     let mut weighted = Vec::new();
     for item in items {
         let weight = options.by.map(|pattern| resolve(cx, pattern, item)).transpose()?;
-        cx.spend(SORTING_STEPS + (item.len() + weight.iter().flatten().map(Bytes::len).sum::<usize>()) as u64 / 8)?;
+        cx.spend(
+            SORTING_STEPS + (item.len() + weight.iter().flatten().map(|text| text.len()).sum::<usize>()) as u64 / 8,
+        )?;
         weighted.push(match options.is_alphabetic {
             true => (0.0, weight.flatten(), item),
             false => {
@@ -154,9 +160,9 @@ fn sorted<'t>(
 }
 
 /// The value that a pattern names for an item: `#` is the item, `a*b` a string, and `a*b->field` a field of a hash.
-fn resolve(cx: &mut CommandContext<'_>, pattern: &[u8], item: &[u8]) -> Result<Option<Bytes>, Error> {
+fn resolve<'t>(cx: &mut CommandContext<'_>, pattern: &[u8], item: &'t [u8]) -> Result<Option<Cow<'t, [u8]>>, Error> {
     if pattern == b"#" {
-        return cx.spend_reply(item.len()).map(|()| Some(Bytes::copy_from_slice(item)));
+        return cx.spend_reply(item.len()).map(|()| Some(item.into()));
     }
     cx.spend(4 + (pattern.len() + item.len()) as u64 / 8)?;
     let Some(star) = pattern.iter().position(|byte| *byte == b'*') else {
@@ -173,6 +179,6 @@ fn resolve(cx: &mut CommandContext<'_>, pattern: &[u8], item: &[u8]) -> Result<O
         (Some(Value::Collection { kind, elements }), Some(field)) if kind == Kind::Hash as u8 => elements.get(field),
         _ => None,
     };
-    let value = value.map(Bytes::copy_from_slice);
-    cx.spend_reply(value.as_ref().map_or(0, Bytes::len)).map(|()| value)
+    let value = value.map(|value| Cow::from(value.to_vec()));
+    cx.spend_reply(value.as_deref().map_or(0, <[u8]>::len)).map(|()| value)
 }

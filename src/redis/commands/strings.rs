@@ -4,14 +4,19 @@ use super::expiry::{self, TimeUnit};
 use crate::context::{CommandContext, Key};
 use crate::error::{self, Error};
 use crate::event::Event;
+use crate::items::Items;
 use crate::number::{self, integer};
 use crate::reply::{OK, Reply};
 use crate::spec::{ALL_KEYS, DENY_OOM, Keys, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
 use bytes::Bytes;
+use std::ops::Range;
+use synod_engine::program::Value;
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::{Deadline, Effect, Ttl};
 
 const PAIRS: Keys = Keys::Range(1, -1, 2);
+/// MGET copies a string up to this size before it is charged, which saves a second lookup.
+const SHORT_BYTES_MAX: usize = 4096;
 
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[
@@ -104,24 +109,36 @@ impl SetOptions {
 }
 
 fn value(cx: &mut CommandContext<'_>, key: &Key) -> Result<Reply, Error> {
-    let reply = cx.string(key)?.map_or(Reply::Null, Reply::copy);
-    cx.spend_reply(reply.bytes())?;
-    Ok(reply)
+    let Some(bytes) = cx.string(key)?.map(<[u8]>::len) else { return Ok(Reply::Null) };
+    substring(cx, key, 0..bytes)
 }
 
-fn length(cx: &mut CommandContext<'_>, key: &Key) -> Result<usize, Error> {
+fn substring(cx: &mut CommandContext<'_>, key: &Key, bytes: Range<usize>) -> Result<Reply, Error> {
+    cx.spend_reply(bytes.len())?;
+    Ok(Reply::copy(&cx.string(key)?.unwrap_or_default()[bytes]))
+}
+
+pub(super) fn length(cx: &mut CommandContext<'_>, key: &Key) -> Result<usize, Error> {
     Ok(cx.string(key)?.map_or(0, <[u8]>::len))
 }
 
 fn mget(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    let mut values = Vec::with_capacity(args.len());
-    for name in args {
-        values.push(match value(cx, &cx.key(name)?) {
-            Err(error) if error == error::WRONG_TYPE => Reply::Null,
-            other => other?,
-        });
+    let mut items = Items::new(cx);
+    for key in cx.keys(args.iter())? {
+        let Some(Value::String(value)) = cx.get(&key)?.map(|found| found.value) else {
+            items.push(&Reply::Null);
+            continue;
+        };
+        let bytes = value.len();
+        if bytes <= SHORT_BYTES_MAX {
+            items.push_bulk(value);
+            cx.spend_reply(bytes)?;
+        } else {
+            cx.spend_reply(bytes)?;
+            items.push_bulk(cx.string(&key)?.unwrap_or_default());
+        }
     }
-    Ok(Reply::Array(values))
+    Ok(items.into_array())
 }
 
 /// Returns whether the condition held.
@@ -175,22 +192,23 @@ fn set_expiring(cx: &mut CommandContext<'_>, args: &[Bytes], unit: TimeUnit, com
     set_with(cx, &args[0], &args[2], &options)
 }
 
-fn pairs<'a>(cx: &CommandContext<'_>, args: &'a [Bytes], command: &str) -> Result<Vec<(Key, &'a Bytes)>, Error> {
-    let (pairs, []) = args.as_chunks::<2>() else {
+/// The keys of arguments that alternate between keys and values.
+fn keys_of_pairs(cx: &CommandContext<'_>, args: &[Bytes], command: &str) -> Result<Vec<Key>, Error> {
+    if args.len() % 2 == 1 {
         return Err(Error::arity(command));
-    };
-    pairs.iter().map(|[name, value]| Ok((cx.key(name)?, value))).collect()
+    }
+    cx.keys(args.iter().step_by(2))
 }
 
 fn mset(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    for (key, value) in pairs(cx, args, "mset")? {
+    for (key, value) in keys_of_pairs(cx, args, "mset")?.into_iter().zip(args[1..].iter().step_by(2)) {
         store(cx, &key, value, &SetOptions::PLAIN)?;
     }
     Ok(OK)
 }
 
 fn msetnx(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    for (key, _) in pairs(cx, args, "msetnx")? {
+    for key in keys_of_pairs(cx, args, "msetnx")? {
         if cx.get(&key)?.is_some() {
             return Ok(Reply::yes(false));
         }
@@ -270,14 +288,11 @@ fn setrange(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error>
 fn getrange(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (start, end) = (integer(&args[1])?, integer(&args[2])?);
     let key = cx.key(&args[0])?;
-    let value = cx.string(&key)?.unwrap_or_default();
-    let length = value.len() as i64;
+    let length = length(cx, &key)? as i64;
     let position = |at: i64| if at < 0 { (length + at).max(0) } else { at };
     let is_reversed = start < 0 && end < 0 && start > end;
     let (start, end) = (position(start), position(end).min(length - 1));
-    let reply = Reply::copy(if is_reversed || start > end { &[] } else { &value[start as usize..=end as usize] });
-    cx.spend_reply(reply.bytes())?;
-    Ok(reply)
+    substring(cx, &key, if is_reversed || start > end { 0..0 } else { start as usize..end as usize + 1 })
 }
 
 fn decrby(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -296,11 +311,9 @@ fn add(cx: &mut CommandContext<'_>, name: &Bytes, by: i64) -> Result<Reply, Erro
 
 fn incrbyfloat(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
-    let before = cx.string(&key)?.unwrap_or(b"0");
-    let read = before.len() + args[1].len();
-    let sum = number::add_floats(before, &args[1]);
-    cx.spend(read as u64)?;
-    let sum = sum?;
+    let bytes = length(cx, &key)? + args[1].len();
+    cx.spend(bytes as u64)?;
+    let sum = number::add_floats(cx.string(&key)?.unwrap_or(b"0"), &args[1])?;
     cx.put(&key, sum.as_bytes(), Deadline::Keep)?;
     cx.notify(&key, Event::Incrbyfloat)?;
     Ok(Reply::text(sum))
@@ -309,7 +322,7 @@ fn incrbyfloat(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Err
 /// A copy of a string, for commands that compute with several. An absent key is empty.
 pub(super) fn copied(cx: &mut CommandContext<'_>, name: &Bytes) -> Result<Vec<u8>, Error> {
     let key = cx.key(name)?;
-    let value = cx.string(&key)?.unwrap_or_default().to_vec();
-    cx.spend_bytes(value.len())?;
-    Ok(value)
+    let bytes = length(cx, &key)?;
+    cx.spend_bytes(bytes)?;
+    Ok(cx.string(&key)?.unwrap_or_default().to_vec())
 }

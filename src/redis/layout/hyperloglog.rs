@@ -29,6 +29,8 @@ const RUN_VALUE_MAX: u8 = 32;
 const RUN_LENGTH_MAX: u16 = 4;
 /// After a change, this many attempts are made to join a run with the next.
 const JOIN_ATTEMPTS: usize = 5;
+/// The steps that give each of eight packed registers a byte of its own: the bits that move up, and how far.
+const SPREADS: [(u64, u32); 3] = [(0xffff_ff00_0000, 8), (0x00ff_f000_00ff_f000, 4), (0x0fc0_0fc0_0fc0_0fc0, 2)];
 
 /// Why a string cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,21 +134,21 @@ impl Sketch {
         if let Body::Sparse(runs, _) = &self.body { runs.len() } else { 0 }
     }
 
-    pub(crate) fn make_dense(&mut self) {
-        if let Body::Sparse(runs, _) = &self.body {
-            let mut packed = vec![0; DENSE_BYTES];
-            for run in runs.iter().filter(|run| run.value > 0) {
-                (run.start..run.end()).for_each(|index| _ = raise_packed(&mut packed, index.into(), run.value));
-            }
-            self.body = Body::Dense(packed);
-        }
+    /// Replaces all registers, and makes the sketch dense.
+    pub(crate) fn set_dense(&mut self, registers: &[u8; REGISTERS]) {
+        let pack = |eight: &[u8; 8]| {
+            let word = u64::from_le_bytes(*eight);
+            let word = SPREADS.iter().rfold(word, |word, (mask, shift)| word & !(mask << shift) | word >> shift & mask);
+            let [packed @ .., _, _] = word.to_le_bytes();
+            packed
+        };
+        self.body = Body::Dense(Vec::from_iter(registers.as_chunks().0.iter().map(pack)).into_flattened());
     }
 
     /// Returns whether the element has changed a register.
     pub(crate) fn add(&mut self, element: &[u8]) -> bool {
-        let hash = murmur64a(element);
-        let zeros = (hash >> INDEX_BITS | 1 << RANK_BITS).trailing_zeros();
-        self.raise(hash as usize % REGISTERS, zeros as u8 + 1)
+        let (index, value) = register_of(element);
+        self.raise(index, value)
     }
 
     /// Makes a register at least `value`. Returns whether it was lower.
@@ -154,7 +156,9 @@ impl Sketch {
         match &mut self.body {
             Body::Dense(packed) => raise_packed(packed, index, value),
             Body::Sparse(runs, bytes) => raise_run(runs, bytes, index as u16, value).unwrap_or_else(|| {
-                self.make_dense();
+                let mut registers = [0; REGISTERS];
+                self.merge_into(&mut registers);
+                self.set_dense(&registers);
                 self.raise(index, value)
             }),
         }
@@ -169,14 +173,37 @@ impl Sketch {
                     (run.start..run.end()).for_each(|index| raise(index.into(), run.value));
                 }
             }
-            Body::Dense(packed) => (0..REGISTERS).for_each(|index| raise(index, unpack(packed, index).0)),
+            Body::Dense(packed) => {
+                // Separate loops let the compiler vectorize the second.
+                let mut own = [[0; 8]; REGISTERS / 8];
+                for (eight, &[a, b, c, d, e, f]) in own.iter_mut().zip(packed.as_chunks().0) {
+                    let word = u64::from_le_bytes([a, b, c, d, e, f, 0, 0]);
+                    let spread = SPREADS.iter().fold(word, |word, (mask, shift)| word & !mask | (word & mask) << shift);
+                    *eight = spread.to_le_bytes();
+                }
+                own.as_flattened().iter().enumerate().for_each(|(index, value)| raise(index, *value));
+            }
         }
     }
 }
 
+/// The register that an element raises, and the value that it gets.
+fn register_of(element: &[u8]) -> (usize, u8) {
+    let hash = murmur64a(element);
+    let zeros = (hash >> INDEX_BITS | 1 << RANK_BITS).trailing_zeros();
+    (hash as usize % REGISTERS, zeros as u8 + 1)
+}
+
+/// Whether `bytes` are a dense sketch that the element would not change. This needs no decoding.
+pub(crate) fn covers(bytes: &[u8], element: &[u8]) -> bool {
+    let (index, value) = register_of(element);
+    let is_dense = bytes.len() == HEADER_BYTES + DENSE_BYTES && bytes.starts_with(MAGIC) && bytes[ENCODING_AT] == 0;
+    is_dense && value <= unpack(&bytes[HEADER_BYTES..], index).0
+}
+
 /// `None`: the runs do not cover exactly all registers.
 fn decode_runs(bytes: &[u8]) -> Option<Vec<Run>> {
-    let (mut bytes, mut runs, mut start) = (bytes.iter().copied(), Vec::new(), 0);
+    let (mut bytes, mut runs, mut start) = (bytes.iter().copied(), Vec::with_capacity(bytes.len().min(REGISTERS)), 0);
     while usize::from(start) < REGISTERS {
         let first = bytes.next()?;
         let (length, value) = match first >> 6 {
@@ -251,11 +278,21 @@ fn murmur64a(bytes: &[u8]) -> u64 {
     fold(fold(hash).wrapping_mul(FACTOR))
 }
 
+/// Shows `visit` the index and value of each register in order, but skips most of those that are 0.
+pub(crate) fn for_each_used(registers: &[u8; REGISTERS], mut visit: impl FnMut(usize, u8)) {
+    for (group, eight) in registers.as_chunks::<8>().0.iter().enumerate() {
+        if *eight != [0; 8] {
+            (0..8).for_each(|index| visit(8 * group + index, eight[index]));
+        }
+    }
+}
+
 /// The number of distinct elements, by the improved estimator in Otmar Ertl, "New cardinality estimation algorithms for
 /// HyperLogLog sketches" (2017).
 pub(crate) fn estimate(registers: &[u8; REGISTERS]) -> i64 {
     let mut histogram = [0_u32; 64];
-    registers.iter().for_each(|value| histogram[usize::from(*value)] += 1);
+    for_each_used(registers, |_, value| histogram[usize::from(value % 64)] += 1);
+    histogram[0] = REGISTERS as u32 - histogram[1..].iter().sum::<u32>();
     let m = REGISTERS as f64;
     let saturated = m * tau(1.0 - f64::from(histogram[RANK_BITS + 1]) / m);
     let sum = histogram[1..=RANK_BITS].iter().rfold(saturated, |sum, count| (sum + f64::from(*count)) / 2.0);

@@ -45,6 +45,12 @@ impl Deref for Subkey {
     }
 }
 
+impl AsRef<[u8]> for Subkey {
+    fn as_ref(&self) -> &[u8] {
+        self
+    }
+}
+
 /// A score as bytes that sort like the numbers. Minus zero becomes zero.
 pub fn encode_score(score: f64) -> [u8; 8] {
     let bits = (score + 0.0).to_bits();

@@ -213,7 +213,8 @@ pub fn all_owned_prefix(group: &[u8]) -> Vec<u8> {
 }
 
 fn prefix(tag: u8, names: &[&[u8]]) -> Vec<u8> {
-    let mut bytes = vec![tag];
+    let mut bytes = Vec::with_capacity(64);
+    bytes.push(tag);
     names.iter().for_each(|name| push_counted(&mut bytes, name));
     bytes
 }

@@ -3,7 +3,7 @@
 use super::library::{Env, Failure, bytes_of, number};
 use super::meter::Halt;
 use crate::error::Error;
-use crate::number::format_double;
+use crate::number::{format_double, lenient_double, parse};
 use crate::reply::{Protocol, Reply};
 use bytes::{Bytes, BytesMut};
 use mlua::{Either, LuaString, Table, Value};
@@ -75,60 +75,68 @@ pub(super) fn strings(env: Env<'_>, words: &[Bytes]) -> Result<Table, Failure> {
 }
 
 /// What `redis.call` returns for a reply. `protocol` is the script's.
-pub(super) fn to_lua(env: Env<'_>, reply: &Reply, protocol: Protocol) -> Result<Value, Failure> {
+pub(super) fn to_lua(env: Env<'_>, reply: Reply, protocol: Protocol) -> Result<Value, Failure> {
+    match reply {
+        Reply::Number(integer) => Ok(Value::Number(integer as f64)),
+        Reply::Bulk(bytes) => env.build(bytes.len(), || env.string(&bytes)),
+        Reply::Written { count: count @ 1.., items } => {
+            env.build(items.len(), || take_array(env, count, &mut &items[..]))
+        }
+        _ => {
+            let mut encoded = Vec::with_capacity(64 + reply.bytes());
+            reply.write(protocol, &mut encoded);
+            drop(reply);
+            env.build(encoded.len(), || take_value(env, &mut &encoded[..]))
+        }
+    }
+}
+
+fn take_array(env: Env<'_>, count: usize, encoded: &mut &[u8]) -> Result<Value, Failure> {
+    let table = env.table(count)?;
+    for index in 1..=count {
+        table.raw_seti(index, take_value(env, encoded)?)?;
+    }
+    Ok(Value::Table(table))
+}
+
+/// Takes the first reply from bytes that [`Reply::write`] has written.
+fn take_value(env: Env<'_>, encoded: &mut &[u8]) -> Result<Value, Failure> {
     let field = |name: &str, value: Value| {
         let table = env.table(0)?;
         table.raw_set(name, value)?;
         Ok(Value::Table(table))
     };
-    let verbatim = |format: &[u8], text: &[u8]| {
-        let table = env.table(0)?;
-        table.raw_set("format", env.string(format)?)?;
-        table.raw_set("string", env.string(text)?)?;
-        field("verbatim_string", Value::Table(table))
-    };
-    let array = |len: usize, items: &mut dyn Iterator<Item = &Reply>| {
-        let table = env.table(len)?;
-        for (index, item) in items.enumerate() {
-            table.raw_seti(index + 1, to_lua(env, item, protocol)?)?;
-        }
-        Ok(Value::Table(table))
-    };
-    match (reply, protocol == Protocol::Resp3) {
-        (Reply::Number(integer), _) => Ok(Value::Number(*integer as f64)),
-        (Reply::Bulk(bytes), _) | (Reply::BigNumber(bytes) | Reply::Verbatim(_, bytes), false) => env.string(bytes),
-        (Reply::Status(text), _) => field("ok", env.string(text.as_bytes())?),
-        (Reply::Line(text), _) => field("ok", env.string(text.as_bytes())?),
-        (Reply::Error(error), _) => field("err", env.string(error.0.as_bytes())?),
-        (Reply::Array(items) | Reply::Push(items), _) | (Reply::Set(items), false) => {
-            array(items.len(), &mut items.iter())
-        }
-        (Reply::Written { .. }, _) => unreachable!("only the Redis front encodes parts of a reply in advance"),
-        (Reply::Null | Reply::NullArray, false) => Ok(Value::Boolean(false)),
-        (Reply::Double(double), false) => env.string(format_double(*double).as_bytes()),
-        (Reply::Bool(is_true), false) => Ok(Value::Integer((*is_true).into())),
-        (Reply::Text(text), false) => env.string(text.as_bytes()),
-        (Reply::Map(pairs), false) => array(2 * pairs.len(), &mut pairs.iter().flat_map(|(key, value)| [key, value])),
-        (Reply::Null | Reply::NullArray, true) => Ok(Value::Nil),
-        (Reply::Double(double), true) => field("double", Value::Number(*double)),
-        (Reply::Bool(is_true), true) => Ok(Value::Boolean(*is_true)),
-        (Reply::BigNumber(digits), true) => field("big_number", env.string(digits)?),
-        (Reply::Text(text), true) => verbatim(b"txt", text.as_bytes()),
-        (Reply::Verbatim(format, text), true) => verbatim(format, text),
-        (Reply::Map(pairs), true) => {
+    let head_bytes = encoded.iter().take_while(|byte| **byte != b'\r').count();
+    let mut take_line = |bytes: usize| &encoded.split_off(..bytes + 2).expect("the reply is complete")[..bytes];
+    let (kind, text) = take_line(head_bytes).split_first().expect("a reply begins with its type");
+    let integer = parse(text).unwrap_or(0);
+    match kind {
+        b'$' | b'*' if integer < 0 => Ok(Value::Boolean(false)),
+        b'$' => env.string(take_line(integer as usize)),
+        b':' => Ok(Value::Number(integer as f64)),
+        b'+' => field("ok", env.string(text)?),
+        b'-' => field("err", env.string(text)?),
+        b'_' => Ok(Value::Nil),
+        b'#' => Ok(Value::Boolean(text == b"t")),
+        b',' => field("double", Value::Number(lenient_double(text).unwrap_or(f64::NAN))),
+        b'(' => field("big_number", env.string(text)?),
+        b'=' => {
+            let text = take_line(integer as usize);
             let table = env.table(0)?;
-            for (key, value) in pairs {
-                table.raw_set(to_lua(env, key, protocol)?, to_lua(env, value, protocol)?)?;
-            }
-            field("map", Value::Table(table))
+            table.raw_set("format", env.string(&text[..3])?)?;
+            table.raw_set("string", env.string(&text[4..])?)?;
+            field("verbatim_string", Value::Table(table))
         }
-        (Reply::Set(members), true) => {
+        b'%' | b'~' => {
+            let is_map = *kind == b'%';
             let table = env.table(0)?;
-            for member in members {
-                table.raw_set(to_lua(env, member, protocol)?, true)?;
+            for _ in 0..integer {
+                let key = take_value(env, encoded)?;
+                table.raw_set(key, if is_map { take_value(env, encoded)? } else { Value::Boolean(true) })?;
             }
-            field("set", Value::Table(table))
+            field(if is_map { "map" } else { "set" }, Value::Table(table))
         }
+        _ => take_array(env, integer as usize, encoded),
     }
 }
 

@@ -58,10 +58,8 @@ impl Host<'_, '_> {
             Err(error) => Reply::Error(error),
         };
         words.list.clear();
-        let convert = || convert::to_lua(env, &reply, protocol);
-        // A number takes no memory of the interpreter.
-        let value = if matches!(reply, Reply::Number(_)) { convert() } else { env.build(size(&reply), convert) };
-        Ok((value?, matches!(reply, Reply::Error(_))))
+        let is_error = matches!(reply, Reply::Error(_));
+        Ok((convert::to_lua(env, reply, protocol)?, is_error))
     }
 
     /// The script and its commands draw on one budget.
@@ -140,15 +138,6 @@ impl Host<'_, '_> {
             })
         });
         Ok(may)
-    }
-}
-
-/// The bytes of a reply's strings, and at least one for each item.
-fn size(reply: &Reply) -> usize {
-    1 + match reply {
-        Reply::Array(items) | Reply::Set(items) | Reply::Push(items) => items.iter().map(size).sum(),
-        Reply::Map(pairs) => pairs.iter().map(|(key, value)| size(key) + size(value)).sum(),
-        _ => reply.bytes(),
     }
 }
 

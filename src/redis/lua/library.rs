@@ -12,8 +12,8 @@ use std::rc::Rc;
 /// Maximum number of results of one function, as in Lua 5.1.
 pub(super) const RESULTS_MAX: usize = 8000;
 
-/// See [`Env::build`].
-const SMALL_INPUT_BYTES_MAX: usize = 16 << 10;
+/// The most memory that the Lua values for one byte of input take, as an empty table in MessagePack does.
+const MEMORY_PER_INPUT_BYTE: usize = 128;
 
 #[derive(Debug)]
 pub(super) enum Failure {
@@ -62,14 +62,14 @@ impl Env<'_> {
         Ok(self.lua.create_table_with_capacity(array_len, 0)?)
     }
 
-    /// Builds values for a running script from `bytes` of input. If those are few, the memory limit is checked only
-    /// afterwards: while the allocator has a limit, `mlua` wraps each allocation in a protected call, which costs several
+    /// Builds values for a running script from `bytes` of input. If they are sure to fit, the memory limit is checked
+    /// only afterwards: while the allocator has a limit, `mlua` wraps each allocation in a protected call, which costs several
     /// times as much.
     pub(super) fn build<T>(self, bytes: usize, build: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
-        if bytes > SMALL_INPUT_BYTES_MAX {
-            return build();
-        }
         let limit = self.lua.set_memory_limit(0)?;
+        if bytes > limit.saturating_sub(self.lua.used_memory()) / MEMORY_PER_INPUT_BYTE {
+            self.lua.set_memory_limit(limit)?;
+        }
         let built = build();
         self.lua.set_memory_limit(limit)?;
         if self.lua.used_memory() > limit {

@@ -17,9 +17,9 @@ pub use source::{Source, damaged};
 pub use values::{read_template, read_value, skip_module_data};
 pub(crate) use {values::INLINE_TEMPLATE, write::payload};
 
-use crc::{CRC_64_REDIS, Crc};
+use crc::{CRC_64_REDIS, Crc, Table};
 
-static CHECKSUM: Crc<u64> = Crc::<u64>::new(&CRC_64_REDIS);
+static CHECKSUM: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
 
 /// The first version of the format that only Valkey writes.
 const VALKEY_VERSION: u16 = 80;

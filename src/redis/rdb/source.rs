@@ -1,7 +1,7 @@
 //! Bytes in the format of Redis: lengths and strings, and the checksum of all that was read.
 
 use super::CHECKSUM;
-use crc::Digest;
+use crc::{Digest, Table};
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Read};
 use std::rc::Rc;
@@ -27,7 +27,7 @@ fn failed(error: &io::Error) -> String {
 /// A reader. Its errors are messages for the user, and nothing can be read after one.
 pub struct Source<R> {
     reader: R,
-    checksum: Digest<'static, u64>,
+    checksum: Digest<'static, u64, Table<16>>,
     /// The work for unpacking so far, and its limit. A few bytes can stand for very many elements.
     steps: u64,
     steps_max: u64,

@@ -42,6 +42,16 @@ impl Store {
         self.log.run(|view| self.executor.run_program(&self.program, view))
     }
 
+    /// Runs the commands as one transaction, and returns the steps that it was charged.
+    pub fn steps_of(&mut self, commands: Vec<Vec<Bytes>>) -> u64 {
+        self.program.units = vec![RedisUnit { db: self.db, body: Body::Transaction { watched: Vec::new(), commands } }];
+        self.log.run(|view| {
+            let budget = view.steps_left();
+            self.executor.run_program(&self.program, view);
+            budget - view.steps_left()
+        })
+    }
+
     /// The reply to a command that does not block.
     pub fn call(&mut self, words: Vec<Bytes>) -> Value {
         match &self.run(vec![Body::Command(words)])[..] {

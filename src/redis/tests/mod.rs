@@ -2,5 +2,6 @@
 
 mod against_redis;
 mod collections;
+mod many;
 mod serialize;
 mod units;

@@ -1,5 +1,10 @@
 //! Operations on the bits of a string. The first bit of a byte is its most significant one.
 
+use std::ops::Range;
+
+/// A search skips this many equal bytes at once.
+const BLOCK_BYTES: usize = 512;
+
 /// A part of a value. Negative positions count from its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Part {
@@ -77,72 +82,59 @@ fn mask(offset: usize) -> u8 {
 }
 
 /// The number of bits that are 1.
-pub(super) fn count(value: &[u8], part: Option<Part>) -> usize {
-    let Some((start, end)) = range(value, part) else {
-        return 0;
-    };
-    // Whole bytes, and the bits before and after them.
-    let (first, last) = (start.next_multiple_of(8).min(end), (end / 8 * 8).max(start.next_multiple_of(8).min(end)));
-    let ones = |byte: &u8| byte.count_ones() as usize;
-    let edges = (start..first).chain(last..end).filter(|offset| get(value, *offset));
-    edges.count() + value[first / 8..last / 8].iter().map(ones).sum::<usize>()
+pub(super) fn count(value: &[u8], bits: Range<usize>) -> usize {
+    let bytes = bits.start / 8..bits.end.div_ceil(8);
+    let outside = (8 * bytes.start..bits.start).chain(bits.end..8 * bytes.end).filter(|offset| get(value, *offset));
+    let (words, rest) = value[bytes].as_chunks();
+    let words = words.iter().map(|word| u64::from_le_bytes(*word)).chain(rest.iter().map(|byte| u64::from(*byte)));
+    // Without overflow checks, the loop is vectorized.
+    words.fold(0, |sum, word| (word.count_ones() as usize).wrapping_add(sum)) - outside.count()
 }
 
 /// The position of the first bit like this; `None`: there is none.
-pub(super) fn position(value: &[u8], is_set: bool, part: Option<Part>) -> Option<usize> {
-    let (start, end) = range(value, part)?;
-    let skipped = if is_set { 0 } else { 0xff };
-    let mut offset = start;
-    while offset < end {
-        if offset % 8 == 0 && value[offset / 8] == skipped {
-            offset += 8;
-        } else if get(value, offset) == is_set {
-            return Some(offset);
-        } else {
-            offset += 1;
+pub(super) fn position(value: &[u8], is_set: bool, bits: Range<usize>) -> Option<usize> {
+    let skipped = if is_set { &[0; BLOCK_BYTES] } else { &[0xff; BLOCK_BYTES] };
+    let mut offset = bits.start;
+    while offset < bits.end {
+        let rest = &value[offset / 8..bits.end.div_ceil(8)];
+        let blocks = BLOCK_BYTES * rest.as_chunks().0.iter().take_while(|block| *block == skipped).count();
+        match blocks + rest[blocks..].iter().take_while(|byte| **byte == skipped[0]).count() {
+            0 if get(value, offset) == is_set => return Some(offset),
+            0 => offset += 1,
+            bytes => offset = 8 * (offset / 8 + bytes),
         }
     }
-    // Without an end, the value continues with bits that are 0.
-    let is_open = part.is_none_or(|part| part.end.is_none());
-    (!is_set && is_open).then_some(end)
+    None
 }
 
-/// The first bit of a part and the one after its last; `None`: the part is empty.
-fn range(value: &[u8], part: Option<Part>) -> Option<(usize, usize)> {
+/// The bits of a part of a value with this many bytes.
+pub(super) fn range(bytes: usize, part: Option<Part>) -> Range<usize> {
     let Part { start, end, is_bits } = part.unwrap_or(Part { start: 0, end: None, is_bits: false });
     let unit = if is_bits { 1 } else { 8 };
-    let length = i64::try_from(value.len() * 8 / unit).unwrap_or(i64::MAX);
+    let length = i64::try_from(bytes * 8 / unit).unwrap_or(i64::MAX);
     let end = end.unwrap_or(-1);
     if start < 0 && end < 0 && start > end {
-        return None;
+        return 0..0;
     }
     let place = |at: i64| if at < 0 { at.saturating_add(length).max(0) } else { at };
     let (start, end) = (place(start), place(end).min(length - 1));
-    (start <= end).then(|| (start as usize * unit, (end as usize + 1) * unit))
+    if start <= end { start as usize * unit..(end as usize + 1) * unit } else { 0..0 }
 }
 
-/// All values combined. Shorter ones continue with bits that are 0.
-pub(super) fn combine(operation: BitOperation, values: &[&[u8]]) -> Vec<u8> {
-    let length = values.iter().map(|value| value.len()).max().unwrap_or(0);
-    let Some((first, others)) = values.split_first() else {
-        return Vec::new();
-    };
-    let mut result = first.to_vec();
-    result.resize(length, 0);
-    for value in others {
-        let bytes = value.iter().copied().chain(std::iter::repeat(0));
-        for (result, byte) in result.iter_mut().zip(bytes) {
-            *result = match operation {
-                BitOperation::And => *result & byte,
-                BitOperation::Or => *result | byte,
-                BitOperation::Xor | BitOperation::Not => *result ^ byte,
-            };
+/// Combines `result` with `value`. The shorter one continues with bits that are 0.
+pub(super) fn combine(operation: BitOperation, result: &mut Vec<u8>, value: &[u8]) {
+    result.resize(result.len().max(value.len()), 0);
+    let (common, rest) = result.split_at_mut(value.len());
+    let pairs = common.iter_mut().zip(value);
+    match operation {
+        BitOperation::And => {
+            pairs.for_each(|(result, byte)| *result &= byte);
+            rest.fill(0);
         }
+        BitOperation::Or => pairs.for_each(|(result, byte)| *result |= byte),
+        BitOperation::Xor => pairs.for_each(|(result, byte)| *result ^= byte),
+        BitOperation::Not => pairs.for_each(|(result, byte)| *result = !byte),
     }
-    if operation == BitOperation::Not {
-        result.iter_mut().for_each(|byte| *byte = !*byte);
-    }
-    result
 }
 
 /// Runs a step of BITFIELD on a value that is long enough for its changes. `None`: the new number does not fit.
@@ -197,19 +189,17 @@ mod tests {
     proptest! {
         #[test]
         fn counts_and_positions_are_those_of_single_bits(
-            value in prop::collection::vec(prop_oneof![Just(0), Just(0xff), any::<u8>()], 0..6),
+            runs in prop::collection::vec((prop_oneof![Just(0), Just(0xff), any::<u8>()], prop_oneof![1..3_usize, 500..600_usize]), 0..4),
             start in -50_i64..50,
             end in prop::option::of(-50_i64..50),
             is_bits: bool,
             is_set: bool,
         ) {
-            let part = Some(Part { start, end, is_bits });
-            let bits: Vec<usize> = range(&value, part).map_or(vec![], |(start, end)| (start..end).collect());
-            let wanted = |offset: &&usize| get(&value, **offset) == is_set;
-            let found = bits.iter().find(wanted).copied();
-            let after_end = bits.last().filter(|_| !is_set && end.is_none()).map(|last| last + 1);
-            prop_assert_eq!(position(&value, is_set, part), found.or(after_end));
-            prop_assert_eq!(count(&value, part), bits.iter().filter(|offset| get(&value, **offset)).count());
+            let value = Vec::from_iter(runs.into_iter().flat_map(|(byte, count)| vec![byte; count]));
+            let bits = range(value.len(), Some(Part { start, end, is_bits }));
+            let found = bits.clone().find(|offset| get(&value, *offset) == is_set);
+            prop_assert_eq!(position(&value, is_set, bits.clone()), found);
+            prop_assert_eq!(count(&value, bits.clone()), bits.filter(|offset| get(&value, *offset)).count());
         }
 
         #[test]

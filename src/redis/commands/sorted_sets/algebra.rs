@@ -206,7 +206,7 @@ pub(super) fn combine(cx: &mut CommandContext<'_>, args: &[Bytes], operation: Op
     let request = Request::parse(cx, args, operation, Output::Reply)?;
     let mut result = request.evaluate(cx)?;
     sort_by_score(&mut result);
-    members_reply(cx, &mut result.into_iter(), request.with_scores)
+    members_reply(cx, result.into_iter(), request.with_scores)
 }
 
 pub(super) fn store(cx: &mut CommandContext<'_>, args: &[Bytes], operation: Operation) -> Result<Reply, Error> {

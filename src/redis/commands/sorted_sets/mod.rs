@@ -7,9 +7,10 @@ mod ranges;
 use super::common::End::{self, First, Last};
 use super::common::{self, MultiPop, SCORE_STEPS, element, lookup};
 use super::scan;
-use crate::context::{CommandContext, Key, LOOKUP_STEPS};
+use crate::context::{CommandContext, Key, LOOKUP_STEPS, RUN_LEN_MAX};
 use crate::error::{self, Error};
 use crate::event::Event;
+use crate::items::Items;
 use crate::layout::Kind::SortedSet;
 use crate::layout::sorted_set::{decode, decode_score, encode_score, member_subkey, score_subkey};
 use crate::number;
@@ -18,11 +19,14 @@ use crate::spec::{self, BLOCKING, DENY_OOM, Keys, ONE_KEY, READ, Spec, WRITE, is
 use algebra::Operation::{Difference, Intersection, Union};
 use bytes::Bytes;
 use ranges::By::{Lex, Rank, Score};
+use smallvec::SmallVec;
 use std::ops::Range;
 use synod_engine::kv::Tree;
 use synod_proto::versions::Capability::Redis72;
 
 const ENDS: [&str; 2] = ["min", "max"];
+/// Maximum members that are sorted at once before they are stored, because no limit can interrupt a sort.
+const SORTED_LEN_MAX: usize = 16_384;
 
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
@@ -121,7 +125,7 @@ impl Members {
         }
         drop(self);
         cx.cut(key, length + ranks.start..length + ranks.end)?;
-        common::cut_each(cx, key, by_member)
+        common::cut_each(cx, key, by_member).map(drop)
     }
 }
 
@@ -130,52 +134,54 @@ fn sort_by_score(members: &mut [Scored<'_>]) {
     members.sort_by(|one, other| (one.1 + 0.0).total_cmp(&(other.1 + 0.0)));
 }
 
-/// Stores `members` as a sorted set. It writes one index after the other, each in its own order, so that neighbours go
-/// into the same leaf. `members` must be in the order of one index. That index is written first, so a result that
-/// exceeds a limit fails before any sorting.
+/// Stores `members` as a sorted set.
 fn store(
     cx: &mut CommandContext<'_>,
     name: &Bytes,
     mut members: Vec<Scored<'_>>,
     event: Event,
 ) -> Result<Reply, Error> {
-    common::store(cx, name, (SortedSet, event), members.len(), &mut |cx, key| {
-        let index_scores = |cx: &mut CommandContext<'_>, members: &[Scored<'_>]| {
-            members.iter().try_for_each(|(member, score)| cx.insert(key, &score_subkey(*score, member), b""))
-        };
-        let is_by_score = !members.is_sorted_by_key(|(member, _)| *member);
-        if is_by_score {
-            index_scores(cx, &members)?;
-            members.sort_unstable_by_key(|(member, _)| *member);
-        }
-        members.iter().try_for_each(|(member, score)| cx.insert(key, &member_subkey(member), &encode_score(*score)))?;
-        if !is_by_score {
-            sort_by_score(&mut members);
-            index_scores(cx, &members)?;
-        }
-        Ok(())
-    })
+    common::store(cx, name, (SortedSet, event), members.len(), &mut |cx, key| index(cx, key, &mut members))
 }
 
-fn pairs(
+/// Writes distinct members into one index after the other, each in its own order, so that neighbours go into the same leaf.
+fn index(cx: &mut CommandContext<'_>, key: &Key, members: &mut [Scored<'_>]) -> Result<(), Error> {
+    for members in members.chunks_mut(SORTED_LEN_MAX) {
+        members.sort_unstable_by_key(|(member, _)| *member);
+        cx.insert_all(key, members.iter().map(|(member, score)| (member_subkey(member), encode_score(*score))))?;
+        sort_by_score(members);
+        cx.insert_all(key, members.iter().map(|(member, score)| (score_subkey(*score, member), b"")))?;
+    }
+    Ok(())
+}
+
+/// Adds members with their scores to `items`. `is_nested`: each pair is an array of its own.
+fn pairs<'t>(
     cx: &mut CommandContext<'_>,
-    members: &mut dyn Iterator<Item = Scored<'_>>,
-) -> Result<Vec<(Reply, Reply)>, Error> {
-    let pair = |(member, score)| {
+    mut items: Items,
+    members: impl Iterator<Item = Scored<'t>>,
+    is_nested: bool,
+) -> Result<Reply, Error> {
+    for (member, score) in members {
         cx.spend(SCORE_STEPS)?;
-        Ok((cx.bulk(member)?, Reply::Double(score)))
-    };
-    members.map(pair).collect()
+        if is_nested {
+            items.nest(2);
+        }
+        items.bulk(cx, member)?;
+        items.push(&Reply::Double(score));
+    }
+    Ok(items.into_array())
 }
 
-fn members_reply(
+fn members_reply<'t>(
     cx: &mut CommandContext<'_>,
-    members: &mut dyn Iterator<Item = Scored<'_>>,
+    members: impl Iterator<Item = Scored<'t>>,
     with_scores: bool,
 ) -> Result<Reply, Error> {
-    match with_scores {
-        true => Ok(Reply::pairs(pairs(cx, members)?, cx.protocol)),
-        false => cx.bulks(&mut members.map(|(member, _)| member)).map(Reply::Array),
+    if with_scores {
+        pairs(cx, Items::new(cx), members, cx.protocol == Protocol::Resp3)
+    } else {
+        Items::of(cx, members.map(|(member, _)| member)).map(Items::into_array)
     }
 }
 
@@ -239,27 +245,43 @@ impl AddOptions {
 
 fn add(cx: &mut CommandContext<'_>, args: &[Bytes], is_increment: bool) -> Result<Reply, Error> {
     let (options, pairs) = AddOptions::parse(&args[1..], is_increment)?;
-    let scores: Vec<f64> = pairs.iter().map(|[score, _]| number::double(score)).collect::<Result<_, _>>()?;
+    let mut given = SmallVec::<[Scored<'_>; 2]>::with_capacity(pairs.len());
+    for [score, member] in pairs {
+        given.push((member, number::double(score)?));
+    }
     let key = cx.key(&args[0])?;
     let (mut added, mut changed, mut last) = (0, 0, None);
-    for ([_, member], given) in pairs.iter().zip(scores) {
+    for run in given.chunks_mut(RUN_LEN_MAX) {
+        run.sort_by_key(|(member, _)| *member);
         let members = Members::of(cx, &key)?;
-        let (length, old) = (members.len(), members.score(cx, member)?);
-        last = options.new_score(old, given)?;
-        let Some(new) = last.filter(|new| Some(*new) != old) else {
-            continue;
-        };
-        let old_rank = old.map(|old| length + members.rank(old, member));
-        drop(members);
-        match old_rank {
-            Some(rank) => cx.cut(&key, rank..rank + 1)?,
-            None if length == 0 => cx.create(&key, SortedSet)?,
-            None => {}
+        let length = members.len();
+        let mut written = SmallVec::<[Scored<'_>; 2]>::new();
+        let mut old_ranks = Vec::new();
+        // A member that is named several times gets its scores one after the other.
+        for repeats in run.chunk_by(|one, next| one.0 == next.0) {
+            let member = repeats[0].0;
+            let old = members.score(cx, member)?;
+            let mut new = None;
+            for (_, score) in repeats {
+                last = options.new_score(new.or(old), *score)?;
+                if last.is_some() && last != new.or(old) {
+                    new = last;
+                    changed += 1;
+                }
+            }
+            let Some(new) = new else { continue };
+            written.push((member, new));
+            match old {
+                Some(old) => old_ranks.push(length + members.rank(old, member)),
+                None => added += 1,
+            }
         }
-        cx.insert(&key, &member_subkey(member), &encode_score(new))?;
-        cx.insert(&key, &score_subkey(new, member), b"")?;
-        added += usize::from(old.is_none());
-        changed += 1;
+        drop(members);
+        if length == 0 && added > 0 {
+            cx.create(&key, SortedSet)?;
+        }
+        common::cut_each(cx, &key, old_ranks)?;
+        index(cx, &key, &mut written)?;
     }
     if changed > 0 {
         cx.notify(&key, if options.is_increment { Event::Zincr } else { Event::Zadd })?;
@@ -271,16 +293,16 @@ fn add(cx: &mut CommandContext<'_>, args: &[Bytes], is_increment: bool) -> Resul
 }
 
 fn zrem(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    let key = cx.key(&args[0])?;
-    let mut removed = 0;
+    let (key, members) = Members::open(cx, &args[0])?;
+    let mut ranks = Vec::new();
     for member in &args[1..] {
-        let score = Members::of(cx, &key)?.score(cx, member)?;
-        if let Some(score) = score {
-            common::remove(cx, &key, SortedSet, &score_subkey(score, member))?;
-            common::remove(cx, &key, SortedSet, &member_subkey(member))?;
-            removed += 1;
+        if let Some(rank) = common::find(cx, &members.0, &member_subkey(member))? {
+            let score = decode_score(element(&members.0, rank).1);
+            ranks.extend([rank, members.len() + members.rank(score, member)]);
         }
     }
+    drop(members);
+    let removed = common::cut_each(cx, &key, ranks)? / 2;
     if removed > 0 {
         common::finish_removal(cx, &key, SortedSet, Event::Zrem)?;
     }
@@ -322,14 +344,22 @@ fn zrandmember(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Err
     let mut chosen = ranks.into_iter().map(|rank| members.at(rank));
     match arguments {
         None => chosen.next().map_or(Ok(Reply::Null), |(member, _)| cx.bulk(member)),
-        Some((_, with_scores)) => members_reply(cx, &mut chosen, with_scores),
+        Some((_, with_scores)) => members_reply(cx, chosen, with_scores),
     }
 }
 
-fn pop_up_to(cx: &mut CommandContext<'_>, key: &Key, end: End, count: usize) -> Result<Vec<(Reply, Reply)>, Error> {
+/// Pops members, and returns them as [`pairs`] does.
+fn pop_up_to(
+    cx: &mut CommandContext<'_>,
+    items: Items,
+    key: &Key,
+    end: End,
+    count: usize,
+    is_nested: bool,
+) -> Result<Reply, Error> {
     let members = Members::of(cx, key)?;
     let ranks = end.take(0..members.len(), count);
-    let popped = pairs(cx, &mut members.walk(ranks.clone(), end))?;
+    let popped = pairs(cx, items, members.walk(ranks.clone(), end), is_nested)?;
     members.remove(cx, key, ranks, if end == First { Event::Zpopmin } else { Event::Zpopmax })?;
     Ok(popped)
 }
@@ -340,17 +370,17 @@ fn pop(cx: &mut CommandContext<'_>, args: &[Bytes], end: End) -> Result<Reply, E
     }
     let count = common::pop_count(args.get(1))?;
     let key = cx.key(&args[0])?;
-    let popped = pop_up_to(cx, &key, end, count.unwrap_or(1))?;
     // Without a count, the reply is flat in both protocols.
-    Ok(Reply::pairs(popped, if count.is_some() { cx.protocol } else { Protocol::Resp2 }))
+    pop_up_to(cx, Items::new(cx), &key, end, count.unwrap_or(1), count.is_some() && cx.protocol == Protocol::Resp3)
 }
 
 fn blocking_pop(cx: &mut CommandContext<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
     let Some((name, key)) = common::first_present(cx, common::before_timeout(args)?, SortedSet)? else {
         return Ok(common::or_block(cx, args, Reply::NullArray));
     };
-    let popped = pop_up_to(cx, &key, end, 1)?.into_iter().flat_map(<[Reply; 2]>::from);
-    Ok(Reply::Array(std::iter::once(Reply::Bulk(name.clone())).chain(popped).collect()))
+    let mut items = Items::new(cx);
+    items.push_bulk(name);
+    pop_up_to(cx, items, &key, end, 1, false)
 }
 
 fn multi_pop(cx: &mut CommandContext<'_>, pop: &MultiPop<'_>) -> Result<Reply, Error> {
@@ -358,7 +388,7 @@ fn multi_pop(cx: &mut CommandContext<'_>, pop: &MultiPop<'_>) -> Result<Reply, E
         return Ok(Reply::NullArray);
     };
     // The pairs are nested in both protocols.
-    let popped = Reply::pairs(pop_up_to(cx, &key, pop.end, pop.count)?, Protocol::Resp3);
+    let popped = pop_up_to(cx, Items::new(cx), &key, pop.end, pop.count, true)?;
     Ok(Reply::Array(vec![Reply::Bulk(name.clone()), popped]))
 }
 

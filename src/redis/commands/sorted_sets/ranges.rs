@@ -162,7 +162,7 @@ pub(super) fn range(cx: &mut CommandContext<'_>, args: &[Bytes], fixed: Option<(
     let query = Query::parse(&args[1..], fixed, false)?;
     let (_, members) = Members::open(cx, &args[0])?;
     let ranks = query.ranks(cx, &members)?;
-    members_reply(cx, &mut members.walk(ranks, query.from), query.with_scores)
+    members_reply(cx, members.walk(ranks, query.from), query.with_scores)
 }
 
 pub(super) fn zrangestore(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {

@@ -120,14 +120,21 @@ impl<'a> GroupHandle<'a> {
         cx.insert(&self.key, &subkey, &pending.encode())
     }
 
-    /// Returns whether the entry was pending.
-    pub(super) fn remove_pending(&self, cx: &mut CommandContext<'_>, id: Id) -> Result<bool, Error> {
-        let subkey = id.subkey(&self.pending_prefix);
-        let Some(owner) = self.owner(cx, id)? else {
-            return Ok(false);
-        };
-        common::remove(cx, &self.key, Kind::Stream, &id.subkey(&layout::owned_prefix(self.name, &owner)))?;
-        common::remove(cx, &self.key, Kind::Stream, &subkey)
+    /// Returns how many of the entries were pending.
+    pub(super) fn remove_pending(&self, cx: &mut CommandContext<'_>, ids: &[Id]) -> Result<usize, Error> {
+        let stream = self.stream(cx)?;
+        let mut pending = Vec::new();
+        let mut owned = Vec::new();
+        for id in ids {
+            if let Some(rank) = common::find(cx, &stream.0, &id.subkey(&self.pending_prefix))? {
+                let owner = Pending::decode(common::element(&stream.0, rank).1).owner;
+                owned.extend(common::find(cx, &stream.0, &id.subkey(&layout::owned_prefix(self.name, owner)))?);
+                pending.push(rank);
+            }
+        }
+        drop(stream);
+        common::cut_each(cx, &self.key, owned)?; // these ranks are higher, so the others stay valid
+        common::cut_each(cx, &self.key, pending)
     }
 
     fn cut_prefix(&self, cx: &mut CommandContext<'_>, prefix: &[u8]) -> Result<(), Error> {

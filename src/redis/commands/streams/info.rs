@@ -6,6 +6,7 @@ use crate::commands::common::End::{self, First, Last};
 use crate::commands::common::lookup;
 use crate::context::CommandContext;
 use crate::error::{self, Error};
+use crate::items::Items;
 use crate::layout::stream::{self as layout, GROUP, Group, Id, Pending};
 use crate::number;
 use crate::reply::Reply;
@@ -102,11 +103,15 @@ pub(super) fn stream(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Repl
         ("recorded-first-entry-id", id_reply(stream.id_at(First).unwrap_or_default())),
     ];
     if let Some(count) = full_count {
-        fields.push(("entries", Reply::Array(stream.entry_replies(cx, entries, First, count)?)));
+        fields.push(("entries", stream.entry_replies(cx, entries, First, count)?.into_array()));
         let groups = all_groups(&stream).map(|(name, group)| full_group(cx, &stream, name, group, count));
         fields.push(("groups", Reply::Array(groups.collect::<Result<_, _>>()?)));
     } else {
-        let mut entry = |end: End| Ok(stream.entry_replies(cx, entries.clone(), end, 1)?.pop().unwrap_or(Reply::Null));
+        let mut entry = |end: End| {
+            let Some((subkey, fields)) = end.walk(&stream.0, entries.clone()).next() else { return Ok(Reply::Null) };
+            let mut items = Items::new(cx);
+            super::push_entry(cx, &mut items, Id::of_subkey(subkey), fields).map(|()| items.into_array())
+        };
         let groups = Reply::count(all_groups(&stream).len());
         fields.extend([("groups", groups), ("first-entry", entry(First)?), ("last-entry", entry(Last)?)]);
     }

@@ -13,6 +13,7 @@ use super::common::{self, lookup};
 use crate::context::{CommandContext, Key};
 use crate::error::{self, Error};
 use crate::event::Event;
+use crate::items::Items;
 use crate::layout::Kind;
 use crate::layout::stream::{self as layout, COUNTERS, Counters, ENTRY, Group, Id};
 use crate::number;
@@ -20,13 +21,14 @@ use crate::reply::{OK, Reply};
 use crate::spec::{BLOCKING, DENY_OOM, Keys, NO_KEY, ONE_KEY, READ, SUBCOMMAND_KEY, Spec, WRITE, is, spec};
 use bytes::Bytes;
 use ids::NewId;
+use smallvec::SmallVec;
 use std::ops::Range;
 use synod_engine::kv::Tree;
 use trim::Options;
 
 const ENTRIES: &[u8] = &[ENTRY];
 /// Steps for the id and the arrays of one item of a reply.
-const ITEM_STEPS: u64 = 25;
+const ITEM_STEPS: u64 = 10;
 
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
@@ -109,20 +111,33 @@ impl Stream {
         ranks: Range<usize>,
         from: End,
         count: usize,
-    ) -> Result<Vec<Reply>, Error> {
-        let entries = from.walk(&self.0, from.take(ranks, count));
-        entries.map(|(subkey, fields)| entry_reply(cx, Id::of_subkey(subkey), fields)).collect()
+    ) -> Result<Items, Error> {
+        let mut items = Items::new(cx);
+        for (subkey, fields) in from.walk(&self.0, from.take(ranks, count)) {
+            items.nest(2);
+            push_entry(cx, &mut items, Id::of_subkey(subkey), fields)?;
+        }
+        Ok(items)
     }
 }
 
-fn id_reply(id: Id) -> Reply {
-    let [mut ms, mut sequence] = [itoa::Buffer::new(); 2];
-    Reply::text([ms.format(id.ms()), "-", sequence.format(id.sequence())].concat())
+fn id_text(id: Id) -> SmallVec<[u8; 41]> {
+    let mut text = SmallVec::from_slice(itoa::Buffer::new().format(id.ms()).as_bytes());
+    text.push(b'-');
+    text.extend_from_slice(itoa::Buffer::new().format(id.sequence()).as_bytes());
+    text
 }
 
-fn entry_reply(cx: &mut CommandContext<'_>, id: Id, fields: &[u8]) -> Result<Reply, Error> {
+fn id_reply(id: Id) -> Reply {
+    Reply::copy(&id_text(id))
+}
+
+/// Adds the two items of an entry: its id, and the array of its fields and values.
+fn push_entry(cx: &mut CommandContext<'_>, items: &mut Items, id: Id, fields: &[u8]) -> Result<(), Error> {
     cx.spend(ITEM_STEPS)?;
-    Ok(Reply::Array(vec![id_reply(id), Reply::Array(cx.bulks(&mut layout::decode_fields(fields))?)]))
+    items.push_bulk(&id_text(id));
+    items.nest(layout::decode_fields(fields).count());
+    layout::decode_fields(fields).try_for_each(|word| items.bulk(cx, word))
 }
 
 fn xadd(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -167,16 +182,19 @@ fn xtrim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 
 fn xdel(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (key, stream) = Stream::open(cx, &args[0])?;
-    let Some(mut counters) = stream.map(|stream| stream.counters()) else {
+    let Some(stream) = stream else {
         return Ok(Reply::Number(0));
     };
-    let mut removed = 0;
+    let mut counters = stream.counters();
+    let mut ranks = Vec::new();
     for id in ids::all(&args[1..])? {
-        if common::remove(cx, &key, Kind::Stream, &id.subkey(ENTRIES))? {
+        if let Some(rank) = common::find(cx, &stream.0, &id.subkey(ENTRIES))? {
             counters.max_deleted_id = counters.max_deleted_id.max(id);
-            removed += 1;
+            ranks.push(rank);
         }
     }
+    drop(stream);
+    let removed = common::cut_each(cx, &key, ranks)?;
     if removed > 0 {
         cx.insert(&key, COUNTERS, &counters.encode())?;
         cx.notify(&key, Event::Xdel)?;
@@ -235,6 +253,8 @@ fn range(cx: &mut CommandContext<'_>, args: &[Bytes], from: End) -> Result<Reply
     match Stream::open(cx, &args[0])?.1 {
         None => Ok(Reply::Array(Vec::new())),
         Some(_) if count == 0 => Ok(Reply::NullArray),
-        Some(stream) => stream.entry_replies(cx, stream.ranks(ENTRIES, first, last), from, count).map(Reply::Array),
+        Some(stream) => {
+            stream.entry_replies(cx, stream.ranks(ENTRIES, first, last), from, count).map(Items::into_array)
+        }
     }
 }

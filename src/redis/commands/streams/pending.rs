@@ -1,10 +1,11 @@
 //! Entries that a group has delivered and that are not yet acknowledged: XACK, XPENDING, XCLAIM and XAUTOCLAIM.
 
 use super::groups::{self, GroupHandle};
-use super::{ITEM_STEPS, entry_reply, id_reply, ids};
+use super::{ITEM_STEPS, id_reply, id_text, ids, push_entry};
 use crate::commands::common::{self, End};
 use crate::context::CommandContext;
 use crate::error::{self, Error};
+use crate::items::Items;
 use crate::layout::stream::{self as layout, Group, Id, Pending};
 use crate::number;
 use crate::reply::Reply;
@@ -27,11 +28,7 @@ pub(super) fn xack(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply,
     let Some((handle, _)) = GroupHandle::open(cx, &args[0], &args[1])? else {
         return Ok(Reply::Number(0));
     };
-    let mut acknowledged = 0;
-    for id in ids::all(&args[2..])? {
-        acknowledged += usize::from(handle.remove_pending(cx, id)?);
-    }
-    Ok(Reply::count(acknowledged))
+    handle.remove_pending(cx, &ids::all(&args[2..])?).map(Reply::count)
 }
 
 pub(super) fn xpending(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -49,20 +46,24 @@ pub(super) fn xpending(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Re
     let (handle, _) = open(cx, args)?;
     let stream = handle.stream(cx)?;
     let owned = consumer.first().map(|consumer| layout::owned_prefix(handle.name, consumer));
-    let mut items = Vec::new();
-    for (subkey, _) in stream.0.ranks(stream.ranks(owned.as_ref().unwrap_or(&handle.pending_prefix), first, last)) {
+    let mut items = Items::new(cx);
+    for (subkey, value) in stream.0.ranks(stream.ranks(owned.as_ref().unwrap_or(&handle.pending_prefix), first, last)) {
         if items.len() == count {
             break;
         }
         let id = Id::of_subkey(subkey);
-        if let Some(pending) = handle.pending(cx, &stream, id)?.filter(|pending| idle_ms(cx, pending) >= min_idle_ms) {
+        cx.spend(1)?;
+        let pending = if owned.is_some() { handle.pending(cx, &stream, id)? } else { Some(Pending::decode(value)) };
+        if let Some(pending) = pending.filter(|pending| idle_ms(cx, pending) >= min_idle_ms) {
             cx.spend(ITEM_STEPS)?;
-            let [idle, deliveries] =
-                [idle_ms(cx, &pending), pending.deliveries].map(|count| Reply::count(count as usize));
-            items.push(Reply::Array(vec![id_reply(id), cx.bulk(pending.owner)?, idle, deliveries]));
+            items.nest(4);
+            items.push_bulk(&id_text(id));
+            items.bulk(cx, pending.owner)?;
+            items.push(&Reply::count(idle_ms(cx, &pending) as usize));
+            items.push(&Reply::count(pending.deliveries as usize));
         }
     }
-    Ok(Reply::Array(items))
+    Ok(items.into_array())
 }
 
 /// The number of pending entries, their lowest and highest id, and the number that each consumer has.
@@ -94,7 +95,7 @@ struct Takeover<'a> {
     is_forced: bool,
     /// JUSTID, which does not count as a delivery.
     is_only_id: bool,
-    claimed: Vec<Reply>,
+    claimed: Items,
     /// Ids that were pending, but whose entries have been removed.
     deleted: Vec<Reply>,
 }
@@ -109,7 +110,7 @@ impl<'a> Takeover<'a> {
             deliveries: None,
             is_forced: false,
             is_only_id: false,
-            claimed: Vec::new(),
+            claimed: Items::new(cx),
             deleted: Vec::new(),
         }
     }
@@ -118,7 +119,7 @@ impl<'a> Takeover<'a> {
         let stream = self.handle.stream(cx)?;
         let Some(fields) = stream.fields(cx, id)? else {
             drop(stream);
-            if self.handle.remove_pending(cx, id)? {
+            if self.handle.remove_pending(cx, &[id])? > 0 {
                 self.deleted.push(id_reply(id));
             }
             return Ok(());
@@ -128,7 +129,12 @@ impl<'a> Takeover<'a> {
             None if self.is_forced => 1,
             _ => return Ok(()),
         };
-        self.claimed.push(if self.is_only_id { id_reply(id) } else { entry_reply(cx, id, fields)? });
+        if self.is_only_id {
+            self.claimed.push_bulk(&id_text(id));
+        } else {
+            self.claimed.nest(2);
+            push_entry(cx, &mut self.claimed, id, fields)?;
+        }
         drop(stream);
         let deliveries = self.deliveries.unwrap_or(earlier.saturating_add(u64::from(!self.is_only_id)));
         self.handle.set_pending(cx, id, Pending { delivered_ms: self.delivered_ms, deliveries, owner: self.consumer })
@@ -172,8 +178,8 @@ pub(super) fn xclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Repl
         takeover.handle.save(cx, Group { last_id, ..group })?;
     }
     wanted.into_iter().try_for_each(|id| takeover.take(cx, id))?;
-    takeover.handle.touch_consumer(cx, takeover.consumer, !takeover.claimed.is_empty())?;
-    Ok(Reply::Array(takeover.claimed))
+    takeover.handle.touch_consumer(cx, takeover.consumer, takeover.claimed.len() > 0)?;
+    Ok(takeover.claimed.into_array())
 }
 
 pub(super) fn xautoclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -204,7 +210,7 @@ pub(super) fn xautoclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<
             break;
         }
     }
-    takeover.handle.touch_consumer(cx, takeover.consumer, !takeover.claimed.is_empty())?;
+    takeover.handle.touch_consumer(cx, takeover.consumer, takeover.claimed.len() > 0)?;
     let cursor = id_reply(candidates.next().unwrap_or_default());
-    Ok(Reply::Array(vec![cursor, Reply::Array(takeover.claimed), Reply::Array(takeover.deleted)]))
+    Ok(Reply::Array(vec![cursor, takeover.claimed.into_array(), Reply::Array(takeover.deleted)]))
 }

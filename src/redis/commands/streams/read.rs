@@ -1,11 +1,12 @@
 //! XREAD and XREADGROUP, as single attempts.
 
 use super::groups::{self, GroupHandle, History};
-use super::{ENTRIES, Stream, entry_reply, id_reply, ids};
+use super::{ENTRIES, Stream, id_reply, ids, push_entry};
 use crate::DATE_MS_MAX;
 use crate::commands::common::End::First;
 use crate::context::CommandContext;
 use crate::error::{self, Error};
+use crate::items::Items;
 use crate::layout::stream::{self as layout, Id, Pending};
 use crate::number;
 use crate::reply::{Protocol, Reply};
@@ -101,8 +102,8 @@ pub(super) fn xread(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply
         };
         positions.push(after);
         let entries = stream.entry_replies(cx, stream.ranks_after(ENTRIES, after), First, request.count)?;
-        if !entries.is_empty() {
-            found.push((Reply::Bulk(name.clone()), Reply::Array(entries)));
+        if entries.len() > 0 {
+            found.push((Reply::Bulk(name.clone()), entries.into_array()));
         }
     }
     if found.is_empty() && request.may_block {
@@ -138,9 +139,9 @@ pub(super) fn xreadgroup(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<
             Id::MAX => deliver_new(cx, &handle, consumer, &request)?,
             _ => deliver_again(cx, &handle, consumer, after, request.count)?,
         };
-        handle.touch_consumer(cx, consumer, after == Id::MAX && request.needs_ack && !entries.is_empty())?;
-        if after != Id::MAX || !entries.is_empty() {
-            found.push((Reply::Bulk(name.clone()), Reply::Array(entries)));
+        handle.touch_consumer(cx, consumer, after == Id::MAX && request.needs_ack && entries.len() > 0)?;
+        if after != Id::MAX || entries.len() > 0 {
+            found.push((Reply::Bulk(name.clone()), entries.into_array()));
         }
     }
     if found.is_empty() && request.may_block {
@@ -155,23 +156,30 @@ fn deliver_new(
     handle: &GroupHandle<'_>,
     owner: &[u8],
     request: &Request<'_>,
-) -> Result<Vec<Reply>, Error> {
+) -> Result<Items, Error> {
     let stream = handle.stream(cx)?;
     let mut group = stream.group(handle.name).unwrap_or_default();
     let ranks = First.take(stream.ranks_after(ENTRIES, group.last_id), request.count);
+    let entries = stream.entry_replies(cx, ranks.clone(), First, request.count)?;
     if ranks.is_empty() {
-        return Ok(Vec::new());
+        return Ok(entries);
     }
     if !request.needs_ack {
         cx.mark_consuming(); // the group never gets these entries again
     }
-    let (history, mut entries) = (History::of(&stream), Vec::new());
-    for (subkey, fields) in stream.0.ranks(ranks) {
-        let id = Id::of_subkey(subkey);
-        entries.push(entry_reply(cx, id, fields)?);
-        history.advance(&mut group, id);
-        if request.needs_ack {
-            handle.set_pending(cx, id, Pending { delivered_ms: cx.unix_ms(), deliveries: 1, owner })?;
+    let history = History::of(&stream);
+    let ids = Vec::from_iter(stream.0.ranks(ranks).map(|(subkey, _)| Id::of_subkey(subkey)));
+    // After XGROUP SETID, entries may be delivered again that another consumer still has.
+    let may_have_owners = !stream.ranks_after(&handle.pending_prefix, group.last_id).is_empty();
+    drop(stream);
+    ids.iter().for_each(|id| history.advance(&mut group, *id));
+    let pending = Pending { delivered_ms: cx.unix_ms(), deliveries: 1, owner };
+    if request.needs_ack && may_have_owners {
+        ids.iter().try_for_each(|id| handle.set_pending(cx, *id, pending))?;
+    } else if request.needs_ack {
+        let owned = layout::owned_prefix(handle.name, owner);
+        for (prefix, value) in [(&handle.pending_prefix, pending.encode()), (&owned, Vec::new())] {
+            cx.insert_all(&handle.key, ids.iter().map(|id| (id.subkey(prefix), &value)))?;
         }
     }
     handle.save(cx, group)?;
@@ -185,16 +193,17 @@ fn deliver_again(
     owner: &[u8],
     after: Id,
     count: usize,
-) -> Result<Vec<Reply>, Error> {
+) -> Result<Items, Error> {
     let stream = handle.stream(cx)?;
     let ranks = First.take(stream.ranks_after(&layout::owned_prefix(handle.name, owner), after), count);
-    let mut entries = Vec::new();
+    let mut entries = Items::new(cx);
     for id in stream.0.ranks(ranks).map(|(subkey, _)| Id::of_subkey(subkey)) {
         let Some(fields) = stream.fields(cx, id)? else {
-            entries.push(Reply::Array(vec![id_reply(id), Reply::NullArray]));
+            entries.push(&Reply::Array(vec![id_reply(id), Reply::NullArray]));
             continue;
         };
-        entries.push(entry_reply(cx, id, fields)?);
+        entries.nest(2);
+        push_entry(cx, &mut entries, id, fields)?;
         let deliveries = handle.pending(cx, &stream, id)?.map_or(0, |old| old.deliveries).saturating_add(1);
         handle.set_pending(cx, id, Pending { delivered_ms: cx.unix_ms(), deliveries, owner })?;
     }

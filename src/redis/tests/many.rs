@@ -1,0 +1,83 @@
+//! Commands on many elements or bytes: their results, and their charges.
+
+use crate::Executor;
+use crate::reply::Protocol;
+use crate::testing::{Store, words};
+
+#[test]
+fn many_arguments_equal_single_commands() {
+    for (seed, protocol) in [(1, Protocol::Resp2), (2, Protocol::Resp3)] {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let [mut together, mut single] = [(); 2].map(|()| Store::default());
+        together.program.protocol = protocol;
+        single.program.protocol = protocol;
+        for (command, element, read) in [
+            ("HSET h", "# %", "HGETALL h"),
+            ("HDEL h", "#", "HGETALL h"),
+            ("SADD s", "#", "SMEMBERS s"),
+            ("SREM s", "#", "SMEMBERS s"),
+            ("ZADD z XX", "% #", "EXISTS z"),
+            ("ZADD z", "% #", "ZRANGE z 0 -1 WITHSCORES"),
+            ("ZADD z GT CH", "%.5 #", "ZRANGE z 0 -1 WITHSCORES"),
+            ("ZREM z", "#", "ZRANGE z 0 -1 WITHSCORES"),
+            ("ZADD z NX", "% #", "ZSCAN z 0 COUNT 9999"),
+        ] {
+            let random = |_| element.replace('#', &rng.u32(..900).to_string()).replace('%', &rng.u8(..4).to_string());
+            let elements = Vec::from_iter((0..if seed == 1 { 1100 } else { 60 }).map(random));
+            let count = |store: &mut Store, arguments: &str| {
+                store.call(words(&format!("{command} {arguments}"))).integer().unwrap()
+            };
+            let sum: i64 = elements.iter().map(|element| count(&mut single, element)).sum();
+            assert_eq!(count(&mut together, &elements.join(" ")), sum, "seed {seed}: {command}");
+            assert_eq!(together.ask(read), single.ask(read), "seed {seed}: {command}");
+        }
+    }
+}
+
+#[test]
+fn script_gets_the_reply_that_a_client_gets() {
+    let mut store = Store::default();
+    for line in ["HSET h f a\r\nb", "SADD s ''", "ZADD z -inf a 1.5 b", "XADD x 1 f v", "SET k v"] {
+        store.ask(line);
+    }
+    for protocol in [Protocol::Resp2, Protocol::Resp3] {
+        store.program.protocol = protocol;
+        let reads = "HGETALL h,HGETALL none,SMEMBERS s,ZRANGE z 0 -1 WITHSCORES,ZSCAN z 0,XREAD STREAMS x 0,MGET k k,HKEYS none";
+        for read in reads.split(',') {
+            let script = format!("EVAL redis.setresp({})return(redis.call(unpack(ARGV))) 0 {read}", protocol.number());
+            assert_eq!(store.ask(&script), store.ask(read), "{read} in {protocol:?}");
+        }
+    }
+}
+
+#[test]
+fn bitmap_commands_are_charged_for_the_bytes_that_they_read() {
+    let mut store = Store::default();
+    store.ask("SETBIT b 8000000 1");
+    for (line, reply, steps) in [
+        ("BITCOUNT b", ":1", 5_000..20_000),
+        ("BITCOUNT b -9 -1", ":1", 0..200),
+        ("BITPOS b 1", ":8000000", 5_000..20_000),
+        ("BITPOS b 0", ":0", 0..200),
+    ] {
+        assert_eq!(store.ask(line), reply);
+        let charged = store.steps_of(vec![words(line)]);
+        assert!(steps.contains(&charged), "{line}: {charged} steps");
+    }
+}
+
+#[test]
+fn pfcount_is_remembered_until_the_value_changes() {
+    let mut store = Store::default();
+    let dense = format!("PFADD p {}", Vec::from_iter((0..3000).map(|number| number.to_string())).join(" "));
+    for change in ["PFADD p a", "PFADD p b", &dense, "PFADD p c d e f g", "SETRANGE p 9000 xxxxxxxx"] {
+        store.ask(change);
+        let [first, second] = [(); 2].map(|()| store.steps_of(vec![words("PFCOUNT p")]));
+        assert!(5 * second < first, "{first} steps, and then {second}");
+        let remembered = store.ask("PFCOUNT p");
+        store.executor = Executor::default();
+        assert_eq!(remembered, store.ask("PFCOUNT p"));
+    }
+    store.ask("APPEND p x");
+    assert!(store.ask("PFCOUNT p").starts_with("-WRONGTYPE"));
+}
