@@ -7,7 +7,7 @@ use super::error::Error;
 use super::glob;
 use super::resp::reply::{OK, Reply};
 use super::run::{RedisCommand, Route};
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use fastrand::Rng;
 use synod_client::tasks::Task as _;
 use synod_client::tasks::removal::Removal;
@@ -263,9 +263,10 @@ impl Pages {
             Some(last) => self.go_on_after(&last.key),
             None => self.range = None,
         }
-        let name = |stored: Bytes| match database::split(&stored) {
-            (db, name) if db == self.db => Some(stored.slice_ref(name)),
-            _ => None,
+        let name = |mut stored: Bytes| {
+            let db = database::split(&stored).0;
+            stored.advance(database::prefix(db).len()); // a slice would allocate a reference count
+            (db == self.db).then_some(stored)
         };
         page.entries.into_iter().filter_map(|entry| name(entry.key)).collect()
     }
