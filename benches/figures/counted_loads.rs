@@ -20,7 +20,7 @@ const LIMITER: &str = "redis.call('ZREMRANGEBYSCORE', KEYS[1], 0, ARGV[1] - 6000
     if count < 100 then redis.call('ZADD', KEYS[1], ARGV[1], ARGV[2]) redis.call('PEXPIRE', KEYS[1], 3600000) end return count";
 
 /// Redis commands that are sent together, separated by `;`. In them, `#` is a random number below a million, `@` one below
-/// a hundred, `VALUE` has 256 bytes, and `HASH` names [`LIMITER`].
+/// a hundred, `VALUE` has 256 bytes, and `HASH` names [`LIMITER`]. What follows `*` is repeated a hundred times.
 #[derive(Clone, Copy)]
 pub(crate) struct Request {
     name: &'static str,
@@ -47,6 +47,21 @@ const REQUESTS: [Request; 9] = [
     },
 ];
 
+/// Commands on many elements or bytes. `GET` and `HSET` of [`REQUESTS`] are counted with the same lone client.
+#[rustfmt::skip]
+const LARGE_REQUESTS: [Request; 10] = [
+    Request { name: "BITCOUNT", commands: "BITCOUNT bits", reply_lines: 1, fill: ("BITFIELD bits", "SET u1 1000000 1") },
+    Request { name: "BITPOS", commands: "BITPOS bits 1", reply_lines: 1, fill: ("BITFIELD bits", "SET u1 1000000 1") },
+    Request { name: "PFCOUNT", commands: "PFCOUNT seen", reply_lines: 1, fill: ("PFADD seen", "#") },
+    Request { name: "HGETALL", commands: "HGETALL fields", reply_lines: 401, fill: ("HSET fields", "@ #") },
+    Request { name: "HSET100", commands: "HSET fields* @ #", reply_lines: 1, fill: ("HSET fields", "@ #") },
+    Request { name: "SADD100", commands: "SADD set:#* #", reply_lines: 1, fill: ("MSET", "key:@ x") },
+    Request { name: "MSET100", commands: "MSET* key:@ x", reply_lines: 1, fill: ("MSET", "key:@ x") },
+    Request { name: "SCAN", commands: "SCAN 0 COUNT 100", reply_lines: 204, fill: ("MSET", "key:# x") },
+    Request { name: "ZSCAN", commands: "ZSCAN scores 0", reply_lines: 404, fill: ("ZADD scores", "#.5 @") },
+    Request { name: "ZRANGESTORE", commands: "ZRANGESTORE top scores 0 99", reply_lines: 1, fill: ("ZADD scores", "#.5 @") },
+];
+
 #[derive(Clone, Copy)]
 pub(crate) enum Load {
     /// At the leader of three nodes: an operation, and the clients that send one each in a batch.
@@ -55,6 +70,8 @@ pub(crate) enum Load {
     Library(Operation),
     /// At a single node: a request, and how many each client has in flight.
     Redis(Request, usize),
+    /// At a single node: a request of its only client.
+    Lone(Request),
     Scaled(Scaled),
     /// At the leader of three nodes: `DEL` in a large store.
     Delete,
@@ -64,6 +81,7 @@ impl Load {
     pub(crate) fn all() -> impl Iterator<Item = Load> {
         let native = [Operation::Put, Operation::Get].map(|op| [NATIVE_CLIENTS, 1].map(|size| Load::Native(op, size)));
         let redis = REQUESTS.map(|request| [1, 16].map(|depth| Load::Redis(request, depth)));
+        let simple = REQUESTS.into_iter().filter(|request| matches!(request.name, "GET" | "HSET"));
         let library = [Operation::Put, Operation::Get].map(Load::Library);
         native
             .into_iter()
@@ -72,6 +90,7 @@ impl Load {
             .flatten()
             .chain(Scaled::ALL.map(Load::Scaled))
             .chain([Load::Delete])
+            .chain(simple.chain(LARGE_REQUESTS).map(Load::Lone))
     }
 
     pub(crate) fn name(self) -> String {
@@ -79,6 +98,7 @@ impl Load {
             Load::Native(operation, clients) => format!("{operation:?}-{clients}").to_lowercase(),
             Load::Library(operation) => format!("http-{operation:?}-{NATIVE_CLIENTS}").to_lowercase(),
             Load::Redis(request, depth) => format!("{}-{depth}", request.name),
+            Load::Lone(request) => format!("lone-{}", request.name),
             Load::Scaled(load) => load.name(),
             Load::Delete => format!("DEL@{}", counted_deletes::KEYS),
         }
@@ -93,7 +113,7 @@ impl Load {
         match self {
             Load::Library(_) => Some("--api-listen"),
             Load::Delete => Some("--redis-listen"),
-            Load::Native(..) | Load::Redis(..) | Load::Scaled(_) => None,
+            Load::Native(..) | Load::Redis(..) | Load::Lone(_) | Load::Scaled(_) => None,
         }
     }
 
@@ -103,6 +123,7 @@ impl Load {
             Load::Native(_, clients) => (if clients == 1 { 128 } else { 32 }, clients),
             Load::Library(_) => (16, NATIVE_CLIENTS),
             Load::Redis(_, depth) => (if depth == 1 { 20 } else { 3 }, REDIS_CLIENTS * depth),
+            Load::Lone(_) => (128, 1),
             Load::Scaled(load) => load.size(),
             Load::Delete => (3, counted_deletes::CLIENTS * counted_deletes::DEPTH),
         }
@@ -126,8 +147,9 @@ pub(crate) fn prepare(cluster: &mut Lockstep, load: Load) -> Box<dyn Batch> {
             write_keys(cluster, &mut clients);
             Box::new(LibraryBatch { operation, ..clients })
         }
-        Load::Redis(request, depth) => {
-            let sockets = Vec::from_iter((0..REDIS_CLIENTS).map(|_| connect(cluster.address())));
+        Load::Redis(request, _) | Load::Lone(request) => {
+            let (clients, depth) = if let Load::Redis(_, depth) = load { (REDIS_CLIENTS, depth) } else { (1, 1) };
+            let sockets = Vec::from_iter((0..clients).map(|_| connect(cluster.address())));
             let loaded = ask(&sockets[0], &format!("SCRIPT LOAD \"{LIMITER}\""));
             let hash = loaded.lines().nth(1).expect("the reply is a hash").to_owned();
             let random = fastrand::Rng::with_seed(depth as u64);
@@ -264,11 +286,12 @@ impl RedisBatch {
 
 impl Batch for RedisBatch {
     fn is_single(&self) -> bool {
-        false
+        self.sockets.len() == 1
     }
 
     fn send(&mut self) {
-        let pipeline = vec![self.request.commands; self.depth].join(";");
+        let (head, repeated) = self.request.commands.split_once('*').unwrap_or((self.request.commands, ""));
+        let pipeline = vec![head.to_owned() + &repeated.repeat(100); self.depth].join(";");
         for client in 0..self.sockets.len() {
             let encode = |command: &str| crate::support::redis::resp(&Vec::from_iter(command.split(' ')));
             let bytes: String = self.expand(&pipeline).split(';').map(encode).collect();

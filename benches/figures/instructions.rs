@@ -25,6 +25,8 @@
 //! * `XADD@20`, `XADD@200`: an entry, which one of this many blocked readers of a group takes.
 //! * `DEL@200000`: 50 Redis clients at the leader of three nodes, each with 16 `DEL`s in flight, in a store with this
 //!   many keys.
+//! * `lone-GET`, `lone-HSET100` and so on: the only client of a single node, with one command in flight. Except for
+//!   `GET` and `HSET`, each reads or writes a hundred elements, a million bits or a dense HyperLogLog.
 //!
 //! The other loads with `@` run at two sizes a factor of ten apart, to show that their cost does not follow the size.
 //!
@@ -208,14 +210,14 @@ fn toolchain() -> String {
     format!("Rust {} on {}", version.split(' ').nth(1).unwrap_or_default(), std::env::consts::ARCH)
 }
 
-/// Counts the instructions of the batched loads, and fails unless they are as recorded. Or records them.
+/// Counts the instructions of the loads, and fails unless they are as recorded. Or records them.
 pub(crate) fn cost(settings: &Settings, driver: &mut Driver) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(RECORDED);
     let text = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{RECORDED}: {error}"));
     let recorded: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once(' ')).collect();
     let recorded = |name: &str| recorded.get(name).map_or("nothing", |value| value.trim());
-    // A lone request takes whole turns, so its count depends on what else is due in them.
-    let loads = Vec::from_iter(Load::all().filter(|load| load.size().1 > 1));
+    // A lone request to three nodes takes several turns, so its count depends on what else is due in them.
+    let loads = Vec::from_iter(Load::all().filter(|load| !matches!(load, Load::Native(_, 1))));
     let (mut least, mut changed) = (vec![f64::INFINITY; loads.len()], String::new());
     // A node's background work can fall into a load, and only ever adds to its count.
     for _ in 0..TRIES {
@@ -235,7 +237,7 @@ pub(crate) fn cost(settings: &Settings, driver: &mut Driver) {
     }
     let mut record = format!("{HEADING}toolchain  {}\n", toolchain());
     for (name, count) in loads.iter().map(|load| load.name()).zip(least) {
-        record += &format!("{name:15} {count:6}\n");
+        record += &format!("{name:16} {count:7}\n");
         driver.note(name, count);
     }
     if settings.record {

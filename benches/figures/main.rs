@@ -20,6 +20,7 @@ mod archive;
 mod background;
 mod cache;
 mod cluster;
+mod command_loads;
 mod compare;
 mod conditions;
 mod counted_deletes;
@@ -27,6 +28,7 @@ mod counted_loads;
 mod driver;
 mod etcd;
 mod event_loops;
+mod every_command;
 mod failover;
 mod figure;
 mod generator;
@@ -76,6 +78,8 @@ const TABLES: &[Table] = &[
     ("members", "time without writes in a change of members or a leader transfer", failover::members),
     ("redis", "seven commands on one and three nodes, beside Redis; needs redis-benchmark", redis::commands),
     ("three-copies", "writes beside a Redis primary with two replicas; needs redis-benchmark", redis::three_copies),
+    ("every-command", "CPU time of each Redis command at three sizes; needs Redis 8.4", every_command::every_command),
+    ("follower", "a follower's CPU time for writes of many elements; needs redis-benchmark", redis::follower),
     ("hot-key", "a Redis transaction and INCR on one key", redis::hot_key),
     ("bullmq", "BullMQ jobs beside Redis; needs Node.js", redis::bullmq),
     ("archive", "writes beside an archiver, its gaps, and the replay of ten times the log", archive::archive),

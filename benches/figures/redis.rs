@@ -28,7 +28,8 @@ pub(crate) struct Servers {
     pub(crate) cluster: Cluster,
     /// The Redis ports of the leader, of that server, and of an older build's leader if there is one.
     pub(crate) subjects: Vec<(&'static str, SocketAddr)>,
-    _others: (RedisServer, Option<Cluster>),
+    older: Option<Cluster>,
+    _redis: RedisServer,
 }
 
 impl Servers {
@@ -52,7 +53,7 @@ impl Servers {
         let redis = RedisServer::start(&settings.redis_server, Duration::ZERO);
         let mut subjects = vec![("Synod", address), ("Redis", redis.address)];
         subjects.extend(older_address.map(|address| ("older", address)));
-        Servers { cluster, subjects, _others: (redis, older) }
+        Servers { cluster, subjects, older, _redis: redis }
     }
 }
 
@@ -96,16 +97,49 @@ pub(crate) fn commands(settings: &Settings, driver: &mut Driver) {
     }
 }
 
-/// Every server syncs every write. Unlike Synod's leader, the primary does not wait for the other copies.
-pub(crate) fn three_copies(settings: &Settings, driver: &mut Driver) {
-    let mut servers = Servers::of_nodes(settings, 3, None);
-    let primary = servers.subjects[1].1;
-    let _replicas = [(); 2].map(|()| {
+fn replicas(settings: &Settings, primary: SocketAddr) -> [RedisServer; 2] {
+    let replicas = [(); 2].map(|()| {
         let replica = RedisServer::start(&settings.redis_server, Duration::ZERO);
         ask(&connect(replica.address), &format!("REPLICAOF {} {}", primary.ip(), primary.port()));
         replica
     });
     wait_for("both replicas follow", || ask(&connect(primary), "INFO").matches("state=online").count() == 2);
+    replicas
+}
+
+/// Writes of a hundred elements: the CPU time of a follower, beside that of a Redis replica.
+pub(crate) fn follower(settings: &Settings, driver: &mut Driver) {
+    const REQUESTS: usize = 2000;
+    let mut servers = Servers::of_nodes(settings, 3, settings.older_synodd());
+    let replicas = replicas(settings, servers.subjects[1].1);
+    let follower = |cluster: &mut Cluster| {
+        let id = cluster.follower();
+        cluster.redis_address(id)
+    };
+    let copies =
+        [follower(&mut servers.cluster), replicas[0].address].into_iter().chain(servers.older.as_mut().map(follower));
+    let mut subjects =
+        Vec::from_iter(servers.subjects.iter().zip(copies).map(|(&(name, first), copy)| (name, (first, copy))));
+    let rows = [("HSET", "field# value"), ("RPUSH", "element#"), ("SADD", "member#"), ("ZADD", "# member#")].map(
+        |(name, element)| {
+            let elements = Vec::from_iter((0..100).map(|index| element.replace('#', &index.to_string())));
+            Row { name: name.into(), load: format!("{name} {name}:__rand_int__ {}", elements.join(" ")), targets: &[] }
+        },
+    );
+    driver.rows(settings.rounds_or(5), &mut subjects, &rows, |&mut (first, copy), command| {
+        let before = cpu_us(copy);
+        let leader = redis_benchmark(settings, first, (REQUESTS, 1, 1_000_000), &Vec::from_iter(command.split(' ')));
+        let keys = ask(&connect(first), "DBSIZE");
+        wait_for("the copy has all keys", || ask(&connect(copy), "DBSIZE") == keys);
+        Figures::of(CPU, (cpu_us(copy) - before) / REQUESTS as f64).and("at the leader", leader.get(CPU))
+    });
+}
+
+/// Every server syncs every write. Unlike Synod's leader, the primary does not wait for the other copies.
+pub(crate) fn three_copies(settings: &Settings, driver: &mut Driver) {
+    let mut servers = Servers::of_nodes(settings, 3, None);
+    let primary = servers.subjects[1].1;
+    let _replicas = replicas(settings, primary);
     let writes = TESTS.into_iter().filter(|test| *test != "GET");
     let loads = writes.flat_map(|test| [(test, 1), (test, 16)]);
     let rows = loads.map(|load| Row { name: format!("{}, in flight: {}", load.0, load.1), load, targets: &[] });
@@ -192,7 +226,11 @@ pub(crate) fn info(address: SocketAddr, name: &str) -> f64 {
 
 /// The CPU time of all threads of the server's process, in microseconds. `INFO cpu` may count only whole clock ticks.
 fn cpu_us(address: SocketAddr) -> f64 {
-    let threads = std::fs::read_dir(format!("/proc/{}/task", info(address, "process_id"))).expect("the server runs");
+    process_cpu_us(info(address, "process_id") as u32)
+}
+
+pub(crate) fn process_cpu_us(pid: u32) -> f64 {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("the server runs");
     let nanos = |thread: DirEntry| -> Option<f64> {
         std::fs::read_to_string(thread.path().join("schedstat")).ok()?.split(' ').next()?.parse().ok()
     };

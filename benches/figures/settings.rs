@@ -39,7 +39,7 @@ pub(crate) struct Settings {
     /// Numbers of clients. Tables other than matrix take the first
     #[arg(long, env = "CLIENTS", value_delimiter = ' ')]
     pub(crate) clients: Vec<usize>,
-    /// Bytes of a value. Tables other than matrix take the first
+    /// Bytes of a value. Tables other than matrix take the first. every-command: elements of a key
     #[arg(long, env = "SIZES", value_delimiter = ' ')]
     pub(crate) sizes: Vec<usize>,
     /// redis, three-copies, memory, growth: number of keys or elements
@@ -61,7 +61,7 @@ pub(crate) struct Settings {
     #[arg(long, env = "STORES", value_delimiter = ' ', default_value = "etcd redis")]
     pub(crate) stores: Vec<Store>,
     /// disks, links, libraries, event-loops, instructions: only these loads, such as `w64`, `HSET-16`, or `r1+w8` for a reader beside eight writers.
-    /// queues: `kills`, `partitions` or `rates`
+    /// every-command: names of commands. queues: `kills`, `partitions` or `rates`
     #[arg(long, env = "LOADS", value_delimiter = ' ')]
     pub(crate) loads: Vec<String>,
     /// disks: milliseconds added to every sync
