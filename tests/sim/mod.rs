@@ -165,10 +165,19 @@ fn under_all_faults_no_rule_is_broken_and_every_request_is_served_in_the_end() {
     assert!(missing(&total).is_empty(), "these never happened: {:?}", missing(&total));
 }
 
-/// In this run, a node without `--read-lease` loses its log but keeps a snapshot, and takes the length from its peers.
+/// A node without `--read-lease` loses its log but keeps a snapshot, and takes the length from its peers.
 #[test]
 fn a_node_that_has_lost_only_its_log_uses_the_length_of_the_cluster_s_read_leases() {
-    run(&Options::new(1_239_314_502));
+    let options = |seed| Options {
+        faults: FaultSet::NONE.with(Fault::BitRot).with(Fault::EmptyDirectory),
+        fault_duration: Duration::from_secs(10),
+        nodes: Some(3),
+        read_lease: Some(Duration::from_millis(300)),
+        service: Some(false),
+        ..Options::new(seed)
+    };
+    let seed = (14..300).find(|seed| run(&options(*seed)).counts.marked("has a snapshot and no lease length") > 0);
+    eprintln!("the search should begin at seed {}", seed.expect("no such node lost its log"));
 }
 
 /// Among all faults, a replaced leader seldom answers a recovery with its old votes.
