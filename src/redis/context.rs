@@ -552,6 +552,7 @@ impl CommandContext<'_> {
     }
 
     /// Inserts several elements, in their order. That is fastest if they are sorted by their subkeys.
+    #[inline]
     pub(crate) fn insert_all(
         &mut self,
         key: &Key,
@@ -559,6 +560,9 @@ impl CommandContext<'_> {
     ) -> Result<(), Error> {
         while let Some((subkey, value)) = elements.next() {
             self.insert(key, subkey.as_ref(), value.as_ref())?; // checks the rights, and tracks the key
+            if elements.size_hint().1 == Some(0) {
+                break;
+            }
             let mut run = Vec::with_capacity(elements.size_hint().0.min(RUN_LEN_MAX));
             let mut bytes = 0;
             while run.len() < RUN_LEN_MAX
@@ -568,10 +572,8 @@ impl CommandContext<'_> {
                 bytes += subkey.as_ref().len() + value.as_ref().len();
                 run.push((subkey, value));
             }
-            if !run.is_empty() {
-                let run = Vec::from_iter(run.iter().map(|(subkey, value)| (subkey.as_ref(), value.as_ref())));
-                self.view.insert_all(key, &run).map_err(|stop| self.halt(stop.into()))?;
-            }
+            let run = Vec::from_iter(run.iter().map(|(subkey, value)| (subkey.as_ref(), value.as_ref())));
+            self.view.insert_all(key, &run).map_err(|stop| self.halt(stop.into()))?;
         }
         Ok(())
     }

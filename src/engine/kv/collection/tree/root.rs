@@ -6,6 +6,10 @@ use super::node::{Edges, Element, Node, Touched};
 use std::ops::Range;
 use std::sync::Arc;
 
+/// With scattered keys, a leaf searches in vain for the next element of a run. So while each descent places only one
+/// element, only one descent in this many tries for more.
+const PROBE_EVERY: usize = 16;
+
 #[derive(Clone)]
 pub(super) enum Root {
     Flat(Flat),
@@ -28,12 +32,18 @@ impl Root {
 
     /// Inserts the elements in their order.
     pub(super) fn insert(&mut self, mut run: &[Element<'_>], touched: &mut Touched<'_>) {
+        let mut lone_descents = 0;
         while let [(key, value), rest @ ..] = run {
             match self {
                 Root::Node(node) => {
-                    if let (_, Some(right)) = Arc::make_mut(node).insert(&mut run, Edges::BOTH, touched) {
+                    let offered = if lone_descents % PROBE_EVERY == 0 { run.len() } else { 1 };
+                    let mut left = &run[..offered];
+                    if let (_, Some(right)) = Arc::make_mut(node).insert(&mut left, Edges::BOTH, touched) {
                         *node = Arc::new(Node::above(node.clone(), right));
                     }
+                    let taken = offered - left.len();
+                    lone_descents = if taken == 1 { lone_descents + 1 } else { 0 };
+                    run = &run[taken..];
                 }
                 Root::Flat(flat) => {
                     let found = flat.find(key);

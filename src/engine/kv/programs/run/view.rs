@@ -85,7 +85,7 @@ impl Run<'_> {
     }
 
     /// Charges for the effects after the first `before` bytes, and checks the unit's limits.
-    #[inline]
+    #[inline(always)]
     fn check_logged(&mut self, before: usize) -> Result<(), Stop> {
         let after = self.effect_bytes();
         if after > EFFECTS_BYTES_MAX && self.unit_start > 0 {
