@@ -66,6 +66,12 @@ impl Items {
         Reply::Written { count: self.len(), items: self.bytes }
     }
 
+    /// An array of which one reply may hold many, so it keeps no spare space.
+    pub(crate) fn into_nested_array(mut self) -> Reply {
+        self.bytes.shrink_to_fit();
+        self.into_array()
+    }
+
     pub(crate) fn into_set(self) -> Reply {
         self.into_aggregate(b'~', 1)
     }

@@ -103,7 +103,7 @@ pub(super) fn xread(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply
         positions.push(after);
         let entries = stream.entry_replies(cx, stream.ranks_after(ENTRIES, after), First, request.count)?;
         if entries.len() > 0 {
-            found.push((Reply::Bulk(name.clone()), entries.into_array()));
+            found.push((Reply::Bulk(name.clone()), entries.into_nested_array()));
         }
     }
     if found.is_empty() && request.may_block {
@@ -141,7 +141,7 @@ pub(super) fn xreadgroup(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<
         };
         handle.touch_consumer(cx, consumer, after == Id::MAX && request.needs_ack && entries.len() > 0)?;
         if after != Id::MAX || entries.len() > 0 {
-            found.push((Reply::Bulk(name.clone()), entries.into_array()));
+            found.push((Reply::Bulk(name.clone()), entries.into_nested_array()));
         }
     }
     if found.is_empty() && request.may_block {

@@ -33,6 +33,7 @@ impl Root {
     /// Inserts the elements in their order.
     pub(super) fn insert(&mut self, mut run: &[Element<'_>], touched: &mut Touched<'_>) {
         let mut lone_descents = 0;
+        let skips_flat = run.len() > flat::LEN_MAX && self.node().is_none();
         while let [(key, value), rest @ ..] = run {
             match self {
                 Root::Node(node) => {
@@ -48,7 +49,7 @@ impl Root {
                 Root::Flat(flat) => {
                     let found = flat.find(key);
                     let (Ok(index) | Err(index)) = found;
-                    if run.len() <= flat::LEN_MAX
+                    if !skips_flat
                         && let Some(new) = flat.spliced(index..index + usize::from(found.is_ok()), Some((key, value)))
                     {
                         touched(key, found.is_ok().then(|| flat.at(index).1));
@@ -64,6 +65,15 @@ impl Root {
                     *self = Root::Node(Arc::new(Node::Leaf(leaf)));
                 }
             }
+        }
+        // A long run may only have overwritten a few keys.
+        if skips_flat
+            && let Some(Node::Leaf(leaf)) = self.node().map(Arc::as_ref)
+            && leaf.len() <= flat::LEN_MAX
+            && let Some(flat) =
+                (0..leaf.len()).try_fold(Flat::default(), |flat, at| flat.spliced(at..at, Some(leaf.at(at))))
+        {
+            *self = Root::Flat(flat);
         }
     }
 
