@@ -539,7 +539,11 @@ impl Machine {
 
     fn send_progress(&mut self, now: Time, directives: &mut Vec<Directive>) {
         let mut progress = self.own_progress(now);
-        progress.connected.retain(|peer| !self.delays.complains_about(*peer));
+        // If this node's other links stall too, the leader stands out only because its link carries the most packets.
+        let excused = if self.delays.has_prompt_quorum(now) { None } else { self.replica().leader() };
+        progress
+            .connected
+            .retain(|peer| excused.is_some_and(|it| it.node == *peer) || !self.delays.complains_about(*peer));
         if self.leadership.announces_trial(now) {
             progress.connected.push(self.settings.node);
             progress.connected.sort_unstable();

@@ -117,6 +117,17 @@ fn stuck_connection_is_a_complaint() {
 }
 
 #[test]
+fn critic_whose_other_link_stalls_too_deposes_no_leader() {
+    let (mut cluster, leader) = start();
+    let critic = others(leader)[0];
+    for _ in 0..3 {
+        assert_eq!(delay(&mut cluster, 1, move |pong| pong.to == critic), [leader]);
+        assert_eq!(delay(&mut cluster, 5, move |pong| pong.to == critic && pong.from == leader), [leader]);
+    }
+    assert_eq!(delay(&mut cluster, 5, move |pong| pong.to == critic && pong.from == leader).len(), 2);
+}
+
+#[test]
 fn two_brief_stalls_depose_no_leader() {
     let (mut cluster, leader) = start();
     for _ in 0..2 {
