@@ -18,7 +18,7 @@ const MISSED_HEARTBEATS: u32 = 3;
 /// What counts against a voter as a successor, gravest first. The lowest rank is the best.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
-    /// The voter would probably not take over: it is unconnected, silent, stopping or recovering, or its disk hangs.
+    /// The voter would probably not take over: it is unconnected, silent or stopping, or its disk hangs.
     pub(super) is_unresponsive: bool,
     pub(super) lacks_space: bool,
     /// The voter does not keep up with the log.
@@ -71,7 +71,7 @@ impl<'a> Voters<'a> {
             let report = reports.of(node);
             let rank = Rank {
                 is_unresponsive: silence > silence_max
-                    || report.is_some_and(|report| report.is_stalled || report.is_stopping || report.is_recovering)
+                    || report.is_some_and(|report| report.is_stalled || report.is_stopping)
                     || !identity.links.connected().contains(&node),
                 lacks_space: answer.is_some_and(|answer| answer.free_bytes < reserve_bytes),
                 lags: report.is_some() && reports.keeps_up_since(node).is_none(),
