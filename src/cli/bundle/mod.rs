@@ -78,9 +78,9 @@ pub(super) fn execute(global: &Global, args: &BundleArgs) -> CliResult {
             }
         };
         report(format!("{text}\n").as_bytes());
-    }
-    if global.output == Output::Text {
-        print_note("the bundle contains addresses and log lines, so read it before you share it");
+        if global.output == Output::Text {
+            print_note("the bundle contains addresses and log lines, so read it before you share it");
+        }
     }
     Ok(Exit::Done)
 }
