@@ -190,13 +190,13 @@ fn recovered_disks_hold_what_is_chosen() {
     }
 }
 
-/// A node has just sent its snapshot to a peer when the TTL of a large value is renewed many times. The search begins at a seed
-/// that gets there.
+/// A node has just sent its snapshot to a peer when the TTL of a large value is renewed many times. This seed gets there with
+/// about every third timing of its messages.
 #[test]
 fn a_node_that_sends_a_snapshot_still_bounds_its_replay() {
-    let options = |seed| Options { fault_duration: Duration::from_secs(8), nodes: Some(3), ..Options::new(seed) };
-    let seed = (117..300).find(|seed| run(&options(*seed)).counts.marked("renews just after a fetch") > 0);
-    eprintln!("the search should begin at seed {}", seed.expect("no node sent a snapshot"));
+    let options = |luck| Options { fault_duration: Duration::from_secs(8), nodes: Some(3), luck, ..Options::new(117) };
+    let is_reached = (2..30).any(|luck| run(&options(luck)).counts.marked("renews just after a fetch") > 0);
+    assert!(is_reached, "the seed no longer reaches its case");
 }
 
 /// `make soak` runs ten times its seeds.
