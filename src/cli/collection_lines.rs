@@ -3,14 +3,6 @@
 //! A line has the key, the type and some elements. All lines of a collection but the last have `"more":true`, and all
 //! but the first have `"continued":true`. So a missing beginning or end is noticed.
 //! `docs/reference/cli-formats.md` has the format.
-//!
-//! An element of a stream is one of these objects:
-//! * An entry: `{"id":"5-0","fields":["field","value"]}`.
-//! * The counters, which are optional: `{"last_id":"5-0","max_deleted_id":"0-0","entries_added":1}`.
-//! * A group, before its consumers: `{"group":"g","last_id":"5-0","entries_read":1}`.
-//! * A consumer: `{"group":"g","consumer":"c","seen_ms":1700000000000}`. It has `active_ms` if it last got entries at
-//!   another time, or `null` there for never.
-//! * A pending entry: `{"group":"g","consumer":"c","pending":"5-0","delivered_ms":1700000000000,"deliveries":1}`.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

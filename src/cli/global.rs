@@ -1,34 +1,4 @@
 //! The flags that all subcommands share.
-//!
-//! With `--output json`, each of these commands prints one object:
-//! * `status`: `nodes[]`, first the endpoints in their order, then the other members: `endpoint`, `id`, and `status` or
-//!   `error`. If another node had to relay the status, there are both, and `via`. If an endpoint's node is not a
-//!   member, `not_a_member` says why. `diagnosis` is null, or has the `name`, `text` and `advice`. `slow_nodes[]`
-//!   has the ids of the sick nodes.
-//! * `verify`: `verdict` (`equal`, `differ` or `apart`) about the `nodes` that were compared, `missing` (the other
-//!   members), `slot`, `or_before`, `groups[]`.
-//! * `top`: `nodes[]`: `id`, `role`, `requests_per_s`, `refused_per_s` (by code), `evicted_per_s`, `read_us`,
-//!   `write_us`, `sync_us` (means), `queue`, `lag`, `free_bytes`, `notes`. For a node that did not answer: `name`,
-//!   `error`. `quota`: a sentence, or null. `problems[]`: why figures are missing. With the `monitor` right, also
-//!   `clients[]` (single connections): `node`, `port`, `address`, `connections`, `closed`, `user`, `name`, `last_op`,
-//!   `last_key`, `requests_per_s`, `bytes_in_per_s`, `bytes_out_per_s`; `client_sums[]`: the same, with `host` and
-//!   `nodes` in place of `address` and `node`; `keys[]`: `key`, `share` (0 to 1), `reads`, `writes`;
-//!   `sampled_requests`; and `slow_commands[]`, `slow_readers[]` and `failed_sign_ins[]`, with `node` (the last with
-//!   `nodes`) and the fields of `TopView`.
-//! * `du`: `total`, `direct`, `folders[]`, `keys[]`, and sometimes `groups[]` and `example`, with the fields of
-//!   `SizesView`. They cover the whole prefix, and the largest row is first.
-//! * `doctor`: `findings[]`: `level` (`ok`, `hint` or `change`), `subject`, `node`, `text`, `advice`. The last one has
-//!   the subject `diagnosis`, if there is one.
-//! * `init`: `cluster_id`, `nodes`, `already_founded` (whether the cluster was initialized before), `restored_slot`
-//!   (null if the store began empty), `keys`.
-//! * `members`: `config`, `complete`, `leader`, `may_fail`, `waits_for`, and `members[]`: `id`, `address` (empty if
-//!   unknown), `role` (`voter`, or `learner` for a non-voting member), `target` (a role, or `removed`), `preferred`,
-//!   `lag`, `problem`, `outdated_list`. `diagnosis` is as for `status`. A command that changes the members prints the
-//!   same without `diagnosis`, once the change is complete.
-//! * `explain`: `known`, `sentences[]`.
-//! * `trace`: the trace, reduced to what the diagram shows.
-//! * `bundle`: `file`, `reports`, `keys`. The file contains `synod_bundle` (1), `created`, `synod`, `reports[]`, and
-//!   `doctor` as above.
 
 use super::tls::TlsFlags;
 use clap::{Args, ValueEnum};

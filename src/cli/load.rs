@@ -1,22 +1,6 @@
 //! `synod run` and `synod bench`: run a script or a preset against a cluster and report the results.
 //!
-//! `--output json` prints one object with these fields:
-//! * `ops`, `done`, `not_done`, `unknown`: the number of operations, in total and by outcome. `no` counts those that
-//!   were done with a negative result.
-//! * `ops_per_s`: operations done per second. `elapsed_s`: the time from the first scheduled start to the last
-//!   completion.
-//! * `latency_us`: `p50`, `p90`, `p99`, `p999` and `max`. With a rate, `late_us` has the delay of starts, as `p50`,
-//!   `p99` and `max`.
-//! * `operations`: the same statistics for each command.
-//! * `causes`: counts of the reasons why operations were not done or unknown.
-//! * `seed`: the seed that reproduces the run. `run`: the key prefix, if a history is recorded.
-//! * `unmet`: failed expectations about the whole run. `stopped`: why the run ended early. `check`: the result of
-//!   `--check`.
-//! * `histogram_us`: pairs of a bucket's upper bound and its count. Each bound is 2^(1/4) times the previous one.
-//! * `seconds`: the per-second series, with one column for each statistic.
-//! * `generator`, `nodes`, `nodes_cpu_s_per_million`: CPU times.
-//!
-//! A failure to write the statistics or the history is reported, but does not change the exit code.
+//! `docs/reference/workloads.md` has the rules that users see.
 
 use super::{CliError, CliResult, Exit, Global, Output};
 use clap::Args;

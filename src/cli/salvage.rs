@@ -1,15 +1,6 @@
 //! `synod salvage`: writes a backup from the data directories that are left of a cluster, or from an archive.
 //!
-//! These directories contribute their entries, but do not count as intact voters:
-//! * The directory of a non-voting member, or of a node that was still recovering.
-//! * An old copy of a directory. The command recognizes one only if another directory knows of a later start of that
-//!   node.
-//! * A directory with a damaged log. The command uses every entry that it can still read, so logs that are damaged in
-//!   different places fill each other's gaps.
-//!
-//! With `--at`, the command starts from the newest snapshot before that point. It stops right after the revision, even
-//! inside an entry, or before the first entry with a later date. A time ago counts from the clock of the machine that
-//! runs the command. A time after the last entry is refused, because a directory does not show how long its node ran.
+//! `docs/reference/recovery.md` has the rules that users see.
 //!
 //! Not here: which entries are taken ([`synod_engine::salvage`], `archive`), and the output file (`backup_file`).
 

@@ -7,12 +7,6 @@
 //! The census ends as soon as the missing answers cannot change its result, so one silent node of three costs nothing.
 //!
 //! Not here: its sockets (`pool::census`), and what a client does with the result (`binding`).
-//!
-//! # Cost
-//!
-//! A census costs one handshake per address, and a silent address can delay it by about 250 ms. A client with a pin, or
-//! with only one address, skips it and tries its endpoints in order. That client loses a second if the first one does
-//! not respond.
 
 use super::cluster_id::ClusterId;
 use std::collections::BTreeMap;

@@ -38,29 +38,7 @@
 //!
 //! Not here: the tables (`count_table`), and the commands that wait (`session::pubsub`, `session::peers`).
 //!
-//! # When a count is wrong
-//!
-//! `PUBSUB` fails with `TRYAGAIN` after `--redis-timeout` if there is no majority, or if a node that it cannot reach
-//! has subscribers that only other nodes know of. In a script, it also fails at a node that has just started and still
-//! waits for another node's counts.
-//!
-//! A count can differ from that of a single Redis server in these cases:
-//!
-//! * While a subscription is being made or ended, `PUBLISH` may count it without delivering to it, or deliver without
-//!   counting it. After a connection has closed or sent `RESET`, its subscriptions count for the time of one more
-//!   message between nodes.
-//! * A read replica learns of a subscription only when it next hears from the subscriber's node. So does a node that
-//!   was silent when the subscription was made. Until then, `PUBSUB` in a script at that node counts too few. So does
-//!   `PUBLISH` if that node, or one that has just started, becomes the leader.
-//! * A firewall or a stopped tunnel can refuse connections to a node that is running. A node that is refused leaves out
-//!   that node's subscribers in `PUBLISH` and in scripts, and also in `PUBSUB` if it reaches no node that counts them.
-//! * A node shares a limited amount of names, about 34,000 channels of 45 bytes. While it has names that do not fit,
-//!   `PUBLISH` at another leader returns at least 1 on every channel, and counts too few for those names. `PUBSUB` then
-//!   asks that node, fails if it does not answer, and fails in a script at another node. One client can cause this for
-//!   all users. `CLIENT LIST` shows it by its `sub`, and the state ends when the names fit again.
-//! * Nodes of version 0.4.0 and earlier do not share their counts. While one is connected, `PUBSUB` asks it, and fails
-//!   if it does not answer. `PUBLISH` returns the leader's count, or that of the client's node if it is higher. A
-//!   script counts only what its own node knows.
+//! `docs/reference/redis.md` has the rules that users see.
 
 use super::channels::Topic;
 use super::count_table::{CopiedTable, OwnTable};

@@ -10,25 +10,7 @@
 //!
 //! Not here: the writes that follow from this (`clerk`).
 //!
-//! # When a receipt is deleted
-//!
-//! The worker's node deletes the receipt at the first of these moments:
-//!
-//! * when the connection sends its next blocking command;
-//! * 5 seconds after the connection has closed;
-//! * 5 seconds plus `--redis-timeout` after the reply was sent.
-//!
-//! The node keeps the receipt of a connection that closes in these cases, because its worker may have dropped the job:
-//!
-//! * The client closed its side before the reply, as `nc -N` does.
-//! * Since the reply, the node has stalled for a second, or has been without a leader for 300 ms.
-//! * The close came up to 5 seconds before such an event or the loss of a voter, or during the suspicion that follows.
-//!   The suspicion ends 5 seconds after all voters are connected again, or after a minute. A loop of redis-cli repeats
-//!   jobs in that time.
-//!
-//! If the receipt still exists 15 seconds plus `--redis-timeout` after the pop, any node with the flag pushes the job
-//! back to the end that it came from. If the push fails, for example because the key has another type now, the node
-//! logs that and tries again.
+//! `docs/reference/redis.md` has the rules that users see.
 
 use crate::run::RedisCommand;
 use bytes::Bytes;

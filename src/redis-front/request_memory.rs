@@ -4,18 +4,7 @@
 //! third. A word is counted when its length arrives, and its request is dropped if it does not fit. So large requests never
 //! wait for each other's memory, and never take that of small ones. A client that falls silent in such a request is closed.
 //!
-//! # The limits on the memory of a large command
-//!
-//! * All requests above 4 MiB at one node may take half of `--buffer-bytes`. Beyond that, they get `OOM`.
-//! * Applying a command's changes takes about three times their size at every node. That may be half of the free memory
-//!   of the voter that has least, or the command gets `OOM`. This also applies at a full quota.
-//! * One reply may take a quarter of the free memory of the client's node, or the command gets `OOM`.
-//! * All unread replies above 4 KiB at one node may take three quarters of `--buffer-bytes`. Beyond that, a command
-//!   with such a reply waits, and gets `TRYAGAIN` after `--redis-timeout`. A blocking pop gets it after its own timeout
-//!   instead.
-//!
-//! A client cannot pop an element that is larger than `--redis-bytes`, because the reply counts towards the changes.
-//! Raise the limit, or read the element and then remove it with `LTRIM` or a similar command.
+//! `docs/reference/limits.md` has the rules that users see.
 
 use super::error::Error;
 use super::resp::reader::REQUEST_BYTES_MAX;

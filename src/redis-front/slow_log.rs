@@ -1,16 +1,6 @@
 //! SLOWLOG. A write runs at the leader and a read at its client's node, so the command merges the logs of all nodes.
 //!
-//! # Entries
-//!
-//! The duration leaves out the time for agreeing on a write and for sending the reply, so a large reply can show less
-//! than 10 ms.
-//!
-//! An entry's id is its Unix time in milliseconds. Its last two fields are the client's address and the user, which is
-//! empty for an admin. The address is `0.0.0.0:0` if a node of version 0.6.0 or earlier was involved. A script appears
-//! as `evalsha` with its hash, and a transaction as `EXEC` with the names of its commands.
-//!
-//! A lone `GET` or plain `SET` is never logged. Neither are `KEYS`, `SCAN` and the flushes outside transactions and
-//! scripts, which work in short steps.
+//! `docs/reference/redis.md` has the rules that users see.
 
 use super::resp::reply::{OK, Reply};
 use base64::Engine as _;

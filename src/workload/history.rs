@@ -1,35 +1,9 @@
-//! Histories: the calls and replies of every client, with their times. The format is Jepsen's, as one JSON object on
-//! each line:
+//! Histories: the calls and replies of every client, with their times. The format is Jepsen's, as JSON Lines.
+//! `docs/reference/workloads.md` has its rules, which the reader enforces.
 //!
-//! ```text
-//! {"process":3,"type":"invoke","f":"cas","key":"k","value":["a","b"],"time":123456}
-//! {"process":3,"type":"ok","f":"cas","key":"k","value":true,"time":234567}
-//! ```
-//!
-//! A line is an [`Event`]; an invocation and its completion are an [`Operation`]. The reader enforces these rules:
-//! * A process has one open operation at a time. Its completion is `ok`, `fail` or `info`, with the same `f` and key.
-//! * After an `info`, or without a completion, the outcome is unknown, and the operation may still take effect at any
-//!   later time. The process is not used again.
-//! * `time` is in nanoseconds of one clock, read before the first byte is sent and after the last byte is received. If
-//!   no line has a `time`, the order of the lines is used.
-//!
-//! The end of an operation that was done also has its [`Place`] in the order of the store, if the store reports one:
-//! `"slot":7,"revision":12`, and `version` where the value of a key is shown. Transactions, reads of several keys and
+//! A line is an [`Event`]; an invocation and its completion are an [`Operation`]. The end of an operation that was done
+//! also has its [`Place`] in the order of the store, if the store reports one. Transactions, reads of several keys and
 //! watches have no `key`; `forms` has the form of their values.
-//!
-//! A line with `"protocol":3` says that this version of the protocol was in force by its time.
-//! With version 3 or later, the checker requires every key written after that line to live for at least 90% of its TTL;
-//! the other 10% allows for clock drift. With older versions, it allows a further 10 s.
-//!
-//! `f` names the kind of command:
-//! * `get`, `put`, `delete` and `cas` are single-key commands. `put --if-absent` is a `cas` that expects `null`.
-//! * `txn` stands for `txn`, `incr`, `expire`, `put --ttl`, `cas --version`, `del` with several keys, and all writes
-//!   that name a lease. The actions on leases are `grant` (with `ttl_ms`), `keep_alive`, `revoke`, `put_with_lease` and
-//!   `attach`.
-//! * `range` stands for `list`, `ttl`, `get` with several keys, `lease show`, `lease keys` and `lease list`.
-//! * The result of a `watch` contains all changes after the revision `after`, up to its own `revision`.
-//!
-//! Each operation in flight in a pipeline counts as a separate process.
 //!
 //! Not here: what operations mean, and whether a history is linearizable ([`super::check`]).
 

@@ -1,12 +1,6 @@
 //! Finds the state at a target in an archive, or the nearest points if the archive does not have it.
 //!
-//! `salvage` refuses these targets with exit code 3, or 6 for damage, and its message names the alternatives:
-//! * A point that the log does not reach, or that comes after a missing or damaged file.
-//! * A revision that occurs twice, after a gap, another cluster or a restart from old copies. A time or a folder is
-//!   unique.
-//! * The end, if the newest cluster is empty and an earlier one has keys.
-//! * A time, if the next entry is dated more than a minute after its file because a clock was wrong. With `--data-dir`,
-//!   this goes unnoticed once the node has written a file after that date.
+//! `docs/reference/archive.md` has the rules that users see.
 
 use super::catalog::{Catalog, Finding, History, Kind};
 use super::replay::{Halt, load_before, play};

@@ -1,12 +1,6 @@
 //! Deletes the folders that no moment within `--keep` needs, and records that flag for runs without it.
 //!
-//! A folder is deleted once a later backup of the same cluster is as old as `--keep`, and intact. So the last folder of
-//! a replaced cluster stays. Each deletion is logged.
-//!
-//! Without `--keep`, or with an empty value, the archiver keeps 14 days, or as much as the last `--keep` for this
-//! archive if that was more. If the archive reaches back clearly further, as a long-term copy does, it warns and
-//! deletes nothing. Ages count by the node's clock or the archiver's, whichever is earlier, so one clock that runs
-//! ahead deletes nothing.
+//! `docs/reference/archive.md` has the rules that users see.
 
 use super::catalog::Backup;
 use super::files::{self, cannot};

@@ -2,9 +2,7 @@
 //!
 //! A second thread supervises the command. The main thread runs the script and reads the nodes' logs.
 //!
-//! The command does not inherit `SYNOD_SECRET`, `SYNOD_SECRET_FILE`, `SYNOD_CLUSTER_ID`, `SYNOD_USERS` or the caller's
-//! certificates, because those belong to another cluster. It has `synod` on its `PATH`, and standard output to itself.
-//! `REDIS_URL` names one node, which starts as a follower if there are several.
+//! `docs/reference/cli.md` has the rules that users see.
 
 use super::script::Processes;
 use crate::cli::job::{self, GRACE, Guarded, Limit};

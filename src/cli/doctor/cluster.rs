@@ -214,9 +214,6 @@ fn links(node: &Facts, all: &[&Facts]) -> Vec<Finding> {
 }
 
 /// Only a hint, because a name normally follows a restarted container within a minute.
-///
-/// While a member waits to become a voter, the nodes try its address again every few seconds. For any other member, a
-/// guess can remain after a network fault is repaired, until that member restarts.
 fn guessed_links(node: &Facts) -> Vec<Finding> {
     let findings = node.status.guessed_links.iter().map(|link| {
         let GuessedLink { id, address, listed, .. } = link;

@@ -2,9 +2,6 @@
 //!
 //! Agreement does not depend on the time of day. Certificates do, and so does expiry after an outage.
 //!
-//! A clock is reported if it differs from the median by 0.4 s or more, which is the bound for expiry. A node is named
-//! only if most clocks agree. If all clocks are wrong by the same amount, nothing shows it.
-//!
 //! Not here: missing connections ([`super::cluster`]).
 
 use super::{Finding, Level};

@@ -9,17 +9,7 @@
 //! after each load. If one of them changes it, the next load fails: it could contradict that change, and leave a sorted set
 //! with two scores for one member.
 //!
-//! A collection needs several loads above 256 KiB or 10,000 elements, or 5,000 for a sorted set. Its staging key
-//! expires after twice the `--timeout` plus ten seconds. In a full cache, it evicts other keys. The key is written in
-//! place in these cases:
-//! * The old and the new content together would exceed the quota or the disks, or leave other clients little: less than a
-//!   sixteenth, and less than the old content takes.
-//! * The staging key was evicted. A cached key with a TTL counts as evicted instead, and loses its old content too.
-//! * A node runs a release before 0.9.0.
-//!
-//! With `--evict`, through a read replica, in a close case, or as a user who may not read all keys, the import cannot
-//! compare the sizes in advance. It then deletes the staging key at the first refusal, so the quota is full only for a
-//! moment. Such a user also needs 256 KiB of free quota to replace a collection.
+//! `docs/reference/cli.md` has the rules that users see.
 
 use super::cache::is_cached;
 use super::entry::Entry;

@@ -7,19 +7,7 @@
 //!
 //! Processes stay behind only if the command exited by itself: without a signal, and within its [`Limit`].
 //!
-//! The job gets signals by these rules:
-//! * SIGTERM, SIGINT and SIGQUIT go to every process of the job. SIGHUP, SIGUSR1 and SIGUSR2 go only to the command's
-//!   process group, and at a terminal only to the command. `lock` then waits for the command for as long as it takes,
-//!   while `watch` kills the job after 10 s.
-//! * If the command exits after one of these signals, or is killed, the remaining processes get SIGTERM, unless they
-//!   are already being terminated, and SIGKILL after 10 s. Then the lock is released.
-//! * If `synod`, its process group or the supervisor gets SIGKILL, so does every process of the job. If `synod` itself
-//!   was killed, the lock stays until it expires.
-//! * If `synod lock` is suspended, for example by Ctrl-Z, the supervisor terminates the job before the lock expires.
-//!
-//! At a terminal, the command runs in the process group of `synod`. It can therefore read `/dev/tty`, and it receives
-//! each Ctrl-C exactly once. If Ctrl-C kills the command, `synod` dies by SIGINT too, so that a shell loop around it
-//! ends.
+//! `docs/reference/cli.md` has the rules that users see.
 //!
 //! * This file: the side of `synod`. `supervisor`: the other process. `channel`: their messages.
 //! * `tree`: finding and signalling the processes of a job. `launcher`: how the command starts.

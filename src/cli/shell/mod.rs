@@ -6,12 +6,7 @@
 //!
 //! No part of a command runs as a command of its own. If it is unknown where a command ends, the lines after it are not
 //! run: a script ends, and a terminal drops the rest of what was pasted.
-//! That is the case after a quoting error, a `-` without input, or a rejected line that might open a block such as
-//! `txn`. The shell could otherwise run the body of a transaction without its conditions. The script ends with exit
-//! code 2.
-//!
-//! At a terminal, an argument `-` can also read the following lines up to Ctrl-D. Without bracketed paste, a tab must
-//! be written as `\x09` in double quotes. Only its owner can read the history file.
+//! `docs/reference/cli.md` has the rules that users see.
 //!
 //! * `statement`: the lines of one command.
 //! * `prompt`: reading lines at a terminal, with history. `complete`: completion of commands, flags and keys.

@@ -2,9 +2,7 @@
 //!
 //! A member that does not answer fails the check, even a read replica: it would return with the users of its old file.
 //!
-//! It compares the file's SHA-256 with the `users` field in each member's status. With `--output json`, it prints
-//! `confirmed` and `nodes[]`, each with `id`, `text` and `state`: `same`, `different`, `refused`, `off` (no `--users`)
-//! or `unknown` (no answer).
+//! It compares the file's SHA-256 with the `users` field in each member's status.
 
 use crate::cli::{CliError, CliResult, Exit, Global, Output, exit};
 use serde_json::json;

@@ -1,7 +1,6 @@
 //! Reads, locks and replaces the users file for `synod user`.
 //!
-//! The file is replaced atomically, even if several commands run at once. It keeps its comments, owner, group, mode and
-//! ACL. A new file gets mode 0644, whatever the umask, because nodes usually run as another user.
+//! `docs/reference/security.md` has the rules that users see.
 
 use crate::cli::{CliError, CliResult};
 use std::fs::{self, File, TryLockError};

@@ -1,6 +1,6 @@
 //! Clients that the node has disconnected. A session notes the cause, and its end is logged and counted once.
 //!
-//! Closing an HTTP connection that is idle or has its response is not a drop.
+//! `docs/reference/node.md` has the rules that users see.
 //!
 //! Not here: connections that are refused with an error code ([`Monitor::connection_error`]).
 

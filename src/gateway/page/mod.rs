@@ -9,14 +9,7 @@
 //!
 //! Not here: who may get the page ([`http`](crate::http)), and the trace that it draws ([`trace`](crate::trace)).
 //!
-//! # How much the page shows
-//!
-//! * A log entry shows its first three writes, and 48 bytes of each key and value. Only the last 200 slots of the node
-//!   that serves the page show their values, up to 2 MiB.
-//! * A change of a key shows about 200 lines, at most 50 removed or added ones in a row, and about 2,000 bytes of each.
-//! * A line-by-line comparison covers 1,000 removed and added lines within a span of 200,000. Beyond that, the whole
-//!   span is marked.
-//! * An element of a Redis collection shows its first 2,000 bytes.
+//! `docs/reference/limits.md` has the rules that users see.
 
 pub(crate) mod entries;
 

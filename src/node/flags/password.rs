@@ -1,9 +1,6 @@
 //! Reads the Redis password from its variable or its file. No flag takes the password itself, because `ps` would show it.
 //!
-//! The password can have any characters. Quotes and spaces are part of it, and the node warns of white space at either
-//! end. A file is read as text, without its final line ends, and keeps the password out of the process's environment.
-//! An empty variable counts as unset, and an empty file is an error. The log and `synod doctor` warn of a password with
-//! fewer than 16 characters.
+//! `docs/reference/security.md` has the rules that users see.
 
 use super::UsageError;
 use std::ffi::OsString;

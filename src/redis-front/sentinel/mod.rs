@@ -5,21 +5,7 @@
 //!
 //! Not here: commands on the connection itself, which are those of `session`.
 //!
-//! # What clients see
-//!
-//! The Sentinel ports answer as follows:
-//!
-//! * All of them report the leader as the master. If the leader is down or has no `--redis-listen`, they report the
-//!   reachable voter with the lowest id. A node that is cut off reports no master, but it can take until it refuses
-//!   clients to notice that.
-//! * They report no replicas, because every node serves both reads and writes. For the same reason, connections to a
-//!   former master keep working.
-//! * `SENTINEL SENTINELS` lists the current voters. If a client does not use that command, give it a new list of
-//!   Sentinels, or a DNS name, before you have replaced all nodes in its list.
-//! * Subscribers to `+switch-master` get a message when the master changes, and also when any other node becomes
-//!   unreachable.
-//!
-//! In a secured cluster, the port requires TLS and the user's secret, even for `PING`.
+//! `docs/reference/redis.md` has the rules that users see.
 
 mod answers;
 mod switches;

@@ -9,38 +9,7 @@
 //! * `pipeline-stops-at-refusal`: No command runs after a failed one of its pipeline. If the node cannot tell where that
 //!   pipeline ends, it closes the connection.
 //!
-//! # Where a pipeline ends
-//!
-//! After `LOADING`, `TRYAGAIN`, `NOTDONE` or `UNCERTAIN`, a node refuses the rest of the pipeline, and a transaction in
-//! it gets that error or `EXECABORT`. The protocol does not mark the end of a pipeline, so the node takes it to end
-//! when the input stops after a whole command. If a client writes its commands with gaps between them, the later ones
-//! therefore do run. If commands must run together or not at all, use a transaction.
-//!
-//! If the commands keep coming for a second, or one of them arrives in pieces, the node cannot tell where the pipeline
-//! ends. It then refuses all commands, and closes the connection a second after the error. None of them has run.
-//!
-//! A client also gets `NOTDONE` if it keeps sending commands without reading their replies, and too many replies pile
-//! up. Read the outstanding replies before you retry.
-//!
-//! # Timeouts
-//!
-//! A command waits for a majority for `--redis-timeout`, plus one second for each 4 MiB of its size. It then fails with
-//! `LOADING`, or with `UNCERTAIN` if it is a write that may have reached the log. In the last quarter of that time, the
-//! node tries to cancel such a write unless it has already run. So the outcome is certain whenever a majority answers.
-//!
-//! The time is extended while the nodes replicate a write above 3 MiB, or pass a large reply to each other. If the node
-//! itself was paused, it gets up to another `--redis-timeout` to learn the outcome. After a pause of more than 15
-//! seconds, the cluster may have forgotten the write, and the client can get `UNCERTAIN`.
-//!
-//! When a node continues after a pause or after reading its data at startup, it answers `LOADING` to every write that
-//! may have waited for longer than the timeout, and does not run it.
-//!
-//! Nodes may have different timeouts. The maximum is 59 s, because a node can safely repeat a write for only a minute.
-//!
-//! # Commands that close the connection
-//!
-//! If `SUBSCRIBE`, `PSUBSCRIBE`, `SSUBSCRIBE` or `SELECT` meets a transient failure, the node closes the connection
-//! instead of answering `LOADING` or `TRYAGAIN`. Libraries repeat these commands after a close, but not after an error.
+//! `docs/reference/redis.md` has the rules that users see.
 
 use crate::error::Error;
 use crate::run::Failure;

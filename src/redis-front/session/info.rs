@@ -2,26 +2,7 @@
 //!
 //! As in the status, only a user who may read all keys sees how much data there is.
 //!
-//! # How INFO and the other server commands differ from Redis'
-//!
-//! * `INFO`, `MEMORY USAGE`: `used_memory` and the size of a key count memory as the quota does, and `maxmemory` is
-//!   that quota. `avg_ttl` and some statistics are not measured.
-//! * `INFO memory`: `total_system_memory` is the RAM, or the node's memory limit if that is lower.
-//!   `mem_fragmentation_ratio` is `used_memory_rss` divided by `used_memory`. Resident memory includes the program,
-//!   buffers and caches, so the ratio is very high for a small store: do not alert on it alone.
-//! * `COMMAND`: It has no ACL categories or tips, and flags every written key as `RW`, `access` and `update`.
-//! * `CLIENT ID`, `CLIENT LIST`: Ids are unique in the cluster. The list shows the connections of all nodes, which is
-//!   how Bull and BullMQ find their workers. `omem` is the output that waits for a client, in bytes.
-//! * `CLIENT UNBLOCK`, `CLIENT KILL`: `UNBLOCK` reaches a client at any node, and so does `KILL` with `ID` or `ADDR`.
-//!   With other filters, `KILL` closes only connections of its own node.
-//! * `CONFIG SET`: It accepts and ignores the settings that choose an encoding, such as "hash-max-listpack-entries".
-//!
-//! `SLOWLOG`, `CLIENT LIST`, `CLIENT KILL` and `CLIENT UNBLOCK` ask the other nodes. They fail with `TRYAGAIN` if a
-//! connected voter does not answer within `--redis-timeout`, or if they name a client of a node that is cut off. They
-//! leave out any other node that does not answer, and the clients of nodes that run version 0.4.0 or earlier.
-//!
-//! A command that changes other nodes, such as `CLIENT KILL`, `SCRIPT FLUSH` or `CONFIG SET notify-keyspace-events`,
-//! gets an error in a transaction after `WATCH`. It could not be taken back if a watched key had changed.
+//! `docs/reference/redis.md` has the rules that users see.
 
 use super::context::ProcessorContext;
 use super::{COUNTED_ERRORS, Facts};

@@ -7,25 +7,7 @@
 //!
 //! Not here: which connections get a message (`crate::subscribers`).
 //!
-//! # What clients see
-//!
-//! * All databases share the same channels. Shard channels have a separate namespace, and the cluster acts as one
-//!   shard.
-//! * `SUBSCRIBE` is confirmed once the other nodes count the subscriber. `UNSUBSCRIBE` first delivers every message
-//!   that was acknowledged before it. Both therefore need a majority. Those that a client sends together share their
-//!   round trips.
-//! * Subscriptions cannot be changed inside a transaction.
-//! * A message that is published in a transaction or script is sent only if that transaction or script takes effect.
-//! * `PUBLISH` and `PUBSUB` count the subscribers of all nodes, also in transactions and scripts. The subscribers of a
-//!   node that has stopped responding still count for about 11 seconds. `crate::count_exchange` says when a count can
-//!   be wrong, and when `PUBSUB` fails with `TRYAGAIN`.
-//!
-//! A node closes a subscriber's connection, without sending an error, in these cases:
-//!
-//! * The subscriber has too many unread messages, or the node has run out of `--buffer-bytes`.
-//! * The node shuts down, stalls, or catches up by installing a snapshot.
-//! * The node has been cut off for 3 s, or for `--redis-timeout` if that is longer.
-//! * The node wakes from a pause of ten seconds or more.
+//! `docs/reference/redis.md` has the rules that users see.
 
 use super::context::ProcessorContext;
 use super::replies::Replies;

@@ -13,18 +13,7 @@
 //!
 //! Not here: finding the keys that have changed (`crate::trackers`).
 //!
-//! # Differences from Redis
-//!
-//! As in Redis, a cached value can be outdated until its invalidation arrives. These rules differ:
-//!
-//! * A node invalidates a client's whole cache after it has installed a snapshot, or when the connection tracks too
-//!   many keys. It closes the connection in the same cases in which it closes a subscriber's.
-//! * A script tracks the keys that it actually reads, whichever it declares. If their names exceed 1 MiB, the whole
-//!   cache is invalidated.
-//! * With `NOLOOP`, a client is still told about its own blocking pops, and about its own writes to more than about
-//!   1,000 keys at once.
-//! * `CLIENT TRACKING ON` is refused inside a transaction.
-//! * `BCAST` reports only keys that the user may read.
+//! `docs/reference/redis.md` has the rules that users see.
 
 use super::context::ProcessorContext;
 use super::replies::Pending;

@@ -1,13 +1,6 @@
 //! HSCAN, SSCAN and ZSCAN.
 //!
 //! Not here: what a cursor is ([`crate::cursors`]).
-//!
-//! # Cursors at another node
-//!
-//! A cursor works at every node. If the scan moves to another node and its next key or element has been removed, it
-//! starts again from the beginning. In a script or transaction, `SCAN` also does so if a node that does not remember
-//! the cursor cannot find it within half of the time limit. It misses none, but can repeat many, which Redis does only
-//! rarely.
 
 use super::common;
 use super::keyspace::ScanOptions;

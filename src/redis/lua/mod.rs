@@ -10,50 +10,7 @@
 //!
 //! Not here: SCRIPT LOAD and the texts that a node keeps for its clients (the Redis front).
 //!
-//! # What scripts see
-//!
-//! A node asks the other nodes for a script before it answers `NOSCRIPT`. All users share the scripts, so only an admin
-//! can flush them. For any other user, `SCRIPT FLUSH` answers `OK` and removes nothing. A node that gets very many new
-//! scripts accepts some of them unchecked, and reports a syntax error only when the script is called.
-//!
-//! A slow script is undone and runs a second time, so its `redis.log` lines can appear twice.
-//!
-//! ## Libraries
-//!
-//! * base: all except `load`, `loadstring`, `getfenv`, `setfenv` and `print`. `collectgarbage` supports only `"count"`.
-//! * `string`, `table`, `math`: all except `string.dump` and `table.setn`.
-//! * `redis`: `call`, `pcall`, `error_reply`, `status_reply`, `sha1hex`, `setresp`, `log`, `acl_check_cmd`, and the
-//!   constants. `set_repl`, `replicate_commands`, `breakpoint` and `debug` exist but do nothing.
-//! * `cjson`, `cmsgpack`, `struct`, `bit`: all.
-//!
-//! The libraries `coroutine`, `os`, `io` and `debug` are not available, and neither are Luau's extensions to the
-//! syntax. Globals and libraries are read-only. Nothing is carried over from one call to the next, not even the
-//! settings of `cjson`.
-//!
-//! A script can begin with a line such as `#!lua flags=no-writes`. The flag "no-writes" forbids writes, and "allow-oom"
-//! lets the script use the reserve above a full quota. Other flags are accepted and ignored.
-//!
-//! ## TIME
-//!
-//! `TIME` does not advance within one script or transaction. Each script or transaction that may write sees a later
-//! time than the one before it, even after a change of leader. You can therefore use the time as a unique name for an
-//! element.
-//!
-//! The milliseconds come from a majority of the nodes' clocks, and the microseconds merely count calls. After a change
-//! of leader, the time may be up to a second ahead. It can go back only if the nodes' clocks differ by more than a
-//! second, or are set back by more than a second. `EVAL_RO` and `EVALSHA_RO` see the milliseconds of their own node's
-//! clock instead.
-//!
-//! ## Differences in Lua
-//!
-//! * About 20,000 calls can be nested, or 200 if they go through `pcall`, `gsub` or `sort`. Tail calls count too.
-//! * Tables can be nested 200 deep in a result, 500 deep in `cmsgpack.unpack`, and 1,000 deep in `cjson`, where
-//!   exceeding the limit is an ordinary error.
-//! * `_G.KEYS` and `_G.ARGV` are not defined, so use `KEYS` and `ARGV`.
-//! * `COMMAND` and `WAIT` are refused in a script, and `INFO` has only the version, mode, role and eviction policy.
-//! * A table's metamethod `__len` is called, and `__concat` may get a number's text instead of the number.
-//! * In `{'b', [1] = 'a'}`, the last item wins.
-//! * A result that is a table which contains itself is an error.
+//! `docs/reference/redis.md` has the rules that users see.
 
 pub(crate) mod cache;
 mod convert;

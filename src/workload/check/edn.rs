@@ -1,32 +1,10 @@
 //! Jepsen's format of a history: one operation per line, as an EDN map.
 //!
-//! ```text
-//! {:index 0, :time 123456, :type :invoke, :process 3, :f :cas, :value ["k" ["a" "b"]]}
-//! ```
-//!
-//! [`to_edn`] writes what `jepsen.independent` and the `cas-register` model of Knossos expect: the value is the pair of
-//! key and value, and the functions are `:read`, `:write` and `:cas`.
-//! * A delete is a `:write` of `nil`, marked by `:delete true`.
-//! * A cas that found another value is `:fail`: it had no effect.
-//! * `:result` has Synod's reply where the completion alone does not determine it.
-//! * `:txn`, `:range` and `:watch` have Synod's own values, and `nil` as the key. Knossos does not support them.
-//! * `:slot`, `:revision` and `:version` are those of JSON lines. Jepsen ignores them, `:delete` and `:result`.
+//! `docs/reference/workloads.md` describes what [`to_edn`] writes, and how Knossos checks it.
 //!
 //! The reader accepts maps one after the other, or in one vector or list. Keywords and symbols count as text, sets and
 //! lists as arrays. Tags (`#jepsen.history.Op{..}`) are skipped. The reader also accepts a history of one register
 //! without keys, maps with `:key` and the functions of JSON lines, and JSON objects in an array or over several lines.
-//!
-//! The model of Knossos is a single register, so check a history one key at a time:
-//!
-//! ```clojure
-//! (require '[knossos.cli :refer [read-history]] '[knossos.competition :as competition] '[knossos.model :as model])
-//! (into {} (for [[k ops] (group-by (comp first :value) (read-history "h.edn"))]
-//!            [k (:valid? (competition/analysis (model/cas-register) (mapv #(update % :value second) ops)))]))
-//! ```
-//!
-//! Inside Jepsen, `jepsen.independent/checker` does the same. It treats a pair as a key and value only if it is a
-//! `MapEntry`, but a pair read from a file is a vector. Convert it with `(update op :value (fn [[k v]]
-//! (independent/tuple k v)))`.
 //!
 //! The format follows these sources, in the repositories of `github.com/jepsen-io`:
 //! * `jepsen` at commit ccd1637b956e: `jepsen/src/jepsen/independent.clj`.

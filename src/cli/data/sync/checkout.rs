@@ -1,9 +1,6 @@
 //! Finds out whether keys lack their files only because a git checkout is incomplete.
 //!
 //! An empty subfolder alone proves nothing, because deleting the last file of a folder also leaves one.
-//!
-//! A submodule counts as missing if its subfolder is empty and a `.gitmodules` above it lists it. For a sparse
-//! checkout, this module asks `git`. If that is missing or fails, it refuses every deletion in a sparse checkout.
 
 use super::folder::EmptyFolder;
 use crate::cli::{CliError, CliResult};

@@ -1,11 +1,7 @@
 //! Reads the files of a folder.
 //!
 //! A file that cannot be read is an error and is never skipped, because `--delete` would then delete its key.
-//! The same holds for a file that is not a regular one, or exceeds the limits of a key or value. Symbolic links are
-//! followed, and refused if they are broken, form a loop, or lead out of the folder or to an ignored file.
-//!
-//! `sync` also refuses a folder without files, which a failed checkout leaves, and a prefix without a separator at its
-//! end, because `app` would also cover the keys of `apple/`. A dry run refuses the same.
+//! `docs/reference/cli.md` has the rules that users see.
 
 use crate::cli::{CliError, CliResult};
 use bytes::Bytes;

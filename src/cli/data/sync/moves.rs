@@ -1,8 +1,6 @@
 //! Guesses which deleted key and which added key are one renamed file, so that both can change in the same revision.
 //!
-//! With `--split` at a full quota, a revision may still be refused after `--timeout` although the whole change frees
-//! space. `sync` then continues with the keys that free the most, and a renamed file loses its old key in the revision
-//! that writes its new one. Such a file is recognized by its name or its content.
+//! `docs/reference/cli.md` has the rules that users see.
 
 use super::plan::{Step, Verdict};
 use std::collections::BTreeMap;

@@ -3,13 +3,7 @@
 //! * `plan`: what happens to each key. `revisions`: the argument that names the changes.
 //! * `writes`: the transactions. `offer`: the undo command that other commands print.
 //!
-//! Skipping some keys of a revision takes back half a transaction. `undo` names such revisions before it writes, unless
-//! it skips the keys only while it writes. It also says in advance if it needs several transactions, which hold up to
-//! 1,024 keys and 16 MiB each.
-//!
-//! If the oldest of the named revisions have left the history, `undo` says so, takes back the later ones, and exits
-//! with code 1. If the history has lost all of them, or the point of `--to`, `undo` fails with `compacted` and writes
-//! nothing.
+//! `docs/reference/cli.md` has the rules that users see.
 
 mod offer;
 mod plan;

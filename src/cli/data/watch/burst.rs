@@ -1,6 +1,4 @@
 //! Several changes for which the command runs once: `--debounce`.
-//!
-//! Changes that arrive during a run are combined into the next run. All keys of `--initial` together cause one run.
 
 use super::backlog::Backlog;
 use std::time::Duration;

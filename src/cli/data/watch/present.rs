@@ -3,8 +3,6 @@
 //!
 //! Pages arrive in key order and may be corrected later, so all are read first. Keys and values go to a temporary file.
 //! Memory holds 16 bytes per key, and the names of the keys that changed during the scan.
-//!
-//! Each key is printed as a `put` with its version. The file is in `TMPDIR`, and is only used beyond 4 MiB.
 
 use bytes::Bytes;
 use std::cmp::Reverse;

@@ -25,17 +25,9 @@
 //!
 //! # What the rules cannot do
 //!
-//! * A flood of slow scripts can keep other slow scripts of the same user from running.
-//! * A write above 3 MiB holds up all other writes until it is replicated. For 64 MiB at 48 Mbit/s, that is about 11 s.
-//!   If another large write has waited that long at a follower, the follower may have to send it to the leader again.
-//! * The leader does not wait for read replicas, so a replica can fall behind if its link is slower than those of the
-//!   voters, or if there is only one voter. A write at that replica then waits for all large writes before it. If the
-//!   backlog exceeds three seconds, the connection may be replaced, and parts of the backlog are sent several times.
-//! * Clients that read their replies slowly can delay large replies to other clients.
-//! * Hundreds of parallel changes to one very large string delay other writes by seconds.
-//! * A node that has fallen far behind must apply everything that was written meanwhile, and can run out of memory.
-//! * The memory that a large request needs is only estimated. If you raise the limits with flags, a request can still
-//!   exhaust a node's memory.
+//! `docs/reference/limits.md` lists the overloads that reach other clients. These cases remain as well:
+//! * If a large write has waited at a follower behind another, the follower may have to send it to the leader again.
+//! * If a read replica's backlog exceeds three seconds, its connection may be replaced, and parts are sent several times.
 //! * Another process can fill the disk while a large write is being stored.
 
 pub(super) mod availability;

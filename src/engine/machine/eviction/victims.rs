@@ -6,8 +6,6 @@
 //!
 //! `keys-without-ttl-go-last`: Keys without a TTL are spared while they take at most half of the cache's bytes. Frameworks
 //! keep their tags in such keys, and cannot invalidate an entry whose tag is gone. Above half, they would crowd out the others.
-//!
-//! If nearly all keys of the cache must stay, a write that does not fit gets `busy` until the leader has found others.
 
 use super::prefix::CachePrefix;
 use crate::kv::{Key, State, Stored, key_usage};

@@ -21,16 +21,7 @@
 //! that the client does not know of breaks this argument. To make that harmless in most cases, a node that is behind,
 //! or has lost its data, never refuses a good ticket (`lagging_node_accepts_good_ticket`).
 //!
-//! A client can meet these rare cases:
-//! * The status is 400 if the ticket is malformed, is from another cluster, or is older than `valid_ms`. A repeat also
-//!   gets 400 once the next ticket has been used.
-//! * If two writes with different keys share a ticket, as after a fork, each runs at most once. One of them may get
-//!   400.
-//! * The body is not compared. Another transaction with the same ticket, key and `valid_ms` gets the first response
-//!   instead of status 422, and does not run.
-//! * A transaction that only reads, such as `{}`, returns a ticket too. That works even while the cluster has no space
-//!   for further idempotency keys.
-//! * A node that lacks the memory for a large repeat may answer 507, although the first attempt has run.
+//! `docs/reference/http.md` has the rules that users see.
 
 use super::response::ApiError;
 use crate::local_client::ClusterView;
