@@ -158,6 +158,8 @@ fn a_released_installation_is_upgraded_without_losing_the_majority() {
     wait_until("the newest protocol version is in use", || site.run(1, "synod finish-upgrade").0 == 0);
     fs::remove_file(old_package).unwrap();
     build_package(Path::new(REPOSITORY), directory.path());
+    // The changelog's step for an upgrade from 0.3.0.
+    site.run_on_three("sed -i 's/^SYNOD_CLUSTER=/SYNOD_JOIN=/' /etc/synod/synodd*.env");
     let upgrade = documented("upgrade a node, on every machine");
 
     let starts = site.starts();
