@@ -1,5 +1,5 @@
 //! Every relative link in the documents leads to a file that exists, and to a heading in it. The code that `docs/put.md`
-//! shows is the real code.
+//! shows is the real code. Pages for users do not link to Rust files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -28,6 +28,26 @@ fn every_relative_link_leads_to_a_file_and_a_heading() {
         }
     }
     assert!(broken.is_empty(), "broken links:\n{}", broken.join("\n"));
+}
+
+/// An installation has the manual, but not the source.
+#[test]
+fn user_pages_do_not_link_to_rust_files() {
+    let about_code = ["internals", "paxos.md", "put.md", "rust.md", "reference/performance.md"];
+    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
+    let mut pages = documents(&manual);
+    pages.retain(|path, _| !about_code.iter().any(|name| path.starts_with(manual.join(name))));
+    assert!(pages.len() > 5, "the pages are found");
+    let mut found = Vec::new();
+    for (path, text) in &pages {
+        for link in links(text) {
+            let (file, _) = link.split_once('#').unwrap_or((link, ""));
+            if Path::new(file).extension().is_some_and(|extension| extension == "rs") {
+                found.push(format!("{}: {link}", path.display()));
+            }
+        }
+    }
+    assert!(found.is_empty(), "move what users need from these files into the manual:\n{}", found.join("\n"));
 }
 
 /// An excerpt begins with a comment that names its file. A line `// …` stands for omitted lines.
