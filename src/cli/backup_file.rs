@@ -216,7 +216,7 @@ impl Written {
         object
     }
 
-    /// The same as a line of text.
+    /// The report about the written backup, as a line of text.
     pub(super) fn as_line(&self, file: &Path) -> String {
         let words = as_words(&self.header.summary);
         format!("{}: {words} ({} in the file)\n", file.display(), self.bytes)

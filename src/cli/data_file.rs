@@ -94,12 +94,12 @@ impl DataFile {
         Ok(DataFile { name, head, source, is_seekable })
     }
 
-    /// It can be read in place.
+    /// Whether the file can be read in place.
     pub(super) fn is_seekable(&self) -> bool {
         self.is_seekable
     }
 
-    /// It begins like a backup, perhaps a damaged or truncated one.
+    /// Whether the file begins like a backup, perhaps a damaged or truncated one.
     pub(super) fn is_backup(&self) -> bool {
         match self.head.get(..SNAPSHOT_MAGIC.len()) {
             Some(magic) => {
@@ -110,7 +110,7 @@ impl DataFile {
         }
     }
 
-    /// It begins like a backup or like any file of a data directory.
+    /// Whether the file begins like a backup or like any file of a data directory.
     pub(super) fn is_own(&self) -> bool {
         self.is_backup() || self.head.starts_with(OWN_MAGIC)
     }
@@ -136,7 +136,7 @@ impl DataFile {
         })
     }
 
-    /// It has no bytes.
+    /// Whether the file has no bytes.
     pub(super) fn is_empty(&self) -> bool {
         self.head.is_empty()
     }

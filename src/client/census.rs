@@ -24,7 +24,7 @@ pub(super) enum Verdict {
     OneAddress,
     /// No founded node has answered.
     Nobody,
-    /// Likewise, but a name is still being looked up. Another census must follow.
+    /// No founded node has answered, but a name is still being looked up. Another census must follow.
     Unresolved,
     /// This cluster wins. Its nodes have answered at these addresses, each with the index of its endpoint.
     Cluster(ClusterId, Vec<(usize, SocketAddr)>),

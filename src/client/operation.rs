@@ -74,7 +74,7 @@ pub(super) struct Operation {
     settle_at: Option<Time>,
     /// The number of attempts. For a watch, only those since its last reply.
     pub(super) tries: u32,
-    /// Those of them that were refused during a handover. They lengthen neither backoffs nor timeouts.
+    /// The attempts that were refused during a handover. They lengthen neither backoffs nor timeouts.
     handover_tries: u32,
     /// When the first handover that it has met should be over.
     handover_until: Option<Time>,

@@ -12,7 +12,7 @@ pub enum End {
     Done(Served),
     /// Certainly not done: no attempt took or can take effect.
     NotDone(Failure),
-    /// It may have taken effect, may still do so, or never will.
+    /// The operation may have taken effect, may still do so, or never will.
     Unknown(Failure),
 }
 
@@ -123,7 +123,7 @@ impl Failure {
         Failure { tries: 1, ..Failure::new(Cause::Compacted, format!("{OLDEST_LABEL}{after}")) }
     }
 
-    /// Of [`Cause::Compacted`]: the lowest revision at which the read, or after which the watch, could have begun.
+    /// For [`Cause::Compacted`]: the lowest revision at which the read, or after which the watch, could have begun.
     pub fn oldest_revision(&self) -> Option<u64> {
         self.detail.strip_prefix(OLDEST_LABEL)?.parse().ok()
     }

@@ -23,21 +23,21 @@ pub enum Error {
 /// The result of a `cas`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cas {
-    /// It matched. The key has a new version.
+    /// The key was as expected, and has a new version.
     Swapped {
         /// The new version, for the next `cas`.
         version: u64,
     },
-    /// It did not match. This is the present value.
+    /// The key was not as expected. This is its current value.
     Mismatch(Option<Versioned>),
 }
 
 /// What became of a write whose outcome was unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Settled {
-    /// It was done, with this answer.
+    /// The write was done, with this answer.
     Done(Done),
-    /// It has not run, and never will.
+    /// The write has not run, and never will.
     Never,
 }
 

@@ -39,7 +39,7 @@ impl Security {
         false
     }
 
-    /// The same, for the user with this secret. The client sends it to nodes of the cluster, and only over TLS.
+    /// Signs in as the user with this secret. The client sends it to nodes of the cluster, and only over TLS.
     #[must_use]
     pub fn with_secret(mut self, secret: Secret) -> Security {
         self.secret = Some(secret);
@@ -70,7 +70,7 @@ impl Security {
         self
     }
 
-    /// The same, but all clients that get clones of the result stay with the cluster that first answers one of them.
+    /// Makes all clients that get clones of the result stay with the cluster that first answers one of them.
     #[must_use]
     pub fn with_shared_cluster(mut self) -> Security {
         self.shared.get_or_insert_default();
@@ -102,7 +102,7 @@ impl Security {
         self.pin.map_or(Ok(()), |_| self.binding().check(found))
     }
 
-    /// The same, for questions to whichever node answers.
+    /// These settings, adapted for questions to whichever node answers.
     #[cfg(feature = "tools")]
     pub(super) fn for_any_cluster(&self) -> Security {
         let mut any = self.clone();

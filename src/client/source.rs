@@ -179,7 +179,7 @@ impl Source {
         self.node.node
     }
 
-    /// Its whole HELLO, with the cluster and the features.
+    /// The node's whole HELLO, with the cluster and the features.
     pub fn hello(&self) -> Hello {
         Hello {
             version_max: self.version_max,

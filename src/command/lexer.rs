@@ -164,7 +164,7 @@ impl Lexer {
         self.feed_after(b'\n', line)
     }
 
-    /// The same, where the line before ended with `line_end`. An open quote keeps that byte.
+    /// Like `feed`, where the line before ended with `line_end`. An open quote keeps that byte.
     pub fn feed_after(&mut self, line_end: u8, line: &[u8]) -> Result<Option<Vec<Token>>, WordError> {
         if self.backslash.take().is_none()
             && let Some(word) = &mut self.word

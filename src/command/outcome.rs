@@ -10,15 +10,15 @@ use synod_proto::wire::{Code, Served};
 /// How a command ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
-    /// It was executed.
+    /// The command was executed.
     Yes,
-    /// It was executed, but a condition did not hold or a key was absent.
+    /// The command was executed, but a condition did not hold or a key was absent.
     No,
-    /// It is not a valid command.
+    /// The command is not valid.
     Invalid,
-    /// It definitely had no effect.
+    /// The command definitely had no effect.
     NotDone,
-    /// It may have taken effect, or may still do so.
+    /// The command may have taken effect, or may still do so.
     Unknown,
 }
 

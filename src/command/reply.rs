@@ -45,9 +45,9 @@ pub enum LeaseReply {
     Renewed(u64),
     /// The number of deleted keys.
     Revoked(u64),
-    /// Of `lease show`.
+    /// The reply to `lease show`.
     Found(LeaseInfo),
-    /// Of `lease list`: the leases, and the id at which the next page begins.
+    /// The reply to `lease list`: the leases, and the id at which the next page begins.
     Page(Vec<LeaseInfo>, Option<Bytes>),
 }
 

@@ -50,11 +50,11 @@ pub struct Held {
 /// How close output and replies are to the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pressure {
-    /// They hold less than half of it, apart from the backlogs of subscribers.
+    /// Output and replies take less than half of the limit, apart from the backlogs of subscribers.
     Low,
-    /// They hold half of it.
+    /// Output and replies take at least half of the limit.
     High,
-    /// They hold all of it.
+    /// Output and replies have reached the limit.
     Full,
 }
 

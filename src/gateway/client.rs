@@ -33,7 +33,7 @@ pub struct Client {
     /// The time at which the connection is closed unless the client has authenticated. `None`: it need not
     /// authenticate.
     pub(crate) authenticate_by: Option<Time>,
-    /// Its input and output.
+    /// The client's input and output.
     pub buffers: Buffers,
     pub(crate) in_flight: InFlight,
     pub(crate) limits: Limits,
@@ -47,10 +47,10 @@ pub struct Client {
     pub has_input_ended: bool,
     /// The time of the last poll before the one that reported that close. Input before the end may still be unread.
     pub hung_up_after: Option<Time>,
-    /// It has begun a watch, so the machine must learn when it closes.
+    /// Whether the client has begun a watch, so that the machine must learn when it closes.
     pub(crate) has_watched: bool,
     pub(crate) state: State,
-    /// Its part of the budget's sums.
+    /// The memory that the budget currently counts for this client.
     pub counted: Held,
     /// The bytes by which its longest expected or unsent reply exceeds [`Budget::counted_bytes_max`]. They do not count
     /// towards the limit.
@@ -58,7 +58,7 @@ pub struct Client {
     pub(crate) timer: Timer,
     /// The number of its answered reads and writes, and of its denied requests. A Redis session counts its commands here instead.
     pub requests: u64,
-    /// Its counters at the start of the [traffic](crate::traffic) window, and of the current period.
+    /// The client's counters at the start of the [traffic](crate::traffic) window, and of the current period.
     pub(crate) traffic_marks: [Tally; 2],
     /// When a proxy last switched the connection to another user.
     pub(crate) user_since: Time,

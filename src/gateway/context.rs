@@ -249,7 +249,7 @@ impl Context<'_> {
         self.shared.config.security().check_client(&self.client.channel)
     }
 
-    /// The same check for the Redis and Sentinel ports, where `--redis-plaintext` lets a client sign in without TLS.
+    /// Checks `--tls-mode` for the Redis and Sentinel ports, where `--redis-plaintext` lets a client sign in without TLS.
     #[inline]
     pub fn check_redis_channel(&self) -> Result<(), String> {
         match self.client.channel {

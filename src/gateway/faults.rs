@@ -62,7 +62,7 @@ pub struct Faults {
 struct ActiveFault {
     command: FaultCommand,
     until: Time,
-    /// It has no effect until this node proposes a write.
+    /// Whether the fault has no effect until this node proposes a write.
     awaits_write: bool,
 }
 

@@ -65,7 +65,7 @@ pub trait Front: Any + Debug {
     /// The answer to a line that a peer has sent. `None`: it is a command of the debug port.
     fn answer_peer(&mut self, shared: &Shared, clients: &Table, line: &[u8], now: Time) -> Option<Bytes>;
 
-    /// Its totals for the metrics.
+    /// This front's totals for the metrics.
     fn counts(&self) -> &Counts;
 
     /// The slow commands that this node has run, newest first.

@@ -276,7 +276,7 @@ impl Gateway {
         }
     }
 
-    /// The same for a connection that was just opened, whose first bytes may have arrived with it.
+    /// Notes that a connection was just opened, and that its first bytes may have arrived with it.
     pub fn on_accepted(&mut self, id: u64, now: Time) {
         if let Some(Connection { client, .. }) = self.table.get_mut(id) {
             let service_time = self.shared.service_clock.read(now);

@@ -48,7 +48,7 @@ pub struct SocketCounts {
     pub fresh: usize,
     /// To and from peers.
     pub peers: usize,
-    /// Of any kind, with TLS.
+    /// The connections of any kind that use TLS.
     pub tls: usize,
 }
 

@@ -17,7 +17,7 @@ pub(crate) struct OpenRequest {
     id: u64,
     /// The bytes that it has reserved for its reply.
     pub(crate) answer_bytes: usize,
-    /// It changes nothing, so it can still be refused when its reply arrives.
+    /// Whether the request changes nothing, so that it can still be refused when its reply arrives.
     pub(crate) is_read: bool,
     pub(crate) arrival: Arrival,
 }

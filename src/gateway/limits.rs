@@ -16,7 +16,7 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub const STALL_AFTER: Duration = Duration::from_millis(250);
 /// Time for a frame to arrive completely, after which its connection is closed.
 pub const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
-/// That time restarts whenever this many bytes of the frame have arrived.
+/// The time for a frame to arrive restarts whenever this many bytes of it have arrived.
 pub(crate) const FRAME_PROGRESS_BYTES: usize = 1 << 20;
 /// While memory is short, a client is closed if its socket has accepted no output for this time.
 pub const SLOW_READER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,7 +40,7 @@ pub const ANSWER_HEAD_BYTES: usize = 256;
 pub const SMALL_ANSWER_BYTES: usize = 4 * 1024;
 /// Maximum bytes of one client's replies, including those that are expected. Above it the client is not read.
 pub const CLIENT_ANSWERS_MAX_BYTES: usize = 4 << 20;
-/// The same limit while replies use half of `--buffer-bytes`.
+/// Maximum bytes of one client's replies while all replies use half of `--buffer-bytes`.
 pub const CLIENT_ANSWERS_CROWDED_BYTES: usize = 256 * 1024;
 /// Maximum bytes of one `read` from a connection without HELLO. Also applies at the limit of `--buffer-bytes`, in addition
 /// to the rest of a started frame.
@@ -64,7 +64,7 @@ pub const RELAY_TIMEOUT: Duration = Duration::from_secs(3);
 pub const PAGE_COMMAND_TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum number of questions to other nodes that are open, each with a reply of up to 1 MiB from each node.
 pub const QUESTIONS_MAX: usize = 8;
-/// The same for the questions of Redis clients, whose replies are usually short.
+/// Maximum number of open questions to other nodes for Redis clients, whose replies are usually short.
 pub const REDIS_QUESTIONS_MAX: usize = 256;
 /// Maximum number of commands that a node carries out for others in one turn.
 pub const NODE_COMMANDS_PER_TURN: usize = 8;

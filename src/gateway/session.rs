@@ -88,7 +88,7 @@ pub trait ProtocolSession: Any + Debug + Send {
     /// The session ends. It may admit requests that clean up, but gets no replies.
     fn on_close(&mut self, _: &mut Context<'_>) {}
 
-    /// Its port has closed. The session takes no further request, and quits once it owes no reply.
+    /// The session's port has closed. It takes no further request, and quits once it owes no reply.
     fn dismiss(&mut self) {}
 
     /// Whether the client has quit, so that the connection closes once its output is written.

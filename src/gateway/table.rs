@@ -26,7 +26,7 @@ pub struct Connection {
 #[derive(Debug)]
 pub(crate) struct SlowSubscriber {
     pub(crate) id: u64,
-    /// Its output that counts towards the memory limit.
+    /// The subscriber's output that counts towards the memory limit.
     pub(crate) bytes: usize,
     /// For how long its socket has accepted nothing.
     pub(crate) stuck: Duration,

@@ -17,7 +17,7 @@ const SUMMARY_EVERY: Duration = Duration::from_secs(10);
 /// The current burst.
 #[derive(Debug, Default)]
 pub(crate) struct ElectionLog {
-    /// Its lines so far, and the time of the last one.
+    /// The number of lines in the burst so far, and the time of the last one.
     lines: u32,
     last_at: Time,
     /// Lines that were left out since the last summary, and the time of the first one.

@@ -10,7 +10,7 @@ pub(crate) const PEER_READ_BUDGET_BYTES: usize = 4 << 20;
 pub(crate) const TURN_READ_BYTES: u64 = 4 << 20;
 /// How long a turn reads the clients of one class. `server::clients` groups them by the size of their last input.
 pub(crate) const TURN_READ_TIME: Duration = Duration::from_millis(10);
-/// The same for the class of light Redis clients, which is usually the largest.
+/// How long a turn reads the class of light Redis clients, which is usually the largest.
 pub(crate) const TURN_LIGHT_READ_TIME: Duration = Duration::from_millis(30);
 /// Number of new clients whose unread input a turn looks at, to find the smallest.
 pub(crate) const PEEKS_MAX: usize = 1024;

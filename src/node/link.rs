@@ -25,7 +25,7 @@ pub(crate) struct Link {
     /// closed in favour of a newer connection.
     pub(crate) is_from_member: bool,
     pub(crate) timer: Timer,
-    /// Its part of the budget's sums, without what the gateway counts.
+    /// The memory that the budget currently counts for this connection, without what the gateway counts.
     pub(crate) counted: Held,
 }
 
@@ -64,7 +64,7 @@ pub(crate) enum Class {
     Native,
     /// A few small Redis commands.
     Light,
-    /// It has sent nothing yet.
+    /// The client has sent nothing yet.
     New,
     /// More, on a port without scripts.
     Bulk,

@@ -64,7 +64,7 @@ impl<T> Slab<T> {
         }
     }
 
-    /// The same entry, mutable.
+    /// The entry with this number, for changing it, or `None` if it was removed.
     pub(crate) fn get_mut(&mut self, number: u64) -> Option<&mut T> {
         let place = self.place(number);
         match &mut self.places[place] {

@@ -252,7 +252,7 @@ impl Outbox {
         self.outputs.push(Output::Send { to, message });
     }
 
-    /// Makes any other request.
+    /// Asks the replica's caller to carry out `output`. Writes, messages and log lines have their own methods.
     pub fn push(&mut self, output: Output) {
         self.outputs.push(output);
     }

@@ -90,20 +90,20 @@ pub struct MemoryUse {
     pub resident_files: u64,
     /// Heap and stacks, whether they are in RAM or not.
     pub data: u64,
-    /// Its whole address space.
+    /// The process's whole address space.
     pub mapped: u64,
 }
 
 /// An entry of the process table: see [`processes`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Process {
-    /// Its id.
+    /// The process id.
     pub pid: Pid,
     /// `None`, here and in the next two fields: outside of this PID namespace.
     pub parent: Option<Pid>,
-    /// Its process group.
+    /// The id of the process group.
     pub group: Option<Pid>,
-    /// Its session.
+    /// The id of the session.
     pub session: Option<Pid>,
     /// When it started, in clock ticks since boot.
     pub started_ticks: u64,

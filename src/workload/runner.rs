@@ -30,7 +30,7 @@ use synod_proto::wire::Served;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval of the periodic work: Ctrl-C, the progress line, the nodes' processes.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The same interval while a fault command is in progress, because the script waits for its reply.
+/// The polling interval while a fault command is in progress, because the script waits for its reply.
 const REPLY_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Time limit at the end of a run for open operations and for closing sessions.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -79,7 +79,7 @@ struct Offer {
 /// The snapshots that will do.
 #[derive(Clone, Copy)]
 struct Wanted {
-    /// Their lowest slot.
+    /// The lowest slot that an acceptable snapshot may have.
     floor: Slot,
     /// If set, only a snapshot from this stranded node will do.
     stranded: Option<NodeId>,

@@ -9,13 +9,13 @@ use synod_proto::kv::Point;
 /// The flags of a line that are not in its `DataCommand`.
 #[derive(Clone, Debug, Default)]
 pub(in crate::cli) struct MoreFlags {
-    /// Of `list`.
+    /// `list --delimiter`.
     pub(super) delimiter: Option<OsString>,
-    /// Of `get` and `list`.
+    /// `get --at` or `list --at`.
     pub(super) at: Option<Point>,
-    /// Of `watch`.
+    /// `watch --prev`.
     pub(super) prev: bool,
-    /// Of `watch`.
+    /// `watch --long`.
     pub(super) long: bool,
 }
 

@@ -54,7 +54,7 @@ pub(super) enum Diagnosis {
     CopiesMissing { missing: Vec<String>, copies: Copies },
     /// All nodes answer, are empty, and use `--join`. `list`: the arguments of `synod init`.
     WaitsForInit { list: String },
-    /// The same, but all hold one backup.
+    /// All nodes answer, use `--join`, and hold the same restored backup.
     WaitsForInitRestored { list: String, slot: u64 },
     /// Some nodes hold a backup, and the others are empty.
     PartialRestore { restored: Vec<NodeId>, empty: Vec<NodeId> },
@@ -114,7 +114,7 @@ pub(super) enum Diagnosis {
 /// The nodes whose directories are worth a salvage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Copies {
-    /// Those that answer, with their addresses.
+    /// The nodes that answer, with their addresses.
     found: BTreeMap<NodeId, String>,
     silent: BTreeSet<NodeId>,
 }

@@ -29,7 +29,7 @@ pub(super) enum Holds {
     Backup { slot: u64, digest: Option<String> },
     /// Less than it has promised and voted for: it was emptied, is an old copy, or its log was damaged.
     Remains,
-    /// Its whole part of a founded cluster.
+    /// All the data that the node should have as a member of an initialized cluster.
     Data,
 }
 
@@ -52,7 +52,7 @@ pub(super) struct State {
     pub(super) heard_of: Vec<(NodeId, Option<String>)>,
     /// Whether its directory has a damaged log that it no longer uses.
     pub(super) has_log_aside: bool,
-    /// Its `--read-lease`, or the length that its cluster has; 0: none.
+    /// The node's `--read-lease`, or the length that its cluster has; 0: none.
     pub(super) lease_ms: u64,
     pub(super) requires_tls: bool,
     pub(super) has_users: bool,
@@ -62,7 +62,7 @@ pub(super) struct State {
     pub(super) learners: Vec<NodeId>,
     pub(super) is_removed: bool,
     pub(super) is_superseded: bool,
-    /// It is empty, and sees a running member with its id.
+    /// Whether the node is empty, and sees a running member with its id.
     pub(super) is_id_in_use: bool,
     pub(super) has_quorum: bool,
     pub(super) applied: u64,
@@ -75,9 +75,9 @@ pub(super) struct State {
     pub(super) votes: bool,
     /// Only admins are told.
     pub(super) is_damaged: Option<bool>,
-    /// Its files are incomplete and cannot be repaired, so its data is whole only in memory.
+    /// Whether the node's files are incomplete and cannot be repaired, so that its data is whole only in memory.
     pub(super) is_stranded: bool,
-    /// Its disk hangs, or it applies nothing although it installs no snapshot.
+    /// Whether the node's disk hangs, or it applies nothing although it installs no snapshot.
     pub(super) is_stalled: bool,
     pub(super) is_full: bool,
 }

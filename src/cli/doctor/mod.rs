@@ -64,7 +64,7 @@ struct Finding {
     text: String,
     /// What to change. Empty if nothing.
     advice: String,
-    /// It is the diagnosis, and says only that some nodes do not answer.
+    /// Whether this finding is the diagnosis, and says only that some nodes do not answer.
     is_node_down: bool,
 }
 

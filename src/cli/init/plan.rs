@@ -15,7 +15,7 @@ use synod_proto::wire::{InitRequest, RosterEntry};
 pub(super) struct Named {
     pub(super) node: NodeId,
     pub(super) address: String,
-    /// Its HELLO, or why there is none.
+    /// The node's HELLO, or why there is none.
     pub(super) hello: Result<Hello, String>,
 }
 

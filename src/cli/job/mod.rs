@@ -72,7 +72,7 @@ pub(super) struct Progress {
     pub(super) signal: Option<i32>,
     /// SIGINT or SIGTERM was forwarded to it, so it may exit with 0 before its work is done.
     pub(super) is_interrupted: bool,
-    /// It has reached its limit. A later limit no longer helps.
+    /// Whether the job has reached its time limit. A later limit no longer helps.
     pub(super) is_overdue: bool,
     /// How the command ended. Other processes of the job may still run.
     pub(super) status: Option<ExitStatus>,

@@ -32,7 +32,7 @@ pub(super) struct Tree {
     /// Processes that were asked to end, and do not ignore the signal. They and their descendants are cleaning up, which
     /// another signal could interrupt.
     asked: BTreeSet<Identity>,
-    /// The same without a process table: the whole group got SIGTERM.
+    /// Whether the whole process group got SIGTERM. This is used where there is no process table.
     is_group_asked: bool,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct Tree {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Group {
     Own(Pid),
-    /// That of `synod`, at a terminal. It has processes that are not part of the job.
+    /// The process group of `synod`, at a terminal. It has processes that are not part of the job.
     Shared(Pid),
 }
 

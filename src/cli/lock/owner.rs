@@ -23,7 +23,7 @@ pub(super) fn of(client: &mut Client, key: &Bytes) -> String {
     }
 }
 
-/// The same if a contender has to wait. `is_once`: it does not wait for a lock that is kept.
+/// Who has the lock, if a contender has to wait. `is_once`: the contender does not wait for a lock that is kept.
 pub(super) fn to_wait_for(client: &mut Client, key: &Bytes, is_once: bool) -> Result<Option<String>, Error> {
     let entry = entry(client, key)?.filter(|entry| !(is_once && is_kept(&entry.value.value)));
     Ok(entry.map(|entry| sentence(&entry, unix_now())))

@@ -68,7 +68,7 @@ struct Shell<'a> {
 enum Ran {
     /// The exit code of its command.
     Ended(Exit),
-    /// It was refused, and the lines that follow may belong to it.
+    /// The statement was refused, and the lines that follow may belong to it.
     Unclear,
     /// The end of the shell.
     Exit,

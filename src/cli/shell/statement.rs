@@ -26,11 +26,11 @@ impl<R: BufRead> Source for Lines<R> {
 pub(super) struct Statement {
     /// The number of its first line.
     pub(super) line: u64,
-    /// Its words, without `<<END`. None for a blank line or a comment.
+    /// The statement's words, without `<<END`. Empty for a blank line or a comment.
     pub(super) tokens: Vec<Token>,
     /// The lines of its here-document.
     pub(super) input: Option<Vec<u8>>,
-    /// Its lines as they were typed.
+    /// The statement's lines as they were typed.
     pub(super) text: Vec<u8>,
 }
 

@@ -14,7 +14,7 @@ use synod_proto::units::round_size;
 
 /// The text shows this many clients by requests, and as many others by bytes.
 const BUSIEST_ROWS: usize = 4;
-/// It adds this many others by connections.
+/// The number of further clients that the text shows because they have the most connections.
 const CONNECTED_ROWS: usize = 2;
 /// An idle client is shown only if it has at least this many connections.
 const IDLE_CONNECTIONS_MIN: u64 = 10;

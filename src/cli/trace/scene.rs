@@ -39,7 +39,7 @@ pub(super) struct Event {
     pub(super) from_us: Micros,
     pub(super) to_us: Micros,
     pub(super) label: String,
-    /// Of a message: its kind, what it means, and why it was safe to send.
+    /// If the event is a message: its kind, what it means, and why it was safe to send.
     pub(super) why: Option<(Name, String)>,
 }
 

@@ -34,7 +34,7 @@ pub(super) type Reply = Signal<Option<Result<Served, Error>>>;
 pub(super) struct Queued {
     pub(super) request: Request,
     pub(super) timeout: Duration,
-    /// It is refused if it is still queued at this time.
+    /// The call is refused if it is still queued at this time.
     pub(super) until: Time,
     pub(super) reply: Reply,
 }

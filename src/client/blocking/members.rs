@@ -25,9 +25,9 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 enum Stage {
     /// The view neither has its result, nor leads to it.
     Absent,
-    /// It is recorded as target roles, and can still be cancelled.
+    /// The change is recorded as target roles, and can still be cancelled.
     Staged,
-    /// Its last configuration is chosen, and has no entry yet.
+    /// The change's last configuration is chosen, and has no entry yet.
     Switching,
     Complete,
 }
@@ -196,7 +196,7 @@ struct Goal<'a> {
     op: &'a MembersOp,
     /// The members before the request.
     before: &'a MembersView,
-    /// It brings back earlier members, so it neither waits for them nor is taken back itself.
+    /// Whether the change brings back earlier members. It then neither waits for them nor is taken back itself.
     is_undo: bool,
 }
 

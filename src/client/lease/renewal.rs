@@ -64,7 +64,7 @@ impl Renewal {
         self.ttl
     }
 
-    /// It does not expire before this time. A tenth of the TTL is left for clocks that run at different rates.
+    /// The lease does not expire before this time. A tenth of the TTL is left for clocks that run at different rates.
     pub fn until(&self) -> Time {
         self.until
     }
@@ -137,7 +137,7 @@ impl Renewal {
         self.loss_as(Cause::LeaseLost, "it was revoked, or has expired")
     }
 
-    /// The same with another cause. `gone`: the explanation if the cluster has answered.
+    /// Reports the lease's loss with the given cause. `gone`: the explanation if the cluster has answered.
     pub(crate) fn loss_as(&self, cause: Cause, gone: &str) -> Failure {
         let detail = match &self.failure {
             _ if self.is_gone => gone.into(),

@@ -78,7 +78,7 @@ pub(crate) struct Endpoint {
 pub(super) enum Foreign {
     /// This client's cluster has not served since the node appeared, and may have been replaced.
     Successor,
-    /// It has served since. The node is in the wrong place, or the address is wrong.
+    /// This client's cluster has served since the node appeared. The node is in the wrong place, or the address is wrong.
     Stray,
 }
 

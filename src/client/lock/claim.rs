@@ -28,7 +28,8 @@ use synod_proto::wire::{Code, RequestOp, Served};
 const PAUSE: Duration = Duration::from_millis(500);
 /// A key that should have expired is looked at after this time, in case that the watch is cut off from the cluster.
 const EXPIRY_GRACE: Duration = Duration::from_secs(1);
-/// The same for a key that never expires, which is no lock. Also the longest time between two renewals of a waiter.
+/// How often a waiter looks at a key that never expires, which is no lock. Also the longest time between two renewals of a
+/// waiter.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 /// Maximum TTL of a place in the queue, which is three renewals. A dead waiter blocks a free lock for this long.
 const PLACE_TTL_MAX: Duration = Duration::from_secs(30);
@@ -39,7 +40,7 @@ pub struct Claim {
     lock: Expiring,
     /// This claim's key in the queue. `None`: it competes without the queue.
     place: Option<Expiring>,
-    /// That key as the cluster last showed it. `None`: it was absent.
+    /// This claim's key in the queue, as the cluster last showed it. `None`: it was absent.
     ticket: Option<Versioned>,
     /// When that key is to be renewed.
     renew_at: Time,

@@ -95,7 +95,7 @@ impl ClientMachine {
         operation.is_some_and(|operation| operation.settle_from(now))
     }
 
-    /// The same, and moves the deadline of that write to `deadline`.
+    /// Stops repeating a write that is in doubt, and settles it by `deadline`. Returns `false` if there is none.
     pub fn settle_doubtful_write_by(&mut self, now: Time, deadline: Time) -> bool {
         let serial = self.operations.find(Operation::is_caller).pop();
         let operation = serial.and_then(|serial| self.operations.get_mut(serial));

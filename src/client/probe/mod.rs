@@ -41,9 +41,9 @@ const SECOND_PROCESS: &str = "a second process";
 /// Why a node gave no status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NoStatus {
-    /// It cannot be reached, for this reason.
+    /// The node cannot be reached, for this reason.
     Down(String),
-    /// It did not answer in time, refused the request, or sent something else.
+    /// The node did not answer in time, refused the request, or sent something else.
     NoAnswer(String),
 }
 

@@ -60,7 +60,7 @@ pub struct Survey {
     pending: usize,
     /// The addresses of the members; empty where no node knows it.
     members: BTreeMap<NodeId, String>,
-    /// Those of them that do not vote.
+    /// The members that do not vote.
     learners: Vec<NodeId>,
     /// The number of the configuration with these members. `None`: no node has reported it.
     config: Option<u64>,

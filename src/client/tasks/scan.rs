@@ -16,7 +16,7 @@ use synod_proto::wire::{Code, RequestOp, Served};
 /// Changes are fetched between two pages once the store is this number of revisions ahead. Nodes remember at least
 /// twice as many changes of single keys, however long these are.
 const REVISIONS_BEHIND_MAX: u64 = 7_500;
-/// They are also fetched after this number of pages, since a transaction has one revision and up to 1,024 changes.
+/// Changes are also fetched after this number of pages, since a transaction has one revision and up to 1,024 changes.
 const PAGES_BEHIND_MAX: u32 = 16;
 /// A scan gives up when it would begin again more often than this.
 const RESTARTS_MAX: u32 = 10;

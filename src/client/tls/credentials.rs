@@ -45,7 +45,7 @@ const KEY_BYTES_MAX: u64 = 64 * 1024;
 pub struct Files {
     /// The certificates of the CAs that this process trusts.
     pub ca: PathBuf,
-    /// Its own certificate, and the key to it. A client may do without.
+    /// This process's certificate and private key. A client may have none.
     pub own: Option<(PathBuf, PathBuf)>,
 }
 

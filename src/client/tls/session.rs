@@ -59,7 +59,7 @@ impl Session {
         Session::accept_with(credentials, false)
     }
 
-    /// The same for programs of others, which may know only TLS 1.2.
+    /// Accepts a connection from a third-party client, which may know only TLS 1.2.
     pub fn accept_old(credentials: &Credentials) -> Session {
         Session::accept_with(credentials, true)
     }

@@ -25,14 +25,14 @@ const DATES_TRIED_MAX: usize = 8;
 pub enum Expected {
     /// One node. Its dates are not enforced.
     Node {
-        /// Its cluster. Empty: any.
+        /// The name of the node's cluster. Empty: any.
         cluster: String,
-        /// Its id.
+        /// The node's id.
         node: NodeId,
     },
     /// Any node, in date.
     AnyNode {
-        /// Its cluster. Empty: any.
+        /// The name of the node's cluster. Empty: any.
         cluster: String,
     },
 }

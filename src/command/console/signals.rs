@@ -84,7 +84,7 @@ pub struct Catcher {
 /// A signal that a [`Catcher`] has caught.
 #[derive(Clone, Copy, Debug)]
 pub struct Caught {
-    /// Its number.
+    /// The signal's number.
     pub signal: i32,
     /// Whether the kernel sent it, as for Ctrl-C, and not another process. `None`: the system does not say.
     pub is_from_kernel: Option<bool>,

@@ -93,7 +93,7 @@ pub fn change_line(change: &KeyChange) -> String {
     format!("{} {}{} revision={}", change_name(change), quote(&change.key), value.unwrap_or_default(), change.revision)
 }
 
-/// The same for a watch of a range with types. A collection has its type at the end.
+/// One change from a watch of a range with types. A collection has its type at the end.
 pub fn typed_change_line(change: &KeyChange) -> String {
     match untagged(change) {
         (change, Some(name)) => format!("{} type={name}", change_line(&change)),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use synod_paxos::Ballot;
 use synod_paxos::time::Time;
 
-/// The same as in the alert `SynodFrequentElections`.
+/// The time over which elections are counted, as in the alert `SynodFrequentElections`.
 const WINDOW: Duration = Duration::from_secs(30 * 60);
 const ELECTIONS_MAX: usize = 1_000;
 

@@ -30,7 +30,7 @@ impl LogLimiter {
         self.allow_reason(kind, node, "", now)
     }
 
-    /// The same for a message with this reason: another one is news.
+    /// Whether a message of this kind about this node may be logged. One with a new reason is not a repeat.
     pub fn allow_reason(&mut self, kind: &'static str, node: NodeId, reason: &str, now: Time) -> bool {
         if self.repeats.len() >= REPEATS_MAX {
             self.repeats.clear();

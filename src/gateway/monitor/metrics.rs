@@ -44,7 +44,7 @@ pub struct Metrics {
     pub inputs: u64,
     /// From the arrival of a read to its reply.
     pub reads: Histogram,
-    /// The same for writes.
+    /// From the arrival of a write to its reply.
     pub writes: Histogram,
     /// Appends to the log with their syncs.
     pub syncs: Histogram,

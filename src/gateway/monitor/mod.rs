@@ -55,7 +55,7 @@ impl Monitor {
         self.log(log::Level::Warn, kind, now, line);
     }
 
-    /// The same at any level.
+    /// Logs a line at `level`, unless there were too many of this kind in the last second.
     pub(crate) fn log(&mut self, level: log::Level, kind: &'static str, now: Time, line: &str) {
         match self.log_limiter.allow(kind, now) {
             None => self.metrics.log_lines_held += 1,

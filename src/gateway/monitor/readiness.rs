@@ -19,7 +19,7 @@ pub struct Part {
 /// The readiness of a node at one time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Readiness {
-    /// Its event loop runs, and it is not shutting down.
+    /// The node's event loop runs, and it is not shutting down.
     pub alive: Part,
     /// A leader: a quorum has answered within the election timeout. Other nodes: they hear their leader.
     pub has_quorum: Part,

@@ -55,7 +55,7 @@ fn writes(entry: &Entry, shows_values: bool) -> Vec<String> {
     vec![name.into()]
 }
 
-/// Such as `color=blue` or `del color`. Of a transaction or a program, the first key.
+/// A write in words, such as `color=blue` or `del color`. For a transaction or a program, it names the first key.
 fn describe(op: &Op<&[u8]>, shows_values: bool) -> String {
     let put = |key: &[u8], value: &[u8]| match shows_values {
         true => format!("{}={}", shown(key), shown(value)),

@@ -21,15 +21,15 @@ use synod_paxos::NodeId;
 
 /// A node's Redis port is its client port plus this number.
 const REDIS_PORT_OFFSET: u16 = 200;
-/// The same for the port that answers like a Sentinel.
+/// A node's Sentinel port is its client port plus this number.
 const SENTINEL_PORT_OFFSET: u16 = 300;
-/// The same for the HTTP API. 400 is left to `--http-listen`.
+/// A node's HTTP API port is its client port plus this number. 400 is left to `--http-listen`.
 const API_PORT_OFFSET: u16 = 500;
 /// In a flag, this stands for the address of the Redis port.
 pub const REDIS_ADDRESS: &str = "{redis}";
-/// The same for the port that answers like a Sentinel.
+/// In a flag, this stands for the address of the Sentinel port.
 pub const SENTINEL_ADDRESS: &str = "{sentinel}";
-/// The same for the HTTP API.
+/// In a flag, this stands for the address of the HTTP API.
 pub const API_ADDRESS: &str = "{api}";
 /// Time for a clean end before a node is killed. A node needs at most one second.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -78,7 +78,7 @@ impl Options {
         self.add_default("--redis-listen", REDIS_ADDRESS);
     }
 
-    /// The same for the HTTP API, at [`LocalCluster::api_address`].
+    /// Gives each node an HTTP API at [`LocalCluster::api_address`], unless the flags already choose an address.
     pub(crate) fn serve_api(&mut self) {
         self.add_default("--api-listen", API_ADDRESS);
     }

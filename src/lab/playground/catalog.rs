@@ -34,11 +34,11 @@ pub const STORY: &[(&str, &str)] = scripts![
     "story/log"
 ];
 
-/// The same for the exercises. The rescue and the duel have two parts.
+/// The names and scripts of the exercises. The rescue and the duel have two parts.
 pub const EXERCISES: &[(&str, &str)] =
     scripts!["one-value", "acceptors-fail", "rescue", "rescue-ignored", "duel", "duel-with-backoff", "partition"];
 
-/// The same for the challenges. Each has the name of the rule that it switches off.
+/// The names and scripts of the challenges. Each has the name of the rule that it switches off.
 pub const CHALLENGES: &[(&str, &str)] = scripts![
     "majority",
     "adoption",

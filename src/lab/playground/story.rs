@@ -131,7 +131,7 @@ impl Terms {
         Terms { majority, switches, view }
     }
 
-    /// Such as `Ann at 1.1`.
+    /// A proposal in words, such as `Ann at 1.1`.
     fn proposal(&self, value: &str, ballot: impl std::fmt::Display) -> String {
         let name = name(value).unwrap_or_default();
         if self.switches.ballots { format!("{name} at {ballot}") } else { name.into() }

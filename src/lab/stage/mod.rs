@@ -70,7 +70,7 @@ struct Node {
     /// How far its wall clock is ahead, in milliseconds.
     clock_error_ms: i64,
     disk: Disk,
-    /// Its snapshots.
+    /// The node's snapshot files.
     files: SimDisk,
     transfer: SnapshotTransfer<<SimDisk as Files>::File>,
     /// Records appended since the start that are not synced yet.

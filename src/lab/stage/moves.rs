@@ -9,7 +9,7 @@ pub(crate) type Move = (&'static str, String);
 
 /// A message in the network.
 pub(crate) struct Waiting {
-    /// Its index in the journal.
+    /// The message's index in the journal.
     pub(crate) index: usize,
     pub(crate) is_delayed: bool,
     pub(crate) moves: Vec<Move>,

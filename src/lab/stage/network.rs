@@ -22,7 +22,7 @@ pub(super) struct SentMessage {
     pub(super) input: TurnInput,
     /// The receiver has the message but has not processed it. A crash of the sender does not remove it.
     pub(super) is_received: bool,
-    /// Its index in the journal, if one is kept.
+    /// The message's index in the journal, if one is kept.
     pub(super) index: Option<usize>,
 }
 

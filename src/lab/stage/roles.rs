@@ -11,7 +11,7 @@ pub(crate) const FIRST_SLOT: Slot = Slot(1);
 pub(crate) struct Roles {
     pub(crate) id: NodeId,
     pub(crate) is_up: bool,
-    /// It has campaigned at some time.
+    /// Whether the node has ever campaigned.
     pub(crate) has_campaigned: bool,
     pub(crate) attempt: Option<(Ballot, Progress)>,
     /// The acceptor's promise, and its votes from the first to the last, as its disk has them.

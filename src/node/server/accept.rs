@@ -24,7 +24,7 @@ struct Listener {
     address: SocketAddr,
     /// `None`: it is closed for now, so the system refuses connections.
     socket: Option<TcpListener>,
-    /// It may have connections to accept.
+    /// Whether the listener may have connections to accept.
     is_ready: bool,
 }
 

@@ -22,7 +22,7 @@ pub(super) struct Rounds([Round; CLASSES.len()]);
 
 #[derive(Debug, Default)]
 struct Round {
-    /// Those that are ready, in the order of their numbers. Empty between gathers.
+    /// The clients that are ready, in the order of their numbers. Empty between gathers.
     ready: Vec<u64>,
     /// The one that was read last.
     served_last: u64,

@@ -219,7 +219,7 @@ pub(super) fn unix_us() -> u64 {
     seconds.saturating_mul(1_000_000).saturating_add(nanos / 1_000)
 }
 
-/// The same, for the dates of certificates.
+/// The wall-clock time, for the dates of certificates.
 pub(super) fn unix_time() -> SystemTime {
     UNIX_EPOCH + Duration::from_millis(unix_ms())
 }

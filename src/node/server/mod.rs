@@ -120,7 +120,7 @@ pub struct Server {
     actions: Vec<Action>,
     /// Connections to read in this turn, or in the next one, which then does not wait.
     ready: PendingIds,
-    /// Those of them that are no peers, from the poll until they are read. Empty between turns.
+    /// The readable connections that are not peers, from the poll until they are read. Empty between turns.
     ready_clients: PendingIds,
     rounds: Rounds,
     /// Connections with unsent output whose socket may accept some.

@@ -57,7 +57,7 @@ impl RequestOp {
 }
 
 impl Answer {
-    /// About the memory of the values in it.
+    /// An estimate of the bytes that the answer's values occupy.
     #[inline]
     pub fn payload_bytes(&self) -> usize {
         match self {

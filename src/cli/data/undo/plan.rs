@@ -43,7 +43,7 @@ struct Track {
     has_ended: bool,
     /// The last write that is not undone, in words, while `current` differs from `left`.
     later: Option<String>,
-    /// Such a write that an undone change has replaced. Returning to `old` would take it back too.
+    /// A write that is not undone, but that an undone change has replaced. Returning to `old` would take it back too.
     between: Option<String>,
 }
 
@@ -59,9 +59,9 @@ pub(super) struct Step {
 
 pub(super) enum Verdict {
     Write(Vec<Condition>, Action),
-    /// It would be gone without the mistake too, or is a lock.
+    /// The key would be gone without the mistake too, or is a lock.
     Leave,
-    /// It is not restored, although it should be.
+    /// The key is not restored, although it should be.
     Skip,
 }
 

@@ -30,7 +30,7 @@ pub(super) trait Call: Debug + Send {
         }
     }
 
-    /// The same for a call that needs only the store's answer.
+    /// Continues a call that needs only the store's answer to its last operation.
     fn on_done(&mut self, _: Done) -> Result<Progress, ApiError> {
         Err(ApiError::unexpected())
     }

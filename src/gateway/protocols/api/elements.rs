@@ -28,7 +28,7 @@ struct Elements {
     rank: u64,
     /// The stored ranks that may or may not be entries of a stream. All before them are, and none after them.
     undecided: Range<u64>,
-    /// That of the first read. A watch after it misses no change of the collection.
+    /// The revision of the first read. A watch after it misses no change of the collection.
     revision: Option<u64>,
 }
 

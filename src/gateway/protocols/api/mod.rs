@@ -84,9 +84,9 @@ const UNWATCH_ID: u64 = WATCH_ID + 2;
 /// One connection.
 #[derive(Debug)]
 struct ApiSession {
-    /// It came through the debug port, which takes one HTTP request on each connection.
+    /// Whether the connection came through the debug port, which takes one HTTP request on each.
     is_on_debug_port: bool,
-    /// It is beyond `--max-connections`, and is only told so.
+    /// Whether the connection exceeds `--max-connections`, and so gets only an error.
     is_surplus: bool,
     /// The host names of this node, from the first request on.
     hosts: Option<Hosts>,

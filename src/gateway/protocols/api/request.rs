@@ -13,7 +13,7 @@ use std::borrow::Cow;
 /// A complete head.
 #[derive(Debug)]
 pub(super) struct Head<'a> {
-    /// Its length, with the blank line.
+    /// The length of the head, with the blank line.
     pub(super) bytes: usize,
     pub(super) method: &'a str,
     /// Still percent-encoded, like the query.

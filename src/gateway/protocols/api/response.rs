@@ -41,7 +41,7 @@ pub(super) struct Delivery {
 /// A client of server-sent events. It reconnects when a stream ends, but gives up for good after any status other than 200.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EventSource {
-    /// Its `Last-Event-ID`.
+    /// The client's `Last-Event-ID`.
     pub(super) last_id: Option<u64>,
 }
 

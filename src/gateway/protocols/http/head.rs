@@ -20,7 +20,7 @@ pub(crate) const NOTHING_RUNS: &str = "default-src 'none'; frame-ancestors 'none
 
 /// The complete head of a request that is addressed to this node (`http-host-is-known`).
 pub(crate) struct Head<'h, 'a> {
-    /// Its length, with the blank line.
+    /// The length of the head, with the blank line.
     pub(crate) bytes: usize,
     pub(crate) method: &'a str,
     pub(crate) target: Target<'a>,
@@ -187,7 +187,7 @@ fn is_same_site(origin: &str, host: &str) -> bool {
 }
 
 impl Hosts {
-    /// These names, each without a port.
+    /// Accepts the given host names, each without a port.
     pub fn new<'a>(names: impl IntoIterator<Item = &'a str>) -> Hosts {
         Hosts(names.into_iter().chain(["localhost"]).map(normal).collect())
     }

@@ -81,7 +81,7 @@ pub struct HttpRequest {
     pub page: Page,
     /// The secret of its user.
     pub secret: Option<Secret>,
-    /// Its response has no body.
+    /// Whether the method is HEAD, so that the response has no body.
     pub is_head: bool,
     /// Only [`Page::Command`] has one.
     pub body: Vec<u8>,
@@ -90,7 +90,7 @@ pub struct HttpRequest {
 /// The port that received a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Site<'a> {
-    /// Its names.
+    /// The host names that the port accepts.
     pub hosts: &'a Hosts,
     /// Whether it is the HTTP-only port, which serves probes and scrapers without asking for a user.
     pub is_public: bool,
@@ -232,7 +232,7 @@ impl Response {
         Response { headers: "WWW-Authenticate: Bearer\r\n", ..Response::text("401 Unauthorized", words) }
     }
 
-    /// Its user may not have the page.
+    /// The response for a user who lacks the right to the page.
     pub fn forbidden(words: &str) -> Response {
         Response::text("403 Forbidden", words)
     }

@@ -57,7 +57,7 @@ impl Lease {
         self.alive_until.is_some()
     }
 
-    /// Its TTL starts, or starts again.
+    /// Starts the lease's TTL, or starts it again.
     pub(super) fn start(&mut self, by: &Ordered, ttl_ms: u64) {
         // A request that was sent earlier may run later, but it cannot shorten the lease.
         self.alive_until = self.alive_until.max(Some(earliest_end(by.call, ttl_ms, true)));

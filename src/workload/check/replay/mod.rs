@@ -52,7 +52,7 @@ const OPERATIONS_PER_CLOCK_CHECK: usize = 1024;
 pub(super) enum Outcome {
     /// The order explains every answer.
     Explained,
-    /// It does not.
+    /// An answer contradicts the order.
     Contradiction(Contradiction),
     /// There was no time left, or these keys have too many possible contents.
     Undecided(Vec<Bytes>),
