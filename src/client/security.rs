@@ -102,7 +102,7 @@ impl Security {
         self.pin.map_or(Ok(()), |_| self.binding().check(found))
     }
 
-    /// These settings, adapted for questions to whichever node answers.
+    /// These settings without a pinned cluster, for questions to whichever node answers.
     #[cfg(feature = "tools")]
     pub(super) fn for_any_cluster(&self) -> Security {
         let mut any = self.clone();

@@ -3,8 +3,7 @@
 //! `docs/reference/workloads.md` describes what [`to_edn`] writes, and how Knossos checks it.
 //!
 //! The reader accepts maps one after the other, or in one vector or list. Keywords and symbols count as text, sets and
-//! lists as arrays. Tags (`#jepsen.history.Op{..}`) are skipped. The reader also accepts a history of one register
-//! without keys, maps with `:key` and the functions of JSON lines, and JSON objects in an array or over several lines.
+//! lists as arrays. Tags (`#jepsen.history.Op{..}`) are skipped.
 //!
 //! The format follows these sources, in the repositories of `github.com/jepsen-io`:
 //! * `jepsen` at commit ccd1637b956e: `jepsen/src/jepsen/independent.clj`.

@@ -1,23 +1,8 @@
 //! The JSON form of transactions, of reads of several keys, and of watches, with their answers.
 //!
-//! ```text
-//! {"if":[{"key":"a","value":"1"},{"key":"b","exists":false},{"key":"c","version":7}],
-//!  "then":[{"f":"put","key":"a","value":"2","ttl_ms":30000},{"f":"incr","key":"n","by":1},{"f":"get","key":"b"}],
-//!  "else":[{"f":"del","key":"a"}]}
-//! {"held":true,"answers":["done",{"number":5},"absent"]}
+//! `docs/reference/workloads.md` has examples.
 //!
-//! {"keys":["a","b"]}   {"start":"a","end":"b","limit":10}   {"start":"a","after":7}
-//! {"entries":[{"key":"a","value":"2","version":8}],"count":1}
-//!
-//! {"start":"a","after":7}   {"revision":9,"changes":[{"revision":8,"key":"a","value":"2"},{"revision":9,"key":"b"}]}
-//!
-//! {"if":[{"lease":"L"},{"key":"n","number":[">",0]}],
-//!  "then":[{"f":"keep_alive","lease":"L"},{"f":"put_with_lease","key":"a","value":"2","lease":"L"}]}
-//! {"leases":{"start":"L"}}   {"leases":[{"id":"L","ttl_ms":900,"remaining_ms":40,"key_count":1}],"count":1}
-//! {"keys_of":"L","start":""}   {"entries":[{"key":"a","value":""}],"count":1}
-//! ```
-//!
-//! A `version` is left out where the answer shows none, and the `value` of a key that was removed. Not here: what actions do ([`synod_proto::kv::txn`]).
+//! Not here: what actions do ([`synod_proto::kv::txn`]).
 
 use super::value_of;
 use base64::Engine;
