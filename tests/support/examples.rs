@@ -1,13 +1,17 @@
-//! The hex blocks of `protocol.md`, `docs/internals/file-formats.md` and `disk_examples.txt`, for the test that compares
-//! them and as fuzzer seeds.
+//! The hex blocks of the protocol's pages, `docs/internals/file-formats.md` and `disk_examples.txt`, for the test that
+//! compares them and as fuzzer seeds.
 //!
 //! A block is fenced as ```` ```text example=NAME ````. Its first line is a caption. In every other line, the hex ends
 //! at two spaces.
 
 use std::collections::BTreeMap;
 
-/// The wire protocol.
-pub(crate) const DOCUMENT: &str = include_str!("../../protocol.md");
+/// All pages of the wire protocol.
+pub(crate) const DOCUMENT: &str = concat!(
+    include_str!("../../protocol.md"),
+    include_str!("../../docs/internals/protocol-cluster.md"),
+    include_str!("../../docs/internals/protocol-appendix.md")
+);
 
 /// The files of a data directory.
 pub(crate) const FILE_FORMATS: &str = include_str!("../../docs/internals/file-formats.md");

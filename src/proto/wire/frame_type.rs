@@ -149,7 +149,7 @@ impl FrameType {
     }
 
     /// Whether it is a short answer to a leader or candidate. It is then sent on the connection that brought the
-    /// question (`protocol.md`, *How nodes connect*). READ_POSITION_ANSWER is excluded: its watermark must not overtake
+    /// question (`protocol-cluster.md`, *How nodes connect*). READ_POSITION_ANSWER is excluded: its watermark must not overtake
     /// the ACCEPTs of earlier slots.
     pub fn is_short_answer(self) -> bool {
         matches!(self, FrameType::Accepted | FrameType::Nack | FrameType::PreVoteAnswer | FrameType::HeartbeatAck)

@@ -1,8 +1,9 @@
-//! Tests that `protocol.md` and `docs/internals/file-formats.md` match the code: every hex block in them is decoded,
-//! compared, encoded and compared again.
+//! Tests that the protocol's pages and `docs/internals/file-formats.md` match the code: every hex block in them is
+//! decoded, compared, encoded and compared again.
 //!
 //! If a block is wrong, the failure prints the correct bytes.
 
+mod anchors;
 mod values;
 mod version_2;
 mod version_3;
