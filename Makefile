@@ -57,6 +57,7 @@
 ##   make lint-apps                                     Ruff, ESLint and RuboCop on the job applications of test-clients
 ##   make seeds                                         choose the simulator's seeds for `make test` again
 ##   make scripts                                       record the golden scripts again; review the diff
+##   make debug-fields                                  copy the comments of the debug port's fields to the manual
 ##   make learn-paxos                                   record the story and the lessons in docs/learn-paxos.html again
 ##   make redis-recordings [REDIS_SERVER=...]           record the answers of redis-server 7.2 again; review the diff
 ##   make test-reconnect [CONNECTIONS=10000]            TLS clients connect at once while a follower restarts (optimized)
@@ -483,6 +484,10 @@ seeds:
 scripts:
 	RECORD=1 $(TEST) --test all scripts::
 	git --no-pager diff --stat tests/scripts
+
+.PHONY: debug-fields
+debug-fields:
+	RECORD=1 $(TEST) --test all manual::debug_fields::
 
 learn-paxos:
 	RECORD=1 $(TEST) --test all playground::the_page_in_docs

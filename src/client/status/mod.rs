@@ -1,8 +1,8 @@
 //! The status of a node: what `json status` shows, and what a client receives for STATUS. Nodes fill a [`StatusView`],
 //! and tools read one.
 //!
-//! The names and their order are stable, and listed in `docs/reference/debug-port.md`. A tool that passes a status on
-//! keeps the JSON, because a newer node may send fields that this build does not know.
+//! The names and their order are stable, and `make debug-fields` copies their comments to the manual. A tool that
+//! passes a status on keeps the JSON, because a newer node may send fields that this build does not know.
 //!
 //! [`older`] finds the code for the words of a node that sends none. No other code matches the words of a reason.
 
@@ -23,7 +23,7 @@ use serde_json::Value;
 #[serde(default)]
 #[non_exhaustive]
 pub struct StatusView {
-    /// This node.
+    /// The node's id.
     pub id: u16,
     /// `leader`, `candidate`, `follower`, `learner` or `removed`.
     pub role: String,
@@ -38,9 +38,9 @@ pub struct StatusView {
     pub used: Option<String>,
     /// The first slot for a new entry.
     pub first_open: u64,
-    /// The end of the prefix that it knows as chosen.
+    /// The slot up to which it knows that all slots are chosen.
     pub chosen: u64,
-    /// The end of the prefix that it has applied.
+    /// The last slot that it has applied.
     pub applied: u64,
     /// The store's revision.
     pub revision: u64,
@@ -54,32 +54,32 @@ pub struct StatusView {
     pub keys: Option<u64>,
     /// The size of all keys and values. Only for users who may read all keys.
     pub data_bytes: Option<u64>,
-    /// Open sessions. Needs the monitor right.
+    /// Open sessions of protocol version 1. Needs the monitor right.
     pub sessions: Option<u64>,
     /// The peers that it can send to.
     pub peers_up: Vec<u16>,
     /// Whether it knows its cluster as initialized.
     pub founded: bool,
-    /// 16 hexadecimal digits; all zero while it has no roster.
+    /// The cluster's id, as 16 hexadecimal digits. All are zero until its initialization begins.
     pub cluster_id: String,
     /// The nodes that are still needed to initialize the cluster.
     pub waits_for: Vec<u16>,
     /// Whether it votes, and a majority has confirmed its data directory.
     pub voter: bool,
-    /// Why, for people. After a disk loss, it shows the progress of the recovery.
+    /// Why it votes or does not, in words. After a disk loss, this shows the progress of the recovery.
     pub voter_reason: String,
-    /// Why, for tools. `None`: a reason of another version, which this build does not tell from others.
+    /// Why it votes or does not, as a code for scripts. `None`: the code is not known.
     #[serde(with = "code_name")]
     pub voter_code: Option<VoterCode>,
     /// 1, and one more after each loss of durable state.
     pub generation: u32,
     /// The first slot at which its data was found to differ.
     pub diverged: Option<u64>,
-    /// From which nodes it differs.
+    /// From which nodes its data differs.
     pub diverged_reason: String,
     /// Unrepaired damage. Needs the monitor right.
     pub damage: Option<Vec<Damage>>,
-    /// `false` only by fault injection.
+    /// Whether its acceptor runs. Only an injected fault stops it.
     pub acceptor_up: bool,
     /// Whether a sync of its log has run for an election timeout. It cannot vote until that ends.
     pub disk_stalled: bool,
@@ -88,11 +88,11 @@ pub struct StatusView {
     pub has_quorum: bool,
     /// Slots that it has proposed, and that are not chosen yet.
     pub open_slots: u64,
-    /// The size of their entries.
+    /// The size of the entries in the open slots.
     pub open_bytes: u64,
     /// Writes that wait to be proposed.
     pub queued_writes: u64,
-    /// Their size.
+    /// The size of the queued writes.
     pub queued_bytes: u64,
     /// Reads that wait for confirmation.
     pub waiting_reads: u64,
@@ -116,7 +116,7 @@ pub struct StatusView {
     pub config: Option<u64>,
     /// The voters of that configuration. `None` before 0.3.0, where all nodes vote.
     pub voters: Option<Vec<u16>>,
-    /// Its non-voting members.
+    /// The non-voting members of that configuration.
     pub learners: Vec<u16>,
     /// Whether its `--cluster` lacks a voter.
     pub outdated_list: bool,
@@ -135,15 +135,16 @@ pub struct StatusView {
     /// The nodes that it dials. After a loss of state, these include the read replicas and former members that it has
     /// heard of.
     pub known_peers: Vec<KnownPeer>,
-    /// The members that it reaches only by a guess.
+    /// The members whose listed address fails, and that it reaches at an address that it has guessed.
     pub guessed_links: Vec<GuessedLink>,
     /// On a voter: how late the other voters answer it. Empty before 0.10.0.
     pub peer_delays: Vec<PeerDelay>,
     /// Its `--disk-reserve`. `None` before 0.4.0.
     pub disk_reserve_bytes: Option<u64>,
-    /// The highest usage whose snapshots and log fit its disk. `None` before 0.9.0.
+    /// The highest `quota_used_bytes` whose snapshots and log fit its disk. `None` before 0.9.0.
     pub disk_capacity_bytes: Option<u64>,
-    /// If its disk is nearly full, the usage below which a snapshot frees it. 0 otherwise, or if deleting data cannot help.
+    /// If its disk is nearly full, the `quota_used_bytes` below which a snapshot frees it. 0 otherwise, or if deleting
+    /// data cannot help.
     pub disk_relief_bytes: u64,
     /// The part of `free_bytes` that it keeps for its next snapshot.
     pub disk_withheld_bytes: u64,
@@ -180,15 +181,15 @@ pub struct StatusView {
     pub snapshot_log_bytes: u64,
     /// The slot of the snapshot that it is writing.
     pub snapshot_taking: Option<u64>,
-    /// The bytes written so far.
+    /// The bytes of that snapshot that are written.
     pub snapshot_written: Option<u64>,
-    /// The expected size.
+    /// The expected size of that snapshot, in bytes.
     pub snapshot_expected: Option<u64>,
     /// The slot of the snapshot that it is fetching.
     pub installing_slot: Option<u64>,
-    /// The bytes received so far.
+    /// The bytes of that snapshot that have arrived.
     pub installing_received: Option<u64>,
-    /// The whole size.
+    /// The whole size of that snapshot.
     pub installing_bytes: Option<u64>,
     /// Keys with a TTL or a lease. Only for users who may read all keys.
     pub expiring_keys: Option<u64>,
@@ -208,7 +209,7 @@ pub struct StatusView {
     pub quota_used_bytes: Option<u64>,
     /// The lowest quota of a voter. `None` before 0.3.0.
     pub quota_bytes: Option<u64>,
-    /// That voter.
+    /// The voter with the lowest quota.
     pub quota_node: Option<u16>,
     /// Whether that voter has lowered its quota for lack of real memory.
     pub quota_lowered: bool,

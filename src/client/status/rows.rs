@@ -32,7 +32,7 @@ impl Damage {
 pub struct Follower {
     /// The peer.
     pub id: u16,
-    /// The end of its chosen prefix.
+    /// The slot up to which the peer knows that all slots are chosen.
     pub chosen: u64,
     /// The time since its last message.
     pub heard_ms: u64,
@@ -50,7 +50,7 @@ impl Follower {
 #[serde(default)]
 #[non_exhaustive]
 pub struct JoinAddress {
-    /// `None`: no node has answered.
+    /// The node at this address. `None`: no node has answered.
     pub id: Option<u16>,
     /// The address that this node advertises, or the silent one.
     pub address: String,
@@ -70,7 +70,7 @@ impl JoinAddress {
 pub struct KnownPeer {
     /// The node.
     pub id: u16,
-    /// `None`: not known.
+    /// The address of that node. `None`: not known.
     pub address: Option<String>,
 }
 
@@ -108,7 +108,7 @@ impl GuessedLink {
 pub struct TlsFailure {
     /// The peer.
     pub id: u16,
-    /// Why, for people.
+    /// Why TLS has failed, in words.
     pub reason: String,
 }
 

@@ -1,29 +1,7 @@
 //! Formats answers as JSON.
 //!
 //! Bytes in UTF-8 are a string under their name. Any others are in base64, and their name ends in `_base64`.
-//!
-//! The reply to a data command on the debug port has these fields:
-//! * `outcome`: `done`, `not_done` or `unknown`. Unless it is done, `code` is the reason. If it is unknown, `token` is
-//!   the argument for `settle`.
-//! * `answer`, if it is done: `written`, `found`, `exists`, `not_found`, `cas_failed`, `number`, `failed`, `txn`,
-//!   `page`, `granted`, `renewed`, `revoked`, `never` or `version`.
-//! * `value`, `version`, `created`: the current value, for `get`. `previous` and `current` are objects with these three
-//!   fields, or null if the key does not exist.
-//! * `entries`, for `list` and a `get` of several keys: objects with `key`, `value` or a collection's `type` (with
-//!   `--values`), `version`, `created`, and `ttl_ms` if the key expires.
-//! * `count`, `next`: the number of keys in the page, and where the next page starts.
-//! * `number`: the sum of `incr`.
-//! * `error`, if the answer is `failed`: the reason, such as `not_a_number`, `no_lease`, `lease_exists` or
-//!   `lease_full`.
-//! * `ttl_ms`: for `ttl`, the remaining time, or null if the key does not expire. For a lease, its whole TTL.
-//! * `id`, `remaining_ms`, `key_count`, for `lease`: the id, the time until it expires, and the number of its keys, or
-//!   of those that `revoke` deleted. `lease list` has such objects in `leases`.
-//! * `held`, `answers`, for `txn` and a `del` of several keys: whether the conditions held, and the `answer` of each
-//!   command, with the fields above.
-//! * `protocol`, for `finish-upgrade`: the protocol version in force.
-//! * `slot`, `revision`: the position of the result. A stale read also has `stale` and `age_ms`.
-//!
-//! Each change of a `watch` is an object with `revision`, `change` (`put` or `del`), `key` and `value`.
+//! `docs/reference/debug-port.md` explains the fields.
 
 use super::super::outcome::AnswerKind;
 use super::super::reply::{LeaseReply, Reply, Shape};

@@ -1,15 +1,6 @@
 //! One protocol event of a node, as `tail` and reports show it.
 //!
-//! The names of the JSON fields are stable. A field without a meaning for an event is left out. Every event has `at_us`
-//! and `event`, which is `from`, `to`, `dropped`, `request`, `reply`, `synced`, `link_up`, `link_down`, `died` or
-//! `note`.
-//!
-//! * `from`, `to` and `dropped` have `peer`, `message`, `ballot`, `slot`, `last_slot`, `request`, `reason`,
-//!   `delayed_us` and `says`. `dialled_by` is the node that opened the connection, and `frame` is the frame's number on
-//!   it, counting from 1 in each direction. Both ends use the same numbers. A frame that was dropped before being sent
-//!   has no number.
-//! * `request` and `reply` have `connection`, `request`, `op` and `outcome`.
-//! * `synced` has `records`, `up_to` and `took_us`, and `note` has `text`.
+//! The names of the JSON fields are stable, and `docs/reference/debug-port.md` explains them.
 //!
 //! Not here: events in the node's memory, which are smaller (`monitor::event_log`).
 
@@ -85,7 +76,7 @@ pub struct Frame {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Says {
-    /// Of the entry in an ACCEPT, or of the first that a PROMISE reports.
+    /// The checksum of the entry in an ACCEPT, or of the first entry that a PROMISE reports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checksum: Option<u64>,
     /// Whether a PREVOTE_ANSWER is a yes.
@@ -97,10 +88,10 @@ pub struct Says {
     /// How many votes a PROMISE reports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reported: Option<u64>,
-    /// The slot of the first one.
+    /// The slot of the first reported vote.
     #[serde(skip_serializing_if = "Option::is_none", with = "Form")]
     pub reported_slot: Option<Slot>,
-    /// The ballot of the first one.
+    /// The ballot of the first reported vote.
     #[serde(skip_serializing_if = "Option::is_none", with = "Form")]
     pub reported_ballot: Option<Ballot>,
 }

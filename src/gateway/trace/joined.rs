@@ -1,14 +1,7 @@
 //! The trace: what several nodes did, with all times on the clock of one of them.
 //!
 //! Times are microseconds since the start of the viewpoint's process. They are negative for what other nodes did before.
-//! The web UI gets the JSON from `/trace.json`. Its names are those of the fields below, with these additions:
-//! * A node has `up`. A message's `state` is `ok`, `lost`, or `unmatched` if its other end is not in the trace. The
-//!   `nodes` of a slot have the progress `accepted`, `chosen` or `applied`.
-//! * `entries` has the newest entries of the responding node: `slot`, `checksum`, the number of `commands`, and the
-//!   first `writes` as text. Values are included only with `--allow-faults`, or if the connection may use the HTTP API.
-//! * `cluster_name` and `allow_faults` are the values of these flags on the responding node.
-//! * `words` says for each `kind` of message what it `means`, why it is `safe` to send, and the names of its
-//!   `invariants`.
+//! The web UI gets the JSON from `/trace.json`. `docs/reference/debug-port.md` lists its fields.
 //!
 //! Not here: how it is made (`join`).
 
@@ -27,7 +20,7 @@ pub type Micros = i64;
 /// What several nodes did.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Trace {
-    /// All times are on the clock of this node.
+    /// The node on whose clock all times are.
     #[serde(with = "Form")]
     pub viewpoint: NodeId,
     /// When its report was made.
@@ -59,21 +52,21 @@ pub struct Node {
     pub problem: Option<String>,
     /// Its times may be off by this much. `None`: its clock could only be aligned by the time of day.
     pub clock_error_us: Option<u64>,
-    /// As `json status` shows it.
+    /// The object that `json status` shows.
     pub status: Value,
     /// Its events reach back to this time.
     pub events_from_us: Micros,
     /// Events since its start that are not in the trace.
     pub events_missed: u64,
-    /// Appends with their syncs.
+    /// The duration of an append to its log, with the sync.
     pub sync_us: Times,
-    /// Counters since its start.
+    /// The object that `json metrics` shows.
     pub rates: Map<String, Value>,
-    /// Requests of its clients: arrival to reply.
+    /// The time from a request's arrival to its reply.
     pub latency_us: Times,
-    /// The same for reads that were done.
+    /// The latency of reads that were done.
     pub read_us: Times,
-    /// The same for writes that were done.
+    /// The latency of writes that were done.
     pub write_us: Times,
     /// What it knows of its connections.
     pub links: Vec<Link>,
@@ -115,15 +108,15 @@ pub struct Message {
     pub last_slot: Option<Slot>,
     /// Number of a forwarded request.
     pub request: Option<u64>,
-    /// `None`: not in the report of the sender.
+    /// When it was sent. `None`: it is not in the sender's report.
     pub sent_us: Option<Micros>,
-    /// `None`: not in the report of the receiver.
+    /// When it arrived. `None`: it is not in the receiver's report.
     pub received_us: Option<Micros>,
-    /// What became of it.
+    /// `ok`, `lost`, or `unmatched` if its other end is not in the trace.
     pub state: Delivery,
     /// Why it was lost.
     pub reason: Option<Name>,
-    /// What it says beyond its ballot and slots.
+    /// What it says beyond its ballot and slots, as in `tail`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub says: Option<Says>,
 }
@@ -141,12 +134,15 @@ pub enum Delivery {
 
 /// An append to the log of a node, with its sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[expect(missing_docs, reason = "the names say it")]
 pub struct Sync {
+    /// The node.
     #[serde(with = "Form")]
     pub node: NodeId,
+    /// When the append began.
     pub from_us: Micros,
+    /// When the sync ended.
     pub to_us: Micros,
+    /// The number of log records.
     pub records: u64,
 }
 
@@ -156,7 +152,7 @@ pub struct Request {
     /// The node that the client asked.
     #[serde(with = "Form")]
     pub node: NodeId,
-    /// Name of the operation, or of a Redis command in upper case.
+    /// The name of the operation. A Redis command has its name in upper case, which JSON shows as `command`.
     #[serde(flatten, with = "super::report::op")]
     pub op: Name,
     /// The first key that it names.
@@ -187,12 +183,13 @@ pub struct Request {
 /// A step of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Step {
-    /// When.
+    /// The time of the step.
     pub at_us: Micros,
-    /// Where.
+    /// The node that took the step.
     #[serde(with = "Form")]
     pub node: NodeId,
-    /// What.
+    /// `received`, `forwarded`, `forward received`, `accept sent`, `accept received`, `synced`, `vote received`,
+    /// `chosen`, `applied` or `answered`.
     pub what: Stage,
 }
 
@@ -239,7 +236,7 @@ pub struct SlotView {
     /// The highest ballot at which a node accepted it.
     #[serde(with = "Form")]
     pub ballot: Option<Ballot>,
-    /// How far each node is.
+    /// The progress of each node, by its id: `accepted`, `chosen` or `applied`.
     #[serde(serialize_with = "by_node")]
     pub nodes: BTreeMap<NodeId, Progress>,
 }
@@ -256,11 +253,13 @@ pub enum Progress {
 
 /// A line for people.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[expect(missing_docs, reason = "the names say it")]
 pub struct Note {
+    /// The node that made the note.
     #[serde(with = "Form")]
     pub node: NodeId,
+    /// The time of the note.
     pub at_us: Micros,
+    /// What happened, in words.
     pub text: String,
 }
 

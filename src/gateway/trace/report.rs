@@ -57,7 +57,7 @@ pub struct Report {
     pub slots: Vec<SlotTimes>,
     /// Duration of an append with its sync.
     pub sync_us: Times,
-    /// Counters since the start of the node, by name.
+    /// The object that `json metrics` shows.
     #[serde(deserialize_with = "object_or_empty")]
     pub rates: Map<String, Value>,
 }
@@ -76,7 +76,7 @@ pub struct Request {
     pub connection: u64,
     /// Its id on the connection.
     pub request: u64,
-    /// Name of the operation, or of a Redis command in upper case.
+    /// The name of the operation. A Redis command has its name in upper case, which JSON shows as `command`.
     #[serde(flatten, with = "op")]
     pub op: Name,
     /// The first key that it names, or any one of a transaction that only reads.
@@ -95,7 +95,7 @@ pub struct Request {
     /// Its number in FORWARD and FORWARD_REPLY.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub relay: Option<u64>,
-    /// Of the slowest requests: the times of their slot.
+    /// The times of its slot. Only the slowest requests have them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slot_times: Option<SlotTimes>,
 }
@@ -116,23 +116,23 @@ pub struct SlotTimes {
     pub bytes: u64,
     /// Number of its commands.
     pub commands: u64,
-    /// This node proposed it at `ballot`.
+    /// Whether this node proposed it at `ballot`.
     pub leader: bool,
-    /// This node accepted it at a lower ballot first: a new leader has proposed it again.
+    /// Whether this node first accepted it at a lower ballot, and a new leader has proposed it again.
     pub taken_over: bool,
-    /// ACCEPT was sent (by the leader) or received.
+    /// When the leader sent ACCEPT, or a follower received it.
     #[serde(deserialize_with = "json::time")]
     pub accept_us: Option<u64>,
-    /// The entry was synced on this node.
+    /// When this node had synced the entry.
     #[serde(deserialize_with = "json::time")]
     pub synced_us: Option<u64>,
-    /// At the leader: when the ACCEPTED of each peer arrived.
+    /// At the leader: pairs of a peer and the time at which its ACCEPTED arrived.
     #[serde(with = "Form")]
     pub votes: Vec<(NodeId, u64)>,
-    /// This node learned that the entry is chosen.
+    /// When this node learned that the entry is chosen.
     #[serde(deserialize_with = "json::time")]
     pub chosen_us: Option<u64>,
-    /// This node applied it.
+    /// When this node applied the entry.
     #[serde(deserialize_with = "json::time")]
     pub applied_us: Option<u64>,
 }
@@ -143,9 +143,9 @@ pub struct SlotTimes {
 pub struct Times {
     /// The median. `None`: it has not happened yet.
     pub p50: Option<u64>,
-    /// All but one in a hundred take at most this long.
+    /// The 99th percentile.
     pub p99: Option<u64>,
-    /// The last time.
+    /// The most recent duration.
     pub last: Option<u64>,
 }
 

@@ -1,7 +1,4 @@
 //! The answer to `du` and `GET /v1/sizes`.
-//!
-//! A page ends after 10,000 keys or 1 MiB of names. If the next page begins with the same folder, add the two rows. A
-//! read replica whose own quota is the lowest omits the fields of the quota.
 
 use super::names;
 use serde::{Deserialize, Serialize};

@@ -45,7 +45,7 @@ pub struct ClientLoad {
     pub closed: u64,
     /// `binary`, `http`, `redis` or `debug`.
     pub port: String,
-    /// `None`: the node has no users, or the client has not signed in.
+    /// The client's user. `None`: the node has no users, or the client has not signed in.
     pub user: Option<String>,
     /// The name that a Redis client has given itself.
     pub name: Option<String>,
@@ -79,9 +79,9 @@ pub struct KeyLoad {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SlowCommand {
-    /// `None`: the client is connected to a node of an older build.
+    /// The client's address. `None`: it is connected to a node of an older build.
     pub address: Option<String>,
-    /// `None`: the user is an admin, or the node has no users.
+    /// The client's user. `None`: that is an admin, or the node has no users.
     pub user: Option<String>,
     /// The command's name, in upper case.
     pub command: String,
@@ -102,13 +102,13 @@ pub struct SlowCommand {
 pub struct Backlog {
     /// The host and port.
     pub address: String,
-    /// `None`: the node has no users, or the client has not signed in.
+    /// The client's user. `None`: the node has no users, or the client has not signed in.
     pub user: Option<String>,
     /// The name that a Redis client has given itself.
     pub name: Option<String>,
     /// The output in the node's memory, without the socket's buffers.
     pub unread_bytes: u64,
-    /// `None`: the client is still connected.
+    /// The time since the node dropped the client. `None`: it is still connected.
     pub dropped_ms_ago: Option<u64>,
 }
 
@@ -118,7 +118,7 @@ pub struct Backlog {
 pub struct FailedSignIn {
     /// The IP address.
     pub host: String,
-    /// The protocol, as in [`ClientLoad::port`].
+    /// `binary`, `http`, `redis` or `debug`.
     pub port: String,
     /// The number of denials.
     pub attempts: u64,

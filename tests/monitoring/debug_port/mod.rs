@@ -4,11 +4,11 @@
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
 mod connection;
+mod fields;
 
 use crate::support::{PATIENCE, RawClient, SHORT_ELECTION_TIMEOUT, TestCluster, prepare, start_cluster, wait_for};
 use connection::{Nc, is_end, value_of};
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::io::Read;
 use std::time::{Duration, Instant};
 use synod::kv::{Op, SessionRef};
@@ -153,68 +153,6 @@ fn tail_help_ping_and_quit_answer() {
     assert_eq!(nc.json("ping")["pong"], true);
     assert_eq!(nc.ask("quit"), ["OK bye"]);
     assert_eq!(nc.rest(), "");
-}
-
-/// The names in the tables of `docs/reference/debug-port.md` for each command: `name`, or `list[].name` for fields of
-/// rows.
-fn documented_names() -> BTreeMap<String, Vec<String>> {
-    let page = include_str!("../../../docs/reference/debug-port.md");
-    let mut names: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    let mut heading = "";
-    for line in page.lines() {
-        let cells = Vec::from_iter(line.split('|'));
-        if let Some(title) = line.strip_prefix("## ") {
-            heading = title;
-        } else if heading == "Fields" && line.starts_with("| [`") {
-            names.insert(code_words(cells[1]).remove(0), code_words(cells[2]));
-        } else if heading == "`status`" && line.starts_with("| `") {
-            names.entry("status".into()).or_default().extend(code_words(cells[1]));
-        }
-    }
-    names
-}
-
-/// The words between backticks.
-fn code_words(text: &str) -> Vec<String> {
-    text.split('`').skip(1).step_by(2).map(String::from).collect()
-}
-
-/// The names in the JSON output of a command.
-fn names_in(view: &Value) -> Vec<String> {
-    let mut names = Vec::new();
-    for (name, value) in view.as_object().unwrap() {
-        match value.as_array().and_then(|rows| rows.first()?.as_object()) {
-            Some(row) => names.extend(row.keys().map(|field| format!("{name}[].{field}"))),
-            None => names.push(name.clone()),
-        }
-    }
-    names
-}
-
-/// Replaces the documented fields of rows by the name of their list if it is empty.
-fn without_rows(documented: &[String], view: &Value) -> Vec<String> {
-    let is_empty = |list: &str| view[list].as_array().is_some_and(Vec::is_empty);
-    let names = documented.iter().map(|name| match name.split_once("[].") {
-        Some((list, _)) if is_empty(list) => list.to_owned(),
-        _ => name.clone(),
-    });
-    let mut names: Vec<String> = names.collect();
-    names.dedup();
-    names
-}
-
-#[test]
-fn documented_names_match_the_json_output() {
-    let (_cluster, _, mut nc) = at_leader_with_a_key();
-    let documented = documented_names();
-    wait_for("followers have answered", || nc.json("status")["followers"].as_array().map(Vec::len) == Some(2));
-    for command in ["status", "ready", "peers", "slots", "digests", "entries 1", "sessions", "timers", "config"] {
-        let view = nc.json(command);
-        assert_eq!(names_in(&view), without_rows(&documented[command.trim_end_matches(" 1")], &view), "{command}");
-    }
-    // Accepted entries are known to be chosen a moment later, so this list is usually empty.
-    let ballots = names_in(&nc.json("ballots"));
-    assert!(documented["ballots"].starts_with(&ballots[..5]), "{ballots:?}");
 }
 
 #[test]

@@ -1,16 +1,6 @@
 //! `entries`: applied entries from the learner's cache, for `synod archive`. Invariants:
 //! * `archive-holds-only-chosen`: Only applied entries are sent, and only by a member whose state is not in doubt.
 //! * `archive-never-holds-cluster`: A node keeps nothing for an archiver, and reads no file for it.
-//!
-//! The reply has about 1 MiB of entries, or one larger entry, in these fields:
-//! * `cluster_id`, `members`: the cluster, and the addresses of its members.
-//! * `unix_ms`, `revision`: the node's clock, and the revision of its store.
-//! * `applied`: an object with the last applied `slot`, the `digest` after it, and the `crc` of its entry.
-//! * `before`: the same for the slot before FROM, with null for what is not in memory.
-//! * `frame`: a CHOSEN frame in base64. It is absent if the range is empty, or if the entry of FROM is not in memory.
-//!
-//! The archiver sends `archived` when it has stored all that it has read. That sets `synod_archive_timestamp_seconds`
-//! to the current time, which the reply has as `unix_s`.
 
 use super::reply;
 use crate::context::Context;

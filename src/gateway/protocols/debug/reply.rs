@@ -4,29 +4,7 @@
 //! `name name=value …`. A list of objects becomes one line for each, `row-name first-value name=value …`. No name begins
 //! with `OK` or `ERR`, and no value contains a line break, so the end of a reply is unambiguous.
 //!
-//! These codes can follow `ERR`:
-//! * `unknown_command`, `bad_request`, `too_large`: the line could not be parsed, or a key, a value or the line exceeds
-//!   its limit.
-//! * `forbidden`: the connection is not authenticated, or its user lacks the permission.
-//! * `not_ready`: `ready`: a check failed.
-//! * `not_found`, `exists`, `cas_failed`: a negative result; the data lines show the current value.
-//! * `not_held`, `not_a_number`, `overflow`, `never`: a `txn` condition was false; `incr` found a non-integer value, or
-//!   the sum overflowed; the write passed to `settle` never ran.
-//! * `compacted`: `watch`: the node no longer has some of the changes.
-//! * `diverged`: `entries`: the state of this node differs from that of another.
-//! * `faults_off`: the node was not started with `--allow-faults`.
-//! * `busy`: 64 faults are already active, or too many traces and relayed commands are in progress. For data commands,
-//!   the outcome of the same name.
-//! * `unreachable`: `on`: there is no connection to that node, so the command was not sent.
-//! * `peer_lost`, `no_answer`: `on`: the connection to that node closed, or it did not reply in time. The command may
-//!   have run.
-//! * `no_tls`: the client started a TLS handshake, but the node has no certificate.
-//! * `binary_port`: this is the node's binary port; the message gives the debug port.
-//! * `too_slow`, `slow_reader`: a line over 64 KiB was neither completed nor grew by 1 MiB within 10 s, or no output
-//!   was read for 10 s while memory was short. The connection is closed.
-//! * `internal`: the operating system could not provide random numbers.
-//! * Any code in the table of outcomes of `protocol.md`: the data command was not done, or its outcome is unknown; the
-//!   `outcome` line says which.
+//! `docs/reference/debug-port.md` lists the codes that can follow `ERR`.
 
 use serde_json::{Map, Value};
 use synod_command::render::quote;

@@ -1,5 +1,5 @@
 //! The results of the commands, each as one JSON object. `reply` generates the text. The names are stable, and
-//! listed in `docs/reference/debug-port.md`. The comments here say what the fields mean.
+//! `docs/reference/debug-port.md` says what each field means.
 
 use super::command;
 use crate::config::{Config, DebugListen};
@@ -31,15 +31,6 @@ pub(super) fn help() -> Value {
 }
 
 /// The parts of readiness with reasons, and whether the node is ready.
-///
-/// * `ready`: all four checks pass. `can_write` may fail with `no_space`, because every node then refuses writes but
-///   serves reads.
-/// * `alive`: the event loop is running, and the node is not shutting down.
-/// * `has_quorum`: as in the status.
-/// * `can_write`: a write would be proposed or forwarded, and a majority has disk space. The memory quota is not
-///   considered. The reason starts with the error code that a write would get.
-/// * `has_joined`: the node is a member, has caught up since it started, and is not stalled. If it is a voter, it votes
-///   with a confirmed directory.
 pub(super) fn ready(context: &Context<'_>, node: &Node<'_>) -> (Value, bool) {
     let status = node.machine.status(context.now);
     let readiness = Readiness::of(node.machine, &status, context.now);
@@ -59,7 +50,6 @@ pub(super) fn ready(context: &Context<'_>, node: &Node<'_>) -> (Value, bool) {
 }
 
 /// The progress of snapshots at the time of the command, which starts one unless nothing was applied since the last.
-/// The reply has the last `applied` slot, and the slot of the `newest` snapshot.
 pub(super) fn snapshot(context: &Context<'_>, node: &Node<'_>) -> Value {
     let state = node.machine.state();
     let newest = context.shared.monitor.storage.snapshots.kept.first().map(|newest| newest.slot.0);
@@ -67,13 +57,6 @@ pub(super) fn snapshot(context: &Context<'_>, node: &Node<'_>) -> Value {
 }
 
 /// The connections to the other nodes.
-///
-/// * `address`: the advertised one, or else that in the configuration. It is null if the peer is not a member.
-/// * `up`, `up_ms`, `dials_in_ms`: whether the outgoing connection has completed its handshake, how long ago, and the
-///   time until the next attempt.
-/// * `accepted`: whether the incoming connection is open. `output_bytes`: the bytes that are queued for the peer.
-/// * `chosen`, `lag`, `heard_ms`: on the leader, the peer's chosen prefix, the slots that it is behind, and the time
-///   since it last answered.
 pub(super) fn peers(context: &Context<'_>, node: &Node<'_>) -> Value {
     let status = node.machine.status(context.now);
     let rows = node.host.peers().values().map(|peer| peer_row(context, node, peer, &status));
@@ -103,10 +86,6 @@ fn peer_row(context: &Context<'_>, node: &Node<'_>, peer: &Peer, status: &Status
 }
 
 /// The ballots that this node knows.
-///
-/// * `promised`, `used`: as in the status. `leader`: the leader's ballot. `highest_seen`: the highest in any message.
-/// * `campaigns_lost`: consecutive elections lost. The backoff grows with this number.
-/// * `accepted`: up to 100 votes for slots that are not known to be chosen.
 pub(super) fn ballots(node: &Node<'_>) -> Value {
     let replica = node.machine.replica();
     let accepted = replica.acceptor().map_or_else(Vec::new, |acceptor| {
@@ -123,14 +102,7 @@ pub(super) fn ballots(node: &Node<'_>) -> Value {
     })
 }
 
-/// A part of the log. `last` is the highest slot that this node knows of.
-///
-/// * `state`: `applied`, `chosen`, `open` (proposed here, and collecting votes), `accepted` (not known to be chosen) or
-///   `missing` (other nodes know more).
-/// * `ballot`: the ballot at which this node proposed or accepted the slot, if it still knows.
-/// * `votes`: the nodes that have accepted an open slot.
-/// * `entry`, `stamp_ms`: the entry's kind, size and checksum, if it is in memory, and its log time.
-/// * `commands`, `ops`: the number of commands, and the first four.
+/// A part of the log.
 pub(super) fn slots(node: &Node<'_>, from: Option<u64>, count: usize) -> Value {
     let machine = node.machine;
     let last = machine.consensus().last_slot();
@@ -171,11 +143,7 @@ fn id_name(id: u128) -> String {
     format!("{id:032x}")
 }
 
-/// The digest of the log and its effects up to each slot. Nodes that have the same digest at a slot also agreed at
-/// every earlier one.
-///
-/// * `first`, `last`: the slots whose digests are in memory.
-/// * `agreed`: the highest slot at which a quorum that includes this node is known to have the same digest.
+/// The digest of the log and its effects up to each slot.
 pub(super) fn digests(node: &Node<'_>, from: Option<u64>, count: usize) -> Value {
     let digests = node.machine.replica().digests();
     let (first, (last, _)) = (digests.first(), digests.newest());
@@ -194,13 +162,6 @@ pub(super) fn digests(node: &Node<'_>, from: Option<u64>, count: usize) -> Value
 }
 
 /// The sessions of protocol version 1, the longest idle first.
-///
-/// * `living`: the number of open sessions. `clients`: the number of clients without a session whose replies are kept
-///   for retries.
-/// * `id`, `opened`, `low`: the client's id, the slot that opened the session, and the lowest number that awaits a
-///   reply.
-/// * `kept`, `kept_bytes`: the number of cached replies, and their size.
-/// * `last_slot`, `idle_ms`: the slot of the session's last command, and the log time since.
 pub(super) fn sessions(node: &Node<'_>, count: usize) -> Value {
     let rows = idle_sessions(node.machine.state()).take(count).map(|(view, idle_ms)| {
         json!({
@@ -219,11 +180,6 @@ pub(super) fn sessions(node: &Node<'_>, count: usize) -> Value {
 }
 
 /// The timers, the earliest first, with the time until each fires.
-///
-/// * On the leader: `heartbeat`, `step_down`, `resend_accept`, `challenge`, `fetch_mark` and `next_batch`.
-/// * On a candidate: `resend_prepare` and `campaign_lost`.
-/// * On a follower: `leader_lost`, and `stand_up`, which starts an election.
-/// * On any node: `catch_up`, `request_deadlines`, `dial_nN`, `connection`, `fault`, and `progress` if it has peers.
 pub(super) fn timers(context: &Context<'_>, node: &Node<'_>) -> Value {
     let mut timers: Vec<(String, Time)> = Vec::new();
     let own = node.machine.timers();
@@ -239,13 +195,7 @@ pub(super) fn timers(context: &Context<'_>, node: &Node<'_>) -> Value {
     json!({ "timers": rows.collect::<Vec<Value>>() })
 }
 
-/// The effective values of the flags, which are null for a feature that is off. The open file limit caps
-/// `max_connections`, and a segment is at most a quarter of `snapshot_bytes`.
-///
-/// * `version`, `optimized`: the program's version, and whether it is a release build.
-/// * `protocol_min`, `protocol_max`, `disk_format`: the protocol versions that it supports, and its directory's format.
-/// * `cluster` lists `id=host:port`, and `debug_listen` may be `off`. The status shows `--tls-mode`.
-/// * `redis_scripts`, `redis_flush` and `redis_plaintext` are booleans.
+/// The effective values of the flags.
 pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
     // Every field is named, so that a new one cannot be forgotten.
     let Config {
@@ -365,12 +315,6 @@ pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
 }
 
 /// The progress of the scrub, and unrepaired damage.
-///
-/// * `state`: `off`, `reads` during a pass, or `rests` between passes. `bytes_per_second`: `--scrub-bytes-per-second`.
-/// * `pass_bytes`, `pass_ms`: the bytes read in the current pass, and its duration.
-/// * `last_pass_bytes`, `last_pass_ms`, `last_pass_age_ms`: the same for the last pass, and the time since it ended.
-/// * `passes`, `found`, `repaired`: completed passes, and damage found and repaired, since the start.
-/// * `damage`: as in the status.
 pub(super) fn scrub(context: &Context<'_>) -> Value {
     let (scrub, damage, now) =
         (&context.shared.monitor.storage.scrub, &context.shared.monitor.storage.damage, context.now);
