@@ -1,6 +1,7 @@
 //! The manual and the help texts agree with the code, and their examples run.
 
 mod bounds;
+mod changelog;
 mod debug_fields;
 mod documents;
 mod examples;
