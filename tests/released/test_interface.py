@@ -10,6 +10,15 @@ from interface import Interface, broken
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 
+ADVICE = """
+Programs may rely on each of these, so restore it, and make your change in another way:
+* A new field: keep the value in the type that uses the struct, behind a method.
+* Another signature or type: add a new item, and keep the old one as an adapter in the package's released.rs.
+* A moved or renamed item: re-export it under its old path, as src/old_paths.rs does.
+* A new method of a trait: give it a default body.
+* A lost trait, such as Clone or Send: give the new field a type that has it.
+See "Promised boundaries" in docs/internals/architecture.md."""
+
 # For each name: a released item, and a change that breaks a program.
 BREAKS = {
     "removed": ("pub fn removed() {}", "fn removed() {}"),
@@ -66,7 +75,7 @@ class Compatibility(unittest.TestCase):
         self.assertIn("synod::client::blocking::Client", dict(release.paths))
         found = broken(release, Interface(REPOSITORY, "synod", target))
         if found:
-            self.fail(f"this was true of {commit}, and no longer is:\n" + "\n".join(found))
+            self.fail(f"this was true of {commit}, and no longer is:\n" + "\n".join([*found, ADVICE]))
 
 
 if __name__ == "__main__":
