@@ -165,7 +165,7 @@ install-files:
 	install -m 644 dist/grafana-dashboard.json dist/synod-rules.yml dist/systemd/*-tls.conf dist/proxies/* $(TO)/share/synod
 	install dist/scheduled-backup dist/restart-node $(TO)/share/synod
 	install -m 644 LICENSE dist/THIRD-PARTY-NOTICES README.md CHANGELOG.md protocol.md $(TO)/share/doc/synod
-	for folder in docs docs/reference docs/internals; do \
+	for folder in docs docs/reference docs/internals examples examples/tokio examples/recipes examples/recipes/go examples/recipes/go/*/; do \
 		install -d $(TO)/share/doc/synod/$$folder && install -m 644 $$folder/*.* $(TO)/share/doc/synod/$$folder || exit; done
 ifneq ($(SYSCONFDIR),)
 	mkdir -p $(DESTDIR)$(SYSCONFDIR)/synod $(DESTDIR)$(SYSCONFDIR)/needrestart/conf.d
