@@ -77,6 +77,8 @@ capabilities! {
     5 UnreadValues "the refusal of a transaction that would destroy a value which it could not return",
     5 ContentDigest "a digest of the log that hashes each value once",
     5 IndexedLoads "the import of an element and its index, if they exceed 32 MiB together",
+
+    6 Redis8 "TTLs of hash fields, functions, geospatial indexes and the other additions of Redis 8.0",
 }
 
 impl Capability {

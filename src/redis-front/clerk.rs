@@ -1,4 +1,5 @@
-//! A session without a socket, which makes the writes of [`deliveries`]. They are all safe to repeat.
+//! A session without a socket, which makes the writes of [`deliveries`] and the [sweeps](crate::sweeper). They are all
+//! safe to repeat.
 
 use crate::deliveries;
 use crate::port::RedisFront;
@@ -26,6 +27,8 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 pub(crate) struct Clerk {
     cluster: LocalClient,
     retry_at: Time,
+    /// Whether the open request, or else the last one, is a sweep.
+    is_sweep: bool,
 }
 
 impl Clerk {
@@ -33,6 +36,10 @@ impl Clerk {
         match next {
             LocalStep::Ask(id, request) => context.admit(id, request, Cost { has_memory: true, ..Cost::SMALL }),
             LocalStep::Wait => {}
+            LocalStep::End(outcome) if self.is_sweep => {
+                context.front.downcast::<RedisFront>().sweeper.end(!is_committed(&outcome), context.now);
+                self.on_notice(context);
+            }
             LocalStep::End(Outcome::Done(Served::Done(Done { answer: Answer::Program(reply), .. }))) => {
                 note_outcomes(context, &reply);
                 self.on_notice(context);
@@ -44,13 +51,24 @@ impl Clerk {
 
 impl ProtocolSession for Clerk {
     fn on_notice(&mut self, context: &mut Context<'_>) {
-        let RedisFront { shared, cluster, .. } = context.front.downcast();
-        if self.cluster.is_busy() || context.now < self.retry_at || shared.deliveries.writes.is_empty() {
+        let RedisFront { shared, cluster, sweeper, .. } = context.front.downcast();
+        if self.cluster.is_busy() {
             return;
         }
-        let units = Vec::from_iter(shared.deliveries.writes.iter().take(WRITES_MAX).cloned());
-        let user = units.iter().any(deliveries::is_return).then(|| user_of(&shared.deliveries.queues));
-        let task = Task::Request(RequestOp::Write(Op::Program(Program { units, user, ..Program::default() }.encode())));
+        let has_receipts = context.now >= self.retry_at && !shared.deliveries.writes.is_empty();
+        // Sweeps and receipts alternate, so that neither can starve the other.
+        let sweep = if self.is_sweep && has_receipts { None } else { sweeper.begin() };
+        self.is_sweep = sweep.is_some();
+        let program = match sweep {
+            Some(units) => Program { units, ..Program::default() },
+            None if has_receipts => {
+                let units = Vec::from_iter(shared.deliveries.writes.iter().take(WRITES_MAX).cloned());
+                let user = units.iter().any(deliveries::is_return).then(|| user_of(&shared.deliveries.queues));
+                Program { units, user, ..Program::default() }
+            }
+            None => return,
+        };
+        let task = Task::Request(RequestOp::Write(Op::Program(program.encode())));
         let timeout = shared.timeout();
         self.cluster.set_cluster(*cluster);
         let next = self.cluster.begin(context.clocks(), task, timeout, || context.shared.random_id());
@@ -87,6 +105,12 @@ impl ProtocolSession for Clerk {
     fn refusal(&self, _: ErrorCode, _: &str) -> Bytes {
         Bytes::new()
     }
+}
+
+/// Whether a program has committed all the transactions that it has run.
+fn is_committed(outcome: &Outcome) -> bool {
+    let Outcome::Done(Served::Done(Done { answer: Answer::Program(reply), .. })) = outcome else { return false };
+    Outcomes::of(reply).into_iter().flatten().all(|unit| matches!(unit, Ok(OutcomeRef::Committed(_))))
 }
 
 /// Drops the writes that have run. A receipt whose write has failed stays in the store, where a later sweep finds it.

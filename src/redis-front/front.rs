@@ -129,9 +129,9 @@ impl Front for RedisFront {
         let deliveries = &mut self.shared.deliveries;
         if !deliveries.queues.is_empty() {
             deliveries.on_turn(gateway, node, self.leaderless_for, now);
-            if !deliveries.writes.is_empty() {
-                sessions.push(OWN_SESSION);
-            }
+        }
+        if self.sweeper.on_turn(node.machine, now) || !deliveries.writes.is_empty() {
+            sessions.push(OWN_SESSION);
         }
         if !sessions.is_empty() {
             self.observe(gateway, node.machine, now);
@@ -143,7 +143,7 @@ impl Front for RedisFront {
     }
 
     fn has_news(&self, machine: &Machine) -> bool {
-        self.shared.is_due(machine.state())
+        self.shared.is_due(machine.state()) || self.sweeper.is_due(machine, || machine.state().log_time())
     }
 
     fn deadline(&self) -> Option<Time> {

@@ -44,6 +44,7 @@ pub mod session;
 pub mod shared;
 mod slow_log;
 pub mod subscribers;
+mod sweeper;
 #[cfg(test)]
 mod tests;
 mod trackers;

@@ -9,6 +9,7 @@ use super::limits::{REDIS_LEADERLESS_MAX, SUBSCRIBER_LEADERLESS_MAX};
 use super::sentinel::{Place, Switch, Switches, View};
 use super::session::{Facts, Shared};
 use super::subscribers::Position;
+use super::sweeper::Sweeper;
 use std::time::Duration;
 use synod_engine::machine::{Machine, Quota};
 use synod_gateway::Port;
@@ -24,6 +25,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 #[derive(Debug, Default)]
 pub struct RedisFront {
     pub(crate) shared: Shared,
+    pub(crate) sweeper: Sweeper,
     /// These four are as of the last [`RedisFront::observe`], because replies arrive without access to the machine.
     pub(crate) facts: Facts,
     pub(crate) cluster: ClusterView,

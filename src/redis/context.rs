@@ -26,6 +26,7 @@ use synod_paxos::LogTime;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::effect::{EffectError, PROGRAM_REPLY_BYTES_MAX};
 use synod_proto::kv::{Deadline, Effect};
+use synod_proto::versions::Capability;
 
 /// Steps for finding and starting a command.
 const COMMAND_STEPS: u64 = 20;
@@ -312,6 +313,26 @@ impl<'a> CommandContext<'a> {
     /// The log time, which stands still while a program runs.
     pub fn now(&self) -> LogTime {
         self.view.now()
+    }
+
+    /// See [`View::absent_by`].
+    pub(crate) fn absent_by(&self) -> LogTime {
+        self.view.absent_by()
+    }
+
+    /// See [`View::is_due`].
+    pub(crate) fn is_due(&mut self, deadline: LogTime) -> Result<bool, Error> {
+        self.view.is_due(deadline).map_err(|stop| remember(&mut self.halt, stop.into()))
+    }
+
+    /// See [`View::has`].
+    pub(crate) fn has(&self, capability: Capability) -> bool {
+        self.view.has(capability)
+    }
+
+    /// Fails until the cluster has `capability`.
+    pub(crate) fn require(&self, capability: Capability) -> Result<(), Error> {
+        if self.has(capability) { Ok(()) } else { Err(Error::needs_version(capability.version())) }
     }
 
     /// The Unix time at [`CommandContext::now`], in milliseconds.

@@ -51,6 +51,13 @@ pub const fn fixed(text: &'static str) -> Error {
 }
 
 impl Error {
+    /// The error for a command that the cluster gets with this protocol version.
+    pub fn needs_version(needed: u16) -> Error {
+        Error::new(format!(
+            "ERR this command needs protocol version {needed}: upgrade all nodes, then run synod finish-upgrade"
+        ))
+    }
+
     /// An error with this text.
     pub fn new(text: impl Into<Cow<'static, str>>) -> Error {
         Error(text.into())

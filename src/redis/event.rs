@@ -64,6 +64,9 @@ pub enum Event {
     Pfadd = 57,
     /// FLUSHDB or FLUSHALL, for tracking clients. It names no real key, and no setting reports it to subscribers.
     Flush = 58,
+    Hexpire = 59,
+    Hpersist = 60,
+    Hexpired = 61,
 }
 
 /// Each event with its name and its class in `notify-keyspace-events`, in the order of the codes.
@@ -126,6 +129,9 @@ const EVENTS: &[(Event, &str, u8)] = &[
     (Event::Restore, "restore", b'g'),
     (Event::Pfadd, "pfadd", b'$'),
     (Event::Flush, "flush", 0),
+    (Event::Hexpire, "hexpire", b'h'),
+    (Event::Hpersist, "hpersist", b'h'),
+    (Event::Hexpired, "hexpired", b'h'),
 ];
 
 impl Event {

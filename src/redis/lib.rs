@@ -57,6 +57,7 @@ mod tests;
 pub mod tracking;
 
 pub use commands::expiry::{DATE_MS_MAX, TimeUnit};
+pub use commands::hashes::sweep;
 pub use commands::keyspace::{ScanOptions, check_flush};
 pub use commands::receipts;
 pub use commands::strings::{SetCondition, SetOptions};

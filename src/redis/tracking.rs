@@ -4,6 +4,7 @@
 //! [`OBSERVE`] and [`REPORT`], whose reply lists them: for each stored key, its flags (u8), its length (u16) and its bytes.
 //! The reply is null if there are too many.
 
+use crate::commands::hashes::sweep::SWEEP;
 use crate::commands::receipts::REQUEUE;
 use crate::context::CommandContext;
 use crate::error::Error;
@@ -80,13 +81,11 @@ impl Access<'_> {
     }
 }
 
-/// The spec of one of this module's commands, or of [`REQUEUE`]. Any other command gets the error `unknown`.
+/// The spec of one of this module's commands, [`REQUEUE`] or [`SWEEP`]. Any other command gets the error `unknown`.
 #[cold]
 pub(crate) fn find(words: &[Bytes], unknown: Error) -> Result<&'static Spec, Error> {
-    if matches!(words, [name, _] if name == REQUEUE.name) {
-        return Ok(&REQUEUE);
-    }
-    [&OBSERVE, &REPORT, &FLUSHED].into_iter().find(|spec| words == [spec.name]).ok_or(unknown)
+    let mut hidden = [&OBSERVE, &REPORT, &FLUSHED, &REQUEUE, &SWEEP].into_iter();
+    hidden.find(|spec| words.len() == spec.arity as usize && words[0] == spec.name).ok_or(unknown)
 }
 
 /// Notes the keys of a command, if it only reads.

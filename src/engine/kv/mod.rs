@@ -43,7 +43,7 @@ pub(crate) use clients::holdings::Held;
 pub(crate) use clients::replies::{ACTION_OVERHEAD_BYTES, REPLY_OVERHEAD_BYTES};
 pub use clients::session;
 pub use collection::tree::{Garbage, Range as TreeRange, Tree};
-pub use collection::{Collection, HoldsCollection};
+pub use collection::{Collection, HoldsCollection, field_ttls};
 pub use cost::WriteCost;
 pub(crate) use cost::footprint::native_footprint;
 pub(crate) use cost::open_values::{OpenLength, OpenValues};

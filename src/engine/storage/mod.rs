@@ -190,7 +190,8 @@ impl<Fs: Files> Storage<Fs> {
             2 => DISK_FORMAT_OF_VERSION_2,
             3 => format::DISK_FORMAT_OF_VERSION_3,
             4 => format::DISK_FORMAT_OF_VERSION_4,
-            5.. => DISK_FORMAT,
+            5 => format::DISK_FORMAT_OF_VERSION_5,
+            6.. => DISK_FORMAT,
         };
         if self.identity.format >= format {
             return Ok(());

@@ -63,6 +63,8 @@ pub enum Effect<'a> {
     Event { key: &'a [u8], code: u8 },
     /// [`Effect::Publish`] in a second namespace of channels (version 4).
     ShardPublish { channel: &'a [u8], message: &'a [u8] },
+    /// Changes the type tag of a collection, and keeps its elements (version 6).
+    SetKind { key: &'a [u8], kind: u8 },
 }
 
 /// What a program did. `B`: as in [`Command`](super::Command).
@@ -114,6 +116,7 @@ impl<'a> Effect<'a> {
             | Effect::Remove { key }
             | Effect::Copy { to: key, .. }
             | Effect::Create { key, .. }
+            | Effect::SetKind { key, .. }
             | Effect::Insert { key, .. }
             | Effect::Cut { key, .. } => Some(key),
             Effect::Publish { .. } | Effect::ShardPublish { .. } | Effect::Event { .. } => None,
@@ -132,6 +135,7 @@ impl<'a> Effect<'a> {
             | Effect::Remove { .. }
             | Effect::Copy { .. }
             | Effect::Create { .. }
+            | Effect::SetKind { .. }
             | Effect::Cut { .. }
             | Effect::ShardPublish { .. }
             | Effect::Event { .. } => false,
@@ -153,7 +157,11 @@ impl<'a> Effect<'a> {
             Effect::Publish { channel, message } | Effect::ShardPublish { channel, message } => {
                 check_value(channel.len().max(message.len()))
             }
-            Effect::Insert { .. } | Effect::Remove { .. } | Effect::Create { .. } | Effect::Cut { .. } => Ok(()),
+            Effect::Insert { .. }
+            | Effect::Remove { .. }
+            | Effect::Create { .. }
+            | Effect::SetKind { .. }
+            | Effect::Cut { .. } => Ok(()),
         }
     }
 }

@@ -46,8 +46,31 @@ pub struct ElementPage {
     pub ttl_ms: Option<u64>,
     /// Number of all its elements.
     pub total: u64,
-    /// Subkeys and their values, in order.
+    /// Subkeys and their values, in order. A hash with TTLs has one element for each field: see [`PagedField`].
     pub elements: Vec<(Bytes, Bytes)>,
+}
+
+/// The value of an element in the [`ElementPage`] of a hash [with TTLs](super::typed::EXPIRING_HASH).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PagedField<'a> {
+    /// The field has expired, and the reader must skip it. The element only keeps the ranks of the later ones.
+    Expired,
+    /// The field's value, and its remaining TTL in milliseconds if it has one.
+    Present(&'a [u8], Option<NonZeroU64>),
+}
+
+impl PagedField<'_> {
+    /// No bytes, or the TTL as a big-endian `u64` (0: none) and then the value.
+    pub fn encode(self) -> Bytes {
+        let PagedField::Present(value, ttl_ms) = self else { return Bytes::new() };
+        [&ttl_ms.map_or(0, NonZeroU64::get).to_be_bytes(), value].concat().into()
+    }
+
+    /// Reads what [`PagedField::encode`] wrote.
+    pub fn decode(bytes: &[u8]) -> PagedField<'_> {
+        let Some((ttl_ms, value)) = bytes.split_first_chunk() else { return PagedField::Expired };
+        PagedField::Present(value, NonZeroU64::new(u64::from_be_bytes(*ttl_ms)))
+    }
 }
 
 /// Bytes of the subkeys and values.

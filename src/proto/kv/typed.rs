@@ -9,6 +9,11 @@ use bytes::Bytes;
 const STRING_TAG: u8 = 0;
 const COLLECTION_TAG: u8 = 1;
 
+const HASH: u8 = 1;
+/// The kind of a hash in which a field has a TTL (version 6). Tagged values have the kind of a plain hash instead, which
+/// older clients know.
+pub const EXPIRING_HASH: u8 = 6;
+
 /// What a key holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TypedValue {
@@ -43,7 +48,7 @@ const UNKNOWN_TYPE: &str = "unknown";
 /// The name of a collection's kind.
 pub fn collection_type(kind: u8) -> &'static str {
     match kind {
-        1 => "hash",
+        HASH | EXPIRING_HASH => "hash",
         2 => "set",
         3 => "list",
         4 => "zset",
@@ -62,6 +67,7 @@ pub fn tagged(collection: Option<u8>, value: &[u8]) -> Bytes {
 /// Appends the same.
 pub fn push_tagged(collection: Option<u8>, value: &[u8], out: &mut Vec<u8>) {
     match collection {
+        Some(EXPIRING_HASH) => out.extend([COLLECTION_TAG, HASH]),
         Some(kind) => out.extend([COLLECTION_TAG, kind]),
         None => {
             out.push(STRING_TAG);

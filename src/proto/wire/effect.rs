@@ -21,6 +21,7 @@ const TAG_CUT: u8 = 8;
 const TAG_PUBLISH: u8 = 9;
 const TAG_EVENT: u8 = 10;
 const TAG_SHARD_PUBLISH: u8 = 11;
+const TAG_SET_KIND: u8 = 12;
 
 /// Space for the effects of most commands, so that their buffer is allocated once.
 const TYPICAL_BYTES: usize = 512;
@@ -89,6 +90,7 @@ impl EffectWriter {
             | Effect::Remove { .. }
             | Effect::Copy { .. }
             | Effect::Create { .. }
+            | Effect::SetKind { .. }
             | Effect::Cut { .. }
             | Effect::Event { .. } => 0,
         };
@@ -110,6 +112,7 @@ impl EffectWriter {
             Effect::Remove { key } => _ = self.begin(TAG_REMOVE, key),
             Effect::Copy { from, to } => put_key(from, &mut self.begin(TAG_COPY, to)),
             Effect::Create { key, kind } => self.begin(TAG_CREATE, key).u8(kind),
+            Effect::SetKind { key, kind } => self.begin(TAG_SET_KIND, key).u8(kind),
             Effect::Insert { key, subkey, value } => {
                 let mut out = self.begin(TAG_INSERT, key);
                 put_value(subkey, &mut out);
@@ -181,6 +184,7 @@ impl<'a> EffectReader<'a> {
             TAG_REMOVE => checked(tag, Effect::Remove { key }),
             TAG_COPY => checked(tag, Effect::Copy { from: take_key(from)?, to: key }),
             TAG_CREATE => checked(tag, Effect::Create { key, kind: from.u8("kind")? }),
+            TAG_SET_KIND => checked(tag, Effect::SetKind { key, kind: from.u8("kind")? }),
             TAG_INSERT => checked(
                 tag,
                 Effect::Insert { key, subkey: take_value(from, "subkey")?, value: take_value(from, "value")? },

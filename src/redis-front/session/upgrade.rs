@@ -29,9 +29,7 @@ pub(super) fn refusal(item: &Item<'_>, is_in_transaction: bool, context: &Proces
         && let needed = command.spec.needs(command.words.len()).version()
         && context.node.version() < needed
     {
-        return Some(Error::new(format!(
-            "ERR this command needs protocol version {needed}: upgrade all nodes, then run synod finish-upgrade"
-        )));
+        return Some(Error::needs_version(needed));
     }
     let needs_programs = match item {
         _ if context.node.has_programs() => false,

@@ -18,6 +18,8 @@ const DURATION_MS_MAX: i64 = i64::MAX - (1 << 41);
 /// The latest date in Unix milliseconds, about the year 37,000. Its deadline is below [`DEADLINE_MAX`].
 pub const DATE_MS_MAX: u64 = (1 << 50) - 1;
 
+pub(super) const CONDITIONS: [&str; 4] = ["NX", "XX", "GT", "LT"];
+
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[
     spec("expire", -3, WRITE, ONE_KEY, |cx, args| expire(cx, args, Ex, "expire"), "Sets the TTL in seconds"),
@@ -79,11 +81,11 @@ impl TimeUnit {
         })
     }
 
-    fn is_date(self) -> bool {
+    pub(super) fn is_date(self) -> bool {
         matches!(self, Exat | Pxat)
     }
 
-    fn milliseconds(self) -> u64 {
+    pub(super) fn milliseconds(self) -> u64 {
         if matches!(self, Ex | Exat) { 1000 } else { 1 }
     }
 }
@@ -121,17 +123,13 @@ pub(super) fn remove_ttl(cx: &mut CommandContext<'_>, key: &Key) -> Result<bool,
 }
 
 fn expire(cx: &mut CommandContext<'_>, args: &[Bytes], unit: TimeUnit, command: &str) -> Result<Reply, Error> {
-    let [nx, xx, gt, lt] = conditions(&args[2..])?;
+    let conditions = conditions(&args[2..])?;
     let ttl = unit.ttl(&args[1], command)?;
     let key = cx.key(&args[0])?;
     let (Deadline::At(new), Some(found)) = (deadline(cx, ttl), cx.get(&key)?) else {
         return Ok(Reply::yes(false));
     };
-    // A key without a TTL counts as one that expires after any other.
-    let is_refused = match found.deadline {
-        Some(current) => nx || gt && new <= current || lt && new >= current,
-        None => xx || gt,
-    };
+    let is_refused = is_refused(conditions, found.deadline, new);
     if !is_refused {
         if args.len() > 2 {
             cx.mark_conditional();
@@ -141,11 +139,19 @@ fn expire(cx: &mut CommandContext<'_>, args: &[Bytes], unit: TimeUnit, command: 
     Ok(Reply::yes(!is_refused))
 }
 
+/// Whether the given [`CONDITIONS`] refuse a new deadline. No TTL counts as one that ends after any other.
+pub(super) fn is_refused([nx, xx, gt, lt]: [bool; 4], current: Option<LogTime>, new: LogTime) -> bool {
+    match current {
+        Some(current) => nx || gt && new <= current || lt && new >= current,
+        None => xx || gt,
+    }
+}
+
 /// Whether NX, XX, GT and LT are given.
 fn conditions(options: &[Bytes]) -> Result<[bool; 4], Error> {
     let mut given = [false; 4];
     for option in options {
-        let Some(place) = ["NX", "XX", "GT", "LT"].iter().position(|name| is(option, name)) else {
+        let Some(place) = CONDITIONS.iter().position(|name| is(option, name)) else {
             return Err(Error::new(format!("ERR Unsupported option {}", String::from_utf8_lossy(option))));
         };
         given[place] = true;

@@ -8,9 +8,11 @@ use crate::reply::{OK, Reply};
 use crate::spec::{ALL_KEYS, DENY_OOM, Keys, NO_KEY, ONE_KEY, READ, SUBCOMMAND_KEY, Spec, TWO_KEYS, WRITE, is, spec};
 use crate::{database, number};
 use bytes::Bytes;
+use synod_engine::kv::field_ttls::FieldTtls;
 use synod_engine::kv::{Tree, key_usage};
 use synod_engine::program::Value;
 use synod_proto::kv::Effect;
+use synod_proto::kv::typed::EXPIRING_HASH;
 
 /// The longest string that Redis stores together with its header.
 const EMBEDDED_BYTES_MAX: usize = 44;
@@ -131,6 +133,13 @@ fn encoding(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error>
         Value::String(value) if number::parse(value).is_some() => "int",
         Value::String(value) if value.len() <= EMBEDDED_BYTES_MAX => "embstr",
         Value::String(_) => "raw",
+        Value::Collection { kind: EXPIRING_HASH, elements } => {
+            let mut fields = elements.ranks(0..FieldTtls(elements).field_count()).enumerate();
+            let is_compact = fields.all(|(rank, (field, value))| {
+                rank < COMPACT_ELEMENTS_MAX && field.len().max(value.len()) <= COMPACT_BYTES_MAX
+            });
+            if is_compact { "listpackex" } else { "hashtable" }
+        }
         Value::Collection { kind, elements } => {
             Kind::from_tag(kind).map_or("unknown", |kind| collection_encoding(kind, elements))
         }

@@ -6,6 +6,7 @@ use crate::context::CommandContext;
 use crate::error::{self, Error};
 use crate::items::Items;
 use crate::key_cursors::{Cursor, Resume};
+use crate::layout::Kind;
 use crate::layout::type_name;
 use crate::number::integer;
 use crate::reply::Reply;
@@ -50,12 +51,22 @@ pub struct ScanOptions {
 impl ScanOptions {
     /// Parses the words after SCAN, of which there is at least one.
     pub fn parse(args: &[Bytes]) -> Result<ScanOptions, Error> {
+        ScanOptions::parse_for(args, None).map(|(options, _)| options)
+    }
+
+    /// Parses the words after the key of a collection. Also returns false for NOVALUES, which only a hash takes.
+    pub(super) fn parse_for(args: &[Bytes], collection: Option<Kind>) -> Result<(ScanOptions, bool), Error> {
         let cursor = str::from_utf8(&args[0]).ok().and_then(|cursor| cursor.parse::<u64>().ok());
         // Version 0.2.0 gives cursors with more bits of the same hash.
         let cursor = cursor.ok_or(Error::new("ERR invalid cursor"))? & CURSOR_MASK;
         let mut parsed = ScanOptions { cursor, pattern: None, count: SCAN_COUNT, kind: None };
-        for option in args[1..].chunks(2) {
-            match option {
+        let mut has_values = true;
+        let mut rest = &args[1..];
+        while let [name, ..] = rest {
+            let width = if is(name, "NOVALUES") { 1 } else { 2 };
+            match rest.split_off(..width).ok_or(error::SYNTAX)? {
+                [_] if collection == Some(Kind::Hash) => has_values = false,
+                [_] => return Err(error::fixed("ERR NOVALUES option can only be used in HSCAN")),
                 [name, count] if is(name, "COUNT") && integer(count)? > 0 => {
                     parsed.count = u32::try_from(integer(count)?).unwrap_or(u32::MAX);
                 }
@@ -64,7 +75,7 @@ impl ScanOptions {
                 _ => return Err(error::SYNTAX),
             }
         }
-        Ok(parsed)
+        Ok((parsed, has_values))
     }
 }
 

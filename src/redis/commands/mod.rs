@@ -5,7 +5,7 @@
 mod bits;
 mod common;
 pub(crate) mod expiry;
-mod hashes;
+pub(crate) mod hashes;
 mod hyperloglog;
 mod keys;
 pub(crate) mod keyspace;
@@ -33,6 +33,7 @@ pub(crate) static FAMILIES: &[(&str, &[Spec])] = &[
     ("generic", serialize::COMMANDS),
     ("generic", sort::COMMANDS),
     ("hash", hashes::COMMANDS),
+    ("hash", hashes::ttls::COMMANDS),
     ("hyperloglog", hyperloglog::COMMANDS),
     ("list", lists::COMMANDS),
     ("pubsub", server::PUBSUB),

@@ -3,6 +3,7 @@
 //! Not here: what a cursor is ([`crate::cursors`]).
 
 use super::common;
+use super::hashes::Hash;
 use super::keyspace::ScanOptions;
 use crate::context::CommandContext;
 use crate::error::{self, Error};
@@ -11,6 +12,7 @@ use crate::layout::{Kind, sorted_set};
 use crate::number;
 use crate::reply::Reply;
 use bytes::Bytes;
+use synod_proto::versions::Capability;
 
 /// A collection with up to this many elements is returned at once, whatever COUNT says, as in Redis.
 const SMALL_LENGTH_MAX: usize = 128;
@@ -25,12 +27,27 @@ fn page(cursor: u64, items: Items) -> Reply {
 pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, Error> {
     // Redis checks the cursor first, and the options only if the key exists.
     let cursor = ScanOptions::parse(&args[1..2])?.cursor;
-    let (key, elements) = common::open(cx, &args[0], kind)?;
-    let length = kind.length(&elements);
+    let key = cx.key(&args[0])?;
+    let mut with_due_fields = None;
+    let (elements, length) = if kind == Kind::Hash {
+        let hash = Hash::at(cx, &key)?;
+        let length = hash.stored_len();
+        if hash.len(cx)? < length {
+            with_due_fields = Some(hash.clone());
+        }
+        (hash.elements, length)
+    } else {
+        let elements = cx.elements(&key, kind)?;
+        let length = kind.length(&elements);
+        (elements, length)
+    };
     if length == 0 {
         return Ok(page(0, Items::new(cx)));
     }
-    let options = ScanOptions::parse(&args[1..])?;
+    let (options, has_values) = ScanOptions::parse_for(&args[1..], Some(kind))?;
+    if !has_values {
+        cx.require(Capability::Redis8)?;
+    }
     if options.kind.is_some() {
         return Err(error::SYNTAX);
     }
@@ -49,10 +66,11 @@ pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind
     let (mut items, mut bytes, mut next) = (Items::new(cx), 0, ranks.start);
     for (subkey, value) in elements.ranks(ranks) {
         let (name, score) = if kind == Kind::SortedSet { sorted_set::decode((subkey, value)) } else { (subkey, 0.0) };
-        if options.pattern.as_ref().map_or(Ok(true), |pattern| cx.matches(pattern, name))? {
+        let is_due = with_due_fields.as_ref().map_or(Ok(false), |hash| hash.is_due(cx, name))?;
+        if !is_due && options.pattern.as_ref().map_or(Ok(true), |pattern| cx.matches(pattern, name))? {
             items.bulk(cx, name)?;
             match kind {
-                Kind::Hash => items.bulk(cx, value)?,
+                Kind::Hash if has_values => items.bulk(cx, value)?,
                 Kind::SortedSet => {
                     cx.spend(common::SCORE_STEPS)?;
                     number::with_double(score, |text| items.push_bulk(text));

@@ -1,6 +1,7 @@
 //! SORT and SORT_RO.
 
 use super::common::{self, End};
+use super::hashes::Hash;
 use super::sets;
 use crate::context::CommandContext;
 use crate::error::{self, Error};
@@ -175,10 +176,13 @@ fn resolve<'t>(cx: &mut CommandContext<'_>, pattern: &[u8], item: &'t [u8]) -> R
     };
     let key = cx.key(&[&pattern[..star], item, suffix].concat().into())?;
     let value = match (cx.get(&key)?.map(|found| found.value), field) {
-        (Some(Value::String(value)), None) => Some(value),
-        (Some(Value::Collection { kind, elements }), Some(field)) if kind == Kind::Hash as u8 => elements.get(field),
+        (Some(Value::String(value)), None) => Some(value.to_vec()),
+        (Some(value), Some(field)) => match Hash::of(value) {
+            Some(hash) => hash.get(cx, field)?.map(<[u8]>::to_vec),
+            None => None,
+        },
         _ => None,
     };
-    let value = value.map(|value| Cow::from(value.to_vec()));
+    let value = value.map(Cow::from);
     cx.spend_reply(value.as_deref().map_or(0, <[u8]>::len)).map(|()| value)
 }

@@ -5,6 +5,7 @@
 //! | type | subkey | value |
 //! |---|---|---|
 //! | hash | field | value |
+//! | hash with TTLs | see [`field_ttls`](synod_engine::kv::field_ttls) | |
 //! | set | member | empty |
 //! | [`list`] | position | element |
 //! | [`sorted_set`] | `m`, member | score |

@@ -164,6 +164,7 @@ fn of_effects(effects: &Effects) -> String {
             Effect::Remove { key } => ("remove", key),
             Effect::Copy { to, .. } => ("copy to", to),
             Effect::Create { key, .. } => ("create", key),
+            Effect::SetKind { key, .. } => ("set kind", key),
             Effect::Insert { key, .. } => ("insert", key),
             Effect::Cut { key, .. } => ("cut", key),
             Effect::Publish { channel, .. } | Effect::ShardPublish { channel, .. } => ("publish", channel),

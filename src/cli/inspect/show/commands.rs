@@ -200,6 +200,7 @@ fn effect(of: Effect<'_>) -> Value {
         Effect::Remove { key } => ("remove", vec![("key", key)], json!({})),
         Effect::Copy { from, to } => ("copy", vec![("key", to), ("from", from)], json!({})),
         Effect::Create { key, kind } => ("create", vec![("key", key)], json!({ "kind": kind })),
+        Effect::SetKind { key, kind } => ("set_kind", vec![("key", key)], json!({ "kind": kind })),
         Effect::Insert { key, subkey, value } => {
             ("insert", vec![("key", key), ("subkey", subkey), ("value", value)], json!({}))
         }

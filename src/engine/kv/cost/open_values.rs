@@ -58,6 +58,7 @@ impl OpenValues {
                 Effect::SetDeadline { .. }
                 | Effect::Remove { .. }
                 | Effect::Create { .. }
+                | Effect::SetKind { .. }
                 | Effect::Insert { .. }
                 | Effect::Cut { .. }
                 | Effect::Publish { .. }

@@ -35,6 +35,7 @@ impl State {
             Effect::Put { .. }
             | Effect::Remove { .. }
             | Effect::Create { .. }
+            | Effect::SetKind { .. }
             | Effect::Insert { .. }
             | Effect::Cut { .. }
             | Effect::Publish { .. }

@@ -25,7 +25,7 @@ pub enum Value<'a> {
     String(&'a [u8]),
     /// An ordered map. Clone it to keep it while effects are emitted.
     Collection {
-        /// The tag that it was created with.
+        /// The type tag.
         kind: u8,
         /// Subkeys and their values.
         elements: &'a Tree,

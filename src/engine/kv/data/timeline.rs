@@ -29,7 +29,8 @@ pub struct Timeline {
     pub ballot: Ballot,
     /// The latest possible Unix time of the last stamped entry, in milliseconds; 0: none is known.
     pub unix_ms: u64,
-    /// The latest deadline of any lease, or of any key that a conditional write has set. Until then a lock may be held.
+    /// The latest deadline of any lease, or of any key or field that a conditional write has set. Until then a lock may
+    /// be held.
     pub guarded_until: LogTime,
     /// The state comes from a backup, and its revision is not raised yet.
     pub is_restored: bool,

@@ -76,6 +76,7 @@ impl Notices {
             | Effect::Remove { .. }
             | Effect::Copy { .. }
             | Effect::Create { .. }
+            | Effect::SetKind { .. }
             | Effect::Insert { .. }
             | Effect::Cut { .. } => return,
         };

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use std::fmt;
 use std::ops::{Bound, ControlFlow};
 use synod_paxos::LogTime;
+use synod_proto::versions::Capability;
 
 pub use crate::kv::collection::tree::Element;
 pub use crate::kv::{Found, Value};
@@ -65,6 +66,22 @@ pub struct Origin {
 pub trait View {
     /// The log time, which stands still while a program runs.
     fn now(&self) -> LogTime;
+
+    /// The log time by which keys and fields are absent. In a read, [`View::now`] is only an estimate, and may go back.
+    fn absent_by(&self) -> LogTime {
+        self.now()
+    }
+
+    /// Whether a field with this deadline is absent. A read waits if only the leader's clock has reached it
+    /// (`reads-wait-for-expiry`).
+    fn is_due(&mut self, deadline: LogTime) -> Result<bool, Stop> {
+        Ok(deadline <= self.absent_by())
+    }
+
+    /// Whether the protocol version in force has a capability.
+    fn has(&self, _: Capability) -> bool {
+        true
+    }
 
     /// The Unix time at [`View::now`], in milliseconds.
     fn unix_ms(&self) -> u64;

@@ -2,6 +2,7 @@
 
 use super::{PREFETCHED_COMMANDS, State};
 use crate::kv::collection::HoldsCollection;
+use crate::kv::collection::field_ttls::FieldTtls;
 use crate::kv::data::stored::Stored;
 use bytes::Bytes;
 use std::ops::Bound;
@@ -67,6 +68,24 @@ impl State {
     pub(crate) fn is_due_by(&self, key: &[u8], clock: LogTime) -> bool {
         self.next_expiry().is_some_and(|expiry| expiry <= clock)
             && self.visible(key).is_some_and(|stored| self.store.is_due(stored, clock))
+    }
+
+    /// Whether `key` has a field that is present, and will be absent once log time reaches `clock`.
+    pub(crate) fn has_field_due_by(&self, key: &[u8], clock: LogTime) -> bool {
+        let next = self.visible(key).and_then(|stored| stored.field_ttls()?.next_deadline(self.log_time));
+        next.is_some_and(|deadline| deadline <= clock)
+    }
+
+    /// The earliest deadline of any stored field.
+    #[inline]
+    pub fn next_field_expiry(&self) -> Option<LogTime> {
+        self.store.expiring_hashes().first().map(|(deadline, _)| *deadline)
+    }
+
+    /// The hashes that have a due field at `now`, in the order of their earliest deadlines.
+    pub fn due_hashes(&self, now: LogTime) -> impl Iterator<Item = (&[u8], FieldTtls<'_>)> {
+        let due = self.store.expiring_hashes().iter().take_while(move |(deadline, _)| *deadline <= now);
+        due.filter_map(|(_, key)| Some((&**key, self.store.get(key)?.field_ttls()?)))
     }
 
     /// Whether keys count as absent that are not removed yet (`due-keys-are-absent`).

@@ -228,9 +228,9 @@ impl State {
         !self.sessions.is_empty() || !self.clients.is_empty() || self.has_ttls()
     }
 
-    /// Whether any key or lease will expire.
+    /// Whether any key, field or lease will expire.
     pub(crate) fn has_ttls(&self) -> bool {
-        self.store.expiring_keys() > 0 || self.leases() > 0
+        self.store.expiring_keys() > 0 || self.leases() > 0 || self.next_field_expiry().is_some()
     }
 
     /// Number of leases.

@@ -99,13 +99,15 @@ impl State {
                 | Effect::Remove { .. }
                 | Effect::Copy { .. }
                 | Effect::Create { .. }
+                | Effect::SetKind { .. }
                 | Effect::Insert { .. }
                 | Effect::Cut { .. }
                 | Effect::Event { .. } => false,
             };
             self.notices.push(at.slot, *effect);
         });
-        let latest = self.store.apply_effects(noted, clock.log_time);
+        let guards_fields = effects.is_conditional && Capability::Redis8.is_in(self.version);
+        let latest = self.store.apply_effects(noted, clock.log_time, guards_fields);
         if let Some(latest) = latest.filter(|_| effects.is_conditional) {
             self.timeline.guard(latest);
         }

@@ -121,6 +121,11 @@ pub(in crate::kv) fn apply(effect: Effect<'_>, key: Located<'_>, keys: &mut impl
             }
         }
         (Effect::Create { kind, .. }, _) => keys.set(key, new(Content::Collection(Collection::new(kind)), None)),
+        (Effect::SetKind { kind, .. }, Some(Value::Collection { .. })) => {
+            if let Some(collection) = keys.edit(key).and_then(Draft::collection) {
+                collection.set_kind(kind);
+            }
+        }
         (Effect::Insert { subkey, value, .. }, Some(Value::Collection { .. })) => keys.insert(key, &[(subkey, value)]),
         (Effect::Cut { rank, count, .. }, Some(Value::Collection { elements, .. })) => {
             let count = count.min((elements.len() as u64).saturating_sub(rank));
@@ -132,6 +137,7 @@ pub(in crate::kv) fn apply(effect: Effect<'_>, key: Located<'_>, keys: &mut impl
             Effect::Write { .. }
             | Effect::SetDeadline { .. }
             | Effect::Remove { .. }
+            | Effect::SetKind { .. }
             | Effect::Insert { .. }
             | Effect::Cut { .. }
             | Effect::Publish { .. }

@@ -10,6 +10,7 @@ use super::Store;
 use super::calendar::Calendar;
 use super::draft::{self, Content, Draft, Drafts, Located, Staging};
 use crate::kv::collection::Collection;
+use crate::kv::collection::field_ttls::FieldTtls;
 use crate::kv::collection::tree::{Element, Tree};
 use crate::kv::data::expiry::{Expiry, Lifetime};
 use crate::kv::data::found::Found;
@@ -38,11 +39,13 @@ struct Staged<'s> {
 }
 
 impl Store {
-    /// Applies `effects` at log time `now`. Returns the latest own deadline of the keys that they changed.
+    /// Applies `effects` at log time `now`. Returns the latest own deadline of the keys that they changed, and
+    /// with `counts_fields` also of their fields.
     pub(in crate::kv) fn apply_effects<'e>(
         &mut self,
         effects: impl Iterator<Item = Effect<'e>>,
         now: LogTime,
+        counts_fields: bool,
     ) -> Option<LogTime> {
         let mut staged = Staged { store: self, now };
         // Consecutive insertions into one collection are applied together.
@@ -79,6 +82,9 @@ impl Store {
             }
             let changed = draft.map(|Draft { content, lifetime }| {
                 latest = latest.max(lifetime.and_then(Lifetime::own_deadline));
+                if counts_fields && let Content::Collection(collection) = &content {
+                    latest = latest.max(collection.field_ttls().and_then(FieldTtls::last_deadline));
+                }
                 (content, lifetime.map(|lifetime| Expiry::of(lifetime, index)))
             });
             self.commit_draft(&key, changed, was_removed, index == 0);

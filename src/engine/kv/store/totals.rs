@@ -1,8 +1,12 @@
-//! The sums over all keys of the map, which each change keeps up to date.
+//! The sums over all keys of the map and the index of hashes with TTLs, which each change keeps up to date.
 
 use super::cache_usage::CacheUsage;
 use super::databases::{self, KeyCount, KeyCounts};
+use crate::kv::collection::field_ttls::FieldTtls;
 use crate::kv::data::stored::Stored;
+use crate::kv::tables::key::Key;
+use std::collections::BTreeSet;
+use synod_paxos::LogTime;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Totals {
@@ -14,13 +18,20 @@ pub(super) struct Totals {
     pub(super) content: u64,
     pub(super) databases: KeyCounts,
     pub(super) cache: CacheUsage,
+    /// The hashes with TTLs, by the earliest deadline of their fields.
+    pub(super) expiring_hashes: BTreeSet<(LogTime, Key)>,
 }
 
 impl Totals {
     pub(super) fn add(&mut self, key: &[u8], stored: &Stored) {
         let (bytes, elements) = stored.size();
         self.bytes += key.len() as u64 + bytes;
-        self.collections += u64::from(stored.collection().is_some());
+        if let Some(collection) = stored.collection() {
+            self.collections += 1;
+            if let Some(ttls) = collection.field_ttls() {
+                self.list(stored, ttls);
+            }
+        }
         self.elements += elements;
         self.content = self.content.wrapping_add(stored.digest());
         self.cache.count(key, stored, u64::wrapping_add);
@@ -32,13 +43,30 @@ impl Totals {
     pub(super) fn subtract(&mut self, key: &[u8], stored: &Stored) {
         let (bytes, elements) = stored.size();
         self.bytes -= key.len() as u64 + bytes;
-        self.collections -= u64::from(stored.collection().is_some());
+        if let Some(collection) = stored.collection() {
+            self.collections -= 1;
+            if let Some(ttls) = collection.field_ttls() {
+                self.unlist(stored, ttls);
+            }
+        }
         self.elements -= elements;
         self.content = self.content.wrapping_sub(stored.digest());
         self.cache.count(key, stored, u64::wrapping_sub);
         let count = self.database_of(key);
         count.keys -= 1;
         count.expiring -= u64::from(stored.expiry().is_some());
+    }
+
+    #[cold]
+    fn list(&mut self, stored: &Stored, ttls: FieldTtls<'_>) {
+        self.expiring_hashes.extend(ttls.first_deadline().map(|deadline| (deadline, stored.to_key())));
+    }
+
+    #[cold]
+    fn unlist(&mut self, stored: &Stored, ttls: FieldTtls<'_>) {
+        let Some(deadline) = ttls.first_deadline() else { return };
+        let was_listed = self.expiring_hashes.remove(&(deadline, stored.to_key()));
+        assert!(was_listed, "totals-match-contents: a hash that expires from {} on is not listed", deadline.0);
     }
 
     fn database_of(&mut self, key: &[u8]) -> &mut KeyCount {

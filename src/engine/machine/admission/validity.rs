@@ -1,6 +1,7 @@
 //! Whether a request is valid, whatever the load and the data.
 
 use crate::kv::clients::{GRACE_MS, VALID_MS_REFUSED};
+use crate::kv::typed::EXPIRING_HASH;
 use crate::kv::{Command, Op, Writer};
 use crate::machine::refusals::refuse;
 use synod_paxos::LogTime;
@@ -11,6 +12,13 @@ use synod_proto::wire::{Code, Outcome, Request};
 /// # Errors
 /// The outcome with which the request is refused.
 pub(in crate::machine) fn check(request: &Request) -> Result<(), Outcome> {
+    // Its deadlines would be log times, which mean nothing outside this cluster.
+    if matches!(request.op.write(), Some(Op::Load(load)) if load.kind == EXPIRING_HASH) {
+        return Err(refuse(
+            Code::BadRequest,
+            "a hash with TTLs cannot be loaded as raw elements: use synod import".into(),
+        ));
+    }
     request.check().map_err(|(code, detail)| Outcome::NotDone { code, retry_after_ms: 0, detail })
 }
 

@@ -3,10 +3,11 @@
 //! All pages show one version. The node keeps a clone of the collection while a client reads it, which costs memory only
 //! for what changes meanwhile. A client whose version is gone gets `not_found`, and begins again.
 
-use crate::kv::elements::{ELEMENTS_MAX, ElementPage, SMALL_ELEMENTS_BYTES_MAX};
+use crate::kv::elements::{ELEMENTS_MAX, ElementPage, PagedField, SMALL_ELEMENTS_BYTES_MAX};
 use crate::kv::{Answer, Collection, Garbage, State};
 use bytes::Bytes;
 use std::collections::VecDeque;
+use std::num::NonZeroU64;
 use std::time::Duration;
 use synod_paxos::LogTime;
 use synod_paxos::time::Time;
@@ -79,7 +80,7 @@ impl Exports {
                 is_continued: false,
             },
         };
-        let page = export.page(usize::try_from(rank).unwrap_or(usize::MAX), log_time, bytes_max);
+        let page = export.page(usize::try_from(rank).unwrap_or(usize::MAX), state.log_time(), log_time, bytes_max);
         if (page.elements.len() as u64) < page.total || place.is_some() {
             export.used_at = self.now;
             export.is_continued |= version != 0;
@@ -100,22 +101,35 @@ impl Exports {
 }
 
 impl Export {
-    fn page(&self, rank: usize, log_time: LogTime, bytes_max: usize) -> ElementPage {
+    /// Fields that are due at `absent_by` are absent. Remaining TTLs count from `log_time`, which is an estimate.
+    fn page(&self, rank: usize, absent_by: LogTime, log_time: LogTime, bytes_max: usize) -> ElementPage {
+        let left_ms = |deadline: LogTime| deadline.0.saturating_sub(log_time.0);
         let all = self.collection.elements();
-        let (mut elements, mut bytes) = (Vec::new(), 0);
-        for (subkey, value) in all.ranks(rank..rank.saturating_add(ELEMENTS_MAX)) {
-            let size = subkey.len() + value.len();
+        let ttls = self.collection.field_ttls();
+        let total = ttls.map_or(all.len(), |ttls| ttls.field_count());
+        let mut deadlines = ttls.map(|ttls| ttls.fields_from(rank).map(|(_, deadline)| deadline));
+        let mut elements = Vec::new();
+        let mut bytes = 0;
+        for (subkey, value) in all.ranks(rank..total).take(ELEMENTS_MAX) {
+            let size = subkey.len() + value.len() + ttls.map_or(0, |_| size_of::<u64>());
             if bytes >= bytes_max || bytes + size > SMALL_ELEMENTS_BYTES_MAX && !elements.is_empty() {
                 break;
             }
             bytes += size;
-            elements.push((Bytes::copy_from_slice(subkey), Bytes::copy_from_slice(value)));
+            elements.push(match deadlines.as_mut().and_then(Iterator::next) {
+                None => (Bytes::copy_from_slice(subkey), Bytes::copy_from_slice(value)),
+                Some(Some(deadline)) if deadline <= absent_by => (Bytes::new(), PagedField::Expired.encode()),
+                Some(deadline) => {
+                    let ttl_ms = deadline.and_then(|deadline| NonZeroU64::new(left_ms(deadline).max(1)));
+                    (Bytes::copy_from_slice(subkey), PagedField::Present(value, ttl_ms).encode())
+                }
+            });
         }
         ElementPage {
             kind: self.collection.kind(),
             version: self.version,
-            ttl_ms: self.deadline.map(|deadline| deadline.0.saturating_sub(log_time.0)),
-            total: all.len() as u64,
+            ttl_ms: self.deadline.map(left_ms),
+            total: total as u64,
             elements,
         }
     }

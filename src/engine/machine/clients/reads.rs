@@ -357,6 +357,7 @@ impl Reads {
                 (!is_due && !is_hollow).then(|| page_done(state, filled))
             }
             Lookup::Elements(asked) if is_due(&asked.0) => None,
+            Lookup::Elements(asked) if clock.is_some_and(|clock| state.has_field_due_by(&asked.0, clock)) => None,
             Lookup::Elements(asked) => {
                 let (key, version, rank) = &**asked;
                 let answer = self.exports.page((key, *version, *rank), state, log_time(), self.page_bytes);

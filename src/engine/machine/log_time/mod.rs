@@ -90,7 +90,7 @@ struct Term {
     is_serving: bool,
     /// The slot of the last stamped entry, and when it was proposed. At first the barrier.
     last_stamped: (Slot, Time),
-    /// Whether that entry is a no-op for due keys, and the followers have not been told yet that it is chosen.
+    /// Whether that entry ends due keys or fields, and the followers have not been told yet that it is chosen.
     is_expiry_unannounced: bool,
     /// The slots with writes that are not applied, and when they were proposed. Bound: the window.
     open_writes: VecDeque<(Slot, Boottime)>,
@@ -285,7 +285,8 @@ impl Timekeeper {
 
     /// An entry with the stamps of [`Timekeeper::next_stamps`] was proposed in `slot`.
     pub(super) fn on_write_proposed(&mut self, now: Time, slot: Slot, state: &State) {
-        self.on_stamped(now, slot, false, state);
+        let expires_fields = state.next_field_expiry().is_some_and(|deadline| deadline <= self.reading(state));
+        self.on_stamped(now, slot, expires_fields, state);
         let boottime = self.turn().boottime;
         if let Some(term) = &mut self.term {
             term.open_writes.push_back((slot, boottime));

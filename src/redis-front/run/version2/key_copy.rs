@@ -10,6 +10,7 @@ use synod_engine::program::{BYTES_PER_STEP, Found, Stop, Value, View, Visitor};
 use synod_paxos::LogTime;
 use synod_proto::kv::txn::TTL_MS_MAX;
 use synod_proto::kv::{Action, Condition, Deadline, Effect, Entry, Test, Ttl};
+use synod_proto::versions::Capability;
 
 const UNDECLARED: Stop = Stop::Unsupported(
     "until synod finish-upgrade has run, there is only database 0, and a script can use only the keys that it declares",
@@ -134,6 +135,10 @@ impl KeyCopy {
 }
 
 impl View for KeyCopy {
+    fn has(&self, capability: Capability) -> bool {
+        capability <= Capability::Transactions
+    }
+
     fn now(&self) -> LogTime {
         LogTime(self.unix_ms)
     }
@@ -184,7 +189,9 @@ impl View for KeyCopy {
                 let deadline = deadline.map(|time| time.max(LogTime(self.unix_ms + 1)));
                 self.change(to, Some(value), deadline.into())
             }
-            Effect::Create { .. } | Effect::Insert { .. } | Effect::Cut { .. } => Err(ONLY_STRINGS),
+            Effect::Create { .. } | Effect::SetKind { .. } | Effect::Insert { .. } | Effect::Cut { .. } => {
+                Err(ONLY_STRINGS)
+            }
             Effect::Publish { .. } | Effect::ShardPublish { .. } | Effect::Event { .. } => Ok(()),
         }
     }

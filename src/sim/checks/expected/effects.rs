@@ -84,6 +84,7 @@ impl Expected {
                 let collection = Some((kind, BTreeMap::new()));
                 item = Some(Item { collection, ..empty });
             }
+            Effect::SetKind { kind, .. } => item.as_mut()?.collection.as_mut()?.0 = kind,
             Effect::Insert { subkey, value, .. } => {
                 let (_, elements) = item.as_mut()?.collection.as_mut()?;
                 elements.insert(Bytes::copy_from_slice(subkey), Bytes::copy_from_slice(value));

@@ -1,6 +1,5 @@
 //! The budget of a running program, in steps or in time.
 
-use crate::kv::data::found::Found;
 use crate::kv::programs::interface::Stop;
 use crate::timer::{TimeLimit, Timer};
 use synod_paxos::{LogTime, Slot};
@@ -85,9 +84,9 @@ impl Meter {
         self.stop(Stop::Later)
     }
 
-    pub(super) fn check_deadline(&mut self, found: Found<'_>) -> Result<(), Stop> {
-        match self.waits_by {
-            Some((clock, slot)) if found.is_due(clock) => Err(self.wait_for(slot)),
+    pub(super) fn check_deadline(&mut self, deadline: Option<LogTime>) -> Result<(), Stop> {
+        match deadline.zip(self.waits_by) {
+            Some((deadline, (clock, slot))) if deadline <= clock => Err(self.wait_for(slot)),
             _ => Ok(()),
         }
     }

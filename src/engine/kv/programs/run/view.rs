@@ -121,6 +121,7 @@ impl Run<'_> {
             | Effect::SetDeadline { .. }
             | Effect::Remove { .. }
             | Effect::Create { .. }
+            | Effect::SetKind { .. }
             | Effect::Insert { .. }
             | Effect::Publish { .. }
             | Effect::ShardPublish { .. }
@@ -146,6 +147,21 @@ impl View for Run<'_> {
         self.terms.now
     }
 
+    fn absent_by(&self) -> LogTime {
+        self.keys.absent_by
+    }
+
+    fn is_due(&mut self, deadline: LogTime) -> Result<bool, Stop> {
+        if deadline <= self.keys.absent_by {
+            return Ok(true);
+        }
+        self.meter.check_deadline(Some(deadline)).map(|()| false)
+    }
+
+    fn has(&self, capability: Capability) -> bool {
+        self.keys.state.has(capability)
+    }
+
     fn unix_ms(&self) -> u64 {
         self.terms.unix_ms
     }
@@ -166,7 +182,7 @@ impl View for Run<'_> {
     fn get(&mut self, key: &[u8]) -> Result<Option<Found<'_>>, Stop> {
         let at = self.open(key, LOOKUP_COST)?;
         let found = self.keys.find(at);
-        found.map_or(Ok(()), |found| self.meter.check_deadline(found))?;
+        found.map_or(Ok(()), |found| self.meter.check_deadline(found.deadline))?;
         Ok(found)
     }
 
@@ -210,7 +226,7 @@ impl View for Run<'_> {
                 return Err(meter.wait_for(slot));
             }
             if let Some(found) = found.filter(|found| !found.is_due(keys.absent_by)) {
-                meter.check_deadline(found)?;
+                meter.check_deadline(found.deadline)?;
                 let mut resting = open.filter(|_| matches!(found.value, Value::Collection { .. })).cloned();
                 resting.iter_mut().for_each(|pending| pending.rest(key, keys.state));
                 let value =
@@ -239,7 +255,7 @@ impl View for Run<'_> {
             meter.spend(SCANNED_KEY_COST)?;
             match is_in_db(key).then(|| store.found(stored)) {
                 Some(found) if found.is_due(keys.absent_by) => count -= 1,
-                Some(found) => meter.check_deadline(found)?,
+                Some(found) => meter.check_deadline(found.deadline)?,
                 None => {}
             }
         }
@@ -273,10 +289,15 @@ impl View for Run<'_> {
                 return Ok(true);
             }
             match state.store().get(key) {
-                Some(stored) if stored.version() > *revision || state.store().is_due(stored, self.keys.absent_by) => {
-                    return Ok(true);
+                Some(stored) if stored.version() > *revision => return Ok(true),
+                Some(stored) => {
+                    let of_fields = stored.field_ttls().and_then(|ttls| ttls.first_deadline());
+                    if let Some(deadline) = state.deadline(stored).into_iter().chain(of_fields).min()
+                        && self.is_due(deadline)?
+                    {
+                        return Ok(true);
+                    }
                 }
-                Some(stored) => self.meter.check_deadline(state.store().found(stored))?,
                 None => {
                     let oldest = absent.entry(&**key).or_insert(*revision);
                     *oldest = *revision.min(oldest);
@@ -296,6 +317,9 @@ impl View for Run<'_> {
             return Err(Stop::Invalid(EffectError::NeedsUpgrade));
         }
         match effect {
+            Effect::SetKind { .. } if !self.has(Capability::Redis8) => {
+                return Err(Stop::Unsupported("TTLs of fields need protocol version 6: run synod finish-upgrade"));
+            }
             Effect::ShardPublish { .. } if !self.keys.state.has(Capability::Redis72) => {
                 return Err(Stop::Unsupported("sharded Pub/Sub needs protocol version 4: run synod finish-upgrade"));
             }
@@ -305,6 +329,7 @@ impl View for Run<'_> {
             | Effect::Remove { .. }
             | Effect::Copy { .. }
             | Effect::Create { .. }
+            | Effect::SetKind { .. }
             | Effect::Insert { .. }
             | Effect::Cut { .. }
             | Effect::Publish { .. }
@@ -322,6 +347,7 @@ impl View for Run<'_> {
             | Effect::Write { .. }
             | Effect::SetDeadline { .. }
             | Effect::Create { .. }
+            | Effect::SetKind { .. }
             | Effect::Publish { .. }
             | Effect::ShardPublish { .. }
             | Effect::Event { .. } => (at, false, false),

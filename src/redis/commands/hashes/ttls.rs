@@ -1,0 +1,162 @@
+//! The commands that set and show the TTLs of fields.
+
+use super::arguments::{self, Options, only_fields};
+use super::edit::Edit;
+use super::hash::Hash;
+use crate::commands::expiry::TimeUnit::{self, Ex, Exat, Px, Pxat};
+use crate::commands::expiry::is_refused;
+use crate::context::CommandContext;
+use crate::error::Error;
+use crate::event::Event;
+use crate::items::Items;
+use crate::reply::Reply;
+use crate::spec::{DENY_OOM, ONE_KEY, READ, Run, Spec, WRITE, spec};
+use bytes::Bytes;
+use synod_proto::kv::Deadline;
+use synod_proto::versions::Capability;
+
+/// The replies for a field that is absent, and for one without a TTL.
+const ABSENT: i64 = -2;
+const NO_TTL: i64 = -1;
+
+#[rustfmt::skip]
+pub(in crate::commands) static COMMANDS: &[Spec] = &[
+    row("hexpire", -6, WRITE, |cx, args| expire(cx, args, Ex, "hexpire"), "Sets the TTL of fields in seconds"),
+    row("hexpireat", -6, WRITE, |cx, args| expire(cx, args, Exat, "hexpireat"), "Sets the expiry of fields as a Unix time in seconds"),
+    row("hexpiretime", -5, READ, |cx, args| show(cx, args, Exat), "Returns the expiry of fields as a Unix time in seconds"),
+    row("hgetdel", -5, WRITE, hgetdel, "Returns the values of fields, and removes them"),
+    row("hgetex", -5, WRITE, hgetex, "Returns the values of fields, and changes their TTL"),
+    row("hpersist", -5, WRITE, hpersist, "Removes the TTL of fields"),
+    row("hpexpire", -6, WRITE, |cx, args| expire(cx, args, Px, "hpexpire"), "Sets the TTL of fields in milliseconds"),
+    row("hpexpireat", -6, WRITE, |cx, args| expire(cx, args, Pxat, "hpexpireat"), "Sets the expiry of fields as a Unix time in milliseconds"),
+    row("hpexpiretime", -5, READ, |cx, args| show(cx, args, Pxat), "Returns the expiry of fields as a Unix time in milliseconds"),
+    row("hpttl", -5, READ, |cx, args| show(cx, args, Px), "Returns the TTL of fields in milliseconds"),
+    row("hsetex", -6, WRITE | DENY_OOM, hsetex, "Sets fields with a TTL"),
+    row("httl", -5, READ, |cx, args| show(cx, args, Ex), "Returns the TTL of fields in seconds"),
+];
+
+const fn row(name: &'static str, arity: i8, flags: u8, run: Run, summary: &'static str) -> Spec {
+    spec(name, arity, flags, ONE_KEY, run, summary).since(Capability::Redis8)
+}
+
+fn expire(cx: &mut CommandContext<'_>, args: &[Bytes], unit: TimeUnit, command: &str) -> Result<Reply, Error> {
+    let edit = Edit::open(cx, &args[0])?;
+    let deadline = arguments::deadline(cx, unit, &args[1], command)?;
+    let (names, conditions) = arguments::of_hexpire(&args[2..])?;
+    if conditions.contains(&true) {
+        cx.mark_conditional();
+    }
+    set_deadlines(cx, edit, names, deadline, conditions)
+}
+
+fn hpersist(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let edit = Edit::open(cx, &args[0])?;
+    set_deadlines(cx, edit, only_fields(&args[1..])?, Deadline::Never, [false; 4])
+}
+
+/// Replies for each field with 0 if a condition refuses the change, 1 if its TTL has changed, and 2 if it was removed.
+fn set_deadlines<'a>(
+    cx: &mut CommandContext<'_>,
+    mut edit: Edit<'a>,
+    names: &'a [Bytes],
+    deadline: Deadline,
+    conditions: [bool; 4],
+) -> Result<Reply, Error> {
+    let mut items = Items::new(cx);
+    let mut event = None;
+    for name in names {
+        let field = edit.field(cx, name)?;
+        let code = if !field.is_present {
+            ABSENT
+        } else if matches!(deadline, Deadline::At(new) if is_refused(conditions, field.deadline, new)) {
+            0
+        } else if let Some(change) = field.expire(deadline, cx.now()) {
+            event = Some(change);
+            if field.is_present { 1 } else { 2 }
+        } else {
+            NO_TTL
+        };
+        items.push(&Reply::Number(code));
+    }
+    edit.commit(cx, &[event]).map(|()| items.into_array())
+}
+
+fn show(cx: &mut CommandContext<'_>, args: &[Bytes], unit: TimeUnit) -> Result<Reply, Error> {
+    let hash = Hash::open(cx, &args[0])?;
+    let origin = if unit.is_date() { cx.unix_ms() } else { 0 };
+    let mut items = Items::new(cx);
+    for name in only_fields(&args[1..])? {
+        let shown = match hash.deadline(cx, name)? {
+            None => hash.get(cx, name)?.map_or(ABSENT, |_| NO_TTL),
+            Some(deadline) if cx.is_due(deadline)? => ABSENT,
+            Some(deadline) => {
+                let left_ms = deadline.0.saturating_sub(cx.now().0).max(1);
+                origin.saturating_add(left_ms).div_ceil(unit.milliseconds()) as i64
+            }
+        };
+        items.push(&Reply::Number(shown));
+    }
+    Ok(items.into_array())
+}
+
+fn hgetex(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let edit = Edit::open(cx, &args[0])?;
+    let options = Options::parse(cx, &args[1..], "hgetex")?;
+    get_and_expire(cx, edit, options.words, options.deadline.unwrap_or(Deadline::Keep))
+}
+
+fn hgetdel(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let edit = Edit::open(cx, &args[0])?;
+    get_and_expire(cx, edit, only_fields(&args[1..])?, Deadline::At(cx.now()))
+}
+
+fn get_and_expire<'a>(
+    cx: &mut CommandContext<'_>,
+    mut edit: Edit<'a>,
+    names: &'a [Bytes],
+    deadline: Deadline,
+) -> Result<Reply, Error> {
+    let mut items = Items::new(cx);
+    let mut event = None;
+    for name in names {
+        match edit.stored_value(cx, name)? {
+            Some(value) => items.bulk(cx, value)?,
+            None => items.push(&Reply::Null),
+        }
+        event = edit.field(cx, name)?.expire(deadline, cx.now()).or(event);
+    }
+    edit.commit(cx, &[event]).map(|()| items.into_array())
+}
+
+fn hsetex(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let options = Options::parse(cx, &args[1..], "hsetex")?;
+    let (pairs, _) = options.words.as_chunks();
+    let mut edit = Edit::open(cx, &args[0])?;
+    if let Some(wanted) = options.if_present {
+        for [name, _] in pairs {
+            if edit.field(cx, name)?.is_present != wanted {
+                return Ok(Reply::yes(false));
+            }
+        }
+        cx.mark_conditional();
+    }
+    set_pairs(cx, edit, pairs, options.deadline.unwrap_or(Deadline::Never)).map(|_| Reply::yes(true))
+}
+
+/// Sets fields with their deadline. Returns the number of new fields.
+pub(super) fn set_pairs<'a>(
+    cx: &mut CommandContext<'_>,
+    mut edit: Edit<'a>,
+    pairs: &'a [[Bytes; 2]],
+    deadline: Deadline,
+) -> Result<usize, Error> {
+    let mut added = 0;
+    let mut of_deadline = None;
+    for [name, value] in pairs {
+        let field = edit.field(cx, name)?;
+        added += usize::from(!field.is_present);
+        field.set(value);
+        of_deadline = field.expire(deadline, cx.now()).filter(|event| *event != Event::Hpersist);
+    }
+    edit.commit(cx, &[Some(Event::Hset), of_deadline]).map(|()| added)
+}
