@@ -434,7 +434,7 @@ fuzz:
 	FUZZ=$(or $(DURATION),60s) TARGET=$(TARGET) INPUT=$(INPUT) $(TEST) --test all fuzz:: -- --nocapture --test-threads=1
 
 soak:
-	SEEDS=$(SEEDS) $(TEST) --test all -- sim::under_all_faults sim::no_store sick_minority safeguards_do_no_harm
+	SEEDS=$(SEEDS) $(TEST) --test all -- sim::under_all_faults sim::no_store sick_minority safeguards_do_no_harm field_ttls_keep
 
 # Runs the target $(1) if all programs in $(2) are installed. CI skips nothing.
 if_installed = @missing=$$(for it in $(2); do command -v $$it >/dev/null || printf ' %s' $$it; done); \

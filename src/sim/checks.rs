@@ -410,6 +410,15 @@ impl Checks {
         self.reference.version()
     }
 
+    /// The highest ballot that has created an applied entry.
+    pub(crate) fn applied_ballot(&self) -> Ballot {
+        self.reference.timeline().ballot
+    }
+
+    pub(crate) fn clock_errors(&self) -> ClockErrors {
+        self.time.errors
+    }
+
     /// What the store must hold, as far as any node has applied the log.
     pub(super) fn contents(&self) -> Contents {
         self.expected.contents()

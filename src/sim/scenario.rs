@@ -5,6 +5,7 @@
 //!
 //! Every node has a client of its own that reaches no other node, so its writes show whether the node serves.
 
+pub mod fields;
 pub mod full_disks;
 pub mod harm;
 pub mod jobs;

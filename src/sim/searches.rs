@@ -2,7 +2,7 @@
 //! serves in it. `synod sim --search NAME` runs them.
 
 use crate::report::Violation;
-use crate::scenario::{full_disks, harm, sickness};
+use crate::scenario::{fields, full_disks, harm, sickness};
 use crate::{PANIC, text_of};
 use std::panic;
 
@@ -16,11 +16,13 @@ pub enum Search {
     Sickness,
     /// [`full_disks`]: a store that has filled its disks can be emptied.
     FullDisks,
+    /// [`fields`]: the TTL of a hash field has the guarantees of a key's.
+    Fields,
 }
 
 impl Search {
     /// Every search.
-    pub const ALL: &[Search] = &[Search::Harm, Search::Sickness, Search::FullDisks];
+    pub const ALL: &[Search] = &[Search::Harm, Search::Sickness, Search::FullDisks, Search::Fields];
 
     /// The value of `--search`.
     pub fn name(self) -> &'static str {
@@ -28,6 +30,7 @@ impl Search {
             Search::Harm => "harm",
             Search::Sickness => "sickness",
             Search::FullDisks => "full-disks",
+            Search::Fields => "fields",
         }
     }
 
@@ -50,6 +53,7 @@ impl Search {
             Search::Harm => harm::run(seed).map(|seen| format!("{seen:?}")),
             Search::Sickness => sickness::search::run(seed).map(|reached| format!("{reached:?}")),
             Search::FullDisks => full_disks::run(seed).map(|reached| format!("{reached:?}")),
+            Search::Fields => fields::run(seed).map(|reached| format!("{reached:?}")),
         });
         ran.unwrap_or_else(|panicked| Err(Violation { rule: PANIC, text: text_of(panicked.as_ref()) }))
     }

@@ -2,6 +2,7 @@
 
 mod cache;
 mod expiry;
+mod fields;
 mod full_disks;
 mod jobs;
 mod lessons;

@@ -6,6 +6,7 @@ mod builds;
 mod import;
 mod queue;
 mod quota;
+mod redis_8;
 #[path = "../support/mod.rs"]
 mod support;
 
@@ -130,6 +131,12 @@ fn upgrade(from: Release) {
     restart(&mut cluster, 3, &present);
     assert_eq!(versions(&cluster), [from.protocol; 3]);
     check();
+    if has_scripts {
+        redis_8::assert_refused(&cluster);
+        restart(&mut cluster, 3, &release);
+        check();
+        restart(&mut cluster, 3, &present);
+    }
     let archive = directory.path().join("archive");
     let archiver = (from.protocol >= 2).then(|| Archiver::start(&mut cluster, &archive, &[]));
 
@@ -141,6 +148,9 @@ fn upgrade(from: Release) {
     succeed(&finish_upgrade(&mut cluster, &present));
     check();
     use_version_2(&present, &endpoints, directory.path());
+    if has_scripts {
+        redis_8::assert_served(&cluster, &release);
+    }
     for build in [&release, &present] {
         let output = build.synod(&endpoints, &["get", "by-release"]);
         assert_eq!(succeed(&output), "value\n");

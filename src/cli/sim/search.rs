@@ -10,7 +10,7 @@ use synod_sim::searches::Search;
 /// Test simulated clusters under faults: the real code, with simulated time, network and disks
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct SimCommand {
-    /// Instead of random faults, run this search: harm, sickness or full-disks
+    /// Instead of random faults, run this search: harm, sickness, full-disks or fields
     #[arg(long, value_name = "NAME", value_parser = Search::named, conflicts_with_all = flags_of_random_faults())]
     search: Option<Search>,
     #[command(flatten)]

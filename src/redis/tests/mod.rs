@@ -2,6 +2,7 @@
 
 mod against_redis;
 mod collections;
+mod field_ttls;
 mod many;
 mod serialize;
 mod units;

@@ -180,7 +180,7 @@ impl Checks {
                 if !is_first {
                     return Ok(());
                 }
-                self.programs.check(slot, command, &self.expected)?;
+                self.programs.check(slot, command, &self.expected, self.reference.version())?;
                 let wrong_author = self.expected.provenances.begin_write(index, command);
                 if self.evictions.is_eviction(command) {
                     let version = self.reference.version();

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use synod_engine::kv::Terms;
 use synod_paxos::Slot;
 use synod_proto::kv::{Command, Effect, Op};
+use synod_proto::versions::Capability;
 use synod_proto::wire::Request;
 use synod_proto::wire::effect::EffectReader;
 use synod_redis::program::{Body, Outcome, Program, ReceiptRequest};
@@ -49,11 +50,14 @@ impl Programs {
         commands.map(Vec::as_slice)
     }
 
-    /// `command` is about to change `before`.
-    pub(super) fn check(&mut self, slot: Slot, command: &Command, before: &Expected) -> CheckResult {
+    /// `command` is about to change `before`, while `version` is in force.
+    pub(super) fn check(&mut self, slot: Slot, command: &Command, before: &Expected, version: u16) -> CheckResult {
         let Op::Effects(effects) = &command.op else {
             return Ok(());
         };
+        if !Capability::Redis8.is_in(version) && effects.iter().any(|effect| matches!(effect, Effect::SetKind { .. })) {
+            return fail("old-version-same-bytes", format!("slot {slot} gives a field a TTL in version {version}"));
+        }
         let rule = "effects-need-their-base";
         let Some(mut program) = self.sent.remove(&name_of(command.writer, command.number)) else {
             return fail(rule, format!("slot {slot} has the effects of a program that no node has sent"));
@@ -70,7 +74,7 @@ impl Programs {
         program.scripts.retain(|entry| has_receipt && ReceiptRequest::decode(entry).is_some());
         program.scripts.extend(self.scripts.clone());
 
-        let mut view = PlainView::new(before, Terms::seed_of(command));
+        let mut view = PlainView::new(before, version, Terms::seed_of(command));
         let outcomes = self.executor.run_program(&program, &mut view);
         let encoded = view.finish();
         self.checked += 1;

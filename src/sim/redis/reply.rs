@@ -63,14 +63,14 @@ impl Reply {
     }
 
     /// Whether this is an error that promises that the command has not run and never will.
-    pub(super) fn is_not_done(&self) -> bool {
+    pub(crate) fn is_not_done(&self) -> bool {
         const CODES: [&str; 7] = ["LOADING", "TRYAGAIN", "NOTDONE", "MISCONF", "OOM", "NOPERM", "NOAUTH"];
         let is_at_limit = matches!(self, Reply::Error(text) if text.starts_with("ERR nothing was done"));
         is_at_limit || self.needs_upgrade() || self.code().is_some_and(|code| CODES.contains(&code))
     }
 
-    /// Whether the command was refused because the cluster still uses protocol version 1.
-    pub(super) fn needs_upgrade(&self) -> bool {
+    /// Whether the command was refused because the cluster still uses an older protocol version.
+    pub(crate) fn needs_upgrade(&self) -> bool {
         matches!(self, Reply::Error(text) if text.starts_with("ERR") && text.contains("finish-upgrade"))
     }
 

@@ -226,6 +226,9 @@ pub fn rules() -> impl Iterator<Item = &'static (&'static str, &'static str)> + 
 
 /// A new rule goes at the top.
 pub(crate) const RULES: &[(&str, &str)] = &[
+    ("due-fields-are-hidden", "a field that returns after its TTL revives a lock or a session that has ended"),
+    ("due-fields-are-swept", "expired fields would fill the quota, and reads of them would wait"),
+    ("old-version-same-bytes", "an older node cannot apply this entry, so no rollback would work"),
     ("totals-match-contents", "a wrong index expires something early or never, or ends every node at the same slot"),
     ("sync-before-name", "after a power failure, a start would take the unfinished file for a damaged one"),
     ("votes-survive-restart", "a vote or its copy may be the only trace of a chosen entry that the next leader finds"),

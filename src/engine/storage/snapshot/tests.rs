@@ -6,12 +6,13 @@ use super::*;
 use crate::kv::item::Summary;
 use crate::kv::testing::put;
 use crate::kv::{
-    Action, Answer, Applied, Command, Condition, Done, EntryContent, Op, SessionRef, Stamp, State, Test, Ttl, Txn,
-    Writer,
+    Action, Answer, Applied, Command, Condition, Done, Effect, Effects, EntryContent, Op, SessionRef, Stamp, State,
+    Test, Ttl, Txn, Writer, field_ttls,
 };
 use bytes::Bytes;
 use synod_paxos::{Ballot, LogTime, NodeId};
 use synod_proto::wire::bytes::COUNT_MAX;
+use synod_proto::wire::effect::EffectWriter;
 
 /// A state with `keys` keys, values of `bytes`, and one session.
 pub(in crate::storage) fn state(keys: u64, value_bytes: usize) -> State {
@@ -93,6 +94,30 @@ pub(in crate::storage) fn state_of_version_5(keys: u64, value_bytes: usize) -> S
     let commands = vec![Command::<Bytes> { writer, number: 1, low: 1, op: put("marked", "v") }];
     let content =
         EntryContent::Authored { unix_ms: crate::kv::testing::UNIX_MS, commands, authors: vec![state.author("ann")] };
+    state.apply_entry(state.applied().next(), stamp, &content, &mut Vec::new());
+    state
+}
+
+/// The same state after a change to version 6, with a hash whose field has a TTL.
+pub(in crate::storage) fn state_of_version_6(keys: u64, value_bytes: usize) -> State {
+    let mut state = state_of_version_5(keys, value_bytes);
+    let stamp = Stamp { time: LogTime(12), ballot: state.timeline().ballot, latest_unix_ms: 0 };
+    state.apply_entry(state.applied().next(), stamp, &EntryContent::<Bytes>::Version(6), &mut Vec::new());
+    let key = b"hash";
+    let mut encoded = EffectWriter::default();
+    for effect in [
+        Effect::Create { key, kind: 1 },
+        Effect::Insert { key, subkey: b"f", value: b"v" },
+        Effect::SetKind { key, kind: 6 },
+        Effect::Insert { key, subkey: &field_ttls::by_field(b"f"), value: &900_u64.to_be_bytes() },
+        Effect::Insert { key, subkey: &field_ttls::by_time(LogTime(900), b"f"), value: b"" },
+    ] {
+        encoded.push(effect).unwrap();
+    }
+    let effects = Effects { base: state.applied(), is_conditional: true, encoded: encoded.finish(), reply: None };
+    let writer = Writer::Client { id: 11, valid_until: LogTime(5_000) };
+    let commands = vec![Command { writer, number: 1, low: 1, op: Op::Effects(effects) }];
+    let content = EntryContent::Commands { unix_ms: Some(crate::kv::testing::UNIX_MS), commands };
     state.apply_entry(state.applied().next(), stamp, &content, &mut Vec::new());
     state
 }

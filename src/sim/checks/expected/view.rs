@@ -10,11 +10,13 @@ use synod_engine::kv::Tree;
 use synod_engine::program::{Found, Stop, Value, View, Visitor};
 use synod_paxos::LogTime;
 use synod_proto::kv::Effect;
+use synod_proto::versions::Capability;
 use synod_proto::wire::effect::EffectWriter;
 
 /// A view without bounds, which never makes a program wait.
 pub(in crate::checks) struct PlainView<'a> {
     store: &'a Expected,
+    version: u16,
     rng: Rng,
     changed: Changed,
     effects: EffectWriter,
@@ -25,9 +27,10 @@ pub(in crate::checks) struct PlainView<'a> {
 }
 
 impl<'a> PlainView<'a> {
-    pub(in crate::checks) fn new(store: &'a Expected, seed: u64) -> PlainView<'a> {
+    pub(in crate::checks) fn new(store: &'a Expected, version: u16, seed: u64) -> PlainView<'a> {
         PlainView {
             store,
+            version,
             rng: Rng::with_seed(seed),
             changed: Changed::new(),
             effects: EffectWriter::default(),
@@ -49,6 +52,10 @@ impl View for PlainView<'_> {
 
     fn unix_ms(&self) -> u64 {
         self.store.unix_ms
+    }
+
+    fn has(&self, capability: Capability) -> bool {
+        capability.is_in(self.version)
     }
 
     fn random(&mut self) -> u64 {
