@@ -29,8 +29,8 @@ use synod_engine::machine::Machine;
 use synod_paxos::time::Time;
 use synod_redis::slow_log::SlowEntry;
 
-/// The id of [`Front::own_session`]. The ids of connections never get this high.
-pub const OWN_SESSION: u64 = (1 << 40) - 1;
+/// The id of [`Front::own_session`].
+pub const OWN_SESSION: u64 = synod_engine::machine::io::OWN_CONNECTION;
 
 /// The state that the sessions of a front share, and its work in each turn.
 pub trait Front: Any + Debug {

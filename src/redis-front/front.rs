@@ -143,7 +143,8 @@ impl Front for RedisFront {
     }
 
     fn has_news(&self, machine: &Machine) -> bool {
-        self.shared.is_due(machine.state()) || self.sweeper.is_due(machine, || machine.state().log_time())
+        // For a past time, the log clock shows its reading of the last turn, by which reads may wait.
+        self.shared.is_due(machine.state()) || self.sweeper.is_due(machine, Time::ZERO)
     }
 
     fn deadline(&self) -> Option<Time> {

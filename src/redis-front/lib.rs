@@ -9,6 +9,7 @@
 //! * [`run`]: data commands as requests to the cluster. [`keyspace`]: commands on all keys, page by page.
 //! * [`shared`]: what the connections of a node share: `waiters`, [`subscribers`], `trackers` and [`scripts`].
 //! * `deliveries`: which popped jobs have reached their workers. `clerk` confirms those, and returns the others.
+//! * `sweeper`: when the leader frees the expired fields of hashes, also through `clerk`.
 //! * `count_table`, `count_exchange`: the numbers of subscribers, and how nodes keep each other informed of them.
 //! * [`channels`], [`notifications`]: channel names and keyspace notifications. [`questions`]: what a node asks its peers.
 //! * `clients`: the ids of connections, and which of them a CLIENT command concerns.

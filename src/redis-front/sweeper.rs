@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 use synod_engine::machine::Machine;
+use synod_paxos::Role;
 use synod_paxos::time::Time;
-use synod_paxos::{LogTime, Role};
 use synod_proto::versions::Capability;
 use synod_redis::program::RedisUnit;
 use synod_redis::sweep;
@@ -32,16 +32,16 @@ impl Sweeper {
         if matches!(self, Sweeper::PausedUntil(end) if now >= *end) {
             *self = Sweeper::Idle;
         }
-        if self.is_due(machine, || machine.log_time(now)) {
+        if self.is_due(machine, now) {
             *self = Sweeper::Planned(sweep::units(machine.state(), machine.log_time(now)));
         }
         matches!(self, Sweeper::Planned(_))
     }
 
-    /// Whether a sweep should begin at the log time that `clock` returns.
-    pub(crate) fn is_due(&self, machine: &Machine, clock: impl FnOnce() -> LogTime) -> bool {
+    /// Whether a sweep should begin.
+    pub(crate) fn is_due(&self, machine: &Machine, now: Time) -> bool {
         let state = machine.state();
-        state.next_field_expiry().is_some_and(|deadline| deadline <= clock())
+        state.next_field_expiry().is_some_and(|deadline| deadline <= machine.log_time(now))
             && matches!((self, machine.replica().role()), (Sweeper::Idle, Role::Leader(_)))
             && Capability::Redis8.is_in(state.version())
     }

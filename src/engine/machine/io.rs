@@ -32,6 +32,9 @@ pub struct RequestId {
     pub request: u64,
 }
 
+/// The connection of the writes that a node makes by itself. Those of clients never get this high.
+pub const OWN_CONNECTION: u64 = (1 << 40) - 1;
+
 /// Deletes and entries without data may use the disk reserve down to this fraction of it, which is left for votes.
 pub(super) const RESERVE_FOR_VOTES: u64 = 4;
 

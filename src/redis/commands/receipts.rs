@@ -12,13 +12,11 @@
 //!
 //! Not here: when a receipt is confirmed (`synod-redis-front`).
 
-use super::common::{self, End};
+use super::common::End;
 use super::{hashes, lists};
 use crate::context::CommandContext;
 use crate::database;
 use crate::error::Error;
-use crate::event::Event;
-use crate::layout::Kind::Hash;
 use crate::program::{Body, ReceiptRequest};
 use crate::reply::Reply;
 use crate::spec::{NO_KEY, Spec, WRITE, spec};
@@ -76,7 +74,7 @@ pub(super) fn issue(
 }
 
 fn requeue(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    let (_, receipts) = common::open(cx, &KEY, Hash)?;
+    let receipts = hashes::Hash::open(cx, &KEY)?.elements;
     let fields = fields(&args[0]);
     let [head, element, target] = fields.each_ref().map(|field| receipts.get(field).map(Bytes::copy_from_slice));
     drop(receipts);
@@ -84,7 +82,7 @@ fn requeue(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
         return Ok(Reply::yes(false));
     };
     // If a step below fails, the whole command is undone, and the receipt stays.
-    common::remove_subkeys(cx, &[&[KEY][..], &fields].concat(), Hash, Event::Hdel)?;
+    hashes::hdel(cx, &[&[KEY][..], &fields].concat())?;
     let Some(element) = element else { return Ok(Reply::yes(false)) };
     // A worker acknowledges a moved job by removing it from the other list.
     if let Some(target) = target

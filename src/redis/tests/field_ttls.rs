@@ -117,3 +117,20 @@ fn only_conditional_ttls_count_as_locks() {
     store.ask("HSETEX h FNX PX 500 FIELDS 1 lock me");
     assert_eq!(store.log.state.timeline().guarded_until.0, store.log.now.0 + 500);
 }
+
+#[test]
+fn large_backlog_delays_no_other_hash() {
+    let mut store = with_due_fields(10_000);
+    store.ask("HSETEX later PX 1 FIELDS 1 f v");
+    store.log.now.0 += 1;
+    store.run(sweep::units(&store.log.state, store.log.now).into_iter().map(|unit| unit.body).collect());
+    assert_eq!(store.ask("EXISTS later"), ":0");
+}
+
+#[test]
+fn random_field_costs_little_among_due_ones() {
+    let mut store = with_due_fields(5_000);
+    store.ask(&(0..5_000).fold("HSET h".into(), |line: String, field| format!("{line} e{field} 1")));
+    assert!(store.steps_of(vec![words("HRANDFIELD h")]) < 5_000);
+    assert!(!store.ask("HRANDFIELD h -50").contains('c'));
+}

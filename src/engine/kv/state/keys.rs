@@ -10,6 +10,9 @@ use synod_paxos::ids::LogTime;
 use synod_proto::kv::command::Versioned;
 use synod_proto::versions::Capability;
 
+/// The hashes that [`State::has_fields_due_by`] looks at.
+const CHECKED_HASHES_MAX: usize = 16;
+
 impl State {
     /// The entry of `key`, unless it counts as absent.
     pub fn visible(&self, key: &[u8]) -> Option<&Stored> {
@@ -74,6 +77,12 @@ impl State {
     pub(crate) fn has_field_due_by(&self, key: &[u8], clock: LogTime) -> bool {
         let next = self.visible(key).and_then(|stored| stored.field_ttls()?.next_deadline(self.log_time));
         next.is_some_and(|deadline| deadline <= clock)
+    }
+
+    /// Whether [`State::has_field_due_by`] holds for one of the hashes that have become due last.
+    pub(crate) fn has_fields_due_by(&self, clock: LogTime) -> bool {
+        let due = self.store.expiring_hashes().range(..(LogTime(clock.0.saturating_add(1)), b"".as_slice().into()));
+        due.rev().take(CHECKED_HASHES_MAX).any(|(_, key)| self.has_field_due_by(key, clock))
     }
 
     /// The earliest deadline of any stored field.

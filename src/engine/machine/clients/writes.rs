@@ -19,7 +19,7 @@ use crate::machine::admission::availability::not_yet;
 use crate::machine::admission::{Admission, Shortage, check_valid_until, delays, memory, places, refused};
 use crate::machine::agreement::Agreement;
 use crate::machine::eviction::{Backlog, Evictor};
-use crate::machine::io::{Directive, Settings};
+use crate::machine::io::{Directive, OWN_CONNECTION, Settings};
 use crate::machine::log_time::Stamps;
 use crate::machine::refusals::refuse;
 use crate::memory_shares::Share;
@@ -499,10 +499,12 @@ impl Forming<'_> {
             return Ok(Offered::Later);
         }
         if let Op::Program(program) = &command.op {
+            // A sweep cleans up after all clients, so with the share of one it would fall behind.
+            let is_own = matches!(write.requester, Requester::Client(id) if id.connection == OWN_CONNECTION);
             let call = Call {
                 program,
                 attempt: write.attempt,
-                share: runner.slow.share(behind),
+                share: runner.slow.share(if is_own { 0 } else { behind }),
                 times: Some(self.next.times),
                 room: None, // set when it runs
             };

@@ -41,6 +41,8 @@ use wall_clocks::{Dates, Reading, WallClocks};
 const IDLE_ENTRY_EVERY: Duration = Duration::from_secs(10);
 /// Limit for the entries that are open only to remove due keys.
 const EXPIRY_ENTRIES_MAX: usize = 32;
+/// If no entry has been stamped for this long, a due field gets a no-op.
+const SWEEP_WAIT: Duration = Duration::from_millis(20);
 /// Free disk space that a no-op needs if requests wait for it, bytes. Other no-ops leave the reserve for votes alone.
 const AWAITED_NOOP_BYTES: u64 = 1024;
 
@@ -413,7 +415,12 @@ impl Timekeeper {
             return;
         }
         let keys_per_entry = EXPIRED_KEYS_MAX as usize;
-        let due = state.count_due(self.reading(state), EXPIRY_ENTRIES_MAX * keys_per_entry);
+        let clock = self.reading(state);
+        // A read of a due field needs only a stamp. The sweep normally brings one, but it can be refused.
+        let lacks_sweep = state.next_field_expiry().is_some()
+            && self.term.as_ref().is_some_and(|term| now >= term.last_stamped.1 + SWEEP_WAIT)
+            && state.has_fields_due_by(clock);
+        let due = state.count_due(clock, EXPIRY_ENTRIES_MAX * keys_per_entry) + usize::from(lacks_sweep);
         let is_idle = self.idle_entry_at(state).is_some_and(|at| now >= at);
         let wanted = due.div_ceil(keys_per_entry).max(is_idle.into());
         let open = (replica.first_open().0 - 1 - state.applied().0) as usize + usize::from(demand.has_writes);

@@ -3,7 +3,7 @@
 //! A read of named fields waits only for the expiry of those (`reads-wait-for-expiry`). A read of the whole hash waits
 //! for that of any field.
 
-use crate::commands::common::{lookup, spend_lookup};
+use crate::commands::common::{element, lookup, sample, spend_lookup};
 use crate::context::{CommandContext, Key, LOOKUP_STEPS};
 use crate::error::{self, Error};
 use crate::layout::Kind;
@@ -17,6 +17,8 @@ use synod_proto::kv::typed::EXPIRING_HASH;
 
 /// Steps for passing one field together with its deadline.
 const WALK_STEPS: u64 = 3;
+/// The draws for each random field, before all due fields are listed instead.
+const DRAWS_PER_FIELD: i64 = 64;
 
 /// A clone of a hash, with or without TTLs. That of an absent key is empty.
 #[derive(Clone)]
@@ -35,7 +37,7 @@ impl Hash {
     }
 
     #[inline]
-    pub(super) fn open(cx: &mut CommandContext<'_>, name: &Bytes) -> Result<Hash, Error> {
+    pub(in crate::commands) fn open(cx: &mut CommandContext<'_>, name: &Bytes) -> Result<Hash, Error> {
         Hash::at(cx, &cx.key(name)?)
     }
 
@@ -101,8 +103,30 @@ impl Hash {
         Ok(ends.map(move |end| std::mem::replace(&mut start, end + 1)..end).filter(|run| !run.is_empty()))
     }
 
+    /// Random ranks of fields that are not due. `count`: as for [`sample`].
+    pub(super) fn sample(&self, cx: &mut CommandContext<'_>, count: i64) -> Result<Vec<usize>, Error> {
+        let stored_len = self.stored_len();
+        // With many due fields, surplus draws are cheaper than finding them all.
+        let draws = count.saturating_mul(DRAWS_PER_FIELD);
+        if draws.unsigned_abs() < self.due(cx)?.len() as u64 {
+            let mut live = Vec::new();
+            for rank in sample(cx, stored_len, draws)? {
+                if !self.is_due(cx, element(&self.elements, rank).0)? {
+                    live.push(rank);
+                }
+                if live.len() as u64 == count.unsigned_abs() {
+                    return Ok(live);
+                }
+            }
+        }
+        // For each due field, the number of live ones before it.
+        let gaps = Vec::from_iter(self.hidden_ranks(cx)?.into_iter().enumerate().map(|(hidden, rank)| rank - hidden));
+        let drawn = sample(cx, stored_len - gaps.len(), count)?;
+        Ok(drawn.into_iter().map(|live| live + gaps.partition_point(|gap| *gap <= live)).collect())
+    }
+
     /// The ranks of the due fields, in order. A few are searched, and many are found in one pass.
-    pub(super) fn hidden_ranks(&self, cx: &mut CommandContext<'_>) -> Result<Vec<usize>, Error> {
+    fn hidden_ranks(&self, cx: &mut CommandContext<'_>) -> Result<Vec<usize>, Error> {
         let Some(ttls) = self.ttls() else { return Ok(Vec::new()) };
         let due = self.due(cx)?;
         let stored_len = self.stored_len();

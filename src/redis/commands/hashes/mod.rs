@@ -64,7 +64,7 @@ pub(super) fn set(cx: &mut CommandContext<'_>, args: &[Bytes], name: &str) -> Re
     Ok(cx.collection(&key, Kind::Hash)?.map_or(0, |hash| hash.len() - before))
 }
 
-fn hdel(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn hdel(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     match common::remove_subkeys(cx, args, Kind::Hash, Event::Hdel) {
         Err(error) if error == error::WRONG_TYPE => {}
         plain => return plain,
@@ -169,11 +169,8 @@ fn store_sum(cx: &mut CommandContext<'_>, key: &Key, args: &[Bytes], sum: &str, 
 fn hrandfield(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let arguments = common::sample_arguments(&args[1..], "withvalues")?;
     let hash = Hash::open(cx, &args[0])?;
-    // For each due field, the number of live ones before it.
-    let gaps = Vec::from_iter(hash.hidden_ranks(cx)?.into_iter().enumerate().map(|(hidden, rank)| rank - hidden));
-    let drawn = common::sample(cx, hash.stored_len() - gaps.len(), arguments.map_or(1, |(count, _)| count))?;
-    let mut chosen =
-        drawn.into_iter().map(|live| element(&hash.elements, live + gaps.partition_point(|gap| *gap <= live)));
+    let ranks = hash.sample(cx, arguments.map_or(1, |(count, _)| count))?;
+    let mut chosen = ranks.into_iter().map(|rank| element(&hash.elements, rank));
     let Some((_, has_values)) = arguments else {
         return chosen.next().map_or(Ok(Reply::Null), |(field, _)| cx.bulk(field));
     };

@@ -34,9 +34,11 @@ pub fn units(state: &State, now: LogTime) -> Vec<RedisUnit> {
     let mut units = Vec::new();
     let mut fields = 0;
     let mut keys_bytes = 0;
+    // One hash with many due fields must not delay the events of the others.
+    let share = FIELDS_MAX / state.due_hashes(now).take(FIELDS_MAX / UNIT_FIELDS_MAX).count().max(1);
     for (key, ttls) in state.due_hashes(now) {
         let due = ttls.due_ranks(now).len();
-        let mut left = if due < ttls.field_count() { due } else { 1 }; // one effect removes a whole hash
+        let mut left = if due < ttls.field_count() { due.min(share) } else { 1 }; // one effect removes a whole hash
         while left > 0 {
             let commands = vec![vec![SWEEP.name.into(), Bytes::copy_from_slice(key)]];
             units.push(RedisUnit { db: 0, body: Body::Transaction { watched: Vec::new(), commands } });
