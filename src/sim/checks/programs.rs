@@ -102,7 +102,9 @@ fn follows_from_keys(outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Reply(reply) => {
             let is_at_limit = reply.ends_with(b"(--redis-steps)\r\n");
-            !is_at_limit && !reply.starts_with(b"-OOM") && !reply.starts_with(b"-MISCONF")
+            // An open entry may have raised the version since.
+            let is_too_new = String::from_utf8_lossy(reply).contains("protocol version 6");
+            !is_too_new && !is_at_limit && !reply.starts_with(b"-OOM") && !reply.starts_with(b"-MISCONF")
         }
         Outcome::Committed(replies) => {
             !matches!(&replies[..], [reply] if reply.starts_with(b"-ERR unknown command 'synod."))
