@@ -4,16 +4,19 @@
 
 use bytes::Bytes;
 
-/// The version of Redis that clients and scripts see. They use the features of that version, and no later ones.
-pub const REDIS_VERSION: &str = "7.2.4";
 /// The section `Replication`.
 pub const REPLICATION: &str =
     "role:master\nconnected_slaves:0\nmaster_failover_state:no-failover\nrepl_backlog_active:0\n";
 /// The section `Cluster`.
 pub const CLUSTER: &str = "cluster_enabled:0\n";
 
+/// The version of Redis that clients and scripts see. They use the features of that version, and no later ones.
+pub fn redis_version(has_redis_8: bool) -> &'static str {
+    if has_redis_8 { "8.0.0" } else { "7.2.4" }
+}
+
 /// The first lines of the section `Server`.
-pub fn server() -> String {
+pub fn server(redis_version: &str) -> String {
     // Redisson takes a server without `os` for Windows.
     let system = match std::env::consts::OS {
         "linux" => "Linux",
@@ -21,7 +24,7 @@ pub fn server() -> String {
         other => other,
     };
     format!(
-        "redis_version:{REDIS_VERSION}\nserver_name:synod\nsynod_version:{}\nredis_mode:standalone\nos:{system} {}\narch_bits:64\n",
+        "redis_version:{redis_version}\nserver_name:synod\nsynod_version:{}\nredis_mode:standalone\nos:{system} {}\narch_bits:64\n",
         env!("CARGO_PKG_VERSION"),
         std::env::consts::ARCH,
     )

@@ -111,6 +111,14 @@ impl ProcessorContext<'_> {
         Capability::ReplyLimits.is_in(self.node.version()).then(|| self.node.spare_reply_bytes())
     }
 
+    /// The version in HELLO and INFO. Clients ask only once, so a new cluster already reports the version that it will have
+    /// before it runs its first command.
+    pub(crate) fn redis_version(&self) -> &'static str {
+        let version = self.node.version();
+        let is_new = !Capability::Upgrades.is_in(version) && self.node.position().revision == 0;
+        synod_redis::info::redis_version(is_new || Capability::Redis8.is_in(version))
+    }
+
     /// The value of notify-keyspace-events for the connection's user.
     pub(super) fn notifications(&self) -> Flags {
         self.shared.subscribers.flags.of(&self.restricted_user()).unwrap_or(Flags::DEFAULT)

@@ -5,7 +5,6 @@ use crate::resp::{Protocol, Reply};
 use bytes::Bytes;
 use std::net::SocketAddr;
 use synod_paxos::time::Time;
-use synod_redis::info::REDIS_VERSION;
 
 /// The addresses and names of a connection.
 #[derive(Debug, Default)]
@@ -86,10 +85,10 @@ impl Profile {
     }
 
     /// The reply to HELLO.
-    pub(super) fn hello(&self, protocol: Protocol) -> Reply {
+    pub(super) fn hello(&self, protocol: Protocol, redis_version: &str) -> Reply {
         let mut facts = vec![
             ("server", Reply::text("redis")),
-            ("version", Reply::text(REDIS_VERSION)),
+            ("version", Reply::text(redis_version)),
             ("proto", Reply::Number(protocol.number())),
             ("id", Reply::Number(i64::try_from(self.id()).unwrap_or(i64::MAX))),
             ("mode", Reply::text(if self.is_sentinel { "sentinel" } else { "standalone" })),

@@ -13,6 +13,7 @@ mod rights;
 mod scan;
 mod tracking;
 mod tracking_model;
+mod version;
 
 use super::*;
 use crate::tests::resp;
@@ -442,7 +443,7 @@ fn connection_commands_need_no_cluster() {
         ("CONFIG GET data*", "*2 $9 databases $2 16"),
         (
             "HELLO 3",
-            "%7 $6 server $5 redis $7 version $5 7.2.4 $5 proto :3 $2 id :1 $4 mode $10 standalone $4 role $6 master $7 modules *0",
+            "%7 $6 server $5 redis $7 version $5 8.0.0 $5 proto :3 $2 id :1 $4 mode $10 standalone $4 role $6 master $7 modules *0",
         ),
         ("CONFIG GET data*", "%1 $9 databases $2 16"),
         ("CLIENT REPLY SKIP | PING | PING", "+PONG"),

@@ -9,7 +9,7 @@ use crate::spec::{NO_KEY, NO_SCRIPT, READ, Spec, WRITE, spec};
 use crate::subscribers::Kind::{self, Channel, Shard};
 use bytes::Bytes;
 use synod_proto::kv::Effect;
-use synod_proto::versions::Capability::Redis72;
+use synod_proto::versions::Capability::{Redis8, Redis72};
 
 /// The longest name of a channel, bytes. Every node matches it against the patterns of its subscribers.
 const CHANNEL_BYTES_MAX: usize = 4096;
@@ -90,7 +90,7 @@ fn numsub(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind) -> Result<Rep
 /// INFO, without the figures of a node: a script does not choose the node at which it runs.
 fn describe(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let sections = [
-        ("Server", info::server()),
+        ("Server", info::server(info::redis_version(cx.has(Redis8)))),
         ("Memory", "maxmemory_policy:noeviction\n".into()),
         ("Replication", info::REPLICATION.into()),
         ("Cluster", info::CLUSTER.into()),

@@ -55,18 +55,28 @@ pub(super) struct LogLimit {
 }
 
 impl Scripts {
-    pub(super) fn vm(&mut self) -> Rc<Vm> {
-        let new = || Rc::new(Vm::new(self.clocks).expect("the sandbox loads"));
+    /// The interpreter. Its globals are read-only, so an upgrade of the cluster replaces it.
+    pub(super) fn vm(&mut self, has_redis_8: bool) -> Rc<Vm> {
+        if self.vm.as_ref().is_some_and(|vm| vm.has_redis_8 != has_redis_8) {
+            self.clear();
+            self.vm = None;
+        }
+        let new = || Rc::new(Vm::new(self.clocks, has_redis_8).expect("the sandbox loads"));
         self.vm.get_or_insert_with(new).clone()
     }
 
     /// Caches a script. A full cache first drops all other scripts. Their callers send them again.
     pub(super) fn keep(&mut self, hash: &str, script: &Script, bytecode_bytes: usize) {
         if self.bytes > CACHE_BYTES_MAX {
-            (self.by_hash, self.bytes) = (BTreeMap::new(), 0);
+            self.clear();
         }
         self.bytes += bytecode_bytes + SCRIPT_OVERHEAD_BYTES;
         self.by_hash.insert(hash.to_owned(), script.clone());
+    }
+
+    fn clear(&mut self) {
+        self.by_hash.clear();
+        self.bytes = 0;
     }
 }
 

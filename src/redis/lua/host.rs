@@ -13,6 +13,7 @@ use crate::table::{self, NoRow};
 use bytes::Bytes;
 use mlua::Value;
 use synod_engine::program::Allowance;
+use synod_proto::versions::Capability;
 
 /// Steps for passing a command from Lua to Rust and back.
 const CALL_STEPS: u64 = 50;
@@ -100,6 +101,11 @@ impl Host<'_, '_> {
         })?;
         if !spec.is_allowed_in_scripts() {
             return Err(NOT_ALLOWED);
+        }
+        // Scripts may call the commands of earlier versions at any time, because released builds let them.
+        let needed = spec.needs(words.len());
+        if needed.version() >= Capability::Redis8.version() {
+            self.cx.require(needed)?;
         }
         if spec.block_option(words).is_some() {
             let name = String::from_utf8_lossy(&words[0]);

@@ -130,7 +130,7 @@ fn results(env: Env<'_>, outcome: Result<Vec<Value>, Failure>) -> mlua::Result<(
 
 type Native = fn(Env<'_>, &[Value]) -> Result<Vec<Value>, Failure>;
 
-const NATIVES: [(&str, Native); 7] = [
+const NATIVES: [(&str, Native); 8] = [
     ("json_encode", json::encode),
     ("json_decode", json::decode),
     ("msgpack_pack", msgpack::pack),
@@ -141,6 +141,7 @@ const NATIVES: [(&str, Native); 7] = [
         Ok(vec![env.string(sha1_hex(&text).as_bytes())?])
     }),
     ("find", find),
+    ("clock", |env, _| Ok(vec![Value::Number(env.meter.elapsed().as_secs_f64())])),
     ("halt", |_, arguments| {
         Err(Failure::Halt(match &*text(arguments, 0) {
             b"memory" => Halt::Memory,
@@ -160,7 +161,7 @@ fn find(env: Env<'_>, arguments: &[Value]) -> Result<Vec<Value>, Failure> {
 }
 
 /// A table of all functions, by name.
-pub(super) fn natives(lua: &Lua, meter: &Rc<Meter>) -> mlua::Result<Table> {
+pub(super) fn natives(lua: &Lua, meter: &Rc<Meter>, has_redis_8: bool) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     for (name, native) in NATIVES {
         let meter = meter.clone();
@@ -171,6 +172,7 @@ pub(super) fn natives(lua: &Lua, meter: &Rc<Meter>) -> mlua::Result<Table> {
         table.raw_set(name, function)?;
     }
     table.raw_set("null", Value::NULL)?;
-    table.raw_set("redis_version", crate::info::REDIS_VERSION)?;
+    table.raw_set("redis_version", crate::info::redis_version(has_redis_8))?;
+    table.raw_set("has_redis_8", has_redis_8)?;
     Ok(table)
 }

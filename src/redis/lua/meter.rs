@@ -153,6 +153,14 @@ impl Meter {
         self.spent.get()
     }
 
+    /// The time since the start. Without clocks, steps stand for time.
+    pub(super) fn elapsed(&self) -> Duration {
+        match self.clocks {
+            Some(clocks) => (clocks.wall)().saturating_sub(self.started.get().0),
+            None => Duration::from_nanos(self.counted().saturating_mul(STEP_NANOS_MAX)),
+        }
+    }
+
     /// The steps that the script has cost.
     pub(super) fn total(&self) -> u64 {
         let (wall, cpu) = self.started.get();

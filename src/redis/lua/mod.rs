@@ -40,6 +40,7 @@ use host::Host;
 use library::Failure;
 use meter::Halt;
 use synod_engine::program::BYTES_PER_STEP;
+use synod_proto::versions::Capability;
 use vm::{Ended, Vm};
 
 /// Maximum bytes of a script.
@@ -167,7 +168,8 @@ fn run(
     if cx.options.refuses_scripts {
         return Err(TURNED_OFF);
     }
-    let vm = cx.caches.scripts.vm();
+    let has_redis_8 = cx.has(Capability::Redis8);
+    let vm = cx.caches.scripts.vm(has_redis_8);
     let script = load(cx, &vm, hash, text)?;
     cx.spend(START_STEPS)?;
     cx.mark_conditional();

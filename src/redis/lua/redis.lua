@@ -17,6 +17,14 @@ local redis = {
 }
 globals.redis = redis
 
+if native.has_redis_8 then
+  globals.server = redis -- Valkey's name
+  globals.os = {}
+  function globals.os.clock()
+    return checked(native.clock())
+  end
+end
+
 local major, minor, patch = string.match(redis.REDIS_VERSION, "(%d+)%.(%d+)%.(%d+)")
 redis.REDIS_VERSION_NUM = major * 2 ^ 16 + minor * 2 ^ 8 + patch
 
@@ -126,7 +134,7 @@ end
 function redis.debug() end
 
 for _, library in globals do
-  if type(library) == "table" and library ~= globals then
+  if type(library) == "table" and library ~= globals and not table.isfrozen(library) then
     table.freeze(library)
   end
 end

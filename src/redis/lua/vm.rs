@@ -89,6 +89,8 @@ pub(super) enum Ended {
 pub(super) struct Vm {
     lua: Lua,
     pub(super) meter: Rc<Meter>,
+    /// Whether scripts see the version and the libraries of Redis 8.
+    pub(super) has_redis_8: bool,
     /// The read-only globals of scripts.
     globals: Table,
     /// The functions that a rewritten script calls.
@@ -99,11 +101,11 @@ pub(super) struct Vm {
 }
 
 impl Vm {
-    pub(super) fn new(clocks: Option<Clocks>) -> mlua::Result<Vm> {
+    pub(super) fn new(clocks: Option<Clocks>, has_redis_8: bool) -> mlua::Result<Vm> {
         let libraries = StdLib::STRING | StdLib::TABLE | StdLib::MATH | StdLib::BIT | StdLib::DEBUG;
         let lua = Lua::new_with(libraries, LuaOptions::new().catch_rust_panics(true))?;
         let meter = Rc::new(Meter::new(clocks));
-        let (natives, shared) = (library::natives(&lua, &meter)?, lua.create_table()?);
+        let (natives, shared) = (library::natives(&lua, &meter, has_redis_8)?, lua.create_table()?);
         // Luau runs functions such as `type` and `select` without a call only if their environment is marked as safe. Marking
         // the real globals would also resolve the names in scripts there, outside the sandbox.
         let builtins = lua.create_table_from(lua.globals().pairs::<Value, Value>().flatten())?;
@@ -121,7 +123,7 @@ impl Vm {
             Ok(interrupted.spend(steps).map(|()| VmState::Continue)?)
         });
         let helpers = (shared.get("checkpoint")?, shared.get("digits")?, shared.get("arg")?);
-        Ok(Vm { helpers, pacing, run: shared.get("run")?, lua, meter, globals })
+        Ok(Vm { helpers, pacing, run: shared.get("run")?, lua, meter, has_redis_8, globals })
     }
 
     /// The function of a compiled script.

@@ -55,7 +55,7 @@ impl CommandProcessor {
                 }
                 self.replies.set_protocol(protocol.unwrap_or(self.protocol()));
                 name.iter().for_each(|name| self.profile.set_name(name));
-                self.profile.hello(self.protocol())
+                self.profile.hello(self.protocol(), context.redis_version())
             }
             ConnectionCommand::Auth(login) => context.log_in(&login).map(|()| OK)?,
             ConnectionCommand::Ping { message } if self.expects_only_messages() => pong_message(message),
