@@ -28,6 +28,7 @@ pub struct ClientInfo {
     pub(super) local_address: Option<SocketAddr>,
     pub(super) user: String,
     pub(super) is_subscriber: bool,
+    pub(super) age_seconds: u64,
     /// Its line in CLIENT LIST.
     pub(super) line: String,
 }
@@ -60,6 +61,7 @@ impl ClientInfo {
             Some(("addr", address)) => address == self.address,
             Some(("laddr", address)) => self.local_address.is_some_and(|local| address.parse() == Ok(local)),
             Some(("user", user)) => user == self.user,
+            Some(("maxage", seconds)) => seconds.parse().is_ok_and(|seconds: u64| self.age_seconds >= seconds),
             _ => false, // no connection is of the type master or replica
         };
         filter.fields.iter().all(has) && filter.is_subscriber.is_none_or(|wanted| wanted == self.is_subscriber)

@@ -29,6 +29,11 @@ pub(super) fn client_kill(words: Words<'_>) -> Parsed {
                 Some(1..) => filter.fields.push(field("id", id)),
                 _ => return Err(Error::new("ERR client-id should be greater than 0")),
             },
+            [name, seconds] if is(name, "MAXAGE") => match number::parse(seconds) {
+                Some(1..) => filter.fields.push(field("maxage", seconds)),
+                Some(_) => return Err(Error::new("ERR maxage should be greater than 0")),
+                None => return Err(Error::new("ERR maxage is not an integer or out of range")),
+            },
             [name, kind] if is(name, "TYPE") => match client_type(kind)? {
                 flag @ ("N" | "P") => filter.is_subscriber = Some(flag == "P"),
                 flag => filter.fields.push(field("flags", flag.as_bytes())),

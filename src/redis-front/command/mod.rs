@@ -140,7 +140,7 @@ pub enum ConnectionCommand {
 /// The connections that CLIENT KILL closes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KillFilter {
-    /// Fields that their lines in CLIENT LIST must have, as `name=value`.
+    /// Fields that their lines in CLIENT LIST must have, as `name=value`. `maxage` is a lower bound for `age`.
     pub fields: Vec<String>,
     /// Whether they must be subscribers, or must not be.
     pub is_subscriber: Option<bool>,

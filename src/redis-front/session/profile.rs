@@ -111,6 +111,7 @@ impl Profile {
             local_address: self.local_address,
             user: user.into(),
             is_subscriber,
+            age_seconds: age,
             line: format!(
                 "id={id} addr={address} laddr={local} name={name} age={age} idle={idle} {state} lib-name={library_name} \
                  lib-ver={library_version}"

@@ -11,6 +11,7 @@ use super::item::Item;
 use crate::command::{Command, ConnectionCommand, TransactionCommand};
 use crate::error::Error;
 use crate::run::{self, Route};
+use synod_proto::versions::Capability;
 
 /// Whether a cluster of this version runs every command.
 pub(super) fn has_all_commands(version: u16) -> bool {
@@ -23,10 +24,20 @@ pub(super) fn is_unsure(context: &ProcessorContext<'_>) -> bool {
     !context.node.facts().has_had_leader || context.node.position().revision == 0
 }
 
+fn needs(item: &Item<'_>) -> Option<Capability> {
+    match item {
+        Item::Data(command) => Some(command.spec.needs(command.words.len())),
+        // An older peer would answer that none of its connections matches.
+        Item::Command(_, Command::Connection(ConnectionCommand::ClientKill(filter))) => {
+            filter.fields.iter().any(|field| field.starts_with("maxage=")).then_some(Capability::Redis8)
+        }
+        _ => None,
+    }
+}
+
 /// The error, if a request cannot run before `synod finish-upgrade`.
 pub(super) fn refusal(item: &Item<'_>, is_in_transaction: bool, context: &ProcessorContext<'_>) -> Option<Error> {
-    if let Item::Data(command) = item
-        && let needed = command.spec.needs(command.words.len()).version()
+    if let Some(needed) = needs(item).map(Capability::version)
         && context.node.version() < needed
     {
         return Some(Error::needs_version(needed));

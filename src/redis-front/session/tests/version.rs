@@ -56,3 +56,32 @@ fn scripts_cannot_call_new_commands_before_the_upgrade() {
         store.upgrade();
     }
 }
+
+#[test]
+fn new_options_need_the_upgrade() {
+    for line in ["XREAD STREAMS s +", "CLIENT KILL MAXAGE 1"] {
+        assert!(Client::new().talk(&mut before_redis_8(), line).contains("finish-upgrade"), "{line}");
+    }
+}
+
+#[test]
+fn xread_plus_returns_the_newest_remaining_entry() {
+    let (mut store, mut reader) = (Store::new(), Client::new());
+    assert_eq!(reader.talk(&mut store, "XREAD STREAMS s + | XREAD BLOCK 0 STREAMS s +"), "*-1");
+    Client::numbered(2).talk(&mut store, "XADD s 1 f a | XADD s 2 f b | XADD s 3 f c | XDEL s 3");
+    let newest = "*1 *2 $1 s *1 *2 $3 2-0 *2 $1 f $1 b";
+    assert!(reader.listen(&mut store).contains("1-0"), "a waiting reader misses no entry");
+    assert_eq!(reader.talk(&mut store, "XREAD COUNT 5 STREAMS s absent + +"), newest);
+    let reply = reader.talk(&mut store, "XGROUP CREATE s g 0 | XREADGROUP GROUP g c STREAMS s +");
+    assert!(reply.contains("The + ID is meaningless"), "{reply}");
+}
+
+#[test]
+fn client_kill_maxage_spares_younger_connections() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    let aged = |seconds| Client::numbered(seconds).session.client_info(Time::from_millis(1000 * seconds), "default", 0);
+    client.node.other_clients = [9, 10, 11].map(aged).into();
+    assert_eq!(client.talk(&mut store, "CLIENT KILL MAXAGE 0"), "-ERR maxage should be greater than 0");
+    assert_eq!(client.talk(&mut store, "CLIENT KILL MAXAGE 10"), ":2");
+    assert_eq!(store.shared.killed, [10, 11]);
+}

@@ -3,7 +3,7 @@
 use super::groups::{self, GroupHandle, History};
 use super::{ENTRIES, Stream, id_reply, ids, push_entry};
 use crate::DATE_MS_MAX;
-use crate::commands::common::End::First;
+use crate::commands::common::End::{First, Last};
 use crate::context::CommandContext;
 use crate::error::{self, Error};
 use crate::items::Items;
@@ -12,6 +12,7 @@ use crate::number;
 use crate::reply::{Protocol, Reply};
 use crate::spec::is;
 use bytes::Bytes;
+use synod_proto::versions::Capability;
 
 struct Request<'a> {
     /// The group and the consumer.
@@ -93,6 +94,7 @@ pub(super) fn xread(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply
         let key = cx.key(name)?;
         let stream = Stream::of(cx, &key)?;
         let after = match &id[..] {
+            b"+" => cx.require(Capability::Redis8).map(|()| Id::ZERO)?,
             b"$" => stream.counters().last_id,
             b">" => {
                 let text = "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.";
@@ -101,7 +103,8 @@ pub(super) fn xread(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply
             id => ids::strict(id)?,
         };
         positions.push(after);
-        let entries = stream.entry_replies(cx, stream.ranks_after(ENTRIES, after), First, request.count)?;
+        let (end, count) = if id == "+" { (Last, 1) } else { (First, request.count) };
+        let entries = stream.entry_replies(cx, stream.ranks_after(ENTRIES, after), end, count)?;
         if entries.len() > 0 {
             found.push((Reply::Bulk(name.clone()), entries.into_nested_array()));
         }
@@ -122,12 +125,13 @@ pub(super) fn xreadgroup(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<
         let (handle, _) = opened.ok_or_else(|| groups::no_group(name, group, " in XREADGROUP with GROUP option"))?;
         let after = match &id[..] {
             b">" => Id::MAX,
-            b"$" => {
-                return Err(error::fixed(
-                    "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this \
-                     consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return \
+            [sign @ (b'$' | b'+')] => {
+                let id = char::from(*sign);
+                return Err(Error::new(format!(
+                    "ERR The {id} ID is meaningless in the context of XREADGROUP: you want to read the history of this \
+                     consumer by specifying a proper ID, or use the > ID to get new messages. The {id} ID would just return \
                      an empty result set.",
-                ));
+                )));
             }
             id => ids::strict(id)?,
         };
