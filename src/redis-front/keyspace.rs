@@ -174,7 +174,7 @@ impl Task {
     }
 
     /// Handles the answer to the last request.
-    pub fn receive(&mut self, done: Done) -> Result<(), Unexpected> {
+    pub fn receive(&mut self, mut done: Done) -> Result<(), Unexpected> {
         match &mut self.0 {
             Kind::Scan(scan) => scan.receive(done)?,
             Kind::Keys { pages, pattern, keys, bytes } => {
@@ -191,6 +191,9 @@ impl Task {
                 }
             }
             Kind::Flush { current: Some(removal), .. } => {
+                if let Answer::Page(page) = &mut done.answer {
+                    page.entries.retain(|entry| entry.key != database::LIBRARIES);
+                }
                 removal.receive(Served::Done(done)).map_err(|_| Unexpected)?
             }
             Kind::Flush { ranges: Ranges::Known(_), must_announce, .. } => *must_announce = false,
@@ -264,7 +267,7 @@ impl Pages {
             None => self.range = None,
         }
         let name = |mut stored: Bytes| {
-            let db = database::split(&stored).0;
+            let db = database::owner(&stored)?;
             stored.advance(database::prefix(db).len()); // a slice would allocate a reference count
             (db == self.db).then_some(stored)
         };

@@ -465,7 +465,7 @@ impl CommandContext<'_> {
         for _ in 0..count {
             let drawn = self.view.draw_key().map_err(|stop| remember(&mut self.halt, stop.into()))?;
             let Some((db, name)) = drawn.map(database::split) else { break };
-            if db == self.db {
+            if drawn.and_then(database::owner) == Some(self.db) {
                 let name = Bytes::copy_from_slice(name);
                 let found = self.view.get(&database::stored_key(db, &name));
                 if found.map_err(|stop| remember(&mut self.halt, stop.into()))?.is_some() {
@@ -496,6 +496,7 @@ impl CommandContext<'_> {
         let mut next = Some([database::prefix(db), prefix.max(from)].concat());
         while let Some(start) = next.take().filter(|start| range.contains(start)) {
             let mut visit_stored = |stored: &[u8], found: Found<'_>| match database::split(stored) {
+                _ if stored == database::LIBRARIES => ControlFlow::Continue(()),
                 (owner, name) if owner == db => visit(name, found),
                 (other, _) => {
                     // A scan of database 0 has met a key of another database. Continue after that database's keys.
@@ -526,6 +527,7 @@ impl CommandContext<'_> {
         }
         let created = match effect {
             _ if !self.options.subscribers.wants_new_keys() => None,
+            Effect::Create { key: database::LIBRARIES, .. } => None,
             Effect::Copy { to, .. } => Some(to), // as in Redis, it is `new` even if it replaces a key
             Effect::Put { key, .. } | Effect::Write { key, .. } | Effect::Create { key, .. } => {
                 self.get(&Key(Bytes::copy_from_slice(key)))?.is_none().then_some(key)

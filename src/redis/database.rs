@@ -4,7 +4,7 @@ use crate::error::{self, Error};
 use crate::number;
 use bytes::Bytes;
 
-pub use synod_engine::kv::databases::{COUNT, prefix, split};
+pub use synod_engine::kv::databases::{COUNT, LIBRARIES, owner, prefix, split};
 
 /// The number of a database, as SELECT takes it.
 pub fn parse(word: &[u8]) -> Result<u8, Error> {

@@ -5,6 +5,10 @@
 /// The number of databases.
 pub const COUNT: u8 = 16;
 
+/// The key with the libraries of Redis Functions. No database counts, lists or flushes it. Its beginning is that of the
+/// prefixes, so that neither `--evict` nor a user's right covers it by accident.
+pub const LIBRARIES: &[u8] = b"__db__:functions";
+
 #[rustfmt::skip]
 const PREFIXES: [&str; COUNT as usize] = [
     "", "__db1__:", "__db2__:", "__db3__:", "__db4__:", "__db5__:", "__db6__:", "__db7__:", "__db8__:", "__db9__:",
@@ -36,4 +40,10 @@ pub fn split(stored: &[u8]) -> (u8, &[u8]) {
     }
     let found = (1..COUNT).find_map(|db| Some((db, stored.strip_prefix(prefix(db))?)));
     found.unwrap_or((0, stored))
+}
+
+/// The database that counts and lists a stored key. `None`: the key is [`LIBRARIES`].
+#[inline]
+pub fn owner(stored: &[u8]) -> Option<u8> {
+    (stored != LIBRARIES).then(|| split(stored).0)
 }

@@ -35,9 +35,10 @@ impl Totals {
         self.elements += elements;
         self.content = self.content.wrapping_add(stored.digest());
         self.cache.count(key, stored, u64::wrapping_add);
-        let count = self.database_of(key);
-        count.keys += 1;
-        count.expiring += u64::from(stored.expiry().is_some());
+        if let Some(count) = self.database_of(key) {
+            count.keys += 1;
+            count.expiring += u64::from(stored.expiry().is_some());
+        }
     }
 
     pub(super) fn subtract(&mut self, key: &[u8], stored: &Stored) {
@@ -52,9 +53,10 @@ impl Totals {
         self.elements -= elements;
         self.content = self.content.wrapping_sub(stored.digest());
         self.cache.count(key, stored, u64::wrapping_sub);
-        let count = self.database_of(key);
-        count.keys -= 1;
-        count.expiring -= u64::from(stored.expiry().is_some());
+        if let Some(count) = self.database_of(key) {
+            count.keys -= 1;
+            count.expiring -= u64::from(stored.expiry().is_some());
+        }
     }
 
     #[cold]
@@ -69,7 +71,7 @@ impl Totals {
         assert!(was_listed, "totals-match-contents: a hash that expires from {} on is not listed", deadline.0);
     }
 
-    fn database_of(&mut self, key: &[u8]) -> &mut KeyCount {
-        &mut self.databases[usize::from(databases::split(key).0)]
+    fn database_of(&mut self, key: &[u8]) -> Option<&mut KeyCount> {
+        databases::owner(key).map(|db| &mut self.databases[usize::from(db)])
     }
 }

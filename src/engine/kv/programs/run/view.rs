@@ -247,7 +247,7 @@ impl View for Run<'_> {
             return Err(meter.wait_for(slot));
         }
         let store = keys.state.store();
-        let is_in_db = |key: &[u8]| databases::split(key).0 == db;
+        let is_in_db = |key: &[u8]| databases::owner(key) == Some(db);
         let is_present = |found: Option<Found<'_>>| found.is_some_and(|found| !found.is_due(keys.absent_by));
         let mut count = store.key_counts()[usize::from(db)].keys;
         let latest = meter.waits_by.map_or(keys.absent_by, |(clock, _)| clock.max(keys.absent_by));
