@@ -65,6 +65,8 @@ pub struct Shared {
     pub(super) tracking: BTreeSet<u64>,
     /// For INFO, as of the last command.
     pub(super) key_counts: KeyCounts,
+    /// The numbers of libraries and of their functions, for INFO.
+    pub(super) library_counts: [usize; 2],
     pub(super) evicted_keys: u64,
     /// The connections that have a blocked command.
     pub(super) blocked: BTreeSet<u64>,

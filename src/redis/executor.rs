@@ -59,8 +59,11 @@ impl program::Executor for Executor {
         for words in commands {
             let spec = table::find(words).ok();
             spec.iter().flat_map(|spec| spec.keys(words)).for_each(|named| keys.update(named.key));
-            let is_call = spec.is_some_and(|spec| spec.name.starts_with("eval"));
-            let name = words.iter().take(1 + usize::from(is_call));
+            let name = words.iter().take(match spec {
+                Some(spec) if spec.is_call() => 2,
+                Some(spec) if spec.name.starts_with("function|") => words.len(), // with the code of a library
+                _ => 1,
+            });
             name.for_each(|word| script.update(word));
         }
         let user = program.user.map_or(0, |user| crc32fast::hash(user.name.as_bytes()));

@@ -129,6 +129,11 @@ impl Spec {
         self.flags & NO_SCRIPT == 0
     }
 
+    /// Whether the command runs a script or a function, which its first argument names. It may use any keys.
+    pub fn is_call(&self) -> bool {
+        self.name.starts_with("eval") || self.name.starts_with("fcall")
+    }
+
     /// The words after the name and the subcommand.
     pub fn arguments<'a>(&self, words: &'a [Bytes]) -> &'a [Bytes] {
         &words[if words[0].len() < self.name.len() { 2 } else { 1 }..]

@@ -119,7 +119,6 @@ const UNSUPPORTED: &[(&str, &str)] = &[
         "geospatial indexes",
         "geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch geosearchstore",
     ),
-    ("Redis functions (use EVAL)", "fcall fcall_ro function"),
     ("Redis modules", "module"),
     ("swapping databases, which are key prefixes", "swapdb"),
     ("MIGRATE (use DUMP and RESTORE, or synod export)", "migrate restore-asking"),

@@ -91,7 +91,7 @@ pub(crate) fn find(words: &[Bytes], unknown: Error) -> Result<&'static Spec, Err
 /// Notes the keys of a command, if it only reads.
 #[cold]
 pub(crate) fn note_command(cx: &mut CommandContext<'_>, spec: &Spec, words: &[Bytes]) {
-    if spec.is_write() || spec.name.starts_with("eval") {
+    if spec.is_write() || spec.is_call() {
         return;
     }
     for named in spec.keys(words) {

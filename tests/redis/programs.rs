@@ -47,8 +47,8 @@ fn the_scripts_run_every_command() {
             [words[0].to_lowercase(), words.iter().take(2).cloned().collect::<Vec<_>>().join(" ").to_lowercase()]
         })
         .collect();
-    // They would end the dialogue or change its form, or always fail.
-    let left_out = ["script kill", "quit", "reset"];
+    // They would end the dialogue or change its form, always fail, or have a reply that is no text.
+    let left_out = ["script kill", "function kill", "function dump", "quit", "reset"];
     let names = table::descriptions().iter().map(|command| command.name.replace('|', " "));
     let missing: Vec<String> = names
         .filter(|name| !run.contains(name) && !left_out.contains(&&**name) && !name.ends_with("subscribe"))

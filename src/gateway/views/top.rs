@@ -85,7 +85,7 @@ pub struct SlowCommand {
     pub user: Option<String>,
     /// The command's name, in upper case.
     pub command: String,
-    /// The hash of a script.
+    /// The hash of a script, or the name of a function.
     pub script: Option<String>,
     /// The first key of the last run, without the prefix of its database.
     #[serde(flatten, with = "names::key")]

@@ -81,7 +81,9 @@ fn memory(facts: &Facts, process: Option<Process>, context: &ProcessorContext<'_
         lines += "synod_hidden:the used memory and the number of keys need the right to read all keys\n";
     }
     let _ = writeln!(lines, "maxmemory_policy:noeviction\nnumber_of_cached_scripts:{scripts}");
-    lines + &zeros(&["number_of_functions", "number_of_libraries", "mem_replication_backlog", "active_defrag_running"])
+    let [libraries, functions] = context.shared.library_counts;
+    let _ = writeln!(lines, "number_of_functions:{functions}\nnumber_of_libraries:{libraries}");
+    lines + &zeros(&["mem_replication_backlog", "active_defrag_running"])
 }
 
 /// The figures of what Synod never has or does.

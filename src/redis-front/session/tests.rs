@@ -3,6 +3,7 @@
 mod against_redis;
 mod blocking;
 mod databases;
+mod functions;
 mod hang_up;
 mod harness;
 mod large;

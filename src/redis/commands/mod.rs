@@ -43,4 +43,5 @@ pub(crate) static FAMILIES: &[(&str, &[Spec])] = &[
     ("stream", streams::COMMANDS),
     ("string", strings::COMMANDS),
     ("scripting", crate::lua::COMMANDS),
+    ("scripting", crate::lua::functions::COMMANDS),
 ];

@@ -88,12 +88,12 @@ shared.check_count = check_count
 
 local pcall
 
--- The line of the script that runs. If `within_pcall`, it must be inside the innermost pcall.
+-- The line of the script that runs, and its source. If `within_pcall`, it must be inside the innermost pcall.
 local function script_line(within_pcall)
   for level = 3, 16 do
     local source, line, func = info(level, "slf")
-    if source == "user_script" then
-      return line
+    if source == "user_script" or source == "user_function" then
+      return line, source
     elseif not source or within_pcall and func == pcall then
       return nil
     end
@@ -121,8 +121,8 @@ local function locate(problem)
   end
   local message = match(problem, "^library:%d+: (.*)")
   if message then
-    local line = script_line(true)
-    problem = line and format("user_script:%d: ", line) .. message or message
+    local line, source = script_line(true)
+    problem = line and format("%s:%d: ", source, line) .. message or message
   end
   if sub(problem, -34) == "attempt to modify a readonly table" then
     return sub(problem, 1, -35) .. "Attempt to modify a readonly table"

@@ -1,5 +1,6 @@
 //! What a node keeps between scripts: the interpreter, the loaded scripts, and the rate limit of their log lines.
 
+use super::syntax::Chunk;
 use super::vm::Vm;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -18,7 +19,8 @@ pub(crate) struct Scripts {
     /// `None`: only counted steps end a script.
     pub(crate) clocks: Option<Clocks>,
     vm: Option<Rc<Vm>>,
-    pub(super) by_hash: BTreeMap<String, Script>,
+    /// One map for each kind of [`Chunk`], so that EVALSHA cannot run a library.
+    by_hash: [BTreeMap<String, Script>; 2],
     bytes: usize,
     pub(super) log: LogLimit,
 }
@@ -65,17 +67,21 @@ impl Scripts {
         self.vm.get_or_insert_with(new).clone()
     }
 
+    pub(super) fn get(&self, chunk: Chunk, hash: &str) -> Option<Script> {
+        self.by_hash[chunk as usize].get(hash).cloned()
+    }
+
     /// Caches a script. A full cache first drops all other scripts. Their callers send them again.
-    pub(super) fn keep(&mut self, hash: &str, script: &Script, bytecode_bytes: usize) {
+    pub(super) fn keep(&mut self, chunk: Chunk, hash: &str, script: &Script, bytecode_bytes: usize) {
         if self.bytes > CACHE_BYTES_MAX {
             self.clear();
         }
         self.bytes += bytecode_bytes + SCRIPT_OVERHEAD_BYTES;
-        self.by_hash.insert(hash.to_owned(), script.clone());
+        self.by_hash[chunk as usize].insert(hash.to_owned(), script.clone());
     }
 
     fn clear(&mut self) {
-        self.by_hash.clear();
+        self.by_hash = Default::default();
         self.bytes = 0;
     }
 }

@@ -12,6 +12,9 @@ use std::rc::Rc;
 /// Maximum number of results of one function, as in Lua 5.1.
 pub(super) const RESULTS_MAX: usize = 8000;
 
+/// The flags that a script or function can declare, in the order of FUNCTION LIST.
+pub(super) const FLAGS: [&str; 5] = ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
+
 /// The most memory that the Lua values for one byte of input take, as an empty table in MessagePack does.
 const MEMORY_PER_INPUT_BYTE: usize = 128;
 
@@ -171,6 +174,7 @@ pub(super) fn natives(lua: &Lua, meter: &Rc<Meter>, has_redis_8: bool) -> mlua::
         })?;
         table.raw_set(name, function)?;
     }
+    table.raw_set("flags", FLAGS)?;
     table.raw_set("null", Value::NULL)?;
     table.raw_set("redis_version", crate::info::redis_version(has_redis_8))?;
     table.raw_set("has_redis_8", has_redis_8)?;

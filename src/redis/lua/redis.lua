@@ -1,4 +1,4 @@
--- The library redis, and the function that runs a script. This part comes last, and makes all globals read-only.
+-- The library redis, and the function that runs a script. This part makes all globals read-only.
 
 local native, shared = ...
 local globals, checked, check_count = shared.globals, shared.checked, shared.check_count
@@ -35,6 +35,7 @@ end
 local function is_text(value)
   return type(value) == "string" or type(value) == "number"
 end
+shared.fail, shared.is_text = fail, is_text
 
 function redis.call(...)
   -- Most commands are short, and are spared a function call.
@@ -154,9 +155,29 @@ local function as_reply(problem)
 end
 
 local seed_random, reset_cjson = globals.math.randomseed, shared.reset_cjson
+local first_seed
+
+-- Runs the top level of a library, which has no access to data, and no effect on the settings of a function.
+function shared.run_top_level(top_level, may_log)
+  local requests = host
+  function host(request, ...)
+    if request ~= LOG then
+      fail("a library can call commands only from its functions")
+    elseif may_log then
+      return requests(LOG, ...)
+    end
+    return true
+  end
+  top_level()
+  host, protocol = requests, 2
+  seed_random(first_seed)
+  reset_cjson()
+end
 
 -- Returns true, the script's result and its protocol; or false, an error reply and a line.
-function shared.run(script, keys, arguments, seed, requests)
+function shared.run(script, keys, arguments, seed, requests, function_name)
+  shared.function_name = function_name
+  first_seed = seed
   host, protocol, failed_line = requests, 2, nil
   seed_random(seed)
   reset_cjson()

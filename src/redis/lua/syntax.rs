@@ -13,7 +13,7 @@ use super::lexer::{Edit, Kind, Lexer};
 
 /// What the names of the helpers begin with. A script that could name one could also replace it.
 const RESERVED: &[u8] = b"__synod_";
-const PROLOGUE: &str = "local __synod_checkpoint, __synod_digits, __synod_arg = ... return function(KEYS, ARGV, ...) ";
+const PROLOGUE: &str = "local __synod_checkpoint, __synod_digits, __synod_arg = ... return function";
 const CHECKPOINT: &str = " __synod_checkpoint(";
 const DIGITS: &str = " __synod_digits(";
 const ARG_TABLE: &str = " local arg = __synod_arg(...);";
@@ -31,6 +31,21 @@ const TOKENS_MAX: u64 = 200_000;
 /// How tightly a unary operator binds its operand.
 const UNARY_PRIORITY: u8 = 8;
 
+/// What a Lua text is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Chunk {
+    Script,
+    /// It registers functions, and has neither KEYS nor ARGV.
+    Library,
+}
+
+impl Chunk {
+    /// The name before a line number in an error.
+    pub(super) fn name(self) -> &'static str {
+        if self == Chunk::Script { "user_script" } else { "user_function" }
+    }
+}
+
 /// A script as Luau source: a chunk that takes the helpers, and returns a function of KEYS and ARGV. It has the lines of
 /// the script.
 #[derive(Debug)]
@@ -42,7 +57,7 @@ pub(super) struct Rewritten {
 type Parsed<T = ()> = Result<T, String>;
 
 /// The error is a syntax error in the words of Lua 5.1.
-pub(super) fn rewrite(script: &[u8]) -> Parsed<Rewritten> {
+pub(super) fn rewrite(chunk: Chunk, script: &[u8]) -> Parsed<Rewritten> {
     let (lexer, function) = (Lexer::new(script), Function { has_varargs: true, ..Function::default() });
     let mut parser = Parser { lexer, tokens: 0, functions: 0, depth: 0, height: 0, operations: 0, function };
     parser.advance()?;
@@ -54,6 +69,7 @@ pub(super) fn rewrite(script: &[u8]) -> Parsed<Rewritten> {
     edits.reverse();
     edits.sort_by_key(|(offset, edit)| (*offset, *edit != Edit::Close));
     let (mut source, mut copied, tokens) = (Vec::from(PROLOGUE), 0, parser.tokens + edits.len() as u64);
+    source.extend_from_slice(if chunk == Chunk::Script { b"(KEYS, ARGV, ...) " } else { b"(...) " });
     for (offset, edit) in edits {
         source.extend_from_slice(&script[copied..offset]);
         let (text, replaced) = match edit {
@@ -504,7 +520,7 @@ mod tests {
     use super::*;
 
     fn rewritten(script: &str) -> String {
-        let source = String::from_utf8(rewrite(script.as_bytes()).unwrap().source).unwrap();
+        let source = String::from_utf8(rewrite(Chunk::Script, script.as_bytes()).unwrap().source).unwrap();
         let (_, body) = source.split_once("ARGV, ...) ").unwrap();
         body.trim_end_matches("\nend").replace(CHECKPOINT, "C(").replace(DIGITS, "D(")
     }
@@ -534,10 +550,10 @@ mod tests {
     #[test]
     fn extensions_of_luau_are_syntax_errors() {
         for script in ["a += 1", "local a: number", "return `a`", "return 1_0", "return 0b1", "return 4 // 2"] {
-            assert!(rewrite(script.as_bytes()).is_err(), "{script}");
+            assert!(rewrite(Chunk::Script, script.as_bytes()).is_err(), "{script}");
         }
-        assert!(rewrite(b"while a do continue end").is_err());
-        assert!(rewrite(b"end, function()").is_err());
-        assert!(rewrite(b"local __synod_checkpoint").is_err());
+        assert!(rewrite(Chunk::Script, b"while a do continue end").is_err());
+        assert!(rewrite(Chunk::Script, b"end, function()").is_err());
+        assert!(rewrite(Chunk::Script, b"local __synod_checkpoint").is_err());
     }
 }

@@ -1,8 +1,10 @@
 //! One Luau interpreter with its sandbox, in which all scripts of a node run.
 
+use super::convert;
 use super::library::{self, Env, Failure};
 use super::meter::{Halt, Meter};
-use super::{convert, syntax};
+use super::syntax::{self, Chunk};
+use crate::error::Error;
 use crate::reply::{Protocol, Reply};
 use bytes::Bytes;
 use mlua::chunk::{ChunkMode, Compiler};
@@ -40,19 +42,20 @@ const HIDDEN_FUNCTIONS: [&str; 9] = [
 ];
 
 /// The parts of the sandbox, in the order in which they run. Each gets the Rust functions and a table to share.
-static SANDBOX: LazyLock<[Vec<u8>; 4]> = LazyLock::new(|| {
+static SANDBOX: LazyLock<[Vec<u8>; 5]> = LazyLock::new(|| {
     let sources = [
         include_str!("base.lua"),
         include_str!("libraries.lua"),
         include_str!("struct.lua"),
         include_str!("redis.lua"),
+        include_str!("functions.lua"),
     ];
     sources.map(|source| Compiler::new().compile(source).expect("the sandbox compiles"))
 });
 
 /// The bytecode of a script, and the steps that it cost. The error is a syntax error.
-pub(super) fn compile(script: &[u8]) -> Result<(Vec<u8>, u64), String> {
-    let rewritten = syntax::rewrite(script)?;
+pub(super) fn compile(chunk: Chunk, script: &[u8]) -> Result<(Vec<u8>, u64), String> {
+    let rewritten = syntax::rewrite(chunk, script)?;
     let compiler = Compiler::new().set_mutable_globals(HIDDEN_GLOBALS).set_disabled_builtins(HIDDEN_FUNCTIONS);
     match compiler.compile(&rewritten.source) {
         Ok(bytecode) => Ok((bytecode, rewritten.tokens * TOKEN_STEPS + script.len() as u64)),
@@ -78,11 +81,33 @@ fn collect_if_due(lua: &Lua, pacing: &Cell<Option<(usize, usize)>>) -> u64 {
 /// an error reply.
 pub(super) type Host<'a> = dyn FnMut(Env<'_>, &[Value]) -> Result<(Value, bool), Failure> + 'a;
 
+/// What a script is called with.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Input<'a> {
+    /// The function of a library that is called. `None`: the library describes its functions.
+    pub(super) function: Option<&'a str>,
+    pub(super) keys: &'a [Bytes],
+    pub(super) arguments: &'a [Bytes],
+}
+
 /// How a script ended, other than at a bound.
 pub(super) enum Ended {
     Returned(Reply),
     /// The error reply, and the line of the script if it is known.
     Raised(String, Option<u32>),
+}
+
+impl Ended {
+    /// `name`: the hash of a script, or the name of a function.
+    pub(super) fn into_reply(self, chunk: Chunk, name: &str) -> Result<Reply, Error> {
+        match self {
+            Ended::Returned(reply) => Ok(reply),
+            Ended::Raised(text, None) => Err(Error::new(text)),
+            Ended::Raised(text, Some(line)) => {
+                Err(Error::new(format!("{text} script: {name}, on @{}:{line}.", chunk.name())))
+            }
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -91,8 +116,10 @@ pub(super) struct Vm {
     pub(super) meter: Rc<Meter>,
     /// Whether scripts see the version and the libraries of Redis 8.
     pub(super) has_redis_8: bool,
-    /// The read-only globals of scripts.
-    globals: Table,
+    /// The read-only globals of each kind of [`Chunk`].
+    globals: [Table; 2],
+    /// Makes a script of a library's top level.
+    library: Function,
     /// The functions that a rewritten script calls.
     helpers: (Function, Function, Function),
     /// The used memory above which the running script is interrupted for a collection, and its limit.
@@ -114,8 +141,8 @@ impl Vm {
             let chunk = lua.load(&bytecode[..]).set_name("=library").set_mode(ChunkMode::Binary);
             chunk.set_environment(builtins.clone()).call::<()>((&natives, &shared))?;
         }
-        let globals: Table = shared.get("globals")?;
-        globals.set_safeenv(true);
+        let globals: [Table; 2] = [shared.get("globals")?, shared.get("library_globals")?];
+        globals.iter().for_each(|globals| globals.set_safeenv(true));
         let pacing = Rc::new(Cell::new(None));
         let (interrupted, paced) = (meter.clone(), Rc::clone(&pacing));
         lua.set_interrupt(move |lua| {
@@ -123,20 +150,23 @@ impl Vm {
             Ok(interrupted.spend(steps).map(|()| VmState::Continue)?)
         });
         let helpers = (shared.get("checkpoint")?, shared.get("digits")?, shared.get("arg")?);
-        Ok(Vm { helpers, pacing, run: shared.get("run")?, lua, meter, has_redis_8, globals })
+        let library = shared.get("library")?;
+        Ok(Vm { helpers, library, pacing, run: shared.get("run")?, lua, meter, has_redis_8, globals })
     }
 
     /// The function of a compiled script.
-    pub(super) fn load(&self, bytecode: &[u8]) -> Result<Function, Failure> {
-        let chunk = self.lua.load(bytecode).set_name("=user_script").set_mode(ChunkMode::Binary);
-        Ok(chunk.set_environment(self.globals.clone()).call(self.helpers.clone())?)
+    pub(super) fn load(&self, chunk: Chunk, bytecode: &[u8]) -> Result<Function, Failure> {
+        let loaded = self.lua.load(bytecode).set_name(format!("={}", chunk.name())).set_mode(ChunkMode::Binary);
+        let function: Function =
+            loaded.set_environment(self.globals[chunk as usize].clone()).call(self.helpers.clone())?;
+        Ok(if chunk == Chunk::Library { self.library.call(function)? } else { function })
     }
 
     /// Runs a script that may allocate `memory_bytes`. The meter must have been started.
     pub(super) fn run(
         &self,
         script: &Function,
-        (keys, arguments): (&[Bytes], &[Bytes]),
+        Input { function, keys, arguments }: Input<'_>,
         seed: u32,
         (memory_bytes, is_short_attempt): (usize, bool),
         host: &mut Host<'_>,
@@ -149,6 +179,7 @@ impl Vm {
         self.pacing.set((!is_short_attempt).then_some((used + memory_bytes / 2, limit)));
         let mut call = || {
             let (keys, arguments) = (convert::strings(env, keys)?, convert::strings(env, arguments)?);
+            let function = function.map(|name| self.lua.create_string(name)).transpose()?;
             let (is_ok, value, detail): (bool, Value, Option<u32>) = self.lua.scope(|scope| {
                 let host =
                     scope.create_function_mut(|_, request: MultiValue| match host(env, &request.into_vec()) {
@@ -158,7 +189,7 @@ impl Vm {
                 // The keys and arguments count towards the limit, but were created without one. That is safe, because
                 // the length of a request bounds them.
                 self.lua.set_memory_limit(limit)?;
-                self.run.call((script, keys, arguments, seed, host))
+                self.run.call((script, keys, arguments, seed, host, function))
             })?;
             if !is_ok {
                 let text = library::bytes_of(&value).ok_or(Halt::Memory)?;

@@ -9,6 +9,8 @@ use synod_engine::program::Value;
 
 /// The format of Redis 7.0.
 const VERSION: u16 = 10;
+/// The tag before the text of a library of functions.
+pub const LIBRARY: u8 = 0xf5;
 /// Entries in one node of a stream.
 const NODE_ENTRIES: usize = 100;
 
@@ -34,6 +36,18 @@ pub(crate) fn payload(value: Value<'_>) -> Option<Vec<u8>> {
     out.raw(&VERSION.to_le_bytes());
     out.raw(&CHECKSUM.checksum(&out.0).to_le_bytes());
     Some(out.0)
+}
+
+/// The reply of FUNCTION DUMP.
+pub(crate) fn payload_of_libraries<'a>(texts: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+    let mut out = Output::default();
+    for text in texts {
+        out.raw(&[LIBRARY]);
+        out.string(text);
+    }
+    out.raw(&VERSION.to_le_bytes());
+    out.raw(&CHECKSUM.checksum(&out.0).to_le_bytes());
+    out.0
 }
 
 impl Output {

@@ -141,7 +141,8 @@ fn slow_commands(context: &Context<'_>) -> Vec<SlowCommand> {
     for entry in context.front.slow_log().into_iter().filter(|entry| entry.unix_ms >= since_ms) {
         let Some(name) = entry.words.first() else { continue };
         let command = text(name).to_uppercase();
-        let script = entry.words.get(1).filter(|_| command.starts_with("EVALSHA")).map(|hash| text(hash));
+        let is_call = command.starts_with("EVALSHA") || command.starts_with("FCALL");
+        let script = if is_call { entry.words.get(1).map(|name| text(name)) } else { None };
         let keys = synod_redis::table::by_name(name).map(|spec| spec.keys(&entry.words)).unwrap_or_default();
         // The connections of a pool share one row, which shows the address of the newest run.
         let host = entry.client.map(|address| address.ip());

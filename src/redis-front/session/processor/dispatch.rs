@@ -84,6 +84,10 @@ impl CommandProcessor {
         if context.shared.refuses_flush && matches!(name, "flushall" | "flushdb") {
             return Some(error::FLUSH_OFF);
         }
+        if context.shared.refuses_scripts && matches!(name, "fcall" | "fcall_ro" | "function|load" | "function|restore")
+        {
+            return Some(synod_redis::lua::TURNED_OFF);
+        }
         // The others have short replies, or must always run, such as EXEC and QUIT.
         if needs != Needs::Nothing && context.unread_bytes() > OUTPUT_BYTES_MAX {
             return Some(error::UNREAD);

@@ -58,8 +58,8 @@ fn scripts_cannot_call_new_commands_before_the_upgrade() {
 }
 
 #[test]
-fn new_options_need_the_upgrade() {
-    for line in ["XREAD STREAMS s +", "CLIENT KILL MAXAGE 1"] {
+fn new_requests_need_the_upgrade() {
+    for line in ["XREAD STREAMS s +", "CLIENT KILL MAXAGE 1", "FUNCTION FLUSH", "FCALL f 0"] {
         assert!(Client::new().talk(&mut before_redis_8(), line).contains("finish-upgrade"), "{line}");
     }
 }

@@ -1,5 +1,6 @@
 //! Commands on collections have the same replies, keyspace events and results as on a real `redis-server`.
 
+mod functions;
 mod requests;
 mod sides;
 
