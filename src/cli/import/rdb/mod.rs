@@ -26,7 +26,6 @@ const CHECKSUM_VERSION: u32 = 5;
 const OPCODE_MIN: u8 = 0xe0;
 const HASH_TEMPLATE: u8 = 0xf2;
 const SLOT_INFO: u8 = 0xf4;
-const FUNCTION: u8 = 0xf5;
 const MODULE_DATA: u8 = 0xf7;
 const IDLE_TIME: u8 = 0xf8;
 const FREQUENCY: u8 = 0xf9;
@@ -50,7 +49,7 @@ pub(super) struct Dump<R> {
     number: u64,
     now_unix_ms: u64,
     expired: u64,
-    functions: u64,
+    has_libraries: bool,
     modules: u64,
     skips_unsupported: bool,
     /// The number of keys that were left out as unsupported, and a warning for each of the first ones.
@@ -75,7 +74,7 @@ impl<R: BufRead> Dump<R> {
             number: 0,
             now_unix_ms,
             expired: 0,
-            functions: 0,
+            has_libraries: false,
             modules: 0,
             skips_unsupported,
             skipped: (0, Vec::new()),
@@ -97,7 +96,6 @@ impl<R: BufRead> Dump<R> {
     pub(super) fn warnings(&self, is_whole: bool) -> Vec<String> {
         let left_out = [
             (self.expired, "key", "had expired"),
-            (self.functions, "Redis function set", "cannot run here"),
             (self.modules, "record", "Redis modules had saved"),
             (self.skipped.0, "key", "Synod cannot store"),
         ];
@@ -110,7 +108,10 @@ impl<R: BufRead> Dump<R> {
                 append_only::REMEDY
             )
         });
-        self.skipped.1.iter().cloned().chain(left_out).chain(later).collect()
+        let libraries = self.has_libraries.then(|| {
+            "left out the libraries of Redis Functions: copy them with FUNCTION DUMP and FUNCTION RESTORE".to_string()
+        });
+        self.skipped.1.iter().cloned().chain(left_out).chain(libraries).chain(later).collect()
     }
 
     /// The next key and its number; `None` at the end, once the checksum is verified.
@@ -170,7 +171,7 @@ impl<R: BufRead> Dump<R> {
                 SLOT_INFO => source.skip_lengths(3)?,
                 FREQUENCY => _ = source.byte()?,
                 METADATA => self.is_base |= [source.string()?, source.string()?] == [&b"aof-base"[..], b"1"],
-                FUNCTION => self.functions += source.string().map(|_| 1)?,
+                rdb::LIBRARY => self.has_libraries = source.string().map(|_| true)?,
                 MODULE_DATA => self.modules += rdb::skip_module_data(source).map(|()| 1)?,
                 HASH_TEMPLATE if !source.is_valkey() => rdb::read_template(source)?,
                 END => {

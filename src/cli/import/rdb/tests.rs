@@ -257,3 +257,10 @@ fn a_group_at_either_end_of_a_stream_in_the_first_format_knows_how_much_it_has_r
         assert!(shown.ends_with(&format!("{{group:g,last_id:{last_ms}-0,entries_read:{read}}}]")), "{shown}");
     }
 }
+
+#[test]
+fn libraries_are_left_out_with_a_warning() {
+    let (entries, warnings) = entries(&dump_of(b"\xf5\x04code\x00\x01k\x01v"), 0).unwrap();
+    assert_eq!(entries.len(), 1);
+    assert!(warnings[0].starts_with("left out the libraries"), "{warnings:?}");
+}
