@@ -4,6 +4,8 @@ use bytes::Bytes;
 use synod_redis::table;
 
 const LINES: &str = include_str!("command_loads.txt");
+const LIBRARY: &str = "#!lua name=l@\nredis.register_function{function_name='f@', flags={'no-writes'}, \
+    callback=function(keys, args) return redis.call('hmget', keys[1], unpack(args)) end}";
 const VALUE: &[u8] = b"0123456789abcdef";
 const STRING_BYTES_PER_ELEMENT: usize = 100;
 /// A prime, so that its multiples reach every element.
@@ -29,6 +31,7 @@ pub(crate) struct Values {
     pub(crate) uses: usize,
     pub(crate) dump: Bytes,
     pub(crate) script_hash: Bytes,
+    pub(crate) libraries: Bytes,
 }
 
 /// The commands that create the keys.
@@ -93,6 +96,10 @@ impl Values {
     fn word(&self, pattern: &str, index: usize) -> Bytes {
         if pattern.starts_with("return") {
             return pattern.to_owned().into(); // a script
+        } else if pattern == "LIBRARY" {
+            return LIBRARY.replace('@', &self.key.to_string()).into();
+        } else if pattern == "LIBRARIES" {
+            return self.libraries.clone();
         }
         let mut word = Vec::new();
         for sign in pattern.chars() {

@@ -122,8 +122,8 @@ fn skip_replies(connection: &mut BufReader<TcpStream>, mut count: usize, command
                 }
                 connection.read_exact(&mut string[..bytes + 2]).expect("the reply is complete");
             }
-            // The only reply of OBJECT FREQ and OBJECT IDLETIME for a key is an error.
-            (b'-', _) => assert!(line.contains("access frequency"), "{commands}: {line}"),
+            // The only reply of OBJECT FREQ and OBJECT IDLETIME for a key is an error, as is that of FUNCTION KILL.
+            (b'-', _) => assert!(line.contains("access frequency") || line.contains("NOTBUSY"), "{commands}: {line}"),
             _ => {}
         }
     }
@@ -140,6 +140,8 @@ fn local_store(elements: usize) -> (Store, Values) {
     let string = |reply: Value| reply.strings().remove(0);
     values.dump = string(store.call(words("dump h0")));
     values.script_hash = string(store.call(words(&format!("eval return(redis.sha1hex(ARGV[1])) 0 {SCRIPT}"))));
+    charge_us(&mut store, values.expand("function load LIBRARY"));
+    values.libraries = string(store.call(words("function dump")));
     store.program.scripts.push((values.script_hash.clone(), SCRIPT.into()));
     (store, values)
 }
