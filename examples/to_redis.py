@@ -17,6 +17,8 @@ from typing import Any, TypeVar
 from redis import ConnectionPool, Redis, RedisError, ResponseError
 
 DATABASES = 16
+# The key in which Synod stores the libraries of functions. SCAN skips it.
+LIBRARIES = "__db__:functions"
 # Keys or elements in one round trip.
 BATCH = 100
 # The answers of PTTL that are no times.
@@ -129,6 +131,10 @@ def main() -> int:
                 connect(args.redis, database),
             )
             missing += copy_database(source, target, database)
+        source, target = connect(args.synod, 0), connect(args.redis, 0)
+        if source.exists(LIBRARIES):
+            payload: Any = source.function_dump()
+            target.function_restore(payload, "REPLACE")
         if evicted := evicted_keys(args.redis) - evicted_before:
             print(f"Redis has evicted {evicted} keys: raise its maxmemory, empty it and repeat", file=sys.stderr)
             return 1

@@ -61,17 +61,19 @@ fn every_type_returns_to_redis_with_its_ttl_and_pending_entries() {
     let (cluster, server) = (start_cluster(1, &["--redis-listen", REDIS_ADDRESS]), Server::start());
     let (mut synod, mut redis) = (Redis::connect(cluster.redis_address(1)), Redis::connect(server.address));
     run_all(&mut synod, [format!("MSET{}", String::from_iter((0..250).map(|number| format!(" many/{number} 1"))))]);
-    let writes = r#"SET "bytes\xff\x00" "\xfe\r\n"; SET brief 1 EX 3600; SETBIT bits 100 1; PFADD visitors a b c
+    let writes = r##"SET "bytes\xff\x00" "\xfe\r\n"; SET brief 1 EX 3600; SETBIT bits 100 1; PFADD visitors a b c
         HSET hash a 1 b 2; EXPIRE hash 3600; RPUSH list b a b; SADD set x y; ZADD zset 1.5 a -inf b
         XADD jobs 1-1 n 1; XADD jobs 2-1 n 2; XADD jobs 3-1 n 3; XADD jobs 4-1 n 4; XGROUP CREATE jobs workers 0
         XREADGROUP GROUP workers ann COUNT 2 STREAMS jobs >; XREADGROUP GROUP workers bob COUNT 1 STREAMS jobs >
-        XACK jobs workers 1-1; XGROUP CREATE empty waiting $ MKSTREAM; SELECT 15; SET list other; SELECT 0"#;
+        FUNCTION LOAD "#!lua name=lib\nredis.register_function('one', function() return 1 end)"
+        XACK jobs workers 1-1; XGROUP CREATE empty waiting $ MKSTREAM; SELECT 15; SET list other; SELECT 0"##;
     run_all(&mut synod, writes.split([';', '\n']).map(str::trim));
     for line in ["lease grant 1h --id l", "put leased 1 --lease l"] {
         cluster.synod(line.split(' ')).run().ok();
     }
 
     server.copy_from(&cluster).shows(0, "database 0: Redis has 261 keys\ndatabase 15: Redis has 1 keys\n");
+    assert_same(&mut synod, &mut redis, &["FCALL one 0"]);
     let reads = r#"DBSIZE; GET many/249; GET "bytes\xff\x00"; GET bits; PFCOUNT visitors; PFADD visitors a; HLEN hash
         HMGET hash a b; LRANGE list 0 -1; TTL list; SORT set ALPHA; ZRANGE zset 0 -1 WITHSCORES; XRANGE jobs - +
         XPENDING jobs workers; XINFO GROUPS jobs; XREADGROUP GROUP workers ann STREAMS jobs 0
