@@ -388,7 +388,7 @@ $(REDIS_CLIENTS)/go-redis: $(wildcard tests/redis/clients/go/*)
 # The applications that `make test-clients` runs during failovers.
 .PHONY: lint-apps
 lint-apps: $(APP_LINTERS)/installed
-	$(APP_LINTERS)/python/bin/ruff check --no-cache tests/redis/clients/jobs
+	$(APP_LINTERS)/python/bin/ruff check --no-cache tests/redis/clients/jobs tests/redis/clients/apps/redis_8_app.py
 	$(APP_LINTERS)/python/bin/ruff format --no-cache --check tests/redis/clients/jobs
 	$(APP_LINTERS)/node_modules/.bin/eslint --config $(APP_LINTERS)/eslint.config.mjs tests/redis/clients/jobs tests/redis/clients/apps
 	GEM_PATH=$(APP_LINTERS)/debian/usr/share/rubygems-integration/all: RUBYLIB=$(APP_LINTERS)/debian/usr/lib/ruby/vendor_ruby \

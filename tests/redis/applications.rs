@@ -7,17 +7,17 @@ use super::programs::program;
 use crate::support::group::Group;
 use crate::support::redis::REDIS_FLAGS;
 use crate::support::{TestCluster, start_default_cluster};
+use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 const APPS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/redis/clients/apps");
 /// The programs give up sooner, and say what they waited for.
 const TIME_MAX: Duration = Duration::from_secs(300);
 
-fn run_on(mut cluster: TestCluster, file: &str) {
-    cluster.wait_for_leader();
-    let nodes: Vec<String> = cluster.ids().iter().map(|id| cluster.redis_address(*id).to_string()).collect();
+fn command_for(cluster: &TestCluster, ids: &[u16], file: &str) -> Command {
+    let nodes: Vec<String> = ids.iter().map(|id| cluster.redis_address(*id).to_string()).collect();
     let mut command = match file.rsplit('.').next() {
         Some("py") => program("PYTHON", "python3"),
         Some("rb") => program("RUBY", "ruby"),
@@ -25,7 +25,17 @@ fn run_on(mut cluster: TestCluster, file: &str) {
         _ => program("NODE", "node"),
     };
     command.arg(Path::new(APPS).join(file)).stdin(Stdio::null());
-    let mut application = Group::spawn(command.env("NODES", nodes.join(",")).env("PYTHONDONTWRITEBYTECODE", "1"));
+    command.env("NODES", nodes.join(",")).env("PYTHONDONTWRITEBYTECODE", "1");
+    command
+}
+
+fn run_on(mut cluster: TestCluster, file: &str) {
+    cluster.wait_for_leader();
+    let application = Group::spawn(&mut command_for(&cluster, &cluster.ids(), file));
+    expect_success(&mut cluster, application);
+}
+
+fn expect_success(cluster: &mut TestCluster, mut application: Group) {
     assert!(cluster.wait_until(TIME_MAX, |_| application.has_ended()), "the application hangs");
     assert!(application.0.wait().unwrap().success());
 }
@@ -87,6 +97,22 @@ fn symfony_invalidates_the_tags_of_a_full_cache() {
 #[ignore = "needs redis-py: make test-clients"]
 fn redis_py_caches_and_sends_large_requests() {
     run_patiently("redis_py_app.py");
+}
+
+#[test]
+#[ignore = "needs Huey, redis-py and streaQ: make test-clients"]
+fn redis_8_features_outlast_the_leader() {
+    let mut cluster = crate::support::start_cluster(3, &REDIS_FLAGS);
+    let leader = cluster.wait_for_leader();
+    let mut ids = cluster.ids();
+    ids.sort_by_key(|id| *id == leader);
+    let mut command = command_for(&cluster, &ids, "redis_8_app.py");
+    let mut application = Group::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
+    let mut output = BufReader::new(application.0.stdout.take().unwrap()).lines();
+    assert!(output.any(|line| line.unwrap() == "kill"), "the application has ended early");
+    cluster.kill_node(leader);
+    application.0.stdin.take().unwrap().write_all(b"\n").unwrap();
+    expect_success(&mut cluster, application);
 }
 
 #[test]

@@ -21,6 +21,11 @@ def wait_until(what, is_true):
         time.sleep(0.1)
 
 
+def kill_leader():
+    """Has the test kill the third node, which leads."""
+    input("kill\n")
+
+
 @contextlib.contextmanager
 def worker(*words, **variables):
     """Runs a Python module in this directory until the block ends."""

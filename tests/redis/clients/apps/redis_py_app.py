@@ -3,9 +3,7 @@
 import redis
 from common import PATIENCE_SECONDS, url, wait_until
 from redis.cache import CacheConfig
-from redis.connection import CacheProxyConnection
 
-CacheProxyConnection.MIN_ALLOWED_VERSION = "7.2.0"
 writer = redis.Redis.from_url(url(0), socket_timeout=PATIENCE_SECONDS)
 reader = redis.Redis.from_url(url(1), protocol=3, cache_config=CacheConfig())
 
