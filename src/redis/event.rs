@@ -67,6 +67,8 @@ pub enum Event {
     Hexpire = 59,
     Hpersist = 60,
     Hexpired = 61,
+    Georadiusstore = 62,
+    Geosearchstore = 63,
 }
 
 /// Each event with its name and its class in `notify-keyspace-events`, in the order of the codes.
@@ -132,6 +134,8 @@ const EVENTS: &[(Event, &str, u8)] = &[
     (Event::Hexpire, "hexpire", b'h'),
     (Event::Hpersist, "hpersist", b'h'),
     (Event::Hexpired, "hexpired", b'h'),
+    (Event::Georadiusstore, "georadiusstore", b'z'),
+    (Event::Geosearchstore, "geosearchstore", b'z'),
 ];
 
 impl Event {

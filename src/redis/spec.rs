@@ -59,6 +59,8 @@ pub enum Keys {
     Streams,
     /// The command reads word 1, and writes the key after STORE.
     Sort,
+    /// The command reads word 1, and writes a key after STORE or STOREDIST. Its options begin at this position.
+    Radius(i8),
 }
 
 /// The command names no key.
@@ -170,7 +172,7 @@ impl Keys {
             Keys::Into { target, first, last } => {
                 ((target.min(first), if last < 0 { last } else { target.max(last) }, 1), false)
             }
-            Keys::IntoCounted | Keys::Sort => ((1, 1, 1), true),
+            Keys::IntoCounted | Keys::Sort | Keys::Radius(_) => ((1, 1, 1), true),
             Keys::Counted(_) | Keys::Streams => ((0, 0, 0), true),
         }
     }
@@ -200,6 +202,14 @@ impl Keys {
             Keys::Sort => {
                 let target = option_values(words, 2, "store", &[("limit", 2), ("by", 1), ("get", 1)]);
                 named(between(1, 1), false).chain(named(target.get(..1).unwrap_or_default(), true)).collect()
+            }
+            Keys::Radius(from) => {
+                let mut keys = Vec::from_iter(named(between(1, 1), false));
+                let mut options = words.iter().skip(place(from));
+                while options.any(|word| is(word.as_ref(), "store") || is(word.as_ref(), "storedist")) {
+                    keys.extend(options.next().map(|key| NamedKey { key, is_written: true }));
+                }
+                keys
             }
         }
     }

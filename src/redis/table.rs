@@ -115,10 +115,6 @@ pub(crate) fn look_up(words: &[Bytes]) -> Result<&'static Spec, NoRow> {
 
 /// Redis features that Synod does not have, and their commands.
 const UNSUPPORTED: &[(&str, &str)] = &[
-    (
-        "geospatial indexes",
-        "geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch geosearchstore",
-    ),
     ("Redis modules", "module"),
     ("swapping databases, which are key prefixes", "swapdb"),
     ("MIGRATE (use DUMP and RESTORE, or synod export)", "migrate restore-asking"),

@@ -163,7 +163,9 @@ fn key_specs(keys: Keys, is_write: bool) -> Vec<Reply> {
             let begin = rule("keyword", vec![("keyword", Reply::text("STREAMS")), ("startfrom", start)]);
             vec![spec(is_write, begin, up_to(-1, 1, 2))]
         }
-        Keys::Sort => vec![range(false, 1, 1, 1), spec(true, rule("unknown", vec![]), rule("unknown", vec![]))],
+        Keys::Sort | Keys::Radius(_) => {
+            vec![range(false, 1, 1, 1), spec(true, rule("unknown", vec![]), rule("unknown", vec![]))]
+        }
     }
 }
 

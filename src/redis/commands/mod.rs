@@ -32,6 +32,7 @@ pub(crate) static FAMILIES: &[(&str, &[Spec])] = &[
     ("generic", keyspace::COMMANDS),
     ("generic", serialize::COMMANDS),
     ("generic", sort::COMMANDS),
+    ("geo", sorted_sets::geo::COMMANDS),
     ("hash", hashes::COMMANDS),
     ("hash", hashes::ttls::COMMANDS),
     ("hyperloglog", hyperloglog::COMMANDS),

@@ -3,6 +3,7 @@
 mod against_redis;
 mod collections;
 mod field_ttls;
+mod geo;
 mod many;
 mod serialize;
 mod units;

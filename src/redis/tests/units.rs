@@ -183,8 +183,7 @@ fn the_table_finds_the_keys_and_the_timeout_of_a_request() {
 #[test]
 fn a_feature_that_synod_lacks_is_named() {
     let mut store = Store::default();
-    assert_eq!(store.ask("GEOPOS a b"), "-ERR unknown command 'geopos': Synod does not support geospatial indexes");
-    assert!(store.ask("GEOADD a 1 2 b").ends_with("does not support geospatial indexes"));
+    assert_eq!(store.ask("MODULE LIST"), "-ERR unknown command 'module': Synod does not support Redis modules");
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! Sorted sets: commands on single members, and pops. [`ranges`] has the commands on ranges, and [`algebra`] those on
-//! several sets.
+//! several sets. [`geo`] treats scores as positions.
 
 mod algebra;
+pub(super) mod geo;
 mod ranges;
 
 use super::common::End::{self, First, Last};
@@ -249,7 +250,16 @@ fn add(cx: &mut CommandContext<'_>, args: &[Bytes], is_increment: bool) -> Resul
     for [score, member] in pairs {
         given.push((member, number::double(score)?));
     }
-    let key = cx.key(&args[0])?;
+    add_scored(cx, &args[0], &options, &mut given)
+}
+
+fn add_scored(
+    cx: &mut CommandContext<'_>,
+    name: &Bytes,
+    options: &AddOptions,
+    given: &mut [Scored<'_>],
+) -> Result<Reply, Error> {
+    let key = cx.key(name)?;
     let (mut added, mut changed, mut last) = (0, 0, None);
     for run in given.chunks_mut(RUN_LEN_MAX) {
         run.sort_by_key(|(member, _)| *member);
