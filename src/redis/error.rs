@@ -102,6 +102,12 @@ impl Error {
     }
 }
 
+/// The refusal of `word`, if it is one of these options, which a command has gained after Redis 8.0.
+pub(crate) fn newer_option(word: &[u8], options: &[&str]) -> Option<Error> {
+    let option = options.iter().find(|option| word.eq_ignore_ascii_case(option.as_bytes()))?;
+    Some(Error::new(format!("ERR syntax error: Synod does not support {option} here, which is newer than Redis 8.0")))
+}
+
 /// The beginning of a client's word as text, if this many bytes were already quoted.
 pub(crate) fn quoted(word: &[u8], used: usize) -> Cow<'_, str> {
     String::from_utf8_lossy(&word[..word.len().min(QUOTED_BYTES_MAX - used)])

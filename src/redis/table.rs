@@ -116,6 +116,19 @@ pub(crate) fn look_up(words: &[Bytes]) -> Result<&'static Spec, NoRow> {
 /// Redis features that Synod does not have, and their commands.
 const UNSUPPORTED: &[(&str, &str)] = &[
     ("Redis modules", "module"),
+    (
+        "vector sets, which are a Redis module",
+        "vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim",
+    ),
+    (
+        "this command, which is newer than Redis 8.0",
+        "digest hotkeys increx msetex trimslots xackdel xcfgset xdelex xidmprecord xnack",
+    ),
+    (
+        "arrays, which are newer than Redis 8.0",
+        "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen \
+         armget armset arnext arop arring arscan arseek arset",
+    ),
     ("swapping databases, which are key prefixes", "swapdb"),
     ("MIGRATE (use DUMP and RESTORE, or synod export)", "migrate restore-asking"),
     ("Redis ACLs (use the users file)", "acl"),

@@ -96,7 +96,8 @@ fn bitpos(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 fn bitop(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let operations =
         [("AND", BitOperation::And), ("OR", BitOperation::Or), ("XOR", BitOperation::Xor), ("NOT", BitOperation::Not)];
-    let (_, operation) = operations.into_iter().find(|(name, _)| is(&args[0], name)).ok_or(error::SYNTAX)?;
+    let unknown = || error::newer_option(&args[0], &["DIFF", "DIFF1", "ANDOR", "ONE"]).unwrap_or(error::SYNTAX);
+    let (_, operation) = operations.into_iter().find(|(name, _)| is(&args[0], name)).ok_or_else(unknown)?;
     if operation == BitOperation::Not && args.len() != 3 {
         return Err(Error::new("ERR BITOP NOT must be called with a single source key."));
     }

@@ -97,7 +97,7 @@ impl SetOptions {
                 (_, None | Some(SetCondition::Equals(_))) if is(word, "IFEQ") => {
                     SetCondition::Equals(argument()?.clone())
                 }
-                _ => return Err(error::SYNTAX),
+                _ => return Err(unknown_condition(word)),
             };
             parsed.condition = Some(condition);
         }
@@ -252,8 +252,12 @@ fn delex(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     match args {
         [_] => super::keys::del(cx, args),
         [key, option, value] if is(option, "IFEQ") => delifeq(cx, &[key.clone(), value.clone()]),
-        _ => Err(error::SYNTAX),
+        _ => Err(unknown_condition(&args[1])),
     }
+}
+
+fn unknown_condition(word: &[u8]) -> Error {
+    error::newer_option(word, &["IFNE", "IFDEQ", "IFDNE"]).unwrap_or(error::SYNTAX)
 }
 
 /// Overwrites a part of a string, which grows as needed.

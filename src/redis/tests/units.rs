@@ -187,6 +187,23 @@ fn a_feature_that_synod_lacks_is_named() {
 }
 
 #[test]
+fn newer_options_are_named() {
+    for (request, option) in [
+        ("SET k v ifne a", "IFNE"),
+        ("DELEX k IFDEQ a", "IFDEQ"),
+        ("BITOP DIFF k a b", "DIFF"),
+        ("ZUNION 1 k AGGREGATE COUNT", "COUNT"),
+        ("XADD k IDMPAUTO p * a 1", "IDMPAUTO"),
+        ("XTRIM k MAXLEN 1 ACKED", "ACKED"),
+        ("XREADGROUP GROUP g c CLAIM 1 STREAMS k >", "CLAIM"),
+    ] {
+        let expected =
+            format!("-ERR syntax error: Synod does not support {option} here, which is newer than Redis 8.0");
+        assert_eq!(Store::default().ask(request), expected);
+    }
+}
+
+#[test]
 fn receipt_request_keeps_its_released_bytes() {
     let id = crate::receipts::id(1, 2);
     let request = ReceiptRequest { list: b"jobs", id: id.as_bytes(), due_after_ms: 25_000 };

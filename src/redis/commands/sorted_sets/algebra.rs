@@ -120,7 +120,7 @@ impl Request {
                         _ if is(name, "sum") => sum,
                         _ if is(name, "min") => |one, other| if other < one { other } else { one },
                         _ if is(name, "max") => |one, other| if other > one { other } else { one },
-                        _ => return Err(error::SYNTAX),
+                        _ => return Err(error::newer_option(name, &["COUNT"]).unwrap_or(error::SYNTAX)),
                     };
                     rest
                 }

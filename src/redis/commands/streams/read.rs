@@ -70,6 +70,9 @@ impl<'a> Request<'a> {
                     (request.names, request.ids) = streams.split_at(streams.len() / 2);
                     return Ok(request);
                 }
+                [name, ..] if is_group_read => {
+                    return Err(error::newer_option(name, &["CLAIM"]).unwrap_or(error::SYNTAX));
+                }
                 _ => return Err(error::SYNTAX),
             }
         }

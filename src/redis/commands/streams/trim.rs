@@ -71,8 +71,11 @@ impl Options {
                     options.must_exist = true;
                     rest
                 }
-                [_, ..] if !is_xadd => return Err(error::SYNTAX),
-                _ => return Ok((options, words)),
+                [name, ..] => match error::newer_option(name, &["KEEPREF", "DELREF", "ACKED", "IDMP", "IDMPAUTO"]) {
+                    None if is_xadd => return Ok((options, words)),
+                    newer => return Err(newer.unwrap_or(error::SYNTAX)),
+                },
+                [] => return Ok((options, words)),
             };
         }
     }

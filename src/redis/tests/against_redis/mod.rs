@@ -37,6 +37,8 @@ impl Comparison for Collections {
         // Redis accepts numbers beyond the range of a double.
         Write("HINCRBYFLOAT *", "$\"????????????????*", "-ERR *"),
         Write("B* 1e999*", "-ERR timeout is out of range", "-ERR timeout is not a float or out of range"),
+        // Synod names an option of later versions.
+        Write("Z* AGGREGATE COUNT*", "-ERR syntax error", "-ERR syntax error: *"),
         // Redis reads an empty or negative cursor as a number.
         Write("?SCAN *", "*", "-ERR invalid cursor"),
         // Only in ZSCAN of a skip list, Redis 7.2 still writes scores with 17 digits.
