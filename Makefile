@@ -31,7 +31,7 @@
 ##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
 ##   make test-cost [RECORD=1]                          fail if a command's instructions differ by 5% from the record; needs valgrind
 ##   make test-upgrade [UPGRADE_FROM=0.7.0]             upgrade a cluster of each release under load; run the last release's libraries and recipes
-##   make test-clients [REDIS_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real clients and applications; docs/internals/testing.md says what it needs
+##   make test-clients [REDIS_SERVER=...] [REDIS8_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real clients and applications; docs/internals/testing.md says what it needs
 ##   make test-async                                    the async client and its example under tokio, across leader kills
 ##   make test-members                                  real nodes change their members under load, also with crashes
 ##   make test-recipes [PYTHON=python3]                 the recipes in Python, Go and Node.js, and the API behind nginx, while nodes are killed
@@ -59,7 +59,7 @@
 ##   make scripts                                       record the golden scripts again; review the diff
 ##   make debug-fields                                  copy the comments of the debug port's fields to the manual
 ##   make learn-paxos                                   record the story and the lessons in docs/learn-paxos.html again
-##   make redis-recordings [REDIS_SERVER=...]           record the answers of redis-server 7.2 again; review the diff
+##   make redis-recordings [REDIS_SERVER=...] [REDIS8_SERVER=...]   record the answers of redis-server 7.2 and 8.8 again; review the diff
 ##   make test-reconnect [CONNECTIONS=10000]            TLS clients connect at once while a follower restarts (optimized)
 ##   make check-package                                 package every crate, and type-check the packages
 ##   make lint-clients                                  ruff, mypy, gofmt, go vet, staticcheck, eslint and tsc on clients/ and examples/
@@ -110,6 +110,7 @@ WORDS ?=
 PROMTOOL ?= promtool
 PROMETHEUS ?= prometheus
 REDIS_SERVER ?= redis-server
+export REDIS8_SERVER ?= redis-server
 REDIS_CLI ?= redis-cli
 CHROMIUM ?= chromium
 REDIS_BENCHMARK ?= redis-benchmark

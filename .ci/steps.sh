@@ -6,6 +6,7 @@ LD_LIBRARY_PATH=$PWD/target/unpacked/usr/lib/$(uname -m)-linux-gnu
 export LD_LIBRARY_PATH
 export CONTAINERS_HELPER_BINARY_DIR=$PWD/target/unpacked/usr/lib/podman
 export REDIS_SERVER=$PWD/target/redis-7.2/bin/redis-server
+export REDIS8_SERVER=$PWD/target/redis-8.8/bin/redis-server
 
 # Call this before the first step. When the script ends, it stops what still runs, and prints the times of all steps.
 # It fails if any step has failed.

@@ -18,6 +18,7 @@ pub(super) fn make_canonical(request: &str, reply: &mut Value, unix_ms: u64) {
         ("HELLO", Value::Many(_, fields)) => fields.clear(),
         ("HKEYS" | "HVALS" | "SMEMBERS" | "SINTER" | "SUNION" | "SDIFF" | "KEYS" | "CONFIG", all) => sort(all, 1),
         ("HGETALL", all) => sort(all, 2),
+        ("HSCAN", Value::Many(_, page)) if request.contains(" NOVALUES") => sort(&mut page[1], 1),
         ("HSCAN" | "ZSCAN", Value::Many(_, page)) => sort(&mut page[1], 2),
         ("SCAN" | "SSCAN", Value::Many(_, page)) => sort(&mut page[1], 1),
         ("SPOP" | "SRANDMEMBER" | "HRANDFIELD" | "ZRANDMEMBER", all) => keep_shape(all),
@@ -32,6 +33,20 @@ pub(super) fn make_canonical(request: &str, reply: &mut Value, unix_ms: u64) {
         }
         ("XINFO", all) => round_times(all, unix_ms),
         (name @ ("TTL" | "PTTL" | "EXPIRETIME" | "PEXPIRETIME"), time) => round_expiry(name, time, unix_ms),
+        (name @ ("HTTL" | "HPTTL" | "HEXPIRETIME" | "HPEXPIRETIME"), Value::Many(_, times)) => {
+            times.iter_mut().for_each(|time| round_expiry(&name[1..], time, unix_ms));
+        }
+        // The last bit of a stored distance depends on the platform's trigonometry.
+        ("ZRANGE", all) if request.starts_with("ZRANGE distances ") => reprint_doubles(all, |it| format!("{it:.9e}")),
+        (name, all) if name.starts_with("GEO") => {
+            // Redis prints a few doubles with other digits than the shortest and closest ones.
+            reprint_doubles(all, crate::number::format_double);
+            let has = |option| request.contains(option);
+            let is_sorted = has(" ASC") || has(" DESC") || has(" COUNT") && !has(" ANY");
+            if !is_sorted && !matches!(name, "GEOPOS" | "GEOHASH") {
+                sort(all, 1);
+            }
+        }
         _ => {}
     }
     drop_cached_count(reply);
@@ -57,6 +72,25 @@ fn sort(list: &mut Value, width: usize) {
         let mut groups: Vec<&[Value]> = items.chunks(width).collect();
         groups.sort();
         *items = groups.concat();
+    }
+}
+
+/// Replaces the text of each double that has more digits than a distance.
+fn reprint_doubles(value: &mut Value, print: fn(f64) -> String) {
+    let reprinted =
+        |text: &str| if text.len() > 13 && text.contains('.') { text.parse().ok().map(print) } else { None };
+    match value {
+        Value::Bulk(_, bytes) => {
+            if let Some(text) = str::from_utf8(bytes).ok().and_then(reprinted) {
+                *bytes = text.into();
+            }
+        }
+        Value::Line(line) => {
+            if let Some(text) = line.strip_prefix(',').and_then(reprinted) {
+                *line = format!(",{text}");
+            }
+        }
+        Value::Many(_, items) => items.iter_mut().for_each(|item| reprint_doubles(item, print)),
     }
 }
 

@@ -1,4 +1,4 @@
-//! A real `redis-server` to compare with. `REDIS_SERVER` names the program.
+//! A real `redis-server` to compare with. `REDIS_SERVER` names the program of Redis 7.2, and `REDIS8_SERVER` that of 8.8.
 
 use super::{Side, Value};
 use crate::reply::{Protocol, Reply};
@@ -24,7 +24,16 @@ pub struct Connection {
 impl Server {
     /// Starts a server with Synod's limits, which listens only on a Unix socket in `directory`.
     pub fn start(directory: &Path) -> Server {
-        let program = std::env::var("REDIS_SERVER").unwrap_or_else(|_| "redis-server".into());
+        Server::named_by("REDIS_SERVER", directory)
+    }
+
+    /// Like [`Server::start`], for the commands that Synod has taken from Redis 8.
+    pub fn start_redis8(directory: &Path) -> Server {
+        Server::named_by("REDIS8_SERVER", directory)
+    }
+
+    fn named_by(variable: &str, directory: &Path) -> Server {
+        let program = std::env::var(variable).unwrap_or_else(|_| "redis-server".into());
         let path = directory.join("socket");
         let options = "--port 0 --save  --appendonly no --proto-max-bulk-len 16777216 --unixsocket";
         let process = Command::new(program)

@@ -1,6 +1,9 @@
 //! Commands on collections have the same replies, keyspace events and results as on a real `redis-server`.
+//!
+//! This file compares with Redis 7.2, whose replies the older commands keep. [`redis8`] has the newer commands.
 
 mod functions;
+mod redis8;
 mod requests;
 mod sides;
 
@@ -10,6 +13,7 @@ use crate::testing::{Comparison, End, Pair, Server, Value, unix_ms, words};
 use fastrand::Rng;
 use sides::{RESP3, Redis, Synod};
 use std::collections::BTreeSet;
+use synod_proto::versions::Capability;
 
 const REQUESTS: usize = 80;
 /// What the recorded sequences of each family begin with, so that few of their answers are empty.
@@ -37,6 +41,8 @@ impl Comparison for Collections {
         // Redis accepts numbers beyond the range of a double.
         Write("HINCRBYFLOAT *", "$\"????????????????*", "-ERR *"),
         Write("B* 1e999*", "-ERR timeout is out of range", "-ERR timeout is not a float or out of range"),
+        // Since Redis 7.4, `+` stands for the last entry.
+        Write("XREAD* +*", "-ERR Invalid stream ID*", "*"),
         // Synod names an option of later versions.
         Write("Z* AGGREGATE COUNT*", "-ERR syntax error", "-ERR syntax error: *"),
         // Redis reads an empty or negative cursor as a number.
@@ -75,20 +81,7 @@ impl Comparison for Collections {
             }
             history.push(line);
         }
-        pair.ask(&["KEYS *"])?;
-        for key in pair.synod.keys() {
-            let read = pair.synod.read_of(&key);
-            pair.ask(&[&format!("TTL {key}"), &read])?;
-            // Each side replaces the key by the other's DUMP of it.
-            let (dump, restore) = (words(&format!("DUMP {key}")), format!("RESTORE {key} 0"));
-            let request = |payload: Value| [words(&restore), payload.strings(), words("REPLACE")].concat();
-            let [of_redis, of_synod] =
-                [pair.redis.call_quietly(dump.clone()), pair.synod.store.call(dump)].map(request);
-            let (by_redis, by_synod) = (pair.redis.call_quietly(of_synod), pair.synod.store.call(of_redis));
-            pair.judge(&restore, "+OK +OK", &format!("{by_redis} {by_synod}"))?;
-            pair.ask(&[&read])?;
-        }
-        Ok(())
+        compare_keys(pair, |synod, key| vec![synod.read_of(key)])
     }
 
     fn candidate(seed: u64) -> Vec<String> {
@@ -114,6 +107,28 @@ impl Comparison for Collections {
     }
 }
 
+/// Compares what a sequence has left, also after DUMP and RESTORE in both directions.
+fn compare_keys<C: Comparison<Synod = Synod, Redis = Redis>>(
+    pair: &mut Pair<C>,
+    read_of: fn(&mut Synod, &str) -> Vec<String>,
+) -> Result<(), End> {
+    pair.ask(&["KEYS *"])?;
+    for key in pair.synod.keys() {
+        let reads = read_of(&mut pair.synod, &key);
+        let reads = Vec::from_iter(reads.iter().map(String::as_str));
+        pair.ask(&[&format!("TTL {key}")])?;
+        pair.ask(&reads)?;
+        // Each side replaces the key by the other's DUMP of it.
+        let (dump, restore) = (words(&format!("DUMP {key}")), format!("RESTORE {key} 0"));
+        let request = |payload: Value| [words(&restore), payload.strings(), words("REPLACE")].concat();
+        let [of_redis, of_synod] = [pair.redis.call_quietly(dump.clone()), pair.synod.store.call(dump)].map(request);
+        let (by_redis, by_synod) = (pair.redis.call_quietly(of_synod), pair.synod.store.call(of_redis));
+        pair.judge(&restore, "+OK +OK", &format!("{by_redis} {by_synod}"))?;
+        pair.ask(&reads)?;
+    }
+    Ok(())
+}
+
 fn hello(seed: u64) -> Option<String> {
     (seed % 5 < 2).then(|| RESP3.into())
 }
@@ -125,18 +140,20 @@ fn reads_all(request: &str) -> bool {
     starts.iter().any(|start| request.starts_with(start)) || ends.iter().any(|end| request.ends_with(end))
 }
 
-/// The commands on collections that none of these requests has.
-fn missing_commands(requests: impl IntoIterator<Item = String>) -> Vec<&'static str> {
+/// The commands on collections that none of these requests has: either those that need Redis 8, or the others.
+fn missing_commands(requests: impl IntoIterator<Item = String>, of_redis8: bool) -> Vec<&'static str> {
     let succeeded =
         BTreeSet::from_iter(requests.into_iter().flat_map(|line| table::find(&words(&line)).map(|spec| spec.name)));
-    let groups = ["hash", "hyperloglog", "set", "list", "sorted-set", "stream"];
-    let names = table::all().filter(|spec| groups.contains(&spec.group())).map(|spec| spec.name);
+    let groups = ["geo", "hash", "hyperloglog", "set", "list", "sorted-set", "stream"];
+    let names = table::all()
+        .filter(|spec| groups.contains(&spec.group()) && (spec.needs(0) == Capability::Redis8) == of_redis8)
+        .map(|spec| spec.name);
     names.filter(|name| !succeeded.contains(name) && !name.ends_with("|help")).collect()
 }
 
 #[test]
 fn commands_on_collections_have_the_recorded_answers_of_a_real_server() {
-    assert_eq!(missing_commands(Collections::check_recordings(1)), [""; 0], "add them to cases.txt");
+    assert_eq!(missing_commands(Collections::check_recordings(1), false), [""; 0], "add them to cases.txt");
 }
 
 #[test]
@@ -149,6 +166,6 @@ fn a_real_server_gives_the_recorded_answers() {
 #[ignore = "needs redis-server: make test-clients"]
 fn commands_on_collections_behave_as_on_a_real_server() {
     if let Some(successes) = Collections::compare_with(&Server::start(tempfile::tempdir().unwrap().path())) {
-        assert_eq!(missing_commands(successes), [""; 0], "these commands never succeeded");
+        assert_eq!(missing_commands(successes, false), [""; 0], "these commands never succeeded");
     }
 }

@@ -9,6 +9,7 @@ use crate::table;
 use crate::testing::{Connection, Server, Side, Store, Value, unix_ms, words};
 use bytes::Bytes;
 use synod_engine::kv::What;
+use synod_proto::versions::Capability;
 
 pub(super) const RESP3: &str = "HELLO 3";
 
@@ -30,6 +31,7 @@ impl Synod {
     pub(super) fn new() -> Synod {
         let (mut store, options) = (Store::default(), Options::default());
         options.subscribers.want_new_keys(true);
+        store.log.upgrade(Capability::Redis8.version());
         store.executor = Executor::new(options);
         Synod { store }
     }

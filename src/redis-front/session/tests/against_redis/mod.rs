@@ -3,6 +3,7 @@
 //! `make test-clients` sends random commands, including malformed ones, to both. `SEED=n` repeats a sequence.
 //! `differences` lists the intended differences, and `newer.rs` the replies to newer commands.
 
+mod command_list;
 mod differences;
 mod requests;
 
