@@ -10,7 +10,8 @@ use serde_json::{Map, Value, json};
 use std::borrow::Cow;
 use synod_command::render::put_bytes;
 use synod_command::text::escape;
-use synod_redis::dump::{Builder, Element};
+use synod_proto::kv::Ttl;
+use synod_redis::dump::{Builder, Element, visible_kind};
 use synod_redis::layout::Kind;
 use synod_redis::layout::stream::{Activity, Counters, Group, Id, Pending};
 use synod_redis::number;
@@ -20,7 +21,7 @@ const LINE_BYTES: usize = 64 << 10;
 
 /// Turns the stored elements of one collection into lines.
 pub(super) struct Lines {
-    kind: Kind,
+    tag: u8,
     /// What the next line has beside its elements.
     head: Map<String, Value>,
     elements: Vec<Value>,
@@ -31,17 +32,17 @@ impl Lines {
     /// The error is a message for the user.
     pub(super) fn new(key: &[u8], tag: u8, ttl_ms: Option<u64>) -> Result<Lines, String> {
         let unknown = || format!("the key \"{}\" has a type that needs a newer synod", key.escape_ascii());
-        let kind = Kind::from_tag(tag).ok_or_else(unknown)?;
+        let kind = visible_kind(tag).ok_or_else(unknown)?;
         let mut head = Map::new();
         put_bytes(&mut head, "key", key);
         head.insert("type".into(), kind.name().into());
         head.extend(ttl_ms.map(|ttl_ms| ("ttl_ms".into(), ttl_ms.max(1).into())));
-        Ok(Lines { kind, head, elements: Vec::new(), bytes: 0 })
+        Ok(Lines { tag, head, elements: Vec::new(), bytes: 0 })
     }
 
-    /// Adds an element, and appends a line to `out` if one is full.
+    /// Adds an element of a page, and appends a line to `out` if one is full.
     pub(super) fn push(&mut self, subkey: &[u8], value: &[u8], out: &mut Vec<u8>) {
-        let Some(element) = Element::read(self.kind, subkey, value) else {
+        let Some(element) = Element::of_page(self.tag, subkey, value) else {
             return;
         };
         if self.bytes >= LINE_BYTES {
@@ -51,9 +52,13 @@ impl Lines {
         self.elements.push(to_json(&element));
     }
 
-    /// Appends the last line to `out`.
-    pub(super) fn finish(mut self, out: &mut Vec<u8>) {
-        self.write(false, out);
+    /// Appends the last line to `out`. Returns `false` if there is none, because all fields of the hash have expired.
+    pub(super) fn finish(mut self, out: &mut Vec<u8>) -> bool {
+        let has_elements = !self.elements.is_empty();
+        if has_elements {
+            self.write(false, out);
+        }
+        has_elements
     }
 
     fn write(&mut self, has_more: bool, out: &mut Vec<u8>) {
@@ -77,6 +82,8 @@ fn text(bytes: &[u8]) -> Value {
 
 fn to_json(element: &Element<'_>) -> Value {
     match element {
+        Element::ExpiringField(field, value, Ttl::After(ttl_ms)) => json!([text(field), text(value), ttl_ms]),
+        Element::ExpiringField(..) => unreachable!("a page has remaining times"),
         Element::Field(field, value) => json!([text(field), text(value)]),
         Element::Item(item) => text(item),
         // JSON has no infinity, and not all its parsers keep every digit.
@@ -119,6 +126,11 @@ fn add(builder: &mut Builder, element: &Value) -> Result<(), String> {
     match (builder.kind(), element.as_array().map(Vec::as_slice)) {
         (Kind::Set | Kind::List, _) => builder.add(&Element::Item(&bytes(element)?)),
         (Kind::Hash, Some([field, value])) => builder.add(&Element::Field(&bytes(field)?, &bytes(value)?)),
+        (Kind::Hash, Some([field, value, ttl_ms])) => {
+            let ttl_ms = ttl_ms.as_f64().filter(|ms| *ms >= 1.0 && ms.fract() == 0.0);
+            let ttl_ms = ttl_ms.ok_or("the TTL after the value is not a positive whole number of milliseconds")?;
+            builder.add(&Element::ExpiringField(&bytes(field)?, &bytes(value)?, Ttl::After(ttl_ms as u64)))
+        }
         (Kind::Hash, _) => Err(r#"not a pair such as ["field","value"]"#.into()),
         (Kind::SortedSet, Some([member, score])) => {
             let parsed = score.as_f64().or_else(|| number::double(score.as_str()?.as_bytes()).ok());

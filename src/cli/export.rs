@@ -7,8 +7,8 @@
 //! Not here: the state of a cluster with its revisions ([`super::backup`]).
 
 mod collections;
+mod saved;
 
-use super::collection_lines::Lines;
 use super::data::hints::other_database;
 use super::data::history;
 use super::data::show::{fail, show_error};
@@ -17,6 +17,7 @@ use super::{CliError, CliResult, Exit, Global, restore};
 use bytes::Bytes;
 use clap::Args;
 use collections::{Listed, Reader};
+use saved::SavedCollection;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -233,9 +234,10 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> Cli
     let (header, wants_all) = (reader.header().clone(), wanted.is_empty());
     let (mut keys, mut is_complete) = (0_u64, false);
     let mut namesakes = BTreeMap::new();
+    let mut expired = Vec::new();
     print_with(|out| {
         let changed = |what: String| io::Error::other(format!("the backup cannot be read a second time: {what}"));
-        let mut collection = None::<Lines>;
+        let mut collection = None::<SavedCollection>;
         let mut leases = BTreeMap::<_, LogTime>::new();
         while let Some(block) = reader.next_block().map_err(|error| changed(error.finding().to_string()))? {
             let mut lines = Vec::new();
@@ -254,7 +256,7 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> Cli
                     is_wanted.then_some(ttl_ms)
                 };
                 if let Some(ended) = collection.take_if(|_| !matches!(item, Item::Element { .. })) {
-                    ended.finish(&mut lines);
+                    expired.extend(ended.finish(header.summary.log_time, &mut lines));
                 }
                 match (item, &mut collection) {
                     (Item::Element { subkey, value }, Some(collection)) => collection.push(&subkey, &value, &mut lines),
@@ -266,7 +268,8 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> Cli
                     }
                     (Item::Collection { key, head }, _) => {
                         let selected = select(&key, head.expiry);
-                        collection = selected.map(|ttl_ms| Lines::new(&key, head.kind, ttl_ms)).transpose()?;
+                        collection =
+                            selected.map(|ttl_ms| SavedCollection::new(&key, head.kind, ttl_ms)).transpose()?;
                     }
                     _ => {}
                 }
@@ -276,7 +279,7 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> Cli
             out.write_all(&lines)?;
         }
         let mut lines = Vec::new();
-        collection.into_iter().for_each(|last| last.finish(&mut lines));
+        expired.extend(collection.and_then(|last| last.finish(header.summary.log_time, &mut lines)));
         out.write_all(&lines)?;
         out.flush()?;
         is_complete = true;
@@ -284,6 +287,10 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> Cli
     })?;
     if !is_complete {
         return Ok(Exit::Done);
+    }
+    keys -= expired.len() as u64;
+    if !wants_all {
+        wanted.extend(expired);
     }
     summarize(keys, prefix, &format!("{}{}", header.summary.revision, restore::taken_words(&header)));
     for key in &wanted {

@@ -3,8 +3,13 @@
 use crate::layout::stream::{self, Activity, Counters, Group, Id, Pending};
 use crate::layout::{Kind, list, sorted_set};
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use synod_engine::kv::Tree;
+use synod_engine::kv::field_ttls::is_reserved;
+use synod_proto::kv::Ttl;
 use synod_proto::kv::effect::ELEMENT_BYTES_MAX;
+use synod_proto::kv::elements::PagedField;
+use synod_proto::kv::typed::EXPIRING_HASH;
 
 /// The value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,6 +18,31 @@ pub enum Content {
     String(Bytes),
     /// The stored elements of a collection.
     Collection(Kind, Tree),
+    /// A hash in which a field has a TTL. Only the leader can make its stored form, whose deadlines are log times.
+    ExpiringHash(ExpiringHash),
+}
+
+/// The fields of a hash, and their TTLs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExpiringHash {
+    /// The elements that the hash would have without TTLs.
+    pub fields: Tree,
+    /// The TTL of each field that has one.
+    pub ttls: BTreeMap<Vec<u8>, Ttl>,
+    /// The rank and the TTL of a field that no other outlives.
+    pub longest: (usize, Ttl),
+}
+
+impl ExpiringHash {
+    /// When `field` expires.
+    pub fn ttl(&self, field: &[u8]) -> Ttl {
+        self.ttls.get(field).copied().unwrap_or(Ttl::Never)
+    }
+}
+
+/// The type of a collection with this tag, as its users see it. `None`: a newer build wrote it.
+pub fn visible_kind(tag: u8) -> Option<Kind> {
+    if tag == EXPIRING_HASH { Some(Kind::Hash) } else { Kind::from_tag(tag) }
 }
 
 /// One part of a collection.
@@ -20,6 +50,8 @@ pub enum Content {
 pub enum Element<'a> {
     /// A field of a hash, and its value.
     Field(&'a [u8], &'a [u8]),
+    /// A field of a hash, its value, and its TTL.
+    ExpiringField(&'a [u8], &'a [u8], Ttl),
     /// A member of a set, or the next item of a list.
     Item(&'a [u8]),
     /// A member of a sorted set, and its score.
@@ -43,9 +75,22 @@ impl<'a> Element<'a> {
             Element::Counters(_) => 0,
             Element::Item(word) | Element::Scored(word, _) | Element::Group(word, _) => word.len(),
             Element::Field(one, other)
+            | Element::ExpiringField(one, other, _)
             | Element::Consumer(one, other, _)
             | Element::Pending(one, _, Pending { owner: other, .. }) => one.len() + other.len(),
             Element::Entry(_, words) => words.iter().map(|word| word.len()).sum(),
+        }
+    }
+
+    /// What an element of a [page](synod_proto::kv::ElementPage) means. `None`: it belongs to an index, or has expired.
+    pub fn of_page(tag: u8, subkey: &'a [u8], value: &'a [u8]) -> Option<Element<'a>> {
+        if tag != EXPIRING_HASH {
+            return Element::read(Kind::from_tag(tag)?, subkey, value);
+        }
+        match PagedField::decode(value) {
+            PagedField::Expired => None,
+            PagedField::Present(value, None) => Some(Element::Field(subkey, value)),
+            PagedField::Present(value, Some(ms)) => Some(Element::ExpiringField(subkey, value, Ttl::After(ms.get()))),
         }
     }
 
@@ -115,12 +160,13 @@ pub struct Builder {
     kind: Kind,
     tree: Tree,
     counters: Counters,
+    ttls: BTreeMap<Vec<u8>, Ttl>,
 }
 
 impl Builder {
     /// An empty collection.
     pub fn new(kind: Kind) -> Builder {
-        Builder { kind, tree: Tree::default(), counters: Counters::default() }
+        Builder { kind, tree: Tree::default(), counters: Counters::default(), ttls: BTreeMap::new() }
     }
 
     /// The type of the collection.
@@ -136,7 +182,14 @@ impl Builder {
     /// Adds an element. A group must precede its consumers and pending entries. The error says what is wrong.
     pub fn add(&mut self, element: &Element<'_>) -> Result<(), String> {
         match (self.kind, element) {
-            (Kind::Hash, Element::Field(field, value)) => self.insert(field, value),
+            (Kind::Hash, Element::Field(field, value)) => {
+                self.ttls.remove(*field);
+                self.insert(field, value)
+            }
+            (Kind::Hash, Element::ExpiringField(field, value, ttl)) => {
+                self.ttls.insert(field.to_vec(), *ttl);
+                self.insert(field, value)
+            }
             (Kind::Set, Element::Item(member)) => self.insert(member, b""),
             (Kind::List, Element::Item(item)) => self.insert(&list::nth(self.tree.len() as u64), item),
             (Kind::SortedSet, Element::Scored(member, score)) => self.add_scored(member, *score),
@@ -202,7 +255,27 @@ impl Builder {
         Ok(())
     }
 
-    /// The stored elements. Only a stream may be empty.
+    /// The collection, with the TTLs of its fields.
+    pub fn into_content(self) -> Result<Content, String> {
+        if self.ttls.is_empty() {
+            return Ok(Content::Collection(self.kind, self.finish()?));
+        }
+        if self.tree.last().is_some_and(|(field, _)| is_reserved(field)) {
+            return Err(
+                "a hash with TTLs cannot have a field of over 16 bytes that begins with sixteen bytes 0xFF".into()
+            );
+        }
+        let ttls = self.tree.iter().map(|(field, _)| self.ttls.get(field).copied().unwrap_or(Ttl::Never));
+        // A Redis dump has only dates, and an export only durations.
+        let longest = ttls.enumerate().max_by_key(|(_, ttl)| match ttl {
+            Ttl::After(ms) | Ttl::At(ms) => *ms,
+            Ttl::Never | Ttl::Keep => u64::MAX,
+        });
+        let longest = longest.ok_or("the hash has no elements")?;
+        Ok(Content::ExpiringHash(ExpiringHash { fields: self.tree, ttls: self.ttls, longest }))
+    }
+
+    /// The stored elements, without the TTLs of fields. Only a stream may be empty.
     pub fn finish(mut self) -> Result<Tree, String> {
         if self.kind == Kind::Stream {
             let mut entries = self.tree.prefix(&[stream::ENTRY]);

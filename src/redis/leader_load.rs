@@ -6,7 +6,10 @@
 //! The kind of a hash, set or sorted set adds the elements that the key lacks, and that of a list pushes all of them at the
 //! right end. With a TTL, one more reply follows. The other kinds are below.
 
+pub use crate::commands::hashes::transfer::with_ttl;
+
 use crate::DATE_MS_MAX;
+use crate::commands::hashes::transfer::LOAD;
 use crate::dump::Element;
 use crate::layout::Kind;
 use crate::program::{Body, Program, RedisUnit};
@@ -21,9 +24,18 @@ pub const VERSION: NonZeroU64 = NonZeroU64::MAX;
 /// Pushes the elements of a list at its left end, one after the other.
 pub const PUSH_LEFT: u8 = 128;
 /// Moves another key to this one, with the load's TTL. The only element has that key, and the version that it must have.
+/// From protocol version 6 on, 0 accepts any version.
 pub const MOVE: u8 = 129;
 /// Answers with the memory of the key, as the quota counts it.
 pub const MEASURE: u8 = 130;
+/// Replaces the key by a hash whose values come [`with_ttl`], and answers with the number of fields that have not expired.
+/// With `if_absent`, an existing key stays, and the answer is `EXISTS`. This kind and the next two need protocol version 6.
+pub const BEGIN_HASH: u8 = 131;
+/// Adds further fields, and sets the key's TTL. The answer is `ABSENT` if the key is gone. The load cannot require a version,
+/// because each field that expires changes it.
+pub const CONTINUE_HASH: u8 = 132;
+/// Adds the fields that the hash lacks. Only a new key gets the load's TTL.
+pub const MERGE_HASH: u8 = 133;
 
 /// The key that a valid [`MOVE`] removes, and its version.
 pub fn source(load: &Load) -> Option<(&Bytes, u64)> {
@@ -38,9 +50,13 @@ pub fn program(load: &Load, user_name: Option<String>) -> Option<Program> {
     if load.continues != Some(VERSION) {
         return None;
     }
-    let watched = Vec::from_iter(source(load).map(|(key, version)| (key.clone(), version)));
+    let mut watched = Vec::from_iter(source(load).map(|(key, version)| (key.clone(), version)));
     let writable = watched.iter().map(|(key, _)| key).chain([&load.key]).cloned().collect();
+    watched.retain(|(_, version)| *version != 0);
     let commands = match load.kind {
+        BEGIN_HASH => hash_commands(load, if load.if_absent { "create" } else { "replace" }),
+        CONTINUE_HASH => hash_commands(load, "continue"),
+        MERGE_HASH => hash_commands(load, "merge"),
         MOVE => move_commands(load, source(load)?.0),
         MEASURE => vec![vec!["MEMORY".into(), "USAGE".into(), load.key.clone()]],
         _ => add_commands(load)?.into_iter().chain(expire_if_new(load)).collect(),
@@ -50,6 +66,12 @@ pub fn program(load: &Load, user_name: Option<String>) -> Option<Program> {
         units: vec![RedisUnit { db: 0, body: Body::Transaction { watched, commands } }],
         ..Program::default()
     })
+}
+
+fn hash_commands(load: &Load, mode: &str) -> Vec<Vec<Bytes>> {
+    let mut words = vec![LOAD.name.into(), load.key.clone(), with_ttl(load.ttl, mode.as_bytes())];
+    words.extend(load.elements.iter().cloned().flat_map(<[Bytes; 2]>::from));
+    vec![words]
 }
 
 /// The TTL is set before the rename, so that it cannot reach a key that stays.

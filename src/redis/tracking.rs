@@ -5,6 +5,7 @@
 //! The reply is null if there are too many.
 
 use crate::commands::hashes::sweep::SWEEP;
+use crate::commands::hashes::transfer::LOAD;
 use crate::commands::receipts::REQUEUE;
 use crate::context::CommandContext;
 use crate::error::Error;
@@ -81,9 +82,12 @@ impl Access<'_> {
     }
 }
 
-/// The spec of one of this module's commands, [`REQUEUE`] or [`SWEEP`]. Any other command gets the error `unknown`.
+/// The spec of one of this module's commands, [`LOAD`], [`REQUEUE`] or [`SWEEP`]. Any other command gets the error `unknown`.
 #[cold]
 pub(crate) fn find(words: &[Bytes], unknown: Error) -> Result<&'static Spec, Error> {
+    if matches!(words, [name, _, _, ..] if name == LOAD.name) {
+        return Ok(&LOAD);
+    }
     let mut hidden = [&OBSERVE, &REPORT, &FLUSHED, &REQUEUE, &SWEEP].into_iter();
     hidden.find(|spec| words.len() == spec.arity as usize && words[0] == spec.name).ok_or(unknown)
 }

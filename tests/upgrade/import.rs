@@ -1,4 +1,4 @@
-//! Today's `synod import` with a node of the last release that knows no leader loads.
+//! Today's `synod import` with nodes of older releases.
 
 use super::builds::{Build, Release};
 use super::support::redis::Redis;
@@ -27,4 +27,26 @@ fn import_works_with_a_node_of_0_8() {
     let errors = import(&["--merge", "--list-end", "left"], &format!("{hash}\n{list}")).ok().stderr;
     assert!(errors.contains("left out 1 saved value of \"h\"") && !errors.contains("in place"), "{errors}");
     assert_eq!(["HLEN h", "HSTRLEN h 3", "LPOS l b", "LLEN l"].map(|line| redis.ask(line)), [":600", ":4", ":1", ":3"]);
+}
+
+#[test]
+fn field_ttls_are_imported_only_after_the_upgrade() {
+    let release = Build::release(Release::named("0.10.0"));
+    let mut cluster = start_cluster_of(&release.synodd, 1, &[]);
+    cluster.synod(["put", "h", "old"]).run().ok();
+    let hashes = [1, 3000].map(|count| {
+        let fields = Vec::from_iter((0..count).map(|field| json!([field.to_string(), "v", 3_600_000])));
+        json!({ "key": "h", "type": "hash", "elements": fields }).to_string()
+    });
+    for build in [&release, &Build::present()] {
+        super::restart(&mut cluster, 1, build);
+        for hash in &hashes {
+            cluster.synod(["import", "-"]).run_with(hash).reports(3, "synod finish-upgrade");
+            cluster.synod(["import", "-", "--skip-unsupported"]).run_with(hash).reports(0, "left out \"h\"");
+            assert_eq!(cluster.synod(["list", "--values"]).run().stdout, "h\told\n");
+        }
+    }
+    super::succeed(&super::finish_upgrade(&mut cluster, &Build::present()));
+    cluster.synod(["import", "-"]).run_with(&hashes[1]).ok();
+    super::assert_refused(&release.synod(&cluster.endpoints(), &["export"]), "needs a newer synod");
 }

@@ -90,7 +90,7 @@ impl Entry {
             *unfinished = Some(part);
             return Ok(None);
         }
-        let content = Content::Collection(part.builder.kind(), part.builder.finish()?);
+        let content = part.builder.into_content()?;
         Ok(Some(Entry { key: part.key, content, ttl: part.ttl }))
     }
 
@@ -134,11 +134,16 @@ impl Entry {
         Ok(entry)
     }
 
+    pub(super) fn has_field_ttls(&self) -> bool {
+        matches!(self.content, Content::ExpiringHash(_))
+    }
+
     /// The length of the value, or of all elements.
     pub(super) fn value_bytes(&self) -> usize {
         match &self.content {
             Content::String(value) => value.len(),
             Content::Collection(_, elements) => elements.bytes() as usize,
+            Content::ExpiringHash(hash) => hash.fields.bytes() as usize,
         }
     }
 

@@ -213,6 +213,7 @@ mod tests {
         while let Some((number, Entry { key, content, .. })) = input.next(1)? {
             let value = match content {
                 Content::String(value) => value,
+                Content::ExpiringHash(hash) => format!("{:?}", hash.longest).into(),
                 Content::Collection(kind, elements) => format!("{} of {}", kind.name(), kind.length(&elements)).into(),
             };
             found.push(format!("{number} {}={}", key.escape_ascii(), value.escape_ascii()));
@@ -291,6 +292,9 @@ mod tests {
             (&[r#"{"key":"q","type":"queue","elements":[]}"#], "`type` must be one of"),
             (&[r#"{"key":"q","type":"set","elements":[]}"#], "the set has no elements"),
             (&[r#"{"key":"q","type":"set","elements":["a",1]}"#], "element 2: a number"),
+            (&[r#"{"key":"q","type":"hash","elements":[["a","b",0]]}"#], "not a positive whole number"),
+            (&[r#"{"key":"q","type":"hash","elements":[["a","b","5"]]}"#], "not a positive whole number"),
+            (&[r#"{"key":"q","type":"hash","elements":[[{"base64":"////////////////////////"},"b",5]]}"#], "0xFF"),
             (&[r#"{"key":"q","type":"zset","elements":[["a","nan"]]}"#], "not a number"),
             (&[r#"{"key":"q","type":"hash","elements":["a","b"]}"#], "not a pair"),
             (&[r#"{"key":"q","type":"set","elements":["a"],"elements":["b"]}"#], "twice"),

@@ -12,7 +12,7 @@
 //! `docs/reference/cli.md` has the rules that users see.
 
 use super::cache::is_cached;
-use super::entry::Entry;
+use super::entry::{Entry, unix_ms};
 use super::loads::Loads;
 use super::requests::{LeaderAnswer, Requests, Stop, number, refusal, write};
 use super::space::{Fit, disk_capacity};
@@ -21,15 +21,19 @@ use crate::cli::diagnosis::STATUS_TIMEOUT;
 use bytes::Bytes;
 use std::io;
 use std::num::NonZeroU64;
+use std::sync::LazyLock;
 use synod_client::probe::Survey;
 use synod_client::{Cause, End, Failure};
 use synod_command::console::Progress;
 use synod_command::render::quote;
+use synod_engine::kv::field_ttls::by_time;
 use synod_engine::kv::{Tree, key_usage};
 use synod_engine::program::Value;
+use synod_paxos::LogTime;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::elements::elements_bytes;
 use synod_proto::kv::txn::TTL_MS_MAX;
+use synod_proto::kv::typed::EXPIRING_HASH;
 use synod_proto::kv::{Answer, Done, Load, Op, Ttl};
 use synod_proto::units::round_size;
 use synod_proto::wire::{Code, RefusalCause, RequestOp};
@@ -38,6 +42,8 @@ use synod_redis::leader_load;
 
 /// A staging key outlives the two timeouts of a load and its settling by this much.
 const SPARE_TTL_MS: u64 = 10_000;
+/// The cluster's clock may be this far ahead.
+const CLOCK_MARGIN_MS: u64 = 1_000;
 const OLDER_NODE: &str = "a node runs a release before 0.9.0";
 const NO_SPACE: &str = "the quota has no space for both the old and the new content";
 const NO_DISK_SPACE: &str = "the disks have no space for both the old and the new content";
@@ -78,6 +84,8 @@ pub(super) struct Replacer {
     staging_ttl: Ttl,
     /// Whether the current staging key has vanished. To a user who may not see `--evict`, only that shows a cache.
     suspects_cache: bool,
+    /// When the write of the current collection began, as a Unix time.
+    began_ms: u64,
 }
 
 impl Replacer {
@@ -91,12 +99,14 @@ impl Replacer {
             is_if_absent,
             staging_ttl: Ttl::After(ttl_ms as u64),
             suspects_cache: false,
+            began_ms: 0,
         })
     }
 
     pub(super) fn write(&mut self, entry: &Entry) -> io::Result<Outcome> {
         let mut is_incomplete = false;
         self.suspects_cache = false;
+        self.began_ms = unix_ms();
         let ended = self.stage_and_move(entry).and_then(|staged| match staged {
             Staged::Ended(outcome) => Ok(outcome),
             Staged::Impossible(why) => self.write_in_place(entry, &why, false, &mut is_incomplete),
@@ -121,7 +131,7 @@ impl Replacer {
         }
         let old_bytes = old_bytes.unwrap_or(0);
         let new_bytes = usage_max(entry);
-        let staging_key = staging_key(&entry.key);
+        let staging_key = staging_key(entry);
         // What a killed import has left must not count as used.
         match self.remove(staging_key.clone()) {
             Err(Stop::Request(End::NotDone(failure))) if failure.cause == Cause::Code(Code::Forbidden) => {
@@ -169,7 +179,7 @@ impl Replacer {
         let mut unstaged_bytes = usage_max(entry);
         while let Some(load) = loads.next() {
             let load = Load { key: staging_key.clone(), continues: version, ttl: self.staging_ttl, ..load };
-            let load_bytes = usage(&load);
+            let load_bytes = usage(entry, &load);
             let op = write(load);
             let mut ended = self.requests.run_if_within_quota(op.clone());
             if matches!(&ended, Err(Stop::Request(end)) if is_disk_full(end)) {
@@ -197,7 +207,7 @@ impl Replacer {
             self.remove(staging_key)?;
             // What is not staged needs the space of the old content. Without it, writing in place could destroy that
             // content and then fail too. If nothing is staged, the data may even be above the quota.
-            let missing_bytes = load_bytes + loads.map(|load| usage(&load)).sum::<u64>();
+            let missing_bytes = load_bytes + loads.map(|load| usage(entry, &load)).sum::<u64>();
             let fits_alone = version.is_some() && missing_bytes <= old_bytes
                 || Fit::of(&self.requests.status(), old_bytes, usage_max(entry)) == Fit::InsteadOfOld;
             return if is_over_quota(&end) && fits_alone {
@@ -206,13 +216,31 @@ impl Replacer {
                 Err(Stop::Request(end))
             };
         }
-        self.move_staged(entry, staging_key, version.map_or(0, NonZeroU64::get))
+        // Each field that expires changes the version.
+        let version = if entry.has_field_ttls() { 0 } else { version.map_or(0, NonZeroU64::get) };
+        self.move_staged(entry, staging_key, version)
+    }
+
+    /// Whether the entry is a hash whose last field has expired since its write began.
+    fn has_expired(&self, entry: &Entry) -> bool {
+        let Content::ExpiringHash(hash) = &entry.content else { return false };
+        match hash.longest.1 {
+            Ttl::After(ms) => self.began_ms.saturating_add(ms) <= unix_ms() + CLOCK_MARGIN_MS,
+            Ttl::At(date_ms) => date_ms <= unix_ms() + CLOCK_MARGIN_MS,
+            Ttl::Never | Ttl::Keep => false,
+        }
     }
 
     /// The staging key is gone. If it was evicted, a repeated import would stop here again.
     fn on_lost(&mut self, entry: &Entry) -> Result<Staged, Stop> {
+        if self.has_expired(entry) {
+            if !self.is_if_absent {
+                self.remove(entry.key.clone())?;
+            }
+            return Ok(Staged::Ended(Outcome::Written));
+        }
         let status = self.requests.status();
-        if is_cached(&status, &staging_key(&entry.key)) == Some(false) {
+        if is_cached(&status, &staging_key(entry)) == Some(false) {
             return Err(lost(entry));
         }
         self.suspects_cache = true;
@@ -239,6 +267,7 @@ impl Replacer {
                 return match replies.get(1).map(|renamed| &renamed[..]) {
                     Some(b"+OK\r\n" | b":1\r\n") => Ok(Staged::Ended(Outcome::Written)),
                     Some(b":0\r\n") => Ok(Staged::Ended(Outcome::Exists)),
+                    _ if replies.first().and_then(number) == Some(0) => self.on_lost(entry), // it could get no TTL
                     _ if matches!(entry.ttl, Ttl::At(_)) => Ok(Staged::Ended(Outcome::Written)), // it has expired
                     _ => Err(lost(entry)),
                 };
@@ -274,7 +303,7 @@ impl Replacer {
             let done = ended?;
             match done.answer {
                 Answer::Exists { .. } if version.is_none() => return Ok(Outcome::Exists),
-                Answer::NotFound if entry.ttl != Ttl::Never => break, // it has expired, or was deleted
+                Answer::NotFound if entry.ttl != Ttl::Never || self.has_expired(entry) => break, // it has expired, or was deleted
                 Answer::NotFound if is_cached(&self.requests.status(), &entry.key).unwrap_or(self.suspects_cache) => {
                     return Ok(self.evicted(entry));
                 }
@@ -315,14 +344,29 @@ fn leader_load_of(entry: &Entry, kind: u8) -> Load {
 
 /// It begins with the key, so that the same rights cover it. It is the same in each run, so that a repeated import replaces
 /// what a killed one has left. The checksum tells long keys apart, which lose their end.
-fn staging_key(key: &[u8]) -> Bytes {
-    let suffix = format!(".synod-import-{:08x}", crc32fast::hash(key));
+///
+/// For a hash with TTLs it differs in each run, because no version keeps two concurrent imports apart.
+fn staging_key(entry: &Entry) -> Bytes {
+    static RUN: LazyLock<u32> = LazyLock::new(|| fastrand::u32(..));
+    let key = &entry.key;
+    let run = if entry.has_field_ttls() { *RUN } else { 0 };
+    let suffix = format!(".synod-import-{:08x}", crc32fast::hash(key) ^ run);
     [&key[..key.len().min(KEY_BYTES_MAX - suffix.len())], suffix.as_bytes()].concat().into()
 }
 
 /// What the elements of a load add to the data, as the quota counts it.
-fn usage(load: &Load) -> u64 {
-    elements_bytes(&load.elements) as u64 + Tree::ELEMENT_OVERHEAD_BYTES * load.elements.len() as u64
+fn usage(entry: &Entry, load: &Load) -> u64 {
+    let mut bytes = elements_bytes(&load.elements) as u64 + Tree::ELEMENT_OVERHEAD_BYTES * load.elements.len() as u64;
+    if let Content::ExpiringHash(hash) = &entry.content {
+        let expiring = load.elements.iter().filter(|(field, _)| hash.ttl(field) != Ttl::Never);
+        bytes += expiring.map(|(field, _)| ttl_usage(field)).sum::<u64>();
+    }
+    bytes
+}
+
+/// A field's TTL is stored in two elements of equal size.
+fn ttl_usage(field: &[u8]) -> u64 {
+    2 * (by_time(LogTime(0), field).len() as u64 + Tree::ELEMENT_OVERHEAD_BYTES)
 }
 
 /// What a node of 0.9.0 counts for a collection beyond [`key_usage`]. Newer nodes admit a load by that count too.
@@ -330,10 +374,16 @@ const SURPLUS_BYTES: u64 = 224;
 
 /// The space that writing the collection needs. The quota admits each load as if it created the key.
 fn usage_max(entry: &Entry) -> u64 {
-    let Content::Collection(kind, whole) = &entry.content else { return 0 };
-    let usage = |elements| key_usage(&entry.key, Value::Collection { kind: *kind as u8, elements });
+    let (kind, whole, of_ttls) = match &entry.content {
+        Content::String(_) => return 0,
+        Content::Collection(kind, whole) => (*kind as u8, whole, 0),
+        Content::ExpiringHash(hash) => {
+            (EXPIRING_HASH, &hash.fields, hash.ttls.keys().map(|field| ttl_usage(field)).sum())
+        }
+    };
+    let usage = |elements| key_usage(&entry.key, Value::Collection { kind, elements });
     let empty = Tree::default();
-    usage(whole) + usage(&empty) + 2 * SURPLUS_BYTES
+    usage(whole) + of_ttls + usage(&empty) + 2 * SURPLUS_BYTES
 }
 
 fn is_over_quota(end: &End) -> bool {
@@ -354,7 +404,7 @@ fn too_large(entry: &Entry, bytes: u64, quota: u64) -> Stop {
 
 fn lost(entry: &Entry) -> Stop {
     let key = quote(&entry.key);
-    let staging_key = quote(&staging_key(&entry.key));
+    let staging_key = quote(&staging_key(entry));
     let why =
         format!("{key} is unchanged, because its new content in {staging_key} was deleted or changed, or has expired");
     Stop::Request(refusal(Code::Refused, why))

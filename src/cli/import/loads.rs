@@ -2,12 +2,18 @@
 
 use super::entry::Entry;
 use bytes::Bytes;
+use synod_engine::kv::Tree;
 use synod_proto::kv::Ttl;
 use synod_proto::kv::elements::{ELEMENTS_BYTES_MAX, ELEMENTS_MAX, Load};
-use synod_redis::dump::{Content, Indexed, in_write_order};
+use synod_proto::kv::typed::EXPIRING_HASH;
+use synod_redis::dump::{Content, ExpiringHash, Indexed, in_write_order};
+use synod_redis::layout::Kind;
+use synod_redis::leader_load::with_ttl;
 
 /// Bytes of keys and values in one write. A single string or element may be larger.
 pub(super) const BATCH_BYTES: usize = 256 << 10;
+/// Fields in one load of a hash with TTLs. The leader runs it within the limits of a Redis command.
+const EXPIRING_FIELDS_MAX: usize = 2_000;
 
 /// The loads of an entry; none for a string. The first one has the TTL. The caller sets their conditions.
 pub(super) struct Loads<'a> {
@@ -20,17 +26,11 @@ impl Loads<'_> {
     pub(super) fn of(entry: &Entry) -> Loads<'_> {
         Loads { entry, done: 0 }
     }
-}
 
-impl Iterator for Loads<'_> {
-    type Item = Load;
-
-    fn next(&mut self) -> Option<Load> {
-        let Content::Collection(kind, tree) = &self.entry.content else { return None };
-        let ttl = if self.done == 0 { self.entry.ttl } else { Ttl::Keep };
+    fn next_elements(&mut self, kind: Kind, tree: &Tree) -> Vec<(Bytes, Bytes)> {
         let mut elements = Vec::new();
         let mut bytes = 0;
-        for element in in_write_order(*kind, tree, self.done) {
+        for element in in_write_order(kind, tree, self.done) {
             bytes += element_bytes(&element);
             if bytes > BATCH_BYTES && !elements.is_empty() || elements.len() + 2 > ELEMENTS_MAX {
                 break;
@@ -40,10 +40,42 @@ impl Iterator for Loads<'_> {
             elements.extend(index.map(|index| (index.into(), Bytes::new())));
             self.done += 1;
         }
+        elements
+    }
+
+    /// The field that lives longest goes first, so that the key exists between the loads unless all fields have expired.
+    fn next_fields(&mut self, hash: &ExpiringHash) -> Vec<(Bytes, Bytes)> {
+        let count = hash.fields.len();
+        let start = (hash.longest.0 + self.done) % count;
+        let fields = hash.fields.ranks(start..count).chain(hash.fields.iter());
+        let mut elements = Vec::new();
+        let mut bytes = 0;
+        for (field, value) in fields.take(EXPIRING_FIELDS_MAX.min(count - self.done)) {
+            bytes += field.len() + value.len();
+            if bytes > BATCH_BYTES && !elements.is_empty() {
+                break;
+            }
+            elements.push((Bytes::copy_from_slice(field), with_ttl(hash.ttl(field), value)));
+        }
+        self.done += elements.len();
+        elements
+    }
+}
+
+impl Iterator for Loads<'_> {
+    type Item = Load;
+
+    fn next(&mut self) -> Option<Load> {
+        let ttl = if self.done == 0 { self.entry.ttl } else { Ttl::Keep };
+        let (kind, elements) = match &self.entry.content {
+            Content::String(_) => return None,
+            Content::Collection(kind, tree) => (*kind as u8, self.next_elements(*kind, tree)),
+            Content::ExpiringHash(hash) => (EXPIRING_HASH, self.next_fields(hash)),
+        };
         if elements.is_empty() {
             return None;
         }
-        Some(Load { key: self.entry.key.clone(), kind: *kind as u8, continues: None, if_absent: false, ttl, elements })
+        Some(Load { key: self.entry.key.clone(), kind, continues: None, if_absent: false, ttl, elements })
     }
 }
 
@@ -62,11 +94,9 @@ fn element_bytes((subkey, value, index): &Indexed<'_>) -> usize {
 mod tests {
     use super::*;
     use crate::cli::import::requests::write;
-    use synod_engine::kv::Tree;
     use synod_proto::kv::command::VALUE_BYTES_MAX;
     use synod_proto::kv::effect::ELEMENT_BYTES_MAX;
     use synod_redis::dump::{Builder, Element};
-    use synod_redis::layout::Kind;
     use synod_redis::layout::stream::{Group, Id, Pending};
 
     fn built<'a>(kind: Kind, elements: impl Iterator<Item = Element<'a>>) -> Tree {

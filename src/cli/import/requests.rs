@@ -6,9 +6,10 @@ use std::io;
 use synod_client::blocking::{Client, Settled};
 use synod_client::status::StatusView;
 use synod_client::{Cause, End, Failure};
-use synod_proto::kv::{Answer, Done, Load, Op};
-use synod_proto::wire::{Code, RequestOp, Served};
-use synod_redis::leader_load;
+use synod_proto::kv::typed::EXPIRING_HASH;
+use synod_proto::kv::{Answer, Done, Load, Op, Previous, Versioned};
+use synod_proto::wire::{Code, RefusalCause, RequestOp, Served};
+use synod_redis::leader_load::{self, BEGIN_HASH, CONTINUE_HASH};
 use synod_redis::program::Outcome;
 
 /// Why a request has no answer.
@@ -54,42 +55,99 @@ impl Requests {
     }
 
     fn run_with(&mut self, op: RequestOp, run: fn(&mut Client, RequestOp) -> io::Result<End>) -> Result<Done, Stop> {
-        loop {
+        let done = loop {
             let end = match run(&mut self.0, op.clone()).map_err(Stop::Io)? {
-                End::Done(Served::Done(done)) => return Ok(done),
+                End::Done(Served::Done(done)) => break done,
                 end => end,
             };
             match self.0.unknown_write().map(|write| self.0.settle(write)) {
-                Some(Ok(Settled::Done(done))) => return Ok(done),
+                Some(Ok(Settled::Done(done))) => break done,
                 Some(Ok(Settled::Never)) => {}
                 Some(Err(_)) | None => return Err(Stop::Request(end)),
             }
+        };
+        match op.write() {
+            Some(Op::Load(load)) if matches!(load.kind, BEGIN_HASH | CONTINUE_HASH) => {
+                as_plain_load(done).map_err(Stop::Request)
+            }
+            _ => Ok(done),
         }
     }
 
     /// Sends `load` as a leader load.
     pub(super) fn ask_leader(&mut self, load: Load) -> Result<LeaderAnswer, Stop> {
-        let outcome = match self.run(write(Load { continues: Some(leader_load::VERSION), ..load }))?.answer {
+        let done = self.run(write(Load { continues: Some(leader_load::VERSION), ..load }))?;
+        LeaderAnswer::of(&done.answer).map_err(Stop::Request)
+    }
+}
+
+impl LeaderAnswer {
+    fn of(answer: &Answer) -> Result<LeaderAnswer, End> {
+        let outcome = match answer {
             Answer::Exists { .. } | Answer::NotFound => return Ok(LeaderAnswer::OlderNode),
-            Answer::Program(reply) => Outcome::decode_all(&reply).ok().and_then(|mut outcomes| outcomes.pop()),
+            Answer::Program(reply) => Outcome::decode_all(reply).ok().and_then(|mut outcomes| outcomes.pop()),
             _ => None,
         };
         match outcome {
             Some(Outcome::Committed(replies)) => Ok(LeaderAnswer::Replies(replies)),
             Some(Outcome::Aborted) => Ok(LeaderAnswer::Changed),
-            Some(Outcome::Reply(error)) => {
-                Ok(LeaderAnswer::Refused(String::from_utf8_lossy(&error).trim_start_matches('-').trim_end().into()))
-            }
+            Some(Outcome::Reply(error)) => Ok(LeaderAnswer::Refused(error_text(&error))),
             _ => {
                 let detail = "the leader's answer to a write was lost".into();
-                Err(Stop::Request(End::Unknown(Failure { cause: Cause::Protocol, tries: 1, detail })))
+                Err(End::Unknown(Failure { cause: Cause::Protocol, tries: 1, detail }))
             }
         }
     }
+
+    /// The reply to a load of fields with TTLs. An error becomes the refusal that a plain load would get.
+    pub(super) fn of_fields(self) -> Result<Bytes, End> {
+        let before_upgrade = || {
+            refusal(
+                Code::NotSupported,
+                RefusalCause::UpgradeUnfinished.explain("fields of a hash have TTLs, which need protocol version 6"),
+            )
+        };
+        let error = match self {
+            LeaderAnswer::Replies(replies) => match replies.concat() {
+                error if error.starts_with(b"-") => error_text(&error),
+                reply => return Ok(reply.into()),
+            },
+            LeaderAnswer::Refused(error) => error,
+            LeaderAnswer::OlderNode | LeaderAnswer::Changed => return Err(before_upgrade()),
+        };
+        Err(match error.split_once(' ') {
+            Some(("OOM" | "MISCONF", why)) => refusal(Code::NoSpace, why.trim_start_matches("nothing was done: ")),
+            Some(("WRONGTYPE", why)) => refusal(Code::WrongType, why),
+            // An older leader lacks the command that runs the load.
+            _ if error.starts_with("ERR unknown command") || RefusalCause::of(Code::NotSupported, &error).is_some() => {
+                before_upgrade()
+            }
+            _ => refusal(Code::Refused, error),
+        })
+    }
 }
 
-pub(super) fn write(load: Load) -> RequestOp {
+fn error_text(reply: &[u8]) -> String {
+    String::from_utf8_lossy(reply).trim_start_matches('-').trim_end().into()
+}
+
+/// The request for a load. A part of a hash with TTLs becomes a leader load, whose answer needs [`as_plain_load`].
+pub(super) fn write(mut load: Load) -> RequestOp {
+    if load.kind == EXPIRING_HASH {
+        load.kind = if load.continues.is_some() { CONTINUE_HASH } else { BEGIN_HASH };
+        load.continues = Some(leader_load::VERSION);
+    }
     RequestOp::Write(Op::Load(Box::new(load)))
+}
+
+/// Turns the answer to a part of a hash with TTLs into that of a plain load.
+pub(super) fn as_plain_load(done: Done) -> Result<Done, End> {
+    let answer = match &LeaderAnswer::of(&done.answer)?.of_fields()?[..] {
+        b"+EXISTS\r\n" => Answer::Exists { current: Versioned { value: Bytes::new(), created: 0, version: 0 } },
+        b"+ABSENT\r\n" => Answer::NotFound,
+        _ => Answer::Written { previous: Previous::NotAsked },
+    };
+    Ok(Done { answer, ..done })
 }
 
 /// The number in a reply. `None`: it is an error, a status or null.

@@ -11,14 +11,16 @@ use super::cache::Cache;
 use super::entry::{Entry, unix_ms};
 use super::large::{self, Replacer};
 use super::loads::{BATCH_BYTES, Loads, has_indexed_load};
-use super::requests::refusal;
+use super::requests::{as_plain_load, refusal, write};
 use crate::cli::Global;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 use synod_client::options::CLOSE_TIMEOUT;
-use synod_client::{ClientMachine, Completion, End, Pool};
+use synod_client::{Cause, ClientMachine, Completion, End, Failure, Pool};
+use synod_command::console::print_error;
+use synod_command::render::quote;
 use synod_proto::kv::{Action, Answer, Condition, Load, Op, Query, Ttl, Txn};
 use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, RequestOp, Served};
@@ -71,6 +73,8 @@ pub(super) struct Writer {
     limits: Limits,
     replacer: Replacer,
     pub(super) cache: Cache,
+    /// Whether hashes with field TTLs are left out if the cluster is too old for them.
+    pub(super) skips_unsupported: bool,
     /// The strings of the next transaction.
     next: Batch,
     /// Transactions in flight, by token.
@@ -127,21 +131,21 @@ impl Changes {
 
 impl Batch {
     fn is_collection(&self) -> bool {
-        self.entries.first().is_some_and(|entry| matches!(entry.content, Content::Collection(..)))
+        self.entries.first().is_some_and(|entry| !matches!(entry.content, Content::String(_)))
     }
 
     /// The write of all its strings, or of its collection, which must fit one load.
-    fn op(&self, is_if_absent: bool) -> Op {
+    fn op(&self, is_if_absent: bool) -> RequestOp {
         if let Some(load) = Loads::of(&self.entries[0]).next() {
-            return Op::Load(Box::new(Load { if_absent: is_if_absent, ..load }));
+            return write(Load { if_absent: is_if_absent, ..load });
         }
         let conditions = self.entries.iter().filter(|_| is_if_absent);
         let conditions = conditions.map(|entry| Condition::absent(entry.key.clone()));
         let puts = self.entries.iter().filter_map(|entry| match &entry.content {
             Content::String(value) => Some(Action::put_with_ttl(entry.key.clone(), value.clone(), entry.ttl)),
-            Content::Collection(..) => None,
+            Content::Collection(..) | Content::ExpiringHash(_) => None,
         });
-        Op::Txn(Box::new(Txn::when(conditions).then(puts)))
+        RequestOp::Write(Op::Txn(Box::new(Txn::when(conditions).then(puts))))
     }
 }
 
@@ -157,6 +161,7 @@ impl Writer {
             limits: if is_if_absent { IF_ABSENT } else { OVERWRITE },
             replacer: Replacer::new(global, is_if_absent)?,
             cache: Cache::new(global)?,
+            skips_unsupported: false,
             next: Batch::default(),
             open: BTreeMap::new(),
             open_keys: BTreeSet::new(),
@@ -216,7 +221,7 @@ impl Writer {
     /// Adds an entry. It is written with the next ones, at the latest by [`Writer::finish`].
     pub(super) fn add(&mut self, line: u64, entry: Entry) -> io::Result<()> {
         let bytes = entry.key.len() + entry.value_bytes();
-        if let Content::Collection(..) = entry.content {
+        if !matches!(entry.content, Content::String(_)) {
             let has_key = self.next.entries.iter().any(|waiting| waiting.key == entry.key);
             if has_key || line - self.next.line > OVERTAKING_LINES_MAX {
                 self.send_strings()?;
@@ -301,7 +306,7 @@ impl Writer {
             }
             large::Outcome::Failed { end, is_incomplete } => {
                 self.incomplete = is_incomplete.then(|| entry.key.clone());
-                self.fail_at(batch.line, end);
+                self.on_refused(batch, end);
             }
         }
         Ok(())
@@ -337,7 +342,7 @@ impl Writer {
 
     fn submit(&mut self, mut batch: Batch) {
         batch.is_unknown = false;
-        let op = RequestOp::Write(batch.op(self.limits.is_if_absent));
+        let op = batch.op(self.limits.is_if_absent);
         self.token += 1;
         self.pool.submit(self.pool.now(), self.client, self.token, op, self.timeout);
         self.open.insert(self.token, batch);
@@ -366,6 +371,11 @@ impl Writer {
         match end {
             End::Done(Served::Done(done)) => match done.answer {
                 Answer::Never => return self.submit(batch),
+                _ if batch.entries[0].has_field_ttls() => match as_plain_load(done).map(|done| done.answer) {
+                    Ok(Answer::Exists { .. }) => self.on_existing(&batch),
+                    Ok(_) => self.on_written(&batch, 0),
+                    Err(end) => self.on_refused(&batch, end),
+                },
                 Answer::Txn(answer) if !answer.held => self.on_existing(&batch),
                 Answer::Exists { .. } => self.on_existing(&batch),
                 _ => self.on_written(&batch, done.revision),
@@ -382,7 +392,7 @@ impl Writer {
                 None => self.fail_at(batch.line, End::Unknown(failure)),
             },
             End::NotDone(failure) if batch.is_unknown => self.fail_at(batch.line, End::Unknown(failure)),
-            end => self.fail_at(batch.line, end),
+            end => self.on_refused(&batch, end),
         }
         batch.entries.iter().for_each(|entry| _ = self.open_keys.remove(&entry.key));
     }
@@ -409,6 +419,18 @@ impl Writer {
             self.skipped.keys.push(entry.key.clone());
         } else {
             self.skipped.unnamed += 1;
+        }
+    }
+
+    fn on_refused(&mut self, batch: &Batch, end: End) {
+        let entry = &batch.entries[0];
+        match end {
+            End::NotDone(Failure { cause: Cause::Code(Code::NotSupported), detail, .. })
+                if self.skips_unsupported && entry.has_field_ttls() =>
+            {
+                print_error(&format!("left out {}: {detail}", quote(&entry.key)));
+            }
+            end => self.fail_at(batch.line, end),
         }
     }
 

@@ -1,7 +1,8 @@
 //! DUMP and RESTORE. Their payloads are those of Redis, so keys can move in both directions.
 
 use super::expiry::{self, TimeUnit};
-use crate::context::{CommandContext, Key};
+use super::hashes::{Hash, transfer};
+use crate::context::CommandContext;
 use crate::dump::Content;
 use crate::error::{self, Error};
 use crate::event::Event;
@@ -11,7 +12,9 @@ use crate::reply::{OK, Reply};
 use crate::spec::{DENY_OOM, ONE_KEY, READ, Spec, WRITE, is, spec};
 use bytes::Bytes;
 use synod_engine::program::Value;
+use synod_proto::kv::typed::EXPIRING_HASH;
 use synod_proto::kv::{Deadline, Effect, Ttl};
+use synod_proto::versions::Capability;
 
 /// Bytes that are written and added to the checksum in one step.
 const BYTES_PER_STEP: u64 = 12;
@@ -31,8 +34,16 @@ fn dump(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         Some(Value::Collection { elements, .. }) => (elements.bytes(), elements.len() as u64),
     };
     cx.spend(bytes / BYTES_PER_STEP + count * ELEMENT_STEPS)?;
-    let payload = cx.get(&key)?.and_then(|found| rdb::payload(found.value));
-    let payload = payload.ok_or(error::WRONG_TYPE)?;
+    let payload = match cx.get(&key)?.map(|found| found.value) {
+        Some(Value::Collection { kind: EXPIRING_HASH, .. }) => {
+            let hash = Hash::at(cx, &key)?;
+            if hash.len(cx)? == 0 {
+                return Ok(Reply::Null);
+            }
+            rdb::expiring_hash_payload(&transfer::dated_fields(cx, &hash))
+        }
+        value => value.and_then(rdb::payload).ok_or(error::WRONG_TYPE)?,
+    };
     cx.spend_reply(payload.len()).map(|()| Reply::Bulk(payload.into()))
 }
 
@@ -71,13 +82,18 @@ fn restore(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
     };
     let content = read(cx, &args[2])?;
     let deadline = expiry::deadline(cx, ttl);
-    if matches!(deadline, Deadline::At(time) if time <= cx.now()) {
+    let mut has_expired = transfer::has_passed(cx, ttl);
+    if let Content::ExpiringHash(hash) = &content {
+        cx.require(Capability::Redis8)?;
+        has_expired |= transfer::has_passed(cx, hash.longest.1);
+    }
+    if has_expired {
         return if exists { cx.delete(&key).map(|()| OK) } else { Ok(OK) };
     }
     if exists {
         cx.emit(Effect::Remove { key: &key })?;
     }
-    write(cx, &key, &content, deadline)?;
+    write(cx, &args[0], &content, deadline)?;
     cx.notify(&key, Event::Restore).map(|()| OK)
 }
 
@@ -94,12 +110,18 @@ fn read(cx: &mut CommandContext<'_>, payload: &[u8]) -> Result<Content, Error> {
     content.map_err(|why| Error::new(format!("ERR nothing was done: {why}")))
 }
 
-fn write(cx: &mut CommandContext<'_>, key: &Key, content: &Content, deadline: Deadline) -> Result<(), Error> {
-    let (kind, elements) = match content {
+fn write(cx: &mut CommandContext<'_>, name: &Bytes, content: &Content, deadline: Deadline) -> Result<(), Error> {
+    let key = &cx.key(name)?;
+    match content {
         Content::String(value) => return cx.put(key, value, deadline),
-        Content::Collection(kind, elements) => (*kind, elements),
-    };
-    cx.create(key, kind)?;
-    cx.insert_all(key, elements.iter())?;
+        Content::Collection(kind, elements) => {
+            cx.create(key, *kind)?;
+            cx.insert_all(key, elements.iter())?;
+        }
+        Content::ExpiringHash(hash) => {
+            let fields = hash.fields.iter().map(|(field, value)| (field, value, hash.ttl(field)));
+            transfer::add_missing(cx, name, fields)?;
+        }
+    }
     cx.emit(Effect::SetDeadline { key, deadline })
 }

@@ -8,10 +8,10 @@ use crate::layout::stream::{Activity, Counters, Group, Id, Pending};
 use std::collections::BTreeMap;
 use std::io::BufRead;
 use std::str::FromStr;
+use synod_proto::kv::Ttl;
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 
 const MODULE: &str = "the value belongs to a Redis module, which Synod does not support";
-const FIELD_TTLS: &str = "fields of the hash have TTLs, which Synod does not support; HPERSIST removes them";
 
 /// The work that is charged for unpacking each byte of a packed string, in steps. An element takes at least two bytes.
 const PACKED_BYTE_STEPS: usize = 4;
@@ -143,14 +143,14 @@ fn skip_array<R: BufRead>(source: &mut Source<R>) -> Result<(), String> {
 /// Reads a hash of Valkey 9 (22), Redis 7.4 (24, 25) or its release candidates (22, 23) whose fields can have TTLs. It keeps
 /// this encoding when they have none any more.
 fn read_expiring_fields<R: BufRead>(source: &mut Source<R>, tag: u8, builder: &mut Builder) -> Result<(), String> {
-    if tag >= 24 {
-        source.time_ms()?; // the earliest expiry
-    }
+    let earliest_ms = if tag >= 24 { source.time_ms()? } else { 0 };
     let mut add_field = |source: &mut Source<R>, field: &[u8], value: &[u8], expiry: u64| {
-        if expiry != 0 {
-            source.note_unsupported(FIELD_TTLS.into());
-        }
-        add(source, builder, &Element::Field(field, value))
+        let date_ms = match expiry {
+            0 => return add(source, builder, &Element::Field(field, value)),
+            _ if tag == 24 => earliest_ms.saturating_add(expiry - 1),
+            _ => expiry,
+        };
+        add(source, builder, &Element::ExpiringField(field, value, Ttl::At(date_ms)))
     };
     if tag == 23 || tag == 25 {
         return words(source, packed::listpack)?.chunks(3).try_for_each(|words| {
@@ -199,7 +199,7 @@ fn read_collection<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result
         Encoding::Stream { version } => read_stream(source, version, &mut builder)?,
         counted => (0..source.length()?).try_for_each(|_| read_part(source, &counted, &mut builder))?,
     }
-    Ok(builder.finish().map(|elements| Content::Collection(kind, elements)))
+    Ok(builder.into_content())
 }
 
 fn add<R: BufRead>(source: &mut Source<R>, builder: &mut Builder, element: &Element<'_>) -> Result<(), String> {

@@ -5,12 +5,14 @@ use crate::dump::Element;
 use crate::layout::Kind;
 use crate::layout::stream::{self, COUNTERS, Counters, ENTRY, GROUP, Group, Id, Pending};
 use synod_engine::kv::Tree;
-use synod_engine::program::Value;
+use synod_engine::program::{self, Value};
 
 /// The format of Redis 7.0.
 const VERSION: u16 = 10;
 /// The tag before the text of a library of functions.
 pub const LIBRARY: u8 = 0xf5;
+/// The format of Redis 7.4, the first with TTLs of fields.
+const FIELD_TTL_VERSION: u16 = 12;
 /// Entries in one node of a stream.
 const NODE_ENTRIES: usize = 100;
 
@@ -33,9 +35,22 @@ pub(crate) fn payload(value: Value<'_>) -> Option<Vec<u8>> {
             Kind::Stream => out.stream(elements),
         },
     }
-    out.raw(&VERSION.to_le_bytes());
-    out.raw(&CHECKSUM.checksum(&out.0).to_le_bytes());
-    Some(out.0)
+    Some(out.seal(VERSION))
+}
+
+/// The payload of a hash whose fields may expire, each at a Unix time in milliseconds.
+pub(crate) fn expiring_hash_payload(fields: &[(program::Element<'_>, Option<u64>)]) -> Vec<u8> {
+    let mut out = Output::default();
+    let earliest_ms = fields.iter().filter_map(|(_, date_ms)| *date_ms).min().unwrap_or(0);
+    out.raw(&[24]);
+    out.raw(&earliest_ms.to_le_bytes());
+    out.count(fields.len());
+    for ((field, value), date_ms) in fields {
+        out.length(date_ms.map_or(0, |date_ms| date_ms - earliest_ms + 1));
+        out.string(field);
+        out.string(value);
+    }
+    out.seal(FIELD_TTL_VERSION)
 }
 
 /// The reply of FUNCTION DUMP.
@@ -51,6 +66,12 @@ pub(crate) fn payload_of_libraries<'a>(texts: impl Iterator<Item = &'a [u8]>) ->
 }
 
 impl Output {
+    fn seal(mut self, version: u16) -> Vec<u8> {
+        self.raw(&version.to_le_bytes());
+        self.raw(&CHECKSUM.checksum(&self.0).to_le_bytes());
+        self.0
+    }
+
     fn raw(&mut self, bytes: &[u8]) {
         self.0.extend_from_slice(bytes);
     }

@@ -2,6 +2,7 @@
 
 use crate::testing::{Store, words};
 use bytes::Bytes;
+use synod_proto::versions::Capability;
 
 fn restore(store: &mut Store, head: &str, payload: &Bytes, options: &[&str]) -> String {
     let options = options.iter().flat_map(|option| words(option)).collect();
@@ -16,9 +17,13 @@ fn sealed(value: &[u8]) -> Bytes {
 }
 
 /// One key of each type, and the command that reads it.
-fn samples() -> (Store, [(&'static str, &'static str); 6]) {
+fn samples() -> (Store, [(&'static str, &'static str); 7]) {
     let (mut store, long) = (Store::default(), "x".repeat(200));
+    store.log.upgrade(Capability::Redis8.version());
     for line in [
+        "HSETEX e PX 9000 FIELDS 2 a 1 b 2",
+        "HPEXPIRE e 7000 FIELDS 1 b",
+        "HSET e c 3",
         "SET t 12",
         "HSET h a 1 '' b",
         "RPUSH l b a b",
@@ -34,6 +39,7 @@ fn samples() -> (Store, [(&'static str, &'static str); 6]) {
     let reads = [
         ("t", "GET KEY"),
         ("h", "HGETALL KEY"),
+        ("e", "HPTTL KEY FIELDS 4 a b c d"),
         ("l", "LRANGE KEY 0 -1"),
         ("s", "SMEMBERS KEY"),
         ("z", "ZRANGE KEY 0 -1 WITHSCORES"),
@@ -94,4 +100,27 @@ fn a_hash_that_carries_its_template_is_refused_with_the_cause() {
         let reply = restore(&mut Store::default(), "RESTORE k 0", &sealed(&[tag, 0]), &[]);
         assert!(reply.starts_with("-ERR nothing was done: the hash carries its own template"), "{reply}");
     }
+}
+
+#[test]
+fn expired_fields_are_neither_dumped_nor_restored() {
+    let (mut store, _) = samples();
+    store.ask("HDEL e c");
+    let whole = store.call(words("DUMP e")).strings().remove(0);
+    for (ms, ttls, exists) in [(7000, "*[:2000 :-2 ]", ":1"), (2000, "*[:-2 :-2 ]", ":0")] {
+        store.log.now.0 += ms;
+        store.log.unix_ms += ms;
+        assert_eq!(restore(&mut store, "RESTORE copy 0", &whole, &["REPLACE"]), "+OK");
+        assert_eq!([store.ask("HPTTL copy FIELDS 2 a b"), store.ask("EXISTS copy")], [ttls, exists]);
+        assert_eq!(store.ask("DUMP e"), store.ask("DUMP copy"));
+    }
+}
+
+#[test]
+fn restore_of_field_ttls_needs_version_6() {
+    let payload = samples().0.call(words("DUMP e")).strings().remove(0);
+    let mut store = Store::default();
+    store.ask("SET k old");
+    assert!(restore(&mut store, "RESTORE k 0", &payload, &["REPLACE"]).contains("needs protocol version 6"));
+    assert_eq!(store.ask("TYPE k"), "+string");
 }

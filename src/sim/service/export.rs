@@ -93,6 +93,7 @@ impl Service<'_> {
             match content {
                 Content::String(value) => strings.push((key.clone(), value.clone())),
                 Content::Collection(kind, tree) => self.load(key, *kind, tree)?,
+                Content::ExpiringHash(_) => unreachable!("this export keeps no TTLs"),
             }
         }
         for batch in batches(strings.into_iter().map(|string| vec![string])) {
@@ -136,6 +137,7 @@ impl Service<'_> {
 fn is_same(content: &Content, stored_kind: Option<u8>, stored: &[(Bytes, Bytes)]) -> bool {
     match content {
         Content::String(value) => stored_kind.is_none() && stored[0].1 == value,
+        Content::ExpiringHash(_) => false,
         Content::Collection(kind, tree) => {
             let mut pairs = tree.iter().zip(stored);
             (stored_kind, stored.len()) == (Some(*kind as u8), tree.len())

@@ -3,6 +3,7 @@
 //!
 //! `site`: the cluster, and halting a command. `gate`: the proxy that finds the moment. `import`: that command's own cases.
 
+mod field_ttls;
 mod gate;
 mod import;
 mod site;

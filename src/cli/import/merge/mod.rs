@@ -30,11 +30,12 @@ use std::{fmt, io, thread};
 use synod_client::{Cause, End};
 use synod_command::console::{Progress, counted};
 use synod_command::render::quote;
-use synod_proto::kv::elements::{ElementPage, Load};
+use synod_proto::kv::elements::{ElementPage, Load, PagedField};
 use synod_proto::kv::txn::TTL_MS_MAX;
+use synod_proto::kv::typed::EXPIRING_HASH;
 use synod_proto::kv::{Answer, Ttl};
 use synod_proto::wire::{Code, RequestOp};
-use synod_redis::dump::Content;
+use synod_redis::dump::{Content, visible_kind};
 use synod_redis::layout::Kind;
 use synod_redis::leader_load;
 
@@ -176,16 +177,13 @@ impl Merger {
 
     fn merge(&mut self, writer: &mut Writer, line: u64, entry: &Entry) -> io::Result<()> {
         let elements_before = self.merged.elements;
+        let list_end = self.list_end.unwrap_or(ListEnd::Right);
+        let saved = |kind, tree| Saved { kind, tree, list_end, ttl: entry.ttl, done: 0, part_bytes: PART_BYTES };
         let result = match &entry.content {
             Content::String(value) => self.compare_string(&entry.key, value),
             Content::Collection(Kind::Stream, _) => Err(MergeError::Conflict(Conflict::Stream)),
-            Content::Collection(kind, tree) => {
-                let list_end = self.list_end.unwrap_or(ListEnd::Right);
-                self.merge_collection(
-                    entry,
-                    Saved { kind: *kind, tree, list_end, ttl: entry.ttl, done: 0, part_bytes: PART_BYTES },
-                )
-            }
+            Content::Collection(kind, tree) => self.merge_collection(entry, saved(*kind, tree)),
+            Content::ExpiringHash(hash) => self.merge_collection(entry, saved(Kind::Hash, &hash.fields)),
         };
         let has_added = self.merged.elements > elements_before;
         self.name_left_out(&entry.key, &result);
@@ -267,7 +265,9 @@ impl Merger {
     ) -> Result<Option<usize>, MergeError> {
         let part = match &live {
             None => saved.next_part(&[], true),
-            Some(live) if live.page.kind != saved.kind as u8 => return Err(MergeError::Conflict(Conflict::OtherType)),
+            Some(live) if visible_kind(live.page.kind) != Some(saved.kind) => {
+                return Err(MergeError::Conflict(Conflict::OtherType));
+            }
             Some(_) if is_list(entry) && saved.done == 0 && self.list_end.is_none() => {
                 return Err(MergeError::Conflict(Conflict::NoListEnd));
             }
@@ -277,8 +277,8 @@ impl Merger {
         let Some(added) = added else { return Ok(None) };
         self.merged.elements += added as u64;
         self.differing += part.differing as u64;
-        if saved.kind != Kind::Set {
-            // Other clients have written these since the page was read.
+        if saved.kind != Kind::Set && !entry.has_field_ttls() {
+            // Other clients have written these since the page was read. Fields with TTLs have more likely expired.
             self.differing += part.added.saturating_sub(added) as u64;
         }
         Ok(Some(part.added + part.present))
@@ -300,6 +300,9 @@ impl Merger {
             ttl: if live.is_some() { Ttl::Keep } else { saved.ttl },
             elements: part.elements.clone(),
         };
+        if entry.has_field_ttls() || live.is_some_and(|live| live.page.kind == EXPIRING_HASH) {
+            return Ok(Some(self.add_fields(entry, Load { kind: leader_load::MERGE_HASH, ttl: saved.ttl, ..load })?));
+        }
         // Only a plain load can give a new key its TTL.
         if live.is_none() {
             if self.write_if_unchanged(load.clone())? {
@@ -328,6 +331,16 @@ impl Merger {
         Ok(self.write_if_unchanged(load)?.then_some(part.added))
     }
 
+    /// Adds a part where the saved hash or the live one has TTLs. Returns the number of fields that the key has gained.
+    fn add_fields(&mut self, entry: &Entry, mut load: Load) -> Result<usize, Stop> {
+        for (field, value) in &mut load.elements {
+            let ttl = if let Content::ExpiringHash(hash) = &entry.content { hash.ttl(field) } else { Ttl::Never };
+            *value = leader_load::with_ttl(ttl, value);
+        }
+        let reply = self.requests.ask_leader(load)?.of_fields().map_err(Stop::Request)?;
+        Ok(number(&reply).unwrap_or(0) as usize)
+    }
+
     fn write_if_unchanged(&mut self, load: Load) -> Result<bool, Stop> {
         Ok(matches!(self.requests.run(write(load))?.answer, Answer::Written { .. }))
     }
@@ -340,17 +353,20 @@ impl Merger {
         let mut version = 0;
         let mut step_back = RANK_MARGIN;
         let mut has_advanced = false;
-        while let Answer::Elements(page) =
+        while let Answer::Elements(mut page) =
             self.requests.run(RequestOp::Elements { key: key.clone(), version, rank: *rank })?.answer
         {
             version = page.version;
             let length = page.elements.len() as u64;
+            if page.kind == EXPIRING_HASH {
+                page.elements = page.elements.iter().filter_map(without_ttl).collect();
+            }
             let place = page.elements.partition_point(|(other, _)| other[..] < *subkey) as u64;
             let is_last = *rank + length >= page.total;
             if place == 0 && *rank > 0 && !has_advanced {
                 *rank = page.total.min(*rank).saturating_sub(step_back);
                 step_back *= 2;
-            } else if place == length && !is_last {
+            } else if place == page.elements.len() as u64 && !is_last {
                 *rank += length;
                 has_advanced = true;
             } else {
@@ -366,6 +382,12 @@ impl Merger {
 struct LivePage {
     page: Box<ElementPage>,
     is_last: bool,
+}
+
+/// A field in the page of a hash with TTLs, and its value. `None`: it has expired.
+fn without_ttl((field, paged): &(Bytes, Bytes)) -> Option<(Bytes, Bytes)> {
+    let PagedField::Present(value, _) = PagedField::decode(paged) else { return None };
+    Some((field.clone(), paged.slice_ref(value)))
 }
 
 fn is_list(entry: &Entry) -> bool {

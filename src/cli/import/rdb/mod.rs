@@ -13,7 +13,7 @@ use std::io::BufRead;
 use synod_command::console::counted;
 use synod_command::render::quote;
 use synod_proto::kv::Ttl;
-use synod_redis::dump::Content;
+use synod_redis::dump::{Content, ExpiringHash};
 use synod_redis::rdb::{self, Source};
 use synod_redis::{DATE_MS_MAX, database};
 
@@ -123,7 +123,11 @@ impl<R: BufRead> Dump<R> {
             let name = self.source.string().map_err(|why| format!("key {}: {why}", self.number))?;
             let failed = |why: String| format!("key {} ({}): {why}", self.number, quote(&name[..name.len().min(100)]));
             let content = rdb::read_value(&mut self.source, tag).map_err(failed)?;
-            if expires_ms.is_some_and(|time| time <= self.now_unix_ms) {
+            let last_field_ms = match content {
+                Ok(Content::ExpiringHash(ExpiringHash { longest: (_, Ttl::At(time)), .. })) => Some(time),
+                _ => None,
+            };
+            if expires_ms.into_iter().chain(last_field_ms).any(|time| time <= self.now_unix_ms) {
                 self.expired += 1;
                 continue;
             }

@@ -27,6 +27,9 @@ fn shown(bytes: &[u8]) -> BTreeMap<String, String> {
     let show = |entry: Entry| {
         let text = match &entry.content {
             Content::String(value) => value.escape_ascii().to_string(),
+            Content::ExpiringHash(hash) => String::from_iter(hash.fields.iter().map(|(field, value)| {
+                format!("{}={} {:?};", field.escape_ascii(), value.escape_ascii(), hash.ttl(field))
+            })),
             Content::Collection(kind, tree) => {
                 let (mut lines, mut line) = (Lines::new(b"k", *kind as u8, None).unwrap(), Vec::new());
                 tree.iter().for_each(|(subkey, value)| lines.push(subkey, value, &mut line));
@@ -48,7 +51,7 @@ fn dump_of(body: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn hashes_in_rare_encodings_are_read_unless_a_field_has_a_ttl() {
+fn hashes_in_rare_encodings_are_read() {
     let persisted = b"\x0f\x0f\0\0\0\x03\0\x81f\x02\x81v\x02\x00\x01\xff";
     let of_valkey = |expiry: i64| {
         [&b"VALKEY080\x16\x01k\x01\x01f\x01v"[..], &expiry.to_le_bytes(), b"\xff\0\0\0\0\0\0\0\0"].concat()
@@ -64,7 +67,17 @@ fn hashes_in_rare_encodings_are_read_unless_a_field_has_a_ttl() {
     ] {
         assert_eq!(shown(&dump)["k"], "hash [[f,v]]");
     }
-    assert!(entries(&of_valkey(9), 0).unwrap_err().contains("HPERSIST"));
+    for dump in [
+        of_valkey(9),
+        dump_of(b"\x16\x01k\x01\x09\x01f\x01v"),
+        dump_of(b"\x17\x01k\x0f\x0f\0\0\0\x03\0\x81f\x02\x81v\x02\x09\x01\xff"),
+        dump_of(b"\x18\x01k\x07\0\0\0\0\0\0\0\x01\x03\x01f\x01v"),
+        dump_of(b"\x19\x01k\x07\0\0\0\0\0\0\0\x0f\x0f\0\0\0\x03\0\x81f\x02\x81v\x02\x09\x01\xff"),
+    ] {
+        assert_eq!(shown(&dump)["k"], "f=v At(9);");
+        assert_eq!(entries(&dump, 8).unwrap().0.len(), 1);
+        assert_eq!(entries(&dump, 9).unwrap().1, ["left out 1 key that had expired"]);
+    }
 }
 
 #[test]
@@ -202,9 +215,6 @@ fn keys_that_synod_cannot_store_are_refused_or_skipped() {
         (b"\x00\x01k\xc3\x01\x80\x20\0\0\0x", "a string has 536870912 bytes"),
         (b"\x02\x01k\x00", "no elements"),
         (b"\x07\x01k\x09\x02\x01\x05\x01x\x03abcd\x00", "Redis module"),
-        (b"\x16\x01k\x01\x09\x01f\x01v", "HPERSIST"),
-        (b"\x18\x01k\0\0\0\0\0\0\0\0\x01\x01\x01f\x01v", "HPERSIST"),
-        (b"\x19\x01k\0\0\0\0\0\0\0\0\x0f\x0f\0\0\0\x03\0\x81f\x02\x81v\x02\x09\x01\xff", "HPERSIST"),
         (b"\x1c\x01k\x03\x01\x02\x00\x03\x01x\x01\x01\x0c\0\0\0\0\0\0\0\x43\xe8\x00\x01y", "an array"),
         (b"\x00\x09__db1__:a\x01v", "database 1 under such names"),
     ] {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use synod_proto::kv::{Deadline, Ttl};
 
 /// The latest date of a field in Unix milliseconds, as in Redis.
-const DATE_MS_MAX: u64 = (1 << 46) - 1;
+pub(super) const DATE_MS_MAX: u64 = (1 << 46) - 1;
 
 const NO_FIELDS: Error = error::fixed("ERR missing FIELDS argument");
 const REPEATED_FIELDS: Error = error::fixed("ERR FIELDS keyword specified multiple times");

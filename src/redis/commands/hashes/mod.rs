@@ -7,6 +7,7 @@ mod arguments;
 mod edit;
 mod hash;
 pub mod sweep;
+pub(crate) mod transfer;
 pub(super) mod ttls;
 
 pub(super) use edit::Edit;

@@ -134,11 +134,11 @@ fn functions_have_the_recorded_answers() {
 #[test]
 #[ignore = "needs redis-server: make test-clients"]
 fn a_real_server_gives_the_recorded_answers() {
-    Functions::check_or_record(&Server::start(tempfile::tempdir().unwrap().path()));
+    Functions::check_or_record(&Server::start_redis8(tempfile::tempdir().unwrap().path()));
 }
 
 #[test]
 #[ignore = "needs redis-server: make test-clients"]
 fn functions_behave_as_on_a_real_server() {
-    Functions::compare_with(&Server::start(tempfile::tempdir().unwrap().path()));
+    Functions::compare_with(&Server::start_redis8(tempfile::tempdir().unwrap().path()));
 }
