@@ -164,7 +164,10 @@ impl Key<'_> {
             kind: type_name(self.stored.content()).into(),
             bytes: self.bytes,
             has_ttl: self.stored.lifetime().is_some(),
-            length: collection.and_then(|found| Some(Kind::from_tag(found.kind())?.length(found.elements()) as u64)),
+            length: collection.and_then(|found| match found.field_ttls() {
+                Some(ttls) => Some(ttls.field_count() as u64),
+                None => Some(Kind::from_tag(found.kind())?.length(found.elements()) as u64),
+            }),
         }
     }
 }

@@ -43,6 +43,13 @@ pub(super) fn elements(api: &mut Api<'_>, cluster: &TestCluster) {
     assert_eq!(api.get("/v1/elements?key=color").error(), "409 wrong_type");
     assert_eq!(api.get("/v1/elements?key=colour").error(), "404 not_found");
 
+    redis.ask("HEXPIRE c/hash 3600 FIELDS 1 b");
+    let page = api.get("/v1/elements?key=c/hash").ok();
+    let ttl_ms = page["elements"][1]["ttl_ms"].as_u64().unwrap();
+    assert!((3_000_000..=3_600_000).contains(&ttl_ms), "{page}");
+    let expected = json!(["hash", 2, [field("a", "1"), { "field": "b", "value": "2", "ttl_ms": ttl_ms }]]);
+    assert_eq!(json!([page["type"], page["length"], page["elements"]]), expected);
+
     // Each takes several reads. The stream's pending entries are more than its tail.
     let fill = "local pad = string.rep('.', 4000) for i = 1, 600 do \
                 redis.call('ZADD', KEYS[1], -i, i .. pad) redis.call('XADD', KEYS[2], (i + 2) .. '-0', 'f', pad) end";

@@ -267,6 +267,11 @@ fn a_link_opens_a_key_with_its_elements_its_json_and_its_ttl() {
         click_row(&mut browser, key);
         wait_for_text(&mut browser, "elements", &row.replace("KEY", KEY));
     }
+    redis.ask("HSETEX hash EX 5400 FIELDS 1 token secret");
+    click_row(&mut browser, "hash");
+    wait_for_text(&mut browser, "elements", "token\tsecret\t1h29m left");
+    redis.ask("HPEXPIRE hash 1 FIELDS 1 token");
+    wait_for_text(&mut browser, "elements-note", "1 element");
     browser.resize(360, 740);
     let page = browser.eval("[document.title, document.images.length, document.documentElement.scrollWidth]");
     assert_eq!(page, json!(["Synod", 0, 360]));

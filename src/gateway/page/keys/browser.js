@@ -133,6 +133,7 @@ async function followHolders(signal) {
     showMembers();
     showTree();
     if (editor.key !== null) showEditor();
+    showElements();
     await rest(REST_MS, signal);
   }
 }

@@ -32,7 +32,7 @@ async function loadElements() {
     if (editor.key !== key || collection.starts !== starts) return;
     // The collection has shrunk.
     if (start > 0 && start >= page.length) return turnElements(starts.filter((rank) => rank === 0 || rank < page.length));
-    collection.page = { ...page, start };
+    collection.page = { ...page, start, readAt: performance.now() };
     showElements();
   } catch (error) {
     // The next read of the key shows what it has become.
@@ -49,6 +49,8 @@ async function turnElements(starts) {
 function showElements() {
   const { page } = collection;
   const columns = Object.entries(COLUMNS[page?.type] ?? {});
+  const ttlIn = ({ ttl_ms }) => (ttl_ms === undefined ? "none" : `${timeLeft(page.readAt + ttl_ms - performance.now())} left`);
+  if (page?.elements.some((row) => row.ttl_ms !== undefined)) columns.push(["TTL", ttlIn]);
   const head = make("tr", {}, ...columns.map(([title]) => make("th", { scope: "col" }, title)));
   const rows = (page?.elements ?? []).map((row, at) => make("tr", {}, ...columns.map(([, text]) => make("td", {}, text(row, page.start + at)))));
   update(byId("elements"), [make("table", {}, make("thead", {}, head), make("tbody", {}, ...rows))]);

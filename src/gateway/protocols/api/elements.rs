@@ -10,9 +10,9 @@ use super::list::limit_of;
 use super::response::{ApiError, Response};
 use bytes::Bytes;
 use std::ops::Range;
-use synod_proto::kv::{Answer, Done, ElementPage};
+use synod_proto::kv::{Answer, Done, ElementPage, Ttl};
 use synod_proto::wire::{Code, RequestOp};
-use synod_redis::dump::Element;
+use synod_redis::dump::{Element, visible_kind};
 use synod_redis::layout::{Kind, stream};
 use synod_redis::number::format_double;
 
@@ -54,7 +54,7 @@ impl Call for Elements {
         };
         let revision = *self.revision.get_or_insert(done.revision);
         let unknown = || ApiError::of_code(Code::NotSupported, "only a newer build can read this type".into());
-        let kind = Kind::from_tag(page.kind).ok_or_else(unknown)?;
+        let kind = visible_kind(page.kind).ok_or_else(unknown)?;
         let shown = match kind {
             Kind::Hash | Kind::Set | Kind::List => 0..page.total,
             Kind::SortedSet => page.total / 2..page.total,
@@ -77,7 +77,7 @@ impl Call for Elements {
             object.value("type", kind.name());
             object.value("version", &page.version);
             object.value("length", &length);
-            let elements = elements.iter().filter_map(|(subkey, value)| Element::read(kind, subkey, value));
+            let elements = elements.iter().filter_map(|(subkey, value)| Element::of_page(page.kind, subkey, value));
             object.array("elements", elements, write_element);
             object.optional("next", Some(next).filter(|next| *next < length));
             object.value("revision", &revision);
@@ -115,6 +115,12 @@ fn write_element(object: &mut Object<'_>, element: Element<'_>) {
     };
     match element {
         Element::Field(field, value) => write_field(object, field, value),
+        Element::ExpiringField(field, value, ttl) => {
+            write_field(object, field, value);
+            if let Ttl::After(ttl_ms) = ttl {
+                object.value("ttl_ms", &ttl_ms);
+            }
+        }
         Element::Item(value) => object.bytes("value", value),
         // JSON has no number for infinity.
         Element::Scored(member, score) => {
