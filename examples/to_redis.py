@@ -61,6 +61,23 @@ def copy_whole(source: Redis, target: Redis, keys: list[Any]) -> dict[bytes, Exc
     return {key: it for key, it in outcomes.items() if isinstance(it, Exception)}
 
 
+def copy_field_ttls(source: Redis, target: Redis, key: bytes, fields: list[Any]) -> None:
+    """Fails if a field has a TTL and Redis is older than 7.4."""
+    try:
+        # Older versions of redis-py have no methods for these commands.
+        ttls_ms = source.execute_command("HPTTL", key, "FIELDS", len(fields), *fields)  # type: ignore[no-untyped-call]
+    except ResponseError as error:
+        if "unknown command" in str(error) or "finish-upgrade" in str(error):
+            return  # this cluster has no such TTLs yet
+        raise
+    writes = target.pipeline(transaction=False)
+    for field, ttl_ms in zip(fields, ttls_ms, strict=True):
+        if ttl_ms != NO_TTL:
+            # 0 deletes a field that has expired meanwhile.
+            writes.execute_command("HPEXPIRE", key, max(ttl_ms, 0), "FIELDS", 1, field)  # type: ignore[no-untyped-call]
+    writes.execute()
+
+
 def copy_in_parts(source: Redis, target: Redis, key: bytes, refusal: Exception) -> None:
     """Copies a collection that is too large for one DUMP. Raises `refusal` for other types."""
     kind: object = source.type(key)
@@ -74,6 +91,7 @@ def copy_in_parts(source: Redis, target: Redis, key: bytes, refusal: Exception) 
     elif kind == b"hash":
         for fields in batches(source.hscan_iter(key, count=BATCH)):
             target.hset(key, mapping=dict(fields))
+            copy_field_ttls(source, target, key, list(dict(fields)))
     elif kind == b"zset":
         for scores in batches(source.zscan_iter(key, count=BATCH)):
             target.zadd(key, dict(scores))

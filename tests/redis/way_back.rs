@@ -18,8 +18,12 @@ struct Server {
 
 impl Server {
     fn start() -> Server {
+        Server::named_by("REDIS_SERVER")
+    }
+
+    fn named_by(variable: &str) -> Server {
         let (ports, folder) = (Ports::reserve(), directory());
-        let mut command = program("REDIS_SERVER", "redis-server");
+        let mut command = program(variable, "redis-server");
         command.args(["--bind", "127.0.0.1", "--save", "", "--port", &ports.base.to_string()]);
         let process = Process::spawn(command.current_dir(folder.path()).stdout(Stdio::null()));
         let address = SocketAddr::from(([127, 0, 0, 1], ports.base));
@@ -126,4 +130,22 @@ fn eviction_fails_the_copy() {
     run_all(&mut Redis::connect(cluster.redis_address(1)), writes);
     run_all(&mut Redis::connect(server.address), ["CONFIG SET maxmemory 4mb maxmemory-policy allkeys-lru"]);
     server.copy_from(&cluster).reports(1, "Redis has evicted");
+}
+
+#[test]
+#[ignore = "needs redis-server 7.2 and 8.8, and redis-py: make test-clients"]
+fn field_ttls_are_never_dropped() {
+    let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
+    let writes = ["HSETEX whole EX 3600 FIELDS 1 a 1", "HSET whole b 2", "COPY whole parts"];
+    run_all(&mut Redis::connect(cluster.redis_address(1)), writes);
+    Server::start().copy_from(&cluster).reports(1, "b'whole' is not copied");
+
+    let server = Server::named_by("REDIS8_SERVER");
+    let mut redis = Redis::connect(server.address);
+    run_all(&mut redis, [r#"ACL SETUSER default -restore "(+restore ~whole)""#]);
+    server.copy_from(&cluster).ok();
+    for key in ["whole", "parts"] {
+        let ttls = redis.exchange(&format!("HTTL {key} FIELDS 2 b a\r\n"));
+        assert!(ttls.starts_with(b"*2\r\n:-1\r\n:3"), "{key}: {}", ttls.escape_ascii());
+    }
 }
