@@ -93,7 +93,7 @@ impl<'a> Options<'a> {
                 return Err(unknown(word));
             } else if !options.words.is_empty() {
                 return Err(REPEATED_FIELDS);
-            } else if args.len() < 2 {
+            } else if args.is_empty() {
                 return Err(Error::arity(command));
             } else {
                 options.words = take_counted(&mut args, 1 + usize::from(has_values), "invalid number of fields")?;
@@ -105,7 +105,8 @@ impl<'a> Options<'a> {
 
 /// Takes a count, and that many groups of `width` words. `invalid` is the error for a wrong count.
 fn take_counted<'a>(args: &mut &'a [Bytes], width: usize, invalid: &str) -> Result<&'a [Bytes], Error> {
-    let count = at_least(&args[0], 1, invalid)?;
+    let count = number::parse(&args[0]).filter(|count| (1..=i32::MAX.into()).contains(count));
+    let count = count.ok_or_else(|| Error::new(format!("ERR {invalid}")))? as usize;
     *args = &args[1..];
     args.split_off(..count.saturating_mul(width)).ok_or(error::fixed("ERR wrong number of arguments"))
 }
