@@ -32,7 +32,7 @@ pub const MEASURE: u8 = 130;
 /// With `if_absent`, an existing key stays, and the answer is `EXISTS`. This kind and the next two need protocol version 6.
 pub const BEGIN_HASH: u8 = 131;
 /// Adds further fields, and sets the key's TTL. The answer is `ABSENT` if the key is gone. The load cannot require a version,
-/// because each field that expires changes it.
+/// because each field that expires changes it. Instead, the answer is `EXISTS` if the key lacks the load's first field.
 pub const CONTINUE_HASH: u8 = 132;
 /// Adds the fields that the hash lacks. Only a new key gets the load's TTL.
 pub const MERGE_HASH: u8 = 133;

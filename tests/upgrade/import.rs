@@ -33,20 +33,15 @@ fn import_works_with_a_node_of_0_8() {
 fn field_ttls_are_imported_only_after_the_upgrade() {
     let release = Build::release(Release::named("0.10.0"));
     let mut cluster = start_cluster_of(&release.synodd, 1, &[]);
-    cluster.synod(["put", "h", "old"]).run().ok();
-    let hashes = [1, 3000].map(|count| {
-        let fields = Vec::from_iter((0..count).map(|field| json!([field.to_string(), "v", 3_600_000])));
-        json!({ "key": "h", "type": "hash", "elements": fields }).to_string()
-    });
+    let dump = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/redis-8.8.rdb");
+    let line = r#"{"key":"h","type":"hash","elements":[["f","v",60000]]}"#;
     for build in [&release, &Build::present()] {
         super::restart(&mut cluster, 1, build);
-        for hash in &hashes {
-            cluster.synod(["import", "-"]).run_with(hash).reports(3, "synod finish-upgrade");
-            cluster.synod(["import", "-", "--skip-unsupported"]).run_with(hash).reports(0, "left out \"h\"");
-            assert_eq!(cluster.synod(["list", "--values"]).run().stdout, "h\told\n");
-        }
+        cluster.synod(["import", dump]).run().reports(2, "synod finish-upgrade").reports(2, "nothing was written");
+        cluster.synod(["import", "-"]).run_with(line).reports(2, "synod finish-upgrade");
+        cluster.synod(["import", dump, "--skip-unsupported"]).run().reports(0, "left out 2 keys");
     }
     super::succeed(&super::finish_upgrade(&mut cluster, &Build::present()));
-    cluster.synod(["import", "-"]).run_with(&hashes[1]).ok();
+    cluster.synod(["import", dump]).run().shows(0, "imported 3 keys");
     super::assert_refused(&release.synod(&cluster.endpoints(), &["export"]), "needs a newer synod");
 }

@@ -5,6 +5,7 @@
 use super::document::Document;
 use super::entry::{Entry, Unfinished, unix_ms};
 use super::foreign::{self, Foreign};
+use super::gate::Gate;
 use super::rdb::{self, Dump};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::collections::VecDeque;
@@ -33,6 +34,7 @@ pub(super) struct Input {
     /// To ask whether a read would wait.
     source: OwnedFd,
     foreign: Foreign,
+    gate: Gate,
     /// Entries that were read and not returned yet.
     held: VecDeque<(u64, Entry)>,
 }
@@ -42,7 +44,7 @@ impl Input {
     ///
     /// # Errors
     /// The input cannot be read, or is a file of another kind; the cause.
-    pub(super) fn new(mut file: File, skips_unsupported: bool) -> Result<Input, String> {
+    pub(super) fn new(mut file: File, skips_unsupported: bool, gate: Gate) -> Result<Input, String> {
         let source = file.try_clone().map_err(|error| error.to_string())?.into();
         let mut head = Vec::new();
         let read = file.by_ref().take(HEAD_BYTES).read_to_end(&mut head);
@@ -59,6 +61,7 @@ impl Input {
             },
             source,
             foreign: Foreign::default(),
+            gate,
             held: VecDeque::new(),
         })
     }
@@ -108,7 +111,7 @@ impl Input {
         let (mut first, mut unfinished) = (0, None::<Unfinished>);
         loop {
             let next = match &mut self.format {
-                Format::Dump(dump) => match dump.next()? {
+                Format::Dump(dump) => match dump.next(&mut self.gate)? {
                     Some((number, _)) if number < from => continue,
                     next => return Ok(next),
                 },
@@ -131,7 +134,7 @@ impl Input {
                 true => Entry::parse_line(as_text(number, bytes)?, &mut self.foreign, &mut unfinished),
                 false => Entry::parse_element(bytes, &mut self.foreign).map(Some),
             };
-            match entry {
+            match entry.and_then(|entry| entry.map(|entry| self.gate.admit(entry)).transpose()) {
                 _ if number < from => unfinished = None,
                 Ok(None) => {}
                 Ok(Some(entry)) => return Ok(Some((first, entry))),
@@ -208,7 +211,7 @@ mod tests {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(bytes.as_ref()).unwrap();
         file.rewind().unwrap();
-        let mut input = Input::new(file, false)?;
+        let mut input = Input::new(file, false, Gate::default())?;
         let mut found = Vec::new();
         while let Some((number, Entry { key, content, .. })) = input.next(1)? {
             let value = match content {

@@ -48,6 +48,9 @@ const OLDER_NODE: &str = "a node runs a release before 0.9.0";
 const NO_SPACE: &str = "the quota has no space for both the old and the new content";
 const NO_DISK_SPACE: &str = "the disks have no space for both the old and the new content";
 
+/// A random name for this run of the import.
+static RUN: LazyLock<String> = LazyLock::new(|| format!("-{:08x}", fastrand::u32(..)));
+
 /// How the write of a collection has ended.
 pub(super) enum Outcome {
     /// The key may have been evicted since.
@@ -133,6 +136,9 @@ impl Replacer {
         let new_bytes = usage_max(entry);
         let staging_key = staging_key(entry);
         // What a killed import has left must not count as used.
+        if entry.has_field_ttls() {
+            self.requests.discard(staging_key.slice(..staging_key.len() - RUN.len()));
+        }
         match self.remove(staging_key.clone()) {
             Err(Stop::Request(End::NotDone(failure))) if failure.cause == Cause::Code(Code::Forbidden) => {
                 return Ok(Staged::Impossible(format!("you may not write {}", quote(&staging_key))));
@@ -197,7 +203,7 @@ impl Replacer {
                     version = NonZeroU64::new(done.revision);
                     continue;
                 }
-                Ok(done) if done.answer == Answer::NotFound => return self.on_lost(entry),
+                Ok(done) if done.answer == Answer::NotFound || self.has_expired(entry) => return self.on_lost(entry),
                 Ok(_) => return Err(lost(entry)),
                 Err(Stop::Request(End::NotDone(failure))) if failure.cause == Cause::Code(Code::NoSpace) => {
                     End::NotDone(failure)
@@ -303,7 +309,8 @@ impl Replacer {
             let done = ended?;
             match done.answer {
                 Answer::Exists { .. } if version.is_none() => return Ok(Outcome::Exists),
-                Answer::NotFound if entry.ttl != Ttl::Never || self.has_expired(entry) => break, // it has expired, or was deleted
+                Answer::Exists { .. } | Answer::NotFound if self.has_expired(entry) => break,
+                Answer::NotFound if entry.ttl != Ttl::Never => break, // it has expired, or was deleted
                 Answer::NotFound if is_cached(&self.requests.status(), &entry.key).unwrap_or(self.suspects_cache) => {
                     return Ok(self.evicted(entry));
                 }
@@ -345,12 +352,11 @@ fn leader_load_of(entry: &Entry, kind: u8) -> Load {
 /// It begins with the key, so that the same rights cover it. It is the same in each run, so that a repeated import replaces
 /// what a killed one has left. The checksum tells long keys apart, which lose their end.
 ///
-/// For a hash with TTLs it differs in each run, because no version keeps two concurrent imports apart.
+/// For a hash with TTLs it ends with [`RUN`], because no version keeps two concurrent imports apart.
 fn staging_key(entry: &Entry) -> Bytes {
-    static RUN: LazyLock<u32> = LazyLock::new(|| fastrand::u32(..));
     let key = &entry.key;
-    let run = if entry.has_field_ttls() { *RUN } else { 0 };
-    let suffix = format!(".synod-import-{:08x}", crc32fast::hash(key) ^ run);
+    let run = if entry.has_field_ttls() { RUN.as_str() } else { "" };
+    let suffix = format!(".synod-import-{:08x}{run}", crc32fast::hash(key));
     [&key[..key.len().min(KEY_BYTES_MAX - suffix.len())], suffix.as_bytes()].concat().into()
 }
 

@@ -13,7 +13,7 @@ use synod_redis::leader_load::with_ttl;
 /// Bytes of keys and values in one write. A single string or element may be larger.
 pub(super) const BATCH_BYTES: usize = 256 << 10;
 /// Fields in one load of a hash with TTLs. The leader runs it within the limits of a Redis command.
-const EXPIRING_FIELDS_MAX: usize = 2_000;
+pub(super) const EXPIRING_FIELDS_MAX: usize = 500;
 
 /// The loads of an entry; none for a string. The first one has the TTL. The caller sets their conditions.
 pub(super) struct Loads<'a> {
@@ -44,6 +44,7 @@ impl Loads<'_> {
     }
 
     /// The field that lives longest goes first, so that the key exists between the loads unless all fields have expired.
+    /// Each later load begins with its name, which shows the leader whether the key is still the same hash.
     fn next_fields(&mut self, hash: &ExpiringHash) -> Vec<(Bytes, Bytes)> {
         let count = hash.fields.len();
         let start = (hash.longest.0 + self.done) % count;
@@ -57,7 +58,11 @@ impl Loads<'_> {
             }
             elements.push((Bytes::copy_from_slice(field), with_ttl(hash.ttl(field), value)));
         }
+        let is_continued = self.done > 0 && !elements.is_empty();
         self.done += elements.len();
+        if is_continued && let Some((first, _)) = hash.fields.at(hash.longest.0) {
+            elements.insert(0, (Bytes::copy_from_slice(first), with_ttl(Ttl::Never, b"")));
+        }
         elements
     }
 }

@@ -10,13 +10,14 @@
 //! * `foreign`: the formats of other programs. `rdb`: Redis dumps. `writer`: writes in flight.
 //! * `loads`: the parts of a collection. `large`: writing one of several parts. `merge`: adding to collections that exist.
 //! * `requests`: the requests of the last two. `advice`: the commands that the import suggests. `cache`: keys that may be evicted.
-//! * `space`: whether a large collection fits the quota.
+//! * `space`: whether a large collection fits the quota. `gate`: whether the cluster knows field TTLs.
 
 mod advice;
 mod cache;
 mod document;
 mod entry;
 mod foreign;
+mod gate;
 mod input;
 mod large;
 mod loads;
@@ -34,6 +35,7 @@ use advice::Advice;
 use bytes::Bytes;
 use clap::Args;
 use entry::Entry;
+use gate::Gate;
 use input::Input;
 use merge::{ListEnd, Merged, Merger};
 use serde_json::json;
@@ -118,15 +120,14 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
     let mut file = open(&args.file).map_err(|error| refuse(error.to_string()))?;
     let mut total = None;
     if args.file != Path::new("-") && file.metadata()?.is_file() {
-        let checked = check(file.try_clone()?, args, &mut progress);
+        let checked = check(global, file.try_clone()?, args, &mut progress);
         progress.end();
         total = Some(checked.map_err(refuse)?);
         file.rewind()?;
     }
-    let mut input = Input::new(file, args.skip_unsupported).map_err(refuse)?;
+    let mut input = Input::new(file, args.skip_unsupported, Gate::new(global)).map_err(refuse)?;
     let unit = input.unit();
     let mut writer = if args.merge { Writer::for_merge(global)? } else { Writer::new(global, args.if_absent)? };
-    writer.skips_unsupported = args.skip_unsupported;
     let mut merger = args.merge.then(|| Merger::new(global, args)).transpose()?;
     let open_line = on_interrupt(Advice::new(global, args), args.from_line, progress.eraser())?;
     let mut namesake = None;
@@ -170,8 +171,8 @@ fn open(path: &Path) -> io::Result<File> {
 }
 
 /// Reads a whole file. Returns the number of entries that are to be written.
-fn check(file: File, args: &ImportArgs, progress: &mut Progress) -> Result<u64, String> {
-    let mut input = Input::new(file, args.skip_unsupported)?;
+fn check(global: &Global, file: File, args: &ImportArgs, progress: &mut Progress) -> Result<u64, String> {
+    let mut input = Input::new(file, args.skip_unsupported, Gate::new(global))?;
     let mut entries = 0;
     while let Some((number, entry)) = input.next(1)? {
         entries += u64::from(number >= args.from_line && args.select(entry).is_some());

@@ -7,7 +7,7 @@ use synod_client::blocking::{Client, Settled};
 use synod_client::status::StatusView;
 use synod_client::{Cause, End, Failure};
 use synod_proto::kv::typed::EXPIRING_HASH;
-use synod_proto::kv::{Answer, Done, Load, Op, Previous, Versioned};
+use synod_proto::kv::{Answer, Done, Load, Op, Previous, Range, Versioned};
 use synod_proto::wire::{Code, RefusalCause, RequestOp, Served};
 use synod_redis::leader_load::{self, BEGIN_HASH, CONTINUE_HASH};
 use synod_redis::program::Outcome;
@@ -74,6 +74,11 @@ impl Requests {
         }
     }
 
+    /// Deletes the keys with this prefix. They must have TTLs, so that a failure does not matter.
+    pub(super) fn discard(&mut self, prefix: Bytes) {
+        let _ = self.0.del_range(Range::of_prefix(prefix));
+    }
+
     /// Sends `load` as a leader load.
     pub(super) fn ask_leader(&mut self, load: Load) -> Result<LeaderAnswer, Stop> {
         let done = self.run(write(Load { continues: Some(leader_load::VERSION), ..load }))?;
@@ -101,12 +106,7 @@ impl LeaderAnswer {
 
     /// The reply to a load of fields with TTLs. An error becomes the refusal that a plain load would get.
     pub(super) fn of_fields(self) -> Result<Bytes, End> {
-        let before_upgrade = || {
-            refusal(
-                Code::NotSupported,
-                RefusalCause::UpgradeUnfinished.explain("fields of a hash have TTLs, which need protocol version 6"),
-            )
-        };
+        let before_upgrade = || refusal(Code::NotSupported, needs_upgrade());
         let error = match self {
             LeaderAnswer::Replies(replies) => match replies.concat() {
                 error if error.starts_with(b"-") => error_text(&error),
@@ -125,6 +125,10 @@ impl LeaderAnswer {
             _ => refusal(Code::Refused, error),
         })
     }
+}
+
+pub(super) fn needs_upgrade() -> String {
+    RefusalCause::UpgradeUnfinished.explain("fields of the hash have TTLs, which need protocol version 6")
 }
 
 fn error_text(reply: &[u8]) -> String {

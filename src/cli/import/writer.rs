@@ -18,9 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 use synod_client::options::CLOSE_TIMEOUT;
-use synod_client::{Cause, ClientMachine, Completion, End, Failure, Pool};
-use synod_command::console::print_error;
-use synod_command::render::quote;
+use synod_client::{ClientMachine, Completion, End, Pool};
 use synod_proto::kv::{Action, Answer, Condition, Load, Op, Query, Ttl, Txn};
 use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, RequestOp, Served};
@@ -73,8 +71,6 @@ pub(super) struct Writer {
     limits: Limits,
     replacer: Replacer,
     pub(super) cache: Cache,
-    /// Whether hashes with field TTLs are left out if the cluster is too old for them.
-    pub(super) skips_unsupported: bool,
     /// The strings of the next transaction.
     next: Batch,
     /// Transactions in flight, by token.
@@ -161,7 +157,6 @@ impl Writer {
             limits: if is_if_absent { IF_ABSENT } else { OVERWRITE },
             replacer: Replacer::new(global, is_if_absent)?,
             cache: Cache::new(global)?,
-            skips_unsupported: false,
             next: Batch::default(),
             open: BTreeMap::new(),
             open_keys: BTreeSet::new(),
@@ -306,7 +301,7 @@ impl Writer {
             }
             large::Outcome::Failed { end, is_incomplete } => {
                 self.incomplete = is_incomplete.then(|| entry.key.clone());
-                self.on_refused(batch, end);
+                self.fail_at(batch.line, end);
             }
         }
         Ok(())
@@ -374,7 +369,7 @@ impl Writer {
                 _ if batch.entries[0].has_field_ttls() => match as_plain_load(done).map(|done| done.answer) {
                     Ok(Answer::Exists { .. }) => self.on_existing(&batch),
                     Ok(_) => self.on_written(&batch, 0),
-                    Err(end) => self.on_refused(&batch, end),
+                    Err(end) => self.fail_at(batch.line, end),
                 },
                 Answer::Txn(answer) if !answer.held => self.on_existing(&batch),
                 Answer::Exists { .. } => self.on_existing(&batch),
@@ -392,7 +387,7 @@ impl Writer {
                 None => self.fail_at(batch.line, End::Unknown(failure)),
             },
             End::NotDone(failure) if batch.is_unknown => self.fail_at(batch.line, End::Unknown(failure)),
-            end => self.on_refused(&batch, end),
+            end => self.fail_at(batch.line, end),
         }
         batch.entries.iter().for_each(|entry| _ = self.open_keys.remove(&entry.key));
     }
@@ -419,18 +414,6 @@ impl Writer {
             self.skipped.keys.push(entry.key.clone());
         } else {
             self.skipped.unnamed += 1;
-        }
-    }
-
-    fn on_refused(&mut self, batch: &Batch, end: End) {
-        let entry = &batch.entries[0];
-        match end {
-            End::NotDone(Failure { cause: Cause::Code(Code::NotSupported), detail, .. })
-                if self.skips_unsupported && entry.has_field_ttls() =>
-            {
-                print_error(&format!("left out {}: {detail}", quote(&entry.key)));
-            }
-            end => self.fail_at(batch.line, end),
         }
     }
 

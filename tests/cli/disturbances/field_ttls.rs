@@ -7,11 +7,12 @@ use crate::support::archiver::Archiver;
 use crate::support::run::Run;
 use crate::support::secured::Secured;
 use crate::support::wait_for;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use synod_redis::testing;
 
 const HOUR_MS: i64 = 3_600_000;
-/// Enough fields for three loads, and for several lines and pages.
+/// Enough fields for several loads, lines and pages.
 const MANY: usize = 4_500;
 
 /// The line of a hash with the fields `0000`, `0001` and so on.
@@ -130,7 +131,7 @@ fn lost_staging_key_leaves_the_old_content() {
 
 #[test]
 fn merge_keeps_live_ttls() {
-    let site = Site::start(1, &[]);
+    let site = Site::start(1, &["--redis-steps", "200000"]);
     let merge = |lines: String| site.shell("synod import --merge -").run_with(lines);
     site.import(&line("h", 2, |_| None));
     site.redis().ask("EXPIRE h 9900");
@@ -144,6 +145,8 @@ fn merge_keeps_live_ttls() {
     assert_eq!(minutes(&site, "h", 5), [10, -1, 120, -1, -1]);
     assert!(site.redis().ask("TTL h").starts_with(":9"));
     merge(line("string", 3, mixed)).reports(1, "another type");
+    site.import(r#"{"key":"odd","type":"hash","elements":[[{"base64":"////////////////////////"},"v"]]}"#);
+    merge(line("odd", 3, mixed)).reports(1, "cannot merge \"odd\"");
 }
 
 #[test]
@@ -184,4 +187,31 @@ fn cache_evicts_such_hashes() {
     let keys: usize = site.redis().ask("DBSIZE")[1..].parse().unwrap();
     assert!((2..40).contains(&keys), "{keys}");
     assert_eq!(minutes(&site, "kept", 3), [-1, 60, 120]);
+}
+
+#[test]
+fn import_in_place_notices_a_replaced_key() {
+    let mut site = Site::start(1, &["--quota", "1MiB"]);
+    site.import(&line("h", 7000, |_| None));
+    site.write("new.jsonl", &line("h", MANY, mixed));
+    let halted = site.halt("exec synod import new.jsonl");
+    site.redis().call(&["EVAL", "redis.call('DEL', 'h') redis.call('HSET', 'h', 'x', 'y')", "0"]);
+    let (code, output) = halted.finish();
+    assert!(code == Some(3) && output.contains("the collection \"h\" is incomplete"), "{output}");
+}
+
+#[test]
+fn repeated_import_removes_the_old_staging_key() {
+    let mut site = Site::start(1, &[]);
+    site.write("new.jsonl", &line("h", MANY, mixed));
+    site.halt("exec synod import new.jsonl").signal(Signal::KILL);
+    site.run("synod import new.jsonl").ok();
+    assert_eq!(site.redis().ask("DBSIZE"), ":1");
+}
+
+#[test]
+fn distant_expiry_is_clamped() {
+    let site = Site::start(1, &[]);
+    site.import(&line("h", 1, |_| Some(i64::MAX)));
+    assert!(numbers(&site, "HPEXPIRETIME h FIELDS 1 0000")[0].abs_diff(1 << 46) < 10_000);
 }

@@ -19,6 +19,7 @@ pub(super) use part::ListEnd;
 use super::ImportArgs;
 use super::advice::Advice;
 use super::entry::Entry;
+use super::loads::EXPIRING_FIELDS_MAX;
 use super::requests::{LeaderAnswer, Requests, Stop, number, write};
 use super::writer::Writer;
 use crate::cli::Global;
@@ -49,8 +50,10 @@ const RETRY_PAUSE_US_MAX: u64 = 10_000;
 const RANK_MARGIN: u64 = 8;
 
 /// Why a key cannot be merged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Conflict {
+    /// The leader's error for fields with TTLs.
+    Refused(String),
     OtherType,
     OtherValue,
     Stream,
@@ -64,6 +67,7 @@ enum Conflict {
 impl fmt::Display for Conflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Conflict::Refused(error) => f.write_str(error),
             Conflict::OtherType => f.write_str("the key exists with another type"),
             Conflict::OtherValue => f.write_str("the key has another value"),
             Conflict::Stream => f.write_str("the key exists, and streams cannot be merged"),
@@ -332,13 +336,22 @@ impl Merger {
     }
 
     /// Adds a part where the saved hash or the live one has TTLs. Returns the number of fields that the key has gained.
-    fn add_fields(&mut self, entry: &Entry, mut load: Load) -> Result<usize, Stop> {
+    fn add_fields(&mut self, entry: &Entry, mut load: Load) -> Result<usize, MergeError> {
         for (field, value) in &mut load.elements {
             let ttl = if let Content::ExpiringHash(hash) = &entry.content { hash.ttl(field) } else { Ttl::Never };
             *value = leader_load::with_ttl(ttl, value);
         }
-        let reply = self.requests.ask_leader(load)?.of_fields().map_err(Stop::Request)?;
-        Ok(number(&reply).unwrap_or(0) as usize)
+        let mut added = 0;
+        for fields in std::mem::take(&mut load.elements).chunks(EXPIRING_FIELDS_MAX) {
+            match self.requests.ask_leader(Load { elements: fields.into(), ..load.clone() })?.of_fields() {
+                Ok(reply) => added += number(&reply).unwrap_or(0) as usize,
+                Err(End::NotDone(failure)) if failure.cause == Cause::Code(Code::Refused) => {
+                    return Err(MergeError::Conflict(Conflict::Refused(failure.detail)));
+                }
+                Err(end) => return Err(Stop::Request(end).into()),
+            }
+        }
+        Ok(added)
     }
 
     fn write_if_unchanged(&mut self, load: Load) -> Result<bool, Stop> {

@@ -9,6 +9,7 @@ mod tests;
 pub(super) use append_only::whole_base;
 
 use super::entry::Entry;
+use super::gate::Gate;
 use std::io::BufRead;
 use synod_command::console::counted;
 use synod_command::render::quote;
@@ -115,7 +116,7 @@ impl<R: BufRead> Dump<R> {
     }
 
     /// The next key and its number; `None` at the end, once the checksum is verified.
-    pub(super) fn next(&mut self) -> Result<Option<(u64, Entry)>, String> {
+    pub(super) fn next(&mut self, gate: &mut Gate) -> Result<Option<(u64, Entry)>, String> {
         while let Some((tag, expires_ms)) =
             self.next_type().map_err(|why| format!("after key {}: {why}", self.number))?
         {
@@ -131,7 +132,7 @@ impl<R: BufRead> Dump<R> {
                 self.expired += 1;
                 continue;
             }
-            match content.and_then(|content| self.entry(&name, content, expires_ms)) {
+            match content.and_then(|content| gate.admit(self.entry(&name, content, expires_ms)?)) {
                 Ok(entry) => return Ok(Some((self.number, entry))),
                 Err(why) if self.skips_unsupported => {
                     self.skipped.0 += 1;

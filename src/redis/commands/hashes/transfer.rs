@@ -4,7 +4,7 @@ use super::arguments::DATE_MS_MAX;
 use super::edit::Edit;
 use super::hash::Hash;
 use crate::commands::expiry;
-use crate::context::CommandContext;
+use crate::context::{CommandContext, Key};
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::reply::Reply;
@@ -23,7 +23,7 @@ use synod_proto::versions::Capability;
 /// |---|---|---|
 /// | `replace` | is removed first | is created |
 /// | `create` | the reply is `EXISTS` | is created |
-/// | `continue` | gets the TTL | the reply is `ABSENT` |
+/// | `continue` | gets the TTL, but the reply is `EXISTS` if it lacks the first field | the reply is `ABSENT` |
 /// | `merge` | keeps its TTL | is created |
 pub(crate) static LOAD: Spec = spec("synod.load", -3, WRITE | DENY_OOM, ONE_KEY, load, "");
 
@@ -57,6 +57,7 @@ fn load(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         (b"replace", true) => cx.delete(&key)?,
         (b"create", true) => return Ok(Reply::Status("EXISTS")),
         (b"continue", false) => return Ok(Reply::Status("ABSENT")),
+        (b"continue", true) if !has_field(cx, &key, args.get(2))? => return Ok(Reply::Status("EXISTS")),
         (b"merge", true) => ttl = Ttl::Keep,
         _ => {}
     }
@@ -75,6 +76,12 @@ fn load(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::count(added))
 }
 
+fn has_field(cx: &mut CommandContext<'_>, key: &Key, field: Option<&Bytes>) -> Result<bool, Error> {
+    let hash = cx.get(key)?.and_then(|found| Hash::of(found.value));
+    let (Some(hash), Some(field)) = (hash, field) else { return Ok(false) };
+    Ok(hash.get(cx, field)?.is_some())
+}
+
 pub(in crate::commands) fn has_passed(cx: &CommandContext<'_>, ttl: Ttl) -> bool {
     matches!(expiry::deadline(cx, ttl), Deadline::At(time) if time <= cx.now())
 }
@@ -88,6 +95,11 @@ pub(in crate::commands) fn add_missing<'a>(
     let mut edit = Edit::open(cx, name)?;
     let mut added = 0;
     for (name, value, ttl) in fields {
+        let ttl = match ttl {
+            Ttl::After(ms) => Ttl::After(ms.min(DATE_MS_MAX.saturating_sub(cx.unix_ms()))),
+            Ttl::At(date_ms) => Ttl::At(date_ms.min(DATE_MS_MAX)),
+            Ttl::Never | Ttl::Keep => ttl,
+        };
         let field = edit.field(cx, name)?;
         if !field.is_present && !has_passed(cx, ttl) {
             field.set(value);
