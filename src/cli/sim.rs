@@ -202,7 +202,8 @@ fn run_seed(args: &SimArgs, runs: &SeedRuns, seed: u64) {
     match sim::attempt(&options, &transcript) {
         Ok(report) => {
             runs.print_transcript(&transcript);
-            let (line, digest) = (one_line(&report), report.digest);
+            let line = one_line(&report);
+            let digest = report.digest;
             if args.seed.is_some() {
                 runs.print_line(format_args!("{}{line}\ndigest {digest:016x}", report.counts));
             } else {

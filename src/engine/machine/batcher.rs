@@ -204,7 +204,8 @@ mod tests {
     #[test]
     fn writes_that_wait_together_take_one_slot_and_are_answered_once_it_is_applied() {
         let mut parts = Parts::leading();
-        let (mut batcher, leadership) = (Batcher::new(&parts.settings), Leadership::new(&parts.settings));
+        let mut batcher = Batcher::new(&parts.settings);
+        let leadership = Leadership::new(&parts.settings);
         assert!(stamps(&batcher, &parts, &leadership).is_none(), "nothing waits");
         (1..=3).for_each(|id| parts.queue(open_session(id)));
         let quota = QuotaLimit::configured(u64::MAX);
@@ -233,7 +234,8 @@ mod tests {
     #[test]
     fn a_transfer_holds_writes() {
         let mut parts = Parts::leading();
-        let (batcher, mut leadership) = (Batcher::new(&parts.settings), Leadership::new(&parts.settings));
+        let batcher = Batcher::new(&parts.settings);
+        let mut leadership = Leadership::new(&parts.settings);
         parts.queue(open_session(1));
         assert!(stamps(&batcher, &parts, &leadership).is_some());
         leadership.hand_over_to(parts.now, NodeId(2), crate::machine::leadership::Cause::Preference);

@@ -11,12 +11,14 @@
 //!
 //! Not here: what follows for a slow leader (`leadership`).
 
+use super::clients::Clients;
+use super::consensus::Consensus;
 use super::io::{Directive, Note, Settings};
 use super::pauses::ServiceClock;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
+use synod_paxos::NodeId;
 use synod_paxos::time::Time;
-use synod_paxos::{Membership, NodeId};
 
 /// The mean covers this many reports.
 const SAMPLES: usize = 32;
@@ -36,12 +38,9 @@ const LOGGED_AFTER: u64 = 16;
 /// The delays of the other voters, if this node is a voter.
 #[derive(Debug)]
 pub struct PeerDelays {
-    node: NodeId,
     /// The least mean delay of a slow peer, 20 ms by default. 64 busy clients cause about 1 ms.
     threshold: Duration,
     quorum: usize,
-    /// The time that the entries and forwarded requests under way need on a thin link.
-    load: Duration,
     peers: BTreeMap<NodeId, Peer>,
 }
 
@@ -73,18 +72,13 @@ struct Ping {
     at: Time,
     /// The service clock at that time. An announced pause is no delay.
     service_at: Time,
+    /// The time that the entries and forwarded requests before it need on a thin link.
     load: Duration,
 }
 
 impl PeerDelays {
     pub(super) fn new(settings: &Settings) -> PeerDelays {
-        PeerDelays {
-            node: settings.node,
-            threshold: settings.delay_scale() / 15,
-            quorum: 1,
-            load: Duration::ZERO,
-            peers: BTreeMap::new(),
-        }
+        PeerDelays { threshold: settings.delay_scale() / 15, quorum: 1, peers: BTreeMap::new() }
     }
 
     /// The mean delay of each other voter that is connected, or has been.
@@ -103,9 +97,13 @@ impl PeerDelays {
     }
 
     /// Whether `node` is slow, and has been late in both halves of the samples. A brief stall fills only one of them.
-    pub(super) fn complains_about(&self, node: NodeId) -> bool {
+    ///
+    /// If this node's other links stall too, the `leader` stands out only because its link carries the most packets.
+    pub(super) fn complains_about(&self, now: Time, node: NodeId, leader: Option<NodeId>) -> bool {
         let is_late = |half: &[Duration]| half.iter().sum::<Duration>() >= self.threshold * SAMPLES as u32 / 4;
-        self.is_slow(node) && self.peers[&node].samples.chunks(SAMPLES / 2).all(is_late)
+        self.is_slow(node)
+            && self.peers[&node].samples.chunks(SAMPLES / 2).all(is_late)
+            && (leader != Some(node) || self.has_prompt_quorum(now))
     }
 
     /// Whether each of the last PINGs to `node` was late, as on a route that has become longer.
@@ -118,11 +116,6 @@ impl PeerDelays {
     /// Whether the PINGs to `node` wait, and mostly for this node's own data.
     pub(super) fn is_loaded(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.explained > peer.sum.max(self.threshold * SAMPLES as u32 / 2))
-    }
-
-    /// Sets the bytes of the entries and requests that this node has sent, and that are not answered yet.
-    pub(super) fn set_load(&mut self, bytes: u64) {
-        self.load = Duration::from_secs(bytes) / THIN_LINK_BYTES_PER_SECOND;
     }
 
     /// Whether `node` has answered about as promptly as the others for the last `span`.
@@ -172,14 +165,18 @@ impl PeerDelays {
     pub(super) fn sample(
         &mut self,
         now: Time,
-        clock: ServiceClock,
-        members: &Membership,
-        connected: &BTreeSet<NodeId>,
+        consensus: &Consensus,
+        clients: &Clients,
+        byte_scale: u64,
         directives: &mut Vec<Directive>,
     ) {
-        let is_voter = members.contains(self.node);
-        let is_peer = |node: &NodeId| is_voter && members.contains(*node);
-        let service_now = clock.read(now);
+        let members = consensus.replica.membership();
+        let connected = consensus.identity.links.connected();
+        let is_peer = |node: &NodeId| members.contains(consensus.node) && members.contains(*node);
+        let service_now = clients.service_clock().read(now);
+        let (_, open_bytes) = consensus.replica.open_size();
+        let sent_bytes = open_bytes * connected.len() + clients.waiting().relay_bytes;
+        let load = Duration::from_secs(sent_bytes as u64 * byte_scale) / THIN_LINK_BYTES_PER_SECOND;
         self.quorum = members.quorum();
         self.peers.retain(|node, _| is_peer(node));
         for to in connected.iter().copied().filter(is_peer) {
@@ -188,14 +185,16 @@ impl PeerDelays {
             let peer = self.peers.entry(to).or_default();
             let ping = peer.ping.get_or_insert_with(|| {
                 directives.push(Directive::SendPing { to, nonce: now.0 });
-                Ping { at: now, service_at: service_now, load: self.load }
+                Ping { at: now, service_at: service_now, load }
             });
             let trip = peer.last_trip.max(service_now.since(ping.service_at));
             let delay = trip.saturating_sub(peer.shortest_trip.unwrap_or_default());
             let sample = delay.min(SAMPLE_THRESHOLDS_MAX * self.threshold);
             let explained = if delay <= ping.load.max(peer.last_load) { sample } else { Duration::ZERO };
             peer.explained = peer.explained - peer.explained / SAMPLES as u32 + explained;
-            peer.add_sample(sample - explained);
+            peer.sum = peer.sum - peer.samples[0] + sample - explained;
+            peer.samples[0] = sample - explained;
+            peer.samples.rotate_left(1);
             if peer.is_late(self.threshold / 2) {
                 peer.late_at = Some(now);
             }
@@ -221,11 +220,5 @@ impl Peer {
     fn is_late(&self, threshold: Duration) -> bool {
         let jitter = self.shortest_trip.unwrap_or_default() / 2; // long links have more of it
         self.sum >= (threshold + jitter) * SAMPLES as u32
-    }
-
-    fn add_sample(&mut self, delay: Duration) {
-        self.sum = self.sum - self.samples[0] + delay;
-        self.samples.copy_within(1.., 0);
-        self.samples[SAMPLES - 1] = delay;
     }
 }

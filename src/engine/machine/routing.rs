@@ -15,7 +15,6 @@ use super::io::{Directive, Input};
 use super::leadership::Cause;
 use super::log_time::{Demand, Stamps};
 use super::machine::Machine;
-use super::members::Decision;
 use super::refusals::not_done;
 use super::shutdown::Shutdown;
 use super::{members, requests, upgrade};
@@ -26,7 +25,7 @@ use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{EntryKind, Incarnation, Message, NodeId, Note, Role};
 use synod_proto::kv::Author;
 use synod_proto::versions::Capability;
-use synod_proto::wire::{Code, MembersRequest, Outcome, Record, Request, RequestOp, Served};
+use synod_proto::wire::{Code, MembersOp, MembersRequest, Outcome, Record, Request, RequestOp, Served};
 
 impl Machine {
     /// Changes one setting.
@@ -134,7 +133,7 @@ impl Machine {
                 consensus.on_hello(from, &hello, dialled, state, directives);
                 // A peer answers on the connection that it has dialled, so answers on its last one may be lost.
                 if dialled {
-                    if consensus.replica.leader().is_some_and(|ballot| ballot.node == from) {
+                    if consensus.agreement().leader == Some(from) {
                         self.delays.on_connection_lost(from);
                     }
                     clients.on_link_down(from, &consensus.agreement(), directives);
@@ -184,7 +183,12 @@ impl Machine {
             Input::Deadline => self.on_deadline(now, directives),
             // Here too, `after_step` can wait for the turn's `Gathered`.
             Input::Clock { clock, unix_ms } => return self.on_turn(now, clock, unix_ms, directives),
-            Input::FreeSpace { bytes } => self.on_free_space(now, bytes),
+            Input::FreeSpace { bytes } => {
+                consensus.replica.set_free_bytes(bytes);
+                if bytes < self.disk.leading_bytes {
+                    self.hand_over(now, Cause::FullDisk);
+                }
+            }
             Input::FreeMemory { from, bytes, usage } if consensus.replica.membership().is_member(from) => {
                 return reports.note_free_memory(from, bytes, usage);
             }
@@ -205,7 +209,7 @@ impl Machine {
             }
             Input::ForbidWatches { .. } => return,
             Input::Shutdown => {
-                self.shutdown.get_or_insert_with(|| Shutdown::begin(now));
+                self.shutdown.get_or_insert(Shutdown::begin(now));
                 watches.shut_down(directives);
             }
         }
@@ -222,11 +226,7 @@ impl Machine {
         heartbeat: Option<HeartbeatId>,
         directives: &mut Vec<Directive>,
     ) {
-        self.leadership.complaints.hear(node);
-        // The PINGs of all voters may have waited behind this part, and a trial would waste the upload.
-        if matches!(&request.op, RequestOp::WritePart(part) if !part.bytes.is_empty()) {
-            self.leadership.complaints.excuse();
-        }
+        self.leadership.complaints.on_forward(node, &request.op);
         let requester = Requester::Peer { node, relay };
         let Machine { consensus, state, clients, .. } = self;
         consensus.on_frame(node, true, state, directives);
@@ -308,16 +308,16 @@ impl Machine {
         deadline: Time,
         directives: &mut Vec<Directive>,
     ) {
-        let begun = self.member_planner(now).decide(request).and_then(|decision| match decision {
-            Decision::Propose(entry) => {
+        let planner = self.member_planner(now);
+        let begun = if let MembersOp::Leader(to) = request.op {
+            let cause = Cause::Request(requester, planner.outcome());
+            planner.check_transfer(to).map(|()| self.leadership.hand_over_to(now, to, cause))
+        } else {
+            planner.decide_change(request).and_then(|entry| {
                 members::propose(now, entry, &mut self.consensus, &mut self.clients.writes);
                 self.clients.await_change(now, EntryKind::Config, requester, deadline)
-            }
-            Decision::HandOver(to) => {
-                self.leadership.hand_over_to(now, to, Cause::Request(requester));
-                Ok(())
-            }
-        });
+            })
+        };
         if let Err(outcome) = begun {
             reply(requester, outcome, &self.consensus.agreement(), directives);
         }
@@ -351,16 +351,6 @@ impl Machine {
             _ => {}
         }
         consensus.on_message(now, from, message, is_of_configuration, state, directives);
-    }
-
-    fn on_free_space(&mut self, now: Time, bytes: u64) {
-        self.consensus.replica.set_free_bytes(bytes);
-        // A leader stays for an election timeout, so that two nodes without space do not alternate.
-        if bytes < self.disk.leading_bytes
-            && self.replica().leads_since().is_some_and(|since| now.since(since) >= self.settings.election_timeout)
-        {
-            self.hand_over(now, Cause::FullDisk);
-        }
     }
 
     fn on_memory(&mut self, memory: Memory, directives: &mut Vec<Directive>) {
@@ -507,15 +497,14 @@ impl Machine {
         if self.consensus.replica.deadline().is_some_and(|due| now >= due) {
             self.consensus.replica.on_deadline(now, &mut self.consensus.out);
             if let Some(slow) = self.replica().slow_leader(now)
-                && self.leadership.is_due_for_slow_disk(now, slow.hangs)
-                && self.hand_over(now, Cause::SlowDisk).is_some()
+                && self.hand_over(now, Cause::SlowDisk { hangs: slow.hangs }).is_some()
             {
                 self.consensus.out.note(Note::DiskTrails { by: slow.lag });
             }
         }
         self.clients.on_deadline(now, &self.consensus.agreement(), directives);
         if self.reports.deadline().is_some_and(|due| now >= due) {
-            self.sample_delays(now, directives);
+            self.delays.sample(now, &self.consensus, &self.clients, self.applier.work.byte_scale(), directives);
             self.review_leadership(now);
             self.send_progress(now, directives);
         }
@@ -539,25 +528,13 @@ impl Machine {
 
     fn send_progress(&mut self, now: Time, directives: &mut Vec<Directive>) {
         let mut progress = self.own_progress(now);
-        // If this node's other links stall too, the leader stands out only because its link carries the most packets.
-        let excused = if self.delays.has_prompt_quorum(now) { None } else { self.replica().leader() };
-        progress
-            .connected
-            .retain(|peer| excused.is_some_and(|it| it.node == *peer) || !self.delays.complains_about(*peer));
+        let leader = self.consensus.agreement().leader;
+        progress.connected.retain(|peer| !self.delays.complains_about(now, *peer, leader));
         if self.leadership.announces_trial(now) {
             progress.connected.push(self.settings.node);
             progress.connected.sort_unstable();
         }
         self.reports.send(now, &progress, &self.consensus.identity, directives);
-    }
-
-    fn sample_delays(&mut self, now: Time, directives: &mut Vec<Directive>) {
-        let Consensus { replica, identity, .. } = &self.consensus;
-        let connected = identity.links.connected();
-        let (_, open_bytes) = replica.open_size();
-        let sent_bytes = (open_bytes * connected.len() + self.clients.waiting().relay_bytes) as u64;
-        self.delays.set_load(sent_bytes * self.applier.work.byte_scale());
-        self.delays.sample(now, self.clients.service_clock(), replica.membership(), connected, directives);
     }
 
     /// Applies what is chosen, and replies to the clients that wait for it. This is not part of [`Machine::step`], so
@@ -619,7 +596,7 @@ impl Machine {
     fn after_step(&mut self, now: Time, directives: &mut Vec<Directive>) {
         self.consensus.after_input(now, &self.state, directives);
         self.keep_time(now, directives);
-        self.advance_transfer(now, directives);
+        self.leadership.advance(now, self.state.applied(), &mut self.consensus, directives);
         self.standing.note_caught_up(&self.consensus, &self.state);
         self.batcher.update_wait(now, &self.consensus.replica, &self.clients);
         self.consensus.drain(&self.state, directives);
@@ -633,37 +610,16 @@ impl Machine {
         self.read_path().answer(now, directives);
         self.notices.update(now, &self.consensus.replica, &self.consensus.identity, directives);
         if self.shutdown.is_some_and(|shutdown| shutdown.is_drained(now, &self.clients)) {
-            self.leave(now, directives);
+            // A transfer that is under way would make the stop wait.
+            self.leadership.end(Some(not_done(Code::NotLeader)), &self.consensus, directives);
+            self.shutdown = Some(Shutdown::leave(now, self.hand_over(now, Cause::Shutdown)));
+            self.leadership.advance(now, self.state.applied(), &mut self.consensus, directives);
         }
         if let Some(shutdown) = &mut self.shutdown {
             shutdown.advance(now, &self.state, &mut self.consensus, &mut self.clients, directives);
         }
         self.consensus.drain(&self.state, directives);
         self.consensus.replica.check();
-    }
-
-    #[inline]
-    fn advance_transfer(&mut self, now: Time, directives: &mut Vec<Directive>) {
-        if let Some(transfer) = &mut self.leadership.transfer
-            && let Some(result) = transfer.advance(now, self.state.applied(), &mut self.consensus)
-        {
-            self.end_transfer(now, result, directives);
-        }
-    }
-
-    fn end_transfer(&mut self, now: Time, result: Result<(), Outcome>, directives: &mut Vec<Directive>) {
-        if let Some(transfer) = self.leadership.transfer.take() {
-            let result = result.map(|()| self.member_planner(now).outcome());
-            transfer.end(now, result, &mut self.consensus, directives);
-        }
-    }
-
-    /// A stopping leader hands over at once. A transfer that is under way would make it wait.
-    fn leave(&mut self, now: Time, directives: &mut Vec<Directive>) {
-        self.end_transfer(now, Err(not_done(Code::NotLeader)), directives);
-        let successor = self.hand_over(now, Cause::Shutdown);
-        self.advance_transfer(now, directives);
-        self.shutdown = Some(Shutdown::leave(now, successor));
     }
 
     /// A leader passes its barrier, serves the requests that have waited for that, and advances log time.

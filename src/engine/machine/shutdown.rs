@@ -54,7 +54,7 @@ impl Shutdown {
         directives: &mut Vec<Directive>,
     ) {
         let Shutdown::Leaving(successor, until) = *self else { return };
-        if now >= until || successor.is_none() || successor == consensus.replica.leader().map(|ballot| ballot.node) {
+        if now >= until || successor.is_none() || successor == consensus.agreement().leader {
             *self = Shutdown::Finished;
             clients.shut_down(&consensus.agreement(), directives);
             consensus.replica.record_chosen_upto(&mut consensus.out);

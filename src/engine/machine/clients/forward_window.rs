@@ -24,7 +24,6 @@ pub(in crate::machine) struct ForwardWindow {
     overload: Option<Overload>,
     /// The age at which the leader refuses a write. An ordinary `busy` that takes half as long is blamed on the link.
     time_slack: Duration,
-    is_enabled: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -38,11 +37,12 @@ struct Overload {
 
 impl ForwardWindow {
     pub(super) fn new(time_slack: Duration) -> ForwardWindow {
-        ForwardWindow { overload: None, time_slack, is_enabled: true }
+        ForwardWindow { overload: None, time_slack }
     }
 
+    /// Makes every overload end at once, so that no write is refused.
     pub(in crate::machine) fn disable(&mut self) {
-        self.is_enabled = false;
+        self.time_slack = Duration::ZERO;
     }
 
     /// The link to a new leader has shown no overload.
@@ -75,7 +75,6 @@ impl ForwardWindow {
         in_flight: &Relays,
     ) {
         if let Outcome::NotDone { code: Code::Busy, retry_after_ms: BUSY_RETRY_AFTER_MS, .. } = outcome
-            && self.is_enabled
             && relay.is_none_or(|relay| now.since(relay.sent_at) >= self.time_slack / 2)
         {
             let first =

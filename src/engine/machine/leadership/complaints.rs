@@ -5,14 +5,14 @@
 //!
 //! Not here: which peers are slow (`peer_delays`).
 
-use super::health::{Health, Voters};
-use super::transfer::Cause;
+use super::health::{Cause, Health, Voters};
 use crate::machine::io::Settings;
 use crate::machine::members::Planner;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
+use synod_proto::wire::RequestOp;
 
 /// A leader that takes this many bytes in a second is busy, not sick. They would keep any successor's event loop as busy.
 const BUSY_BYTES_PER_SECOND: f64 = 4e6;
@@ -46,9 +46,18 @@ impl Complaints {
         self.silent_since.clear();
     }
 
-    /// A report or a forwarded request of `node` has arrived.
+    /// `node` has forwarded a request.
     #[inline]
-    pub(in crate::machine) fn hear(&mut self, node: NodeId) {
+    pub(in crate::machine) fn on_forward(&mut self, node: NodeId, op: &RequestOp) {
+        self.hear(node);
+        // The PINGs of all voters may have waited behind this part, and a trial would waste the upload.
+        if matches!(op, RequestOp::WritePart(part) if !part.bytes.is_empty()) {
+            self.excuse();
+        }
+    }
+
+    /// A report or a forwarded request of `node` has arrived.
+    pub(super) fn hear(&mut self, node: NodeId) {
         self.silent_since.remove(&node);
     }
 

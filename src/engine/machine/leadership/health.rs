@@ -4,33 +4,49 @@
 //!
 //! Not here: a new leader that lacks chosen entries, which the replica replaces by a follower that has them.
 
-use super::transfer::Cause;
-use crate::kv::State;
+use crate::machine::clients::Requester;
 use crate::machine::members::{Fitness, Planner};
 use crate::machine::peer_delays::MEMORY;
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_paxos::{NodeId, Slot};
+use synod_proto::wire::Outcome;
 
 /// A voter is unresponsive if it has missed this many heartbeats that another one has answered.
 const MISSED_HEARTBEATS: u32 = 3;
+
+/// Why a leader hands over.
+#[derive(Debug)]
+pub(in crate::machine) enum Cause {
+    /// An operator has named the successor, and gets this outcome if the transfer succeeds.
+    Request(Requester, Outcome),
+    Preference,
+    /// Voters complain, as the text explains.
+    Complaints(String),
+    SlowDisk {
+        hangs: bool,
+    },
+    FullDisk,
+    Shutdown,
+}
 
 /// What counts against a voter as a successor, gravest first. The lowest rank is the best.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
     /// The voter would probably not take over: it is unconnected, silent or stopping, or its disk hangs.
-    pub(super) is_unresponsive: bool,
-    pub(super) lacks_space: bool,
+    is_unresponsive: bool,
+    lacks_space: bool,
     /// The voter does not keep up with the log.
     pub(super) lags: bool,
     /// Its syncs take so long that it would hand over again.
-    pub(super) has_slow_disk: bool,
+    has_slow_disk: bool,
     /// The voter answers this leader later than the others do.
     pub(super) is_slow: bool,
     /// The voter was the last to step aside. Its illness need not show while it follows.
-    pub(super) has_stepped_aside: bool,
-    pub(super) lacks_memory: bool,
-    pub(super) is_not_preferred: bool,
+    has_stepped_aside: bool,
+    lacks_memory: bool,
+    is_not_preferred: bool,
     /// The voter has been slow in the last seconds.
     pub(super) was_slow: bool,
 }
@@ -41,29 +57,29 @@ pub(super) struct Health<'a> {
     pub(super) node: NodeId,
     pub(super) rank: Rank,
     /// The end of the prefix that the voter knows as chosen.
-    pub(super) chosen_upto: Slot,
+    chosen_upto: Slot,
     /// The members that its last report lists as connected and prompt.
-    pub(super) prompt_peers: &'a [NodeId],
+    prompt_peers: &'a [NodeId],
 }
 
 /// The living voters besides the leader.
 #[derive(Debug)]
 pub(super) struct Voters<'a> {
     pub(super) others: Vec<Health<'a>>,
-    pub(super) leader_lacks_space: bool,
+    leader_lacks_space: bool,
 }
 
 impl<'a> Voters<'a> {
     /// `deposed`: the last other voter that has stepped aside.
     pub(super) fn of(planner: &Planner<'a>, deposed: Option<NodeId>) -> Voters<'a> {
-        let Fitness { now, settings, identity, reports, delays, state, reserve_bytes, .. } = planner.fitness;
+        let Fitness { now, settings, identity, reports, delays, reserve_bytes, .. } = planner.fitness;
         let replica = &planner.consensus.replica;
-        let answers = replica.peer_progress();
+        let answers = BTreeMap::from_iter(replica.peer_progress());
         // A leader that has stood still has sent no heartbeats, so the voters are compared with each other.
-        let least_silence = answers.iter().map(|(_, answer)| now.since(answer.heard_at)).min().unwrap_or_default();
+        let least_silence = answers.values().map(|answer| now.since(answer.heard_at)).min().unwrap_or_default();
         let silence_max = reports.age_max.min(least_silence + MISSED_HEARTBEATS * settings.heartbeat);
-        let health = |node: NodeId| {
-            let answer = answers.iter().find(|(from, _)| *from == node).map(|(_, answer)| answer);
+        let health = |node| {
+            let answer = answers.get(&node);
             let silence = answer.map_or(Duration::MAX, |answer| now.since(answer.heard_at));
             if silence >= reports.age_max {
                 reports.recent(node, now, reports.age_max)?;
@@ -80,7 +96,7 @@ impl<'a> Voters<'a> {
                 is_slow: delays.is_doubtful(node),
                 has_stepped_aside: deposed == Some(node),
                 lacks_memory: planner.fitness.lacks_memory(node),
-                is_not_preferred: !is_preferred(state, node),
+                is_not_preferred: !planner.is_preferred(node),
                 was_slow: !delays.is_prompt_for(now, node, MEMORY),
             };
             let chosen_upto = answer.map_or(Slot(0), |answer| answer.chosen_upto);
@@ -106,7 +122,7 @@ impl<'a> Voters<'a> {
             Cause::Shutdown => !rank.is_unresponsive,
             // A leader whose disk hangs cannot count the answers of a voter that has restarted. The planner has checked the
             // voter that an operator names.
-            Cause::SlowDisk | Cause::Request(_) => true,
+            Cause::SlowDisk { .. } | Cause::Request(..) => true,
         }
     }
 }
@@ -116,10 +132,6 @@ impl Health<'_> {
     pub(super) fn vouches_for(&self, other: NodeId) -> bool {
         self.node != other && self.prompt_peers.contains(&other)
     }
-}
-
-pub(super) fn is_preferred(state: &State, node: NodeId) -> bool {
-    state.configurations().current().and_then(|current| current.member(node)).is_some_and(|member| member.is_preferred)
 }
 
 #[cfg(test)]
@@ -139,8 +151,13 @@ mod tests {
 
     #[test]
     fn every_cause_with_every_ailment() {
-        let causes =
-            [Cause::Preference, Cause::Complaints(String::new()), Cause::FullDisk, Cause::Shutdown, Cause::SlowDisk];
+        let causes = [
+            Cause::Preference,
+            Cause::Complaints(String::new()),
+            Cause::FullDisk,
+            Cause::Shutdown,
+            Cause::SlowDisk { hangs: false },
+        ];
         let sound = Rank::default();
         // Gravest first. The marks are the causes that accept such a voter.
         let table = [

@@ -1,25 +1,27 @@
-//! When a leader hands over, and how long the next attempt waits. Invariant:
+//! When a leader hands over, and the transfer with which it does so. Invariant:
 //! * `trials-are-rare`: A hand-over because of complaints is a trial, since any leader may be as slow. So a node announces its
 //!   trial by listing itself in its reports, and the others wait for minutes before they make one.
 //!
 //! No cause keeps another node from campaigning, so failover stays fast.
 //!
-//! `health`: who succeeds. `transfer`: the course of a hand-over. `complaints`: whether the leader is sick.
+//! `health`: who succeeds. `complaints`: whether the leader is sick.
 
 mod complaints;
 mod health;
-mod transfer;
 
-pub(super) use transfer::Cause;
+pub(super) use health::Cause;
 
-use super::io::Settings;
+use super::clients::reply;
+use super::consensus::Consensus;
+use super::io::{Directive, Settings};
 use super::members::Planner;
+use super::refusals::{not_done, refuse};
 use complaints::Complaints;
-use health::{Voters, is_preferred};
+use health::Voters;
 use std::time::Duration;
-use synod_paxos::NodeId;
 use synod_paxos::time::Time;
-use transfer::Transfer;
+use synod_paxos::{NodeId, Slot};
+use synod_proto::wire::{Code, Outcome};
 
 /// Longest wait between two attempts to hand over.
 const WAIT_MAX: Duration = Duration::from_secs(600);
@@ -32,7 +34,7 @@ const TRIAL_WAIT: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(super) struct Leadership {
-    pub(super) transfer: Option<Transfer>,
+    transfer: Option<Transfer>,
     pub(super) complaints: Complaints,
     for_preference: Attempts,
     for_slow_disk: Attempts,
@@ -43,6 +45,18 @@ pub(super) struct Leadership {
     deposed: Option<NodeId>,
     /// The longest time that a transfer holds writes.
     election_timeout: Duration,
+}
+
+/// A hand-over in progress. The leader holds new writes until its successor has all chosen entries.
+#[derive(Debug)]
+struct Transfer {
+    to: NodeId,
+    cause: Cause,
+    /// When the leader stops waiting. A healthy one then resumes. Any other hands over anyway, because the open writes may
+    /// be waiting for its disk or its links.
+    until: Time,
+    /// The last watermark that a heartbeat has asked the successor to confirm.
+    announced: Option<Slot>,
 }
 
 /// The backoff of transfers that no client has requested.
@@ -76,22 +90,28 @@ impl Leadership {
     }
 
     pub(super) fn hand_over_to(&mut self, now: Time, to: NodeId, cause: Cause) {
-        self.transfer = Some(Transfer::new(now, to, cause, self.election_timeout));
+        // A shutdown has already waited for the open writes, and a full disk may have no space for them.
+        let until = if matches!(cause, Cause::Shutdown | Cause::FullDisk) { now } else { now + self.election_timeout };
+        self.transfer = Some(Transfer { to, cause, until, announced: None });
     }
 
-    /// Begins a transfer to the best voter that `cause` accepts, unless one is under way. Returns that voter.
+    /// Begins a transfer to the best voter that `cause` accepts, unless one is under way or must wait. Returns that voter.
     pub(super) fn hand_over(&mut self, planner: &Planner<'_>, cause: Cause) -> Option<NodeId> {
-        if self.holds_writes() {
+        let now = planner.fitness.now;
+        let is_due = match cause {
+            _ if self.holds_writes() => false,
+            // `slow-leader-hands-over`. A disk that hangs ignores the backoff: its node could stop all writes for minutes.
+            Cause::SlowDisk { hangs } => self.for_slow_disk.attempt(now) || hangs,
+            // Two nodes without space must not alternate.
+            Cause::FullDisk => now.since(planner.consensus.replica.leads_since()?) >= self.election_timeout,
+            _ => true,
+        };
+        if !is_due {
             return None;
         }
         let to = Voters::of(planner, self.deposed).successor(&cause, |_| true)?;
-        self.hand_over_to(planner.fitness.now, to, cause);
+        self.hand_over_to(now, to, cause);
         Some(to)
-    }
-
-    /// `slow-leader-hands-over`. A disk that hangs ignores the backoff: its node could stop all writes for minutes.
-    pub(super) fn is_due_for_slow_disk(&mut self, now: Time, hangs: bool) -> bool {
-        !self.holds_writes() && (self.for_slow_disk.attempt(now) || hangs)
     }
 
     /// Called at each report of a leader. It hands over if voters complain, or if a preferred voter is ready.
@@ -107,11 +127,52 @@ impl Leadership {
             self.own_trial_at = Some(now);
             self.hand_over_to(now, to, cause);
         } else if let Some(wait) = self.for_preference.wait(now)
-            && !is_preferred(planner.state, planner.consensus.node)
+            && !planner.is_preferred(planner.consensus.node)
             && let Some(to) = voters.successor(&Cause::Preference, |to| planner.may_lead_after(to.node, wait))
         {
             self.for_preference.attempt(now);
             self.hand_over_to(now, to, Cause::Preference);
+        }
+    }
+
+    /// Hands over once everything proposed is applied, and the successor knows that it is chosen.
+    #[inline]
+    pub(super) fn advance(
+        &mut self,
+        now: Time,
+        applied: Slot,
+        consensus: &mut Consensus,
+        directives: &mut Vec<Directive>,
+    ) {
+        let Some(Transfer { to, cause, until, announced }) = &mut self.transfer else { return };
+        let Consensus { replica, out, .. } = consensus;
+        if replica.leads_since().is_none() {
+            return self.end(Some(not_done(Code::NotLeader)), consensus, directives);
+        }
+        let is_drained = replica.first_open() == applied.next();
+        let is_ready =
+            is_drained && replica.peer_progress().iter().any(|(node, peer)| node == to && peer.chosen_upto >= applied);
+        if !is_ready && now < *until {
+            if is_drained && announced.replace(applied) != Some(applied) {
+                replica.begin_round(now, out);
+            }
+            return;
+        }
+        match cause {
+            Cause::Request(..) | Cause::Preference if !is_ready => {
+                let reason = format!("{to} did not catch up within the election timeout: try again under less load");
+                return self.end(Some(refuse(Code::Refused, reason)), consensus, directives);
+            }
+            Cause::Complaints(why) => replica.step_aside(now, *to, why, out),
+            _ => replica.hand_over_to(now, *to, out),
+        }
+        self.end(None, consensus, directives);
+    }
+
+    /// Ends the transfer, and replies to the operator who has requested it.
+    pub(super) fn end(&mut self, refusal: Option<Outcome>, consensus: &Consensus, directives: &mut Vec<Directive>) {
+        if let Some(Transfer { cause: Cause::Request(requester, success), .. }) = self.transfer.take() {
+            reply(requester, refusal.unwrap_or(success), &consensus.agreement(), directives);
         }
     }
 
@@ -157,11 +218,27 @@ impl Attempts {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::machine::testing::{CLIENT, Parts};
+    use synod_proto::wire::Served;
+
+    #[test]
+    fn requested_transfer_ends_after_an_election_timeout() {
+        let mut parts = Parts::leading();
+        let mut leadership = Leadership::new(&parts.settings);
+        leadership.hand_over_to(parts.now, NodeId(2), Cause::Request(CLIENT, Outcome::Done(Served::Unwatched)));
+        for (wait, goes_on) in [(Duration::ZERO, true), (parts.settings.election_timeout, false)] {
+            leadership.advance(parts.now + wait, parts.state.applied(), &mut parts.consensus, &mut parts.directives);
+            assert_eq!(leadership.holds_writes(), goes_on);
+        }
+        assert!(matches!(parts.outcomes()[..], [Outcome::NotDone { code: Code::Refused, .. }]));
+        assert!(parts.consensus.replica.role().keeps_clients());
+    }
 
     #[test]
     fn each_attempt_doubles_the_wait_up_to_ten_minutes_and_a_quiet_hour_resets_it() {
         let mut backoff = Attempts::new(Duration::from_secs(10));
-        let (mut now, mut attempts) = (Time::ZERO, Vec::new());
+        let mut now = Time::ZERO;
+        let mut attempts = Vec::new();
         while attempts.len() < 9 {
             if backoff.attempt(now) {
                 attempts.push(now.since(Time::ZERO).as_secs());

@@ -47,15 +47,6 @@ pub struct Planner<'a> {
     pub(super) is_occupied: bool,
 }
 
-/// What a leader is to do.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Decision {
-    /// To [`propose`] this configuration.
-    Propose(Entry),
-    /// To hand leadership over to this voter.
-    HandOver(NodeId),
-}
-
 impl Planner<'_> {
     /// The newest chosen configuration, and the state of its members as far as this node knows.
     pub fn view(&self) -> MembersView {
@@ -110,16 +101,9 @@ impl Planner<'_> {
         Outcome::Done(Served::Members(Box::new(self.view())))
     }
 
-    /// What a leader does for a request.
-    ///
-    /// # Errors
-    /// The outcome, if it is known at once. That may be a success.
-    pub(super) fn decide(&self, request: &MembersRequest) -> Result<Decision, Outcome> {
-        match request.op {
-            MembersOp::List => Err(self.outcome()),
-            MembersOp::Leader(to) => self.decide_transfer(to),
-            _ => self.decide_change(request),
-        }
+    pub(super) fn is_preferred(&self, node: NodeId) -> bool {
+        let member = self.state.configurations().current().and_then(|current| current.member(node));
+        member.is_some_and(|member| member.is_preferred)
     }
 
     /// The configuration with which a leader completes the change in progress or stores addresses, once the nodes are ready.
@@ -180,7 +164,13 @@ impl Planner<'_> {
     }
 
     /// The configuration that `request` asks for.
-    fn decide_change(&self, request: &MembersRequest) -> Result<Decision, Outcome> {
+    ///
+    /// # Errors
+    /// The outcome, if it is known at once. That may be a success.
+    pub(super) fn decide_change(&self, request: &MembersRequest) -> Result<Entry, Outcome> {
+        if request.op == MembersOp::List {
+            return Err(self.outcome());
+        }
         self.check_settled()?;
         let (number, members) = self.newest_members();
         let planned = match &request.op {
@@ -188,7 +178,7 @@ impl Planner<'_> {
                 .map(|next| plan::keep_leaving(&members, next, |node| self.must_drain(node))),
             MembersOp::Prefer(nodes) => plan::prefer(&members, nodes),
             MembersOp::Cancel if members.iter().any(|member| self.is_leaving(member.node)) => {
-                return Err(refuse(Code::Refused, "it is too late to cancel the removal: add the node again".into()));
+                return Err(refused("it is too late to cancel the removal: add the node again".into()));
             }
             MembersOp::Cancel => Ok(plan::cancel(&members)),
             MembersOp::List | MembersOp::Leader(_) => Ok(members.clone()),
@@ -212,7 +202,7 @@ impl Planner<'_> {
             add.iter().try_for_each(|new| self.addresses().check_place(new, &members)).map_err(refused)?;
         }
         self.fitness.check_change(&members, &next).map_err(refused)?;
-        self.proposal(number, next).map(Decision::Propose)
+        self.proposal(number, next)
     }
 
     /// The configuration after `number`, with the newest incarnation of each voter.
@@ -247,20 +237,19 @@ impl Planner<'_> {
         (is_ready && next != members).then_some(next)
     }
 
-    fn decide_transfer(&self, to: NodeId) -> Result<Decision, Outcome> {
+    /// Whether an operator may make `to` the leader. If it already leads, the error is a success.
+    pub(super) fn check_transfer(&self, to: NodeId) -> Result<(), Outcome> {
         self.check_settled()?;
         if to == self.consensus.node {
             return Err(self.outcome());
         }
         let (_, members) = self.newest_members();
         plan::check_voter(&members, to).map_err(refused)?;
-        let mut preferred = members.iter().filter(|member| member.is_preferred).peekable();
-        if preferred.peek().is_some() && !preferred.any(|member| member.node == to) {
+        if !self.is_preferred(to) && members.iter().any(|member| member.is_preferred) {
             return Err(refused(format!("{to} is not preferred: run `synod members prefer` first")));
         }
         let ready = self.fitness.check_ready(to, &plan::voters(&members), Duration::ZERO);
-        ready.map_err(|problem| refused(format!("{problem}, so it cannot lead now: check `synod members`")))?;
-        Ok(Decision::HandOver(to))
+        ready.map_err(|problem| refused(format!("{problem}, so it cannot lead now: check `synod members`")))
     }
 }
 
@@ -272,7 +261,7 @@ pub(super) fn is_answered_here(request: &MembersRequest, agreement: &Agreement<'
         || request.op == MembersOp::List && leader_version.is_none_or(|version| !Capability::Members.is_in(version))
 }
 
-/// Carries out [`Decision::Propose`].
+/// A leader proposes the configuration in `entry`.
 pub(super) fn propose(now: Time, entry: Entry, consensus: &mut Consensus, writes: &mut Writes) {
     let slot = consensus.replica.propose(now, entry.clone(), &mut consensus.out);
     writes.on_change_proposed(slot.expect("this node leads"), entry);
@@ -291,7 +280,7 @@ mod tests {
     use synod_paxos::MemberRole;
     use synod_proto::wire::members::NewMember;
 
-    fn decide(parts: &Parts, is_occupied: bool, config: u64, op: MembersOp) -> Result<Decision, Outcome> {
+    fn decide(parts: &Parts, is_occupied: bool, config: u64, op: MembersOp) -> Result<Option<Entry>, Outcome> {
         let Parts { settings, consensus, state, clients, now, .. } = parts;
         let reports = Reports::new(settings);
         let fitness = Fitness {
@@ -308,7 +297,11 @@ mod tests {
             reserve_bytes: settings.disk_reserve,
         };
         let upgrade = Upgrade::of(settings, consensus, state, &clients.writes);
-        Planner { consensus, state, fitness, upgrade, is_occupied }.decide(&MembersRequest { config, op })
+        let planner = Planner { consensus, state, fitness, upgrade, is_occupied };
+        match op {
+            MembersOp::Leader(to) => planner.check_transfer(to).map(|()| None),
+            op => planner.decide_change(&MembersRequest { config, op }).map(Some),
+        }
     }
 
     fn add_voter() -> MembersOp {
@@ -320,7 +313,7 @@ mod tests {
     fn a_new_voter_is_proposed_as_a_learner() {
         let mut parts = Parts::leading();
         let decided = decide(&parts, false, 1, add_voter());
-        let Ok(Decision::Propose(entry)) = decided else { panic!("{decided:?}") };
+        let Ok(Some(entry)) = decided else { panic!("{decided:?}") };
         propose(parts.now, entry, &mut parts.consensus, &mut parts.clients.writes);
         parts.sync();
         parts.apply();
