@@ -2,6 +2,7 @@
 
 use super::identity::Identity;
 use super::io::{Directive, Note};
+use super::refusals::names;
 use std::time::Duration;
 use synod_paxos::recovery::Stage;
 use synod_paxos::time::Time;
@@ -142,7 +143,6 @@ pub(super) fn durable_state(replica: &Replica, identity: &Identity) -> (VoterCod
 }
 
 fn needs_peers(what: &str, has: &[NodeId], needed: usize) -> String {
-    let names: Vec<String> = has.iter().map(NodeId::to_string).collect();
-    let names = if names.is_empty() { "nobody".into() } else { names.join(" ") };
+    let names = if has.is_empty() { "nobody".into() } else { names(has) };
     format!("{what} {names}, needs {needed} peers with intact data")
 }

@@ -2,6 +2,7 @@
 //!
 //! Not here: the reasons to refuse (`admission`).
 
+use synod_paxos::NodeId;
 use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Outcome, RefusalCause, Request};
 
@@ -53,4 +54,9 @@ fn retry_after_ms(code: Code) -> u32 {
         Code::NotFounded | Code::NoSpace => 500,
         _ => 0,
     }
+}
+
+/// Nodes as a message lists them: `n1 n2`.
+pub(super) fn names<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> String {
+    Vec::from_iter(nodes.into_iter().map(NodeId::to_string)).join(" ")
 }

@@ -13,7 +13,7 @@ use crate::limits::DIAL_BACKOFF_MAX;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_paxos::{Health, Membership, NodeId, Replica, Slot};
+use synod_paxos::{Membership, NodeId, Replica, Slot};
 use synod_proto::wire::Progress;
 use synod_proto::wire::hello::{FEATURE_COMPACT, FEATURE_FREE_MEMORY, FEATURE_PROGRESS};
 
@@ -249,7 +249,7 @@ pub(super) fn own_progress(
         free_bytes: consensus.replica.free_bytes(),
         is_recovering: consensus.identity.lost_state().is_some()
             || members.contains(consensus.node) && !consensus.replica.votes(),
-        is_diverged: consensus.replica.digests().health() != Health::Sound,
+        is_diverged: !consensus.is_sound(),
         is_stopping,
         is_stalled: consensus.replica.is_stalled(now),
         clock_ms: consensus.replica.clock_ms(now),

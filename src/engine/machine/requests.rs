@@ -5,7 +5,6 @@
 
 use super::admission::availability::{Availability, not_yet};
 use super::admission::delays;
-use super::agreement::Agreement;
 use super::clients::{Clients, Requester, reply};
 use super::consensus::Consensus;
 use super::io::{Directive, RequestId};
@@ -13,9 +12,9 @@ use super::refusals::{not_done, not_member};
 use super::upgrade::Upgrade;
 use super::watches::Watches;
 use crate::kv::State;
+use synod_paxos::NodeId;
 use synod_paxos::message::HeartbeatId;
 use synod_paxos::time::Time;
-use synod_paxos::{Health, NodeId};
 use synod_proto::kv::{Moment, Query};
 use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
@@ -78,7 +77,7 @@ pub(super) fn on_watch(
     directives: &mut Vec<Directive>,
 ) {
     let checked = availability.check_watch(&request);
-    let agreement = Agreement::of(availability.replica, availability.identity);
+    let agreement = availability.consensus.agreement();
     match (requester, request.op) {
         (Requester::Client(id), RequestOp::Watch { range, after }) => {
             // The lesson that turns this rule off breaks only resumed watches.
@@ -111,7 +110,7 @@ pub(super) fn follow_agreement(
     let (agreement, replica) = (consensus.agreement(), &consensus.replica);
     let is_kept = |slot, entry: &_| replica.open_entry(slot) == Some(entry) || replica.learner().knows(slot);
     clients.on_agreement(now, &agreement, is_kept, directives);
-    if replica.digests().health() != Health::Sound {
+    if !consensus.is_sound() {
         clients.refuse_all(Code::Diverged, &agreement, directives);
         watches.refuse_all(&not_done(Code::Diverged), directives);
     } else if !consensus.identity.is_member() {

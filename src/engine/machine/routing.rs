@@ -358,6 +358,11 @@ impl Machine {
         self.reports.note_free_memory(self.settings.node, memory.free_bytes(), self.state.usage());
         self.consensus.replica.set_cache_bytes(self.capacity.log_cache_bytes(self.settings.cache_bytes, &self.state));
         self.fit_memory();
+        self.limit_units();
+    }
+
+    #[inline]
+    fn limit_units(&mut self) {
         self.clients.limit_units(self.limits().unit_memories(), self.state.has(Capability::Chains));
     }
 
@@ -411,12 +416,9 @@ impl Machine {
         clients.on_turn(now, unix_ms, consensus.time.majority_date());
         state.on_turn(now);
         clients.writes.large_replies.drop_released(state);
-        clients.limit_units(
-            self.capacity.limits(state, consensus, reports).unit_memories(),
-            state.has(Capability::Chains),
-        );
         self.standing.on_turn(now, consensus, state);
         consensus.note_log(now, state, directives);
+        self.limit_units();
     }
 
     /// The end of a turn's inputs: writes that arrived together are proposed together, and reads are confirmed
@@ -481,8 +483,8 @@ impl Machine {
 
     #[inline]
     fn batch_terms(&mut self, stamps: Stamps) -> BatchTerms {
-        let limits = self.capacity.limits(&self.state, &self.consensus, &self.reports);
-        self.clients.limit_units(limits.unit_memories(), self.state.has(Capability::Chains));
+        self.limit_units();
+        let limits = self.limits();
         BatchTerms {
             stamps,
             quota: limits.quota_limit(),

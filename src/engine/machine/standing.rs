@@ -5,9 +5,9 @@
 use super::consensus::Consensus;
 use super::lag::Lag;
 use super::notices;
+use super::refusals::names;
 use crate::kv::State;
 use std::time::Duration;
-use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::voter_code::VoterCode;
 
@@ -95,7 +95,7 @@ pub(super) fn voter_reason(consensus: &Consensus) -> (VoterCode, String) {
     } else if !consensus.identity.is_founded() {
         consensus.identity.why_unfounded()
     } else if let Some(strangers) = consensus.identity.surrounded_by() {
-        let names = Vec::from_iter(strangers.iter().map(NodeId::to_string)).join(" ");
+        let names = names(&strangers);
         (VoterCode::OtherCluster, format!("its data directory belongs to another cluster than those of {names}"))
     } else if own.number < newest && !consensus.replica.votes() {
         (VoterCode::CatchingUp, format!("it is catching up from configuration {} to {newest}", own.number))

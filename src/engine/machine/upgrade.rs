@@ -19,10 +19,10 @@ use super::admission::availability::not_yet;
 use super::clients::Writes;
 use super::consensus::Consensus;
 use super::io::Settings;
-use super::refusals::{needs_upgrade, not_supported};
+use super::refusals::{names, needs_upgrade, not_supported};
 use crate::kv::{Answer, Done, State};
 use synod_paxos::time::Time;
-use synod_paxos::{EntryKind, Member, NodeId, Role};
+use synod_paxos::{EntryKind, Member, Role};
 use synod_proto::wire::{Outcome, Request, Served, body};
 
 /// The version in force, and what stands in the way of a newer one. A read-only view.
@@ -134,7 +134,6 @@ impl<'a> Upgrade<'a> {
         let current = self.state.configurations().current();
         let is_replica = |node| current.and_then(|current| current.member(node)).is_some_and(Member::is_read_replica);
         let (absent, older) = self.consensus.identity.version_obstacles(version, is_replica);
-        let names = |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(" ");
         let replicas = Vec::from_iter(older.iter().copied().filter(|node| is_replica(*node)));
         let advice = (!replicas.is_empty())
             .then(|| format!("upgrade or stop the read replicas among them: {}", names(&replicas)));

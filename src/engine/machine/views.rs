@@ -3,7 +3,6 @@
 //! Reads only. No decision depends on it.
 
 use super::admission::availability::Availability;
-use super::agreement::Agreement;
 use super::clients::Clients;
 use super::consensus::Consensus;
 use super::reports::Reports;
@@ -105,7 +104,7 @@ pub(super) fn write_obstacle(
     clients: &Clients,
     reports: &Reports,
 ) -> Option<Code> {
-    let replica = availability.replica;
+    let replica = &availability.consensus.replica;
     if let Some(code) = availability.write_refusal(clients.check_queues(0).is_ok()) {
         return Some(code);
     }
@@ -115,7 +114,7 @@ pub(super) fn write_obstacle(
         // It campaigns for a higher ballot, and continues to lead if a quorum promises.
         Role::Candidate { keeps_clients: true } => None,
         Role::Follower | Role::Candidate { keeps_clients: false } => {
-            let agreement = Agreement::of(replica, availability.identity);
+            let agreement = availability.consensus.agreement();
             let is_reachable = agreement.reachable_leader().is_some();
             if !is_reachable {
                 return Some(agreement.why_no_leader());

@@ -6,14 +6,12 @@ use super::check;
 use crate::kv::State;
 use crate::machine::consensus::Consensus;
 use crate::machine::identity::Identity;
-use crate::machine::refusals::{not_done, not_member, refuse};
-use synod_paxos::{Health, NodeId, Replica};
+use crate::machine::refusals::{names, not_done, not_member, refuse};
 use synod_proto::wire::{Code, Outcome, Request};
 
 /// The parts of a node that decide whether it serves clients.
 pub(in crate::machine) struct Availability<'a> {
-    pub(in crate::machine) identity: &'a Identity,
-    pub(in crate::machine) replica: &'a Replica,
+    pub(in crate::machine) consensus: &'a Consensus,
     pub(in crate::machine) state: &'a State,
     /// Whether a shutdown has begun.
     pub(in crate::machine) is_ending: bool,
@@ -22,33 +20,33 @@ pub(in crate::machine) struct Availability<'a> {
 impl<'a> Availability<'a> {
     #[inline]
     pub(in crate::machine) fn of(consensus: &'a Consensus, state: &'a State, is_ending: bool) -> Availability<'a> {
-        Availability { identity: &consensus.identity, replica: &consensus.replica, state, is_ending }
+        Availability { consensus, state, is_ending }
     }
 
     /// Whether a request is valid, and this node serves clients. A stale read is answered by any node whose state is
     /// sound.
     pub(in crate::machine) fn check_request(&self, request: &Request) -> Result<(), Outcome> {
         check(request)?;
-        let is_sound = self.replica.digests().health() == Health::Sound;
-        let refusal = match request.op.is_stale_read() {
-            true => (!is_sound).then_some(Code::Diverged),
-            false => self.refusal(),
+        let refusal = if request.op.is_stale_read() {
+            (!self.consensus.is_sound()).then_some(Code::Diverged)
+        } else {
+            self.refusal()
         };
         match refusal {
             None => Ok(()),
-            Some(Code::NotFounded) => Err(not_founded(self.identity)),
-            Some(Code::ShuttingDown) if !self.identity.is_member() => Err(not_member()),
+            Some(Code::NotFounded) => Err(not_founded(&self.consensus.identity)),
+            Some(Code::ShuttingDown) if !self.consensus.identity.is_member() => Err(not_member()),
             Some(code) => Err(not_done(code)),
         }
     }
 
     /// Why this node serves no linearizable request at present, whatever its role.
     pub(in crate::machine) fn refusal(&self) -> Option<Code> {
-        if self.is_ending || !self.identity.is_member() {
+        if self.is_ending || !self.consensus.identity.is_member() {
             Some(Code::ShuttingDown)
-        } else if self.replica.digests().health() != Health::Sound {
+        } else if !self.consensus.is_sound() {
             Some(Code::Diverged)
-        } else if !self.identity.is_founded() {
+        } else if !self.consensus.identity.is_founded() {
             Some(Code::NotFounded)
         } else {
             None
@@ -63,10 +61,10 @@ impl<'a> Availability<'a> {
     /// Whether this node's state may be shown without asking the leader. After a restore, its revision is that of the
     /// backup until the first leader has raised it.
     pub(in crate::machine) fn check_own_data(&self) -> Result<(), Outcome> {
-        match self.identity.check_belongs() {
+        match self.consensus.identity.check_belongs() {
             Ok(()) if self.state.timeline().is_restored => Err(not_done(Code::NoLeader)),
             Ok(()) => Ok(()),
-            Err(Code::NotFounded) => Err(not_founded(self.identity)),
+            Err(Code::NotFounded) => Err(not_founded(&self.consensus.identity)),
             Err(Code::ShuttingDown) => Err(not_member()),
             Err(code) => Err(not_done(code)),
         }
@@ -83,7 +81,7 @@ impl<'a> Availability<'a> {
         if self.is_ending {
             return Err(not_done(Code::ShuttingDown));
         }
-        if self.replica.digests().health() != Health::Sound {
+        if !self.consensus.is_sound() {
             return Err(not_done(Code::Diverged));
         }
         self.check_own_data()
@@ -103,9 +101,6 @@ fn not_founded(identity: &Identity) -> Outcome {
         let detail = "it has lost its data, and waits for its peers: run `synod status`";
         return refuse(Code::NoQuorum, detail.into());
     }
-    let detail = identity.why_waiting().unwrap_or_else(|| {
-        let nodes: Vec<String> = identity.waits_for().iter().map(NodeId::to_string).collect();
-        format!("waiting for {}", nodes.join(" "))
-    });
+    let detail = identity.why_waiting().unwrap_or_else(|| format!("waiting for {}", names(&identity.waits_for())));
     refuse(Code::NotFounded, detail)
 }

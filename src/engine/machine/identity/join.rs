@@ -29,6 +29,7 @@
 
 use super::members::config_of;
 use super::{Identity, Origin, Records};
+use crate::machine::refusals::names;
 use crate::machine::survey::Survey;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_paxos::NodeId;
@@ -346,10 +347,6 @@ impl Identity {
             (Some(_), Some(_)) => FEATURE_JOIN | FEATURE_LOST_STATE,
         }
     }
-}
-
-fn names<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> String {
-    Vec::from_iter(nodes.into_iter().map(NodeId::to_string)).join(" ")
 }
 
 #[cfg(test)]

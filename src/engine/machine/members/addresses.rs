@@ -27,6 +27,8 @@ pub(super) struct Addresses<'a> {
     pub(super) settings: &'a Settings,
     pub(super) identity: &'a Identity,
     pub(super) configurations: &'a Configurations,
+    /// The voters of the configuration that the replica has.
+    pub(super) voters: &'a [NodeId],
     /// When this process took its current configuration.
     pub(super) switched_at: Time,
 }
@@ -99,29 +101,28 @@ impl Addresses<'_> {
     }
 
     /// The number and the members of the pending configuration, or else of the current one, at their current addresses.
-    /// `voters`: those of the configuration that the replica has.
-    pub(super) fn newest_members(&self, voters: &[NodeId]) -> (u64, Vec<Member>) {
+    pub(super) fn newest_members(&self) -> (u64, Vec<Member>) {
         if let Some(newest) = self.configurations.iter().next_back() {
             return (newest.number, self.locate(&newest.members));
         }
         let founder = |node: &NodeId| Member::new(*node, self.founder_address(*node), MemberRole::Voter);
-        let founders = Vec::from_iter(voters.iter().map(founder));
+        let founders = Vec::from_iter(self.voters.iter().map(founder));
         (1, self.locate(&founders))
     }
 
     /// The members for a configuration that only stores addresses, if one is due. A node without a `--cluster` list
     /// finds its peers by the configuration, so with such a member configuration 1 is replaced at once.
-    pub(super) fn update(&self, voters: &[NodeId], fitness: &Fitness<'_>) -> Option<Vec<Member>> {
+    pub(super) fn update(&self, fitness: &Fitness<'_>) -> Option<Vec<Member>> {
         let next = match self.configurations.current() {
             Some(current) => {
-                let has_settled = |node| fitness.current_for(node, voters).is_ok_and(|span| span >= SETTLE_TIME);
+                let has_settled = |node| fitness.current_for(node, self.voters).is_ok_and(|span| span >= SETTLE_TIME);
                 let next = relocate(&current.members, |member| {
                     self.moved_to(member).filter(|_| !self.keeps_address(member) && has_settled(member.node))
                 });
                 Some(next).filter(|next| *next != current.members)
             }
             None if self.identity.has_member_without_list() => {
-                let (_, founders) = self.newest_members(voters);
+                let (_, founders) = self.newest_members();
                 let has_waited = self.now.since(fitness.started) >= self.settings.promote_after;
                 Some(founders).filter(|all| has_waited || all.iter().all(|founder| !founder.address.is_empty()))
             }

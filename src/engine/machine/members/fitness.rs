@@ -10,12 +10,12 @@
 //!   whose addresses lead nowhere would not find each other after a restart.
 
 use super::plan;
-use super::plan::names;
 use crate::kv::State;
 use crate::machine::admission::quota::QuotaView;
 use crate::machine::identity::Identity;
 use crate::machine::io::Settings;
 use crate::machine::peer_delays::PeerDelays;
+use crate::machine::refusals::names;
 use crate::machine::reports::Reports;
 use std::time::Duration;
 use synod_paxos::time::Time;

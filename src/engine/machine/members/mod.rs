@@ -50,7 +50,7 @@ pub struct Planner<'a> {
 impl Planner<'_> {
     /// The newest chosen configuration, and the state of its members as far as this node knows.
     pub fn view(&self) -> MembersView {
-        let (config, members) = self.newest_members();
+        let (config, members) = self.addresses().newest_members();
         let (fitness, addresses, voters) = (&self.fitness, self.addresses(), plan::voters(&members));
         let lacks_voter = |listed: Vec<NodeId>| !voters.iter().all(|voter| listed.contains(voter));
         let problem = |member: &Member| {
@@ -86,7 +86,7 @@ impl Planner<'_> {
 
     /// Whether `node` is to become a voter, and has caught up.
     pub fn awaits_promotion(&self, node: NodeId) -> bool {
-        let (_, members) = self.newest_members();
+        let (_, members) = self.addresses().newest_members();
         members.iter().any(|member| member.node == node && plan::is_joining(member))
             && self.fitness.current_for(node, &plan::voters(&members)).is_ok()
     }
@@ -124,12 +124,14 @@ impl Planner<'_> {
 
     fn addresses(&self) -> Addresses<'_> {
         let Fitness { now, settings, identity, .. } = self.fitness;
-        let (configurations, switched_at) = (self.state.configurations(), self.consensus.switched_at());
-        Addresses { now, settings, identity, configurations, switched_at }
-    }
-
-    fn newest_members(&self) -> (u64, Vec<Member>) {
-        self.addresses().newest_members(self.consensus.replica.membership().voters())
+        Addresses {
+            now,
+            settings,
+            identity,
+            configurations: self.state.configurations(),
+            voters: self.consensus.replica.membership().voters(),
+            switched_at: self.consensus.switched_at(),
+        }
     }
 
     /// Whether `node` needs time for its Redis clients before it is removed.
@@ -172,7 +174,7 @@ impl Planner<'_> {
             return Err(self.outcome());
         }
         self.check_settled()?;
-        let (number, members) = self.newest_members();
+        let (number, members) = self.addresses().newest_members();
         let planned = match &request.op {
             MembersOp::Change { add, remove } => plan::change(&members, add, remove)
                 .map(|next| plan::keep_leaving(&members, next, |node| self.must_drain(node))),
@@ -229,9 +231,9 @@ impl Planner<'_> {
     fn next_members(&self) -> Option<Vec<Member>> {
         let current = self.state.configurations().current();
         if !current.is_some_and(|current| current.members.iter().any(Member::is_changing)) {
-            return self.addresses().update(self.consensus.replica.membership().voters(), &self.fitness);
+            return self.addresses().update(&self.fitness);
         }
-        let (_, members) = self.newest_members();
+        let (_, members) = self.addresses().newest_members();
         let is_ready = self.fitness.obstacles_to_targets(&members).is_empty();
         let next = plan::keep_leaving(&members, plan::finish(&members), |node| self.must_drain(node));
         (is_ready && next != members).then_some(next)
@@ -243,7 +245,7 @@ impl Planner<'_> {
         if to == self.consensus.node {
             return Err(self.outcome());
         }
-        let (_, members) = self.newest_members();
+        let (_, members) = self.addresses().newest_members();
         plan::check_voter(&members, to).map_err(refused)?;
         if !self.is_preferred(to) && members.iter().any(|member| member.is_preferred) {
             return Err(refused(format!("{to} is not preferred: run `synod members prefer` first")));

@@ -9,6 +9,7 @@
 //!
 //! Not here: whether the nodes are fit for the change (`fitness`).
 
+use crate::machine::refusals::names;
 use synod_paxos::membership::MEMBERS_MAX;
 use synod_paxos::{Member, MemberRole, NodeId};
 use synod_proto::wire::members::NewMember;
@@ -164,11 +165,6 @@ pub(super) fn is_joining(member: &Member) -> bool {
 pub(super) fn voters(members: &[Member]) -> Vec<NodeId> {
     let voters = members.iter().filter(|member| member.is_voter());
     voters.map(|member| member.node).collect()
-}
-
-/// `n1 n2 n3`.
-pub(super) fn names(nodes: &[NodeId]) -> String {
-    Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(" ")
 }
 
 #[cfg(test)]
