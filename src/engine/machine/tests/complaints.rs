@@ -5,7 +5,7 @@ use crate::kv::testing::put_of;
 use crate::machine::Input;
 use std::time::Duration;
 use synod_paxos::NodeId;
-use synod_proto::wire::{MembersOp, MembersRequest, RequestOp};
+use synod_proto::wire::{Code, MembersOp, MembersRequest, Outcome, RequestOp};
 
 /// A PONG, and the leader at its time.
 #[derive(Clone, Copy)]
@@ -137,6 +137,23 @@ fn two_brief_stalls_depose_no_leader() {
         cluster.run(Duration::from_secs(1));
     }
     assert_eq!(delay(&mut cluster, 2, |_| false), [leader]);
+}
+
+#[test]
+fn stop_overrides_a_requested_transfer() {
+    let (mut cluster, leader) = start();
+    let [named, other] = others(leader);
+    cluster.paused.insert(named);
+    cluster.write(leader, put_of("k", vec![0]));
+    cluster.run(Duration::from_millis(10));
+    let op = RequestOp::Members(Box::new(MembersRequest { config: 1, op: MembersOp::Leader(named) }));
+    let request = cluster.request(leader, op);
+    cluster.run(Duration::from_millis(200));
+    assert!(cluster.reply(request).is_none(), "the transfer waits");
+    cluster.send(other, leader, Input::Shutdown);
+    cluster.run(Duration::from_millis(50));
+    assert!(matches!(cluster.reply(request).unwrap().outcome, Outcome::NotDone { code: Code::NotLeader, .. }));
+    assert!(cluster.machine(other).replica().leads_since().is_some());
 }
 
 /// Each follower has each ailment once, so that the order of the ids cannot decide.
