@@ -194,6 +194,10 @@ impl<'a> CommandContext<'a> {
         // `has_emitted`.
         match (reply, std::mem::take(&mut self.has_emitted)) {
             (Err(error), true) => Err(self.halt(Halt::Failed(error))), // a command is never half done
+            (Ok(reply), true) if !matches!(reply, Reply::Number(_) | Reply::Status(_)) => {
+                self.view.mark_pop();
+                Ok(reply)
+            }
             (reply, _) => reply,
         }
     }

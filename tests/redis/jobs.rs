@@ -131,18 +131,42 @@ fn workers_go_on_without_space_for_receipts() {
     }
 }
 
-#[test]
-fn last_disk_space_takes_a_transaction_of_deletes_but_no_pop() {
+/// A node with a job and three keys. A third of its reserve is free, which is kept for deletes.
+fn start_in_last_disk_space() -> (TestCluster, Redis) {
     let (mut cluster, mut redis) = start(&[]);
     assert_eq!(redis.call(&["RPUSH", "jobs", &"j".repeat(100)]), ":1");
     assert_eq!(redis.ask("MSET a 1 b 2 c 3"), "+OK");
-    // A third of the reserve is free, which is enough only for deletes.
     let reserve = (3 * cluster.status(1).unwrap()["free_bytes"].as_u64().unwrap()).to_string();
     restart(&mut cluster, 1, &["--disk-reserve", reserve.as_str()]);
-    let mut redis = Redis::connect(cluster.redis_address(1));
-    assert!(redis.ask("LPOP jobs").starts_with("-MISCONF"));
-    let replies = ["MULTI", "DEL a", "DEL b", "DEL c", "EXEC"].map(|line| redis.ask(line));
-    assert_eq!(replies, ["+OK", "+QUEUED", "+QUEUED", "+QUEUED", "*3"]);
+    let redis = Redis::connect(cluster.redis_address(1));
+    (cluster, redis)
+}
+
+#[test]
+fn last_disk_space_refuses_pops_and_overwrites() {
+    let (cluster, mut redis) = start_in_last_disk_space();
+    let applied = || cluster.status(1).unwrap()["applied"].as_u64().unwrap();
+    let before = applied();
+    for line in ["LPOP jobs", "GETDEL a", "SET a 2", "EXPIRE a 100"].repeat(25) {
+        assert!(redis.ask(line).starts_with("-MISCONF"), "{line}");
+    }
+    assert!(applied() < before + 25, "the refusals are logged");
+    assert!(redis.call(&["EVAL", "return redis.call('LPOP', 'jobs')", "0"]).starts_with("-MISCONF"));
+}
+
+#[test]
+fn last_disk_space_takes_deletes_messages_and_scripts() {
+    let (_cluster, mut redis) = start_in_last_disk_space();
+    assert_eq!(redis.ask("PUBLISH news hello"), ":0");
+    for script in ["", "redis.call('DEL', 'c')"] {
+        let script = format!("{script} return redis.status_reply(redis.call('LINDEX', 'jobs', 0))");
+        assert_eq!(redis.call(&["EVAL", &script, "0"]), format!("+{}", "j".repeat(100)));
+    }
+    assert_eq!(redis.ask("MULTI"), "+OK");
+    for key in 'a'..='z' {
+        assert_eq!(redis.ask(&format!("DEL {key}")), "+QUEUED");
+    }
+    assert_eq!(redis.ask("EXEC"), "*26");
 }
 
 #[test]

@@ -137,6 +137,10 @@ pub trait View {
     /// then takes effect only if its reply is logged.
     fn mark_consuming(&mut self) {}
 
+    /// Declares that a command of this unit has changed a key and returned data, as a pop does. The unit may then log as much as
+    /// it frees, so it does not get [`Allowance::Removal`].
+    fn mark_pop(&mut self) {}
+
     /// Takes steps from the unit's budget.
     fn spend(&mut self, steps: u64) -> Result<(), Stop>;
 
@@ -214,7 +218,7 @@ pub enum Allowance {
     HalfReserve,
     /// All of the reserve.
     Reserve,
-    /// Also the last space of the disks, for a write that removes data without returning it, as `DEL` and `LTRIM` do.
+    /// Also the last space of the disks, for a write that changes no key, or removes data unread as `DEL` and `LTRIM` do.
     Removal,
 }
 

@@ -19,8 +19,6 @@ use synod_proto::units::round_size;
 const HEAP_PER_UNIT: usize = 4;
 /// However little memory is free, a script's heap and a reply may each take this much.
 const WORKING_BYTES_MIN: usize = 4 << 20;
-/// A reply of `OK` or a count takes at most this many bytes, with its framing.
-const COUNT_REPLY_BYTES_MAX: usize = 16;
 
 /// How large one unit may be.
 #[derive(Clone, Copy, Debug)]
@@ -126,23 +124,23 @@ pub(in crate::kv) struct Progress {
     /// What the program adds to the usage; 0 if the current unit adds nothing.
     pub(in crate::kv) data_bytes: u64,
     pub(super) allowance: Allowance,
-    /// The part of the reply that belongs to earlier units; `None`: there are none.
-    pub(super) earlier_reply_bytes: Option<usize>,
-    /// Whether the current unit changes anything.
-    pub(super) has_effects: bool,
-    /// How many effects of the current unit remove data; at least 1 if it is [marked](crate::program::View::mark_consuming).
-    pub(super) removals: usize,
+    /// Whether an earlier unit has a part in the reply.
+    pub(super) has_earlier_units: bool,
+    /// Whether the current unit changes a key. A published message changes none.
+    pub(super) changes_keys: bool,
+    /// Whether the current unit removes a key or an element, or is [marked](crate::program::View::mark_consuming).
+    pub(super) removes_data: bool,
+    /// Whether the current unit [pops](crate::program::View::mark_pop), or was refused. A refusal is logged as a reply, so
+    /// clients that retry would use up the last disk space.
+    pub(super) yields_to_deletes: bool,
 }
 
 impl Progress {
     /// The allowance that the current unit has by what it does, whatever its commands are.
     fn least_allowance(&self) -> Allowance {
-        // A transaction returns one count for each of its deletes.
-        let count_bytes = COUNT_REPLY_BYTES_MAX * self.removals.max(1);
-        let returns_value = self.reply_bytes > self.earlier_reply_bytes.unwrap_or(0) + count_bytes;
-        if self.data_bytes == 0 && !returns_value && (self.removals > 0 || !self.has_effects) {
+        if !self.yields_to_deletes && self.data_bytes == 0 && (self.removes_data || !self.changes_keys) {
             Allowance::Removal
-        } else if self.removals > 0 {
+        } else if self.removes_data {
             Allowance::DiskReserve
         } else {
             Allowance::Quota
@@ -162,15 +160,14 @@ impl EntryRoom<'_> {
         let Progress { effect_bytes, reply_bytes, data_bytes, .. } = progress;
         let is_logged = self.logs_reply(effect_bytes, reply_bytes, limits);
         let logged_bytes = if is_logged { reply_bytes } else { 0 };
-        let needs_own_entry =
-            progress.earlier_reply_bytes.is_some() && !fits(effect_bytes, reply_bytes, self.entry_bytes);
+        let needs_own_entry = progress.has_earlier_units && !fits(effect_bytes, reply_bytes, self.entry_bytes);
         let needs_chain = effect_bytes + logged_bytes > self.entry_bytes && limits.has_chains;
         if !needs_own_entry && (!is_logged || reply_bytes > ANSWER_BYTES_MAX) {
             (self.admit_large_reply)()?;
         }
         if needs_own_entry || needs_chain && !(self.may_chain)() {
             Err(Stop::Later)
-        } else if is_logged || progress.removals == 0 || effect_bytes == 0 {
+        } else if is_logged || !progress.removes_data || effect_bytes == 0 {
             // A longer reply is held outside the replicated state, so it does not count towards the reply cache.
             let kept_bytes = if logged_bytes <= ANSWER_BYTES_MAX { logged_bytes } else { 0 };
             let cost = WriteCost {

@@ -49,11 +49,12 @@ pub struct Run<'a> {
     /// `None`: no leader runs the program, so only its terms limit it.
     room: Option<EntryRoom<'a>>,
     limits: UnitLimits,
-    /// The length of the reply that the earlier units have reserved; `None`: there are none.
-    reply_bytes: Option<usize>,
+    /// Whether a unit has reserved its reply.
+    has_reply: bool,
     /// These are of the current unit.
     allowance: Allowance,
-    removals: usize,
+    removes_data: bool,
+    yields_to_deletes: bool,
     footprint: Footprint,
 }
 
@@ -129,9 +130,10 @@ impl<'a> Run<'a> {
             room: None,
             limits: UnitLimits::DEFAULT,
             footprint: Footprint::default(),
-            reply_bytes: None,
+            has_reply: false,
             allowance: Allowance::Quota,
-            removals: 0,
+            removes_data: false,
+            yields_to_deletes: false,
         }
     }
 

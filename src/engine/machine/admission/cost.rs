@@ -12,7 +12,7 @@
 //! | less than `--disk-reserve` (16 MiB) | new data, with `no_space` |
 //! | less than seven eighths of it | scripts and transactions that add data, but also delete some |
 //! | less than five eighths of it | overwrites, locks, and consumers that add a little |
-//! | less than three eighths of it | pops, and all other Redis writes but those that remove data unread |
+//! | less than three eighths of it | Redis writes that pop data, or change a key without removing any |
 //! | less than a quarter of it | deletes and sessions |
 //! | only the last 64 KiB of the log | votes: ACCEPT and CHOSEN are dropped. Reads, promises and barriers still work |
 

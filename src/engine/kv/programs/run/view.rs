@@ -362,7 +362,7 @@ impl View for Run<'_> {
             self.bound_layers(at, 0)?;
         }
         self.log(effect, work)?;
-        self.removals += usize::from(removes_data);
+        self.removes_data |= removes_data;
         draft::apply(effect, at, &mut self.keys);
         Ok(())
     }
@@ -392,7 +392,11 @@ impl View for Run<'_> {
     }
 
     fn mark_consuming(&mut self) {
-        self.removals = self.removals.max(1);
+        self.removes_data = true;
+    }
+
+    fn mark_pop(&mut self) {
+        self.yields_to_deletes = true;
     }
 
     fn mark_conditional(&mut self) {
@@ -438,6 +442,7 @@ impl View for Run<'_> {
     fn begin_unit(&mut self) -> Result<(), Stop> {
         self.undo_unit();
         self.unit_us = None;
+        self.yields_to_deletes = false;
         let meter = &mut self.meter;
         if meter.spent >= self.terms.turn_steps || meter.stopped == Some(Stop::Later) {
             return Err(meter.stop(Stop::Later));
@@ -460,17 +465,18 @@ impl View for Run<'_> {
             reply_bytes: bytes,
             data_bytes: if growth > 0 { self.growth + growth } else { 0 },
             allowance: self.allowance,
-            earlier_reply_bytes: self.reply_bytes,
-            has_effects: self.effect_bytes() > self.unit_start,
-            removals: self.removals,
+            has_earlier_units: self.has_reply,
+            changes_keys: !self.keys.overlay.journal.keys.is_empty(),
+            removes_data: self.removes_data,
+            yields_to_deletes: self.yields_to_deletes,
         };
         if let Some(room) = self.room {
-            room.check(progress, &self.limits)?;
+            room.check(progress, &self.limits).inspect_err(|_| self.yields_to_deletes = true)?;
             if room.logs_reply(progress.effect_bytes, bytes, &self.limits) {
                 self.check_memory(bytes)?;
             }
         }
-        self.reply_bytes = Some(bytes);
+        self.has_reply = true;
         Ok(())
     }
 
@@ -495,7 +501,9 @@ impl View for Run<'_> {
             self.keys.overlay.effects.truncate(self.unit_start);
         }
         self.keys.undo();
-        (self.allowance, self.removals, self.footprint) = (Allowance::Quota, 0, Footprint::default());
+        self.allowance = Allowance::Quota;
+        self.removes_data = false;
+        self.footprint = Footprint::default();
     }
 }
 
