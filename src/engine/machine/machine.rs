@@ -30,7 +30,7 @@ use super::watches::Watches;
 use super::{bounds, views};
 use crate::kv::{HISTORY_BYTES, Overlay, Range, Run, State};
 use synod_paxos::time::{Time, earliest};
-use synod_paxos::{EntryKind, LogTime, Replica, Role, Slot};
+use synod_paxos::{EntryKind, LogTime, Replica, Slot};
 use synod_proto::voter_code::VoterCode;
 use synod_proto::wire::nodes::NodeList;
 use synod_proto::wire::{Code, Outcome, Progress};
@@ -154,7 +154,7 @@ impl Machine {
             reports: &self.reports,
             delays: &self.delays,
             own: self.own_progress(now),
-            started: self.standing.started(),
+            started: self.standing.started,
             chosen_upto: self.consensus.replica.learner().chosen_upto(),
             quota: self.limits().quota(),
             state: &self.state,
@@ -319,7 +319,7 @@ impl Machine {
     /// last turn proposed.
     pub(crate) fn has_writes_to_propose(&self) -> bool {
         self.batcher.next_stamps(&self.state, &self.consensus, &self.clients, &self.leadership).is_some()
-            || self.evictor().is_due(&self.state) && matches!(self.replica().role(), Role::Leader(_))
+            || self.evictor().is_due(&self.state) && self.replica().leads_since().is_some()
     }
 
     /// Whether work is left to the next turn, which should follow at once: entries to apply, pages to answer, programs to

@@ -78,8 +78,7 @@ impl Reports {
         directives: &mut Vec<Directive>,
     ) {
         let connected = identity.links.connected().iter().copied();
-        let readers = connected.filter(|peer| identity.both_know(*peer, FEATURE_PROGRESS));
-        let readers: Vec<NodeId> = readers.collect();
+        let readers = Vec::from_iter(connected.filter(|peer| identity.both_know(*peer, FEATURE_PROGRESS)));
         // A leader pursues targets whenever it reports, and the only voter must also remove a leaving member that has died.
         let has_learners = progress.config.as_ref().is_some_and(|config| !config.learners.is_empty());
         self.due = (has_learners || !readers.is_empty()).then(|| now + self.progress_every);

@@ -4,7 +4,7 @@
 //! Not here: the queues and the replies (`clients`), and whether this node serves at all (`admission::availability`).
 
 use super::admission::availability::{Availability, not_yet};
-use super::admission::delays;
+use super::admission::{self, delays};
 use super::clients::{Clients, Requester, reply};
 use super::consensus::Consensus;
 use super::io::{Directive, RequestId};
@@ -76,7 +76,7 @@ pub(super) fn on_watch(
     watches: &mut Watches,
     directives: &mut Vec<Directive>,
 ) {
-    let checked = availability.check_watch(&request);
+    let checked = admission::check(&request).and_then(|()| availability.check_own_state());
     let agreement = availability.consensus.agreement();
     match (requester, request.op) {
         (Requester::Client(id), RequestOp::Watch { range, after }) => {

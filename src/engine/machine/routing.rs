@@ -35,14 +35,14 @@ impl Machine {
             Adjustment::UnitBytes(bytes) => self.clients.set_unit_bytes(bytes),
             Adjustment::Evict(prefixes) => self.clients.writes.evictor.set_prefixes(prefixes, &mut self.state),
             Adjustment::HistoryBytes(bytes) => {
-                self.capacity.set_history_limit(bytes);
+                self.capacity.history_limit = bytes;
                 self.fit_memory();
             }
             Adjustment::EntryBytes(bytes) => {
                 self.capacity.set_entry_bytes(bytes);
                 self.clients.fit_entries(self.capacity.entry_bytes(), self.settings.batch_bytes);
             }
-            Adjustment::ReplyRoomBytes(bytes) => self.capacity.limit_reply_room(bytes),
+            Adjustment::ReplyRoomBytes(bytes) => self.capacity.reply_room_limit = bytes,
             Adjustment::ByteScale(scale) => self.applier.work.set_byte_scale(scale),
             Adjustment::NoHousekeeping => {
                 self.state.raise_version(self.settings.version);
@@ -93,7 +93,7 @@ impl Machine {
 
     /// Begins to take part; call once, after the last record.
     pub fn start(&mut self, now: Time, directives: &mut Vec<Directive>) {
-        self.standing.start(now);
+        self.standing.started = now;
         self.consensus.end_recovery(now, &self.state, directives);
         self.follow_configuration(now, directives);
         self.consensus.start(now, &self.state, directives);
@@ -506,7 +506,7 @@ impl Machine {
         }
         self.clients.on_deadline(now, &self.consensus.agreement(), directives);
         if self.reports.deadline().is_some_and(|due| now >= due) {
-            self.delays.sample(now, &self.consensus, &self.clients, self.applier.work.byte_scale(), directives);
+            self.delays.sample(now, &self.consensus, &self.clients, self.applier.work.byte_scale, directives);
             self.review_leadership(now);
             self.send_progress(now, directives);
         }
@@ -520,7 +520,7 @@ impl Machine {
             members::propose(now, entry, &mut self.consensus, &mut self.clients.writes);
         }
         let service_now = self.clients.service_clock().read(now);
-        let applied_bytes = self.applier.applied_bytes * self.applier.work.byte_scale();
+        let applied_bytes = self.applier.applied_bytes * self.applier.work.byte_scale;
         self.with_planner(now, |leadership, planner| leadership.review(planner, service_now, applied_bytes));
     }
 

@@ -19,7 +19,7 @@ use std::time::Duration;
 use synod_paxos::replica::HardState;
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
-use synod_paxos::{MemberRole, NodeId, Role, Slot};
+use synod_paxos::{MemberRole, NodeId, Slot};
 use synod_proto::wire::Record;
 
 /// The log is not kept for a peer that has been silent for this long.
@@ -85,7 +85,7 @@ impl SnapshotAccess<'_> {
         let members = self.state.configurations().current().into_iter().flat_map(|current| &current.members);
         let joining = members.filter(|member| member.target == Some(MemberRole::Voter) && !member.is_voter());
         let joining = joining.filter_map(|member| self.reports.recent(member.node, now, PEER_GONE));
-        let is_leader = matches!(self.consensus.replica.role(), Role::Leader(_));
+        let is_leader = self.consensus.replica.leads_since().is_some();
         voters.chain(joining.filter(|_| is_leader).map(|report| report.applied)).min()
     }
 

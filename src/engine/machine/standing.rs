@@ -14,7 +14,7 @@ use synod_proto::voter_code::VoterCode;
 /// How well this node has followed the log since its start.
 #[derive(Debug)]
 pub struct Standing {
-    started: Time,
+    pub(super) started: Time,
     /// It has applied all that a leader reported as chosen, at some time since it started.
     has_caught_up: bool,
     lag: Lag,
@@ -23,16 +23,6 @@ pub struct Standing {
 impl Standing {
     pub(super) fn new(election_timeout: Duration) -> Standing {
         Standing { started: Time::ZERO, has_caught_up: false, lag: Lag::new(election_timeout) }
-    }
-
-    /// The node begins to take part.
-    pub(super) fn start(&mut self, now: Time) {
-        self.started = now;
-    }
-
-    /// When the node began to take part.
-    pub(super) fn started(&self) -> Time {
-        self.started
     }
 
     /// A turn begins.

@@ -197,7 +197,7 @@ impl Status {
             relays: waiting.relays,
             watches,
             free_bytes: replica.free_bytes(),
-            uptime: now.since(standing.started()),
+            uptime: now.since(standing.started),
             followers: replica
                 .peer_progress()
                 .into_iter()

@@ -22,7 +22,7 @@ use super::io::Settings;
 use super::refusals::{names, needs_upgrade, not_supported};
 use crate::kv::{Answer, Done, State};
 use synod_paxos::time::Time;
-use synod_paxos::{EntryKind, Member, Role};
+use synod_paxos::{EntryKind, Member};
 use synod_proto::wire::{Outcome, Request, Served, body};
 
 /// The version in force, and what stands in the way of a newer one. A read-only view.
@@ -68,8 +68,7 @@ impl<'a> Upgrade<'a> {
 
     /// Whether this node leads, and has applied its barrier. Otherwise, a later version may be in force already.
     pub(super) fn is_sure_of_version(&self) -> bool {
-        let is_leader = matches!(self.consensus.replica.role(), Role::Leader(_));
-        is_leader && self.consensus.time.is_serving(self.state)
+        self.consensus.replica.leads_since().is_some() && self.consensus.time.is_serving(self.state)
     }
 
     /// The version to propose for `synod finish-upgrade`; `None`: it is proposed already.

@@ -29,7 +29,7 @@ pub(crate) const TURN_COPIED_BYTES: u64 = TURN_STEPS * BYTES_PER_STEP;
 #[derive(Debug)]
 pub(super) struct WorkMeter {
     /// One byte costs as much as this many real ones: 1, except in a simulation.
-    byte_scale: u64,
+    pub(super) byte_scale: u64,
     steps: u64,
     /// The value of `steps` when this turn began.
     turn_began: u64,
@@ -46,10 +46,6 @@ impl WorkMeter {
     /// Makes one byte cost as much as `scale` real ones, and at least as much as one.
     pub(super) fn set_byte_scale(&mut self, scale: u64) {
         self.byte_scale = scale.max(1);
-    }
-
-    pub(super) fn byte_scale(&self) -> u64 {
-        self.byte_scale
     }
 
     pub(super) fn steps(&self) -> u64 {

@@ -70,12 +70,6 @@ impl<'a> Availability<'a> {
         }
     }
 
-    /// Whether a request for a watch is valid, and this node's state is that of its cluster.
-    pub(in crate::machine) fn check_watch(&self, request: &Request) -> Result<(), Outcome> {
-        check(request)?;
-        self.check_own_state()
-    }
-
     /// Whether this node serves clients from its own state, which must be that of its cluster.
     pub(in crate::machine) fn check_own_state(&self) -> Result<(), Outcome> {
         if self.is_ending {

@@ -56,10 +56,10 @@ pub(in crate::machine) struct Capacity {
     node: NodeId,
     quota: Quota,
     memory: RealMemory,
-    /// See [`Capacity::limit_reply_room`].
-    reply_room_limit: u64,
-    /// `--history-bytes`.
-    history_limit: usize,
+    /// A cap on the space for cached replies, below what any quota would allow. For tests.
+    pub(in crate::machine) reply_room_limit: u64,
+    /// `--history-bytes`. It takes effect with the next [`Capacity::fit_state`].
+    pub(in crate::machine) history_limit: usize,
     /// A longer batch is cut into a chain.
     entry_bytes: usize,
 }
@@ -163,11 +163,6 @@ impl Capacity {
         }
     }
 
-    /// Sets `--history-bytes`. It takes effect with the next [`Capacity::fit_state`].
-    pub(in crate::machine) fn set_history_limit(&mut self, bytes: usize) {
-        self.history_limit = bytes;
-    }
-
     /// The size above which a batch is cut into a chain.
     pub(in crate::machine) fn entry_bytes(&self) -> usize {
         self.entry_bytes
@@ -217,11 +212,6 @@ impl Capacity {
         let excess = (state.usage() + state.surplus()).saturating_sub(self.quota.bytes);
         let shortfall = self.memory.last().map_or(0, Memory::shortfall_bytes);
         setting - excess.max(shortfall).min(setting as u64 / 4 * 3) as usize
-    }
-
-    /// Caps the space for cached replies, below what any quota would allow. For tests.
-    pub(in crate::machine) fn limit_reply_room(&mut self, bytes: u64) {
-        self.reply_room_limit = bytes;
     }
 }
 

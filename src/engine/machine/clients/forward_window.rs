@@ -77,8 +77,7 @@ impl ForwardWindow {
         if let Outcome::NotDone { code: Code::Busy, retry_after_ms: BUSY_RETRY_AFTER_MS, .. } = outcome
             && relay.is_none_or(|relay| now.since(relay.sent_at) >= self.time_slack / 2)
         {
-            let first =
-                Overload { last_early_relay: in_flight.last_number(), limit_bytes: usize::MAX, refused_at: now };
+            let first = Overload { last_early_relay: in_flight.last, limit_bytes: usize::MAX, refused_at: now };
             let overload = self.overload.get_or_insert(first);
             overload.refused_at = now;
             if number > overload.last_early_relay {

@@ -50,7 +50,7 @@ struct Upload {
 /// All relays in flight, by this node's own numbers.
 #[derive(Debug)]
 pub(super) struct Relays {
-    last: u64,
+    pub(super) last: u64,
     bytes: usize,
     in_flight: BTreeMap<u64, Relay>,
     /// A write of more than twice this size is sent in parts of this size.
@@ -72,10 +72,6 @@ impl Relays {
 
     pub(super) fn len(&self) -> usize {
         self.in_flight.len()
-    }
-
-    pub(super) fn last_number(&self) -> u64 {
-        self.last
     }
 
     pub(super) fn bytes(&self) -> usize {

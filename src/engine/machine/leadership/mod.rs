@@ -38,8 +38,9 @@ pub(super) struct Leadership {
     pub(super) complaints: Complaints,
     for_preference: Attempts,
     for_slow_disk: Attempts,
-    /// When this node last began a trial. That causes no wait, because it may win an election while it is still sick.
-    own_trial_at: Option<Time>,
+    /// Until when this node announces its trial. That causes no wait here, because the node may win an election while it is
+    /// still sick.
+    own_trial_until: Time,
     seen_trials: Attempts,
     /// The last other node that has announced a trial within an hour.
     deposed: Option<NodeId>,
@@ -74,7 +75,7 @@ impl Leadership {
             complaints: Complaints::new(settings),
             for_preference: Attempts::new(settings.prefer_after),
             for_slow_disk: Attempts::new(SLOW_DISK_WAIT),
-            own_trial_at: None,
+            own_trial_until: Time::ZERO,
             seen_trials: Attempts::new(TRIAL_WAIT),
             deposed: None,
             election_timeout: settings.election_timeout,
@@ -124,7 +125,7 @@ impl Leadership {
             return;
         }
         if let Some((to, cause)) = trial {
-            self.own_trial_at = Some(now);
+            self.own_trial_until = now + TRIAL_WAIT;
             self.hand_over_to(now, to, cause);
         } else if let Some(wait) = self.for_preference.wait(now)
             && !planner.is_preferred(planner.consensus.node)
@@ -178,7 +179,7 @@ impl Leadership {
 
     /// Whether this node still announces its last trial. It does so for long, because its links may be sick.
     pub(super) fn announces_trial(&self, now: Time) -> bool {
-        self.own_trial_at.is_some_and(|at| now.since(at) < TRIAL_WAIT)
+        now < self.own_trial_until
     }
 
     /// Takes the list of prompt members from a peer's report.
