@@ -21,8 +21,8 @@ use shape::Shape;
 use std::ops::AddAssign;
 use std::time::Duration;
 
-/// A seed fails if its sums are still worse after this many pairs of runs.
-const PAIRS_MAX: u32 = 8;
+/// A seed fails if its sums are still worse after this many pairs of runs. A rare event, such as a lost lock, needs many.
+const PAIRS_MAX: u32 = 64;
 /// The failed requests of a run may exceed those of its control by a quarter, and by this number.
 const FAILURES_TOLERATED: u32 = 2;
 
@@ -64,10 +64,9 @@ pub fn run(seed: u64) -> Result<Experience, Violation> {
 impl Experience {
     /// How these runs were noticeably worse than as many runs without safeguards.
     fn harm(&self, control: &Experience, election_timeout: Duration) -> Option<&'static str> {
-        // If its successor serves a quarter more requests, the leader was in fact short of bandwidth.
-        if self.deposed > 0 && self.done <= control.done * 5 / 4 {
+        if self.deposed > 0 {
             Some("a healthy leader is deposed")
-        } else if self.lost_locks > control.lost_locks * 3 / 2 {
+        } else if self.lost_locks > control.lost_locks {
             Some("a lock is lost")
         } else if self.failed > control.failed + control.failed / 4 + FAILURES_TOLERATED * self.runs {
             Some("more requests fail")
