@@ -131,12 +131,12 @@ fn workers_go_on_without_space_for_receipts() {
     }
 }
 
-/// A node with a job and three keys. A third of its reserve is free, which is kept for deletes.
-fn start_in_last_disk_space() -> (TestCluster, Redis) {
+/// A node with a job and three keys. Between 25% and 37% of the reserve is the space that is kept for deletes.
+fn start_with_free_reserve(percent: u64) -> (TestCluster, Redis) {
     let (mut cluster, mut redis) = start(&[]);
     assert_eq!(redis.call(&["RPUSH", "jobs", &"j".repeat(100)]), ":1");
     assert_eq!(redis.ask("MSET a 1 b 2 c 3"), "+OK");
-    let reserve = (3 * cluster.status(1).unwrap()["free_bytes"].as_u64().unwrap()).to_string();
+    let reserve = (cluster.status(1).unwrap()["free_bytes"].as_u64().unwrap() * 100 / percent).to_string();
     restart(&mut cluster, 1, &["--disk-reserve", reserve.as_str()]);
     let redis = Redis::connect(cluster.redis_address(1));
     (cluster, redis)
@@ -144,7 +144,7 @@ fn start_in_last_disk_space() -> (TestCluster, Redis) {
 
 #[test]
 fn last_disk_space_refuses_pops_and_overwrites() {
-    let (cluster, mut redis) = start_in_last_disk_space();
+    let (cluster, mut redis) = start_with_free_reserve(34);
     let applied = || cluster.status(1).unwrap()["applied"].as_u64().unwrap();
     let before = applied();
     for line in ["LPOP jobs", "GETDEL a", "SET a 2", "EXPIRE a 100"].repeat(25) {
@@ -156,7 +156,7 @@ fn last_disk_space_refuses_pops_and_overwrites() {
 
 #[test]
 fn last_disk_space_takes_deletes_messages_and_scripts() {
-    let (_cluster, mut redis) = start_in_last_disk_space();
+    let (_cluster, mut redis) = start_with_free_reserve(34);
     assert_eq!(redis.ask("PUBLISH news hello"), ":0");
     for script in ["", "redis.call('DEL', 'c')"] {
         let script = format!("{script} return redis.status_reply(redis.call('LINDEX', 'jobs', 0))");
@@ -167,6 +167,15 @@ fn last_disk_space_takes_deletes_messages_and_scripts() {
         assert_eq!(redis.ask(&format!("DEL {key}")), "+QUEUED");
     }
     assert_eq!(redis.ask("EXEC"), "*26");
+}
+
+#[test]
+fn messages_and_replies_leave_disk_space_for_deletes() {
+    let (_cluster, mut redis) = start_with_free_reserve(28);
+    assert!(redis.ask("PUBLISH news hello").starts_with("-MISCONF"));
+    let take = "local job = redis.call('LINDEX', 'jobs', 0) redis.call('DEL', 'jobs') return job";
+    assert!(redis.call(&["EVAL", take, "0"]).starts_with("-MISCONF"));
+    assert_eq!(redis.ask("DEL jobs"), ":1");
 }
 
 #[test]

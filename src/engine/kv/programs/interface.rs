@@ -138,7 +138,7 @@ pub trait View {
     fn mark_consuming(&mut self) {}
 
     /// Declares that a command of this unit has changed a key and returned data, as a pop does. The unit may then log as much as
-    /// it frees, so it does not get [`Allowance::Removal`].
+    /// it frees, so it gets none of the disks' last space.
     fn mark_pop(&mut self) {}
 
     /// Takes steps from the unit's budget.
@@ -218,7 +218,9 @@ pub enum Allowance {
     HalfReserve,
     /// All of the reserve.
     Reserve,
-    /// Also the last space of the disks, for a write that changes no key, or removes data unread as `DEL` and `LTRIM` do.
+    /// Also half of the disks' last space, for a write that fills only the log, as `PUBLISH` and a script's reply do.
+    LogOnly,
+    /// All of that space, for a write that removes data without returning it, as `DEL` and `LTRIM` do.
     Removal,
 }
 

@@ -19,6 +19,8 @@ use synod_proto::units::round_size;
 const HEAP_PER_UNIT: usize = 4;
 /// However little memory is free, a script's heap and a reply may each take this much.
 const WORKING_BYTES_MIN: usize = 4 << 20;
+/// A reply of counts is at most this much longer than the effects of its deletes.
+const SHORT_REPLY_BYTES: usize = 64;
 
 /// How large one unit may be.
 #[derive(Clone, Copy, Debug)]
@@ -139,7 +141,8 @@ impl Progress {
     /// The allowance that the current unit has by what it does, whatever its commands are.
     fn least_allowance(&self) -> Allowance {
         if !self.yields_to_deletes && self.data_bytes == 0 && (self.removes_data || !self.changes_keys) {
-            Allowance::Removal
+            let frees_space = self.removes_data && self.reply_bytes <= self.effect_bytes + SHORT_REPLY_BYTES;
+            if frees_space { Allowance::Removal } else { Allowance::LogOnly }
         } else if self.removes_data {
             Allowance::DiskReserve
         } else {

@@ -13,6 +13,7 @@
 //! | less than seven eighths of it | scripts and transactions that add data, but also delete some |
 //! | less than five eighths of it | overwrites, locks, and consumers that add a little |
 //! | less than three eighths of it | Redis writes that pop data, or change a key without removing any |
+//! | less than five sixteenths of it | all other Redis writes but those that remove data unread |
 //! | less than a quarter of it | deletes and sessions |
 //! | only the last 64 KiB of the log | votes: ACCEPT and CHOSEN are dropped. Reads, promises and barriers still work |
 
@@ -128,7 +129,8 @@ impl Admission<'_> {
         }
         // A pop logs as much as it frees, so it must leave space for the deletes that make the next snapshot fit.
         if matches!(command.op, Op::Program(_)) && allowance != Allowance::Removal {
-            needed = needed.max(DiskLimits::kept_for_deletes(reserve_bytes) + total.log_bytes);
+            let lent_bytes = if allowance == Allowance::LogOnly { reserve_bytes / 16 } else { 0 };
+            needed = needed.max(DiskLimits::kept_for_deletes(reserve_bytes) - lent_bytes + total.log_bytes);
         }
         replica.has_reported_room(needed)
     }
@@ -173,7 +175,7 @@ fn reserve_left_by(allowance: Allowance, reserve_bytes: u64) -> u64 {
         Allowance::Quota => reserve_bytes,
         // Producers get this allowance too, so it must leave the consumers their part.
         Allowance::DiskReserve | Allowance::HalfReserve => reserve_bytes / 8 * 7,
-        Allowance::Move | Allowance::Reserve | Allowance::Removal => reserve_bytes / 8 * 5,
+        Allowance::Move | Allowance::Reserve | Allowance::LogOnly | Allowance::Removal => reserve_bytes / 8 * 5,
     }
 }
 

@@ -99,7 +99,7 @@ impl QuotaCheck<'_> {
         let reserve = match allowance {
             Allowance::Quota | Allowance::DiskReserve | Allowance::Move => 0,
             Allowance::HalfReserve => reserve / 2,
-            Allowance::Reserve | Allowance::Removal => reserve,
+            Allowance::Reserve | Allowance::LogOnly | Allowance::Removal => reserve,
         };
         if used + growth <= limit.saturating_add(reserve) {
             return Ok(());
