@@ -74,8 +74,7 @@ impl Batcher {
     }
 
     pub(super) fn update_wait(&mut self, now: Time, replica: &Replica, clients: &Clients) {
-        let chosen_upto = replica.learner().chosen_upto();
-        self.batch_wait.update(now, chosen_upto, clients.waiting().writes);
+        self.batch_wait.update(now, replica.learner().chosen_upto(), clients.waiting().writes);
     }
 
     /// The stamps for the next batch, if writes wait and one can be proposed now.

@@ -244,7 +244,8 @@ impl Machine {
         author: Author,
         directives: &mut Vec<Directive>,
     ) {
-        let (mut agreement, is_ending) = (self.consensus.agreement(), self.is_ending());
+        let mut agreement = self.consensus.agreement();
+        let is_ending = self.is_ending();
         let availability = Availability::of(&self.consensus, &self.state, is_ending);
         match request.op {
             RequestOp::Nodes => {
@@ -254,8 +255,16 @@ impl Machine {
                 return reply(requester, self.clients.reply_part(now, requester, offset), &agreement, directives);
             }
             RequestOp::Watch { .. } | RequestOp::Unwatch { .. } => {
-                let (is_gapless, watches) = (self.settings.rules.watch_without_gaps, &mut self.watches);
-                return requests::on_watch(now, requester, request, is_gapless, &availability, watches, directives);
+                let is_gapless = self.settings.rules.watch_without_gaps;
+                return requests::on_watch(
+                    now,
+                    requester,
+                    request,
+                    is_gapless,
+                    &availability,
+                    &mut self.watches,
+                    directives,
+                );
             }
             RequestOp::Init(_) => {
                 let Machine { init, state, consensus, .. } = self;

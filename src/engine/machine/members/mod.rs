@@ -50,8 +50,10 @@ pub struct Planner<'a> {
 impl Planner<'_> {
     /// The newest chosen configuration, and the state of its members as far as this node knows.
     pub fn view(&self) -> MembersView {
-        let (config, members) = self.addresses().newest_members();
-        let (fitness, addresses, voters) = (&self.fitness, self.addresses(), plan::voters(&members));
+        let addresses = self.addresses();
+        let (config, members) = addresses.newest_members();
+        let fitness = &self.fitness;
+        let voters = plan::voters(&members);
         let lacks_voter = |listed: Vec<NodeId>| !voters.iter().all(|voter| listed.contains(voter));
         let problem = |member: &Member| {
             (addresses.move_problem(member))
