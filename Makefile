@@ -70,7 +70,6 @@
 ##   make bench TABLES=help                             list all tables and their settings
 ##   make bench-compare [ETCD=etcd]                     Synod, etcd and Redis: the tables disks, links, slow-leader and failover
 ##   make bench-instructions [SYNOD_RELEASE_DIR=dir]    instructions and system calls per operation; needs valgrind, strace
-##   make bench-micro [WORDS=...]                       codec, log, acceptor, state machine and checker in isolation
 
 NODES ?= 3
 PORT ?= 7001
@@ -127,7 +126,7 @@ OLDEST_PYTHON_TOOLS = $(CURDIR)/target/oldest-python-tools
 PLAIN_PATH = $(if $(word 2,$(CURDIR)),$(error this target needs a clone at a path without spaces))
 
 .DEFAULT_GOAL := help
-.PHONY: help help-all c++-compiler build build-external install install-files run-cluster playground run-workload bench bench-compare bench-instructions bench-micro test-cost \
+.PHONY: help help-all c++-compiler build build-external install install-files run-cluster playground run-workload bench bench-compare bench-instructions test-cost \
 	torture test test-all test-unit test-slow test-upgrade test-members test-recipes test-generated test-hosts test-reconnect test-promtool test-prometheus test-page test-async test-clients \
 	soak sim lesson lessons lessons-page model fuzz lint check-package check-macos scripts learn-paxos redis-recordings clean-data clean deb deb-file test-dist
 .PHONY: release image check-tag test-release lint-rust lint-scripts
@@ -135,7 +134,7 @@ PLAIN_PATH = $(if $(word 2,$(CURDIR)),$(error this target needs a clone at a pat
 c++-compiler:
 	@:$(NEEDS_CXX)
 
-install deb release lint-rust bench bench-micro test-interface: c++-compiler
+install deb release lint-rust bench test-interface: c++-compiler
 
 help:
 	@sed -n 's/^#   //p; s/^#$$//p' Makefile | tail -n +2
@@ -221,9 +220,6 @@ bench-instructions:
 test-cost:
 	$(if $(BUILT),,$(CARGO) build --release --locked --bin synodd)
 	BUILT="$(or $(BUILT),$(CARGO_OUT)/release)" TABLES=cost $(TEST) --bench figures
-
-bench-micro:
-	$(CARGO) bench --locked --bench micro -- $(WORDS)
 
 torture: build
 	$(SYNOD) cluster --nodes 5 --torture $(or $(DURATION),60s) $(if $(SEED),--seed $(SEED))

@@ -1,9 +1,8 @@
 //! What an archiver costs the writers, whether it keeps up with them, and how a replay grows with the log.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Shape};
 use crate::driver::{Bound, Driver};
 use crate::figure::Figures;
-use crate::reference::Shape;
 use crate::settings::Settings;
 use crate::support::archiver::{self, Archiver};
 use crate::support::directory;
@@ -14,7 +13,7 @@ const MEMORY: &str = "peak memory, MB";
 
 pub(crate) fn archive(settings: &Settings, driver: &mut Driver) {
     let mut cluster = Cluster::start(settings, &[]);
-    let shape = Shape::of(settings.clients_or(64), 1);
+    let shape = Shape { clients: settings.clients_or(64), pipeline: 1, value_bytes: 256 };
     let load = format!("{} writers", shape.clients);
     let subjects = &mut [("with an archiver", true), ("without", false)];
     driver.row(settings.rounds_or(7), subjects, (&load, &[("without", Bound::AtLeast(0.9))]), |&mut is_archived| {

@@ -3,7 +3,6 @@
 use crate::conditions::{Delays, Link, Wrapper};
 use crate::driver::INTERRUPT;
 use crate::figure::Figures;
-use crate::reference::Shape;
 use crate::settings::Settings;
 use crate::support::{self, TestCluster, now};
 use std::collections::BTreeMap;
@@ -29,6 +28,14 @@ const LOADED_BYTES_MAX: usize = 64 << 20;
 const RETURN_MAX: Duration = Duration::from_secs(600);
 /// A node has caught up if it lags by at most this number of slots, which a load produces within milliseconds.
 const LAG_MAX: u64 = 200;
+
+/// The shape of a load.
+#[derive(Clone, Copy)]
+pub(crate) struct Shape {
+    pub(crate) clients: usize,
+    pub(crate) pipeline: usize,
+    pub(crate) value_bytes: usize,
+}
 
 /// Running nodes.
 pub(crate) struct Cluster {

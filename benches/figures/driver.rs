@@ -3,13 +3,14 @@
 //! On a shared machine, single measurements differ by a third, and those of different hours by half. So the subjects of
 //! a row alternate, and their ratio is that of their medians. Its range is that of the ratios within each round.
 
-use crate::figure::{Figures, Spread, shown};
-use crate::reference::{Kind, References, Shape, measure_sync};
+use crate::figure::{Figures, Spread, millis, shown};
+use crate::now;
 use serde_json::{Value, json};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 /// Set by Ctrl-C. The benchmark then panics, which ends its servers and removes their directories.
 pub(crate) static INTERRUPT: LazyLock<Arc<AtomicBool>> =
@@ -61,6 +62,18 @@ fn rounds(rounds: &[Figures], figure: &str) -> impl Iterator<Item = f64> {
     rounds.iter().map(move |figures| figures.get(figure))
 }
 
+/// The median time to overwrite a page of a file and sync it.
+fn sync_ms() -> f64 {
+    const SYNCS: usize = 200;
+    let file = tempfile::tempfile().expect("the disk has space for a file");
+    let sync = |_| {
+        let begun = now();
+        file.write_all_at(&[7; 4096], 0).and_then(|()| file.sync_data()).expect("the disk syncs");
+        millis(begun.elapsed())
+    };
+    (0..SYNCS).map(sync).collect::<Spread>().median()
+}
+
 /// Collects the results of one table after the other.
 pub(crate) struct Driver {
     directory: PathBuf,
@@ -75,7 +88,6 @@ pub(crate) struct Driver {
 impl Driver {
     /// Measures and prints the properties of this machine. Figures that were measured beside other load are noise.
     pub(crate) fn new(directory: &Path) -> Driver {
-        const SPAN: Duration = Duration::from_millis(700);
         let load_average = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
         #[expect(clippy::disallowed_methods, reason = "figures are published with their date")]
         let date = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
@@ -84,8 +96,7 @@ impl Driver {
             "version": env!("CARGO_PKG_VERSION"),
             "cores": std::thread::available_parallelism().map_or(0, usize::from),
             "load_average": load_average.split(' ').next(),
-            "fdatasync_ms": measure_sync(SPAN).get("p50, ms"),
-            "echo_ms": References::new().measure(Kind::Echo, Shape::of(1, 1), SPAN).get("p50, ms"),
+            "fdatasync_ms": sync_ms(),
         });
         println!("{machine}");
         std::fs::create_dir_all(directory).expect("the directory can be made");

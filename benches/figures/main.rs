@@ -1,8 +1,7 @@
-//! The benchmarks of docs/reference/performance.md: clusters of real processes, beside other stores or the limits of
-//! this machine.
+//! The benchmarks of docs/reference/performance.md: clusters of real processes, beside other stores.
 //!
 //! Each entry of [`TABLES`] starts its subjects and describes its rows. `driver` measures the rows, prints them and saves
-//! them. Run `make bench TABLES="…"`. Not here: benchmarks of single components (micro.rs).
+//! them. Run `make bench TABLES="…"`.
 //!
 //! `BUILT=DIR` measures another `synodd`, and `FLAGS` is passed to every node. Each table saves the figures of all
 //! rounds as `target/figures/TABLE.json`. Some examples:
@@ -10,7 +9,6 @@
 //! ```sh
 //! make bench TABLES=disks ETCD=etcd SYNCS="2 10" LOADS="w4 r1+w8"
 //! make bench TABLES=disks STORES=older SYNOD_RELEASE_DIR=DIR    # against another build
-//! make bench TABLES=references                                  # against an echo server and a bare replication loop
 //! make bench MIXES="put ycsb-a" NODES="3 5" SIZES="16 4096"     # any preset of `synod bench`
 //! ```
 //!
@@ -37,14 +35,11 @@ mod large_store;
 mod libraries;
 mod lockstep;
 mod matrix;
-mod net;
 mod queues;
 mod redis;
 mod redis_server;
-mod reference;
 mod scaled_loads;
 mod sentinel;
-mod servers;
 mod settings;
 mod sick_leader;
 mod size;
@@ -60,9 +55,7 @@ use support::now;
 type Table = (&'static str, &'static str, fn(&Settings, &mut Driver));
 
 const TABLES: &[Table] = &[
-    ("matrix", "mixes by clients, pipelines, value sizes and nodes, beside a bare replication loop", matrix::matrix),
-    ("references", "the targets against an echo server and a bare replication loop", matrix::references),
-    ("limits", "this machine alone: disk, echo, bare replication", matrix::limits),
+    ("matrix", "mixes by clients, pipelines, value sizes and nodes", matrix::matrix),
     ("disks", "Synod, etcd and Redis with fast and slow disks; needs strace", compare::disks),
     (
         "libraries",
@@ -95,9 +88,6 @@ fn main() {
     let list: String = TABLES.iter().map(|(name, about, _)| format!("\n  {name:14}{about}")).collect();
     let mut command = Settings::command().after_help(format!("Tables:{list}"));
     let settings = Settings::from_arg_matches(&command.get_matches_mut()).unwrap_or_else(|error| error.exit());
-    if !settings.serve.is_empty() {
-        return servers::serve(&settings.serve);
-    }
     let find = |name: &String| {
         TABLES.iter().find(|table| table.0 == name).unwrap_or_else(|| {
             let _ = command.print_help();

@@ -92,9 +92,6 @@ pub(crate) struct Settings {
     #[arg(long, env = "RECORD", value_parser = clap::builder::BoolishValueParser::new())]
     pub(crate) record: bool,
 
-    /// Runs a reference server instead of tables
-    #[arg(long, hide = true, num_args = 1..)]
-    pub(crate) serve: Vec<String>,
     /// Cargo passes this flag to every benchmark
     #[arg(long, hide = true)]
     bench: bool,
