@@ -4,7 +4,7 @@
 //! a program.
 
 use super::attempt::Attempt;
-use super::slow_queue::{FAST_STEPS, Job, Kind, SlowQueue};
+use super::slow_queue::{FAST_STEPS, Job, Kind, LENT_STEPS_MAX, SlowQueue};
 use super::time_limits::TimeLimits;
 use crate::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 use crate::kv::{Access, Author, Ended, EntryRoom, Overlay, Run, State, Terms, UnitLimits, UnitTimes};
@@ -40,6 +40,8 @@ pub(in crate::machine) struct Runner {
     pub(super) slow: SlowQueue,
     /// Steps of the first and full attempts in this turn, by kind.
     turn_steps: [u64; 2],
+    /// The steps by which first attempts have exceeded their shares in this turn, by kind.
+    lent_steps: [u64; 2],
     /// Steps of all programs since the start.
     total_steps: u64,
 }
@@ -84,6 +86,7 @@ impl Runner {
             pauses: Pauses::default(),
             now: Time::ZERO,
             turn_steps: [0; 2],
+            lent_steps: [0; 2],
             total_steps: 0,
         }
     }
@@ -93,7 +96,10 @@ impl Runner {
     }
 
     pub(super) fn on_turn(&mut self, now: Time, unix_ms: u64) {
-        (self.now, self.unix_ms, self.turn_steps) = (now, unix_ms, [0; 2]);
+        self.now = now;
+        self.unix_ms = unix_ms;
+        self.turn_steps = [0; 2];
+        self.lent_steps = [0; 2];
         self.slow.on_turn(now, self.service_time(now));
     }
 
@@ -180,8 +186,9 @@ impl Runner {
             Access::Read { .. } => Kind::Read,
         };
         let turn_left = FAST_STEPS.saturating_sub(self.turn_steps[kind as usize]);
+        let loan = LENT_STEPS_MAX.saturating_sub(self.lent_steps[kind as usize]);
         let (attempt_steps, turn_steps) = match call.attempt {
-            Attempt::First => (call.share, call.share.min(turn_left)),
+            Attempt::First => (FAST_STEPS.min(call.share + loan), call.share.min(turn_left)),
             Attempt::Second => (FAST_STEPS, FAST_STEPS),
             Attempt::Full | Attempt::Chain => (self.unit_steps, 1), // only the first unit
         };
@@ -210,6 +217,9 @@ impl Runner {
         let is_undone = is_stopped || (!is_timed && ran.steps >= self.unit_steps);
         let steps = ran.steps + (call.program.len() / PROGRAM_BYTES_PER_STEP) as u64;
         self.total_steps += steps;
+        if call.attempt == Attempt::First {
+            self.lent_steps[kind as usize] += ran.steps.saturating_sub(call.share);
+        }
         // Second attempts have their own part of the turn, so that neither they nor first ones can take all of it.
         if call.attempt != Attempt::Second {
             self.turn_steps[kind as usize] += steps;

@@ -8,7 +8,8 @@
 //!
 //! Invariants:
 //! * `first-attempts-are-short`: The first attempts of all waiting programs share about 50 ms. Nothing tells an endless
-//!   script from a short one but running it, so this is what a new connection waits for.
+//!   script from a short one but running it, so this is what a new connection waits for. Up to half of each turn is
+//!   lent to programs that exceed their share, so that a crowd of cheap programs sends no other into the queue.
 //! * `quick-work-goes-first`: Second and full attempts each have a lane, which runs one at a time. The lane then rests for as
 //!   long as the attempt took, up to [`REST_MAX`], or three times as long if it was undone. It rests even if nothing else
 //!   waits: clients that were refused during the attempt are in their backoff. The longer rest holds back a chain only if
@@ -56,6 +57,8 @@ pub(super) const FAST_STEPS: u64 = 1_000_000;
 const SHARED_STEPS: u64 = 5 * FAST_STEPS;
 /// The least share, which is enough for a script with about twenty commands.
 const SHARE_STEPS_MIN: u64 = 5_000;
+/// The steps by which the first attempts of one kind may together exceed their shares in a turn.
+pub(super) const LENT_STEPS_MAX: u64 = FAST_STEPS / 2;
 /// The longest rest after an attempt that has succeeded: half of the default timeout of Redis commands.
 const REST_MAX: Duration = Duration::from_millis(750);
 /// The rest after an attempt that was undone lasts this many times as long.

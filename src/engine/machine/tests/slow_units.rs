@@ -393,3 +393,25 @@ fn large_programs_that_wait_leave_space_for_small_writes() {
         flood.assert_serves_newcomer(&Ask::Write(put("k", &"v".repeat(16_000))), 500);
     }
 }
+
+#[test]
+fn short_unit_among_many_cheap_ones_needs_one_attempt() {
+    for ask in [write, read] {
+        let (mut cluster, leader) = started();
+        let request = send(&mut cluster, 0, leader, &ask("loop k 300"));
+        for connection in 1..100 {
+            send(&mut cluster, connection, leader, &ask("get k"));
+        }
+        cluster.run(100 * MS);
+        assert_eq!(reply(&cluster, request), ";");
+        let steps = cluster.machine(leader).clients.runner.total_steps();
+        assert!((300_000..320_000).contains(&steps), "{steps} steps");
+    }
+}
+
+#[test]
+fn flood_of_short_units_does_not_delay_a_newcomer() {
+    for ask in [write, read] {
+        Flood::start(1_000, true, |_| ask("loop app.bad 300")).assert_serves_newcomer(&ask("get k"), 500);
+    }
+}
