@@ -29,6 +29,8 @@ const EFFECT_COST: u64 = 50;
 const CHANGED_KEY_COST: u64 = 100;
 const CUT_ELEMENT_COST: u64 = 4;
 const FLATTENED_CHANGE_COST: u64 = 50;
+/// The highest cost of copying and hashing a string. It keeps a change of the longest one from being a slow unit.
+const STRING_COST_MAX: u64 = 900_000;
 
 /// A larger element is not part of a run, whose size is checked only after it has been copied.
 const RUN_ELEMENT_BYTES_MAX: usize = 512;
@@ -354,7 +356,8 @@ impl View for Run<'_> {
         };
         let is_first = !self.keys.has_changed(at);
         let work = self.cost(effect, source, is_first);
-        self.touch(at, work + if is_first { CHANGED_KEY_COST } else { 0 })?;
+        let steps = if changes_elements { work } else { work.min(STRING_COST_MAX) };
+        self.touch(at, steps + if is_first { CHANGED_KEY_COST } else { 0 })?;
         if is_first {
             self.footprint.add_key();
         }
@@ -377,6 +380,12 @@ impl View for Run<'_> {
             let at = self.open(key, EFFECT_COST * run.len() as u64)?;
             if !run.is_empty() && self.keys.has_changed(at) {
                 self.bound_layers(at, rest.len())?;
+            }
+            // With layers, each element needs a search of its own.
+            if let Some(Found { value: Value::Collection { elements, .. }, .. }) = self.keys.find(at)
+                && elements.layer_count() > 0
+            {
+                self.meter.spend(EFFECT_COST * run.len() as u64)?;
             }
             let before = self.effect_bytes();
             for (subkey, value) in run {
