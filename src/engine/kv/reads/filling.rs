@@ -4,17 +4,24 @@ use crate::kv::collection::HoldsCollection;
 use crate::kv::data::stored::Stored;
 use crate::kv::history::old_values::Version;
 use crate::kv::state::State;
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use std::ops::Bound;
 use synod_paxos::ids::LogTime;
 use synod_proto::kv::command::{Answer, Versioned};
 use synod_proto::kv::query::{ENTRY_HEAD_BYTES, Entry, PAGE_KEYS_MAX, Page, Range, RangeContent};
 use synod_proto::kv::typed::tagged;
 
+/// The first keys of a listing share one allocation of this size. It is small, because one key can keep all of it alive.
+const SHARED_KEY_BYTES: usize = 512;
+/// Maximum entries for which a listing makes space before it has found them.
+const RESERVED_ENTRIES_MAX: usize = 16;
+
 /// A page that is being filled.
 pub(in crate::kv) struct Filling {
     pub(in crate::kv) page: Page,
     bytes: usize,
+    /// What is left of [`SHARED_KEY_BYTES`].
+    key_space: BytesMut,
     /// The page ends when it reaches this size.
     bytes_max: usize,
     /// Due keys that were passed over. They count towards the keys of a page, which bounds the work for it.
@@ -46,7 +53,15 @@ impl Filled {
 
 impl Filling {
     pub(in crate::kv) fn new(bytes_max: usize) -> Filling {
-        Filling { page: Page::default(), bytes: 0, bytes_max, skipped: 0, first_expiry: None, collection: None }
+        Filling {
+            page: Page::default(),
+            bytes: 0,
+            key_space: BytesMut::new(),
+            bytes_max,
+            skipped: 0,
+            first_expiry: None,
+            collection: None,
+        }
     }
 
     pub(in crate::kv) fn finish(self) -> Filled {
@@ -107,7 +122,13 @@ impl Filling {
                 Versioned { value: Bytes::new(), created: stored.created(), version: stored.version() }
             }
         };
-        self.push_entry(Entry { key: Bytes::copy_from_slice(key), value, ttl_ms });
+        let key = if key.len() <= self.key_space.capacity() {
+            self.key_space.extend_from_slice(key);
+            self.key_space.split().freeze()
+        } else {
+            Bytes::copy_from_slice(key)
+        };
+        self.push_entry(Entry { key, value, ttl_ms });
     }
 
     /// As [`Filling::push`], for a key as it was. `unix_ms`: the current time.
@@ -149,6 +170,10 @@ impl Filling {
             0 => u64::MAX,
             limit => limit.into(),
         };
+        if range.content == RangeContent::Keys {
+            self.key_space.reserve(SHARED_KEY_BYTES);
+            self.page.entries.reserve(RESERVED_ENTRIES_MAX.min(range.limit as usize));
+        }
         let mut last = None;
         while self.page.count < limit {
             let Some((key, entry)) = entries.next() else { break };

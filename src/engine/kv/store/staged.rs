@@ -15,6 +15,7 @@ use crate::kv::collection::tree::{Element, Tree};
 use crate::kv::data::expiry::{Expiry, Lifetime};
 use crate::kv::data::found::Found;
 use crate::kv::data::stored::{self, Stored};
+use smallvec::SmallVec;
 use std::ops::Range;
 use synod_paxos::LogTime;
 use synod_proto::kv::command::{Command, Op, SMALL_VALUE_BYTES_MAX};
@@ -49,7 +50,7 @@ impl Store {
     ) -> Option<LogTime> {
         let mut staged = Staged { store: self, now };
         // Consecutive insertions into one collection are applied together.
-        let mut run = Vec::new();
+        let mut run = SmallVec::<[Element<'_>; 8]>::new();
         let mut run_key: &[u8] = b"";
         for effect in effects {
             let Some(key) = effect.changed_key() else { continue };

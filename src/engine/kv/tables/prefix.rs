@@ -27,7 +27,8 @@ impl Prefix {
     pub(in crate::kv) fn head(&self, key: &[u8]) -> u32 {
         let prefix = &self.bytes[..usize::from(self.len)];
         let (start, rest) = key.split_at(prefix.len().min(key.len()));
-        match start.cmp(prefix) {
+        let order = if prefix.is_empty() { Ordering::Equal } else { start.cmp(prefix) }; // saves a call of `memcmp`
+        match order {
             Ordering::Less => 0,
             Ordering::Greater => u32::MAX,
             Ordering::Equal => u32::from_be_bytes(match *rest {
