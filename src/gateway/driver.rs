@@ -21,6 +21,9 @@ use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Outcome, Reply, Served};
 
+/// Output that has waited this long for further replies is written at the connection's next step.
+const DEFERRED_WRITE_MAX: Duration = Duration::from_millis(5);
+
 /// A session with its context.
 pub(crate) struct Driver<'a> {
     pub(crate) session: &'a mut Box<dyn ProtocolSession>,
@@ -213,7 +216,7 @@ impl Driver<'_> {
 
     /// When the socket must have accepted more output. The node sees a client read only when its TCP window opens, which
     /// can take a slow reader minutes. So the deadline keeps moving unless others need the memory.
-    #[inline]
+    #[inline(always)]
     fn output_deadline(&self) -> Option<Time> {
         let Context { client, shared, now, .. } = &self.context;
         let deadline = client.buffers.output_deadline()? + self.session.reader_patience()?;
@@ -309,8 +312,16 @@ impl Driver<'_> {
         shared.timers.arm(client.id, &mut client.timer, deadline);
         forget_stalls(client, &**self.session, || shared.service_clock.read(*now));
         // With earlier output, the write is pending already, or the socket reports when it accepts more.
-        if !had_output && client.unsent_bytes() > 0 {
-            shared.actions.push(Action::Write(client.id));
+        if (!had_output || client.deferred_since.is_some()) && client.unsent_bytes() > 0 {
+            let since = client.deferred_since.take().unwrap_or(*now);
+            if self.session.expects_reply_soon(client)
+                && *now < since + DEFERRED_WRITE_MAX
+                && shared.budget.pressure() == Pressure::Low
+            {
+                client.deferred_since = Some(since);
+            } else {
+                shared.actions.push(Action::Write(client.id));
+            }
         }
         true
     }

@@ -72,6 +72,12 @@ pub trait ProtocolSession: Any + Debug + Send {
         true
     }
 
+    /// Whether the output should wait for the next reply, so that one system call writes both. Another step of the
+    /// session must be certain to follow.
+    fn expects_reply_soon(&self, _: &Client) -> bool {
+        false
+    }
+
     /// All input was processed, and the socket has no more. Returns `false` if there is still something to do.
     fn on_idle(&mut self) -> bool {
         true

@@ -24,6 +24,8 @@ use synod_proto::wire::{Frame, Hello, Outcome, Reply, Request, RequestOp, Served
 pub(crate) struct Bench {
     pub(crate) gateway: Gateway,
     pub(crate) now: Time,
+    /// How often the gateway has asked for output to be written.
+    pub(crate) writes: usize,
     machine: Machine,
     host: NoSockets,
     last_id: u64,
@@ -50,6 +52,7 @@ impl Bench {
             gateway: Gateway::new(config, users.map(|text| text.parse().unwrap()), ([7; 32], 0), super::new_front),
             now: Time::from_millis(1000),
             host: NoSockets::default(),
+            writes: 0,
             last_id: 10,
             held_by_others: Held::default(),
         }
@@ -139,6 +142,7 @@ impl Bench {
 
     fn serve_resumed(&mut self) {
         for action in std::mem::take(self.gateway.actions()) {
+            self.writes += usize::from(matches!(action, Action::Write(_)));
             if let Action::Read(id) = action {
                 self.serve(id);
             }

@@ -279,6 +279,11 @@ impl ProtocolSession for RedisSession {
         self.commands.has_ended() || !self.unsent_jobs.is_empty()
     }
 
+    fn expects_reply_soon(&self, client: &Client) -> bool {
+        let has_next = self.cluster.is_busy() || client.is_paused && !client.buffers.input.is_empty();
+        has_next && self.commands.reads_keyspace() && self.unsent_jobs.is_empty()
+    }
+
     fn on_written(&mut self, context: &mut Context<'_>) {
         let Context { client, front, now, .. } = context;
         if client.unsent_bytes() == 0 {

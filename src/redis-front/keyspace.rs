@@ -207,7 +207,8 @@ impl Task {
     }
 
     fn begin_next_range(&mut self) {
-        if self.next_op().is_none()
+        if matches!(self.0, Kind::Flush { .. })
+            && self.next_op().is_none()
             && let Kind::Flush { ranges: Ranges::Known(ranges), current, .. } = &mut self.0
         {
             *current = ranges.pop().map(Removal::new);
@@ -358,8 +359,9 @@ impl Scan {
         self.is_read = !has_more || self.keys.len() >= 2;
         if self.is_read {
             self.next = self.keys.pop_if(|_| has_more);
-            let pattern = self.options.pattern.as_deref().unwrap_or(b"*");
-            self.keys.retain(|key| glob::matches(pattern, key));
+            if let Some(pattern) = &self.options.pattern {
+                self.keys.retain(|key| glob::matches(pattern, key));
+            }
         }
     }
 

@@ -2,6 +2,7 @@
 
 #[path = "../../gateway/testing.rs"]
 mod bench;
+mod deferred_writes;
 mod floods;
 mod rules;
 mod slow_readers;

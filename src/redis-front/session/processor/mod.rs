@@ -192,6 +192,11 @@ impl CommandProcessor {
         matches!(&self.work, Work::Keyspace(task) if task.has_changed_keys())
     }
 
+    /// Whether the latest command is one of the short reads that join no batch.
+    pub(crate) fn reads_keyspace(&self) -> bool {
+        self.ahead.is_none() && matches!(self.replies.last_command(), "scan" | "dbsize" | "randomkey")
+    }
+
     /// The question whose answers the session waits for.
     pub(crate) fn open_question(&self) -> Option<&Question> {
         if let Work::Peers(question) = &self.work { Some(question) } else { None }
