@@ -59,7 +59,8 @@ fn push_all(cx: &mut CommandContext<'_>, key: &Key, values: &[Bytes], end: End) 
     let beyond = if end == First { position::before } else { position::after };
     let list = cx.elements(key, List)?;
     let outermost = if end == First { list.first() } else { list.last() };
-    let (length, next) = (list.len(), outermost.map_or(position::nth(0), |(outermost, _)| beyond(outermost)));
+    let next = outermost.map_or(position::nth(0), |(outermost, _)| beyond(outermost));
+    let length = list.len();
     drop(list);
     if length == 0 {
         cx.create(key, List)?;

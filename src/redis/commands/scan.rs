@@ -63,7 +63,9 @@ pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind
             start..length.min(start + PAGE_LENGTH_MAX.min(options.count as usize))
         }
     };
-    let (mut items, mut bytes, mut next) = (Items::new(cx), 0, ranks.start);
+    let mut items = Items::new(cx);
+    let mut bytes = 0;
+    let mut next = ranks.start;
     for (subkey, value) in elements.ranks(ranks) {
         let (name, score) = if kind == Kind::SortedSet { sorted_set::decode((subkey, value)) } else { (subkey, 0.0) };
         let is_due = with_due_fields.as_ref().map_or(Ok(false), |hash| hash.is_due(cx, name))?;
@@ -78,7 +80,8 @@ pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind
                 _ => {}
             }
         }
-        (bytes, next) = (bytes + subkey.len() + value.len(), next + 1);
+        bytes += subkey.len() + value.len();
+        next += 1;
         if bytes > PAGE_BYTES_MAX {
             break;
         }
