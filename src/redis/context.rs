@@ -44,7 +44,7 @@ const UNCHECKED_REPLY_BYTES: usize = 1 << 20;
 /// A unit is timed for the slow log once its reply has this size. Ordinary commands thus read no clock.
 const UNTIMED_REPLY_BYTES: usize = 32 << 10;
 /// Steps for one search in a collection.
-pub const LOOKUP_STEPS: u64 = 25;
+pub const LOOKUP_STEPS: u64 = 32;
 
 /// What an executor keeps between programs. Losing it costs only time.
 #[derive(Debug, Default)]

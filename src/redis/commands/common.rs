@@ -113,6 +113,7 @@ pub(super) fn cut_each(cx: &mut CommandContext<'_>, key: &Key, mut ranks: Vec<us
     ranks.sort_unstable();
     ranks.dedup();
     for run in ranks.chunk_by(|one, next| one + 1 == *next).rev() {
+        cx.spend(LOOKUP_STEPS)?;
         cx.cut(key, run[0]..run[0] + run.len())?;
     }
     Ok(ranks.len())

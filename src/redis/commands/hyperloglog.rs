@@ -4,7 +4,7 @@ use super::strings::write_at;
 use crate::context::{CommandContext, Key};
 use crate::error::{self, Error};
 use crate::event::Event;
-use crate::layout::hyperloglog::{Invalid, REGISTERS, Sketch, covers, estimate, for_each_used};
+use crate::layout::hyperloglog::{Invalid, REGISTERS, Sketch, estimate, for_each_used, is_patchable, patch};
 use crate::reply::{OK, Reply};
 use crate::spec::{ALL_KEYS, DENY_OOM, Keys, ONE_KEY, READ, Spec, WRITE, spec};
 use bytes::Bytes;
@@ -23,6 +23,8 @@ const SKETCH_BYTES_MAX: usize = 3 * REGISTERS;
 /// A change is logged as blocks of this size if it touches at most [`BLOCKS_MAX`], and otherwise as the whole string.
 const BLOCK_BYTES: usize = 32;
 const BLOCKS_MAX: usize = 8;
+/// For more elements, decoding a dense sketch costs less than an effect for each.
+const PATCHED_ELEMENTS_MAX: usize = 16;
 
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[
@@ -41,7 +43,7 @@ fn load(cx: &mut CommandContext<'_>, key: &Key) -> Result<Option<Sketch>, Error>
     })
 }
 
-/// Most additions change one register, and should not put 12 KiB into the log.
+/// Most changes concern a few registers, and should not put 12 KiB into the log.
 fn store(cx: &mut CommandContext<'_>, key: &Key, sketch: &Sketch) -> Result<(), Error> {
     let new = sketch.encode();
     let changed = cx.string(key)?.filter(|old| old.len() == new.len()).map(|old| {
@@ -65,7 +67,7 @@ fn differ(old: &[u8], new: &[u8]) -> bool {
 
 /// Steps for raising one register, which may move all runs.
 fn raise_steps(sketch: &Sketch) -> u64 {
-    2 + sketch.runs() as u64 / 64
+    8 + sketch.runs() as u64 / 64
 }
 
 /// The highest value of each register, and whether any of the sketches is dense.
@@ -84,8 +86,8 @@ fn union(cx: &mut CommandContext<'_>, names: &[Bytes]) -> Result<([u8; REGISTERS
 fn pfadd(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
     args[1..].iter().try_for_each(|element| cx.spend_bytes(element.len()))?;
-    if args.len() > 1 && cx.string(&key)?.is_some_and(|bytes| args[1..].iter().all(|element| covers(bytes, element))) {
-        return Ok(Reply::yes(false));
+    if args[1..].len() <= PATCHED_ELEMENTS_MAX && cx.string(&key)?.is_some_and(is_patchable) {
+        return add_in_place(cx, &key, &args[1..]).map(Reply::yes);
     }
     let found = load(cx, &key)?;
     let (mut has_changed, mut sketch) = (found.is_none(), found.unwrap_or_default());
@@ -97,6 +99,21 @@ fn pfadd(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         store(cx, &key, &sketch)?;
     }
     Ok(Reply::yes(has_changed))
+}
+
+/// Adds elements to a sketch that [`is_patchable`]. Returns whether it has changed.
+fn add_in_place(cx: &mut CommandContext<'_>, key: &Key, elements: &[Bytes]) -> Result<bool, Error> {
+    let mut has_changed = false;
+    for element in elements {
+        if let Some((offset, part)) = cx.string(key)?.and_then(|bytes| patch(bytes, element)) {
+            write_at(cx, key, offset, &part)?;
+            has_changed = true;
+        }
+    }
+    if has_changed {
+        cx.notify(key, Event::Pfadd)?;
+    }
+    Ok(has_changed)
 }
 
 /// Redis caches the count in the string. Here it is a read, which any node serves, so each node remembers its own counts.

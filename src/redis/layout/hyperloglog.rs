@@ -20,6 +20,8 @@ const RANK_BITS: usize = 64 - INDEX_BITS as usize;
 const MAGIC: &[u8] = b"HYLL";
 const HEADER_BYTES: usize = 16;
 const ENCODING_AT: usize = 4;
+/// The bit in the header's last byte that marks the cached count as stale.
+const STALE: u8 = 0x80;
 const DENSE_BYTES: usize = REGISTERS * 6 / 8;
 /// A sparse string does not grow beyond this: Redis' default for `hll-sparse-max-bytes`.
 const SPARSE_BYTES_MAX: usize = 3000;
@@ -112,7 +114,7 @@ impl Sketch {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = self.header.to_vec();
         bytes[ENCODING_AT] = u8::from(!self.is_dense());
-        bytes[HEADER_BYTES - 1] |= 0x80;
+        bytes[HEADER_BYTES - 1] |= STALE;
         match &self.body {
             Body::Sparse(runs, _) => runs.iter().for_each(|run| run.encode(&mut bytes)),
             Body::Dense(packed) => bytes.extend_from_slice(packed),
@@ -154,7 +156,11 @@ impl Sketch {
     /// Makes a register at least `value`. Returns whether it was lower.
     pub(crate) fn raise(&mut self, index: usize, value: u8) -> bool {
         match &mut self.body {
-            Body::Dense(packed) => raise_packed(packed, index, value),
+            Body::Dense(packed) => {
+                let Some((at, group)) = raised(packed, index, value) else { return false };
+                packed[at..at + 3].copy_from_slice(&group);
+                true
+            }
             Body::Sparse(runs, bytes) => raise_run(runs, bytes, index as u16, value).unwrap_or_else(|| {
                 let mut registers = [0; REGISTERS];
                 self.merge_into(&mut registers);
@@ -194,16 +200,23 @@ fn register_of(element: &[u8]) -> (usize, u8) {
     (hash as usize % REGISTERS, zeros as u8 + 1)
 }
 
-/// Whether `bytes` are a dense sketch that the element would not change. This needs no decoding.
-pub(crate) fn covers(bytes: &[u8], element: &[u8]) -> bool {
-    let (index, value) = register_of(element);
+/// Whether a string is a dense sketch without a cached count. Adding an element to it takes only a [`patch`].
+pub(crate) fn is_patchable(bytes: &[u8]) -> bool {
     let is_dense = bytes.len() == HEADER_BYTES + DENSE_BYTES && bytes.starts_with(MAGIC) && bytes[ENCODING_AT] == 0;
-    is_dense && value <= unpack(&bytes[HEADER_BYTES..], index).0
+    is_dense && bytes[HEADER_BYTES - 1] & STALE != 0
+}
+
+/// The offset and the new bytes that add an element to a dense sketch; `None`: the element changes nothing.
+pub(crate) fn patch(bytes: &[u8], element: &[u8]) -> Option<(usize, [u8; 3])> {
+    let (index, value) = register_of(element);
+    raised(&bytes[HEADER_BYTES..], index, value).map(|(at, group)| (HEADER_BYTES + at, group))
 }
 
 /// `None`: the runs do not cover exactly all registers.
 fn decode_runs(bytes: &[u8]) -> Option<Vec<Run>> {
-    let (mut bytes, mut runs, mut start) = (bytes.iter().copied(), Vec::with_capacity(bytes.len().min(REGISTERS)), 0);
+    let mut runs = Vec::with_capacity(bytes.len().min(REGISTERS));
+    let mut bytes = bytes.iter().copied();
+    let mut start = 0;
     while usize::from(start) < REGISTERS {
         let first = bytes.next()?;
         let (length, value) = match first >> 6 {
@@ -247,19 +260,14 @@ fn raise_run(runs: &mut Vec<Run>, bytes: &mut usize, index: u16, value: u8) -> O
     Some(true)
 }
 
-/// A register, and where it is. Four registers fill three bytes: the offset of those, their value, and the register's shift.
-fn unpack(packed: &[u8], index: usize) -> (u8, (usize, u32, usize)) {
-    let (at, shift) = (index / 4 * 3, index % 4 * 6);
+/// Four registers fill three bytes. Returns their offset and their new content, if the register is below `value`.
+fn raised(packed: &[u8], index: usize, value: u8) -> Option<(usize, [u8; 3])> {
+    let at = index / 4 * 3;
+    let shift = index % 4 * 6;
     let group = u32::from_le_bytes([packed[at], packed[at + 1], packed[at + 2], 0]);
-    ((group >> shift & 0x3f) as u8, (at, group, shift))
-}
-
-fn raise_packed(packed: &mut [u8], index: usize, value: u8) -> bool {
-    let (old, (at, group, shift)) = unpack(packed, index);
-    if value > old {
-        packed[at..at + 3].copy_from_slice(&(group + (u32::from(value - old) << shift)).to_le_bytes()[..3]);
-    }
-    value > old
+    let rise = u32::from(value).saturating_sub(group >> shift & 0x3f);
+    let [bytes @ .., _] = (group + (rise << shift)).to_le_bytes();
+    (rise > 0).then_some((at, bytes))
 }
 
 /// MurmurHash64A, with the seed that Redis uses.

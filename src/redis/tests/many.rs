@@ -1,8 +1,11 @@
 //! Commands on many elements or bytes: their results, and their charges.
 
 use crate::Executor;
+use crate::program::Body;
 use crate::reply::Protocol;
 use crate::testing::{Store, words};
+use synod_proto::kv::Effect;
+use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 
 #[test]
 fn many_arguments_equal_single_commands() {
@@ -80,4 +83,55 @@ fn pfcount_is_remembered_until_the_value_changes() {
     }
     store.ask("APPEND p x");
     assert!(store.ask("PFCOUNT p").starts_with("-WRONGTYPE"));
+}
+
+#[test]
+fn change_of_the_longest_string_is_no_slow_unit() {
+    let mut store = Store::default();
+    store.log.upgrade(PROTOCOL_VERSION_MAX);
+    for line in ["SETBIT b 134217727 1", "SETBIT b 7 1", "EXPIRE b 100"] {
+        let charged = store.steps_of(vec![words(line)]);
+        assert!((500_000..1_000_000).contains(&charged), "{line}: {charged} steps");
+    }
+}
+
+#[test]
+fn scattered_changes_are_charged_for_their_searches() {
+    let mut store = Store::default();
+    let fields = |step, value| String::from_iter((0..3000).step_by(step).map(|field| format!(" {field}{value}")));
+    store.ask(&format!("HSET h{}", fields(1, " v")));
+    for (command, value, steps) in [("HSET new", " v", 50..70), ("HSET h", " w", 100..130), ("HDEL h", "", 100..130)] {
+        let each = store.steps_of(vec![words(&format!("{command}{}", fields(30, value)))]) / 100;
+        assert!(steps.contains(&each), "{command}: {each} steps for a field");
+    }
+}
+
+#[test]
+fn pfadd_in_place_equals_pfadd_of_many() {
+    let mut store = Store::default();
+    let elements = Vec::from_iter((0..3300).map(|number| number.to_string()));
+    store.ask(&format!("PFADD many {}", elements.join(" ")));
+    store.ask(&format!("PFADD few {}", elements[..3000].join(" ")));
+    store.ask("SETBIT few 120 0"); // the cached count is now valid, as after PFCOUNT in Redis
+    for few in elements[3000..].chunks(10) {
+        assert_eq!([(); 2].map(|()| store.ask(&format!("PFADD few {}", few.join(" ")))), [":1", ":0"]);
+    }
+    assert_eq!(store.call(words("GET few")).strings(), store.call(words("GET many")).strings());
+}
+
+/// Only insertions at the end of a tree leave its leaves full.
+#[test]
+fn large_sorted_set_is_stored_in_the_order_of_its_subkeys() {
+    let mut store = Store::default();
+    store.ask(&format!("ZADD z{}", String::from_iter((0..17_000).map(|number| format!(" {number} m{number}")))));
+    store.program.units[0].body = Body::Command(words("ZRANGESTORE copy z 0 -1"));
+    let mut view = store.log.view();
+    store.executor.run_program(&store.program, &mut view);
+    let effects = view.finish().effects(store.log.state.applied(), None);
+    let subkeys = Vec::from_iter(effects.iter().filter_map(|effect| match effect {
+        Effect::Insert { subkey, .. } => Some(subkey),
+        _ => None,
+    }));
+    assert_eq!(subkeys.len(), 34_000);
+    assert!(subkeys.is_sorted());
 }

@@ -85,10 +85,21 @@ fn mask(offset: usize) -> u8 {
 pub(super) fn count(value: &[u8], bits: Range<usize>) -> usize {
     let bytes = bits.start / 8..bits.end.div_ceil(8);
     let outside = (8 * bytes.start..bits.start).chain(bits.end..8 * bytes.end).filter(|offset| get(value, *offset));
-    let (words, rest) = value[bytes].as_chunks();
-    let words = words.iter().map(|word| u64::from_le_bytes(*word)).chain(rest.iter().map(|byte| u64::from(*byte)));
-    // Without overflow checks, the loop is vectorized.
-    words.fold(0, |sum, word| (word.count_ones() as usize).wrapping_add(sum)) - outside.count()
+    count_ones(&value[bytes]) - outside.count()
+}
+
+/// Adds three words at a time with a carry-save adder, so that only two words need counting.
+fn count_ones(bytes: &[u8]) -> usize {
+    let words = bytes.as_chunks::<8>().0;
+    let third = words.len() / 3;
+    let triples = words[..third].iter().zip(&words[third..]).zip(&words[2 * third..]);
+    let rest: usize = bytes[3 * 8 * third..].iter().map(|byte| byte.count_ones() as usize).sum();
+    triples.fold(rest, |count, ((a, b), c)| {
+        let [a, b, c] = [*a, *b, *c].map(u64::from_le_bytes);
+        let carries = a & b | (a ^ b) & c;
+        // Without overflow checks, the loop is vectorized.
+        count.wrapping_add((a ^ b ^ c).count_ones() as usize + 2 * carries.count_ones() as usize)
+    })
 }
 
 /// The position of the first bit like this; `None`: there is none.

@@ -26,8 +26,8 @@ use synod_engine::kv::Tree;
 use synod_proto::versions::Capability::Redis72;
 
 const ENDS: [&str; 2] = ["min", "max"];
-/// Maximum members that are sorted at once before they are stored, because no limit can interrupt a sort.
-const SORTED_LEN_MAX: usize = 16_384;
+/// Bytes of two members that are compared in one step.
+const COMPARED_BYTES_PER_STEP: usize = 256;
 
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
@@ -147,13 +147,17 @@ fn store(
 
 /// Writes distinct members into one index after the other, each in its own order, so that neighbours go into the same leaf.
 fn index(cx: &mut CommandContext<'_>, key: &Key, members: &mut [Scored<'_>]) -> Result<(), Error> {
-    for members in members.chunks_mut(SORTED_LEN_MAX) {
-        members.sort_unstable_by_key(|(member, _)| *member);
-        cx.insert_all(key, members.iter().map(|(member, score)| (member_subkey(member), encode_score(*score))))?;
-        sort_by_score(members);
-        cx.insert_all(key, members.iter().map(|(member, score)| (score_subkey(*score, member), b"")))?;
+    if let [(member, score)] = *members {
+        cx.insert(key, &member_subkey(member), &encode_score(score))?;
+        return cx.insert(key, &score_subkey(score, member), b"");
     }
-    Ok(())
+    // No limit can interrupt a sort, so all its passes are charged first.
+    let pass_steps: usize = members.iter().map(|(member, _)| 1 + member.len() / COMPARED_BYTES_PER_STEP).sum();
+    cx.spend(2 * pass_steps as u64 * u64::from(members.len().max(1).ilog2()))?;
+    members.sort_unstable_by_key(|(member, _)| *member);
+    cx.insert_all(key, members.iter().map(|(member, score)| (member_subkey(member), encode_score(*score))))?;
+    sort_by_score(members);
+    cx.insert_all(key, members.iter().map(|(member, score)| (score_subkey(*score, member), b"")))
 }
 
 /// Adds members with their scores to `items`. `is_nested`: each pair is an array of its own.
@@ -290,7 +294,9 @@ fn add_scored(
         if length == 0 && added > 0 {
             cx.create(&key, SortedSet)?;
         }
-        common::cut_each(cx, &key, old_ranks)?;
+        if !old_ranks.is_empty() {
+            common::cut_each(cx, &key, old_ranks)?;
+        }
         index(cx, &key, &mut written)?;
     }
     if changed > 0 {
