@@ -1,6 +1,7 @@
 //! Turns the lines of command_loads.txt into requests. That file's header describes its notation.
 
 use bytes::Bytes;
+use synod_redis::spec::Spec;
 use synod_redis::table;
 
 const LINES: &str = include_str!("command_loads.txt");
@@ -56,8 +57,12 @@ impl Load {
 
     /// The name of the measured command in the table of commands.
     pub(crate) fn name(&self) -> &'static str {
+        self.spec().name
+    }
+
+    pub(crate) fn spec(&self) -> &'static Spec {
         let words = Values { elements: 1, arguments: 1, ..Values::default() }.expand(self.command).remove(0);
-        table::find(&words).unwrap_or_else(|error| panic!("{}: {error:?}", self.command)).name
+        table::find(&words).unwrap_or_else(|error| panic!("{}: {error:?}", self.command))
     }
 
     /// Whether the number of arguments changes the load.

@@ -3,7 +3,8 @@
 //! Four connections each send a pipeline of eight commands, or a single command if it is costly. The server's CPU time is
 //! read while it is idle before and after such a batch, so the commands that prepare and restore the keys do not count.
 //!
-//! The *charge* of a command is what its steps are worth. It is taken from a store in this process.
+//! The *charge* of a command is what its steps are worth. It is taken from a store in this process. It is not
+//! compared for scripts, which a node charges by the clock, or for the commands that a node runs page by page.
 
 use crate::command_loads::{self, Load, Request, Values};
 use crate::driver::Bound::{AtLeast, AtMost};
@@ -15,6 +16,7 @@ use crate::settings::{Settings, list_or};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
+use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 use synod_redis::reply::{Protocol, Reply};
 use synod_redis::testing::{Store, Value, words};
 
@@ -34,6 +36,9 @@ const RATIO_MAX: f64 = 3.0;
 const CHARGE_FACTOR: f64 = 4.0;
 /// Below this time, the work for the connection and the log hides that of the command, which alone is charged.
 const COMPARED_CHARGE_US: f64 = 100.0;
+const UNCOMPARED_CHARGES: [&str; 5] = ["eval", "fcall", "flush", "keys", "scan"];
+/// A server that writes more for one small command is preparing its log.
+const SETTLED_BYTES_MAX: u64 = 32 << 10;
 
 struct Server {
     is_redis: bool,
@@ -86,19 +91,42 @@ impl Server {
         }
     }
 
-    /// The server's CPU time, once it sleeps. The kernel's count for a running thread lags by up to a clock tick.
-    fn idle_cpu_us(&self) -> f64 {
+    fn wait_until_idle(&self) {
         let stat = || std::fs::read_to_string(format!("/proc/{}/stat", self.pid)).expect("the server runs");
         while !stat().contains(") S ") {
             std::thread::sleep(Duration::from_micros(100));
         }
+    }
+
+    /// The server's CPU time, once it sleeps. The kernel's count for a running thread lags by up to a clock tick.
+    fn idle_cpu_us(&self) -> f64 {
+        self.wait_until_idle();
         process_cpu_us(self.pid)
+    }
+
+    /// After large writes, a node fills its next log segment with zeros, a slice in each turn. This sends small writes
+    /// until that work is done, so that it does not fall into another load.
+    fn settle(&mut self) {
+        loop {
+            let before = self.written_bytes();
+            self.run("incr settled", 0..1);
+            if self.written_bytes() - before <= SETTLED_BYTES_MAX {
+                return;
+            }
+        }
+    }
+
+    fn written_bytes(&self) -> u64 {
+        self.wait_until_idle();
+        let io = std::fs::read_to_string(format!("/proc/{}/io", self.pid)).expect("the server runs");
+        io.lines().find_map(|line| line.strip_prefix("wchar: ")?.parse().ok()).expect("the kernel counts writes")
     }
 
     /// The CPU time of one command in a batch of `count`.
     fn measure(&mut self, load: Load, count: usize) -> f64 {
         self.values.uses += 1;
         self.run(load.before, 1..count + 1);
+        self.settle();
         let before = self.idle_cpu_us();
         self.run(load.command, 1..count + 1);
         let took = self.idle_cpu_us() - before;
@@ -132,6 +160,7 @@ fn skip_replies(connection: &mut BufReader<TcpStream>, mut count: usize, command
 /// A store in this process with the keys 0 and 1, and the values for keys of this size.
 fn local_store(elements: usize) -> (Store, Values) {
     let mut store = Store::default();
+    store.log.upgrade(PROTOCOL_VERSION_MAX);
     let mut values = Values { elements, uses: 1, ..Values::default() };
     for key in 0..2 {
         values.key = key;
@@ -176,22 +205,33 @@ pub(crate) fn every_command(settings: &Settings, driver: &mut Driver) {
                     Figures::of(CPU, server.measure(load, count)).and("Synod's charge, µs", charge)
                 });
                 let ratio = measured.ratio("Redis", CPU);
-                note_misses(driver, &name, ratio, measured.spread(CPU).median(), charge);
-                ratios.push(ratio);
+                if ratio > RATIO_MAX {
+                    driver.check(format!("{name}: Synod / Redis"), ratio, AtMost(RATIO_MAX));
+                }
+                if !UNCOMPARED_CHARGES.iter().any(|start| load.name().starts_with(start)) {
+                    check_charge(driver, &name, measured.spread(CPU).median(), charge);
+                }
+                ratios.push((load.spec().is_write(), ratio));
             }
         }
     }
-    let rows = ratios.len() as f64;
-    driver.note("rows", rows);
-    driver.note("rows above the target", ratios.iter().filter(|ratio| **ratio > RATIO_MAX).count() as f64);
-    driver.note("geometric mean of Synod / Redis", (ratios.iter().map(|ratio| ratio.ln()).sum::<f64>() / rows).exp());
-    driver.note("highest Synod / Redis", Spread::from_iter(ratios).max());
+    for (name, kinds) in [("all loads", &[false, true][..]), ("writes", &[true]), ("reads", &[false])] {
+        let chosen = ratios.iter().filter(|(is_write, _)| kinds.contains(is_write));
+        summarize(driver, name, chosen.map(|(_, ratio)| *ratio).collect());
+    }
 }
 
-fn note_misses(driver: &mut Driver, name: &str, ratio: f64, cpu_us: f64, charge_us: f64) {
-    if ratio > RATIO_MAX {
-        driver.check(format!("{name}: Synod / Redis"), ratio, AtMost(RATIO_MAX));
-    }
+fn summarize(driver: &mut Driver, name: &str, ratios: Vec<f64>) {
+    let rows = ratios.len() as f64;
+    let misses = ratios.iter().filter(|ratio| **ratio > RATIO_MAX).count();
+    let mean = (ratios.iter().map(|ratio| ratio.ln()).sum::<f64>() / rows).exp();
+    driver.note(name, rows);
+    driver.note(format!("{name} above the target"), misses as f64);
+    driver.note(format!("{name}: geometric mean of Synod / Redis"), mean);
+    driver.note(format!("{name}: highest Synod / Redis"), Spread::from_iter(ratios).max());
+}
+
+fn check_charge(driver: &mut Driver, name: &str, cpu_us: f64, charge_us: f64) {
     if cpu_us.max(charge_us) > COMPARED_CHARGE_US.max(CHARGE_FACTOR * cpu_us.min(charge_us)) {
         let bound = if charge_us > cpu_us { AtMost(CHARGE_FACTOR) } else { AtLeast(1.0 / CHARGE_FACTOR) };
         driver.check(format!("{name}: charge / CPU time"), charge_us / cpu_us, bound);
