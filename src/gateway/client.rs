@@ -39,8 +39,8 @@ pub struct Client {
     pub(crate) limits: Limits,
     /// Since when the socket may have had unread input, by the service clock. An overloaded node leaves clients unread for several turns.
     pub(crate) unread_since: Option<Time>,
-    /// Since when the output has waited for further replies; `None`: it does not wait.
-    pub(crate) deferred_since: Option<Time>,
+    /// Until when the output waits for further replies; `None`: it does not wait.
+    pub(crate) deferred_until: Option<Time>,
     /// The stalls of the node through which an unfinished request of this client may have waited.
     pub(crate) stalled: StalledInput,
     /// No input is processed for now.
@@ -121,7 +121,7 @@ impl Client {
             in_flight: InFlight::default(),
             limits: Limits::TEXT,
             unread_since: None,
-            deferred_since: None,
+            deferred_until: None,
             stalled: StalledInput::default(),
             is_paused: false,
             has_input_ended: false,

@@ -21,7 +21,7 @@ use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Outcome, Reply, Served};
 
-/// Output that has waited this long for further replies is written at the connection's next step.
+/// The longest time that output waits for further replies.
 const DEFERRED_WRITE_MAX: Duration = Duration::from_millis(5);
 
 /// A session with its context.
@@ -304,25 +304,26 @@ impl Driver<'_> {
         }
         self.context.client.buffers.free_spent_input(); // a paused client is not settled
         self.count_memory();
-        let deadline = earliest(self.deadlines());
+        let mut deadline = earliest(self.deadlines());
         if self.context.shared.budget.waits_for(self.context.client.id) && !self.is_receiving() {
             self.context.shared.budget.end_favour();
         }
         let Context { client, shared, now, .. } = &mut self.context;
-        shared.timers.arm(client.id, &mut client.timer, deadline);
         forget_stalls(client, &**self.session, || shared.service_clock.read(*now));
         // With earlier output, the write is pending already, or the socket reports when it accepts more.
-        if (!had_output || client.deferred_since.is_some()) && client.unsent_bytes() > 0 {
-            let since = client.deferred_since.take().unwrap_or(*now);
+        if (!had_output || client.deferred_until.is_some()) && client.unsent_bytes() > 0 {
+            let until = client.deferred_until.take();
             if self.session.expects_reply_soon(client)
-                && *now < since + DEFERRED_WRITE_MAX
+                && until.is_none_or(|until| *now < until)
                 && shared.budget.pressure() == Pressure::Low
             {
-                client.deferred_since = Some(since);
+                client.deferred_until = until.or(Some(*now + DEFERRED_WRITE_MAX));
+                deadline = earliest([deadline, client.deferred_until]);
             } else {
                 shared.actions.push(Action::Write(client.id));
             }
         }
+        shared.timers.arm(client.id, &mut client.timer, deadline);
         true
     }
 

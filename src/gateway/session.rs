@@ -72,8 +72,7 @@ pub trait ProtocolSession: Any + Debug + Send {
         true
     }
 
-    /// Whether the output should wait for the next reply, so that one system call writes both. Another step of the
-    /// session must be certain to follow.
+    /// Whether the output should wait for the next reply, so that one system call writes both.
     fn expects_reply_soon(&self, _: &Client) -> bool {
         false
     }

@@ -281,7 +281,7 @@ impl ProtocolSession for RedisSession {
 
     fn expects_reply_soon(&self, client: &Client) -> bool {
         let has_next = self.cluster.is_busy() || client.is_paused && !client.buffers.input.is_empty();
-        has_next && self.commands.reads_keyspace() && self.unsent_jobs.is_empty()
+        has_next && self.commands.reads_keyspace() && !self.gets_pushes() && self.unsent_jobs.is_empty()
     }
 
     fn on_written(&mut self, context: &mut Context<'_>) {

@@ -46,9 +46,14 @@ fn reply_to_scan_waits_for_no_other_command() {
 }
 
 #[test]
-fn reply_waits_for_at_most_one_slow_scan() {
-    let delay = |bench: &mut Bench| bench.pass(Duration::from_millis(50));
-    assert_eq!(writes(&"SCAN 0\n".repeat(9), delay), [false, true]);
+fn reply_does_not_wait_for_a_slow_scan() {
+    let stall = |bench: &mut Bench| {
+        let is_held = bench.held().output > 0;
+        let before = bench.writes;
+        bench.pass(Duration::from_millis(6));
+        assert_eq!(bench.writes > before, is_held);
+    };
+    assert_eq!(writes(&"SCAN 0\n".repeat(9), stall), [false, true]);
 }
 
 #[test]
