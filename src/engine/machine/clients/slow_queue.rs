@@ -7,9 +7,9 @@
 //! | full | one second, in an announced pause; or a chain, until it is applied | in its turn; a rest follows |
 //!
 //! Invariants:
-//! * `first-attempts-are-short`: The first attempts of all waiting programs share about 50 ms. Nothing tells an endless
-//!   script from a short one but running it, so this is what a new connection waits for. Up to half of each turn is
-//!   lent to programs that exceed their share, so that a crowd of cheap programs sends no other into the queue.
+//! * `first-attempts-are-short`: The first attempts of all waiting programs take about 100 ms. Nothing tells an endless
+//!   script from a short one but running it, so this is what a new connection waits for. They share 50 ms equally. The
+//!   other half of each turn is lent to those that need more, so that a crowd of cheap programs sends none into the queue.
 //! * `quick-work-goes-first`: Second and full attempts each have a lane, which runs one at a time. The lane then rests for as
 //!   long as the attempt took, up to [`REST_MAX`], or three times as long if it was undone. It rests even if nothing else
 //!   waits: clients that were refused during the attempt are in their backoff. The longer rest holds back a chain only if
