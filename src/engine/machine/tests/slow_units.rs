@@ -402,6 +402,7 @@ fn short_unit_among_many_cheap_ones_needs_one_attempt() {
         for connection in 1..100 {
             send(&mut cluster, connection, leader, &ask("get k"));
         }
+        cluster.turn_with_all(leader, Duration::ZERO);
         cluster.run(100 * MS);
         assert_eq!(reply(&cluster, request), ";");
         let steps = cluster.machine(leader).clients.runner.total_steps();
