@@ -42,7 +42,7 @@ pub(crate) struct Settings {
     /// Bytes of a value. Tables other than matrix take the first. every-command: elements of a key
     #[arg(long, env = "SIZES", value_delimiter = ' ')]
     pub(crate) sizes: Vec<usize>,
-    /// redis, three-copies, memory, growth: number of keys or elements
+    /// redis, three-copies, memory, mass-expiry, growth: number of keys or elements
     #[arg(long, env = "KEYS")]
     keys: Option<usize>,
     /// matrix: presets of `synod bench`
@@ -51,7 +51,7 @@ pub(crate) struct Settings {
     /// matrix: operations in flight per client
     #[arg(long, env = "PIPELINES", value_delimiter = ' ', default_value = "1")]
     pub(crate) pipelines: Vec<usize>,
-    /// matrix: numbers of nodes
+    /// matrix: numbers of nodes. mass-expiry takes the first
     #[arg(long, env = "NODES", value_delimiter = ' ', default_value = "3")]
     pub(crate) nodes: Vec<u16>,
     /// matrix: clients read from any node, and not only from the leader
@@ -61,7 +61,7 @@ pub(crate) struct Settings {
     #[arg(long, env = "STORES", value_delimiter = ' ', default_value = "etcd redis")]
     pub(crate) stores: Vec<Store>,
     /// disks, links, libraries, event-loops, instructions: only these loads, such as `w64`, `HSET-16`, or `r1+w8` for a reader beside eight writers.
-    /// every-command: names of commands. queues: `kills`, `partitions` or `rates`
+    /// every-command: names of commands. queues: `kills`, `partitions` or `rates`. mass-expiry: `keys`, `one-hash` or `many-hashes`
     #[arg(long, env = "LOADS", value_delimiter = ' ')]
     pub(crate) loads: Vec<String>,
     /// disks: milliseconds added to every sync
