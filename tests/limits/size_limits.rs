@@ -267,7 +267,7 @@ fn cluster_at(version: u16) -> TestCluster {
 /// Whether a request of this size, which `needs` a version, can show anything at `version` that other versions do not.
 /// Megabytes cost time, so they go to the newest version, and to those at which the result changes.
 fn is_sent_at(version: u16, kind_needs: u16, size: usize, needs: u16) -> bool {
-    // Versions 1 to 3 each run a write by code of their own, and 4 and 5 by the same.
+    // Versions 1 to 3 each run a write by code of their own, and later ones by the same.
     let has_own_code = (kind_needs..=3).contains(&version);
     size < MIB
         || version == PROTOCOL_VERSION_MAX
@@ -311,7 +311,7 @@ fn every_request_gets_its_result_up_to_its_limit_and_a_refusal_beyond() {
 }
 
 #[test]
-#[ignore = "sends megabytes at four old versions; make test-slow runs it"]
+#[ignore = "sends megabytes at each old version; make test-slow runs it"]
 fn every_request_gets_its_result_or_a_refusal_that_names_the_upgrade() {
     let wrong: Vec<String> = (1..PROTOCOL_VERSION_MAX).flat_map(check_version).collect();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
