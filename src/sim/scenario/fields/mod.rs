@@ -6,7 +6,7 @@
 
 mod model;
 
-use super::{Scenario, Socket, place};
+use super::{NO_END, Scenario, Socket, place};
 use crate::clients::client::SimClient;
 use crate::faults::{Fault, FaultSet};
 use crate::options::Options;
@@ -115,7 +115,8 @@ impl Run {
         let options = Options {
             nodes: Some([3, 3, 3, 1, 5][seed as usize % 5]),
             faults: faults.iter().copied().fold(FaultSet::NONE, FaultSet::with),
-            fault_duration: STORM,
+            // The end of the faults may itself cut off a minority.
+            fault_duration: if has_faults { STORM } else { NO_END },
             members: Some(false),
             join: Some(false),
             ..Options::new(seed)
