@@ -343,5 +343,5 @@ fn every_golden_file_is_shown_without_damage() {
         assert_eq!(formats.iter().map(u32::to_string).collect::<Vec<_>>(), [stated], "{name}");
         shown += 1;
     }
-    assert_eq!(shown, 19, "files in storage/tests/golden");
+    assert_eq!(shown, 22, "files in storage/tests/golden");
 }
