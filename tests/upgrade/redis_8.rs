@@ -23,7 +23,7 @@ pub(crate) fn assert_refused(cluster: &TestCluster) {
         }
         assert!(redis.call(&["FUNCTION", "LOAD", LIBRARY]).contains("finish-upgrade"));
         assert_eq!(redis.ask("EXISTS session places"), ":0");
-        assert!(redis.ask("INFO server").contains("redis_version:7.2.4"));
+        assert!(redis.whole_reply(&["INFO", "server"]).contains("redis_version:7.2.4"));
     }
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn assert_served(cluster: &TestCluster, release: &Build) {
     }
     redis.call(&["FUNCTION", "LOAD", LIBRARY]);
     assert_eq!(redis.ask("FCALL one 0"), ":1");
-    assert!(redis.ask("INFO server").contains("redis_version:8.0.0"));
+    assert!(redis.whole_reply(&["INFO", "server"]).contains("redis_version:8.0.0"));
     assert_eq!(crate::succeed(&release.synod(&cluster.endpoints(), &["list", "session"])), "session\n");
     crate::assert_refused(&release.synod(&cluster.endpoints(), &["export"]), "newer");
 }
