@@ -47,7 +47,7 @@ fn measure(settings: &Settings, load: Load) -> Figures {
 
     // The first pass shows how far ahead the deadline must be.
     let begun = now();
-    fill(&socket, load, count, Duration::from_hours(24));
+    fill(&socket, load, count, Duration::from_secs(86_400));
     let ttl = 3 * (begun.elapsed() + MARGIN);
     let deadline = now() + ttl;
     fill(&socket, load, count, ttl);
