@@ -23,14 +23,16 @@ fn libraries_belong_to_no_database() {
             ("FCALL has 0", ":0"),
         ],
     );
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     client.talk(&mut store, &format!("{LOAD} | SET k v"));
     assert!((0..30).all(|_| client.talk(&mut store, "RANDOMKEY") == "$1 k"));
 }
 
 #[test]
 fn libraries_cause_no_keyspace_notifications() {
-    let (mut store, mut subscriber) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut subscriber = Client::new();
     subscriber.talk(&mut store, "CONFIG SET notify-keyspace-events KAn | PSUBSCRIBE __key*");
     Client::numbered(2).talk(&mut store, &format!("{LOAD} | FUNCTION FLUSH | RPUSH list x"));
     let heard = subscriber.listen(&mut store);
@@ -40,7 +42,8 @@ fn libraries_cause_no_keyspace_notifications() {
 #[test]
 fn function_tracks_only_the_keys_that_it_reads() {
     for call in ["FCALL", "FCALL_RO"] {
-        let (mut store, mut client) = (Store::new(), Client::new());
+        let mut store = Store::new();
+        let mut client = Client::new();
         client.talk(&mut store, &format!("{LOAD} | HELLO 3 | CLIENT TRACKING ON | {call} has 1 declared"));
         Client::numbered(2).talk(&mut store, "FUNCTION FLUSH | MSET declared 1 k 1");
         assert_eq!(client.listen(&mut store), ">2 $10 invalidate *1 $1 k", "{call}");
@@ -49,7 +52,8 @@ fn function_tracks_only_the_keys_that_it_reads() {
 
 #[test]
 fn node_without_scripts_forwards_no_function() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     store.shared.refuses_scripts = true;
     for line in [LOAD, "FUNCTION RESTORE x", "FCALL has 0", "FCALL_RO has 0"] {
         assert!(client.talk(&mut store, line).contains("--redis-scripts off"), "{line}");

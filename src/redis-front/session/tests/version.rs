@@ -11,7 +11,8 @@ fn before_redis_8() -> Store {
 
 #[test]
 fn reported_version_follows_the_upgrade() {
-    let (mut store, mut client) = (before_redis_8(), Client::new());
+    let mut store = before_redis_8();
+    let mut client = Client::new();
     for (version, number) in [("7.2.4", 0x07_02_04), ("8.0.0", 0x08_00_00)] {
         for line in ["HELLO", "INFO", "EVAL return(redis.REDIS_VERSION) 0", "EVAL \"return redis.call('info')\" 0"] {
             assert!(client.talk(&mut store, line).contains(version), "{line}");
@@ -23,7 +24,8 @@ fn reported_version_follows_the_upgrade() {
 
 #[test]
 fn new_cluster_reports_redis_8_without_a_leader() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     client.node.is_starting = true;
     assert_eq!(client.talk(&mut store, "HELLO | INFO").matches("8.0.0").count(), 2);
     assert_eq!(store.requests, 0);
@@ -32,7 +34,8 @@ fn new_cluster_reports_redis_8_without_a_leader() {
 #[test]
 fn upgrade_adds_globals_to_cached_scripts() {
     for script in ["return server.call('incr', 'n')", "local began = os.clock() return os.clock() > began"] {
-        let (mut store, mut client) = (before_redis_8(), Client::new());
+        let mut store = before_redis_8();
+        let mut client = Client::new();
         let line = format!("EVAL \"{script}\" 0");
         assert!(client.talk(&mut store, &line).contains("nonexistent global variable"));
         store.upgrade();
@@ -42,7 +45,8 @@ fn upgrade_adds_globals_to_cached_scripts() {
 
 #[test]
 fn scripts_cannot_call_new_commands_before_the_upgrade() {
-    let (mut store, mut client) = (before_redis_8(), Client::new());
+    let mut store = before_redis_8();
+    let mut client = Client::new();
     let new = synod_redis::table::all().filter(|spec| spec.needs(0) == Redis8 && spec.is_allowed_in_scripts());
     let lines = Vec::from_iter(new.map(|spec| {
         let arguments = " 1".repeat(usize::from(spec.arity.unsigned_abs()) - 1);
@@ -66,7 +70,8 @@ fn new_requests_need_the_upgrade() {
 
 #[test]
 fn xread_plus_returns_the_newest_remaining_entry() {
-    let (mut store, mut reader) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut reader = Client::new();
     assert_eq!(reader.talk(&mut store, "XREAD STREAMS s + | XREAD BLOCK 0 STREAMS s +"), "*-1");
     Client::numbered(2).talk(&mut store, "XADD s 1 f a | XADD s 2 f b | XADD s 3 f c | XDEL s 3");
     let newest = "*1 *2 $1 s *1 *2 $3 2-0 *2 $1 f $1 b";
@@ -78,7 +83,8 @@ fn xread_plus_returns_the_newest_remaining_entry() {
 
 #[test]
 fn client_kill_maxage_spares_younger_connections() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     let aged = |seconds| Client::numbered(seconds).session.client_info(Time::from_millis(1000 * seconds), "default", 0);
     client.node.other_clients = [9, 10, 11].map(aged).into();
     assert_eq!(client.talk(&mut store, "CLIENT KILL MAXAGE 0"), "-ERR maxage should be greater than 0");
