@@ -1,6 +1,6 @@
 //! A search for hash fields that break the promises of a TTL, under crashes, partitions, wrong clocks and full quotas.
 //!
-//! Clients use fields of two shared hashes at any node, and check each reply against a [`model`]. Now and then, many other
+//! Clients use fields of two shared hashes at any node, and check each reply against a `model`. Now and then, many other
 //! fields of those hashes expire together. Then the clients stop, and the cluster must free every field with a TTL and
 //! then rest (`due-fields-are-swept`). For that part, some runs restart all nodes with a full quota and no Redis port.
 
