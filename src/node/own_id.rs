@@ -2,7 +2,6 @@
 //! the same command line, as the pods of a StatefulSet must.
 
 use super::cluster_list::{ClusterList, Member, split_port};
-use std::fmt;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -22,12 +21,24 @@ pub enum OwnId {
 }
 
 /// Why `--id` selects no entry of `--cluster`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum IdError {
+    #[error("--id {} is not in --cluster, which lists{}", id.0, ids(listed))]
     NotListed { id: NodeId, listed: Vec<NodeId> },
+    #[error(
+        "--id auto: the host name {host_name:?} matches no entry of --cluster or --join; add an entry \
+         ID=HOST:PORT whose host is {:?} up to its first dot, or give the id as a number",
+        first_label(host_name)
+    )]
     NoMatch { host_name: String },
+    #[error(
+        "--id auto: the host name {host_name:?} matches several entries of --cluster, those with the ids{}; give the \
+         id as a number",
+        ids(matches)
+    )]
     SeveralMatches { host_name: String, matches: Vec<NodeId> },
+    #[error("--id ordinal: the host name {host_name:?} does not end in a number below 65535; give the id as a number")]
     NoOrdinal { host_name: String },
 }
 
@@ -63,6 +74,11 @@ impl OwnId {
             }
         }
     }
+}
+
+/// The ids of `nodes`, each after a space.
+fn ids(nodes: &[NodeId]) -> String {
+    nodes.iter().map(|node| format!(" {}", node.0)).collect()
 }
 
 fn is_on_host(member: &Member, host_name: &str) -> bool {
@@ -102,33 +118,6 @@ impl FromStr for OwnId {
             _ if word == "auto" => Ok(OwnId::Auto),
             _ if word == "ordinal" => Ok(OwnId::Ordinal),
             _ => Err("expected a node id from 1 to 65535, `auto` or `ordinal`"),
-        }
-    }
-}
-
-impl fmt::Display for IdError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ids = |nodes: &[NodeId]| nodes.iter().map(|node| format!(" {}", node.0)).collect::<String>();
-        match self {
-            IdError::NotListed { id, listed } => {
-                write!(f, "--id {} is not in --cluster, which lists{}", id.0, ids(listed))
-            }
-            IdError::NoOrdinal { host_name } => write!(
-                f,
-                "--id ordinal: the host name {host_name:?} does not end in a number below 65535; give the id as a number"
-            ),
-            IdError::NoMatch { host_name } => write!(
-                f,
-                "--id auto: the host name {host_name:?} matches no entry of --cluster or --join; add an entry ID=HOST:PORT whose host is {:?} up \
-                 to its first dot, or give the id as a number",
-                first_label(host_name)
-            ),
-            IdError::SeveralMatches { host_name, matches } => write!(
-                f,
-                "--id auto: the host name {host_name:?} matches several entries of --cluster, those with the ids{}; give the \
-                 id as a number",
-                ids(matches)
-            ),
         }
     }
 }

@@ -23,7 +23,8 @@ pub struct Failure {
 }
 
 /// Bytes that differ from what this node synced, at a place that a torn tail cannot explain.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{file} is damaged at offset {offset} ({kind}): {what}")]
 pub struct Damage {
     /// The path of the file.
     pub file: String,
@@ -237,13 +238,6 @@ impl Failure {
     pub fn new(op: &'static str, file: impl Into<String>, source: io::Error) -> Failure {
         let file = file.into();
         Failure { op, file, source }
-    }
-}
-
-impl fmt::Display for Damage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Damage { file, offset, kind, what } = self;
-        write!(f, "{file} is damaged at offset {offset} ({kind}): {what}")
     }
 }
 

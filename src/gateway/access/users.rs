@@ -76,7 +76,8 @@ pub struct UsersError {
 }
 
 /// Why an operation is refused, in words for its user.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct Denied(pub String);
 
 impl Users {
@@ -337,12 +338,6 @@ impl fmt::Display for UsersError {
 }
 
 impl std::error::Error for UsersError {}
-
-impl fmt::Display for Denied {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
 
 #[cfg(test)]
 mod tests {
