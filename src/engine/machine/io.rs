@@ -24,7 +24,7 @@ use synod_proto::wire::transfer::CHUNK_BYTES;
 use synod_proto::wire::{Hello, Progress, Record, Reply, Request, RosterEntry, body};
 
 /// A client's request, as the loop knows it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId {
     /// Number of the connection. No process uses a number twice, so a late reply cannot reach a newer connection.
     pub connection: u64,

@@ -34,7 +34,7 @@ const KEY_BYTES_KEPT: usize = 64;
 const EXCERPT_BYTES_RESERVED: usize = 512;
 
 /// A request.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct RequestRecord {
     id: RequestId,
     at: Time,
@@ -75,25 +75,6 @@ pub(super) struct Requests {
     /// When the oldest of the slowest is forgotten.
     forget_at: Time,
 }
-
-impl Default for RequestRecord {
-    fn default() -> RequestRecord {
-        RequestRecord {
-            id: NO_ID,
-            at: Time::ZERO,
-            took: Duration::ZERO,
-            op: "",
-            outcome: "",
-            key: Vec::new(),
-            keys: 0,
-            excerpt: Vec::new(),
-            slot: None,
-            forwarded: None,
-        }
-    }
-}
-
-const NO_ID: RequestId = RequestId { connection: 0, request: 0 };
 
 impl RequestRecord {
     fn with_space_for_excerpt() -> RequestRecord {
