@@ -31,9 +31,8 @@ pub(crate) fn backup_stored(context: &mut Context<'_>, slot: Slot) {
 
 /// The client's address, and its user if it has one.
 fn who(context: &Context<'_>) -> String {
-    let (identity, address) = (&context.client.identity, context.client.address());
-    let user = context.shared.users.as_ref().and_then(|users| users.user(identity));
-    match (user, identity) {
+    let address = context.client.address();
+    match (context.user(), &context.client.identity) {
         (Some(user), _) => format!("user {} at {address}", user.name),
         (None, crate::access::Identity::Certificate(name)) => format!("user {} at {address}", quote(name.as_bytes())),
         (None, _) => format!("the client at {address}"),

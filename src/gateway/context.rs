@@ -4,7 +4,7 @@
 //! authorization, memory limit, load shedding, log and metrics.
 
 use crate::access::right::shown;
-use crate::access::{Denied, Right};
+use crate::access::{Denied, Right, User};
 use crate::client::{Client, State};
 use crate::cluster::collector::Purpose;
 use crate::front::Front;
@@ -210,8 +210,7 @@ impl Context<'_> {
     /// may have no right to write it.
     #[cold]
     fn advise(&self, op: &RequestOp, denied: Denied) -> Denied {
-        let user = self.shared.users.as_ref().and_then(|users| users.user(&self.client.identity));
-        let Some((user, id)) = user.zip(rights::granted_lease(op)) else { return denied };
+        let Some((user, id)) = self.user().zip(rights::granted_lease(op)) else { return denied };
         // The lease of a lock is `lock/NAME/…`, and the libraries offer no other prefix for it.
         if let Some(rest) = id.strip_prefix(lock::PREFIX.as_bytes())
             && let Some(end) = rest.iter().rposition(|byte| *byte == b'/')
@@ -347,11 +346,15 @@ impl Context<'_> {
         status
     }
 
+    /// The client's user. `None`: the node has no users, or none with the client's identity.
+    pub(crate) fn user(&self) -> Option<&User> {
+        self.shared.users.as_ref()?.user(&self.client.identity)
+    }
+
     /// The filter for this client's diagnostic output. `None`: the client may see everything.
     pub(crate) fn redactor(&self) -> Option<Redactor> {
         self.authorize(Right::Admin).err()?;
-        let user = self.shared.users.as_ref().and_then(|users| users.user(&self.client.identity));
-        Some(Redactor(user.map(|user| user.grants.clone()).unwrap_or_default()))
+        Some(Redactor(self.user().map(|user| user.grants.clone()).unwrap_or_default()))
     }
 
     /// Has these nodes run a command of the debug port. The session gets all answers at once, within `timeout`. Returns

@@ -317,8 +317,7 @@ fn translate_leader_load(context: &Context<'_>, request: &mut RequestOp) {
         && request.check().is_ok()
         && context.authorize_request(request).is_ok()
     {
-        let user = context.shared.users.as_ref().and_then(|users| users.user(&context.client.identity));
-        if let Some(program) = leader_load::program(load, user.map(|user| user.name.clone())) {
+        if let Some(program) = leader_load::program(load, context.user().map(|user| user.name.clone())) {
             *request = RequestOp::WriteOnce { valid_until: *valid_until, op: Op::Program(program.encode()) };
         }
     }

@@ -188,8 +188,8 @@ enum About {
 
 impl Call for About {
     fn begin(&mut self, _: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
-        let (shared, identity) = (&facts.context.shared, &facts.context.client.identity);
-        let user = shared.users.as_ref().and_then(|users| users.user(identity));
+        let shared = &facts.context.shared;
+        let user = facts.context.user();
         Ok(Progress::Respond(match self {
             About::Api => Response::document(OPENAPI),
             About::Node => Response::json(|object| {

@@ -240,9 +240,7 @@ impl Interpreter {
     fn authenticate(&mut self, context: &mut Context<'_>, secret: &Secret) {
         context.client.identity = Identity::Secret(SecretHash::of(secret));
         if self.authorize(context, Right::User) {
-            let users = context.shared.users.as_ref();
-            let user = users.and_then(|users| users.user(&context.client.identity));
-            let name = user.map_or("this node has no users: everybody may do everything", |user| &user.name);
+            let name = context.user().map_or("this node has no users: everybody may do everything", |user| &user.name);
             reply::ok(&mut self.out, name);
         }
     }

@@ -159,10 +159,9 @@ impl HttpSession {
         }
         let denied = context.authorize(request.page.right(self.is_public)).err()?;
         context.log_denial(&format!("HTTP: {denied}"));
-        let identity = &context.client.identity;
-        Some(match context.shared.users.as_ref().and_then(|users| users.user(identity)) {
+        Some(match context.user() {
             Some(_) => Response::forbidden(&denied.0),
-            None if *identity == Identity::Nobody => {
+            None if context.client.identity == Identity::Nobody => {
                 Response::unauthorized("this needs a user: write Authorization: Bearer, and the secret")
             }
             None => Response::unauthorized(&denied.0),
