@@ -12,6 +12,8 @@ use crate::layout::{Kind, sorted_set};
 use crate::number;
 use crate::reply::Reply;
 use bytes::Bytes;
+use std::ops::Range;
+use synod_engine::kv::Tree;
 use synod_proto::versions::Capability;
 
 /// A collection with up to this many elements is returned at once, whatever COUNT says, as in Redis.
@@ -63,12 +65,29 @@ pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind
             start..length.min(start + PAGE_LENGTH_MAX.min(options.count as usize))
         }
     };
+    let (items, next) = read(cx, &elements, ranks, kind, &options, has_values, with_due_fields.as_ref())?;
+    let cursor =
+        if next < length { cx.caches.cursors.issue(&key, next, common::element(&elements, next).0) } else { 0 };
+    Ok(page(cursor, items))
+}
+
+/// The items of a page, and the rank after it.
+#[inline(never)] // after the caller's many early returns, the compiler takes the loop for cold and inlines nothing into it
+fn read(
+    cx: &mut CommandContext<'_>,
+    elements: &Tree,
+    ranks: Range<usize>,
+    kind: Kind,
+    options: &ScanOptions,
+    has_values: bool,
+    with_due_fields: Option<&Hash>,
+) -> Result<(Items, usize), Error> {
     let mut items = Items::new(cx);
     let mut bytes = 0;
     let mut next = ranks.start;
     for (subkey, value) in elements.ranks(ranks) {
         let (name, score) = if kind == Kind::SortedSet { sorted_set::decode((subkey, value)) } else { (subkey, 0.0) };
-        let is_due = with_due_fields.as_ref().map_or(Ok(false), |hash| hash.is_due(cx, name))?;
+        let is_due = with_due_fields.map_or(Ok(false), |hash| hash.is_due(cx, name))?;
         if !is_due && options.pattern.as_ref().map_or(Ok(true), |pattern| cx.matches(pattern, name))? {
             items.bulk(cx, name)?;
             match kind {
@@ -86,7 +105,5 @@ pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind
             break;
         }
     }
-    let cursor =
-        if next < length { cx.caches.cursors.issue(&key, next, common::element(&elements, next).0) } else { 0 };
-    Ok(page(cursor, items))
+    Ok((items, next))
 }
