@@ -14,6 +14,7 @@
 //! Not here: the commands and the sweep (`synod-redis`), and the store's index of these hashes (`store::totals`).
 
 use super::tree::{Element, Tree};
+use smallvec::SmallVec;
 use std::ops::Range;
 use synod_paxos::LogTime;
 use synod_proto::kv::typed::EXPIRING_HASH;
@@ -22,6 +23,11 @@ const RESERVED_BYTES: usize = 16;
 const HEAD_BYTES: usize = RESERVED_BYTES + 1;
 const BY_FIELD: [u8; HEAD_BYTES] = head(b'd');
 const BY_TIME: [u8; HEAD_BYTES] = head(b't');
+/// Longest subkey without an allocation. A UUID fits beside its deadline.
+const SHORT_BYTES_MAX: usize = 64;
+
+/// A subkey of either index.
+pub type Subkey = SmallVec<[u8; SHORT_BYTES_MAX]>;
 
 const fn head(index: u8) -> [u8; HEAD_BYTES] {
     let mut head = [0xff; HEAD_BYTES];
@@ -35,13 +41,24 @@ pub fn is_reserved(field: &[u8]) -> bool {
 }
 
 /// The subkey whose value is the deadline of `field`.
-pub fn by_field(field: &[u8]) -> Vec<u8> {
-    [&BY_FIELD, field].concat()
+pub fn by_field(field: &[u8]) -> Subkey {
+    joined([&BY_FIELD, field])
 }
 
 /// The subkey that lists `field` in the order of the deadlines.
-pub fn by_time(deadline: LogTime, field: &[u8]) -> Vec<u8> {
-    [&BY_TIME[..], &deadline.0.to_be_bytes(), field].concat()
+pub fn by_time(deadline: LogTime, field: &[u8]) -> Subkey {
+    joined([&BY_TIME, &deadline.0.to_be_bytes(), field])
+}
+
+fn joined<const N: usize>(parts: [&[u8]; N]) -> Subkey {
+    let mut bytes = [0; SHORT_BYTES_MAX];
+    let mut len = 0;
+    for part in parts {
+        let Some(space) = bytes.get_mut(len..len + part.len()) else { return parts.concat().into() };
+        space.copy_from_slice(part);
+        len += part.len();
+    }
+    Subkey::from_buf_and_len(bytes, len)
 }
 
 /// The elements of such a hash. No method panics on malformed ones.
@@ -63,6 +80,11 @@ impl<'a> FieldTtls<'a> {
     /// When `field` expires; `None`: never.
     pub fn deadline(self, field: &[u8]) -> Option<LogTime> {
         self.0.get(&by_field(field)).and_then(time_of)
+    }
+
+    /// The deadline in the [`by_field`] element at `rank`.
+    pub fn deadline_at(self, rank: usize) -> Option<LogTime> {
+        time_of(self.0.at(rank)?.1)
     }
 
     /// The stored fields from `rank` on, each with its deadline.

@@ -32,7 +32,10 @@ pub(in crate::commands) struct Field<'a> {
     pub(super) is_present: bool,
     pub(super) deadline: Option<LogTime>,
     new_value: Option<&'a [u8]>,
+    /// A field with a TTL is known to be stored, so its rank is searched only when it is needed.
     stored_rank: Option<usize>,
+    /// The rank of its [`by_field`] element.
+    deadline_rank: Option<usize>,
     stored_deadline: Option<LogTime>,
 }
 
@@ -62,6 +65,14 @@ impl<'a> Field<'a> {
         self.deadline = None;
         std::mem::take(&mut self.is_present)
     }
+
+    /// Its rank before the command, if it was stored.
+    fn rank(&self, cx: &mut CommandContext<'_>, before: &Hash, name: &[u8]) -> Result<Option<usize>, Error> {
+        match self.stored_rank {
+            None if self.stored_deadline.is_some() => find(cx, &before.elements, name),
+            known => Ok(known),
+        }
+    }
 }
 
 impl<'a> Edit<'a> {
@@ -79,12 +90,20 @@ impl<'a> Edit<'a> {
             Entry::Occupied(named) => return Ok(named.into_mut()),
             Entry::Vacant(vacant) => vacant,
         };
-        let is_index = self.before.ttls().is_some() && is_reserved(name);
-        let stored_rank = if is_index { None } else { find(cx, &self.before.elements, name)? };
-        let is_present = stored_rank.is_some();
-        let deadline = if is_present { self.before.deadline(cx, name)? } else { None };
-        let field =
-            vacant.insert(Field { is_present, deadline, new_value: None, stored_rank, stored_deadline: deadline });
+        let ttls = self.before.ttls();
+        let deadline_rank = if ttls.is_some() { find(cx, &self.before.elements, &by_field(name))? } else { None };
+        let deadline = deadline_rank.and_then(|rank| ttls?.deadline_at(rank));
+        let is_index = ttls.is_some() && is_reserved(name);
+        let stored_rank = if is_index || deadline.is_some() { None } else { find(cx, &self.before.elements, name)? };
+        let is_present = deadline.is_some() || stored_rank.is_some();
+        let field = vacant.insert(Field {
+            is_present,
+            deadline,
+            new_value: None,
+            stored_rank,
+            deadline_rank,
+            stored_deadline: deadline,
+        });
         if deadline.is_some_and(|deadline| deadline <= cx.absent_by()) {
             self.has_purged |= field.remove();
         }
@@ -93,8 +112,10 @@ impl<'a> Edit<'a> {
 
     /// The stored value of a field, if it is still present.
     pub(super) fn stored_value(&mut self, cx: &mut CommandContext<'_>, name: &'a [u8]) -> Result<Option<&[u8]>, Error> {
-        let Field { is_present: true, stored_rank: Some(rank), .. } = *self.field(cx, name)? else { return Ok(None) };
-        Ok(Some(element(&self.before.elements, rank).1))
+        self.field(cx, name)?;
+        let Some(field) = self.fields.get_mut(name).filter(|field| field.is_present) else { return Ok(None) };
+        field.stored_rank = field.rank(cx, &self.before, name)?;
+        Ok(field.stored_rank.map(|rank| element(&self.before.elements, rank).1))
     }
 
     /// Emits the changes, and then `events`.
@@ -150,12 +171,12 @@ impl<'a> Edit<'a> {
         let mut ranks = Vec::new();
         for (name, field) in &self.fields {
             if !field.is_present {
-                ranks.extend(field.stored_rank);
+                ranks.extend(field.rank(cx, &self.before, name)?);
             }
             if let Some(stored) = field.stored_deadline.filter(|stored| field.deadline != Some(*stored)) {
                 ranks.extend(find(cx, &self.before.elements, &by_time(stored, name))?);
                 if field.deadline.is_none() {
-                    ranks.extend(find(cx, &self.before.elements, &by_field(name))?);
+                    ranks.extend(field.deadline_rank);
                 }
             }
         }
