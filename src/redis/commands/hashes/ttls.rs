@@ -5,7 +5,7 @@ use super::edit::Edit;
 use super::hash::Hash;
 use crate::commands::expiry::TimeUnit::{self, Ex, Exat, Px, Pxat};
 use crate::commands::expiry::is_refused;
-use crate::context::CommandContext;
+use crate::context::{CommandContext, LOOKUP_STEPS};
 use crate::error::Error;
 use crate::event::Event;
 use crate::items::Items;
@@ -86,6 +86,7 @@ fn show(cx: &mut CommandContext<'_>, args: &[Bytes], unit: TimeUnit) -> Result<R
     let origin = if unit.is_date() { cx.unix_ms() } else { 0 };
     let mut items = Items::new(cx);
     for name in only_fields(&args[1..])? {
+        cx.spend(LOOKUP_STEPS)?; // beside the search: its long subkey, and the number in the reply
         let shown = match hash.deadline(cx, name)? {
             None => hash.get(cx, name)?.map_or(ABSENT, |_| NO_TTL),
             Some(deadline) if cx.is_due(deadline)? => ABSENT,
