@@ -262,21 +262,27 @@ fn list(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         may_read_code(cx)?;
     }
     let libraries = Libraries::read(cx)?;
+    let mut names = BTreeSet::new();
+    let mut lower_case = Vec::new();
+    for (name, _) in libraries.texts() {
+        name.clone_into(&mut lower_case);
+        lower_case.make_ascii_lowercase();
+        if cx.matches(&pattern, &lower_case)? {
+            names.insert(name);
+        }
+    }
     let mut by_library = BTreeMap::<_, Vec<_>>::new();
-    for (_, function) in libraries.functions(cx)? {
+    for (_, function) in libraries.functions(cx, &names)? {
         by_library.entry(function.library).or_default().push(function);
     }
     let mut replies = Vec::new();
-    for (name, text) in libraries.texts() {
-        if !cx.matches(&pattern, &name.to_ascii_lowercase())? {
-            continue;
-        }
+    for name in names {
         let functions = by_library.get(name).into_iter().flatten().map(|function| describe(cx, function));
         let functions = Reply::Array(functions.collect::<Result<_, _>>()?);
         let mut fields =
             vec![("library_name", cx.bulk(name)?), ("engine", Reply::text("LUA")), ("functions", functions)];
         if with_code {
-            fields.push(("library_code", cx.bulk(text)?));
+            fields.push(("library_code", cx.bulk(libraries.text(name).unwrap_or_default())?));
         }
         replies.push(Reply::fields(fields));
     }

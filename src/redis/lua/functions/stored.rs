@@ -57,6 +57,11 @@ impl<'a> Function<'a> {
         })
     }
 
+    /// The library alone, which costs much less than [`Function::decode`].
+    fn library_in(value: &[u8]) -> Option<&[u8]> {
+        value[memchr::memchr(b' ', value)? + 1..].split(|byte| *byte == b' ').next()
+    }
+
     pub(super) fn flags(&self) -> impl Iterator<Item = &'a str> {
         self.flags.split_terminator(',')
     }
@@ -94,24 +99,32 @@ impl Libraries {
         Function::decode(self.0.get(&function_field(name))?)
     }
 
-    /// All functions, each after the rank of its field.
-    pub(super) fn functions(&self, cx: &mut CommandContext<'_>) -> Result<Vec<(usize, Function<'_>)>, Error> {
+    /// The functions of these libraries, each after the rank of its field.
+    pub(super) fn functions(
+        &self,
+        cx: &mut CommandContext<'_>,
+        libraries: &BTreeSet<&[u8]>,
+    ) -> Result<Vec<(usize, Function<'_>)>, Error> {
         let mut functions = Vec::new();
-        for (rank, (_, value)) in self.0.prefix_ranks(FUNCTION).zip(self.0.prefix(FUNCTION)) {
+        let fields = self.0.prefix(FUNCTION);
+        for (rank, (_, value)) in fields.ranks().zip(fields) {
             cx.spend(LOOKUP_STEPS + value.len() as u64 / 8)?;
-            functions.extend(Function::decode(value).map(|function| (rank, function)));
+            if Function::library_in(value).is_some_and(|library| libraries.contains(library)) {
+                functions.extend(Function::decode(value).map(|function| (rank, function)));
+            }
         }
         Ok(functions)
     }
 
     /// Removes the libraries with these names, and returns whether there were any.
     pub(super) fn remove(self, cx: &mut CommandContext<'_>, names: &BTreeSet<&[u8]>) -> Result<bool, Error> {
-        let functions = self.functions(cx)?.into_iter().filter(|(_, function)| names.contains(function.library));
+        let functions = self.functions(cx, names)?.into_iter();
         let texts = names.iter().filter_map(|name| self.0.find(&[LIBRARY, name].concat()).ok());
         let ranks = BTreeSet::from_iter(functions.map(|(rank, _)| rank).chain(texts));
         if ranks.len() == self.0.len() {
             remove_all(cx)?;
         } else {
+            drop(self); // or the first change would copy what this clone shares
             let key = key(cx)?;
             ranks.iter().rev().try_for_each(|rank| cx.cut(&key, *rank..rank + 1))?;
         }
