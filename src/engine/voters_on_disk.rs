@@ -8,10 +8,10 @@
 
 use crate::kv::EntryContent;
 use crate::storage::inspect::log::LogWalk;
-use crate::storage::inspect::{Ended, Part};
+use crate::storage::inspect::{Part, walk};
 use crate::storage::segment::segment_of;
 use crate::storage::snapshot::{self, SnapshotReader, snapshot_name};
-use crate::storage::{DAMAGED_SUFFIX, DamageKind, Failure, Files, OpenError, unreadable};
+use crate::storage::{DAMAGED_SUFFIX, Failure, Files, OpenError, directory, unreadable};
 use bytes::Bytes;
 use synod_paxos::{Ballot, Entry, EntryKind, NodeId};
 use synod_proto::wire::{Record, body};
@@ -40,8 +40,7 @@ pub(crate) fn is_only_voter<Fs: Files>(files: &Fs, own: NodeId) -> Result<bool, 
             Err(error) => return Err(error),
         }
     }
-    let names = files.list();
-    for name in names.map_err(|source| Failure::new("list", files.directory(), source))? {
+    for name in directory::names(files)? {
         read_segment(files, &name, &mut evidence)?;
     }
     let may_have_grown = evidence.config_in_use > evidence.config && evidence.has_seen_others;
@@ -49,29 +48,17 @@ pub(crate) fn is_only_voter<Fs: Files>(files: &Fs, own: NodeId) -> Result<bool, 
 }
 
 /// Reads the file if it is a segment. Those that were set aside count too: that start may have crashed halfway.
-fn read_segment<Fs: Files>(files: &Fs, name: &str, evidence: &mut Evidence) -> Result<(), OpenError> {
+fn read_segment<Fs: Files>(files: &Fs, name: &str, evidence: &mut Evidence) -> Result<(), Failure> {
     let segment = name.strip_suffix(DAMAGED_SUFFIX).unwrap_or(name);
     if segment_of(segment).is_none() {
         return Ok(());
     }
-    let (file, path) = (files.open(name), files.path(name));
-    let file = file.map_err(|source| Failure::new("open", &path, source))?;
-    let mut first_unreadable = None;
-    let walked = LogWalk::default().segment(&file, &files.path(segment), &mut |_, offset, part| {
-        match part {
-            Part::Record(record) => evidence.add(&record),
-            Part::Damage(DamageKind::Unreadable, _) => _ = first_unreadable.get_or_insert(offset),
-            _ => {}
+    let mut take = |part| {
+        if let Part::Record(record) = part {
+            evidence.add(&record);
         }
-        Ok(())
-    });
-    if let Err(Ended::Failed(failure)) = walked {
-        return Err(failure.into());
-    }
-    if let Some(offset) = first_unreadable {
-        unreadable::confirm(files, &unreadable::damage(&path, offset))?;
-    }
-    Ok(())
+    };
+    walk(files, name, &mut take, |file, give| LogWalk::default().segment(file, &files.path(segment), give))
 }
 
 impl Evidence {

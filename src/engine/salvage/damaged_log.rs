@@ -10,9 +10,9 @@
 use super::directory::{Rank, Records, Sighting};
 use crate::storage::identity::IDENTITY_NAME;
 use crate::storage::inspect::log::LogWalk;
-use crate::storage::inspect::{self, Ended, Part};
+use crate::storage::inspect::{self, Part, walk};
 use crate::storage::segment::segment_of;
-use crate::storage::{DAMAGED_SUFFIX, DamageKind, Failure, Files, Identity, unreadable};
+use crate::storage::{DAMAGED_SUFFIX, Failure, Files, Identity, directory};
 use std::collections::BTreeMap;
 use synod_paxos::{Entry, NodeId, Slot};
 use synod_proto::wire::Record;
@@ -44,7 +44,7 @@ impl DamagedLog {
         is_current_damaged: bool,
         covered: Slot,
     ) -> Result<Option<DamagedLog>, Failure> {
-        let names = files.list().map_err(|source| Failure::new("list", files.directory(), source))?;
+        let names = directory::names(files)?;
         let is_segment = |name: &&String| match name.strip_suffix(DAMAGED_SUFFIX) {
             Some(name) => segment_of(name).is_some(),
             None => is_current_damaged && segment_of(name).is_some(),
@@ -142,28 +142,4 @@ fn log_id<Fs: Files>(files: &Fs, name: &str) -> Result<Option<u64>, Failure> {
     };
     walk(files, name, &mut take, |file, give| inspect::identity(file, &files.path(name), give))?;
     Ok(found)
-}
-
-/// Passes the parts that `read` finds in a file to `take`. A disk outage is returned as a failure, and not reported as
-/// damage.
-fn walk<Fs: Files>(
-    files: &Fs,
-    name: &str,
-    take: &mut dyn FnMut(Part),
-    read: impl FnOnce(&Fs::File, inspect::Give<'_>) -> Result<(), Ended>,
-) -> Result<(), Failure> {
-    let path = files.path(name);
-    let file = files.open(name).map_err(|source| Failure::new("open", &path, source))?;
-    let mut first_unreadable = None;
-    let walked = read(&file, &mut |_, offset, part| {
-        if matches!(part, Part::Damage(DamageKind::Unreadable, _)) {
-            first_unreadable.get_or_insert(offset);
-        }
-        take(part);
-        Ok(())
-    });
-    if let Err(Ended::Failed(failure)) = walked {
-        return Err(failure);
-    }
-    first_unreadable.map_or(Ok(()), |offset| unreadable::confirm(files, &unreadable::damage(&path, offset)))
 }

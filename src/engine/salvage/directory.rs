@@ -10,7 +10,7 @@ use super::{OnDamage, SalvageError, Source, Voters};
 use crate::storage::read_only::{self, ReadOnlyLog};
 use crate::storage::snapshot::{Header, SnapshotReader, snapshot_of};
 use crate::storage::unreadable::confirmed;
-use crate::storage::{DAMAGED_SUFFIX, Damage, Failure, Files, Identity, OpenError};
+use crate::storage::{DAMAGED_SUFFIX, Damage, Failure, Files, Identity, OpenError, directory};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use synod_paxos::{Ballot, Entry, Incarnation, NodeId, Slot, Start};
@@ -285,7 +285,7 @@ impl<Fs: Files> Directory<Fs> {
 
 /// The slots and names of the snapshots, newest first. One that was set aside may have become readable again.
 pub(super) fn snapshots<Fs: Files>(files: &Fs) -> Result<Vec<(Slot, String)>, Failure> {
-    let names = files.list().map_err(|source| Failure::new("list", files.directory(), source))?;
+    let names = directory::names(files)?;
     let with_slot = |name: String| Some((snapshot_of(name.strip_suffix(DAMAGED_SUFFIX).unwrap_or(&name))?, name));
     let mut snapshots = Vec::from_iter(names.into_iter().filter_map(with_slot));
     snapshots.sort_by_key(|(slot, _)| Reverse(*slot));

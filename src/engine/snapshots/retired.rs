@@ -4,7 +4,7 @@
 //! less than a new one. Removal goes in steps, because returning much space at once blocks the process for long.
 
 use crate::storage::snapshot::{temporary_name, withdraw};
-use crate::storage::{Failure, File, Files};
+use crate::storage::{Failure, File, Files, directory};
 use std::collections::VecDeque;
 use synod_paxos::Slot;
 
@@ -124,10 +124,8 @@ impl<F: File> RetiredFile<F> {
 
     fn open<Fs: Files<File = F>>(&mut self, files: &Fs) -> Result<(), Failure> {
         let name = temporary_name(self.slot);
-        let path = files.path(&name);
-        let file = files.open(&name);
-        let file = file.map_err(|source| Failure::new("open", path.clone(), source))?;
-        let length = file.length().map_err(|source| Failure::new("ask", path, source))?;
+        let file = directory::open(files, &name)?;
+        let length = file.length().map_err(|source| Failure::new("ask", files.path(&name), source))?;
         self.withdrawn = Some((file, length));
         Ok(())
     }
@@ -135,18 +133,16 @@ impl<F: File> RetiredFile<F> {
     /// Cuts the file shorter, or removes it when it is short. True once it is removed.
     fn cut<Fs: Files<File = F>>(&mut self, files: &Fs, cut_bytes: u64) -> Result<bool, Failure> {
         let name = temporary_name(self.slot);
-        let path = files.path(&name);
         if let Some((file, length)) = &mut self.withdrawn
             && *length > cut_bytes
         {
             *length -= cut_bytes;
-            match file.truncate(*length).map_err(|source| Failure::new("cut", &path, source)) {
+            match file.truncate(*length).map_err(|source| Failure::new("cut", files.path(&name), source)) {
                 Err(failure) if failure.is_no_space() => {} // a copy-on-write disk can still remove the whole file
                 cut => return cut.map(|()| false),
             }
         }
-        let removed = files.remove(&name);
-        removed.map_err(|source| Failure::new("remove", path, source))?;
+        directory::remove(files, &name)?;
         Ok(true)
     }
 }

@@ -1,4 +1,15 @@
-//! Resizing the buffers that files are read into.
+//! The buffers that files are read into and written from.
+
+use synod_proto::wire::bytes::Writer;
+
+/// The bytes that `write` produces, followed by their CRC-32.
+pub(super) fn with_crc(write: impl FnOnce(&mut Writer<'_>)) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    write(&mut Writer::new(&mut bytes));
+    let crc = crc32fast::hash(&bytes);
+    Writer::new(&mut bytes).u32(crc);
+    bytes
+}
 
 /// `bytes.resize(length, 0)`, which writes one byte at a time in unoptimized builds.
 pub(super) fn resize(bytes: &mut Vec<u8>, length: usize) {

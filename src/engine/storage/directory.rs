@@ -20,8 +20,18 @@ pub(super) fn lock_directory<Fs: Files>(files: &Fs) -> Result<Fs::Lock, OpenErro
 }
 
 /// The names of all files in the directory.
-pub(super) fn names<Fs: Files>(files: &Fs) -> Result<Vec<String>, Failure> {
+pub(crate) fn names<Fs: Files>(files: &Fs) -> Result<Vec<String>, Failure> {
     files.list().map_err(|source| Failure::new("list", files.directory(), source))
+}
+
+/// Opens an existing file.
+pub(crate) fn open<Fs: Files>(files: &Fs, name: &str) -> Result<Fs::File, Failure> {
+    files.open(name).map_err(|source| Failure::new("open", files.path(name), source))
+}
+
+/// Removes a file. A crash before [`sync_directory`] may bring it back.
+pub(crate) fn remove<Fs: Files>(files: &Fs, name: &str) -> Result<(), Failure> {
+    files.remove(name).map_err(|source| Failure::new("remove", files.path(name), source))
 }
 
 /// Renames a file. The new name is durable only after [`sync_directory`].

@@ -10,6 +10,8 @@
 
 pub use super::file_names::IDENTITY_NAME;
 
+use super::buffer::with_crc;
+use super::directory;
 use super::error::{Damage, DamageKind, Failure, OpenError};
 use super::files::{File, Files};
 use super::format::DISK_FORMAT;
@@ -17,7 +19,7 @@ use super::replacement;
 use super::unreadable::{self, Retry};
 use std::io::{self, IoSlice};
 use synod_paxos::{Incarnation, NodeId, Start};
-use synod_proto::wire::bytes::{DecodeError, Field, Reader, Writer};
+use synod_proto::wire::bytes::{DecodeError, Field, Reader};
 
 /// The name of the file while it is written.
 const TEMPORARY_NAME: &str = "IDENTITY.tmp";
@@ -81,19 +83,16 @@ impl Identity {
 
     /// The file's bytes.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        let mut out = Writer::new(&mut bytes);
-        out.slice(IDENTITY_MAGIC);
-        out.u32(self.format);
-        self.node.put(&mut out);
-        self.incarnation.put(&mut out);
-        out.u64(self.log_id);
-        out.text8(&self.cluster_name);
-        out.length32(self.starts.len());
-        self.starts.iter().for_each(|start| start.put(&mut out));
-        let crc = crc32fast::hash(&bytes);
-        Writer::new(&mut bytes).u32(crc);
-        bytes
+        with_crc(|out| {
+            out.slice(IDENTITY_MAGIC);
+            out.u32(self.format);
+            self.node.put(out);
+            self.incarnation.put(out);
+            out.u64(self.log_id);
+            out.text8(&self.cluster_name);
+            out.length32(self.starts.len());
+            self.starts.iter().for_each(|start| start.put(out));
+        })
     }
 
     /// Reads the file; `None` if there is none.
@@ -155,7 +154,7 @@ impl Identity {
         file.write_all_at(&mut [IoSlice::new(&self.encode())], 0).map_err(failed)?;
         file.sync().map_err(failed)?;
         files.rename(TEMPORARY_NAME, name).map_err(failed)?;
-        files.sync_directory().map_err(|source| Failure::new("sync", files.directory(), source))
+        directory::sync_directory(files)
     }
 }
 

@@ -11,8 +11,9 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
+use super::directory;
 use super::error::{DamageKind, Failure};
-use super::files::{BLOCK_BYTES, File};
+use super::files::{BLOCK_BYTES, File, Files};
 use super::identity::{FILE_BYTES_MAX, IDENTITY_MAGIC, IDENTITY_NAME, Identity, IdentityFault};
 use super::segment::{SEGMENT_MAGIC, SegmentHeader, segment_of};
 use super::snapshot::{Header, SNAPSHOT_MAGIC, snapshot_of};
@@ -157,6 +158,29 @@ pub fn identity<F: File>(file: &F, path: &str, give: Give<'_>) -> Result<(), End
 /// Reads a whole snapshot.
 pub fn snapshot<F: File>(file: &F, path: &str, give: Give<'_>) -> Result<(), Ended> {
     snapshot::Walk::new(file, path)?.run(give)
+}
+
+/// Passes the parts that `read` finds in a file to `take`. A disk outage is returned as a failure, and not reported as
+/// damage.
+pub(crate) fn walk<Fs: Files>(
+    files: &Fs,
+    name: &str,
+    take: &mut dyn FnMut(Part),
+    read: impl FnOnce(&Fs::File, Give<'_>) -> Result<(), Ended>,
+) -> Result<(), Failure> {
+    let file = directory::open(files, name)?;
+    let mut first_unreadable = None;
+    let walked = read(&file, &mut |_, offset, part| {
+        if matches!(part, Part::Damage(DamageKind::Unreadable, _)) {
+            first_unreadable.get_or_insert(offset);
+        }
+        take(part);
+        Ok(())
+    });
+    if let Err(Ended::Failed(failure)) = walked {
+        return Err(failure);
+    }
+    first_unreadable.map_or(Ok(()), |offset| unreadable::confirm(files, &unreadable::damage(&files.path(name), offset)))
 }
 
 fn newer(found: u32, supported: u32) -> String {

@@ -29,7 +29,7 @@
 
 pub mod backup;
 mod buffer;
-mod directory;
+pub(crate) mod directory;
 mod error;
 mod file_names;
 pub mod files;
@@ -68,7 +68,7 @@ pub use snapshot::Restart;
 pub(crate) use wal::AHEAD_SLICE_BYTES;
 pub use wal::Wal;
 
-use directory::{names, rename, sync_directory, take_directory};
+use directory::{names, remove, rename, sync_directory, take_directory};
 use fastrand::Rng;
 use synced_mark::{SYNCED_NAME, SyncedMark};
 use synod_paxos::{Incarnation, NodeId, Slot, Start};
@@ -343,7 +343,7 @@ fn remove_temporary_files<Fs: Files>(files: &Fs) -> Result<(), Failure> {
             || segment::segment_of(base).is_some()
             || snapshot::snapshot_of(base).is_some();
         if is_ours {
-            files.remove(&name).map_err(|source| Failure::new("remove", files.path(&name), source))?;
+            remove(files, &name)?;
             has_removed = true;
         }
     }
@@ -364,7 +364,7 @@ fn found_directory<Fs: Files>(files: &Fs, options: &Options, rng: &mut Rng) -> R
             return Err(OpenError::Missing { file, reason });
         }
         // An earlier process was interrupted before the identity was durable.
-        files.remove(&name).map_err(|source| Failure::new("remove", files.path(&name), source))?;
+        remove(files, &name)?;
     }
     let identity = Identity {
         format: DISK_FORMAT_OF_VERSION_1,

@@ -5,6 +5,7 @@
 //!
 //! The spare file is overwritten, synced and renamed. After a crash, the next start overwrites it again.
 
+use super::directory;
 use super::error::Failure;
 use super::files::{BLOCK_BYTES, File, Files, ZEROS};
 use std::io::{self, IoSlice};
@@ -33,7 +34,7 @@ pub(super) fn replace<Fs: Files>(files: &Fs, name: &str, bytes: &[u8]) -> Result
     file.truncate(bytes.len() as u64).map_err(failed)?;
     file.sync().map_err(failed)?;
     files.rename(&spare, name).map_err(failed)?;
-    files.sync_directory().map_err(|source| Failure::new("sync", files.directory(), source))
+    directory::sync_directory(files)
 }
 
 /// Keeps space for the next version of `name`, which may be a little longer than the `bytes` of this one. If the disk

@@ -13,7 +13,7 @@
 //! Not here: the snapshot that is written ([`backup`]).
 
 use super::backup::{self, Proven};
-use super::directory::{names, sync_directory, take_directory};
+use super::directory::{names, remove, sync_directory, take_directory};
 use super::error::{Failure, OpenError, unless_missing};
 use super::file_names::{TEMPORARY_SUFFIX, segment_of};
 use super::files::{File, Files, LOCK_NAME};
@@ -130,8 +130,7 @@ impl<Fs: Files> Restore<Fs> {
     }
 
     fn remove(&self, name: &str) -> Result<(), Failure> {
-        let removed = self.files.remove(name);
-        unless_missing(removed.map_err(|source| Failure::new("remove", self.files.path(name), source))).map(drop)
+        unless_missing(remove(&self.files, name)).map(drop)
     }
 }
 

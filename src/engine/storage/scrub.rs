@@ -15,6 +15,7 @@
 
 pub use super::file_names::Place;
 
+use super::directory;
 use super::error::{Damage, DamageKind, Failure, StorageError};
 use super::files::{File, Files};
 use super::identity::{IDENTITY_NAME, Identity};
@@ -285,7 +286,7 @@ impl<Fs: Files> LogScrub<Fs> {
         let name = segment_name(self.at.segment);
         forget_cached(files, &name);
         let opened = check_header(files, self.at.segment, log_id, Retry::NoWait)
-            .and_then(|_| files.open(&name).map_err(|source| Failure::new("open", files.path(&name), source).into()));
+            .and_then(|_| Ok(directory::open(files, &name)?));
         let (kind, what) = match opened {
             Ok(file) => {
                 self.file = Some(file);

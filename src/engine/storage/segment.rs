@@ -25,6 +25,7 @@
 
 pub use super::file_names::{segment_name, segment_of};
 
+use super::buffer::with_crc;
 use super::directory::{rename, sync_directory};
 use super::error::{Damage, DamageKind, Failure, OpenError};
 use super::file_names::TEMPORARY_SUFFIX;
@@ -33,7 +34,7 @@ use super::format::DISK_FORMAT;
 use super::unit::{Position, UnitBuffer};
 use super::unreadable::{self, Retry};
 use std::io::IoSlice;
-use synod_proto::wire::bytes::{Reader, Writer};
+use synod_proto::wire::bytes::Reader;
 
 /// First bytes of every segment.
 pub(crate) const SEGMENT_MAGIC: &[u8; 8] = b"SYNODWAL";
@@ -92,17 +93,14 @@ pub(super) enum HeaderFault {
 impl SegmentHeader {
     /// The header's bytes.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(SEGMENT_HEADER_BYTES);
-        let mut out = Writer::new(&mut bytes);
-        out.slice(SEGMENT_MAGIC);
-        out.u32(self.format);
-        out.u32(self.segment);
-        out.u32(0);
-        out.u32(self.size);
-        out.u64(self.log_id);
-        let crc = crc32fast::hash(&bytes);
-        Writer::new(&mut bytes).u32(crc);
-        bytes
+        with_crc(|out| {
+            out.slice(SEGMENT_MAGIC);
+            out.u32(self.format);
+            out.u32(self.segment);
+            out.u32(0);
+            out.u32(self.size);
+            out.u64(self.log_id);
+        })
     }
 
     /// Decodes the header of any segment of any log.

@@ -29,6 +29,7 @@ mod ahead;
 mod read;
 mod truncate;
 
+use super::directory;
 use super::error::{Failure, OpenError, StorageError, unless_missing};
 use super::files::{File, Files, ZEROS};
 use super::identity::Identity;
@@ -157,7 +158,7 @@ impl<Fs: Files> Wal<Fs> {
     /// The name of a segment that is missing or has a bad header.
     pub(super) fn open(files: Fs, identity: &Identity, segment_bytes: u32) -> Result<Wal<Fs>, OpenError> {
         let log_id = identity.log_id;
-        let names = files.list().map_err(|source| Failure::new("list", files.directory(), source))?;
+        let names = directory::names(&files)?;
         let mut segments = Segments::new();
         for number in names.iter().filter_map(|name| segment::segment_of(name)) {
             // The first segment may have any number, since truncation removes the earlier ones. The log itself must

@@ -170,11 +170,7 @@ impl<'a, F: File> Walk<'a, F> {
 
     fn trailer(&mut self, at: u64, give: Give<'_>) -> Result<(), Ended> {
         let bytes = self.window.read(at, TRAILER_BYTES)?.to_vec();
-        let trailer = match Trailer::parse(&bytes) {
-            Ok(trailer) => trailer,
-            Err(what) => return self.damage(at, DamageKind::SnapshotTrailer, what, give),
-        };
-        let Trailer { blocks, items, content, crc } = trailer;
+        let Trailer { blocks, items, content, crc } = Trailer::parse(&bytes);
         let part = Part::Trailer { blocks, items, content };
         give(self.path, at, part)?;
         self.crc.update(&bytes[..TRAILER_BYTES - 4]);

@@ -3,9 +3,11 @@
 use super::super::error::{Damage, DamageKind, OpenError};
 use crate::kv::Timeline;
 use crate::kv::item::Summary;
+use crate::storage::buffer::with_crc;
 use crate::storage::state_codec::ITEM_BYTES_MAX;
+use bytes::Buf;
 use synod_paxos::{Ballot, LogTime, NodeId, Slot};
-use synod_proto::wire::bytes::{DecodeError, Field, Reader, Writer};
+use synod_proto::wire::bytes::{DecodeError, Field, Reader};
 
 /// First bytes of every snapshot.
 pub const SNAPSHOT_MAGIC: &[u8; 8] = b"SYNODSNP";
@@ -50,48 +52,45 @@ pub struct Header {
 impl Header {
     /// The header's bytes.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(self.encoded_bytes());
-        let mut out = Writer::new(&mut bytes);
-        out.slice(SNAPSHOT_MAGIC);
-        out.u32(self.format());
-        out.length32(self.encoded_bytes());
-        out.u64(self.cluster_id);
-        let Summary {
-            slot,
-            revision,
-            log_time,
-            digest,
-            content,
-            keys,
-            sessions,
-            clients,
-            version,
-            bytes: data_bytes,
-            timeline,
-        } = self.summary;
-        slot.put(&mut out);
-        out.u64(revision);
-        log_time.put(&mut out);
-        for word in [digest, content, keys, sessions, data_bytes, self.config] {
-            out.u64(word);
-        }
-        out.length8(self.members.len());
-        self.members.iter().for_each(|member| member.put(&mut out));
-        if self.format() > FORMAT_1 {
-            out.u64(clients);
-            out.u16(version);
-        }
-        if self.format() > FORMAT_2 {
-            timeline.ballot.put(&mut out);
-            out.u64(timeline.unix_ms);
-            timeline.guarded_until.put(&mut out);
-            out.flag(timeline.is_restored);
-            timeline.floor.put(&mut out);
-            out.u64(self.taken_unix_ms);
-        }
-        let crc = crc32fast::hash(&bytes);
-        Writer::new(&mut bytes).u32(crc);
-        bytes
+        with_crc(|out| {
+            out.slice(SNAPSHOT_MAGIC);
+            out.u32(self.format());
+            out.length32(self.encoded_bytes());
+            out.u64(self.cluster_id);
+            let Summary {
+                slot,
+                revision,
+                log_time,
+                digest,
+                content,
+                keys,
+                sessions,
+                clients,
+                version,
+                bytes,
+                timeline,
+            } = self.summary;
+            slot.put(out);
+            out.u64(revision);
+            log_time.put(out);
+            for word in [digest, content, keys, sessions, bytes, self.config] {
+                out.u64(word);
+            }
+            out.length8(self.members.len());
+            self.members.iter().for_each(|member| member.put(out));
+            if self.format() > FORMAT_1 {
+                out.u64(clients);
+                out.u16(version);
+            }
+            if self.format() > FORMAT_2 {
+                timeline.ballot.put(out);
+                out.u64(timeline.unix_ms);
+                timeline.guarded_until.put(out);
+                out.flag(timeline.is_restored);
+                timeline.floor.put(out);
+                out.u64(self.taken_unix_ms);
+            }
+        })
     }
 
     /// The format of the snapshot.
@@ -197,16 +196,13 @@ pub(in crate::storage) struct BlockHead {
 
 impl BlockHead {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(BLOCK_HEAD_BYTES);
-        let mut out = Writer::new(&mut bytes);
-        out.u32(BLOCK_MAGIC);
-        out.u32(self.number);
-        out.u32(self.length);
-        out.u32(self.items);
-        out.u32(self.crc);
-        let crc = crc32fast::hash(&bytes);
-        Writer::new(&mut bytes).u32(crc);
-        bytes
+        with_crc(|out| {
+            out.u32(BLOCK_MAGIC);
+            out.u32(self.number);
+            out.u32(self.length);
+            out.u32(self.items);
+            out.u32(self.crc);
+        })
     }
 
     /// Decodes the head of block `number`.
@@ -219,20 +215,20 @@ impl BlockHead {
     }
 
     /// Decodes the head of any block.
+    /// `bytes` must hold [`BLOCK_HEAD_BYTES`] bytes.
     pub(in crate::storage) fn parse(bytes: &[u8]) -> Result<BlockHead, String> {
-        let words = |error: DecodeError| error.to_string();
-        let (content, crc) = bytes.split_at(BLOCK_HEAD_BYTES - 4);
-        let (stated, computed) = (Reader::copying(crc).u32("crc").map_err(words)?, crc32fast::hash(content));
+        let (mut content, mut crc) = bytes.split_at(BLOCK_HEAD_BYTES - 4);
+        let stated = crc.get_u32();
+        let computed = crc32fast::hash(content);
         if stated != computed {
             return Err(format!("block head has crc {computed:08x}, expected {stated:08x}"));
         }
-        let mut from = Reader::copying(content);
-        from.u32("magic").map_err(words)?;
+        let _magic = content.get_u32();
         let head = BlockHead {
-            number: from.u32("number").map_err(words)?,
-            length: from.u32("length").map_err(words)?,
-            items: from.u32("items").map_err(words)?,
-            crc: from.u32("items crc").map_err(words)?,
+            number: content.get_u32(),
+            length: content.get_u32(),
+            items: content.get_u32(),
+            crc: content.get_u32(),
         };
         if head.length == 0 || head.length as usize > BLOCK_BYTES_MAX {
             return Err(format!("block of {} bytes, at most {BLOCK_BYTES_MAX}", head.length));
@@ -252,16 +248,10 @@ pub(in crate::storage) struct Trailer {
 }
 
 impl Trailer {
-    pub(in crate::storage) fn parse(bytes: &[u8]) -> Result<Trailer, String> {
-        let words = |error: DecodeError| error.to_string();
-        let mut from = Reader::copying(bytes);
-        from.u32("magic").map_err(words)?;
-        Ok(Trailer {
-            blocks: from.u32("blocks").map_err(words)?,
-            items: from.u64("items").map_err(words)?,
-            content: from.u64("content").map_err(words)?,
-            crc: from.u32("crc").map_err(words)?,
-        })
+    /// `bytes` must hold [`TRAILER_BYTES`] bytes.
+    pub(in crate::storage) fn parse(mut bytes: &[u8]) -> Trailer {
+        let _magic = bytes.get_u32();
+        Trailer { blocks: bytes.get_u32(), items: bytes.get_u64(), content: bytes.get_u64(), crc: bytes.get_u32() }
     }
 }
 

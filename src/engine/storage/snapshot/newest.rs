@@ -3,6 +3,7 @@
 //! A node keeps two snapshots, and the log back to the older one. So a start can use the older one if the newer one is
 //! damaged. How far back the log reaches is known only after it was read ([`Storage::check_reach`]).
 
+use super::super::directory;
 use super::super::error::{Damage, DamageKind, Failure, OpenError, StorageError};
 use super::super::files::{File, Files};
 use super::super::{DAMAGED_SUFFIX, Storage, unreadable};
@@ -87,11 +88,11 @@ impl<Fs: Files> Storage<Fs> {
         for old in self.files.list().map_err(failed)? {
             let old_slot = old.strip_suffix(DAMAGED_SUFFIX).and_then(snapshot_of);
             if old_slot.is_some_and(|old_slot| old_slot < slot) {
-                self.files.remove(&old).map_err(|source| Failure::new("remove", self.files.path(&old), source))?;
+                directory::remove(&self.files, &old)?;
             }
         }
         self.files.rename(&name, &aside).map_err(failed)?;
-        self.files.sync_directory().map_err(|source| Failure::new("sync", self.files.directory(), source))?;
+        directory::sync_directory(&self.files)?;
         log::warn!("{} was damaged, and was renamed to {aside}", self.files.path(&name));
         Ok(())
     }

@@ -187,7 +187,7 @@ impl<F: File> SnapshotReader<F> {
     }
 
     fn check_trailer(&self, bytes: &[u8], computed: u32) -> Result<(), String> {
-        let Trailer { blocks, items, content, crc: stated } = Trailer::parse(bytes)?;
+        let Trailer { blocks, items, content, crc: stated } = Trailer::parse(bytes);
         if stated != computed {
             return Err(format!("the file has crc {computed:08x}, its trailer says {stated:08x}"));
         }

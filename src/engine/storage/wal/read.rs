@@ -3,7 +3,8 @@
 //!
 //! Not here: torn tails and damage (recovery.rs).
 
-use super::super::error::{Damage, DamageKind, Failure, OpenError, StorageError};
+use super::super::directory;
+use super::super::error::{Damage, DamageKind, OpenError, StorageError};
 use super::super::files::Files;
 use super::super::index::Place;
 use super::super::reader::{Content, Found, ReadError};
@@ -49,7 +50,7 @@ impl<Fs: Files> Wal<Fs> {
     ) -> Result<Vec<Damage>, OpenError> {
         let Scan { end, outlived, .. } = self.scan(covered, synced, false, give)?;
         let name = segment_name(end.segment);
-        let file = self.files.open(&name).map_err(|source| Failure::new("open", self.files.path(&name), source))?;
+        let file = directory::open(&self.files, &name)?;
         let synced = end;
         let is_left = false;
         self.state = State::Open(Tip { file: Some(file), end, synced, is_left });

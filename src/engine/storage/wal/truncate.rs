@@ -9,7 +9,7 @@
 //!
 //! Not here: which snapshots exist (`snapshot`), and when to truncate (`crate::snapshots`).
 
-use super::super::directory::{rename, sync_directory};
+use super::super::directory::{remove, rename, sync_directory};
 use super::super::error::{Failure, OpenError, StorageError, unless_missing};
 use super::super::files::{File, Files};
 use super::super::segment::{segment_name, temporary_name};
@@ -252,8 +252,7 @@ impl<Fs: Files> Wal<Fs> {
             }
         }
         self.spares.to_delete.pop();
-        let removed = self.files.remove(&name);
-        unless_missing(removed.map_err(|source| Failure::new("remove", self.files.path(&name), source)))?;
+        unless_missing(remove(&self.files, &name))?;
         Ok(())
     }
 
