@@ -57,7 +57,9 @@ impl Redis {
     /// Like [`Redis::call`], but repeats a command that the node has refused because a busy machine has stalled it.
     pub fn call_patiently(&mut self, words: &[&str]) -> String {
         let mut replies = (0..10).map(|_| self.call(words));
-        replies.find(|reply| !reply.starts_with("-TRYAGAIN slow commands or a stall")).expect("the stalls end")
+        // Up to 0.10.0, nodes use the second wording.
+        let stalls = ["-TRYAGAIN slow commands, a stall", "-TRYAGAIN slow commands or a stall"];
+        replies.find(|reply| !stalls.iter().any(|words| reply.starts_with(words))).expect("the stalls end")
     }
 
     /// The reply as it was sent.
