@@ -1,7 +1,9 @@
 //! Programs in a cluster, with an executor of a few words.
 
 use super::cluster::{Cluster, others};
+use crate::kv::field_ttls::{by_field, by_time};
 use crate::kv::testing::put;
+use crate::kv::typed::EXPIRING_HASH;
 use crate::kv::{Answer, Deadline, Effect, Op, Query, Range, RangeContent, SessionRef};
 use crate::machine::{Input, Quota};
 use crate::program::{Executor, Origin, Stop, Value, View};
@@ -90,6 +92,13 @@ fn run_unit(words: &[&str], view: &mut dyn View) -> Result<String, Stop> {
         "expire" => {
             let deadline = Deadline::At(LogTime(view.now().0 + number()));
             view.emit(Effect::SetDeadline { key, deadline })?;
+        }
+        "field" => {
+            let deadline = LogTime(view.now().0 + number());
+            view.emit(Effect::Create { key, kind: EXPIRING_HASH })?;
+            view.emit(Effect::Insert { key, subkey: b"f", value: b"v" })?;
+            view.emit(Effect::Insert { key, subkey: &by_field(b"f"), value: &deadline.0.to_be_bytes() })?;
+            view.emit(Effect::Insert { key, subkey: &by_time(deadline, b"f"), value: b"" })?;
         }
         "spend" => view.spend(number())?,
         "loop" => (0..number()).try_for_each(|_| view.spend(1_000))?,
@@ -456,4 +465,20 @@ fn programs_need_version_3() {
     for at in [leader, others(leader)[0]] {
         assert_eq!(write(&mut cluster, at, "append k a"), "Err(NotSupported)");
     }
+}
+
+/// This cluster has no sweeper, as if every sweep were refused.
+#[test]
+fn due_field_without_a_sweep_gets_one_stamp() {
+    let mut cluster = Cluster::start(&[6; 3]);
+    let leader = cluster.leader();
+    cluster.run(Duration::from_secs(2));
+    assert_eq!(write(&mut cluster, leader, "field h 1000"), ";");
+    let written = cluster.machine(leader).state().applied();
+    cluster.run(2 * SOON);
+    assert_eq!(cluster.machine(leader).state().applied(), written, "the field is not due yet");
+    cluster.run(Duration::from_secs(2));
+    let state = cluster.machine(leader).state();
+    assert_eq!(state.applied(), written.next());
+    assert!(state.log_time() >= state.next_field_expiry().unwrap());
 }

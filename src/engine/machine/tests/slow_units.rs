@@ -5,6 +5,7 @@ use super::programs::{answer, hold_votes, program, reply, started};
 use crate::kv::testing::put;
 use crate::kv::{Answer, Op};
 use crate::machine::Input;
+use crate::machine::io::OWN_CONNECTION;
 use bytes::Bytes;
 use std::time::Duration;
 use synod_paxos::time::Time;
@@ -407,6 +408,22 @@ fn short_unit_among_many_cheap_ones_needs_one_attempt() {
         assert_eq!(reply(&cluster, request), ";");
         let steps = cluster.machine(leader).clients.runner.total_steps();
         assert!((300_000..320_000).contains(&steps), "{steps} steps");
+    }
+}
+
+#[test]
+fn only_a_sweep_keeps_its_full_share_in_a_crowd() {
+    for (connection, needs_one_attempt) in [(OWN_CONNECTION, true), (0, false)] {
+        let (mut cluster, leader) = started();
+        let request = send(&mut cluster, connection, leader, &write("loop k 900"));
+        for connection in 1..100 {
+            send(&mut cluster, connection, leader, &write("get k"));
+        }
+        cluster.turn_with_all(leader, Duration::ZERO);
+        cluster.run(200 * MS);
+        assert_eq!(reply(&cluster, request), ";");
+        let steps = cluster.machine(leader).clients.runner.total_steps();
+        assert_eq!(steps < 920_000, needs_one_attempt, "{steps} steps");
     }
 }
 
