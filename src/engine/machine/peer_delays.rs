@@ -52,6 +52,8 @@ struct Peer {
     last_load: Duration,
     /// `None`: the peer has not answered on the current connection.
     shortest_trip: Option<Duration>,
+    /// The delay at the last report, even if load explains it.
+    last_delay: Duration,
     /// The delays at the last reports, oldest first, and their sum.
     samples: [Duration; SAMPLES],
     sum: Duration,
@@ -111,6 +113,11 @@ impl PeerDelays {
         self.peers
             .get(&node)
             .is_some_and(|peer| peer.samples[SAMPLES / 2..].iter().all(|delay| *delay >= self.threshold))
+    }
+
+    /// Whether `node` is connected, and the last PING to it has not had to wait.
+    pub(super) fn is_prompt_now(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.shortest_trip.is_some() && peer.last_delay < self.threshold)
     }
 
     /// Whether the PINGs to `node` wait, and mostly for this node's own data.
@@ -191,6 +198,7 @@ impl PeerDelays {
             let delay = trip.saturating_sub(peer.shortest_trip.unwrap_or_default());
             let sample = delay.min(SAMPLE_THRESHOLDS_MAX * self.threshold);
             let explained = if delay <= ping.load.max(peer.last_load) { sample } else { Duration::ZERO };
+            peer.last_delay = delay;
             peer.explained = peer.explained - peer.explained / SAMPLES as u32 + explained;
             peer.sum = peer.sum - peer.samples[0] + sample - explained;
             peer.samples[0] = sample - explained;

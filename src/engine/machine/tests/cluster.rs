@@ -30,7 +30,7 @@ pub(super) struct Cluster {
     pub(super) paused: BTreeSet<NodeId>,
     /// The messages that go to `held` instead of their receivers.
     pub(super) holds: Option<Filter>,
-    held: Vec<(NodeId, Input)>,
+    pub(super) held: Vec<(NodeId, Input)>,
     /// How far the wall clock of a node is ahead of the true date, in milliseconds.
     pub(super) wall_clock_errors: BTreeMap<NodeId, i64>,
     /// The deadline of the requests that are sent from now on.

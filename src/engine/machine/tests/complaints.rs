@@ -116,6 +116,46 @@ fn stuck_connection_is_a_complaint() {
     }
 }
 
+/// The critic's own connection moves only twice a second. A leader that drops inbound packets loses a PONG now and then,
+/// whereas a poor link of the critic stalls both connections alike.
+#[test]
+fn jammed_critic_counts_only_if_it_mostly_answers_promptly() {
+    for (stalls_apart, is_replaced) in [(6, true), (2, false)] {
+        let (mut cluster, leader) = start();
+        let critic = others(leader)[0];
+        for round in 0..if is_replaced { 12 } else { 60 } {
+            cluster.holds = Some(Box::new(move |to, input| match *input {
+                Input::Progress { from, .. } => from == critic && to == leader,
+                Input::Pong { from, .. } if to == critic => from == leader,
+                Input::Pong { from, .. } => from == critic && to == leader && round % stalls_apart == 0,
+                _ => false,
+            }));
+            cluster.run(Duration::from_millis(500));
+            cluster.release();
+        }
+        assert_eq!(cluster.leader() != leader, is_replaced, "a late answer in one of {stalls_apart} rounds");
+    }
+}
+
+/// The critic complains, and its own connection then stands still. Half of its answers are prompt.
+#[test]
+fn silent_critic_on_a_poor_link_deposes_no_leader() {
+    let (mut cluster, leader) = start();
+    let critic = others(leader)[0];
+    for round in 0..14 {
+        cluster.holds = Some(Box::new(move |to, input| match *input {
+            Input::Progress { from, .. } => from == critic && to == leader && round >= 4,
+            Input::Pong { from, .. } if to == critic => from == leader,
+            Input::Pong { from, .. } => from == critic && to == leader && round % 2 == 0,
+            _ => false,
+        }));
+        cluster.run(Duration::from_millis(500));
+        cluster.held.retain(|(_, input)| !matches!(input, Input::Progress { .. }));
+        cluster.release();
+    }
+    assert_eq!(cluster.leader(), leader);
+}
+
 #[test]
 fn critic_whose_other_link_stalls_too_deposes_no_leader() {
     let (mut cluster, leader) = start();
