@@ -316,10 +316,9 @@ fn translate_leader_load(context: &Context<'_>, request: &mut RequestOp) {
     if let RequestOp::WriteOnce { valid_until, op: Op::Load(load) } = &*request
         && request.check().is_ok()
         && context.authorize_request(request).is_ok()
+        && let Some(program) = leader_load::program(load, context.user().map(|user| user.name.clone()))
     {
-        if let Some(program) = leader_load::program(load, context.user().map(|user| user.name.clone())) {
-            *request = RequestOp::WriteOnce { valid_until: *valid_until, op: Op::Program(program.encode()) };
-        }
+        *request = RequestOp::WriteOnce { valid_until: *valid_until, op: Op::Program(program.encode()) };
     }
 }
 
