@@ -524,3 +524,15 @@ fn switches_are_set_in_either_form() {
     n1.set_switches(Switches::default());
     assert_eq!(n1.switches(), Switches::default());
 }
+
+#[test]
+fn only_new_ballots_lengthen_the_election_timeout() {
+    for (rounds, grows) in [([1, 2, 3], true), ([3, 3, 3], false), ([3, 2, 1], false)] {
+        let mut out = Outbox::default();
+        let mut n2 = replica(2);
+        for (at, round) in [1_000, 2_000, 3_000].into_iter().zip(rounds) {
+            n2.on_message(MS(at), NodeId(1), prepare(ballot(round, 1)), &mut out);
+        }
+        assert_eq!(!n2.election.timeout.extension().is_zero(), grows, "rounds {rounds:?}");
+    }
+}
