@@ -359,7 +359,9 @@ def test_waiters_leave_a_busy_client(cluster, monkeypatch, end):
     async def scenario():
         async with Client(cluster.urls(), calls_max=1, attempt_timeout=20) as client:
             waiters = [asyncio.create_task(client.lock(end, ttl=600, wait=600)) for _ in range(40)]
-            await until(lambda: len(cluster.read(f"lock-queue/{end}/")) == 40)
+            # A place can exist before its waiter has the reply, and the jump of the clock would time that request out.
+            lines = client._transport.lines()._by_name
+            await until(lambda: len(cluster.read(f"lock-queue/{end}/")) == 40 and not lines[end].joins.running)
             client._transport._turns.enter("an ordinary call that never ends")
             if end == "cancel":
                 await asyncio.gather(*map(cancel, waiters))
