@@ -20,6 +20,8 @@ const STRIDE: usize = 7_919;
 /// Redis clients that delete other keys in each batch.
 pub(crate) struct Deletes {
     clients: Vec<Commands>,
+    /// Sends one small write.
+    writer: Commands,
     sent: usize,
 }
 
@@ -36,7 +38,7 @@ impl Deletes {
         }
         writer.request = "SET last x\n".into();
         cluster.repeat(&mut writer, SETTLING_WRITES, Duration::ZERO);
-        Deletes { clients: (0..CLIENTS).map(|_| client(cluster, DEPTH)).collect(), sent: 0 }
+        Deletes { clients: (0..CLIENTS).map(|_| client(cluster, DEPTH)).collect(), writer, sent: 0 }
     }
 }
 
@@ -60,5 +62,9 @@ impl Batch for Deletes {
             assert!(!client.input.contains(&b'0'), "a key was absent");
             is_answered
         })
+    }
+
+    fn flush(&mut self, cluster: &mut Lockstep) {
+        cluster.repeat(&mut self.writer, 1, Duration::ZERO);
     }
 }

@@ -175,8 +175,10 @@ fn count_once(settings: &Settings, tool: Tool, build: (&str, &Path), loads: &[Lo
     let measure = |load: &Load| {
         let (mut batch, (rounds, operations)) = (counted_loads::prepare(&mut cluster, *load), load.size());
         cluster.repeat(&mut *batch, 1, Duration::ZERO);
+        batch.flush(&mut cluster);
         counter.take(&mut cluster);
         cluster.repeat(&mut *batch, rounds, Duration::ZERO);
+        batch.flush(&mut cluster);
         let nodes = counter.take(&mut cluster);
         if tool == Tool::Callgrind {
             let profiles = settings.figures.join("profiles");

@@ -24,6 +24,9 @@ pub(crate) trait Batch {
     fn send(&mut self);
     /// Reads the answers that have arrived, and returns whether they are all.
     fn is_answered(&mut self) -> bool;
+    /// Makes the followers apply the last batch. They wait for the leader's next message, so a heartbeat could move that
+    /// work into a count or out of it. This matters only to a load with few batches.
+    fn flush(&mut self, _cluster: &mut Lockstep) {}
 }
 
 /// Three nodes, or a single one.
