@@ -8,11 +8,11 @@ export CONTAINERS_HELPER_BINARY_DIR=$PWD/target/unpacked/usr/lib/podman
 export REDIS_SERVER=$PWD/target/redis-7.2/bin/redis-server
 export REDIS8_SERVER=$PWD/target/redis-8.8/bin/redis-server
 
-# Call this before the first step. When the script ends, it stops what still runs, and prints the times of all steps.
-# It fails if any step has failed.
+# Call this before the first step. When the script ends, it stops what still runs, and prints the times of all steps
+# and the first failures. It fails if any step has failed.
 begin_steps() {
   logs=$(mktemp -d)
-  touch "$logs/times"
+  touch "$logs/times" "$logs/failures"
   trap end_steps EXIT
 }
 
@@ -23,6 +23,7 @@ end_steps() {
   printf '\n%7s %7s  %-6s  %s\n' seconds CPU result step
   cat "$logs/times"
   printf '%7d in all\n' "$SECONDS"
+  cat "$logs/failures"
   ! grep -q " FAILED " "$logs/times" || status=1
   rm -rf "$logs"
   exit "$status"
@@ -37,10 +38,19 @@ step() {
   log=$(mktemp -p "$logs" --suffix .log)
   echo "== after $SECONDS s: $*"
   { time "$@" >"$log" 2>&1 </dev/null; } 2>"$log.time" || result=FAILED
+  if [ "$result" = FAILED ]; then printf '\n== %s:\n%s\n' "$*" "$(failures_in "$log")" >>"$logs/failures"; fi
   read -r seconds user system < <(tail -n 1 "$log.time")
   printf '%7d %7d  %-6s  %s\n' "$seconds" $((user + system)) "$result" "$*" | tee -a "$logs/times" >>"$log"
   flock "$logs/times" cat "$log"
   rm "$log"
+}
+
+# failures_in LOG: prints the first failed tests of Rust, pytest, Go and Node.js with their messages, or else the end of the log.
+# A step prints thousands of lines, and a CI service may keep only the end of the script's output.
+failures_in() {
+  local pattern='^thread .* panicked at |^(FAILED|ERROR) |^ *--- FAIL: |^ *not ok '
+  # Cargo prints the output of failed tests only, so a panic that a test expects is not in the log.
+  { grep -a -E -m 3 -A 4 "$pattern" "$1" || tail -n 10 "$1"; } | cut -c 1-300
 }
 
 # targets TARGET...: runs each target of the Makefile as a step.
