@@ -15,6 +15,8 @@
 //! * `cluster.synod(…).run()` runs a program, and `ok`, `shows`, `reports` or `json` check its output. A `Process` ends
 //!   with the test.
 //! * `Ports::reserve` holds ports while a node is down, also against other test programs.
+//! * Read a socket with `read_some`, or with a method that repeats an interrupted read, such as `read_exact` or `read_line`.
+//!   A bare `read` or `poll` fails now and then, when the child process of another test ends.
 //! * `Background` is a client that works meanwhile.
 //! * For a number of operations, use a workload with `repeat`, or wait for a counter. A busy machine falls behind any
 //!   `rate`.

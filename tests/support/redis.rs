@@ -1,7 +1,7 @@
 //! What the tests of all Redis clients share.
 
-use super::TestCluster;
-use std::io::{Read, Write};
+use super::{TestCluster, read_some};
+use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 use synod_lab::cluster::local::{REDIS_ADDRESS, SENTINEL_ADDRESS};
@@ -89,7 +89,7 @@ impl Redis {
                 return String::from_utf8_lossy(self.unread.drain(..length).as_slice()).into_owned();
             }
             let mut chunk = [0; 1 << 16];
-            let count = self.stream.read(&mut chunk).expect("the connection is open");
+            let count = read_some(&mut self.stream, &mut chunk).expect("the connection is open");
             assert!(count > 0, "the node has closed the connection");
             self.unread.extend_from_slice(&chunk[..count]);
         }

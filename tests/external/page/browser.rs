@@ -93,7 +93,10 @@ impl Browser {
         }
         self.socket.send(Message::text(request.to_string())).expect("the browser reads");
         loop {
-            let message = self.socket.read().expect("the browser answers in time");
+            let message = match self.socket.read() {
+                Err(tungstenite::Error::Io(error)) if error.kind() == std::io::ErrorKind::Interrupted => continue,
+                message => message.expect("the browser answers in time"),
+            };
             let Message::Text(text) = message else { continue };
             let message: Value = serde_json::from_str(&text).expect("the protocol is JSON");
             if message["id"] == self.calls {

@@ -91,7 +91,10 @@ fn connect_all(
     let until = now() + PATIENCE;
     while let missing @ 1.. = clients.iter().filter(|client| !client.is_answered).count() {
         assert!(now() < until, "{missing} of {count} clients are not connected");
-        poll.poll(&mut events, Some(Duration::from_millis(50))).expect("it polls");
+        match poll.poll(&mut events, Some(Duration::from_millis(50))) {
+            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+            polled => polled.expect("it polls"),
+        }
         for Token(place) in events.iter().map(|event| event.token()) {
             if clients[place].go_on(&hello).is_err() {
                 clients[place] = dial(&poll, place);

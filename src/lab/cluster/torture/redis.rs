@@ -174,6 +174,7 @@ impl Shared {
                 continue;
             }
             match stream.read(&mut buffer) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Ok(0) | Err(_) => break,
                 Ok(count) => conversation.receive(&buffer[..count], self.time())?,
             }
