@@ -71,6 +71,8 @@ struct RedisClient {
     /// The node that it uses, or tries next.
     node: usize,
     conversation: Option<Conversation>,
+    /// The revision that its node had applied when the conversation began.
+    begun_at_revision: u64,
     /// That of its last connection, if it is the [`CACHING_CLIENT`].
     cache: Option<Cache>,
     /// Whether the conversation started after the faults had ended.
@@ -171,6 +173,7 @@ impl RedisClients {
                 index,
                 node: rng.usize(..) % cluster.nodes.len(),
                 conversation: None,
+                begun_at_revision: 0,
                 cache: None,
                 must_be_served: false,
                 cut_draw: None,
@@ -262,9 +265,12 @@ impl RedisClients {
         let (is_calm, nodes) = (cluster.liveness_phase.is_some(), cluster.nodes.len());
         let is_version_1 = cluster.shared.checks.borrow().version() == 1;
         let state = self.get(client);
-        let Some(conversation) = state.conversation.take() else {
+        let Some(mut conversation) = state.conversation.take() else {
             return Ok(());
         };
+        conversation.has_forgetful_node = cluster.nodes.iter().any(|node| {
+            node.machine().is_none_or(|machine| machine.state().changes_after(state.begun_at_revision).is_none())
+        });
         state.cut_draw = None;
         let outcome = conversation.outcome();
         let is_served = outcome == Outcome::Served || (outcome == Outcome::NeedsUpgrade && is_version_1);
@@ -327,6 +333,7 @@ impl RedisClients {
         }
         let state = self.get(client);
         (state.conversation, state.must_be_served) = (Some(conversation), cluster.liveness_phase.is_some());
+        state.begun_at_revision = cluster.nodes[state.node].machine().map_or(0, |machine| machine.state().revision());
         if is_connected {
             return self.continue_conversation(cluster, client);
         }

@@ -27,6 +27,8 @@ pub struct Conversation {
     pub(super) round: u64,
     /// Whether this is the last read of its round.
     pub(super) is_audit: bool,
+    /// Whether a leader may have forgotten changes that were made while this conversation ran.
+    pub(crate) has_forgetful_node: bool,
     /// The start of each key's name.
     prefix: String,
     pub(super) requests: Vec<Request>,
@@ -78,6 +80,7 @@ impl Conversation {
             client,
             round,
             is_audit: false,
+            has_forgetful_node: false,
             prefix,
             requests: Vec::new(),
             chunks: VecDeque::new(),

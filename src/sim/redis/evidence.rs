@@ -38,8 +38,11 @@ pub(super) enum Action {
     Run(DataCommand, Reply),
     /// An EXEC that ran, with the reply to each command.
     Commit(Vec<(DataCommand, Reply)>),
-    /// An EXEC that did not run because a watched key had changed.
-    Abort,
+    /// An EXEC that did not run because a watched key had changed. A leader that has forgotten the changes since WATCH
+    /// must assume that of every absent key.
+    Abort {
+        has_forgetful_node: bool,
+    },
 }
 
 /// A command or a transaction that may have run.
@@ -62,6 +65,7 @@ struct Reader {
     must_abort: bool,
     /// A write has failed while keys were watched. The node may count it as a change of those keys.
     may_abort: bool,
+    has_forgetful_node: bool,
     /// A command has failed. The node may discard a transaction that was sent behind it.
     has_failure: bool,
     /// The last command of the present pipeline that has certainly changed a key, or is uncertain.
@@ -70,7 +74,7 @@ struct Reader {
 
 /// The evidence of a conversation that has ended.
 pub(super) fn of(conversation: &Conversation) -> Result<Evidence, WrongReply> {
-    let mut reader = Reader::default();
+    let mut reader = Reader { has_forgetful_node: conversation.has_forgetful_node, ..Reader::default() };
     for request in &conversation.requests {
         let Some(sent) = request.sent else { break };
         let wrong = |rule, why: &str| conversation.wrong(rule, &format!("{}: {why}", conversation.describe(request)));
@@ -100,7 +104,7 @@ impl Action {
         match self {
             Action::Run(command, reply) => proves_write(command, reply),
             Action::Commit(commands) => commands.iter().any(|(command, reply)| proves_write(command, reply)),
-            Action::Watch(_) | Action::Unwatch | Action::Abort => false,
+            Action::Watch(_) | Action::Unwatch | Action::Abort { .. } => false,
         }
     }
 }
@@ -180,7 +184,7 @@ impl Reader {
                     true => "Redis aborts, two WATCHes",
                     false => "Redis aborts",
                 });
-                Ok(Some(Action::Abort))
+                Ok(Some(Action::Abort { has_forgetful_node: self.has_forgetful_node }))
             }
             Reply::Array(replies) if replies.len() == queued.len() => {
                 self.evidence.events.push("Redis transactions");

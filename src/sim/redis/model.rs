@@ -61,6 +61,11 @@ impl Model {
         self.watches[client].iter().any(|watch| *watch > Watch::Unchanged)
     }
 
+    pub(super) fn watches_absent_key(&self, client: usize) -> bool {
+        let mut watches = self.watches[client].iter().zip(&self.values);
+        watches.any(|(watch, value)| *watch != Watch::Off && value.is_none())
+    }
+
     /// Removes a key that has a TTL. Returns the result; `None`: there is no such key.
     pub(super) fn expired(&self, key: Key) -> Option<Model> {
         self.values[key].as_ref()?.ttl_ms?;

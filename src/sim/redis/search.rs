@@ -112,7 +112,9 @@ fn take(model: &mut Model, client: usize, action: &Action) -> bool {
             return model.may_commit(client)
                 && commands.all(|(command, reply)| model.run_and_compare(client, command, reply));
         }
-        Action::Abort => return model.may_abort(client),
+        Action::Abort { has_forgetful_node } => {
+            return model.may_abort(client) || *has_forgetful_node && model.watches_absent_key(client);
+        }
     }
     true
 }
@@ -121,7 +123,7 @@ fn is_read(action: &Action) -> bool {
     match action {
         Action::Run(command, _) => !command.may_write(),
         Action::Commit(commands) => commands.iter().all(|(command, _)| !command.may_write()),
-        Action::Abort => true,
+        Action::Abort { .. } => true,
         Action::Watch(_) | Action::Unwatch => false,
     }
 }

@@ -19,12 +19,17 @@ type Exchange = (usize, u64, u64, Command, &'static str);
 
 /// The rule that a history breaks. Each client has one conversation, which the node sees as one pipeline.
 fn broken_rule(exchanges: &[Exchange]) -> Option<&'static str> {
+    broken_rule_with(exchanges, false)
+}
+
+fn broken_rule_with(exchanges: &[Exchange], has_forgetful_node: bool) -> Option<&'static str> {
     let mut history = History::new("k");
     let mut checked = Ok(());
     for client in 0..2 {
         let own = || exchanges.iter().filter(|exchange| exchange.0 == client);
         let script = own().map(|exchange| vec![exchange.3.clone()]).collect();
         let mut conversation = history.begin_script(client, 0, script, Duration::ZERO, &mut Rng::with_seed(1));
+        conversation.has_forgetful_node = has_forgetful_node;
         for (request, (_, sent, answered, _, reply)) in conversation.requests.iter_mut().zip(own()) {
             let reply = Reply::parse(&format!("{reply}\r\n")).map(|(reply, _)| reply);
             request.reply = reply.ok().map(|reply| (reply, Time::from_millis(*answered)));
@@ -103,6 +108,16 @@ fn exec_runs_if_and_only_if_no_watched_key_has_changed() {
             assert_eq!(broken_rule(&history).is_none(), is_allowed, "{history:?}");
         }
     }
+}
+
+#[test]
+fn forgotten_changes_abort_only_the_watcher_of_an_absent_key() {
+    let watch = (0, 5, 6, Command::Watch(vec![0]), "+OK");
+    let absent = [&[watch.clone()][..], &transaction("*-1")].concat();
+    let present = [&[(1, 1, 2, INCR, ":1"), watch][..], &transaction("*-1")].concat();
+    assert_eq!(broken_rule_with(&absent, true), None);
+    assert_eq!(broken_rule_with(&absent, false), Some(LINEARIZABLE));
+    assert_eq!(broken_rule_with(&present, true), Some(LINEARIZABLE));
 }
 
 #[test]
