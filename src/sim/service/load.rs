@@ -144,7 +144,7 @@ impl Load<'_> {
         self.renew(nodes[nodes.len() - 1])?;
         self.world.cluster.network.bytes_per_second = None;
         // What a node fetches after the coming restart would count as its replay.
-        self.world.cluster.majority().into_iter().try_for_each(|node| self.await_applied(node))
+        members.members.iter().try_for_each(|member| self.await_applied(usize::from(member.node.0) - 1))
     }
 
     /// Checks how often each link has carried this number of large values.
