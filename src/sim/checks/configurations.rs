@@ -142,6 +142,13 @@ impl Checks {
         if taken.generation > 0 { taken } else { created() }
     }
 
+    /// Whether all other voters have the current incarnation of `node` on their disks.
+    pub(crate) fn is_known_to_all_voters(&self, node: NodeId) -> bool {
+        let generation = self.incarnation_of(node).generation;
+        let knows = |voter: NodeId| self.disks[usize::from(voter.0) - 1].knows.get(&node) == Some(&generation);
+        self.newest_configuration().ids(MemberRole::Voter).into_iter().filter(|voter| *voter != node).all(knows)
+    }
+
     /// Whether a voter may vote in `configuration`: it must have the incarnation that the configuration names, or have
     /// recovered in it (`vote-if-named-or-recovered`).
     pub(super) fn is_entitled(&self, node: NodeId, configuration: &Configuration) -> bool {

@@ -69,7 +69,8 @@ impl Phase<'_> {
         Ok(())
     }
 
-    /// Empties a voter's disk, and waits for its recovery. In half of the runs, its power then fails at once.
+    /// Empties a voter's disk, and waits until it has recovered and met the others. In half of the runs, its power then fails
+    /// at once.
     fn lose_disk(&mut self, node: NodeId) -> Result<(), Violation> {
         self.emptied = Some(node);
         self.world.cluster.stop_process(place(node), StopCause::PowerLost);
@@ -77,7 +78,7 @@ impl Phase<'_> {
         // No old copy can bring a lost block back any more.
         self.world.cluster.nodes[place(node)].has_lost_block = false;
         let deadline = self.world.cluster.now + PATIENCE;
-        while !is_voting(&self.world.cluster, node) {
+        while !is_back(&self.world.cluster, node) {
             if self.world.cluster.now > deadline {
                 return Err(self.timeout(&format!("the recovery of {node}")));
             }
@@ -155,6 +156,12 @@ fn is_voting(cluster: &Cluster, node: NodeId) -> bool {
     let newest = cluster.shared.checks.borrow().newest_configuration().number;
     let replica = cluster.nodes[place(node)].machine().map(Machine::replica);
     replica.is_some_and(|replica| replica.votes() && replica.membership().number == newest)
+}
+
+/// Whether an emptied voter votes again, and whoever leads would name its new incarnation. A recovery alone is not enough,
+/// because with four or more voters it needs no answer from the leader.
+fn is_back(cluster: &Cluster, node: NodeId) -> bool {
+    is_voting(cluster, node) && cluster.shared.checks.borrow().is_known_to_all_voters(node)
 }
 
 fn place(node: NodeId) -> usize {

@@ -3,7 +3,8 @@
 //! Everything that a change still has to do is in the configuration, as target roles. So any leader continues it, and
 //! nothing depends on the client that asked for it. Invariant:
 //! * `change-needs-only-majority`: A change succeeds while a minority of the voters stays dead, also after another voter
-//!   has lost its disk and recovered. For that, each configuration names the newest incarnation of each voter.
+//!   has lost its disk, recovered and met the leader. For that, each configuration names the newest incarnation of each
+//!   voter that the leader knows. Any newer one must recover again after the switch.
 //!
 //! * `plan`: the members after a request. `fitness`: whether the nodes are ready for it.
 //! * `addresses`: where the members are.
