@@ -93,7 +93,10 @@ impl Session {
         while self.is_handshaking() {
             self.flush(socket)?;
             let mut encrypted = [0; HANDSHAKE_READ_BYTES];
-            let count = self.read_encrypted(socket, &mut encrypted)?;
+            let count = match self.read_encrypted(socket, &mut encrypted) {
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                read => read?,
+            };
             if let Err(error) = self.decrypt(&encrypted[..count], &mut []) {
                 let _ = self.flush(socket); // the first error is the cause
                 return Err(error);

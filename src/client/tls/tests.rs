@@ -125,6 +125,40 @@ fn bytes_arrive_whole_whatever_the_sockets_take() {
     assert_eq!(session.read(socket, &mut [0; 100]).unwrap(), 0);
 }
 
+/// A socket of which every other read is interrupted, as by a signal.
+struct Interrupting {
+    socket: UnixStream,
+    has_interrupted: bool,
+}
+
+impl Read for Interrupting {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        self.has_interrupted = !self.has_interrupted;
+        if self.has_interrupted { Err(ErrorKind::Interrupted.into()) } else { self.socket.read(out) }
+    }
+}
+
+impl Write for Interrupting {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.socket.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.socket.flush()
+    }
+}
+
+#[test]
+fn handshake_repeats_an_interrupted_read() {
+    let credentials = Authority::new().credentials(NODE_2);
+    let (socket, mut far) = UnixStream::pair().unwrap();
+    let mut accepted = Session::accept(&credentials);
+    let thread = std::thread::spawn(move || accepted.complete_handshake(&mut far));
+    let mut near = Interrupting { socket, has_interrupted: false };
+    Session::dial(&credentials, node(2)).complete_handshake(&mut near).unwrap();
+    thread.join().unwrap().unwrap();
+}
+
 #[test]
 fn a_socket_that_blocks_completes_its_handshake_first() {
     let authority = Authority::new();
