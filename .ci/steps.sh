@@ -49,7 +49,6 @@ step() {
 # A step prints thousands of lines, and a CI service may keep only the end of the script's output.
 failures_in() {
   local pattern='^thread .* panicked at |^(FAILED|ERROR) |^ *--- FAIL: |^ *not ok '
-  # Cargo prints the output of failed tests only, so a panic that a test expects is not in the log.
   { grep -a -E -m 3 -A 4 "$pattern" "$1" || tail -n 10 "$1"; } | cut -c 1-300
 }
 

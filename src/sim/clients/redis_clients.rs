@@ -268,6 +268,7 @@ impl RedisClients {
         let Some(mut conversation) = state.conversation.take() else {
             return Ok(());
         };
+        // Any node may have led meanwhile, and one that is down cannot show what it remembered.
         conversation.has_forgetful_node = cluster.nodes.iter().any(|node| {
             node.machine().is_none_or(|machine| machine.state().changes_after(state.begun_at_revision).is_none())
         });
