@@ -121,6 +121,8 @@ impl Service<'_> {
 impl Load<'_> {
     fn run(&mut self, nodes: &[usize], bytes_per_second: u64, has_slow_disks: bool) -> Result<(), Violation> {
         let large_bytes = self.large_bytes;
+        // The longest wait allows for these large writes, but not for earlier ones that a member has yet to fetch.
+        self.await_members()?;
         self.world.cluster.network.bytes_per_second = Some(bytes_per_second);
         // The reply to a follower may also wait behind the first parts of the next chain.
         let chain = Duration::from_millis(1_000 * large_bytes as u64 / bytes_per_second);
@@ -144,7 +146,7 @@ impl Load<'_> {
         self.renew(nodes[nodes.len() - 1])?;
         self.world.cluster.network.bytes_per_second = None;
         // What a node fetches after the coming restart would count as its replay.
-        members.members.iter().try_for_each(|member| self.await_applied(usize::from(member.node.0) - 1))
+        self.await_members()
     }
 
     /// Checks how often each link has carried this number of large values.
@@ -182,13 +184,18 @@ impl Load<'_> {
         Ok(())
     }
 
+    fn await_members(&mut self) -> Result<(), Violation> {
+        let configuration = self.world.cluster.shared.checks.borrow().newest_configuration();
+        configuration.members.iter().try_for_each(|member| self.await_applied(usize::from(member.node.0) - 1))
+    }
+
     /// Waits until a node has applied all that the leader has.
     fn await_applied(&mut self, node: usize) -> Result<(), Violation> {
         let begun = self.world.cluster.now;
         let applied = |world: &World, node: usize| world.cluster.nodes[node].machine().map(|it| it.state().applied());
         while applied(self.world, node) < applied(self.world, self.leader) {
             require(self.world.cluster.now.since(begun) < PATIENCE, "liveness", || {
-                format!("{} is still behind {PATIENCE:?} after the large writes", Host::Node(node))
+                format!("{} is still behind after {PATIENCE:?}", Host::Node(node))
             })?;
             self.world.run_for(MOMENT)?;
         }
