@@ -73,7 +73,7 @@ struct RedisClient {
     conversation: Option<Conversation>,
     /// The revision that its node had applied when the conversation began.
     begun_at_revision: u64,
-    /// That of its last connection, if it is the [`CACHING_CLIENT`].
+    /// The cache of its last connection, if it is the [`CACHING_CLIENT`].
     cache: Option<Cache>,
     /// Whether the conversation started after the faults had ended.
     must_be_served: bool,
