@@ -36,7 +36,8 @@ pub(crate) fn beside<B: Send, W>(background: impl FnOnce(&Work) -> B + Send, wor
 
 /// Spreads requests over the clients, and waits until each has its first answer.
 pub(crate) fn answer_all(pool: &mut Pool, requests: impl ExactSizeIterator<Item = RequestOp>, timeout: Duration) {
-    let (count, mut completions) = (requests.len(), Vec::<Completion>::new());
+    let count = requests.len();
+    let mut completions = Vec::<Completion>::new();
     for (number, request) in requests.enumerate() {
         pool.submit(pool.now(), number % pool.clients(), number as u64, request, timeout);
     }
@@ -64,7 +65,8 @@ impl Writes {
     pub(crate) fn run(mut pool: Pool, keys: usize, value_bytes: usize, work: &Work) -> Writes {
         let origin = now() - Duration::from_nanos(pool.now().0);
         let instant = |time: Time| origin + Duration::from_nanos(time.0);
-        let (mut writes, mut completions) = (Writes::default(), Vec::new());
+        let mut writes = Writes::default();
+        let mut completions = Vec::new();
         let mut idle: Vec<usize> = (0..pool.clients()).collect();
         let mut worked = now();
         while work.lasts() || writes.done.last().is_none_or(|(begun, _)| *begun < worked) {

@@ -123,7 +123,8 @@ impl Cluster {
         };
         let report = runner::run(program, &settings, None, &INTERRUPT).expect("the load runs");
         assert!(!report.is_interrupted, "interrupted");
-        let (stop, summary) = (&report.stop, &report.summary);
+        let stop = &report.stop;
+        let summary = &report.summary;
         assert!(stop.is_none() && summary.all().done > 0, "nothing was done: {stop:?}\n{}", summary.text());
         report
     }
@@ -166,7 +167,8 @@ impl Cluster {
     }
 
     fn is_current(&self, node: u16) -> Option<bool> {
-        let (leading, own) = (self.status(self.leader()?)?, self.status(node)?);
+        let leading = self.status(self.leader()?)?;
+        let own = self.status(node)?;
         Some(own["voter"] == true && leading["applied"].as_u64()? <= own["applied"].as_u64()? + LAG_MAX)
     }
 }
@@ -177,7 +179,8 @@ fn random_options() -> Options {
 
 /// The rate, latencies and CPU times of a workload.
 pub(crate) fn figures(report: &Report) -> Figures {
-    let (all, costs) = (report.summary.all(), report.costs.as_ref().expect("something was counted"));
+    let all = report.summary.all();
+    let costs = report.costs.as_ref().expect("something was counted");
     let figures = Figures::of_load(all.ops_per_s(report.summary.elapsed()), |quantile| all.quantile_us(quantile) / 1e3);
     figures.and_cpu(costs.nodes_share().unwrap_or(f64::NAN), costs.generator.share())
 }

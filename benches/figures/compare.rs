@@ -123,7 +123,8 @@ fn measure(
     let names: Vec<&str> = DISK_LOADS.iter().chain(&LINK_LOADS).map(|load| load.0).collect();
     assert!(settings.loads.iter().all(|name| names.contains(&name.as_str())), "the loads are {names:?}");
     let mut servers = start(settings, delays);
-    let (warmup, span) = (WARMUP.max(2 * delays.round_trip), settings.span_or(0.5));
+    let warmup = WARMUP.max(2 * delays.round_trip);
+    let span = settings.span_or(0.5);
     let mut row = |load: Load| -> Measured {
         let mut clients: Vec<_> = servers.iter_mut().map(|(name, server)| (*name, server.groups(load))).collect();
         let name = format!("{condition}, {}", load.0);
@@ -166,7 +167,8 @@ pub(crate) fn slow_leader(settings: &Settings, driver: &mut Driver) {
         let mut cluster = Cluster::start(settings, &["--allow-faults"]);
         let mut clients = cluster.groups(WRITERS);
         let mut rate = |warmup| generator::measure(&mut clients, warmup, 4 * settings.span_or(0.5)).get(RATE);
-        let (healthy, leader) = (rate(5 * WARMUP), cluster.wait_for_leader());
+        let healthy = rate(5 * WARMUP);
+        let leader = cluster.wait_for_leader();
         let answer = cluster.ask(leader, "fault slow-sync 100ms 10m");
         assert!(answer.as_ref().is_ok_and(|answer| answer.trim_end().ends_with("OK")), "{answer:?}");
         Figures::of(SHARE, rate(SLOW_LEADER_GRACE) / healthy)

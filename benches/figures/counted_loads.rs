@@ -186,7 +186,8 @@ impl Batch for NativeBatch {
 
     fn send(&mut self) {
         (0..self.size).for_each(|client| self.pool.begin(client, self.operation, key((self.sent + client) % KEYS)));
-        (self.sent, self.open) = (self.sent + self.size, self.size);
+        self.sent = self.sent + self.size;
+        self.open = self.size;
         self.is_answered();
     }
 

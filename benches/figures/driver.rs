@@ -133,7 +133,8 @@ impl Driver {
         mut measure: impl FnMut(&mut S, &L) -> Figures,
     ) -> Vec<Measured> {
         let empty = |_| Measured(subjects.iter().map(|(name, _)| (*name, Vec::new())).collect());
-        let (mut all, count): (Vec<Measured>, _) = (rows.iter().map(empty).collect(), subjects.len());
+        let mut all: Vec<Measured> = rows.iter().map(empty).collect();
+        let count = subjects.len();
         for round in 0..rounds {
             for (row, measured) in rows.iter().zip(&mut all) {
                 for subject in (round..round + count).map(|turn| turn % count) {

@@ -182,7 +182,8 @@ impl Client {
     fn receive_answer(&mut self) -> Option<bool> {
         let count = self.stream.read(&mut self.scratch).ok().filter(|count| *count > 0)?;
         self.input.extend_from_slice(&self.scratch[..count]);
-        let (mut is_complete, mut out) = (false, Vec::new());
+        let mut is_complete = false;
+        let mut out = Vec::new();
         while let Some(&[high, middle, low, kind, flags, ..]) = self.input.first_chunk::<9>()
             && let length = u32::from_be_bytes([0, high, middle, low])
             && let Some(content) = self.input.get(9..9 + length as usize)

@@ -93,7 +93,8 @@ pub(crate) fn fail(cluster: &mut Cluster, failure: Failure) -> Figures {
 }
 
 pub(crate) fn failover(settings: &Settings, driver: &mut Driver) {
-    let (mut cluster, kills) = (Cluster::start(settings, &[]), settings.kills.unwrap_or(11));
+    let mut cluster = Cluster::start(settings, &[]);
+    let kills = settings.kills.unwrap_or(11);
     let killed = driver.alone(kills, "leader killed", || fail(&mut cluster, Failure::LeaderKilled));
     for (name, failure) in [("leader stopped", Failure::LeaderStopped), ("follower killed", Failure::FollowerKilled)] {
         driver.alone(settings.rounds_or(5), name, || fail(&mut cluster, failure));

@@ -65,8 +65,11 @@ pub(crate) type Group = (Box<dyn Clients>, Operation);
 /// Runs each group in a thread, and returns the figures of the first group's operation. An operation counts if it begins
 /// within `span`, after the warm-up.
 pub(crate) fn measure(groups: &mut [Group], warmup: Duration, span: Duration) -> Figures {
-    let (start, measured) = (now() + warmup, groups[0].1);
-    let (mut latencies, mut busy, mut clients) = (Latencies::new(), Duration::ZERO, 0);
+    let start = now() + warmup;
+    let measured = groups[0].1;
+    let mut latencies = Latencies::new();
+    let mut busy = Duration::ZERO;
+    let mut clients = 0;
     std::thread::scope(|scope| {
         let mut threads = Vec::new();
         for group in groups {
@@ -94,7 +97,9 @@ fn repeat((clients, operation): &mut Group, start: Instant, end: Instant) -> Vec
     };
     let mut begun = vec![now(); clients.count()];
     (0..begun.len()).for_each(|client| begin(&mut **clients, client));
-    let (mut open, mut ended, mut took) = (begun.len(), Vec::new(), Vec::new());
+    let mut open = begun.len();
+    let mut ended = Vec::new();
+    let mut took = Vec::new();
     while open > 0 {
         clients.wait(&mut ended);
         let now = now();
@@ -124,8 +129,10 @@ impl SynodClients {
         for _ in 0..count {
             let mut options = Options::random().expect("the system gives random numbers");
             if endpoints.len() == 1 {
-                (options.follow_leader, options.reads_from) = (false, ReadsFrom::Any);
-                (options.connect_timeout, options.attempt_timeout) = (TIMEOUT, TIMEOUT);
+                options.follow_leader = false;
+                options.reads_from = ReadsFrom::Any;
+                options.connect_timeout = TIMEOUT;
+                options.attempt_timeout = TIMEOUT;
             }
             pool.add(ClientMachine::new(endpoints.to_vec(), options));
         }

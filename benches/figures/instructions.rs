@@ -173,7 +173,8 @@ fn count_once(settings: &Settings, tool: Tool, build: (&str, &Path), loads: &[Lo
     let mut cluster = Lockstep::start(counter.wrapper(build.1), loads[0].nodes(), loads[0].port_flag(), settings);
     cluster.idle(IDLE); // until the protocol version has risen, and the next log segment is prepared
     let measure = |load: &Load| {
-        let (mut batch, (rounds, operations)) = (counted_loads::prepare(&mut cluster, *load), load.size());
+        let mut batch = counted_loads::prepare(&mut cluster, *load);
+        let (rounds, operations) = load.size();
         cluster.repeat(&mut *batch, 1, Duration::ZERO);
         batch.flush(&mut cluster);
         counter.take(&mut cluster);
@@ -220,14 +221,16 @@ pub(crate) fn cost(settings: &Settings, driver: &mut Driver) {
     let recorded = |name: &str| recorded.get(name).map_or("nothing", |value| value.trim());
     // A lone request to three nodes takes several turns, so its count depends on what else is due in them.
     let loads = Vec::from_iter(Load::all().filter(|load| !matches!(load, Load::Native(_, 1))));
-    let (mut least, mut changed) = (vec![f64::INFINITY; loads.len()], String::new());
+    let mut least = vec![f64::INFINITY; loads.len()];
+    let mut changed = String::new();
     // A node's background work can fall into a load, and only ever adds to its count.
     for _ in 0..TRIES {
         let counts = count(settings, Tool::Callgrind, ("this", &settings.synodd()), &loads);
         changed.clear();
         for ((load, least), counts) in loads.iter().zip(&mut least).zip(counts) {
             *least = least.min(total(&counts).round());
-            let (name, before) = (load.name(), recorded(&load.name()));
+            let name = load.name();
+            let before = recorded(&load.name());
             if !before.parse().is_ok_and(|before: f64| (*least / before - 1.0).abs() <= CHANGE_MAX) {
                 changed += &format!("  {name}: {least} instead of {before}\n");
             }

@@ -205,7 +205,8 @@ impl Lockstep {
     /// Forwards what waits in one direction of one connection, if anything does.
     fn forward(&mut self) -> bool {
         for (index, side) in (0..self.connections.len()).flat_map(|index| [(index, 0), (index, 1)]) {
-            let (mut from, mut to) = (&self.connections[index][side], &self.connections[index][1 - side]);
+            let mut from = &self.connections[index][side];
+            let mut to = &self.connections[index][1 - side];
             match from.read(&mut self.buffer) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => continue,
                 Ok(count @ 1..) if to.write_all(&self.buffer[..count]).is_ok() => {}

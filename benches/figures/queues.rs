@@ -122,7 +122,8 @@ impl Subject {
 
     /// Restarts the workers that exit, until `is_over` returns true.
     fn supervise(&mut self, what: &str, mut is_over: impl FnMut(&[Application; 3]) -> bool) {
-        let (until, step) = (now() + PROGRESS_MAX, Duration::from_millis(20));
+        let until = now() + PROGRESS_MAX;
+        let step = Duration::from_millis(20);
         while !is_over(&self.applications) {
             assert!(!INTERRUPT.load(Ordering::Relaxed), "interrupted");
             assert!(now() < until, "timed out: {what}");
@@ -169,7 +170,8 @@ impl Subject {
         }
 
         // The turn of a load ends when it has sent and completed new jobs.
-        let (goals, mut gaps) = (self.applications.each_ref().map(Application::future_job), [None; 3]);
+        let goals = self.applications.each_ref().map(Application::future_job);
+        let mut gaps = [None; 3];
         self.supervise("all loads go on", |all| {
             for ((application, goal), gap) in all.iter().zip(goals).zip(&mut gaps) {
                 if gap.is_none() && application.has_reached(goal) {
@@ -197,7 +199,8 @@ impl Subject {
     /// Ends a load, and adds up its turns.
     fn figures(&mut self, load: usize) -> Figures {
         self.supervise("the worker is done", |all| all[load].is_done());
-        let (outcome, gaps) = (self.applications[load].finish(), Spread::from_iter(self.gaps[load].iter().copied()));
+        let outcome = self.applications[load].finish();
+        let gaps = Spread::from_iter(self.gaps[load].iter().copied());
         Figures::of("median gap, s", gaps.median())
             .and("longest gap, s", gaps.max())
             .and("acknowledged", outcome.acknowledged as f64)

@@ -49,7 +49,8 @@ impl Servers {
             let leader = cluster.wait_for_leader();
             (cluster.redis_address(leader), cluster)
         };
-        let ((address, cluster), (older_address, older)) = (start(settings.synodd()), older_synodd.map(start).unzip());
+        let (address, cluster) = start(settings.synodd());
+        let (older_address, older) = older_synodd.map(start).unzip();
         let redis = RedisServer::start(&settings.redis_server, Duration::ZERO);
         let mut subjects = vec![("Synod", address), ("Redis", redis.address)];
         subjects.extend(older_address.map(|address| ("older", address)));
@@ -65,7 +66,10 @@ pub(crate) fn redis_benchmark(
     (requests, pipeline, keys): (usize, usize, usize),
     words: &[&str],
 ) -> Figures {
-    let (ip, port, clients, size) = (address.ip(), address.port(), settings.clients_or(50), settings.size_or(256));
+    let ip = address.ip();
+    let port = address.port();
+    let clients = settings.clients_or(50);
+    let size = settings.size_or(256);
     let options = format!("-h {ip} -p {port} -c {clients} -d {size} -n {requests} -P {pipeline} -r {keys} --csv");
     let cpu_before = cpu_us(address);
     let line = last_line(Command::new(&settings.redis_benchmark).args(options.split(' ')).args(words));
@@ -208,7 +212,8 @@ pub(crate) fn bullmq(settings: &Settings, driver: &mut Driver) {
 /// Sends commands, one on each line, and returns their replies, none of which may be an error.
 pub(crate) fn ask(socket: &TcpStream, commands: &str) -> String {
     (&*socket).write_all(format!("{commands}\nECHO end\n").as_bytes()).expect("the server reads");
-    let (mut reader, mut replies) = (BufReader::new(socket), String::new());
+    let mut reader = BufReader::new(socket);
+    let mut replies = String::new();
     while !replies.ends_with("$3\r\nend\r\n") {
         let count = reader.read_line(&mut replies).expect("the server answers");
         assert!(count > 0, "the server has closed the connection after: {:?}", replies.lines().last());

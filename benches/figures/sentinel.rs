@@ -93,7 +93,8 @@ impl RedisWithSentinel {
 impl Machine {
     /// Writes the files of both programs, which record each failover in them.
     fn configure(&self, master: SocketAddr) {
-        let (host, master_port) = (master.ip(), master.port());
+        let host = master.ip();
+        let master_port = master.port();
         let common = format!("bind {host}\nbind-source-addr {SERVERS}\nprotected-mode no");
         let role = if self.announced == master { String::new() } else { format!("replicaof {host} {master_port}") };
         let server = format!(
@@ -145,7 +146,8 @@ impl Gate {
     fn open(front: SocketAddr, back: SocketAddr) -> Gate {
         let listener = TcpListener::bind(front).unwrap_or_else(|error| panic!("{front}: {error}"));
         let gate = Gate { front, is_shut: Arc::default(), is_dropped: Arc::default() };
-        let (is_shut, is_dropped) = (gate.is_shut.clone(), gate.is_dropped.clone());
+        let is_shut = gate.is_shut.clone();
+        let is_dropped = gate.is_dropped.clone();
         thread::spawn(move || {
             for near in listener.incoming().flatten().take_while(|_| !is_dropped.load(Ordering::Relaxed)) {
                 let Ok(far) = TcpStream::connect(back) else { continue };

@@ -59,7 +59,8 @@ pub(crate) fn memory(settings: &Settings, driver: &mut Driver) {
 /// Two single nodes, each with strings, a hash and a sorted set. One has ten times as many of each.
 pub(crate) fn growth(settings: &Settings, driver: &mut Driver) {
     let mut nodes = [("large", 10), ("small", 1)].map(|(name, factor)| {
-        let (servers, count) = (Servers::of_nodes(settings, 1, None), factor * settings.keys_or(100_000));
+        let servers = Servers::of_nodes(settings, 1, None);
+        let count = factor * settings.keys_or(100_000);
         for (_, command) in [ITEMS[0], ITEMS[4], ITEMS[5]] {
             fill(servers.subjects[0].1, command, 0..count, count);
         }
@@ -67,7 +68,8 @@ pub(crate) fn growth(settings: &Settings, driver: &mut Driver) {
     });
     let rows = COMMANDS.map(|load| Row { name: load.split(' ').take(1).collect(), load, targets: &[] });
     driver.rows(settings.rounds_or(5), &mut nodes, &rows, |(servers, count), command| {
-        let (shape, words) = ((4 * settings.requests, 16, *count), Vec::from_iter(command.split(' ')));
+        let shape = (4 * settings.requests, 16, *count);
+        let words = Vec::from_iter(command.split(' '));
         Figures::of(CPU, redis_benchmark(settings, servers.subjects[0].1, shape, &words).get(CPU))
     });
 }

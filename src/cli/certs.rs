@@ -172,9 +172,11 @@ fn add_nodes(path: &Path, lists: &[ClusterList], now: SystemTime) -> Result<Stri
             ));
         }
         let holder = Holder::Node(member.node);
-        let (until, place) = (date(folder.expires(&holder)?), path.join(holder.folder()));
+        let until = date(folder.expires(&holder)?);
+        let place = path.join(holder.folder());
         let host = split_port(&member.address).map_or("", |(host, _)| host);
-        let (node, place) = (member.node.0, place.display());
+        let node = member.node.0;
+        let place = place.display();
         report(format!("node {node} has a certificate until {until}: copy {place} to {host}\n").as_bytes());
     }
     Ok(shared_hosts(&folder))

@@ -167,7 +167,8 @@ fn add_to_stream(builder: &mut Builder, element: &Value) -> Result<(), String> {
         let entries_read = has("entries_read").then(|| count("entries_read")).transpose()?;
         builder.add(&Element::Group(&name("group")?, Group { last_id: id("last_id")?, entries_read }))
     } else if has("last_id") {
-        let (last_id, max_deleted_id) = (id("last_id")?, id("max_deleted_id")?);
+        let last_id = id("last_id")?;
+        let max_deleted_id = id("max_deleted_id")?;
         builder.add(&Element::Counters(Counters { last_id, max_deleted_id, entries_added: count("entries_added")? }))
     } else {
         let fields = element["fields"].as_array().ok_or(r#"not an entry such as {"id":"1-0","fields":["a","b"]}"#)?;

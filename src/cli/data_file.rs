@@ -118,7 +118,8 @@ impl DataFile {
     /// A message that names the format, if it is a known foreign one. `command`: the command line that reads a backup
     /// from standard input.
     pub(super) fn foreign_format(&self, command: &str) -> Option<String> {
-        let (name, head) = (&self.name, &self.head);
+        let name = &self.name;
+        let head = &self.head;
         if self.is_own() {
             return None; // a value in it may look like a signature
         }

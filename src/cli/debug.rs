@@ -167,12 +167,14 @@ fn line(words: &[OsString], output: Output) -> CliResult<Vec<u8>> {
 /// Sends the line and prints the reply as it arrives. Returns the reply's end, and whether it could be printed. For JSON,
 /// the final `OK` or `ERR` line is omitted; if there is no other output, it becomes an object.
 fn exchange(mut port: DebugPort, line: &[u8]) -> Result<(ReplyEnd, io::Result<()>), DebugError> {
-    let (is_json, is_feed) = (line.starts_with(b"json "), is_feed(line));
+    let is_json = line.starts_with(b"json ");
+    let is_feed = is_feed(line);
     if is_feed {
         port.set_timeout(FEED_LOOK)?;
     }
     port.send(line)?;
-    let (mut is_first, mut printed) = (true, Ok(()));
+    let mut is_first = true;
+    let mut printed = Ok(());
     loop {
         let mut reply = match port.next_line() {
             // A feed may be silent for any time, and has no last line: it ends when its output is closed.

@@ -104,7 +104,8 @@ fn read(
     progress: &mut Progress,
 ) -> io::Result<Result<Export, End>> {
     let mut list = |content, render: &mut dyn FnMut(&Entry) -> Vec<u8>| {
-        let (mut spool, mut keys) = (Spool::new(false), 0_u64);
+        let mut spool = Spool::new(false);
+        let mut keys = 0_u64;
         let range = Range { content, ..Range::of_prefix(prefix.to_vec()) };
         let read = spool.read(&mut client, range, at, |entry| {
             keys += 1;
@@ -155,8 +156,11 @@ fn placeholder(text: &[u8]) -> Option<Listed> {
 
 /// Replaces each placeholder by the lines of its collection.
 fn fill_in_collections(global: &Global, listing: Export, progress: &mut Progress) -> io::Result<Result<Export, End>> {
-    let (mut reader, mut spool) = (Reader::new(global)?, Spool::new(false));
-    let (mut window, mut failure, mut count) = (Vec::<Vec<u8>>::new(), None, 0);
+    let mut reader = Reader::new(global)?;
+    let mut spool = Spool::new(false);
+    let mut window = Vec::<Vec<u8>>::new();
+    let mut failure = None;
+    let mut count = 0;
     let mut flush = |window: &mut Vec<Vec<u8>>| {
         let texts = std::mem::take(window);
         let listed: Vec<Listed> = texts.iter().filter_map(|text| placeholder(text)).collect();
@@ -180,14 +184,17 @@ fn fill_in_collections(global: &Global, listing: Export, progress: &mut Progress
         if window.len() < collections::WINDOW { Ok(()) } else { flush(&mut window) }
     })?;
     flush(&mut window)?;
-    let (revision, changed) = (listing.revision, reader.changed);
+    let revision = listing.revision;
+    let changed = reader.changed;
     reader.close();
     Ok(failure.map_or(Ok(Export { spool, revision, changed }), Err))
 }
 
 /// Writes all lines, then a summary to standard error. Nothing more if the reader has closed the pipe.
 fn write(export: Export, prefix: &[u8]) -> io::Result<()> {
-    let (mut keys, mut left_out, mut is_complete) = (0_u64, 0_u64, false);
+    let mut keys = 0_u64;
+    let mut left_out = 0_u64;
+    let mut is_complete = false;
     print_with(|out| {
         export.spool.each(&mut |lines| {
             if lines.first() == Some(&PLACEHOLDER) {
@@ -231,8 +238,10 @@ fn summarize(keys: u64, prefix: &[u8], revision: &str) {
 /// Prints the keys of a backup that begin with `prefix`, or only the `wanted` ones. Returns the exit code.
 fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> CliResult {
     let mut reader = open_verified(path)?;
-    let (header, wants_all) = (reader.header().clone(), wanted.is_empty());
-    let (mut keys, mut is_complete) = (0_u64, false);
+    let header = reader.header().clone();
+    let wants_all = wanted.is_empty();
+    let mut keys = 0_u64;
+    let mut is_complete = false;
     let mut namesakes = BTreeMap::new();
     let mut expired = Vec::new();
     print_with(|out| {

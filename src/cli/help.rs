@@ -65,7 +65,8 @@ fn lay_out(command: Command, path: &str) -> Command {
 }
 
 fn template(command: &Command, path: &str, body: &str) -> String {
-    let (style, examples) = (command.get_styles().get_header(), examples(path));
+    let style = command.get_styles().get_header();
+    let examples = examples(path);
     format!(
         "{{about-with-newline}}\n{style}Examples:{style:#}\n{examples}\n\n{{usage-heading}} {{usage}}\n{body}{{after-help}}"
     )

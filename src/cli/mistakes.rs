@@ -96,7 +96,8 @@ impl<'a> Line<'a> {
     /// What is wrong if `-h` was probably not meant to ask for help.
     fn unwanted_help(&self) -> Option<String> {
         let has_argument = |words: &[Cow<'_, str>]| words.iter().any(|word| !word.starts_with('-'));
-        let (name, before) = (self.name(), self.before("help")?);
+        let name = self.name();
+        let before = self.before("help")?;
         if self.path.is_empty() && self.others.len() > 1 {
             return Some("-h asks for help, so nothing was done; name the nodes with `--endpoints HOST:PORT`".into());
         }

@@ -51,13 +51,15 @@ impl Usage {
     }
 
     pub(super) fn text(&self) -> String {
-        let (used, quota) = (round_size(self.used), round_size(self.quota));
+        let used = round_size(self.used);
+        let quota = round_size(self.quota);
         let consequence = match (self.is_high(), self.is_enforced) {
             (false, _) => "",
             (true, true) => "; writes that exceed it are refused",
             (true, false) => "; after the upgrade, writes that exceed it are refused",
         };
-        let (percent, node) = (self.percent(), self.node);
+        let percent = self.percent();
+        let node = self.node;
         let cause = match self.is_lowered {
             true => ", which is lowered to what its real memory can hold",
             false => "",

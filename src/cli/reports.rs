@@ -85,7 +85,8 @@ pub(super) fn collect(global: &Global, survey: &mut Survey, events: usize) -> Cl
         let mut list = match ask(survey, viewpoint, "trace").map(|mut trace| trace["reports"].take()) {
             Ok(Value::Array(list)) => list,
             Ok(_) => {
-                let (node, reason) = (viewpoint, "its answer has no reports".into());
+                let node = viewpoint;
+                let reason = "its answer has no reports".into();
                 errors.push(DebugError::Refused { node, reason });
                 continue;
             }

@@ -158,7 +158,8 @@ impl Target<'_> {
 
     fn finish(self) -> Result<(), RestoreError> {
         if let Some(owner) = &self.owner {
-            let (directory, user) = (self.path.display(), owner.user);
+            let directory = self.path.display();
+            let user = owner.user;
             match owner.give(&self.restore.names()?) {
                 Ok(()) => print_note(format_args!("{directory} and its files belong to user {user}")),
                 Err(error) => print_error(&format!("warning: cannot give {directory} to user {user}: {error}")),
@@ -243,7 +244,8 @@ fn words(output: Output, header: &Header, directories: &[PathBuf]) -> String {
         }
         Output::Text => {
             let mut words: String = names.iter().map(|name| format!("restored {name}\n")).collect();
-            let (summary, taken) = (as_words(&header.summary), taken_words(header));
+            let summary = as_words(&header.summary);
+            let taken = taken_words(header);
             words.push_str(&format!(
                 "{summary}{taken}; start a node on each; with --join, then run `synod init --restored`\n"
             ));

@@ -279,7 +279,10 @@ impl From<SalvageError> for CliError {
 
 fn as_text(args: &SalvageArgs, salvaged: &Salvaged, written: &Written) -> String {
     let line = |source: &Source| {
-        let (node, config, upto, more) = (source.node, source.config, source.chosen_upto, source.later_entries);
+        let node = source.node;
+        let config = source.config;
+        let upto = source.chosen_upto;
+        let more = source.later_entries;
         let entries = if more == 1 { "entry" } else { "entries" };
         let role = if source.is_voter || salvaged.coverage.voters.is_empty() { "" } else { "; not a voter" };
         format!("{node}: configuration {config}, chosen up to slot {upto}, {more} more accepted {entries}{role}\n")
@@ -340,7 +343,8 @@ fn warnings(args: &SalvageArgs, salvaged: &Salvaged) -> Vec<String> {
             warnings.push(format!("{} does not count as a voter: {why}", source.directory));
         }
         if let Some(torn) = &source.torn_tail {
-            let (file, offset) = (&torn.file, torn.offset);
+            let file = &torn.file;
+            let offset = torn.offset;
             warnings.push(format!(
                 "{file} ends with an incomplete write at offset {offset}, which is ignored. This is normal after a crash; \
                  if the disk is failing, that write may have been acknowledged"
@@ -360,7 +364,8 @@ fn warnings(args: &SalvageArgs, salvaged: &Salvaged) -> Vec<String> {
             Some(GapAction::Keep) => "kept, so the result may be a state that never existed",
             Some(GapAction::Drop) | None => "dropped",
         };
-        let (gaps, entries) = (describe_gaps(&salvaged.gaps), salvaged.entries_after_gap);
+        let gaps = describe_gaps(&salvaged.gaps);
+        let entries = salvaged.entries_after_gap;
         warnings.push(format!("no directory has {gaps}; the later entries ({entries}) were {action}"));
     }
     for slot in &args.skip {

@@ -77,7 +77,8 @@ mod tests {
         let path = directory.path().join("secret");
         fs::write(&path, format!("\u{feff}{}\r\n", known.text())).unwrap();
         let set_mode = |mode| fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
-        let (text, file) = (OsString::from(known.text()), path.clone().into_os_string());
+        let text = OsString::from(known.text());
+        let file = path.clone().into_os_string();
         let error = |text: Option<&OsString>, file: Option<&OsString>| {
             secret(text.cloned(), file.cloned()).unwrap_err().to_string()
         };

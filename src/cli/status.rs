@@ -156,7 +156,8 @@ fn cluster_id(answers: &[Answer]) -> Option<String> {
 
 /// A line about a cluster that cannot serve.
 fn no_quorum(answers: &[Answer]) -> Option<String> {
-    let (up, all) = (answers.iter().flatten().count(), answers.len());
+    let up = answers.iter().flatten().count();
+    let all = answers.len();
     let line = format!("no quorum: no node that answers ({up} of {all}) can serve reads or writes\n");
     (up > 0 && !has_quorum(answers)).then_some(line)
 }
@@ -222,7 +223,8 @@ pub(super) fn tls(answers: &[Answer]) -> Option<String> {
     } else if let Some(status) = with_mode("off") {
         format!("not safe yet: n{} has no certificate", status.id)
     } else if clients + links > 0 {
-        let (clients, links) = (counted(clients, "client"), counted(links, "link"));
+        let clients = counted(clients, "client");
+        let links = counted(links, "link");
         format!("not safe yet: {clients} and {links} between nodes do not use TLS")
     } else if let Some(ms) = last {
         let ago = humantime::format_duration(Duration::from_secs(ms / 1000));
@@ -273,7 +275,8 @@ mod tests {
             })
         };
         let mut faulty = status(2, 10);
-        (faulty["voter"], faulty["voter_reason"]) = (json!(false), json!("its acceptor is failed"));
+        faulty["voter"] = json!(false);
+        faulty["voter_reason"] = json!("its acceptor is failed");
         faulty["faults"] = json!(["acceptor down"]);
         let refused = || NoStatus::Down("connection refused".into());
         let nodes = [

@@ -66,7 +66,9 @@ pub(super) fn execute(global: &Global) -> CliResult {
     // All sessions are opened first. That can take seconds, in which a busy cluster would forget the first digests.
     let members = survey.members().into_iter();
     let opened: Vec<_> = members.map(|node| (node.0, survey.open(node))).collect();
-    let (mut nodes, mut ports, mut missing) = (Vec::new(), BTreeMap::new(), Vec::new());
+    let mut nodes = Vec::new();
+    let mut ports = BTreeMap::new();
+    let mut missing = Vec::new();
     for (id, port) in opened {
         match port.and_then(query) {
             Ok((node, port, status)) => {
@@ -114,7 +116,8 @@ pub(super) fn execute(global: &Global) -> CliResult {
 
 /// Asks a node for its status, and for the slots whose digests it has.
 fn query(mut port: DebugPort) -> Result<(Node, DebugPort, StatusView), DebugError> {
-    let (digests, status) = (port.json("digests")?, StatusView::from_json(&port.json("status")?));
+    let digests = port.json("digests")?;
+    let status = StatusView::from_json(&port.json("status")?);
     let number = |name: &str| {
         digests[name]
             .as_u64()
@@ -161,11 +164,15 @@ fn compare<E>(nodes: &[Node], mut digest: impl FnMut(&Node, u64) -> Result<Optio
         Some(groups) => groups,
     };
     // As far as is known, they are equal below `low` and differ at `high`.
-    let (mut low, mut high) = (first, last);
+    let mut low = first;
+    let mut high = last;
     while low < high {
         let middle = low + (high - low) / 2;
         match groups_at(middle)? {
-            Some(groups) if groups.len() > 1 => (high, found) = (middle, groups),
+            Some(groups) if groups.len() > 1 => {
+                high = middle;
+                found = groups;
+            }
             Some(_) => low = middle + 1,
             None => {
                 // This digest was dropped in the meantime; only later ones are known.

@@ -45,7 +45,8 @@ mod tests {
     #[test]
     fn a_short_wait_ends_by_the_timer_and_not_before() {
         let mut pool = Pool::new().unwrap();
-        let (mut poll, mut events) = (mio::Poll::new().unwrap(), mio::Events::with_capacity(1));
+        let mut poll = mio::Poll::new().unwrap();
+        let mut events = mio::Events::with_capacity(1);
         let alarm = Alarm::new(poll.registry(), Token(7)).unwrap();
         for wait in [200, 700, 1_300, 4_900].map(Duration::from_micros) {
             let until = pool.now() + wait;

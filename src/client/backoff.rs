@@ -46,7 +46,8 @@ mod tests {
     #[test]
     fn jitter_grows_with_the_tries_up_to_its_cap_and_reaches_down_to_zero() {
         let mut rng = Rng::with_seed(1);
-        let (base, max) = (Duration::from_millis(10), Duration::from_millis(500));
+        let base = Duration::from_millis(10);
+        let max = Duration::from_millis(500);
         for (tries, ceiling_ms) in [(0, 10), (1, 20), (3, 80), (6, 500), (40, 500), (u32::MAX, 500)] {
             let drawn: Vec<Duration> = (0..200).map(|_| full_jitter(&mut rng, base, max, tries)).collect();
             let ceiling = Duration::from_millis(ceiling_ms);

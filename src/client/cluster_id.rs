@@ -75,7 +75,8 @@ impl WrongCluster {
 impl fmt::Display for WrongCluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verb = if self.is_pinned { "is pinned to" } else { "uses" };
-        let (expected, advice) = (self.expected, WrongCluster::advice(self.is_pinned));
+        let expected = self.expected;
+        let advice = WrongCluster::advice(self.is_pinned);
         match self.found {
             Some(found) => {
                 write!(f, "the node belongs to cluster {found}, but this client {verb} {expected}: {advice}")

@@ -54,7 +54,8 @@ impl Stream {
         if let Some(secret) = security.secret() {
             stream.write_all(format!("auth {}\n", secret.text()).as_bytes())?;
             stream.flush()?;
-            let (mut reply, mut byte) = (Vec::new(), [0]);
+            let mut reply = Vec::new();
+            let mut byte = [0];
             // Byte by byte: what follows the line belongs to the caller.
             while reply.len() < REPLY_BYTES_MAX && stream.read(&mut byte)? == 1 && byte != *b"\n" {
                 reply.push(byte[0]);

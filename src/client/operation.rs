@@ -157,15 +157,19 @@ impl Operation {
             self.compacted = self.compacted.filter(|_| changes.revision == *after);
             *after = changes.revision;
         }
-        (self.tries, self.failure, self.unserved_since) = (0, None, None);
-        (self.handover_tries, self.handover_until) = (0, None);
+        self.tries = 0;
+        self.failure = None;
+        self.unserved_since = None;
+        self.handover_tries = 0;
+        self.handover_until = None;
         // While the watch is looking for a node with enough history, keep the count of nodes tried. A node that is cut
         // off always replies without the missing changes, and resetting the count would make the search endless.
         if self.compacted.is_none() {
             self.passed_over = 0;
         }
         if let Wait::Answer(attempt) = &mut self.wait {
-            (attempt.sent, attempt.until) = (now, now + WATCH_SILENCE_MAX);
+            attempt.sent = now;
+            attempt.until = now + WATCH_SILENCE_MAX;
         }
         changes
     }
@@ -241,7 +245,8 @@ impl Operation {
 
     /// The write has never run and never will: it may be tried again under another name.
     pub(super) fn forget_name(&mut self) {
-        (self.name, self.fate_open) = (None, false);
+        self.name = None;
+        self.fate_open = false;
     }
 
     /// Lets the next attempt settle the write. Returns `false` if it is not in doubt, or cannot be settled.

@@ -59,14 +59,16 @@ impl Security {
     /// ```
     #[must_use]
     pub fn with_cluster_id(mut self, cluster: ClusterId) -> Security {
-        (self.pin, self.is_inherited) = (Some(cluster), false);
+        self.pin = Some(cluster);
+        self.is_inherited = false;
         self
     }
 
     /// As [`Security::with_cluster_id`], for a cluster that a parent process has found. Errors do not speak of a pin.
     #[must_use]
     pub fn with_inherited_cluster(mut self, cluster: ClusterId) -> Security {
-        (self.pin, self.is_inherited) = (Some(cluster), true);
+        self.pin = Some(cluster);
+        self.is_inherited = true;
         self
     }
 
@@ -106,7 +108,8 @@ impl Security {
     #[cfg(feature = "tools")]
     pub(super) fn for_any_cluster(&self) -> Security {
         let mut any = self.clone();
-        (any.pin, any.shared) = (None, None);
+        any.pin = None;
+        any.shared = None;
         any
     }
 

@@ -111,7 +111,8 @@ impl Source {
         let mut census = Census::new(Time::ZERO, 1, timeout / 4, 2 * timeout);
         let (sender, receiver) = mpsc::channel();
         for address in census.on_resolved(Time::ZERO, 0, addresses.to_vec()) {
-            let (sender, security) = (sender.clone(), security.clone());
+            let sender = sender.clone();
+            let security = security.clone();
             let greet = move || drop(sender.send((address, Source::greet(address, timeout, &security))));
             thread::Builder::new().name("probe".into()).spawn(greet)?;
         }
@@ -135,7 +136,8 @@ impl Source {
         let mut stream = Stream::dial(&address.to_string(), timeout, security)?;
         let hello = security.identify(Frame::Hello(Hello::of_client(String::new(), 0)));
         stream.write_all(&frame::encode_to_bytes(&hello, 0))?;
-        let (mut inbox, mut scratch) = (BytesMut::new(), vec![0; READ_BYTES]);
+        let mut inbox = BytesMut::new();
+        let mut scratch = vec![0; READ_BYTES];
         let (node, cluster, version_max, features) = loop {
             if frame::looks_like_text(&inbox) {
                 let text = String::from_utf8_lossy(&inbox[..inbox.len().min(TEXT_BYTES_MAX)]);

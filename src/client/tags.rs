@@ -39,7 +39,8 @@ impl Tags {
     /// Sets what the next attempt asks of an endpoint that speaks this version.
     pub(crate) fn prepare(&mut self, op: &mut RequestOp, endpoint: usize, version: u16) {
         let after_failure = simpler(self.asked).filter(|_| self.lacking == Some(endpoint));
-        (self.asked, self.lacking) = (after_failure.unwrap_or(self.wanted), None);
+        self.asked = after_failure.unwrap_or(self.wanted);
+        self.lacking = None;
         while let Some(content) = simpler(self.asked).filter(|_| !self.asked.needs().is_in(version)) {
             self.asked = content;
         }

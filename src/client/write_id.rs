@@ -23,7 +23,8 @@ pub struct NotAWriteId;
 
 impl fmt::Display for WriteId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (until, number) = (self.valid_until.0, self.number);
+        let until = self.valid_until.0;
+        let number = self.number;
         write!(f, "{:016x}-{:032x}-{number:x}-{until:x}", self.cluster, self.client)
     }
 }

@@ -222,7 +222,9 @@ impl FromStr for AcceptorFailures {
     type Err = String;
 
     fn from_str(text: &str) -> Result<AcceptorFailures, String> {
-        let (mut mtbf, mut mttr, mut seed) = (None, None, None);
+        let mut mtbf = None;
+        let mut mttr = None;
+        let mut seed = None;
         for part in text.split(',') {
             let (name, value) = part
                 .split_once('=')
@@ -250,7 +252,8 @@ impl FromStr for AcceptorFailures {
 
 impl fmt::Display for AcceptorFailures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (mtbf, mttr) = (format_duration(self.mtbf), format_duration(self.mttr));
+        let mtbf = format_duration(self.mtbf);
+        let mttr = format_duration(self.mttr);
         write!(f, "mtbf={mtbf},mttr={mttr},seed={}", self.seed)
     }
 }

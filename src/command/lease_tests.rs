@@ -19,7 +19,8 @@ fn request(line: &str) -> (RequestOp, Form) {
 }
 
 fn reply(line: &str, answer: Answer) -> Reply {
-    let (slot, revision) = (Slot(9), 5);
+    let slot = Slot(9);
+    let revision = 5;
     request(line).1.read(Served::Done(Done { slot, revision, answer }))
 }
 

@@ -214,7 +214,8 @@ impl Lexer {
     }
 
     fn scan(&mut self, mut rest: &[u8]) -> Result<(), WordError> {
-        (self.line, self.column) = (self.line.saturating_add(1), 0);
+        self.line = self.line.saturating_add(1);
+        self.column = 0;
         self.is_in_comment = false;
         while !rest.is_empty() && !self.is_in_comment {
             let character = self.take(&mut rest);

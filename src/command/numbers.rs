@@ -18,7 +18,8 @@ pub(super) fn whole_number(word: &[u8]) -> Result<u64, ParseError> {
 /// A whole number that may be negative.
 pub(super) fn signed_number(word: &[u8]) -> Result<i64, ParseError> {
     parsed(word).ok_or_else(|| {
-        let (min, max) = (i64::MIN, i64::MAX);
+        let min = i64::MIN;
+        let max = i64::MAX;
         ParseError::usage(format!("{} is not a whole number from {min} to {max}", quote(word)))
     })
 }

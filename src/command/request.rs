@@ -182,7 +182,8 @@ impl DataCommand {
             DataCommand::Settle { .. } => Ok(()),
             DataCommand::Txn { file, .. } if !file.is_empty() => Ok(()),
             DataCommand::Lease { command: LeaseCommand::Run { ttl, prefix, .. } } => {
-                let (ttl, prefix) = (ttl.clone(), prefix.clone());
+                let ttl = ttl.clone();
+                let prefix = prefix.clone();
                 let command = LeaseCommand::Grant { ttl, prefix, id: None };
                 DataCommand::Lease { command }.check_request()
             }

@@ -238,7 +238,8 @@ fn read_and_apply<Fs: Files>(
     replay.may_lack_entries = true;
     // `configs` has the number of the configuration after each switch. `short` is the first configuration in which too
     // few voters were read and a slot is undecided.
-    let (mut configs, mut short) = (BTreeMap::from([(covered, voters.config)]), None);
+    let mut configs = BTreeMap::from([(covered, voters.config)]);
+    let mut short = None;
     for slot in (covered.0 + 1..=last.0).map(Slot) {
         if replay.is_done() {
             break;
@@ -396,11 +397,13 @@ fn pick<Fs: Files>(directories: &[Directory<Fs>], covered: Slot) -> Result<Picks
         for (slot, sighting) in directory.sightings_after(covered.max(directory.needs())) {
             let (best, holder) = picks.entry(slot).or_insert((sighting, index));
             if best.is_chosen() && sighting.is_chosen() && best.crc != sighting.crc {
-                let (first, other) = (directories[*holder].name.clone(), directory.name.clone());
+                let first = directories[*holder].name.clone();
+                let other = directory.name.clone();
                 return Err(SalvageError::Conflict { slot, first, other });
             }
             if sighting.rank > best.rank {
-                (*best, *holder) = (sighting, index);
+                *best = sighting;
+                *holder = index;
             }
         }
     }

@@ -218,7 +218,8 @@ mod tests {
         let mut scrubber = Scrubber::new(pace);
         assert_eq!(scrubber.next_at(), None);
         scrubber.start(Time::ZERO);
-        let (mut now, mut last_step) = (Time::ZERO, Time::ZERO);
+        let mut now = Time::ZERO;
+        let mut last_step = Time::ZERO;
         while scrubber.view().passes == 0 {
             assert_eq!(scrubber.step(now, &storage, &[]).unwrap(), None);
             last_step = now;

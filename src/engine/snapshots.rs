@@ -346,8 +346,10 @@ impl<Fs: Files> Snapshots<Fs> {
         self.disk.reused_bytes = self.retired.spare_bytes();
         let since = context.storage.wal().end().unwrap_or(self.since);
         let header = context.begin_snapshot();
-        (self.is_requested, self.owed_bytes) = (false, 0);
-        (self.copied_at_begin, self.copied_and_paid) = (context.copied(), context.copied());
+        self.is_requested = false;
+        self.owed_bytes = 0;
+        self.copied_at_begin = context.copied();
+        self.copied_and_paid = context.copied();
         let files = context.storage.files();
         let writer = match self.retired.take_spare() {
             Some((slot, bytes)) => SnapshotWriter::begin_over(files, &header, slot, bytes),

@@ -63,7 +63,9 @@ impl Timer {
 
     /// Fails with the limit that was reached, or that work of `steps` would reach.
     pub fn check(&self, steps: u64) -> Result<(), TimeLimit> {
-        let (elapsed, work, time) = (self.elapsed(), time_of(steps), self.limit.time);
+        let elapsed = self.elapsed();
+        let work = time_of(steps);
+        let time = self.limit.time;
         // The CPU clock takes a system call.
         let cpu = || (self.clocks.cpu)().saturating_sub(self.cpu);
         if elapsed + work < time {

@@ -158,7 +158,8 @@ impl<F: Files> Turn<F> {
     /// reason to set the log aside.
     #[must_use]
     pub(crate) fn with_scrub(mut self, pace: Pace, damage: Vec<Damage>, lost: &[DamageFinding]) -> Turn<F> {
-        (self.scrub, self.damage) = (Scrubber::new(pace), damage);
+        self.scrub = Scrubber::new(pace);
+        self.damage = damage;
         self.snapshots.add_damage(lost);
         self
     }
@@ -405,7 +406,8 @@ impl<F: Files> Turn<F> {
     /// Hands each input to the machine, or to the part of the loop that it concerns.
     fn step_inputs(&mut self, now: Time, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
         self.drop_entries_without_room(now, env)?;
-        let (clock, unix_ms) = (env.boottime(), env.unix_ms());
+        let clock = env.boottime();
+        let unix_ms = env.unix_ms();
         self.machine.step(now, Input::Clock { clock, unix_ms }, &mut self.directives);
         let mut inputs = std::mem::take(&mut self.inputs);
         for input in inputs.drain(..) {

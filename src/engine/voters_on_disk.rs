@@ -95,7 +95,8 @@ impl Evidence {
 
     fn add_config(&mut self, number: u64, voters: Vec<NodeId>) {
         if number >= self.config {
-            (self.config, self.voters) = (number, voters);
+            self.config = number;
+            self.voters = voters;
         }
     }
 }

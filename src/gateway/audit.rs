@@ -82,8 +82,10 @@ mod tests {
             r#"3 keys that begin with "app/", from "app/a" to "app/c\x0a""#
         );
         assert_eq!(described(deleting(&["a", "b"])).unwrap(), r#"2 keys, from "a" to "b""#);
-        let (mut conditional, mut mixed) = (deleting(&["a", "b"]), deleting(&["a", "c"]));
-        let (key, test) = ("a".into(), Test::Absent);
+        let mut conditional = deleting(&["a", "b"]);
+        let mut mixed = deleting(&["a", "c"]);
+        let key = "a".into();
+        let test = Test::Absent;
         conditional.conditions.push(Condition { key, test });
         mixed.then.insert(1, Action::Get { key: "b".into() });
         for txn in [deleting(&["a"]), deleting(&["b", "a"]), conditional, mixed] {

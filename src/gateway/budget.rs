@@ -102,7 +102,8 @@ impl Budget {
     /// Lowers the limits, so that the short values of a simulation reach them. `bytes_max` replaces the limit for all
     /// connections. `spare_bytes_max` caps the memory that the first attempt of a write reserves for its reply.
     pub fn scale_down(&mut self, bytes_max: usize, spare_bytes_max: Option<usize>) {
-        (self.bytes_max, self.spare_bytes_max) = (bytes_max, spare_bytes_max);
+        self.bytes_max = bytes_max;
+        self.spare_bytes_max = spare_bytes_max;
     }
 
     /// The sums.
@@ -273,7 +274,8 @@ impl Budget {
         } else if self.may_favour_next() {
             let mut later = self.unfinished.range((Bound::Excluded(self.favoured), Bound::Unbounded));
             if let Some(next) = later.next().or_else(|| self.unfinished.first()).copied() {
-                (self.favoured, self.is_favoured_receiving) = (next, true);
+                self.favoured = next;
+                self.is_favoured_receiving = true;
                 self.unfinished.remove(&next);
                 resumed.insert(next);
             }

@@ -162,7 +162,8 @@ impl Context<'_> {
 
     /// Records a request, and decides whether it may begin. If not, it is answered.
     fn accept(&mut self, request_id: u64, op: &RequestOp, cost: Cost) -> bool {
-        let (id, at) = (self.request_id(request_id), self.now - cost.waited);
+        let id = self.request_id(request_id);
+        let at = self.now - cost.waited;
         if let Err(denied) = self.authorize_request(op) {
             self.shared.monitor.event_log.recorder.request(at, id, op);
             self.log_denial(&format!("{}: {denied}", op.name()));
@@ -185,7 +186,8 @@ impl Context<'_> {
         let is_accepted = cost.waited <= QUEUE_WAIT_MAX && has_memory;
         let reserved_bytes = if is_accepted { cost.reply_bytes } else { 0 };
         self.client.note_reply(reserved_bytes, &self.shared.budget);
-        let (kind, is_read) = (RequestKind::of(op), !op.has_effect() || op.read_only_txn().is_some());
+        let kind = RequestKind::of(op);
+        let is_read = !op.has_effect() || op.read_only_txn().is_some();
         self.client.in_flight.insert(request_id, reserved_bytes, is_read, Arrival { kind, at });
         if !is_accepted {
             self.answer(request_id, op, busy_for(cost.waited));
@@ -330,7 +332,8 @@ impl Context<'_> {
 
     /// The node's status, without the fields that this client may not see.
     pub(crate) fn status(&self, node: &Node<'_>) -> serde_json::Value {
-        let (Shared { monitor, faults, .. }, usage) = (&*self.shared, node.host.usage());
+        let Shared { monitor, faults, .. } = &*self.shared;
+        let usage = node.host.usage();
         let mut view = status::view(node.machine, &monitor.storage, &node.host.security(), self.now, faults);
         view.recent_elections = Some(monitor.metrics.elections.recent(self.now));
         view.cpu_us = Some(micros(usage.cpu_time));

@@ -89,13 +89,15 @@ impl Driver<'_> {
 
     /// Handles the reply to a request.
     pub(crate) fn reply(&mut self, request: u64, mut reply: Reply) {
-        let (id, now) = (self.context.request_id(request), self.context.now);
+        let id = self.context.request_id(request);
+        let now = self.context.now;
         let Context { client, shared, .. } = &mut self.context;
         let mut is_counted = matches!(reply.outcome, Outcome::NotDone { code: Code::Forbidden, .. });
         if let Some(open) = client.in_flight.remove(request) {
             is_counted |= open.arrival.kind.is_some();
             // `write-that-ran-is-answered`: only a request that has changed nothing can still be refused.
-            let (bytes, budget) = (answer_bytes(&reply), &shared.budget);
+            let bytes = answer_bytes(&reply);
+            let budget = &shared.budget;
             let fits = budget.has_room_for_answer(bytes.saturating_sub(open.answer_bytes));
             if !fits && (open.is_read || has_large_value(&reply)) {
                 reply.outcome = busy_for(Duration::ZERO);
@@ -131,7 +133,8 @@ impl Driver<'_> {
                 leader: machine.filter(|_| !is_denied).and_then(|machine| machine.consensus().leader_hint()),
             };
             if answer.is_watch {
-                let (id, now) = (self.context.request_id(answer.request), self.context.now);
+                let id = self.context.request_id(answer.request);
+                let now = self.context.now;
                 self.context.shared.monitor.reply(now, id, &reply);
                 self.session.on_changes(&mut self.context, answer.request, reply);
             } else {
@@ -272,7 +275,8 @@ impl Driver<'_> {
 
     fn count_memory(&mut self) {
         let Context { client, shared, .. } = &mut self.context;
-        let (output, answers) = (client.unsent_bytes(), client.in_flight.bytes() + self.session.held_bytes());
+        let output = client.unsent_bytes();
+        let answers = client.in_flight.bytes() + self.session.held_bytes();
         let counted_max = shared.budget.counted_bytes_max();
         client.uncounted_bytes = client.uncounted_bytes.min((output + answers).saturating_sub(counted_max));
         let of_output = client.uncounted_bytes.min(output);

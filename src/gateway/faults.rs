@@ -135,7 +135,8 @@ impl Faults {
     pub fn on_write_proposed(&mut self, now: Time) {
         for fault in self.active.iter_mut().filter(|fault| fault.awaits_write && fault.until > now) {
             if let FaultCommand::LoseVotes { duration } = fault.command {
-                (fault.awaits_write, fault.until) = (false, now + duration);
+                fault.awaits_write = false;
+                fault.until = now + duration;
             }
         }
     }
@@ -331,7 +332,8 @@ mod tests {
 
     #[test]
     fn votes_are_lost_from_the_next_write_on_however_late_it_comes() {
-        let (mut faults, peer) = (faults(), NodeId(2));
+        let mut faults = faults();
+        let peer = NodeId(2);
         inject(&mut faults, 0, "fault lose-votes 3s");
         assert_eq!(faults.on_receive(at(20_000), peer), Delivery::Pass);
         assert_eq!(faults.names(at(20_000)), ["lose-votes 3s, waits for a write, 40s left"]);
@@ -415,7 +417,9 @@ mod tests {
         let run = |node, seed| {
             let spec = AcceptorFailures { mtbf: Duration::from_secs(10), mttr: Duration::from_secs(2), seed };
             let mut faults = Faults::new(NodeId(node), Some(spec));
-            let (mut changes, mut down_for, mut fell) = (Vec::new(), Duration::ZERO, Time::ZERO);
+            let mut changes = Vec::new();
+            let mut down_for = Duration::ZERO;
+            let mut fell = Time::ZERO;
             while changes.len() < 1000 {
                 let now = faults.deadline().expect("there is always a next change");
                 let mut inputs = Vec::new();

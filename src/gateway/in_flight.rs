@@ -76,7 +76,8 @@ mod tests {
     #[test]
     fn an_id_is_in_flight_once_in_whatever_order_a_client_counts() {
         let mut in_flight = InFlight::default();
-        let (kind, at) = (None, Time::ZERO);
+        let kind = None;
+        let at = Time::ZERO;
         for id in [5, 9, 7, 1] {
             assert!(!in_flight.contains(id), "{id}");
             in_flight.insert(id, 10 * id as usize, true, Arrival { kind, at });

@@ -77,7 +77,8 @@ impl KeptReplies {
         };
         let (session, last) = self.last.take_if(|_| is_due)?;
         self.bytes = 0;
-        let (valid_until, op) = (LogTime(1), Op::Settle);
+        let valid_until = LogTime(1);
+        let op = Op::Settle;
         Some(Request {
             deadline_ms: 0,
             session,
@@ -103,7 +104,8 @@ mod tests {
     const USERS: &str = "ann no-secret write=k\nbob no-secret write=k\n";
 
     fn write(number: u64, low: u64) -> Request {
-        let (valid_until, op) = (LogTime(90_000), put("k", "a"));
+        let valid_until = LogTime(90_000);
+        let op = put("k", "a");
         Request {
             session: SessionRef { id: 7, ..SessionRef::default() },
             number,
@@ -123,8 +125,11 @@ mod tests {
     fn a_release_drops_the_replies_and_leaves_the_record_and_the_next_number() {
         let mut state = State::new();
         let apply = |state: &mut State, request: &Request| {
-            let (writer, op) = (request.writer().unwrap(), request.op.write().unwrap().clone());
-            let (number, low, mut applied) = (request.number, request.low, Vec::new());
+            let writer = request.writer().unwrap();
+            let op = request.op.write().unwrap().clone();
+            let number = request.number;
+            let low = request.low;
+            let mut applied = Vec::new();
             state.apply(state.applied().next(), LogTime(80_000), &[Command { writer, number, low, op }], &mut applied);
             applied.remove(0)
         };

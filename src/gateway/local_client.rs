@@ -170,16 +170,23 @@ impl LocalClient {
         if !self.keeps_unknown_writes {
             client.release_unknown_writes();
         }
-        (self.refusal, self.lost, self.latest_end) = (None, None, None);
-        (self.has_lost_leader, self.is_extended) = (false, false);
+        self.refusal = None;
+        self.lost = None;
+        self.latest_end = None;
+        self.has_lost_leader = false;
+        self.is_extended = false;
         self.operations += 1;
-        let (token, deadline) = (self.operations, now.service_time() + timeout);
-        (self.is_asking, self.ends_at, self.attempts_until) = (false, deadline, now.real + timeout + PAUSED_WRITE_MAX);
+        let token = self.operations;
+        let deadline = now.service_time() + timeout;
+        self.is_asking = false;
+        self.ends_at = deadline;
+        self.attempts_until = now.real + timeout + PAUSED_WRITE_MAX;
         self.paused = now.clock.paused(now.real);
         let input = match task {
             Task::Request(op) => match client.begin_first(now.service_time(), token, op, deadline) {
                 Ok((first, request)) => {
-                    (self.request_id, self.is_asking) = (first.request_id, true);
+                    self.request_id = first.request_id;
+                    self.is_asking = true;
                     self.first = Some(first);
                     self.kept.on_request(&request);
                     return LocalStep::Ask(self.request_id, request);
@@ -218,7 +225,9 @@ impl LocalClient {
             && !(stall.is_zero() || self.is_extended)
             && self.client.as_mut().is_some_and(|client| client.settle_doubtful_write_by(now, now + stall))
         {
-            (self.ends_at, self.attempts_until, self.is_extended) = (now + stall, Time::ZERO, true);
+            self.ends_at = now + stall;
+            self.attempts_until = Time::ZERO;
+            self.is_extended = true;
         }
     }
 
@@ -361,7 +370,8 @@ impl LocalClient {
     fn next(&mut self, effects: Vec<Effect>) -> Option<LocalStep> {
         effects.into_iter().find_map(|effect| match effect {
             Effect::Send { request_id, frame: Frame::Request(request), .. } => {
-                (self.request_id, self.is_asking) = (request_id, true);
+                self.request_id = request_id;
+                self.is_asking = true;
                 self.kept.on_request(&request);
                 Some(LocalStep::Ask(request_id, request))
             }

@@ -101,7 +101,8 @@ impl Port {
             return None;
         }
         let flag = self.flag();
-        let (host, (ip, port)) = (given.rsplit_once(':')?.0, (address.ip(), address.port()));
+        let host = given.rsplit_once(':')?.0;
+        let (ip, port) = (address.ip(), address.port());
         let is_localhost = host.to_ascii_lowercase().contains("localhost");
         (given.parse::<SocketAddr>().is_err() && !is_localhost).then(|| {
             format!(

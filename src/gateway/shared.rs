@@ -119,8 +119,11 @@ impl Shared {
     }
 
     pub(crate) fn gauges(&self, node: &Node<'_>, front: &dyn Front) -> Gauges {
-        let (machine, storage) = (node.machine, &self.monitor.storage);
-        let (digests, sockets, held) = (machine.replica().digests(), node.host.sockets(), self.budget.held());
+        let machine = node.machine;
+        let storage = &self.monitor.storage;
+        let digests = machine.replica().digests();
+        let sockets = node.host.sockets();
+        let held = self.budget.held();
         Gauges {
             clients: self.connections(Port::Binary).len(),
             fresh: sockets.fresh,

@@ -132,7 +132,8 @@ impl StalledInput {
         while let Some(last) = self.0.last()
             && (last.length <= stall.length || self.0.len() == STALLS_MAX)
         {
-            (stall.length, stall.from) = (stall.length.max(last.length), last.from);
+            stall.length = stall.length.max(last.length);
+            stall.from = last.from;
             self.0.pop();
         }
         self.0.push(stall);
@@ -154,7 +155,8 @@ pub(crate) fn forget_stalls(client: &mut Client, session: &dyn ProtocolSession, 
 
 #[cold]
 fn forget_passed(client: &mut Client, session: &dyn ProtocolSession, service_time: Time) {
-    let (received, input) = (client.buffers.received(), &client.buffers.input);
+    let received = client.buffers.received();
+    let input = &client.buffers.input;
     if client.unread_since.is_none() {
         for stall in &mut client.stalled.0 {
             if received - stall.from < WINDOW_BYTES_MIN || stall.noticed_at + HELD_BACK_TIME <= service_time {
@@ -209,7 +211,8 @@ mod tests {
 
     #[test]
     fn short_stalls_do_not_prolong_a_long_one() {
-        let (mut stalled, now) = (StalledInput::default(), Bench::polled(Port::Api).0.now);
+        let mut stalled = StalledInput::default();
+        let now = Bench::polled(Port::Api).0.now;
         for (received, ms) in (0..).zip([9_000, 50, 40, 30, 20, 10, 45]) {
             stalled.note(Duration::from_millis(ms), received, now);
         }

@@ -44,7 +44,8 @@ impl Bench {
 
     /// The same with other options.
     pub(crate) fn with(users: Option<&str>, change: impl FnOnce(&mut Config)) -> Bench {
-        let (node, address) = (NodeId(1), String::new());
+        let node = NodeId(1);
+        let address = String::new();
         let mut config = Config::new(node, vec![Member { node, address }]);
         change(&mut config);
         Bench {
@@ -80,10 +81,12 @@ impl Bench {
     /// Connects a client with the certificate of `user`.
     pub(crate) fn connect(&mut self, port: Port, user: &str) -> u64 {
         self.last_id += 1;
-        let (id, remote) = (self.last_id, ([127, 0, 0, 1], 9).into());
+        let id = self.last_id;
+        let remote = ([127, 0, 0, 1], 9).into();
         let name = Some(Name { cluster: "test".into(), who: Who::User(user.into()) });
         if port == Port::Binary {
-            let (buffers, hello) = (Buffers::default(), Hello::of_client(String::new(), 0));
+            let buffers = Buffers::default();
+            let hello = Hello::of_client(String::new(), 0);
             self.gateway.adopt(Handover { id, remote, buffers }, Channel::Tls(name), &hello, self.now);
         } else {
             self.gateway.open((id, remote, None), port, true, self.now).unwrap();
@@ -115,7 +118,8 @@ impl Bench {
 
     /// Watches the key `k`.
     pub(crate) fn watch(&mut self, id: u64, port: Port) {
-        let (range, after) = (Range::of_prefix("k"), 0);
+        let range = Range::of_prefix("k");
+        let after = 0;
         match port {
             Port::Binary => self.send(id, &request(1, RequestOp::Watch { range, after })),
             Port::Redis => {
@@ -255,7 +259,8 @@ pub(crate) fn request(id: u64, op: RequestOp) -> Vec<u8> {
 /// The reply to a read that has found this value.
 pub(crate) fn found(value: &str) -> Reply {
     let answer = Answer::Found(Versioned { value: Bytes::copy_from_slice(value.as_bytes()), created: 1, version: 1 });
-    let (slot, revision) = (Slot(1), 1);
+    let slot = Slot(1);
+    let revision = 1;
     Reply { outcome: Outcome::Done(Served::Done(Done { slot, revision, answer })), leader: None }
 }
 

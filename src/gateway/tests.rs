@@ -66,7 +66,8 @@ fn a_permitted_watch_does_not_permit_the_next_one() {
     let id = bench.connect(Port::Binary, "carol");
     bench.watch(id, Port::Binary);
     assert_eq!(bench.requests().len(), 1);
-    let (range, after) = (Range::of_prefix("other"), 0);
+    let range = Range::of_prefix("other");
+    let after = 0;
     bench.send(id, &request(2, RequestOp::Watch { range, after }));
     assert_eq!(bench.requests().len(), 0);
     assert!(bench.text(id).contains("carol may not read"));
@@ -110,7 +111,9 @@ fn echo(value: &str) -> RequestOp {
 #[test]
 fn a_write_waits_or_is_refused_only_if_its_real_reply_does_not_fit() {
     for (port, bytes) in [Port::Binary, Port::Debug].into_iter().flat_map(|port| [(port, 100), (port, 5_000)]) {
-        let (mut bench, value, fits) = (Bench::new(None), "v".repeat(bytes), bytes == 100);
+        let mut bench = Bench::new(None);
+        let value = "v".repeat(bytes);
+        let fits = bytes == 100;
         let id = bench.connect(port, "alice");
         bench.hold(6 << 20);
         match port {
@@ -282,9 +285,11 @@ fn an_http_request_on_an_old_debug_connection_displaces_a_silent_one() {
 
 #[test]
 fn without_a_quorum_a_debug_write_ends_at_the_request_timeout() {
-    let (timeout, step) = (Duration::from_secs(1), Duration::from_millis(10));
+    let timeout = Duration::from_secs(1);
+    let step = Duration::from_millis(10);
     let mut bench = Bench::with(None, |config| config.request_timeout = timeout);
-    let (id, began) = (bench.connect(Port::Debug, "alice"), bench.now);
+    let id = bench.connect(Port::Debug, "alice");
+    let began = bench.now;
     bench.send(id, b"put k v\n");
     while bench.now.since(began) < timeout {
         assert_eq!(bench.text(id), "", "the node tries again until then");

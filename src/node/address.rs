@@ -114,7 +114,8 @@ impl LookUp {
     fn failed(&mut self, now: Time, why: String) {
         let backoff = RESOLVE_BACKOFF_BASE.saturating_mul(1 << self.failures.min(16));
         self.not_before = now + backoff.min(RESOLVE_BACKOFF_MAX);
-        (self.failures, self.error) = (self.failures.saturating_add(1), Some(why));
+        self.failures = self.failures.saturating_add(1);
+        self.error = Some(why);
     }
 }
 
@@ -134,7 +135,8 @@ mod tests {
 
     #[test]
     fn a_result_that_is_too_old_for_init_is_looked_up_again_at_once() {
-        let (mut address, at) = (Address::new("all:7001"), Time::from_millis);
+        let mut address = Address::new("all:7001");
+        let at = Time::from_millis;
         address.found(at(100), &Ok(vec![([10, 0, 0, 1], 7001).into()]));
         address.forget_before(at(100));
         assert!(address.all().is_ok() && !asks(&mut address, at(200), true));
@@ -161,7 +163,8 @@ mod tests {
         assert!(address.all().unwrap_err().to_string().contains("no name server"));
         assert!(!asks(&mut address, Time::from_millis(6), true), "after a failure it waits");
         assert!(asks(&mut address, Time::from_millis(5) + RESOLVE_BACKOFF_BASE, true));
-        let (now, found) = (Time::from_millis(500), vec![([127, 0, 0, 1], 7002).into()]);
+        let now = Time::from_millis(500);
+        let found = vec![([127, 0, 0, 1], 7002).into()];
         assert!(address.found(now, &Ok(found.clone())), "the dial waited for it");
 
         assert!(asks(&mut address, now + RESOLVE_EVERY, true));

@@ -111,7 +111,8 @@ impl Certificates {
                          certificates; to use them, restart the nodes one at a time with restart-node"
                     );
                 }
-                (self.credentials, self.problem) = (credentials, None);
+                self.credentials = credentials;
+                self.problem = None;
                 true
             }
             Err(why) => {
@@ -169,12 +170,14 @@ fn fingerprint(certificate: &[u8]) -> String {
 fn end_note(credentials: &Credentials, now: SystemTime) -> Option<String> {
     let chain = credentials.chain();
     if let Some(early) = chain.iter().find(|validity| now < validity.from) {
-        let (which, from) = (early.position, date(early.from));
+        let which = early.position;
+        let from = date(early.from);
         return Some(format!("{which} is valid from {from}: the clock of this machine may be wrong"));
     }
     let ending = chain.iter().filter(|validity| now + warning_period(validity) > validity.until);
     let first = ending.min_by_key(|validity| validity.until)?;
-    let (which, at) = (first.position, date(first.until));
+    let which = first.position;
+    let at = date(first.until);
     let advice = match which {
         ChainPosition::Leaf => "renew it (synod certs renew)",
         ChainPosition::Intermediate => "get a new chain for --tls-cert from your CA",
@@ -317,7 +320,8 @@ mod tests {
             params.not_after = rcgen::date_time_ymd(2022, 1, 1);
         });
         let credentials = Credentials::load(&files).unwrap();
-        let (from, expires) = (credentials.valid_from().unwrap(), credentials.expires().unwrap());
+        let from = credentials.valid_from().unwrap();
+        let expires = credentials.expires().unwrap();
         for (date, words) in [
             (from - DAY, Some("valid from 2020-01-01")),
             (from + DAY, None),

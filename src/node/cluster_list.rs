@@ -23,7 +23,8 @@ impl FromStr for JoinList {
     type Err = String;
 
     fn from_str(list: &str) -> Result<JoinList, String> {
-        let (mut addresses, mut named) = (Vec::<String>::new(), Vec::new());
+        let mut addresses = Vec::<String>::new();
+        let mut named = Vec::new();
         for item in list.split(',').map(str::trim) {
             let address = item.split_once('=').map_or(item, |(_, address)| address);
             if split_port(address).is_none() || address.len() > ADDRESS_BYTES_MAX {

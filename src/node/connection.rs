@@ -286,7 +286,8 @@ mod tests {
 
     #[test]
     fn a_socket_that_accepts_nothing_more_is_not_written_until_the_poll_reports_it() {
-        let ((mut connection, _far), mut buffers) = (pair(), Buffers::default());
+        let (mut connection, _far) = pair();
+        let mut buffers = Buffers::default();
         buffers.output.push(vec![0; 64 << 20].into());
         while connection.flush(&mut buffers, Time::ZERO).unwrap().1 == Flush::Budget {}
         assert!(connection.awaits_write() && !connection.may_write(&buffers));
@@ -309,7 +310,8 @@ mod tests {
         let (mut connection, mut far) = pair();
         far.write_all(b"bye").unwrap();
         drop(far);
-        let (mut poll, mut events) = (mio::Poll::new().unwrap(), mio::Events::with_capacity(1));
+        let mut poll = mio::Poll::new().unwrap();
+        let mut events = mio::Events::with_capacity(1);
         poll.registry().register(connection.stream(), mio::Token(0), mio::Interest::READABLE).unwrap();
         while !events.iter().any(mio::event::Event::is_read_closed) {
             poll.poll(&mut events, None).unwrap();

@@ -46,7 +46,8 @@ impl ElectionLog {
         if now.since(self.last_at) >= QUIET && self.skipped == 0 {
             self.lines = 0;
         }
-        (self.lines, self.last_at) = (self.lines.saturating_add(1), now);
+        self.lines = self.lines.saturating_add(1);
+        self.last_at = now;
         if self.lines <= LINES_MAX {
             return true;
         }
@@ -80,13 +81,15 @@ mod tests {
     use synod_paxos::NodeId;
 
     fn lost(node: u16) -> Note {
-        let (leader, reason) = (NodeId(node), "silent");
+        let leader = NodeId(node);
+        let reason = "silent";
         Note::LeaderLost { leader, reason }
     }
 
     #[test]
     fn a_duel_takes_a_few_lines_and_the_next_election_is_logged_again() {
-        let (mut log, at) = (ElectionLog::default(), Time::from_millis);
+        let mut log = ElectionLog::default();
+        let at = Time::from_millis;
         let logged = (0..500).filter(|round| log.admits(at(10 * round), &lost(*round as u16)));
         assert_eq!(logged.count(), 12);
         assert!(log.admits(at(4_990), &Note::AcceptorFailed), "other notes always pass");

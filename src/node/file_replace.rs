@@ -83,8 +83,10 @@ fn resolve(path: &Path) -> PathBuf {
 
 /// Lets everybody who can read `old` read `new`.
 fn copy_access(old: &File, new: &File) -> io::Result<()> {
-    let (status, created) = (old.metadata()?, new.metadata()?);
-    let (owner, group) = (status.uid(), status.gid());
+    let status = old.metadata()?;
+    let created = new.metadata()?;
+    let owner = status.uid();
+    let group = status.gid();
     let is_private = status.mode() & READABLE_BY_ALL == 0;
     if (created.uid(), created.gid()) != (owner, group)
         && let Err(error) = fchown(new, Some(owner), Some(group))
@@ -101,7 +103,8 @@ fn copy_access(old: &File, new: &File) -> io::Result<()> {
 
 /// Only the ACL must be copied: other attributes may be reserved for the system.
 fn copy_attributes(old: &File, new: &File) -> io::Result<()> {
-    let (mut names, mut value) = (vec![0; ATTRIBUTE_BYTES_MAX], vec![0; ATTRIBUTE_BYTES_MAX]);
+    let mut names = vec![0; ATTRIBUTE_BYTES_MAX];
+    let mut value = vec![0; ATTRIBUTE_BYTES_MAX];
     let length = flistxattr(old, &mut names[..]).unwrap_or(0); // the file system may have none
     for name in names[..length].split(|byte| *byte == 0).filter(|name| !name.is_empty()) {
         let length = fgetxattr(old, name, &mut value[..]);
@@ -122,7 +125,8 @@ mod tests {
     #[test]
     fn the_new_file_has_the_owner_group_mode_and_attributes_of_the_old_one() {
         let directory = tempfile::tempdir().unwrap();
-        let (path, link) = (directory.path().join("users"), directory.path().join("link"));
+        let path = directory.path().join("users");
+        let link = directory.path().join("link");
         fs::write(&path, "old").unwrap();
         symlink(&path, &link).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();

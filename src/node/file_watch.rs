@@ -54,7 +54,8 @@ impl FileWatch {
         self.next_look = now + FILES_LOOKED_AT_EVERY;
         let seen = look(&self.files);
         if seen != self.seen {
-            (self.seen, self.seen_since) = (seen, now);
+            self.seen = seen;
+            self.seen_since = now;
         }
         self.seen != self.taken && now.since(self.seen_since) >= FILES_SETTLE_TIME
     }
@@ -62,7 +63,8 @@ impl FileWatch {
     /// The files are read now, whether they can be used or not.
     pub(crate) fn take(&mut self, now: Time) {
         self.taken = look(&self.files);
-        (self.seen, self.seen_since) = (self.taken.clone(), now);
+        self.seen = self.taken.clone();
+        self.seen_since = now;
     }
 
     /// The files could not be read. The cause may end while they stay the same, such as a lack of file descriptors, so

@@ -71,7 +71,8 @@ mod tests {
 
     #[test]
     fn given_sizes_are_kept_and_reduce_the_default_quota() {
-        let (buffer, quota) = (Some(100 * MIB), Some(900 * MIB));
+        let buffer = Some(100 * MIB);
+        let quota = Some(900 * MIB);
         assert_eq!(mebibytes(Given { buffer, ..Given::default() }, 512), [100, 64, 64, 110]);
         let cache = Some(u64::MAX);
         assert_eq!(mebibytes(Given { cache, ..Given::default() }, 512)[3], 32);

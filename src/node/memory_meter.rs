@@ -37,7 +37,8 @@ impl MemoryMeter {
 
     pub(super) fn measure(&mut self, now: Time) -> Option<Memory> {
         if now.since(self.limits_at) >= LIMITS_EVERY {
-            (self.limits, self.limits_at) = (MemoryLimits::read(), now);
+            self.limits = MemoryLimits::read();
+            self.limits_at = now;
         }
         let in_use = self.gauge.read()?;
         let Memory { limit, used } = closest(self.limits, in_use, 0)?;

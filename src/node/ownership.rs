@@ -16,7 +16,8 @@ pub(crate) fn advice(error: &OpenError, directory: &Path) -> Option<String> {
     if source.kind() != ErrorKind::PermissionDenied {
         return None;
     }
-    let (user, group) = (geteuid().as_raw(), getegid().as_raw());
+    let user = geteuid().as_raw();
+    let group = getegid().as_raw();
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let files = entries.map(|entry| entry.path()).filter(|path| path.is_file());
     let (path, owner) = [directory.to_owned()].into_iter().chain(files).find_map(|path| {
@@ -58,7 +59,8 @@ fn has_only_node_files(directory: &Path) -> bool {
 }
 
 fn is_expected(entry: &DirEntry) -> bool {
-    let (name, is_file) = (entry.file_name(), entry.file_type().is_ok_and(|kind| kind.is_file()));
+    let name = entry.file_name();
+    let is_file = entry.file_type().is_ok_and(|kind| kind.is_file());
     name == restore::OF_NEW_VOLUME || (is_file && name.to_str().is_some_and(is_own_name))
 }
 

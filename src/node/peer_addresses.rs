@@ -39,7 +39,8 @@ impl Incoming {
     /// behind a proxy on the same machine.
     fn source_at(&self, port: u16) -> Option<SocketAddr> {
         // A link-local IPv6 address keeps its scope.
-        let (mut at, ip) = (self.source, self.source.ip().to_canonical());
+        let mut at = self.source;
+        let ip = self.source.ip().to_canonical();
         at.set_ip(ip);
         at.set_port(port);
         let is_this_machine = ip.is_loopback() || ip == self.local.ip().to_canonical();

@@ -41,7 +41,8 @@ mod tests {
 
     #[test]
     fn what_was_noted_is_taken_once_each_and_ascending() {
-        let (mut marks, mut taken) = (PendingIds::default(), vec![99]);
+        let mut marks = PendingIds::default();
+        let mut taken = vec![99];
         for number in [7, 7, 3, 7, 1] {
             marks.note(number);
         }

@@ -44,7 +44,9 @@ impl Resolver {
         if self.pending.len() >= LOOK_UPS_MAX {
             return Err(io::Error::other(format!("{LOOK_UPS_MAX} other host names are waiting for the name server")));
         }
-        let (look_up, sender, text) = (Arc::clone(&self.look_up), self.sender.clone(), name.to_owned());
+        let look_up = Arc::clone(&self.look_up);
+        let sender = self.sender.clone();
+        let text = name.to_owned();
         let waker = Arc::downgrade(&self.waker);
         std::thread::Builder::new().name("resolver".into()).spawn(move || {
             let found = look_up(&text);
@@ -77,7 +79,8 @@ mod tests {
         let mut poll = Poll::new().unwrap();
         let mut resolver = Resolver::new(Arc::new(Waker::new(poll.registry(), Token(0)).unwrap()));
         let gate = Arc::new(RwLock::new(()));
-        let (_closed, waits) = (gate.write().unwrap(), Arc::clone(&gate));
+        let _closed = gate.write().unwrap();
+        let waits = Arc::clone(&gate);
         resolver.look_up = Arc::new(move |name| {
             drop(name.starts_with("slow").then(|| waits.read()));
             Ok(Vec::new())

@@ -60,7 +60,8 @@ pub enum StartError {
 /// A node above its quota starts all the same, so that keys can be deleted.
 fn log_quota(machine: &Machine) {
     let quota = machine.limits().quota();
-    let (used, own) = (round_size(quota.usage), round_size(quota.own));
+    let used = round_size(quota.usage);
+    let own = round_size(quota.own);
     match quota.usage > quota.own {
         true => log::warn!("the data takes {used}, above the memory quota of {own}: delete keys, or raise --quota"),
         false => log::info!("the data takes {used} of the memory quota of {own}"),
@@ -234,7 +235,8 @@ fn open_directory(config: &Config, seed: u64) -> Result<Turn<Disk>, StartError> 
         rules: Rules::KEPT, // a node that serves clients never breaks a rule
         ..config.settings()
     };
-    let (mut records, began): (u64, _) = (0, Instant::now());
+    let mut records: u64 = 0;
+    let began = Instant::now();
     let opened =
         recover::recover_with_history(disk, &options, settings, config.history_bytes, |reading| match reading {
             Progress::Record(_) => records += 1,

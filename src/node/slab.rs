@@ -48,7 +48,8 @@ impl<T> Slab<T> {
         if self.occupied * 2 > self.places.len() {
             self.grow();
         }
-        let (occupied, places) = (self.occupied, self.places.len());
+        let occupied = self.occupied;
+        let places = self.places.len();
         assert!(occupied * 2 <= places, "slab-is-half-empty: {occupied} of {places} places are occupied");
         while self.places[self.place(self.next)].is_some() {
             self.next += 1;

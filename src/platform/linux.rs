@@ -246,7 +246,8 @@ pub fn processes() -> Option<Vec<Process>> {
 /// Parses `/proc/PID/stat`. The second field is a name in parentheses, which may contain any bytes.
 fn parse_stat(stat: &[u8]) -> Option<Process> {
     let stat = String::from_utf8_lossy(stat);
-    let (pid, rest) = (stat.split_once(' ')?.0, stat.rsplit_once(") ")?.1);
+    let pid = stat.split_once(' ')?.0;
+    let rest = stat.rsplit_once(") ")?.1;
     let fields: Vec<&str> = rest.split(' ').collect();
     // The numbers are those of `proc(5)`.
     let field = |number: usize| fields.get(number - 3).copied();

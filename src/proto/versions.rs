@@ -32,7 +32,8 @@ macro_rules! capabilities {
         }
 
         const _: () = {
-            let (versions, mut index) = ([$($version),*], 1);
+            let versions = [$($version),*];
+            let mut index = 1;
             while index < versions.len() {
                 assert!(versions[index - 1] <= versions[index], "the order of the table is that of the versions");
                 index += 1;

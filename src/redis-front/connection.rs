@@ -54,7 +54,9 @@ pub(crate) struct SentinelSession(pub(crate) Sentinel);
 
 impl RedisSession {
     pub(crate) fn new(profile: Profile, now: Time) -> RedisSession {
-        let (commands, cluster, waited) = (CommandProcessor::of(profile), LocalClient::default(), Duration::ZERO);
+        let commands = CommandProcessor::of(profile);
+        let cluster = LocalClient::default();
+        let waited = Duration::ZERO;
         RedisSession {
             commands,
             cluster,
@@ -192,7 +194,8 @@ impl RedisSession {
 
     fn ask_peers(&mut self, context: &mut Context<'_>, node: &Node<'_>, question: &Question) {
         let members = node.machine.node_list(context.now).nodes.into_iter().map(|member| member.node);
-        let (own, shared) = (context.shared.config.node, &front(context).shared);
+        let own = context.shared.config.node;
+        let shared = &front(context).shared;
         let is_asked = |id: &NodeId| !question.counts_subscribers() || shared.subscribers.exchange.must_ask(*id);
         let peers: Vec<NodeId> = members.filter(|id| *id != own).filter(is_asked).collect();
         let line = question.line();
@@ -514,7 +517,8 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
     let result = step(&mut client.buffers.input, &port.view, &mut inner);
     client.requests += port.shared.counts.commands - commands_before;
     client.identify_by_certificate(); // after RESET
-    let (denial, refusals) = (port.shared.denial.take(), std::mem::take(&mut port.shared.refusals));
+    let denial = port.shared.denial.take();
+    let refusals = std::mem::take(&mut port.shared.refusals);
     if let Some(denial) = denial {
         let had_user = port.shared.denied_a_user;
         context.log_past_denial(&denial, had_user);

@@ -258,7 +258,8 @@ impl Exchange {
     /// Starts the exchange. `run` identifies this start of the node, and must not be 0. The first step asks the peers
     /// for their tables.
     pub(crate) fn start(&mut self, run: u64) {
-        (self.run, self.step_at) = (run, Some(Time::ZERO));
+        self.run = run;
+        self.step_at = Some(Time::ZERO);
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {
@@ -274,12 +275,14 @@ impl Exchange {
         let contact = self.contacts.entry(from).or_insert_with(Contact::unheard);
         if contact.run != report.run {
             contact.copy.clear(&self.totals);
-            (contact.run, contact.held) = (report.run, 0);
+            contact.run = report.run;
+            contact.held = 0;
         } else if report.stamp <= contact.stamp {
             return;
         }
         let lease = Duration::from_millis(report.lease_ms.into());
-        (contact.stamp, contact.expires_at) = (report.stamp, now + lease + lease / 8);
+        contact.stamp = report.stamp;
+        contact.expires_at = now + lease + lease / 8;
         contact.has_gap = report.base > contact.copy.version;
         contact.is_owed_answer |= report.wants_answer || contact.has_gap;
         if !contact.has_gap {
@@ -288,21 +291,25 @@ impl Exchange {
             }
             contact.copy.update(report.counts, &self.totals);
             contact.is_unknown = false;
-            (contact.copy.version, contact.copy.is_partial) = (report.version, report.is_partial);
+            contact.copy.version = report.version;
+            contact.copy.is_partial = report.is_partial;
         }
         if report.heard_run == self.run && report.heard_stamp <= self.stamp {
             let stamp = report.heard_stamp;
             if std::mem::replace(&mut contact.answered, stamp) < stamp {
                 contact.unanswered_since = None;
             }
-            (contact.held, contact.copies) = (report.held, report.copies);
+            contact.held = report.held;
+            contact.copies = report.copies;
             if !contact.has_gap {
                 contact.current = stamp;
             }
             if !report.has_gap {
                 contact.renewed = stamp;
             } else if stamp >= contact.repeated_at {
-                (contact.sent, contact.repeated_at, contact.is_owed_answer) = (report.held, self.stamp + 1, true);
+                contact.sent = report.held;
+                contact.repeated_at = self.stamp + 1;
+                contact.is_owed_answer = true;
             }
         }
         self.step_at = Some(Time::ZERO);
@@ -359,7 +366,8 @@ impl Exchange {
         self.contacts.retain(|node, contact| {
             let link = self.peers.links.get(node).copied();
             if std::mem::replace(&mut contact.link, link.unwrap_or_default()) != contact.link {
-                (contact.asked, contact.unanswered_since) = (None, None);
+                contact.asked = None;
+                contact.unanswered_since = None;
             }
             let has_no_table = matches!(contact.link, Link::Absent | Link::Older);
             contact.is_unknown &= is_young && !has_no_table;
@@ -406,7 +414,8 @@ impl Exchange {
         }
         let renewed = Time(self.at_leader_and_majority(|contact| contact.renewed)).min(now);
         let from = self.lease_from.unwrap_or(now).max(renewed);
-        (self.lease_from, self.copies_expire_at) = (Some(from), now + 2 * lease);
+        self.lease_from = Some(from);
+        self.copies_expire_at = now + 2 * lease;
         now.since(from) >= lease
     }
 
@@ -446,7 +455,8 @@ impl Exchange {
 
     fn send(&mut self, now: Time, lease: Duration) {
         let stamp_of = |(wait, _): &(Wait, Time)| if let Wait::Current { stamp } = wait { Some(*stamp) } else { None };
-        let (wanted_stamp, version) = (self.waits.values().filter_map(stamp_of).max(), self.table.version);
+        let wanted_stamp = self.waits.values().filter_map(stamp_of).max();
+        let version = self.table.version;
         let copy = |(node, contact): (&NodeId, &Contact)| match contact.is_unknown {
             true => Some(unknown(*node)),
             false => (!contact.copy.is_empty()).then(|| contact.version(*node)),

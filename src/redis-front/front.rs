@@ -86,7 +86,8 @@ impl RedisFront {
 
 impl Front for RedisFront {
     fn open(&mut self, gateway: &Shared, port: Port, client: &mut Client, now: Time) -> Box<dyn ProtocolSession> {
-        let (node, profile) = (gateway.config.node.0, Profile::new(client.id, client.address(), now));
+        let node = gateway.config.node.0;
+        let profile = Profile::new(client.id, client.address(), now);
         if port == Port::Sentinel {
             return Box::new(SentinelSession(Sentinel::of(profile.at_node(node, None))));
         }

@@ -145,7 +145,8 @@ impl Task {
                 Kind::Keys { pages: Pages::new(db, &args[0]), pattern: args[0].clone(), keys: Vec::new(), bytes: 0 }
             }
             name @ ("dbsize" | "randomkey") => {
-                let (pages, is_count) = (Pages::new(db, b""), name == "dbsize");
+                let pages = Pages::new(db, b"");
+                let is_count = name == "dbsize";
                 Kind::Walk { pages, is_count, rng: Rng::with_seed(seed), seen: 0, chosen: None }
             }
             _ => check_flush(args).map(|()| Kind::Flush { ranges, current: None, must_announce: has_types })?,

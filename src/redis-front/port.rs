@@ -56,11 +56,14 @@ impl RedisFront {
     /// Notes the state of the machine.
     pub(crate) fn observe(&mut self, gateway: &mut front::Shared, machine: &Machine, now: Time) {
         gateway.service_clock = machine.clients().service_clock();
-        let (config, state, facts) = (&gateway.config, machine.state(), &mut self.facts);
+        let config = &gateway.config;
+        let state = machine.state();
+        let facts = &mut self.facts;
         self.cluster = ClusterView::of(machine, now);
         self.position = Position::of(state);
         self.version = machine.upgrade_view().cluster_version();
-        (facts.node, facts.nodes) = (config.node.0, machine.replica().membership().voters().len());
+        facts.node = config.node.0;
+        facts.nodes = machine.replica().membership().voters().len();
         facts.uptime = now.since(Time::ZERO);
         facts.clients = (gateway.redis_connections(), config.max_connections);
         facts.memory_bytes = (state.usage(), state.usage().max(facts.memory_bytes.1));
@@ -95,7 +98,8 @@ impl RedisFront {
         let leaderless = self.leaderless_since.map_or(Duration::ZERO, |since| now.since(since));
         self.leaderless_for = leaderless;
         let is_past = |limit: Duration| leaderless >= limit.max(self.shared.timeout());
-        let (is_lost, is_cut_off) = (is_past(REDIS_LEADERLESS_MAX), is_past(SUBSCRIBER_LEADERLESS_MAX));
+        let is_lost = is_past(REDIS_LEADERLESS_MAX);
+        let is_cut_off = is_past(SUBSCRIBER_LEADERLESS_MAX);
         let is_lagging = machine.standing().is_lagging();
         if is_ending {
             self.shared.end_subscriptions("this node is shutting down, or was removed");
@@ -139,7 +143,8 @@ impl RedisFront {
         self.shared.library_counts = synod_redis::lua::functions::counts(&mut machine.scratch(now));
         let (quota, _) = machine.limits().quota().lowest;
         self.facts.quota_bytes = if quota == Quota::NONE.bytes { 0 } else { quota };
-        let ((since, before), commands) = (self.sample, self.shared.counts.commands);
+        let (since, before) = self.sample;
+        let commands = self.shared.counts.commands;
         if now.since(since) >= Duration::from_secs(1) {
             self.facts.commands_per_second = (commands - before) * 1000 / now.since(since).as_millis() as u64;
             self.sample = (now, commands);

@@ -172,7 +172,8 @@ impl Question {
 
     /// The numbers of subscribers at all nodes, from this node's totals.
     pub(super) fn totals(&self, subscribers: &Subscribers) -> Result<BTreeMap<Bytes, usize>, Error> {
-        let (totals, kind) = (&subscribers.exchange.totals, self.kind());
+        let totals = &subscribers.exchange.totals;
+        let kind = self.kind();
         self.select(|| totals.names(kind), |name| totals.count(kind, name))
             .ok_or(Error::new("ERR the channels exceed the limit of 10 million comparisons: use a simpler pattern"))
     }
@@ -200,7 +201,8 @@ pub(super) fn lines(counts: BTreeMap<Bytes, usize>) -> String {
 
 /// The names that match. `None`: that takes too long.
 fn matching(pattern: &[u8], names: impl IntoIterator<Item = Bytes>) -> Option<Vec<Bytes>> {
-    let (mut left, mut matching) = (COMPARISONS_MAX, Vec::new());
+    let mut left = COMPARISONS_MAX;
+    let mut matching = Vec::new();
     let mut spend = |comparisons| left.checked_sub(comparisons).map(|rest| left = rest).ok_or(());
     for name in names {
         if glob::matches_within(pattern, &name, &mut spend).ok()? {

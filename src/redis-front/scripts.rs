@@ -70,7 +70,8 @@ impl Scripts {
             return Ok(false);
         }
         let wall = || self.clocks.map_or(Duration::ZERO, |clocks| (clocks.wall)());
-        let (began, checked) = (wall(), lua::check(text));
+        let began = wall();
+        let checked = lua::check(text);
         let estimate = Duration::from_nanos(lua::compile_steps(text) * synod_engine::program::STEP_NANOS_MAX);
         let cost = estimate.max(wall().saturating_sub(began));
         self.checked_until = self.checked_until.max(now) + cost * CHECK_SHARE;
@@ -83,11 +84,13 @@ impl Scripts {
             return;
         }
         // A slice would keep all input that came with it in memory.
-        let (hash, text) = (Bytes::copy_from_slice(hash), Bytes::copy_from_slice(text));
+        let hash = Bytes::copy_from_slice(hash);
+        let text = Bytes::copy_from_slice(text);
         self.uses += 1;
         self.bytes += ENTRY_BYTES + text.len();
         self.by_use.insert(self.uses, hash.clone());
-        let (used, is_checked) = (self.uses, false);
+        let used = self.uses;
+        let is_checked = false;
         self.texts.insert(hash, Cached { text, used, is_checked });
         while self.bytes > Share::Scripts.bytes(self.memory_bytes)
             && self.texts.len() > 1
@@ -117,13 +120,15 @@ mod tests {
 
     #[test]
     fn new_scripts_are_compiled_only_for_a_share_of_the_time() {
-        let (mut scripts, text) = (Scripts::default(), vec![b')'; 50_000]);
+        let mut scripts = Scripts::default();
+        let text = vec![b')'; 50_000];
         let mut checked = |ms| (0..1_000).filter(|_| scripts.check(&text, Time::from_millis(ms)).is_err()).count();
         assert_eq!([1_000, 1_000, 1_040, 2_000].map(&mut checked), [2, 0, 1, 2]);
 
         static READINGS: AtomicU64 = AtomicU64::new(0);
         let wall = || Duration::from_millis(50 * READINGS.fetch_add(1, Ordering::Relaxed));
-        let (coarse, cpu) = (wall, wall);
+        let coarse = wall;
+        let cpu = wall;
         scripts.clocks = Some(lua::Clocks { wall, coarse, cpu });
         let is_checked = |ms| scripts.check(b")", Time::from_millis(ms)).is_err();
         assert_eq!([3_000, 3_100, 3_200].map(is_checked), [true, false, true]);
@@ -138,7 +143,8 @@ mod tests {
 
     #[test]
     fn the_least_recently_used_scripts_make_way() {
-        let (mut scripts, text) = (Scripts::default(), vec![b' '; 1 << 20]);
+        let mut scripts = Scripts::default();
+        let text = vec![b' '; 1 << 20];
         for number in 0..40_u8 {
             scripts.insert(&[number], &text);
             assert!(scripts.get(&[0]).is_some());

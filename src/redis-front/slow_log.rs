@@ -74,7 +74,8 @@ impl SlowLogCommand {
 
 fn parse(line: &str) -> Option<SlowEntry> {
     let mut fields = line.split(' ');
-    let (unix_ms, took_us) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+    let unix_ms = fields.next()?.parse().ok()?;
+    let took_us = fields.next()?.parse().ok()?;
     let mut texts = fields.map(|text| BASE64.decode(text).ok().map(Bytes::from));
     Some(SlowEntry { unix_ms, took_us, user: texts.next()??, client: None, words: texts.collect::<Option<_>>()? })
 }

@@ -187,8 +187,10 @@ impl Subscribers {
             self.position = Position::of(state);
             return Err(Gap);
         };
-        let (mut notices, mut changes) = (notices.peekable(), changes.peekable());
-        let (has_publish, mut previous) = (super::has_programs(state.version()), None);
+        let mut notices = notices.peekable();
+        let mut changes = changes.peekable();
+        let has_publish = super::has_programs(state.version());
+        let mut previous = None;
         self.work = 0;
         loop {
             let is_tired = self.work > TURN_WORK_MAX;

@@ -193,7 +193,9 @@ impl Trackers {
             return self.stale.keys().copied().collect();
         };
         // One revision can have any number of changes, so a turn may end within it.
-        let (mut work, mut position, mut revision) = (0, (after, handled), None);
+        let mut work = 0;
+        let mut position = (after, handled);
+        let mut revision = None;
         let mut concerned = Vec::new();
         for change in changes.skip(handled) {
             if let Some(last) = revision.replace(change.revision()).filter(|last| *last < change.revision()) {
@@ -209,7 +211,8 @@ impl Trackers {
                 work += 1;
             }
             concerned.drain(..).for_each(|connection| self.report(connection, change.key(), change.revision()));
-            (work, position.1) = (work + 1, position.1 + 1);
+            work = work + 1;
+            position.1 = position.1 + 1;
         }
         self.own_changes.retain(|(revision, _), _| *revision > self.position.0);
         self.stale.keys().copied().collect()

@@ -198,8 +198,10 @@ impl Waiters {
     }
 
     fn note_changes(&mut self, state: &State) {
-        let (seen, revision) = (std::mem::replace(&mut self.revision, state.revision()), state.revision());
-        let (by_key, changed) = (&self.by_key, &mut self.changed);
+        let seen = std::mem::replace(&mut self.revision, state.revision());
+        let revision = state.revision();
+        let by_key = &self.by_key;
+        let changed = &mut self.changed;
         let awaited = |key: &[u8]| by_key.get_key_value(key).map(|(key, _)| key.clone());
         self.attempts.retain(|_, attempt| {
             let has_ended = attempt.ends_at.is_some_and(|end| end <= revision);

@@ -477,7 +477,8 @@ impl CommandContext<'_> {
                 }
             }
         }
-        let (mut skipped, mut chosen) = (self.random() % count.max(1), None);
+        let mut skipped = self.random() % count.max(1);
+        let mut chosen = None;
         self.scan(self.db, b"", b"", &mut |name, _| {
             if skipped == 0 {
                 chosen = Some(Bytes::copy_from_slice(name));

@@ -210,8 +210,10 @@ mod tests {
 
     #[test]
     fn units_that_are_written_in_place_are_those_of_a_program() {
-        let (words, owned): ([&[u8]; 2], _) = ([b"GET", b""], vec![Bytes::from("GET"), Bytes::new()]);
-        let (mut units, mut commands) = (BytesMut::new(), Commands::default());
+        let words: [&[u8]; 2] = [b"GET", b""];
+        let owned = vec![Bytes::from("GET"), Bytes::new()];
+        let mut units = BytesMut::new();
+        let mut commands = Commands::default();
         put_command(15, &words, &mut units);
         assert!(words_of(&units).eq(words));
         (0..2).for_each(|_| commands.push(&words));

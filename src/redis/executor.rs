@@ -54,7 +54,8 @@ impl program::Executor for Executor {
             Some(Body::Transaction { commands, .. }) => commands,
             None => &[],
         };
-        let (mut script, mut keys) = (crc32fast::Hasher::new(), crc32fast::Hasher::new());
+        let mut script = crc32fast::Hasher::new();
+        let mut keys = crc32fast::Hasher::new();
         keys.update(first.as_ref().map(|unit| unit.db).as_slice());
         for words in commands {
             let spec = table::find(words).ok();
@@ -132,7 +133,8 @@ impl Executor {
     /// units may run.
     fn run_unit(&mut self, program: &Program, unit: &RedisUnit, view: &mut dyn View) -> bool {
         let reserved_bytes = program.reply_bytes_max.map_or(usize::MAX, |bytes| bytes as usize);
-        let (before, mut needed_bytes) = (self.reply.len(), None);
+        let before = self.reply.len();
+        let mut needed_bytes = None;
         let is_first = before == OutcomeWriter::EMPTY_BYTES;
         let ended = view.begin_unit().map_err(Halt::from).and_then(|()| {
             let ran = catch_unwind(AssertUnwindSafe(|| run_body(program, unit, self, view)));
@@ -216,7 +218,9 @@ fn run_body(program: &Program, unit: &RedisUnit, executor: &mut Executor, view: 
         Body::Command(words) => run_command(cx, words, out),
         Body::Transaction { commands, .. } => run_transaction(cx, commands, out),
     }
-    let (halt, allowance, is_blocked) = (cx.halted().cloned(), cx.allowance, cx.blocked.is_some());
+    let halt = cx.halted().cloned();
+    let allowance = cx.allowance;
+    let is_blocked = cx.blocked.is_some();
     executor.timed_from = cx.timed_from;
     view.allow(allowance);
     halt.map_or(Ok(!is_blocked), Err)

@@ -12,7 +12,9 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
 
 /// The same within a budget: `spend` is told regularly how many bytes were compared, and may end the search.
 pub fn matches_within<E>(pattern: &[u8], text: &[u8], spend: &mut dyn FnMut(u64) -> Result<(), E>) -> Result<bool, E> {
-    let (mut at, mut read, mut compared) = (0, 0, 0);
+    let mut at = 0;
+    let mut read = 0;
+    let mut compared = 0;
     // The position after the last star, and the end of the text that the star covers.
     let mut star = None;
     let is_match = loop {
@@ -34,14 +36,16 @@ pub fn matches_within<E>(pattern: &[u8], text: &[u8], spend: &mut dyn FnMut(u64)
         let (length, is_match) = one(&pattern[at..], *byte);
         compared += length as u64;
         if is_match {
-            (at, read) = (at + length, read + 1);
+            at = at + length;
+            read = read + 1;
             continue;
         }
         let Some((after, covered)) = star else {
             break false;
         };
         star = Some((after, covered + 1));
-        (at, read) = (after, covered + 1);
+        at = after;
+        read = covered + 1;
     };
     spend(compared).map(|()| is_match)
 }

@@ -71,7 +71,8 @@ impl KeyCursors {
     /// of the page before it; if that is 0, `seed` tells the scan from others.
     pub fn issue(&mut self, previous: u64, seed: u64, prefix: &[u8], name: &[u8]) -> u64 {
         let lane = if previous == 0 { seed % LANES } else { Cursor(previous).lane() };
-        let (cursor, name) = (Cursor::of(lane, hash(name)), Bytes::copy_from_slice(name));
+        let cursor = Cursor::of(lane, hash(name));
+        let name = Bytes::copy_from_slice(name);
         self.positions.insert(slot(lane, prefix), name.clone());
         if self.names.insert(cursor, name).is_none() {
             self.order.push_back(cursor);

@@ -37,7 +37,8 @@ impl User {
         const RELEASES: &[u8] = b"-channel:";
         let name_length = channel.windows(RELEASES.len()).position(|part| part == RELEASES);
         let lock = name_length.and_then(|length| {
-            let (name, lock) = (&channel[..length], &channel[length + RELEASES.len()..]);
+            let name = &channel[..length];
+            let lock = &channel[length + RELEASES.len()..];
             lock.strip_prefix(name)?.starts_with(b":").then_some(lock)
         });
         match lock {

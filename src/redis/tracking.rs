@@ -70,7 +70,8 @@ impl Access<'_> {
     /// Reads the reply of [`REPORT`], in RESP. `None`: the unit has used too many keys.
     pub fn all_of(reply: &[u8]) -> Option<Vec<Access<'_>>> {
         let (_, body) = reply.split_at(reply.strip_prefix(b"$")?.iter().position(|byte| *byte == b'\n')? + 2);
-        let (mut rest, mut all) = (body.strip_suffix(b"\r\n")?, Vec::new());
+        let mut rest = body.strip_suffix(b"\r\n")?;
+        let mut all = Vec::new();
         while let Some(([flags, high, low], after)) = rest.split_first_chunk() {
             let key;
             (key, rest) = after.split_at_checked(u16::from_be_bytes([*high, *low]).into())?;

@@ -595,7 +595,8 @@ impl Checks {
             }
             Record::Founded => disk.founded = true,
             Record::Life(incarnation) => {
-                (disk.incarnation, disk.recovered_in) = (*incarnation, None);
+                disk.incarnation = *incarnation;
+                disk.recovered_in = None;
                 self.incarnations.entry(node).or_default().insert(*incarnation);
             }
             Record::Recovered { config } => disk.recovered_in = Some(*config),
@@ -622,12 +623,14 @@ impl Checks {
         self.check_slot(node, slot, ballot)?;
         let quorum = self.configurations.quorum(ballot);
         let voter = self.disk_mut(node);
-        let (generation, knows) = (voter.incarnation.generation.max(1), Rc::clone(&voter.knows));
+        let generation = voter.incarnation.generation.max(1);
+        let knows = Rc::clone(&voter.knows);
         let choice = self.choices + 1;
         let disk = self.slot_mut(slot);
         let place = disk.votes.iter().position(|votes| votes.ballot == ballot);
         let place = place.unwrap_or_else(|| {
-            let (crc, votes) = (entry.crc, Vec::new());
+            let crc = entry.crc;
+            let votes = Vec::new();
             disk.votes.push(Votes { ballot, crc, votes, choice: None });
             disk.votes.len() - 1
         });
@@ -649,7 +652,8 @@ impl Checks {
         match self.chosen(slot) {
             Some((_, chosen)) if chosen.crc == entry.crc && chosen.body == entry.body => Ok(()),
             Some((earlier, chosen)) => {
-                let (chosen, entry) = (narrate::entry(chosen), narrate::entry(entry));
+                let chosen = narrate::entry(chosen);
+                let entry = narrate::entry(entry);
                 let text = format!("slot {slot}: [{chosen}] is chosen at {earlier}, and [{entry}] at {ballot}");
                 fail("one-chosen-entry-per-slot", text)
             }

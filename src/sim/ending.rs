@@ -168,7 +168,8 @@ impl World {
     /// Has a Redis client set a new key with a TTL. Returns the key as soon as the reply has arrived; `None`: there is no
     /// Redis client.
     fn set_expiring_key(&mut self, ttl: Duration) -> Result<Option<String>, Violation> {
-        let (begun, patience) = (self.cluster.now, 2 * PATIENCE);
+        let begun = self.cluster.now;
+        let patience = 2 * PATIENCE;
         let has_client = self.clients.redis.set_expiring_key(&mut self.cluster, ttl);
         while has_client && self.clients.redis.expiring_key.is_none() {
             if self.cluster.now.since(begun) > patience {
@@ -184,8 +185,9 @@ impl World {
     fn finish_watches(&mut self) -> Result<(), Violation> {
         let cluster = &self.cluster;
         let is_served = cluster.majority().iter().any(|node| cluster.nodes[*node].build().version > 1);
-        let (revision, patience, begun) =
-            (cluster.shared.checks.borrow().revision(), watchers::patience(cluster), cluster.now);
+        let revision = cluster.shared.checks.borrow().revision();
+        let patience = watchers::patience(cluster);
+        let begun = cluster.now;
         while is_served
             && !self.clients.watchers.know_all(&self.cluster, revision, patience, self.cluster.now.since(begun))?
         {

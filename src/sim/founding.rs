@@ -72,10 +72,12 @@ impl Run {
             let mut join = Vec::from_iter(all.filter(|_| has_full_lists || rng.bool()));
             join.extend(join.is_empty().then_some(node.id));
             node.set_join(join);
-            (node.may_join, node.settings.election_timeout) = (true, NEVER);
+            node.may_join = true;
+            node.settings.election_timeout = NEVER;
             node.settings.heartbeat = NEVER;
             if rng.bool() {
-                (node.never_blocks, node.speed) = (true, DiskSpeed::between(100, 50_000));
+                node.never_blocks = true;
+                node.speed = DiskSpeed::between(100, 50_000);
             }
         }
         Run {
@@ -90,13 +92,16 @@ impl Run {
     }
 
     fn make_move(&mut self) -> Result<(), Violation> {
-        let (size, now) = (self.stores.len(), self.world.cluster.now);
-        let (node, other) = (self.rng.usize(..size), self.rng.usize(..size));
+        let size = self.stores.len();
+        let now = self.world.cluster.now;
+        let node = self.rng.usize(..size);
+        let other = self.rng.usize(..size);
         match self.rng.u8(0..20) {
             0..=2 => {
                 // Often two operators begin at once.
                 for _ in 0..self.rng.u8(1..=2) {
-                    let (first, share) = (self.rng.usize(..size), self.rng.u8(self.shares.clone()));
+                    let first = self.rng.usize(..size);
+                    let share = self.rng.u8(self.shares.clone());
                     let nodes = Vec::from_iter((0..size).filter(|at| *at == first || self.rng.u8(..4) < share));
                     if let Some(roster) = self.begin_command(&nodes) {
                         self.send_to_some(&roster)?;

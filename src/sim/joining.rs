@@ -51,7 +51,8 @@ impl InitCommand {
             return None;
         }
         let mut rng = cluster.prng.stream(Stream::Joining, 0, 0);
-        let (founders, all) = (cluster.shared.checks.borrow().founders(), cluster.nodes.len() as u16);
+        let founders = cluster.shared.checks.borrow().founders();
+        let all = cluster.nodes.len() as u16;
         let is_by_init = cluster.nodes[0].build().version == PROTOCOL_VERSION_MAX;
         for node in &mut cluster.nodes {
             // Without `synod init`, no node has addresses on disk until the upgrade is finished, so `--join` must list
@@ -76,7 +77,8 @@ impl InitCommand {
         for (entry, node) in seen.iter_mut().zip(&cluster.nodes) {
             *entry = entry_of(node).filter(|_| !is_founded || entry.is_none()).or(*entry);
         }
-        let (mut rng, roster): (_, Option<Vec<RosterEntry>>) = (rng.fork(), seen.iter().copied().collect());
+        let mut rng = rng.fork();
+        let roster: Option<Vec<RosterEntry>> = seen.iter().copied().collect();
         // Once the addresses are in the log, and the faults have ended, nothing depends on the command any more.
         if cluster.liveness_phase.is_none() || cluster.shared.checks.borrow().newest_configuration().number == 1 {
             cluster.queue.push(cluster.time_within(pause, &mut rng), Event::Init);

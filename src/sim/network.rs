@@ -143,7 +143,8 @@ impl Conditions {
     pub(super) fn faulty(enabled: FaultSet, rng: &mut Rng) -> Conditions {
         let mut conditions = Conditions::healthy(rng);
         let mut chance = |fault: Fault, most: u16| {
-            let (drawn, happens) = (rng.u16(1..=most), rng.u8(0..3) > 0);
+            let drawn = rng.u16(1..=most);
+            let happens = rng.u8(0..3) > 0;
             if enabled.has(fault) && happens { drawn } else { 0 }
         };
         conditions.loss = chance(Fault::Loss, 300);
@@ -160,7 +161,8 @@ impl Conditions {
 
 impl fmt::Display for Conditions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (least, most) = (self.least_us, self.most_us);
+        let least = self.least_us;
+        let most = self.most_us;
         write!(f, "{least} to {most} us under way; of 1000 messages {} are lost", self.loss)?;
         write!(f, ", {} doubled, {} overtake others", self.duplicate, self.reorder)?;
         write!(f, ", {} take up to {} ms longer", self.long, self.long_us / 1000)

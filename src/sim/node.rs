@@ -354,7 +354,8 @@ impl SimNode {
         let checked = shared.checks.borrow_mut().on_restart(self.id, base, &records);
         shared.checks.borrow().unless_ignored(checked)?;
         let others: Vec<NodeId> = self.settings.nodes.iter().copied().filter(|id| *id != self.id).collect();
-        let (clock, disk) = (self.clock, self.disk.clone());
+        let clock = self.clock;
+        let disk = self.disk.clone();
         let env = SimEnvironment::new(self.id, &others, now, clock, disk, seed, shared.clone());
         let mut process = Process { turn, env, sent_snapshot_at: None };
         process.env.boottime = self.boottime;
@@ -422,8 +423,8 @@ impl SimNode {
             self.shortages.count(&process.turn, self.segment_bytes, self.entry_bytes);
         }
         process.env.count_crossings(&process.turn, &self.disk);
-        let (worked, clock) =
-            (std::mem::take(&mut process.env.worked), process.turn.machine().clients().service_clock());
+        let worked = std::mem::take(&mut process.env.worked);
+        let clock = process.turn.machine().clients().service_clock();
         let is_announced = clock.paused(Time(u64::MAX)) > clock.paused(self.clock.at(now));
         if !std::mem::replace(&mut self.may_pause, is_announced) && worked > UNANNOUNCED_WORK_MAX {
             let text = format!("{} works for {worked:?} in one turn, and has announced no pause", self.id);

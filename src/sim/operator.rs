@@ -122,7 +122,8 @@ fn draw_change(newest: &Configuration, machines: usize, rng: &mut Rng) -> Member
     let mut nodes: Vec<NodeId> = (1..=machines as u16).map(NodeId).collect();
     rng.shuffle(&mut nodes);
     let voters = [1, 2, 3, 3, 3, 4, VOTERS_MAX][rng.usize(0..7)];
-    let (mut add, mut remove) = (Vec::new(), Vec::new());
+    let mut add = Vec::new();
+    let mut remove = Vec::new();
     for (place, node) in nodes.into_iter().enumerate() {
         let role = match place < voters {
             true => Some(MemberRole::Voter),

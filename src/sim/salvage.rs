@@ -23,8 +23,10 @@ const PAUSE_US_MAX: u64 = 2_000_000;
 /// Runs the faults of one seed, and returns counts of what was checked.
 pub fn run(options: &Options) -> Result<Counts, Violation> {
     let mut world = World::new(options, Transcript::default());
-    let (mut rng, mut counts) = (Rng::with_seed(options.seed), Counts::default());
-    let (mut next_stop, mut chosen_upto) = (Time::ZERO, Slot::ZERO);
+    let mut rng = Rng::with_seed(options.seed);
+    let mut counts = Counts::default();
+    let mut next_stop = Time::ZERO;
+    let mut chosen_upto = Slot::ZERO;
     while world.cluster.now < Time::ZERO + options.fault_duration {
         world.step()?;
         // Right after a slot is chosen against another vote, only the ballots tell which of the two entries is right.
@@ -104,7 +106,8 @@ fn replay(copies: &[(NodeId, SimDisk)], after_gap: AfterGap) -> Result<Option<Re
 }
 
 fn check_backup(salvaged: &mut Salvaged) -> Result<(), String> {
-    let (shelf, name) = (SimDisk::new(0), "saved.snap");
+    let shelf = SimDisk::new(0);
+    let name = "saved.snap";
     let file = shelf.create(name).map_err(|error| error.to_string())?;
     salvaged.write(file, name).map_err(|error| error.to_string())?;
     let file = shelf.open(name).map_err(|error| error.to_string())?;

@@ -106,9 +106,11 @@ impl Scenario {
         cluster.shared.checks.borrow_mut().is_off = true;
         cluster.shared.transcript = Transcript::whole();
         for node in &mut cluster.nodes {
-            let (id, all) = (node.id, node.settings.nodes.clone());
+            let id = node.id;
+            let all = node.settings.nodes.clone();
             node.settings = Settings { advertise: id.to_string(), disk_reserve: 1 << 10, ..Settings::new(id, all) };
-            (node.segment_bytes, node.snapshot_bytes) = (1 << 16, 1 << 18);
+            node.segment_bytes = 1 << 16;
+            node.snapshot_bytes = 1 << 18;
             node.set_list(nodes);
         }
         scenario
@@ -354,7 +356,8 @@ impl Scenario {
     /// that wait for a sync. Otherwise the seed draws them.
     pub fn set_queues(&mut self, requests: usize, backlog_bytes: usize) {
         for node in &mut self.world.cluster.nodes {
-            (node.settings.queue_requests, node.settings.backlog_bytes) = (requests, backlog_bytes);
+            node.settings.queue_requests = requests;
+            node.settings.backlog_bytes = backlog_bytes;
         }
     }
 
@@ -362,9 +365,12 @@ impl Scenario {
     pub fn use_real_limits(&mut self) {
         for settings in self.world.cluster.nodes.iter_mut().map(|node| &mut node.settings) {
             let real = Settings::new(NodeId(1), Vec::new());
-            (settings.queue_requests, settings.backlog_bytes) = (real.queue_requests, real.backlog_bytes);
-            (settings.window_slots, settings.window_bytes) = (real.window_slots, real.window_bytes);
-            (settings.batch_bytes, settings.overlay_bytes) = (real.batch_bytes, real.overlay_bytes);
+            settings.queue_requests = real.queue_requests;
+            settings.backlog_bytes = real.backlog_bytes;
+            settings.window_slots = real.window_slots;
+            settings.window_bytes = real.window_bytes;
+            settings.batch_bytes = real.batch_bytes;
+            settings.overlay_bytes = real.overlay_bytes;
             settings.page_bytes = real.page_bytes;
         }
     }

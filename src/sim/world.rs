@@ -119,7 +119,8 @@ impl World {
 
     fn happen(&mut self, event: Event) -> Result<(), Violation> {
         let World { cluster, clients, nemesis, init, digest, .. } = self;
-        let (now, text) = (cluster.now, text_of(&event));
+        let now = cluster.now;
+        let text = text_of(&event);
         match event {
             Event::Wake(node) if cluster.nodes[node].wake_at != Some(now) => return Ok(()),
             Event::ClientWake(client) if cluster.clients[client].wake_at != Some(now) => return Ok(()),

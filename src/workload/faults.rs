@@ -76,7 +76,8 @@ impl FaultRequests {
         request: impl FnOnce(&[String], &Security) -> Reply + Send + 'static,
     ) -> io::Result<()> {
         let sender = self.sender.clone();
-        let (endpoints, security) = (endpoints.to_vec(), self.security.clone());
+        let endpoints = endpoints.to_vec();
+        let security = self.security.clone();
         thread::Builder::new().name("debug port".into()).spawn(move || {
             // The run may have ended meanwhile, and the receiver with it.
             let _ = sender.send(request(&endpoints, &security));

@@ -91,14 +91,17 @@ impl Meter {
         };
         let last = self.sample(now)?;
         let generator = CpuUsage { cpu: last.own.saturating_sub(first.own), span: last.at.since(first.at) };
-        let (first, last) = (join_statuses(first.nodes)?, join_statuses(last.nodes)?);
+        let first = join_statuses(first.nodes)?;
+        let last = join_statuses(last.nodes)?;
         let samples = self.endpoints.iter().zip(first.iter().zip(&last));
         let nodes = samples.map(|(endpoint, (first, last))| NodeCost::between(endpoint, first, last));
         Ok(Some(Costs { generator, nodes: nodes.collect() }))
     }
 
     fn sample(&self, at: Time) -> io::Result<Sample> {
-        let (endpoints, options, security) = (self.endpoints.clone(), self.options.clone(), self.security.clone());
+        let endpoints = self.endpoints.clone();
+        let options = self.options.clone();
+        let security = self.security.clone();
         let own = process::cpu_time();
         let thread = thread::Builder::new().name("status".into());
         let nodes = thread.spawn(move || security.statuses(&endpoints, &options, STATUS_TIMEOUT))?;
@@ -115,7 +118,8 @@ impl NodeCost {
     /// The difference between two samples of a node. Null stands for a missing response.
     fn between(endpoint: &str, first: &Value, last: &Value) -> NodeCost {
         let has_answered = !last.is_null();
-        let (first, last) = (StatusView::from_json(first), StatusView::from_json(last));
+        let first = StatusView::from_json(first);
+        let last = StatusView::from_json(last);
         let cpu = first.cpu_us.map(Duration::from_micros).zip(last.cpu_us.map(Duration::from_micros));
         let uptime = (Duration::from_millis(first.uptime_ms), Duration::from_millis(last.uptime_ms));
         let used = cpu.filter(|cpu| cpu.0 <= cpu.1 && uptime.0 < uptime.1);

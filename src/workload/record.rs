@@ -165,7 +165,8 @@ fn open_of(op: &RequestOp) -> Option<Open> {
         RequestOp::Query(Query::At { .. } | Query::RevisionAt(_)) => return None,
         RequestOp::Query(query) => (Function::Range, Value::Null, forms::of_query(query)),
         RequestOp::Watch { range, after } => {
-            let (range, after) = (range.clone(), *after);
+            let range = range.clone();
+            let after = *after;
             let argument = forms::of_query(&Query::Changes { range, after });
             (Function::Watch, Value::Null, argument)
         }

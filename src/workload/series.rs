@@ -55,7 +55,8 @@ impl Series {
         while self.past.len() < second {
             // A second without any completed operation is recorded with zeros, so that a failover is visible.
             self.past.push(self.second());
-            (self.done, self.failed) = (0, 0);
+            self.done = 0;
+            self.failed = 0;
             self.latencies.reset();
         }
         if is_done {

@@ -304,7 +304,8 @@ impl Summary {
             format!("{:>6}{:>10}{:>10}{:>10}{:>10}{:>10}\n", "second", "done", "failed", "p50", "p99", "max");
         for (number, second) in self.series.seconds().iter().enumerate() {
             let [p50, p99, max] = [second.p50_us, second.p99_us, second.max_us].map(format_us);
-            let (done, failed) = (second.done, second.failed);
+            let done = second.done;
+            let failed = second.failed;
             writeln!(text, "{number:>6}{done:>10}{failed:>10}{p50:>10}{p99:>10}{max:>10}")
                 .expect("writing to a String cannot fail");
         }
@@ -349,7 +350,8 @@ impl Summary {
 fn row<'a>(name: &str, cells: impl Iterator<Item = &'a str>) -> String {
     let widths = COUNT_COLUMNS.into_iter().map(|(_, width)| width);
     let widths = widths.chain(std::iter::repeat(LATENCY_COLUMNS));
-    let (mut row, mut end) = (name.to_owned(), 3);
+    let mut row = name.to_owned();
+    let mut end = 3;
     for (cell, width) in cells.zip(widths) {
         end += width;
         // A long name takes blanks of the next columns.

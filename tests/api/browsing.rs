@@ -58,7 +58,8 @@ pub(super) fn elements(api: &mut Api<'_>, cluster: &TestCluster) {
     let scores = (2..=600).rev().map(|n| format!("-{n}")).chain(["-1.5", "-1", "inf"].map(String::from));
     let ids = ["1-1".into()].into_iter().chain((2..=602).map(|n| format!("{n}-0")));
     for (kind, name, expected) in [("zset", "score", Vec::from_iter(scores)), ("stream", "id", Vec::from_iter(ids))] {
-        let (mut all, mut next) = (Vec::new(), Some(0));
+        let mut all = Vec::new();
+        let mut next = Some(0);
         while let Some(start) = next {
             let page = api.get(&format!("/v1/elements?key=c/{kind}&start={start}")).ok();
             assert_eq!(page["length"], 602);
@@ -102,12 +103,15 @@ pub(super) fn searches(api: &mut Api<'_>) {
         ("%FEb", 5, 0),
         ("v", 5, 0),
     ] {
-        let (mut found, mut searched, mut next) = (0, 0, Some(String::new()));
+        let mut found = 0;
+        let mut searched = 0;
+        let mut next = Some(String::new());
         while let Some(start) = next {
             let page = api.get(&format!("/v1/keys?prefix=s/&contains={part}&limit={limit}&start={start}")).ok();
             let entries = page["entries"].as_array().unwrap();
             assert!(entries.len() <= limit && entries.iter().all(|entry| entry["value"] == "v"), "{page}");
-            (found, searched) = (found + entries.len(), searched + page["searched"].as_u64().unwrap());
+            found = found + entries.len();
+            searched = searched + page["searched"].as_u64().unwrap();
             next = page["next"].as_str().map(|next| next.replace('Ä', "%C3%84"));
         }
         assert_eq!((found, searched), (count, 3002), "{part}");

@@ -47,7 +47,8 @@ impl<'a> Api<'a> {
         self.stream.read_exact(&mut chunk).unwrap();
         let event = |text: &str| {
             let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
-            let (name, data) = (field("event: ").unwrap(), field("data: ").unwrap());
+            let name = field("event: ").unwrap();
+            let data = field("data: ").unwrap();
             let data = serde_json::from_str(data).unwrap();
             self.document.check_event(name, &data);
             (name.to_string(), field("id: ").map(|id| id.parse().unwrap()), data)

@@ -54,8 +54,10 @@ pub(super) fn at_one_node(api: &mut Api<'_>) {
 
 #[test]
 fn http_and_rust_clients_share_one_queue_that_outlasts_the_node_of_a_waiter() {
-    let (mut cluster, document) = (start_cluster(3, &super::FLAGS[..2]), Document::new());
-    let (leader, addresses) = (cluster.wait_for_leader(), cluster.addresses());
+    let mut cluster = start_cluster(3, &super::FLAGS[..2]);
+    let document = Document::new();
+    let leader = cluster.wait_for_leader();
+    let addresses = cluster.addresses();
     let mut api = Api::connect(cluster.api_address(leader), &document);
     let [holder, early, late] = [(); 3].map(|()| grant(&mut api, 600_000));
     let mut join = |lease: &str| api.post(JOB, &[], &json!({ "lease": lease })).ok()["token"].as_u64();
@@ -74,7 +76,8 @@ fn http_and_rust_clients_share_one_queue_that_outlasts_the_node_of_a_waiter() {
     let address = cluster.api_address(follower);
     let wait_for = |lease: String| {
         std::thread::spawn(move || {
-            let (document, claim) = (Document::new(), json!({ "lease": lease, "wait_ms": 10_000 }));
+            let document = Document::new();
+            let claim = json!({ "lease": lease, "wait_ms": 10_000 });
             let mut api = Api::connect(address, &document);
             let responses = std::iter::repeat_with(|| api.post(JOB, &[], &claim)).take(10);
             let token = responses.map(|it| it.json()).find_map(|body| body["token"].as_u64());
@@ -82,7 +85,8 @@ fn http_and_rust_clients_share_one_queue_that_outlasts_the_node_of_a_waiter() {
             token
         })
     };
-    let (late, early) = (wait_for(late), wait_for(early));
+    let late = wait_for(late);
+    let early = wait_for(early);
     reader.revoke_lease(holder).unwrap();
     let tokens = [first, early.join().unwrap(), Some(between.join().unwrap()), late.join().unwrap()];
     assert!(first.is_some() && tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");

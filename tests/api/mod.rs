@@ -25,7 +25,8 @@ const FLAGS: [&str; 4] = ["--api-listen", API_ADDRESS, "--redis-listen", REDIS_A
 
 #[test]
 fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
-    let (cluster, document) = (start_cluster(1, &[&FLAGS[..], &["--history-bytes", "1MiB"]].concat()), Document::new());
+    let cluster = start_cluster(1, &[&FLAGS[..], &["--history-bytes", "1MiB"]].concat());
+    let document = Document::new();
     let connect = || Api::connect(cluster.api_address(1), &document);
     let api = &mut connect();
     keys(api);
@@ -88,9 +89,11 @@ fn keys(api: &mut Api<'_>) {
 
 fn conditions(api: &mut Api<'_>) {
     let tag = api.get("/v1/keys/color").headers["etag"].clone();
-    let (matches, differs) = (format!("If-Match: {tag}"), format!("If-None-Match: W/{tag}"));
+    let matches = format!("If-Match: {tag}");
+    let differs = format!("If-None-Match: W/{tag}");
     let weak = format!("If-Match: W/{tag}");
-    let (matches, differs) = (matches.as_str(), differs.as_str());
+    let matches = matches.as_str();
+    let differs = differs.as_str();
     for (line, header, value, status) in [
         ("GET /v1/keys/color", differs, "", 304),
         ("GET /v1/keys/color", matches, "", 200),
@@ -121,7 +124,8 @@ fn conditions(api: &mut Api<'_>) {
     assert_eq!([(); 2].map(|()| api.send("PUT /v1/keys/zero", &["If-Match: \"0\""], "v").status), [200, 412]);
     api.send("DELETE /v1/keys/zero", &[], "").ok();
     let version = api.put("/v1/keys/listed", "").ok()["version"].take();
-    let (one, both) = (format!("If-None-Match: \"{version}\""), format!("If-Match: \"999999\", \"{version}\""));
+    let one = format!("If-None-Match: \"{version}\"");
+    let both = format!("If-Match: \"999999\", \"{version}\"");
     assert_eq!(api.send("GET /v1/keys/listed", &["If-None-Match: \"999999\"", &one], "").status, 304);
     let mut put =
         |name: &str| api.send("PUT /v1/keys/listed", &[&both, &format!("Idempotency-Key: {name}")], "").status;
@@ -147,7 +151,8 @@ fn collections(api: &mut Api<'_>, cluster: &TestCluster) {
 
 /// The sorted keys and prefixes of each page. `bound` is the parameter that takes `next`.
 fn pages(api: &mut Api<'_>, query: &str, bound: &str) -> Vec<String> {
-    let (mut pages, mut next) = (Vec::new(), Some(String::new()));
+    let mut pages = Vec::new();
+    let mut next = Some(String::new());
     while let Some(from) = next {
         let page = api.get(&format!("/v1/keys?{query}&{bound}={from}")).ok();
         let all = |list: &str, name: &'static str| {
@@ -207,9 +212,11 @@ fn transactions(api: &mut Api<'_>) {
 
 fn leases(api: &mut Api<'_>) {
     let mut grant = |headers| api.post("/v1/leases", headers, &json!({ "ttl_ms": 600_000, "prefix": "svc/" })).ok();
-    let (first, other) = (grant(&["Idempotency-Key: g"]), grant(&[]));
+    let first = grant(&["Idempotency-Key: g"]);
+    let other = grant(&[]);
     assert_eq!(grant(&["Idempotency-Key: g"]), first);
-    let (id, other) = (first["id"].as_str().unwrap(), other["id"].as_str().unwrap());
+    let id = first["id"].as_str().unwrap();
+    let other = other["id"].as_str().unwrap();
     let page = api.get("/v1/leases?prefix=svc/&start=a&limit=1").ok();
     assert_eq!([&page["leases"][0]["id"], &page["next"]], [id.min(other), id.max(other)]);
 
@@ -255,7 +262,8 @@ fn watches<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {
     let mut one = connect();
     one.get(&format!("/v1/watch?key=w/b&keys_only&after={}", first - 1));
     assert_eq!(one.changes(1), [(first, json!([{ "change": "put", "key": "w/b" }]))]);
-    let (mut jobs, pushed) = (connect(), api.get("/v1/keys/jobs").ok()["version"].as_u64().unwrap());
+    let mut jobs = connect();
+    let pushed = api.get("/v1/keys/jobs").ok()["version"].as_u64().unwrap();
     jobs.get(&format!("/v1/watch?key=jobs&after={}", pushed - 1));
     let list = json!([{ "change": "put", "key": "jobs", "value": "", "type": "list" }]);
     assert_eq!(jobs.changes(1), [(pushed, list)]);
@@ -275,7 +283,8 @@ fn whole_prefixes<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {
         revision = written["revision"].as_u64().unwrap();
     }
     api.put("/v1/keys/p0", "").ok();
-    let (mut watch, mut resumed) = (connect(), connect());
+    let mut watch = connect();
+    let mut resumed = connect();
     watch.get("/v1/watch?prefix=p/&initial");
     let mut events = watch.events();
     while !events.iter().any(|(name, ..)| name == "progress") {
@@ -302,7 +311,8 @@ fn whole_prefixes<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {
 #[test]
 fn a_retry_gets_the_first_answer_after_that_write_has_filled_the_quota() {
     let flags = [&FLAGS[..2], &["--quota", "1MiB"]].concat();
-    let (cluster, document) = (start_cluster(1, &flags), Document::new());
+    let cluster = start_cluster(1, &flags);
+    let document = Document::new();
     let mut api = Api::connect(cluster.api_address(1), &document);
     let value = "x".repeat(600_000);
     let first = api.send("PUT /v1/keys/a", &["Idempotency-Key: a"], &value).ok();
@@ -314,7 +324,8 @@ fn a_retry_gets_the_first_answer_after_that_write_has_filled_the_quota() {
 #[test]
 fn a_retry_and_a_watch_continue_at_another_node_after_the_leader_is_killed() {
     let flags = [&FLAGS[..2], &["--request-timeout", "2s"]].concat();
-    let (mut cluster, document) = (start_cluster(3, &flags), Document::new());
+    let mut cluster = start_cluster(3, &flags);
+    let document = Document::new();
     let old = cluster.wait_for_leader();
     let add = |api: &mut Api<'_>, key: &str| {
         let header = format!("Idempotency-Key: {key}");
@@ -345,7 +356,8 @@ fn a_retry_and_a_watch_continue_at_another_node_after_the_leader_is_killed() {
             .wait_for("it steps down", |nodes| nodes.status(leader).is_some_and(|status| status["role"] != "leader"));
         (response.status, response.json()["outcome"].clone())
     });
-    let (unknown, not_done) = ((504, json!("unknown")), (503, json!("not_done")));
+    let unknown = (504, json!("unknown"));
+    let not_done = (503, json!("not_done"));
     assert!(outcomes[0] == unknown || outcomes[0] == not_done, "{outcomes:?}");
     assert_eq!(outcomes[1], not_done);
 }

@@ -29,7 +29,8 @@ impl Document {
         let fits = |template: &str| template.split_once('{').map_or(template == path, |it| path.starts_with(it.0));
         let (_, item) = entries(&self.root["paths"]).find(|(template, _)| fits(template)).expect(line);
         let operation = &item[method.to_lowercase()];
-        let (id, status) = (operation["operationId"].as_str().expect(line), response.status.to_string());
+        let id = operation["operationId"].as_str().expect(line);
+        let status = response.status.to_string();
         let has_own = operation["responses"].get(&status).is_some();
         let described = self.resolve(&operation["responses"][if has_own { status.as_str() } else { "default" }]);
         assert!(

@@ -115,7 +115,9 @@ fn keys_are_listed_expired_counted_and_changed_together() {
     );
     let wrong = file("wrong", "get n\nif n odd\n");
     let empty = file("empty", "");
-    let (txn, bad, no_txn) = (format!("txn {sell}"), format!("txn {wrong}"), format!("txn {empty}"));
+    let txn = format!("txn {sell}");
+    let bad = format!("txn {wrong}");
+    let no_txn = format!("txn {empty}");
     for (line, code_, stdout, stderr) in [
         ("put user:1 ann", 0, "OK 1\n", ""),
         ("put user:2 b\tb --ttl 1h", 0, "OK 2\n", ""),
@@ -254,7 +256,8 @@ fn a_write_that_never_ran_is_settled_as_never() {
     synod(&node.endpoint, &["put", "k", "v"]).ok();
     let status = synod(&node.endpoint, &["--output", "json", "status"]).json();
     let cluster = status["nodes"][0]["status"]["cluster_id"].as_str().expect("an id");
-    let (client, until_ms) = (7, 60_000);
+    let client = 7;
+    let until_ms = 60_000;
     let token = format!("{cluster}-{client:032x}-1-{until_ms:x}");
     for _ in 0..2 {
         synod(&node.endpoint, &["settle", &token]).reports(3, "has not run, and never will");
@@ -608,7 +611,8 @@ fn start_silent_node() -> String {
 }
 
 fn keep_silent(mut stream: TcpStream, debug: &str) {
-    let (mut inbox, mut scratch) = (BytesMut::new(), [0; 4096]);
+    let mut inbox = BytesMut::new();
+    let mut scratch = [0; 4096];
     while let Ok(count @ 1..) = stream.read(&mut scratch) {
         inbox.extend_from_slice(&scratch[..count]);
         while let Some((header, body)) = frame::next_frame(&mut inbox, FRAME_BYTES_MAX).expect("a client's frame") {

@@ -41,9 +41,11 @@ fn write(folder: &Path, name: &str, text: &str) -> String {
 
 #[test]
 fn an_export_fills_another_cluster_and_an_interrupted_import_continues() {
-    let (old, mut new) = (start_cluster(1, &[]), start_cluster(1, &[]));
+    let old = start_cluster(1, &[]);
+    let mut new = start_cluster(1, &[]);
     let folder = tempfile::tempdir().expect("a directory");
-    let (lines, imported) = (lines(), format!("imported {KEYS} lines\n"));
+    let lines = lines();
+    let imported = format!("imported {KEYS} lines\n");
     let file = write(folder.path(), "keys.jsonl", &lines.concat());
     assert_eq!(synod(&old, &["import", &file]), (Some(0), imported, String::new()));
     let (code, exported, note) = synod(&old, &["export", "k/"]);
@@ -172,7 +174,8 @@ fn json_output_has_no_control_characters(cluster: &TestCluster) {
 
 #[test]
 fn collections_move_from_a_redis_dump_through_exports_and_backups() {
-    let (old, new) = (start_cluster(1, &[]), start_cluster(1, &[]));
+    let old = start_cluster(1, &[]);
+    let new = start_cluster(1, &[]);
     let folder = tempfile::tempdir().expect("a directory");
     let dump = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/redis-7.0.rdb");
     assert_eq!(synod(&old, &["import", dump]), (Some(0), "imported 16 keys\n".into(), String::new()));

@@ -11,7 +11,8 @@ fn programs_pages_completions_and_the_unit_are_installed_below_the_prefix() {
     let built = Path::new(env!("CARGO_BIN_EXE_synod")).parent().expect("a directory");
     let directory = tempfile::tempdir().expect("a directory");
     // The `install` of macOS lacks these flags of GNU's, or gives them another meaning.
-    let (install, path) = (directory.path().join("install"), env::var("PATH").expect("a PATH"));
+    let install = directory.path().join("install");
+    let path = env::var("PATH").expect("a PATH");
     let script = r#"case " $* " in *" -D "* | *" -t "*) exit 64 ;; esac; PATH=${PATH#*:} exec install "$@""#;
     fs::write(directory.path().join("install.sh"), format!("#!/bin/sh\n{script}\n")).expect("written");
     // Another process creates the program: a file that a forked test still has open for writing cannot be executed.
@@ -63,12 +64,10 @@ fn programs_pages_completions_and_the_unit_are_installed_below_the_prefix() {
         assert!(version.status.success(), "{}", program.display());
     }
 
-    let (unit, flags) = (
-        ["lib/systemd/system/synodd@.service", "share/synod/synodd-tls.conf", "../etc/synod/synodd.env"]
-            .map(read)
-            .concat(),
-        read("share/man/man1/synodd.1"),
-    );
+    let unit = ["lib/systemd/system/synodd@.service", "share/synod/synodd-tls.conf", "../etc/synod/synodd.env"]
+        .map(read)
+        .concat();
+    let flags = read("share/man/man1/synodd.1");
     let variables: Vec<&str> =
         unit.split(|c: char| !c.is_ascii_uppercase() && c != '_').filter(|word| word.starts_with("SYNOD_")).collect();
     assert!(variables.len() >= 3, "{variables:?}");

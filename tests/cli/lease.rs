@@ -71,7 +71,8 @@ fn a_command_has_its_lease_while_it_runs(cluster: &TestCluster, client: &mut Cli
 fn a_lease_is_renewed_until_it_is_revoked(cluster: &TestCluster, client: &mut Client) {
     let id = client.grant_lease("", Duration::from_secs(3)).expect("an answer");
     let keeper = cluster.synod(["lease", "keep-alive", &String::from_utf8_lossy(&id)]).start();
-    let (mut last_ms, mut renewals) = (u64::MAX, 0);
+    let mut last_ms = u64::MAX;
+    let mut renewals = 0;
     wait_for("the lease is renewed again and again", || {
         thread::sleep(Duration::from_millis(100));
         let remaining_ms = client.lease(id.clone()).expect("an answer").expect("it lives").remaining_ms;

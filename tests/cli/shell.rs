@@ -117,7 +117,8 @@ impl Terminal {
             .stdout(Stdio::piped())
             .spawn()
             .expect("script runs");
-        let (mut stdout, (sender, output)) = (child.stdout.take().expect("piped"), mpsc::channel());
+        let mut stdout = child.stdout.take().expect("piped");
+        let (sender, output) = mpsc::channel();
         thread::spawn(move || {
             let mut bytes = [0; 4096];
             while let Ok(count @ 1..) = stdout.read(&mut bytes) {

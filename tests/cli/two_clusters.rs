@@ -27,7 +27,8 @@ fn synod(endpoints: &str, pin: &str, arguments: &str) -> (i32, String) {
 fn side(value: &'static str) -> (TestCluster, String, String) {
     let cluster = start_cluster(1, &[]);
     client(&cluster.addresses(), PATIENCE).put("side", value).expect("done");
-    let (address, mut id) = (cluster.endpoints(), None);
+    let address = cluster.endpoints();
+    let mut id = None;
     wait_for("status prints the id", || {
         let (_, text) = synod(&address, "", "status");
         id = text.lines().find_map(|line| Some(line.strip_prefix("cluster id: ")?.to_owned()));
@@ -38,7 +39,8 @@ fn side(value: &'static str) -> (TestCluster, String, String) {
 
 #[test]
 fn no_command_reaches_another_cluster_than_the_pinned_one() {
-    let ((_old, old, old_id), (_new, new, new_id)) = (side("old"), side("new"));
+    let (_old, old, old_id) = side("old");
+    let (_new, new, new_id) = side("new");
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().to_str().expect("UTF-8");
     fs::write(format!("{path}/lines"), "{\"key\":\"side\",\"value\":\"x\"}\n").expect("written");
@@ -82,10 +84,12 @@ fn no_command_reaches_another_cluster_than_the_pinned_one() {
 
 #[test]
 fn without_a_pin_two_clusters_are_an_error_and_a_shell_stays_with_its_own() {
-    let ((mut old_cluster, old, old_id), (mut new_cluster, new, new_id)) = (side("old"), side("new"));
+    let (mut old_cluster, old, old_id) = side("old");
+    let (mut new_cluster, new, new_id) = side("new");
     for both in [[&old, &new], [&new, &old]] {
         let mut options = Options::random().expect("randomness");
-        (options.timeout, options.connect_timeout) = (2 * PATIENCE, 4 * PATIENCE);
+        options.timeout = 2 * PATIENCE;
+        options.connect_timeout = 4 * PATIENCE;
         let error = Client::connect(&both, options).expect("a client").get("side");
         let error = error.expect_err("neither has a majority").to_string();
         let places = [format!("{old_id} at {old}"), format!("{new_id} at {new}")];
@@ -125,7 +129,8 @@ fn without_a_pin_two_clusters_are_an_error_and_a_shell_stays_with_its_own() {
 
 #[test]
 fn a_child_gets_the_cluster_that_was_found_unless_it_has_other_endpoints() {
-    let ((_old, old, old_id), (_new, new, _)) = (side("old"), side("new"));
+    let (_old, old, old_id) = side("old");
+    let (_new, new, _) = side("new");
     let program = env!("CARGO_BIN_EXE_synod");
     let script =
         format!("printenv SYNOD_CLUSTER_ID; '{program}' get side; '{program}' get side --endpoints {new}; exit 9");
@@ -141,7 +146,9 @@ fn init_takes_neither_reverted_volumes_nor_a_half_done_restore_for_its_cluster()
     cluster.set_uses_join(true);
     let directory = tempfile::tempdir().expect("a directory");
     let path = |name: &str| directory.path().join(name).display().to_string();
-    let (endpoints, record, backup) = (cluster.endpoints(), path("record"), path("backup"));
+    let endpoints = cluster.endpoints();
+    let record = path("record");
+    let backup = path("backup");
     let run = |arguments: &str| command(&endpoints, "", arguments).run();
     let init = format!("init {} --record {record}", cluster.members(&[1, 2]));
     let recorded = || fs::read_to_string(&record).expect("init has written it");

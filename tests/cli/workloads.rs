@@ -275,7 +275,8 @@ fn the_history_of_register_is_well_formed_and_linearizable(cluster: &mut TestClu
     let figures = bench(cluster, &["register", "--check", "--history", path], flags, 1_000, 1_500).json();
     assert_eq!(figures["check"]["verdict"], "linearizable", "{figures}");
     let cas = &figures["operations"]["cas"];
-    let (all, no) = (cas["done"].as_f64().expect("a number"), cas["no"].as_f64().expect("a number"));
+    let all = cas["done"].as_f64().expect("a number");
+    let no = cas["no"].as_f64().expect("a number");
     assert!((all - no) / all >= 1.0 / 3.0, "a third or more match: {cas}");
     let total = figures["ops"].as_f64().expect("a number");
     for (name, share) in [("get", 0.4), ("put", 0.3), ("cas", 0.2), ("del", 0.1)] {

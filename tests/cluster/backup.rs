@@ -64,7 +64,8 @@ fn open_session(address: &str) -> SessionRef {
 #[test]
 fn a_backup_taken_under_load_starts_a_new_cluster() {
     let place = tempfile::tempdir().expect("the system has room for a directory");
-    let (first, second) = (place.path().join("first.snap"), place.path().join("second.snap"));
+    let first = place.path().join("first.snap");
+    let second = place.path().join("second.snap");
     let mut old = start_cluster(3, &[]);
     let old_id = old.status(1).expect("it runs")["cluster_id"].clone();
     let mut writer = client(&old.addresses(), PATIENCE);
@@ -104,7 +105,8 @@ pub(super) fn golden_backup() -> Vec<u8> {
 #[test]
 fn a_backup_comes_from_a_pipe_as_from_a_file() {
     let place = tempfile::tempdir().expect("a temporary directory can be created");
-    let (bytes, file) = (golden_backup(), place.path().join("backup"));
+    let bytes = golden_backup();
+    let file = place.path().join("backup");
     std::fs::write(&file, &bytes).expect("it can be written");
     let mut snapshots = Vec::new();
     for (number, source) in [text(&file), "-", "/dev/stdin"].into_iter().enumerate() {
@@ -164,7 +166,8 @@ fn count_prints_the_number_of_keys_or_nothing() {
 #[test]
 fn restore_and_inspect_tell_foreign_files_from_damaged_backups() {
     let place = tempfile::tempdir().expect("a temporary directory can be created");
-    let (file, target) = (place.path().join("input"), place.path().join("target"));
+    let file = place.path().join("input");
+    let target = place.path().join("target");
     let backup = golden_backup();
     let bad_magic = [b"R", &backup[1..]].concat();
     let cases: [(&[u8], &str, i32); 6] = [
@@ -209,7 +212,8 @@ fn a_cluster_restored_with_a_minimum_revision_continues_above_it() {
 }
 
 fn damage_is_refused_by_name(place: &Path, backup: &Path) {
-    let (bad, target) = (place.join("bad.snap"), place.join("target"));
+    let bad = place.join("bad.snap");
+    let target = place.join("target");
     std::fs::copy(backup, &bad).expect("there is room");
     flip(&bad, 300_000);
     for refused in [restore(&bad, &[&target]), synod(&["inspect", text(&bad)])] {
@@ -309,7 +313,8 @@ fn a_backup_that_no_node_can_provide_names_salvage_and_the_endpoints() {
 #[test]
 fn a_backup_outlasts_being_stopped_and_continued() {
     for flags in [&[][..], &[TLS]] {
-        let (cluster, place) = (start_cluster(1, flags), tempfile::tempdir().expect("a directory"));
+        let cluster = start_cluster(1, flags);
+        let place = tempfile::tempdir().expect("a directory");
         let proxy = TcpListener::bind("127.0.0.1:0").expect("a free port");
         proxy.set_nonblocking(true).expect("a socket option");
         let mut tool = cluster
@@ -336,7 +341,8 @@ fn a_backup_outlasts_being_stopped_and_continued() {
 
 /// Copies bytes in both directions until one side closes.
 fn relay(one: TcpStream, other: TcpStream) {
-    let (one, other) = (Arc::new(one), Arc::new(other));
+    let one = Arc::new(one);
+    let other = Arc::new(other);
     for (from, to) in [(Arc::clone(&one), Arc::clone(&other)), (other, one)] {
         std::thread::spawn(move || std::io::copy(&mut &*from, &mut &*to).and(to.shutdown(Shutdown::Both)));
     }

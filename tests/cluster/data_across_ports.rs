@@ -61,7 +61,8 @@ fn lists_and_watches_name_the_type_of_a_collection_and_go_on() {
 
     let string = |value: &'static str| TypedValue::String(value.into());
     let values = [string(""), TypedValue::Collection("hash"), string("\x01\x01")];
-    let (plain, range) = (Range::of_prefix("c/"), Range::of_prefix("c/").with_types());
+    let plain = Range::of_prefix("c/");
+    let range = Range::of_prefix("c/").with_types();
     let typed = |entries: Vec<Entry>| entries.iter().map(Entry::typed_value).collect::<Vec<_>>();
     assert_eq!(typed(client.scan(range.clone()).unwrap().entries), values);
     let watch = client.watch(range.clone(), Some(0)).unwrap().take(3);
@@ -84,7 +85,8 @@ fn version_zero_means_absent() {
         assert_eq!(swapped(client.cas("a", Expect::Version(0), "v")), is_new);
         let ttl = Ttl::After(3_600_000);
         assert_eq!(swapped(client.cas_with_ttl("b", Expect::Version(0), "v", ttl)), is_new);
-        let (key, test) = ("c".into(), Test::Version(0));
+        let key = "c".into();
+        let test = Test::Version(0);
         let txn = Txn::when([Condition { key, test }]).then([Action::put("c", "v")]);
         assert_eq!(client.txn(txn).unwrap().held, is_new);
 
@@ -114,7 +116,8 @@ fn a_cas_of_a_released_client_is_never_answered_as_a_put(cluster: &TestCluster) 
         value: "v".into(),
         want_previous: false,
     };
-    let (client, valid_until) = (SessionRef { id: 1, opened: Slot::ZERO }, LogTime(nodes.log_time.0 + 60_000));
+    let client = SessionRef { id: 1, opened: Slot::ZERO };
+    let valid_until = LogTime(nodes.log_time.0 + 60_000);
     let once = |op| RequestOp::WriteOnce { valid_until, op };
     for op in [cas("g", 0), cas("g", 0), Op::Settle] {
         assert!(matches!(answer(client, 1, once(op)), Ok(Answer::Written { .. })));

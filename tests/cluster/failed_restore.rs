@@ -25,7 +25,8 @@ fn restore(file: &Path, directories: &[&Path]) -> Command {
 /// Starts a node, with `--cluster` or `--join` as `flag`, and ends it once it has read its directory. Returns its exit
 /// code if it refused to start, and its log.
 fn start(mut synodd: Command, flag: &str, directory: &Path) -> (Option<i32>, String) {
-    let (ports, log) = (Ports::reserve(), tempfile::NamedTempFile::new().expect("a file"));
+    let ports = Ports::reserve();
+    let log = tempfile::NamedTempFile::new().expect("a file");
     synodd.args(["--id", "1", flag, &ports.members(1), "--data-dir"]);
     synodd.arg(directory).stderr(File::create(&log).expect("a file"));
     let mut node = synodd.spawn().expect("synodd runs");
@@ -93,7 +94,8 @@ fn root_gives_away_only_what_the_restore_has_written() {
     }
     let place = tempfile::tempdir().expect("a directory");
     let [file, volume] = ["backup", "volume"].map(|name| place.path().join(name));
-    let (other, found) = (volume.join("snap-00000000000000000001.snap"), volume.join("lost+found"));
+    let other = volume.join("snap-00000000000000000001.snap");
+    let found = volume.join("lost+found");
     fs::write(&file, golden_backup()).expect("it can be written");
     fs::create_dir_all(&found).expect("a directory");
     fs::write(&other, "another snapshot").expect("it can be written");

@@ -44,7 +44,9 @@ impl Writers {
     fn start(cluster: &TestCluster, count: u64) -> Writers {
         let written = Arc::<Mutex<BTreeMap<_, _>>>::default();
         let start = |writer| {
-            let (mut client, written, mut number) = (client(&cluster.addresses(), PATIENCE), written.clone(), 0_u64);
+            let mut client = client(&cluster.addresses(), PATIENCE);
+            let written = written.clone();
+            let mut number = 0_u64;
             Background::start(move || {
                 number += 1;
                 let key = format!("writer-{writer}-{number}");

@@ -21,7 +21,8 @@ fn transfer(endpoints: &[String]) -> Background {
     let mut client = client(endpoints, Duration::from_secs(20));
 
     Background::start(move || {
-        let (from, to) = (fastrand::u64(0..ACCOUNTS), fastrand::u64(0..ACCOUNTS));
+        let from = fastrand::u64(0..ACCOUNTS);
+        let to = fastrand::u64(0..ACCOUNTS);
         let amount = fastrand::i64(1..10);
         let txn = Txn::default().then([
             Action::incr(account(from), -amount),
@@ -36,7 +37,8 @@ fn transfer(endpoints: &[String]) -> Background {
 /// Scans all accounts, and checks that no transfer is seen in part.
 fn audit(endpoints: &[String], reads_from: ReadsFrom) -> Background {
     let mut options = Options::random().expect("randomness");
-    (options.timeout, options.reads_from) = (Duration::from_secs(20), reads_from);
+    options.timeout = Duration::from_secs(20);
+    options.reads_from = reads_from;
     let mut client = Client::connect(endpoints, options).expect("a client");
     let mut revision = 0;
     Background::start(move || {

@@ -209,7 +209,8 @@ fn a_node_whose_directory_is_renamed_writes_nothing_at_the_path_and_stays_up_unt
     for is_replaced in [false, true] {
         let mut cluster = start_cluster(1, &["--scrub-bytes-per-second", "0"]);
         let directory = cluster.data_dir(1);
-        let (moved, copy) = (directory.with_extension("moved"), directory.with_extension("copy"));
+        let moved = directory.with_extension("moved");
+        let copy = directory.with_extension("copy");
         let mut writer = client(&cluster.addresses(), PATIENCE);
         writer.put("color", "blue").expect("it serves");
         copy_directory(&directory, &copy);

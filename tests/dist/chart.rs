@@ -21,7 +21,8 @@ use writer::Writer;
 /// Runs a scenario on a control plane of its own.
 fn with_release(scenario: impl FnOnce(&mut Release<'_>, &Network)) {
     let Some(network) = Network::create() else { return };
-    let (image, plane) = (Image::get(), ControlPlane::start(network.add_host(1)));
+    let image = Image::get();
+    let plane = ControlPlane::start(network.add_host(1));
     let mut release = Release { plane: &plane, kubelet: Kubelet::new(&plane, &network, &image) };
     scenario(&mut release, &network);
 }
@@ -46,7 +47,8 @@ fn check_ports(release: &Release<'_>) {
     }
     let service = release.plane.get("api/v1", "services/synod-client");
     let api = items(&service["spec"]["ports"]).find(|port| port["name"] == "api");
-    let (port, ip) = (&api.unwrap()["targetPort"], release.kubelet.pods["synod-2"].host.ip());
+    let port = &api.unwrap()["targetPort"];
+    let ip = release.kubelet.pods["synod-2"].host.ip();
     let admin = "certs/user-admin";
     let labels = ["synod-client", NAMESPACE, "svc", "cluster.local"];
     for length in 1..=labels.len() {
@@ -73,7 +75,8 @@ fn drain_and_replace_a_machine(release: &mut Release<'_>) {
 }
 
 fn restart(release: &mut Release<'_>) {
-    let (plane, before) = (release.plane, release.ids(&[0, 1, 2]));
+    let plane = release.plane;
+    let before = release.ids(&[0, 1, 2]);
     let may_disrupt =
         |count: u8| plane.get("apis/policy/v1", "poddisruptionbudgets/synod")["status"]["disruptionsAllowed"] == count;
     let evict = || {

@@ -111,7 +111,8 @@ impl ControlPlane {
     pub(crate) fn shell(&self, script: &str) -> Command {
         let mut command = self.host.command("sh");
         command.args(["-ec", script]).current_dir(self.directory()).env_clear();
-        let (own, inherited) = (self.directory().display(), env::var("PATH").unwrap());
+        let own = self.directory().display();
+        let inherited = env::var("PATH").unwrap();
         command.env("PATH", format!("{own}/bin:{}:{inherited}", programs().display()));
         command.env("HOME", self.directory()).env("KUBECONFIG", "kubeconfig");
         command

@@ -119,10 +119,13 @@ pub(crate) fn check_health(test: &Value, container: &Container) -> (i32, String)
 #[test]
 fn the_image_runs_a_node_without_root_and_adds_little_to_its_base() {
     let Some(network) = Network::create() else { return };
-    let (image, host, directory) = (Image::get(), network.add_host(1), tempfile::tempdir().unwrap());
+    let image = Image::get();
+    let host = network.add_host(1);
+    let directory = tempfile::tempdir().unwrap();
     let files =
         |root: &Path| run(Command::new("find").arg(root).args(["-type", "f", "-size", "+0", "-printf", "%P\n"]));
-    let (base, all) = (files(&image.directory.path().join("base")), files(&image.root));
+    let base = files(&image.directory.path().join("base"));
+    let all = files(&image.root);
     let mut added: Vec<&str> = all.lines().filter(|file| !base.lines().any(|other| other == *file)).collect();
     added.sort_unstable();
     let expected = [
@@ -229,7 +232,8 @@ fn single_container_takes_a_password() {
 #[test]
 fn a_signal_ends_a_scheduled_backup_that_is_process_1() {
     let Some(network) = Network::create() else { return };
-    let (image, host) = (Image::get(), network.add_host(1));
+    let image = Image::get();
+    let host = network.add_host(1);
     let mut spec = image.spec("backup");
     spec.command = ["/usr/local/share/synod/scheduled-backup", "/backups", "3"].map(String::from).into();
     spec.env.insert("SYNOD_TIMEOUT".into(), "1h".into()); // no node runs, so it waits

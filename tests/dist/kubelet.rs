@@ -48,7 +48,8 @@ pub(crate) struct Kubelet<'a> {
 /// The pod's names in the DNS: its own, and that of its service. Only a service with `publishNotReadyAddresses` would
 /// publish them this early.
 fn dns_names(pod: &Value) -> Option<String> {
-    let (host, service) = (pod["spec"]["hostname"].as_str()?, pod["spec"]["subdomain"].as_str()?);
+    let host = pod["spec"]["hostname"].as_str()?;
+    let service = pod["spec"]["subdomain"].as_str()?;
     let service = format!("{service}.{NAMESPACE}.svc.cluster.local");
     Some(format!("{host}.{service} {service}"))
 }

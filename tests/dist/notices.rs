@@ -25,7 +25,8 @@ fn cargo(arguments: &str) -> String {
 /// `NAME vVERSION` of each crate that is linked, or that supplies C or C++ sources to a build script.
 fn compiled_in() -> BTreeSet<String> {
     let tree = |edges: &str| cargo(&format!("tree --locked -p synod --prefix none --target {TARGET} -e {edges}"));
-    let (linked, all) = (tree("normal,no-proc-macro"), tree("normal,build"));
+    let linked = tree("normal,no-proc-macro");
+    let all = tree("normal,build");
     let lines = linked.lines().chain(all.lines().filter(|line| line.contains("-src v")));
     lines.map(|line| line.trim_end_matches(" (*)").into()).collect()
 }
@@ -51,7 +52,8 @@ fn licences(package: &Value) -> Vec<String> {
 
 fn notices() -> String {
     let metadata = cargo(&format!("metadata --locked --format-version 1 --filter-platform {TARGET}"));
-    let (metadata, compiled_in): (Value, _) = (serde_json::from_str(&metadata).unwrap(), compiled_in());
+    let metadata: Value = serde_json::from_str(&metadata).unwrap();
+    let compiled_in = compiled_in();
     let packages = || items(&metadata["packages"]).filter(|package| !package["source"].is_null());
     let mut crates_by_licence: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
     for package in packages() {
@@ -76,7 +78,8 @@ fn notices() -> String {
 
 #[test]
 fn the_notices_match_the_dependencies() {
-    let (file, notices) = (Path::new(REPOSITORY).join("dist/THIRD-PARTY-NOTICES"), notices());
+    let file = Path::new(REPOSITORY).join("dist/THIRD-PARTY-NOTICES");
+    let notices = notices();
     assert!(notices.contains("Roblox Corporation") && notices.contains("Lua.org"));
     if env::var_os("RECORD").is_some() {
         fs::write(&file, &notices).unwrap();

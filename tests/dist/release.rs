@@ -49,8 +49,10 @@ fn the_checksums_match_and_the_package_and_chart_are_valid() {
 fn the_archive_runs_a_cluster_in_a_bare_system() {
     let Some(network) = Network::create() else { return };
     let place = tempfile::tempdir().unwrap();
-    let (root, user) = (place.path().join("root"), 1000);
-    let (libraries, prefix) = (root.join("lib64"), root.join("usr/local"));
+    let root = place.path().join("root");
+    let user = 1000;
+    let libraries = root.join("lib64");
+    let prefix = root.join("usr/local");
     [&libraries, &prefix].into_iter().for_each(|path| fs::create_dir_all(path).unwrap());
     std::os::unix::fs::symlink("lib64", root.join("lib")).unwrap();
     let sysroot = Path::new(REPOSITORY).join(format!("target/portable/toolchain/{ARCH}-conda-linux-gnu/sysroot/lib64"));

@@ -72,7 +72,8 @@ fn a_secured_cluster_is_founded_once_gets_a_new_ca_grows_and_is_restored() {
     site.machine(1).ok(&format!("synod certs init certs --nodes {MEMBERS},4=10.0.0.4:7001"));
     site.machine(1).ok("synod user add admin admin --no-secret --users users");
     site.settings += documented("the admin's certificate, for synod");
-    let (secure, found) = (documented("secure a node"), documented("initialize the cluster, once"));
+    let secure = documented("secure a node");
+    let found = documented("initialize the cluster, once");
     site.run_on_three(&[secure, documented("start a node, on every machine")].concat());
     for id in 1..=3 {
         wait_until("the start was reported", || site.run(id, "test -e /run/synodd-$id/started").0 == 0);

@@ -98,7 +98,8 @@ fn count_up(sentinels: Vec<String>, is_over: &AtomicBool) -> (i64, u32) {
             }
         }
     };
-    let (mut sum, mut breaks) = (0, 0);
+    let mut sum = 0;
+    let mut breaks = 0;
     let mut connection = next_connection();
     while !is_over.load(Ordering::Relaxed) {
         match connection.incr::<_, _, i64>("n", 1) {

@@ -64,7 +64,8 @@ fn the_example_runs_leaves_nothing_and_is_shown_as_it_is() {
 
 #[test]
 fn calls_watches_locks_and_leases_outlive_their_leaders() {
-    let (mut cluster, runtime) = (start_default_cluster(3, &[]), runtime());
+    let mut cluster = start_default_cluster(3, &[]);
+    let runtime = runtime();
     let client = connect(&cluster);
     let (mut watch, lock, lease) = finish(&runtime, async {
         let lease = client.hold_lease("", TTL).await.unwrap();
@@ -72,9 +73,11 @@ fn calls_watches_locks_and_leases_outlive_their_leaders() {
         let lock = client.lock("job", &waiting(PATIENCE)).await.unwrap().unwrap();
         (client.watch(Range::of_key("sum"), None).await.unwrap(), lock, lease)
     });
-    let (stop, mut writers) = (Arc::new(AtomicBool::new(false)), JoinSet::new());
+    let stop = Arc::new(AtomicBool::new(false));
+    let mut writers = JoinSet::new();
     for _ in 0..20 {
-        let (client, stop) = (client.clone(), stop.clone());
+        let client = client.clone();
+        let stop = stop.clone();
         let write = async move {
             let mut sums = Vec::new();
             while !stop.load(SeqCst) {
@@ -156,7 +159,8 @@ fn waiters_get_a_dropped_lock_in_order_and_a_dropped_waiter_leaves_the_queue() {
         assert!(client.lock("job", &waiting(Duration::ZERO)).await.unwrap().is_none());
         let mut waiters = Vec::new();
         for count in 1..=4 {
-            let (own, options) = (client.clone(), options.clone());
+            let own = client.clone();
+            let options = options.clone();
             let token = async move { own.lock("job", &options).await.unwrap().unwrap().token() };
             waiters.push(tokio::spawn(token));
             await_count(&client, "lock-queue/", count).await;
@@ -164,7 +168,8 @@ fn waiters_get_a_dropped_lock_in_order_and_a_dropped_waiter_leaves_the_queue() {
         waiters.remove(1).abort();
         await_count(&client, "lock-queue/", 3).await;
 
-        let (mut tokens, lost) = (vec![first.token()], first.lost());
+        let mut tokens = vec![first.token()];
+        let lost = first.lost();
         drop(first);
         assert_eq!(lost.await.cause, Cause::LockLost);
         for waiter in waiters {
@@ -182,8 +187,10 @@ fn waiters_get_a_dropped_lock_in_order_and_a_dropped_waiter_leaves_the_queue() {
 
 #[test]
 fn a_holder_learns_of_each_kind_of_loss() {
-    let (mut cluster, runtime) = (start_default_cluster(1, &[]), runtime());
-    let (client, closing) = (connect(&cluster), connect(&cluster));
+    let mut cluster = start_default_cluster(1, &[]);
+    let runtime = runtime();
+    let client = connect(&cluster);
+    let closing = connect(&cluster);
     let lock = finish(&runtime, async {
         let options = waiting(PATIENCE);
         assert!(matches!(client.lock("", &options).await, Err(Error::NotDone(_))));

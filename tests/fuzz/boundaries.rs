@@ -40,7 +40,8 @@ fn variants(line: &str) -> Vec<String> {
         let unit = word.trim_start_matches(|c: char| c == '-' || c.is_ascii_digit());
         if word[..word.len() - unit.len()].parse::<i64>().is_ok() {
             variants.extend(boundaries().into_iter().map(|value| {
-                let (mut words, number) = (words.clone(), format!("{value}{unit}"));
+                let mut words = words.clone();
+                let number = format!("{value}{unit}");
                 words[index] = &number;
                 words.join(" ")
             }));
@@ -84,7 +85,8 @@ fn redis_lines() -> Vec<String> {
 #[ignore = "part of `make test-slow`"]
 fn boundary_values_of_the_redis_port_are_applied_or_refused() {
     // What follows reads the result, and stores it again under another key.
-    let (before, after) = ("MSET k 10 n 10 e 10 s hello\nEXPIRE e 100", "PEXPIRETIME k\nCOPY k copy\nPING");
+    let before = "MSET k 10 n 10 e 10 s hello\nEXPIRE e 100";
+    let after = "PEXPIRETIME k\nCOPY k copy\nPING";
     for line in redis_lines().iter().flat_map(|line| variants(line)) {
         let alone = format!("{before}\n{line}\n{after}\n");
         let mut cases = vec![(alone.clone(), 3)];
@@ -172,7 +174,8 @@ fn boundary_values_of_the_binary_port_are_applied_or_refused() {
 /// the boundary changed them.
 fn serve_binary(mut request: Request, original: &Request) -> bool {
     let mut store = Store::of_version(2);
-    let (id, opened) = (request.session.id, Slot::ZERO);
+    let id = request.session.id;
+    let opened = Slot::ZERO;
     store.request(Request {
         session: SessionRef { id, opened },
         ..Request::without_session(RequestOp::Write(Op::Open))

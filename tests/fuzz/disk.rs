@@ -189,7 +189,8 @@ fn fuzzed_snapshots_are_loaded_or_refused() {
 
 /// Writes a snapshot with three keys and a session. Returns its name.
 fn write_snapshot(disk: &SimDisk) -> String {
-    let (mut state, mut applied) = (State::new(), Vec::new());
+    let mut state = State::new();
+    let mut applied = Vec::new();
     let mut opened = Slot::ZERO;
     for number in 0..4 {
         let op = match number {

@@ -79,7 +79,9 @@ pub(crate) fn fuzz(target: &Target, case: impl FnMut(&[u8]) -> String) {
     while time.map_or(run.cases < target.cases, |time| begun.elapsed() < time) {
         run.mutated_case();
     }
-    let (cases, answers, seconds) = (run.cases, run.answers.len(), begun.elapsed().as_secs_f64());
+    let cases = run.cases;
+    let answers = run.answers.len();
+    let seconds = begun.elapsed().as_secs_f64();
     eprintln!("{:>12}: {cases} cases, {answers} different answers, {seconds:.1} s, seed {}", target.name, run.seed);
 }
 

@@ -105,7 +105,8 @@ impl Fixture {
         // The node may close the connection before it has read everything.
         let _ = stream.write_all(bytes);
         let _ = stream.shutdown(Shutdown::Write);
-        let (mut answer, mut chunk) = (Vec::new(), [0; 64 << 10]);
+        let mut answer = Vec::new();
+        let mut chunk = [0; 64 << 10];
         loop {
             match read_some(&mut stream, &mut chunk) {
                 Ok(0) => break,
@@ -203,7 +204,8 @@ fn streams(hello: &[u8], may_follow: impl Fn(FrameType) -> bool) -> Vec<Vec<u8>>
 /// The names of the frames in a reply, and the text of its errors. A reply consists of whole frames, or is text for a
 /// client that used the wrong port. Text also follows the frame that opens a debug session.
 fn describe_reply(answer: &[u8]) -> String {
-    let (mut buffer, mut words) = (BytesMut::from(answer), String::new());
+    let mut buffer = BytesMut::from(answer);
+    let mut words = String::new();
     if frame::looks_like_text(answer) {
         return String::from_utf8_lossy(answer).into_owned();
     }

@@ -40,7 +40,8 @@ pub(super) fn replies(input: &[u8], piece: usize, version: u16) -> Vec<u8> {
     let mut store = Store::of_version(version);
     let mut shared = Shared::default();
     let mut session = CommandProcessor::new(1, "client".into(), Time::ZERO);
-    let (mut unread, mut out) = (BytesMut::new(), Vec::new());
+    let mut unread = BytesMut::new();
+    let mut out = Vec::new();
     for piece in input.chunks(piece.max(1)) {
         unread.extend_from_slice(piece);
         let mut ask = None;
@@ -183,7 +184,8 @@ fn fuzzed_redis_requests_have_the_same_replies_however_their_bytes_arrive() {
         let whole = replies(input, input.len(), version);
         for piece in [1, 7] {
             let pieces = replies(input, piece, version);
-            let (whole, pieces) = (String::from_utf8_lossy(&whole), String::from_utf8_lossy(&pieces));
+            let whole = String::from_utf8_lossy(&whole);
+            let pieces = String::from_utf8_lossy(&pieces);
             assert_eq!(pieces, whole, "in pieces of {piece} bytes");
         }
         // The kinds of the replies, and the first words of errors.

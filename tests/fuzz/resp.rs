@@ -8,7 +8,9 @@ use synod_redis_front::resp::{Reader, Request, inline};
 
 /// All requests in the input, which arrives in pieces of this length, and the error that ends them.
 fn requests(input: &[u8], piece: usize, is_stranger: bool) -> String {
-    let (mut reader, mut unread, mut described) = (Reader::default(), BytesMut::new(), String::new());
+    let mut reader = Reader::default();
+    let mut unread = BytesMut::new();
+    let mut described = String::new();
     reader.is_stranger = is_stranger;
     for piece in input.chunks(piece.max(1)) {
         unread.extend_from_slice(piece);

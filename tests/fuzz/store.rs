@@ -45,19 +45,22 @@ impl Store {
             }
             _ => self.log.answer(&request),
         };
-        let (sent, leader) = (outcome.clone(), None);
+        let sent = outcome.clone();
+        let leader = None;
         transmit(&Frame::Reply(Reply { outcome: sent, leader }));
         outcome
     }
 
     /// Checks that a snapshot of the state can be written, and loads as the same state.
     pub(super) fn check_snapshot(&mut self) {
-        let (summary, mut bytes) = (self.log.state.begin_snapshot(), Vec::new());
+        let summary = self.log.state.begin_snapshot();
+        let mut bytes = Vec::new();
         while (self.log.state)
             .next_of_snapshot(1 << 20, &mut |item| put_item(item, &mut bytes))
             .expect("the items match the digest")
         {}
-        let (mut loader, mut items) = (Loader::new(summary, State::new()), Reader::copying(&bytes));
+        let mut loader = Loader::new(summary, State::new());
+        let mut items = Reader::copying(&bytes);
         while items.left() > 0 {
             let item = take_item(&mut items).expect("the item decodes");
             loader.add(item).expect("the item loads");

@@ -283,7 +283,8 @@ fn fuzzed_scripts_run_or_are_refused_with_a_line_number() {
             Err(error) => return error.to_string(),
         };
         let _ = (program.check_for_history().is_ok(), program.check_without_cluster().is_ok());
-        let (clients, is_judged) = (program.clients(), program.expects_results());
+        let clients = program.clients();
+        let is_judged = program.expects_results();
         if clients > 1000 {
             return "many clients".into();
         }

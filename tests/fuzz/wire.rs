@@ -48,7 +48,9 @@ pub(crate) fn repair_frames(stream: &mut [u8]) {
 /// Describes what a receiver decodes from a stream that arrives in `pieces`. Checks that each frame encodes to the same
 /// bytes.
 fn receive(pieces: &[&[u8]]) -> Vec<String> {
-    let (mut buffer, mut words, mut limit) = (BytesMut::new(), Vec::new(), HELLO_BYTES_MAX);
+    let mut buffer = BytesMut::new();
+    let mut words = Vec::new();
+    let mut limit = HELLO_BYTES_MAX;
     for piece in pieces {
         buffer.extend_from_slice(piece);
         loop {
@@ -215,7 +217,8 @@ fn describe_record(kind: RecordKind, head: &[u8], body: &[u8]) -> String {
     };
     match Record::decode(kind, head, body) {
         Ok(record) => {
-            let (mut again, before) = (Vec::new(), record.clone());
+            let mut again = Vec::new();
+            let before = record.clone();
             record.encode_head(&mut again);
             assert!(record.body().is_some() || again == head, "{before:?} says other bytes");
             record.name().into()
@@ -226,7 +229,9 @@ fn describe_record(kind: RecordKind, head: &[u8], body: &[u8]) -> String {
 
 /// A record of every kind.
 pub(crate) fn records() -> Vec<Record> {
-    let (ballot, node, slot) = (Ballot { round: 7, node: NodeId(2) }, NodeId(3), Slot(9));
+    let ballot = Ballot { round: 7, node: NodeId(2) };
+    let node = NodeId(3);
+    let slot = Slot(9);
     let incarnation = Incarnation { generation: 1, token: 0x1111 };
     let mut records = vec![
         Record::Promised(ballot),
@@ -303,7 +308,8 @@ fn describe_entry(bytes: &[u8]) -> String {
             format!("a part{}", if joined.is_ok() { " with a whole batch" } else { "" })
         }
         Ok((stamp, content @ (EntryContent::Commands { .. } | EntryContent::Authored { .. }))) => {
-            let (is_batch, commands) = (entry.kind == EntryKind::Batch, content.commands());
+            let is_batch = entry.kind == EntryKind::Batch;
+            let commands = content.commands();
             let mut again = body::Batch::new(stamp, content.unix_ms(), 0);
             for (index, command) in commands.iter().enumerate() {
                 again.push(command);

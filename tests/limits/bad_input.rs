@@ -31,7 +31,8 @@ fn requests_over_their_limits_are_refused_before_they_are_proposed() {
     let get = |key: Vec<u8>| RequestOp::Get { key: Bytes::from(key) };
     let session = SessionRef { id: 9, opened: Slot(1) };
     let put = |key: Vec<u8>, bytes: usize| {
-        let (key, value) = (Bytes::from(key), Bytes::from(vec![b'v'; bytes]));
+        let key = Bytes::from(key);
+        let value = Bytes::from(vec![b'v'; bytes]);
         RequestOp::Write(Op::Put { key, value, if_absent: false, want_previous: false })
     };
     // Each request, and the code with which it must be refused.
@@ -66,7 +67,8 @@ fn a_failed_start_prints_its_reason_and_has_the_documented_exit_code() {
     let for_all = format!("0.0.0.0:{}", ports.base + 100);
     let on_taken = format!("1=127.0.0.1:{port}");
     std::fs::write(directory.path().join("file"), "no directory").expect("written");
-    let (fresh, file) = (data("fresh"), data("file"));
+    let fresh = data("fresh");
+    let file = data("file");
     let table: [(&str, Vec<&str>, i32, &str); 6] = [
         ("own id not in the list", vec!["--id", "9", "--cluster", list, "--data-dir", &fresh], 2, "9"),
         ("duplicate ids", vec!["--id", "1", "--cluster", "1=a:1,1=b:2", "--data-dir", &fresh], 2, "1"),

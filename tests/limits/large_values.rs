@@ -48,7 +48,8 @@ fn text(bytes: usize) -> String {
 #[track_caller]
 fn expect(stream: &mut TcpStream, request: &str, expected: &str) {
     stream.write_all(request.as_bytes()).unwrap();
-    let (mut rest, mut buffer) = (expected.as_bytes(), vec![0; 1 << 16]);
+    let mut rest = expected.as_bytes();
+    let mut buffer = vec![0; 1 << 16];
     while !rest.is_empty() {
         let count = read_some(stream, &mut buffer[..rest.len().min(1 << 16)]).unwrap();
         assert!(count > 0 && rest.starts_with(&buffer[..count]), "{}", buffer[..count.min(300)].escape_ascii());
@@ -63,7 +64,8 @@ fn synod(cluster: &TestCluster, words: &[&str]) -> String {
 #[test]
 fn the_longest_value_is_written_watched_listed_and_kept_in_a_snapshot() {
     let (mut cluster, follower) = started();
-    let (mut client, value) = (client(&cluster.addresses(), 2 * PATIENCE), Bytes::from(text(VALUE_BYTES_MAX)));
+    let mut client = client(&cluster.addresses(), 2 * PATIENCE);
+    let value = Bytes::from(text(VALUE_BYTES_MAX));
     let mut watch = client.watch(Range::of_prefix("k"), None).unwrap();
     cluster.nodes.kill_node(follower);
     client.put("k1", value.clone()).unwrap();
@@ -92,7 +94,8 @@ fn the_longest_value_is_written_watched_listed_and_kept_in_a_snapshot() {
 
 #[test]
 fn every_port_of_a_follower_takes_a_large_value_and_an_export_has_it() {
-    let ((cluster, follower), value) = (started(), text(LARGE_BYTES));
+    let (cluster, follower) = started();
+    let value = text(LARGE_BYTES);
     let [mut redis, mut subscriber] = [(); 2].map(|()| connect(cluster.nodes.redis_address(follower)));
     expect(&mut subscriber, "SUBSCRIBE c\r\n", "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n");
     expect(&mut redis, &resp(&["PUBLISH", "c", &value]), ":1\r\n");
@@ -112,7 +115,8 @@ fn every_port_of_a_follower_takes_a_large_value_and_an_export_has_it() {
     assert!(exchange(cluster.nodes.debug_address(follower), &lines).contains(&value));
 
     let folder = tempfile::tempdir().unwrap();
-    let (exported, file) = (synod(&cluster, &["export"]), folder.path().join("export"));
+    let exported = synod(&cluster, &["export"]);
+    let file = folder.path().join("export");
     std::fs::write(&file, exported).unwrap();
     expect(&mut redis, "DEL list http debug\r\n", ":3\r\n");
     synod(&cluster, &["import", file.to_str().unwrap()]);
@@ -164,7 +168,8 @@ fn the_watch_of_an_old_client_ends_at_a_large_value_and_resumes_after_it() {
 #[test]
 fn a_follower_takes_a_transaction_and_a_pipeline_that_exceed_a_frame() {
     const COMMANDS: usize = 600;
-    let ((cluster, follower), value) = (started(), text(10_000));
+    let (cluster, follower) = started();
+    let value = text(10_000);
     let mut redis = connect(cluster.nodes.redis_address(follower));
     let pushes = resp(&["RPUSH", "list", &value]).repeat(COMMANDS);
     let lengths = |from: usize| (1..=COMMANDS).map(|length| format!(":{}\r\n", from + length)).collect::<String>();

@@ -204,7 +204,8 @@ impl Node {
 
     fn write(&mut self, op: Op) -> Result<(), String> {
         let Ok(Served::Nodes(list)) = self.ask(SessionRef::default(), 0, RequestOp::Nodes) else { panic!("no list") };
-        let (client, valid_until) = (self.new_writer(), LogTime(list.log_time.0 + 10_000));
+        let client = self.new_writer();
+        let valid_until = LogTime(list.log_time.0 + 10_000);
         self.ask(client, 1, RequestOp::WriteOnce { valid_until, op }).map(drop)
     }
 
@@ -240,7 +241,8 @@ impl Node {
 
 /// Returns everything until the node closes the connection. It may do so before it has read a request that is too long.
 fn exchange(address: SocketAddr, request: impl AsRef<[u8]>) -> String {
-    let (mut stream, mut response) = (connect(address), String::new());
+    let mut stream = connect(address);
+    let mut response = String::new();
     let sent = stream.write_all(request.as_ref());
     let received = stream.read_to_string(&mut response);
     assert!(!response.is_empty(), "no response: {sent:?}, {received:?}");
@@ -276,7 +278,8 @@ fn is_sent_at(version: u16, kind_needs: u16, size: usize, needs: u16) -> bool {
 }
 
 fn check_version(version: u16) -> Vec<String> {
-    let (mut cluster, mut wrong) = (cluster_at(version), Vec::new());
+    let mut cluster = cluster_at(version);
+    let mut wrong = Vec::new();
     let leader = cluster.wait_for_leader();
     for (id, role) in [(3 - leader, "follower"), (leader, "leader")] {
         let mut node = Node::connect(&cluster, id);

@@ -29,7 +29,8 @@ impl Drop for Endless {
 fn every_example_in_the_help_runs() {
     let mut operator = Operator::init(6, &[]);
     let mut client = support::client(&operator.cluster.addresses(), PATIENCE);
-    let (directory, ports) = (support::directory(), Ports::reserve());
+    let directory = support::directory();
+    let ports = Ports::reserve();
     let link = |target: &Path, name: &str| symlink(target, directory.path().join(name)).expect("a link");
     link(&Path::new(env!("CARGO_MANIFEST_DIR")).join("workloads"), "workloads");
     link(operator.cluster.data_dir(1).parent().expect("a directory"), "data");
@@ -86,7 +87,8 @@ fn the_help_of_a_node_has_an_example_and_groups() {
         let group = help.split("\n\n").find(|group| group.starts_with(heading)).expect(heading);
         assert!(group.contains(&format!("--{flag} <")), "{help}");
     }
-    let (directory, ports) = (support::directory(), Ports::reserve());
+    let directory = support::directory();
+    let ports = Ports::reserve();
     let example = help.lines().find_map(|line| line.strip_prefix("  synodd ")).expect("an example");
     let example = example.replace("127.0.0.1:7001", &ports.address(1));
     let _node = Process(with_path("synodd").args(example.split(' ')).current_dir(&directory).start());

@@ -192,7 +192,8 @@ fn every_test_script_check_and_lesson_of_the_register_exists() {
         for test in quoted(noticed_by) {
             assert!(is_test(test) || is_script(test), "{name}: there is no test or script {test}");
         }
-        let (has_check, has_lesson) = (noticed_by.contains("simulator"), noticed_by.contains("lesson"));
+        let has_check = noticed_by.contains("simulator");
+        let has_lesson = noticed_by.contains("lesson");
         assert_eq!(has_check, checks().contains(name.as_str()), "{name}: the simulator");
         assert_eq!(has_lesson, LESSONS.iter().any(|lesson| lesson.name == *name), "{name}: the lesson");
         assert_eq!(noticed_by.contains("explorer"), explorer.contains(&format!("\"{name}: ")), "{name}: the explorer");

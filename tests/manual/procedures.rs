@@ -42,7 +42,8 @@ struct Machines<'a> {
 
 impl Machines<'_> {
     fn new(place: &Path) -> Machines<'_> {
-        let (ports, nodes) = (Ports::reserve(), Vec::new());
+        let ports = Ports::reserve();
+        let nodes = Vec::new();
         Machines { place, ports, nodes }
     }
 
@@ -70,7 +71,8 @@ impl Machines<'_> {
 #[test]
 fn a_restore_stops_at_a_mistyped_file_name_and_ends_by_comparing_the_keys() {
     let [start, found] = blocks("Restoring");
-    let (old, place) = (start_cluster(1, &[]), directory());
+    let old = start_cluster(1, &[]);
+    let place = directory();
     let backups = "synod put a 1; synod backup sunday.snap; synod put b 1; synod backup monday.snap";
     run(&old, place.path(), backups);
     let mut new = Machines::new(place.path());
@@ -90,7 +92,8 @@ fn a_restore_stops_at_a_mistyped_file_name_and_ends_by_comparing_the_keys() {
 #[test]
 fn the_slot_identifies_the_restored_backup_after_keys_have_gone() {
     let [start, found] = blocks("Restoring");
-    let (old, place) = (start_cluster(1, &[]), directory());
+    let old = start_cluster(1, &[]);
+    let place = directory();
     run(&old, place.path(), "synod put a 1; synod put b 1; synod backup monday.snap");
     let checked = run(&old, place.path(), "synod inspect --check monday.snap");
     let mut new = Machines::new(place.path());
@@ -109,7 +112,8 @@ fn the_slot_identifies_the_restored_backup_after_keys_have_gone() {
 #[test]
 fn a_restore_founds_nothing_on_nodes_that_were_started_without_the_backup() {
     let [start, found] = blocks("Restoring");
-    let (old, place) = (start_cluster(1, &[]), directory());
+    let old = start_cluster(1, &[]);
+    let place = directory();
     run(&old, place.path(), "synod put a 1; synod backup monday.snap");
     let mut new = Machines::new(place.path());
     new.start(start.split_once("&&").expect("two commands").1, "");
@@ -120,7 +124,8 @@ fn a_restore_founds_nothing_on_nodes_that_were_started_without_the_backup() {
 #[test]
 fn deleted_keys_come_back_from_a_backup_and_the_log_says_who_deleted_them() {
     let [_from_history, prefix, single, renamed] = blocks("A mistaken delete");
-    let (mut cluster, place) = (start_cluster(1, &[TLS]), directory());
+    let mut cluster = start_cluster(1, &[TLS]);
+    let place = directory();
     let before = "for key in app/a app/b app/c config/port config/url other; do synod put $key old; done
         synod backup /backup/monday.snap
         synod del --prefix app/ --yes; synod del config/port; synod del other; synod put app/b new";
@@ -204,7 +209,9 @@ fn the_log_says_who_flushed_the_keys_and_omits_other_deletes_of_redis_clients() 
 
 #[test]
 fn scheduled_backups_keep_the_last_intact_one_of_each_cluster_and_its_last_one_with_keys() {
-    let (lost, empty, place) = (start_cluster(1, &[]), start_cluster(1, &[]), directory());
+    let lost = start_cluster(1, &[]);
+    let empty = start_cluster(1, &[]);
+    let place = directory();
     let name = |year: u16| format!("synod-{year}0101T000000Z.snap");
     let take = |cluster, command: &str, year| {
         run(cluster, place.path(), &format!("{command}; synod backup {}", name(year)));
@@ -244,7 +251,8 @@ fn scheduled_backups_keep_the_last_intact_one_of_each_cluster_and_its_last_one_w
 #[test]
 fn a_scheduled_backup_is_dated_checked_and_shown_in_the_metrics() {
     let [take, check] = blocks("Scheduled backups");
-    let (cluster, place) = (start_cluster(1, &[]), directory());
+    let cluster = start_cluster(1, &[]);
+    let place = directory();
     let last_backup = || {
         let (_, page) = support::http_get(cluster.debug_address(1), "/metrics", "localhost");
         let value = page.lines().find_map(|line| line.strip_prefix("synod_backup_timestamp_seconds "));
@@ -263,7 +271,8 @@ fn a_scheduled_backup_is_dated_checked_and_shown_in_the_metrics() {
 
 #[test]
 fn a_restart_says_that_it_waits_for_the_lock_and_gives_up() {
-    let (cluster, place) = (start_cluster(1, &[]), directory());
+    let cluster = start_cluster(1, &[]);
+    let place = directory();
     let script = concat!(
         "printf '#!/bin/sh\\necho systemctl $1\\n' >systemctl; chmod +x systemctl\n",
         "PATH=$PWD:$PATH WAIT=1s timeout 60 synod lock synod-restart --ttl 5m -- sh ",

@@ -45,8 +45,10 @@ fn start(directory: &std::path::Path, node_flags: &[&str]) -> (Process, String, 
             .args(support::LONG_ELECTION_TIMEOUT)
             .args(node_flags)
             .start();
-        let (stdout, stderr) = (launcher.stdout.take(), launcher.stderr.take());
-        let (printed, log) = (lines_of(stdout.expect("piped")), lines_of(stderr.expect("piped")));
+        let stdout = launcher.stdout.take();
+        let stderr = launcher.stderr.take();
+        let printed = lines_of(stdout.expect("piped"));
+        let log = lines_of(stderr.expect("piped"));
         let launcher = Process(launcher);
         let exports: Vec<String> = printed
             .iter()

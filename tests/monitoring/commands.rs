@@ -40,7 +40,8 @@ fn top_gives_the_terminal_back_after_q_and_after_ctrl_c() {
             .stdout(Stdio::piped())
             .spawn()
             .expect("script runs");
-        let (mut stdin, mut stdout) = (child.stdin.take().expect("piped"), child.stdout.take().expect("piped"));
+        let mut stdin = child.stdin.take().expect("piped");
+        let mut stdout = child.stdout.take().expect("piped");
         let before = read_to("\x1b[?1049h", &mut stdout);
         let modes = before.lines().next().expect("what stty printed").to_owned();
         // The second table has rates.
@@ -130,7 +131,8 @@ fn a_write_is_followed_in_the_cluster_and_in_a_bundle() {
 
     let directory = tempfile::tempdir().expect("a directory");
     let path = |name: &str| directory.path().join(name).display().to_string();
-    let (picture, bundle) = (path("trace.svg"), path("bundle.json"));
+    let picture = path("trace.svg");
+    let bundle = path("bundle.json");
     synod(&cluster, &["trace", KEY, "--svg", &picture]).ok();
     let picture = std::fs::read_to_string(picture).expect("it is written");
     assert!(picture.contains("&lt;img") && !picture.contains("<img"), "{picture}");

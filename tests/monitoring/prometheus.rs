@@ -111,7 +111,8 @@ fn every_query_of_the_dashboard_and_of_the_alerts_returns_data() {
     let security = cluster.nodes.security().unwrap();
     let mut client = Client::connect_with(&cluster.addresses(), Options::random().unwrap(), security).unwrap();
 
-    let (dashboard, alerts) = (dashboard_queries(), alert_queries());
+    let dashboard = dashboard_queries();
+    let alerts = alert_queries();
     assert!(dashboard.len() >= 20 && alerts.len() >= 7, "{dashboard:?} {alerts:?}");
     let mut missing = [dashboard, alerts].concat();
     let until = now() + PATIENCE;

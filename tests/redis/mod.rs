@@ -59,7 +59,8 @@ impl Redis {
     fn exchange(&mut self, requests: &str) -> Vec<u8> {
         self.0.write_all(requests.as_bytes()).unwrap();
         self.0.write_all(b"ECHO --end--\r\n").unwrap();
-        let (mut replies, mut buffer) = (Vec::new(), vec![0; 1 << 16]);
+        let mut replies = Vec::new();
+        let mut buffer = vec![0; 1 << 16];
         while !replies.ends_with(END) {
             let count = read_some(&mut self.0, &mut buffer).unwrap();
             assert!(count > 0, "closed after {:?}", String::from_utf8_lossy(&replies));
@@ -218,7 +219,8 @@ fn a_pipeline_outlasts_its_leader_and_each_command_runs_once() {
     let leader = cluster.wait_for_leader();
     let mut client = Redis::connect(cluster.nodes.redis_address(leader % 3 + 1));
     client.0.write_all("INCR n\r\n".repeat(COMMANDS as usize).as_bytes()).unwrap();
-    let (mut replies, mut buffer) = (Vec::new(), vec![0; 1 << 16]);
+    let mut replies = Vec::new();
+    let mut buffer = vec![0; 1 << 16];
     let expected: String = (1..=COMMANDS).map(|number| format!(":{number}\r\n")).collect();
     while replies.len() < expected.len() {
         let count = read_some(&mut client.0, &mut buffer).unwrap();
@@ -285,7 +287,8 @@ fn a_client_that_reads_nothing_fills_a_bounded_part_of_the_memory() {
     client.send(&"GET k\r\n".repeat(COMMANDS));
     Redis::connect(cluster.nodes.redis_address(1)).wait_for("INFO errorstats", "NOTDONE");
     let replies = client.exchange("");
-    let (value, refusal) = (&b"$1048576\r\n"[..], &b"-NOTDONE too many replies are unread, nothing was done\r\n"[..]);
+    let value = &b"$1048576\r\n"[..];
+    let refusal = &b"-NOTDONE too many replies are unread, nothing was done\r\n"[..];
     // Nothing was read before the first refusal, so the system has some replies, and the node the rest.
     let values = replies.len() / (1 << 20);
     assert!((64..COMMANDS).contains(&values), "{values} values");

@@ -118,7 +118,8 @@ fn run_script(command: Command) {
 fn run_script_with(mut command: Command, pause: fn(&mut TestCluster)) {
     let mut cluster = start_default_cluster(3, &REDIS_FLAGS);
     // A client connects to the first node in its list, so it loses its connection together with the leader.
-    let (mut ids, leader) = (cluster.ids(), cluster.wait_for_leader());
+    let mut ids = cluster.ids();
+    let leader = cluster.wait_for_leader();
     ids.sort_by_key(|id| *id != leader);
     let addresses = |address: fn(&TestCluster, u16) -> SocketAddr| {
         let addresses: Vec<String> = ids.iter().map(|id| address(&cluster, *id).to_string()).collect();
@@ -233,7 +234,8 @@ fn run(mut command: Command, address: SocketAddr, words: &[&str]) -> String {
 #[ignore = "needs redis-cli and redis-benchmark: make test-clients"]
 fn the_programs_of_redis_work() {
     let mut cluster = start_default_cluster(3, &REDIS_FLAGS);
-    let (node, sentinel) = (cluster.redis_address(2), cluster.sentinel_address(3));
+    let node = cluster.redis_address(2);
+    let sentinel = cluster.sentinel_address(3);
     let cli = |address, words: &[&str]| run(program("REDIS_CLI", "redis-cli"), address, words);
     assert_eq!(cli(node, &["set", "color", "blue"]), "OK");
     assert_eq!(cli(node, &["-3", "get", "color"]), "blue");

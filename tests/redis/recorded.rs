@@ -64,7 +64,8 @@ impl Cluster {
         nodes.set_redis_timeout(PATIENCE);
         nodes.use_real_limits();
         assert!(nodes.served(Served::ByAll, PATIENCE).is_some());
-        let (nodes, rng) = (RefCell::new(nodes), RefCell::new(Rng::with_seed(seed)));
+        let nodes = RefCell::new(nodes);
+        let rng = RefCell::new(Rng::with_seed(seed));
         Cluster { nodes, rng, kills: Cell::new(0), open_slots_most: Cell::new(0) }
     }
 
@@ -92,7 +93,9 @@ impl Cluster {
 
 /// The next `count` replies, without what Synod adds to Redis' error for an unknown command.
 fn receive(nodes: &mut Scenario, socket: Socket, count: usize) -> Vec<Value> {
-    let (mut bytes, mut replies, until) = (Vec::new(), Vec::new(), nodes.unix_ms() + PATIENCE.as_millis() as u64);
+    let mut bytes = Vec::new();
+    let mut replies = Vec::new();
+    let until = nodes.unix_ms() + PATIENCE.as_millis() as u64;
     loop {
         bytes.extend(nodes.receive(socket));
         while let Some((reply, length)) = Value::parse(&bytes) {
@@ -125,8 +128,14 @@ impl Client<'_> {
         let was_in_multi = self.is_in_multi;
         match request {
             "MULTI" => self.is_in_multi = true,
-            "EXEC" | "DISCARD" if was_in_multi => (self.is_in_multi, self.is_watching) = (false, false),
-            "RESET" => (self.is_in_multi, self.is_watching) = (false, false),
+            "EXEC" | "DISCARD" if was_in_multi => {
+                self.is_in_multi = false;
+                self.is_watching = false;
+            }
+            "RESET" => {
+                self.is_in_multi = false;
+                self.is_watching = false;
+            }
             _ => self.is_watching |= request.starts_with("WATCH "),
         }
         self.may_use_resp3 |= request.starts_with("HELLO 3");
@@ -141,7 +150,8 @@ impl Client<'_> {
 
     /// Sends the requests in two pieces, and kills the leader if it is time.
     fn exchange(&mut self, requests: &[String]) -> Vec<Value> {
-        let (nodes, rng) = (&mut *self.cluster.nodes.borrow_mut(), &mut *self.cluster.rng.borrow_mut());
+        let nodes = &mut *self.cluster.nodes.borrow_mut();
+        let rng = &mut *self.cluster.rng.borrow_mut();
         let bytes = pipeline(&Vec::from_iter(requests.iter().map(String::as_str)));
         println!("{}", requests.join(" | ")); // shown if the simulator's checker fails
         let (first, second) = bytes.split_at(rng.usize(1..=2 * bytes.len()).min(bytes.len()));
@@ -169,7 +179,8 @@ impl Side for Client<'_> {
                 Way::Transaction => sent.extend(["MULTI".into()].into_iter().chain(lines).chain(["EXEC".into()])),
             }
         }
-        let (mut received, mut replies) = (self.exchange(&sent).into_iter(), Vec::new());
+        let mut received = self.exchange(&sent).into_iter();
+        let mut replies = Vec::new();
         for group in groups() {
             if group[0].0 == Way::Transaction {
                 let committed = received.nth(1 + group.len()).unwrap();

@@ -27,7 +27,8 @@ struct Proxies {
 impl Proxies {
     /// Starts both with the shipped files, in which only the addresses are replaced.
     fn start(clusters: &[TestCluster; 2]) -> Proxies {
-        let (directory, ports) = (tempfile::tempdir().unwrap(), Ports::reserve());
+        let directory = tempfile::tempdir().unwrap();
+        let ports = Ports::reserve();
         let mut addresses = Vec::from_iter((0..3).map(|n| (format!("127.0.0.1:638{n}"), ports.address(n + 1))));
         for (name, cluster) in ["a", "b"].iter().zip(clusters) {
             addresses.extend(cluster.ids().into_iter().map(|id| {
@@ -60,7 +61,8 @@ impl Proxies {
 
 /// The numbers at these keys, with 0 for an absent one. `None`: the reply is an error.
 fn read<'a>(address: SocketAddr, keys: impl Iterator<Item = &'a str>) -> Option<Vec<u32>> {
-    let (words, mut stream) = (Vec::from_iter(["MGET"].into_iter().chain(keys)), connect(address));
+    let words = Vec::from_iter(["MGET"].into_iter().chain(keys));
+    let mut stream = connect(address);
     stream.write_all(resp(&words).as_bytes()).unwrap();
     let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
     lines.next().filter(|head| head.starts_with('*'))?;
@@ -78,7 +80,9 @@ fn no_acknowledged_write_is_lost_or_repeated_behind_the_proxies_while_nodes_are_
     // Each key is incremented once, so its value shows how often that ran.
     let replies = Arc::new(Mutex::new(Vec::new()));
     let writers = Vec::from_iter((0..WRITERS).map(|writer| {
-        let (mut client, replies, mut number) = (Redis::connect(proxies.address), replies.clone(), 0);
+        let mut client = Redis::connect(proxies.address);
+        let replies = replies.clone();
+        let mut number = 0;
         Background::start(move || {
             number += 1;
             let key = format!("{number}/{writer}/key");
@@ -102,7 +106,8 @@ fn no_acknowledged_write_is_lost_or_repeated_behind_the_proxies_while_nodes_are_
     }
     writers.into_iter().for_each(|writer| _ = writer.finish());
 
-    let (mut client, replies) = (Redis::connect(proxies.address), replies.lock().unwrap());
+    let mut client = Redis::connect(proxies.address);
+    let replies = replies.lock().unwrap();
     for chunk in replies.chunks(500) {
         let mut values = None;
         wait_for("the keys can be read", || {

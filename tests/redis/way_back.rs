@@ -22,7 +22,8 @@ impl Server {
     }
 
     fn named_by(variable: &str) -> Server {
-        let (ports, folder) = (Ports::reserve(), directory());
+        let ports = Ports::reserve();
+        let folder = directory();
         let mut command = program(variable, "redis-server");
         command.args(["--bind", "127.0.0.1", "--save", "", "--port", &ports.base.to_string()]);
         let process = Process::spawn(command.current_dir(folder.path()).stdout(Stdio::null()));
@@ -62,8 +63,10 @@ fn assert_expires_within_an_hour(redis: &mut Redis, key: &str) {
 #[test]
 #[ignore = "needs redis-server and redis-py: make test-clients"]
 fn every_type_returns_to_redis_with_its_ttl_and_pending_entries() {
-    let (cluster, server) = (start_cluster(1, &["--redis-listen", REDIS_ADDRESS]), Server::start());
-    let (mut synod, mut redis) = (Redis::connect(cluster.redis_address(1)), Redis::connect(server.address));
+    let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
+    let server = Server::start();
+    let mut synod = Redis::connect(cluster.redis_address(1));
+    let mut redis = Redis::connect(server.address);
     run_all(&mut synod, [format!("MSET{}", String::from_iter((0..250).map(|number| format!(" many/{number} 1"))))]);
     let writes = r##"SET "bytes\xff\x00" "\xfe\r\n"; SET brief 1 EX 3600; SETBIT bits 100 1; PFADD visitors a b c
         HSET hash a 1 b 2; EXPIRE hash 3600; RPUSH list b a b; SADD set x y; ZADD zset 1.5 a -inf b
@@ -97,11 +100,13 @@ fn every_type_returns_to_redis_with_its_ttl_and_pending_entries() {
 fn a_collection_that_is_too_large_for_dump_is_copied_in_parts_or_named() {
     let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS, "--redis-timeout", "30s"]);
     let server = Server::start();
-    let (mut synod, mut redis) = (Redis::connect(cluster.redis_address(1)), Redis::connect(server.address));
+    let mut synod = Redis::connect(cluster.redis_address(1));
+    let mut redis = Redis::connect(server.address);
     // Only the list exceeds the 64 MiB of a reply. The other collections are small, and refused by Redis instead.
     run_all(&mut redis, [r#"ACL SETUSER default -restore "(+restore ~small)""#]);
     for number in 0..250 {
-        let (score, text) = (number.to_string(), format!("text {number}"));
+        let score = number.to_string();
+        let text = format!("text {number}");
         let item = text.clone() + &" ".repeat(if number % 3 == 0 { 800 << 10 } else { 0 });
         let writes: [&[&str]; 5] = [
             &["RPUSH", "list", &item],

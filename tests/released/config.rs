@@ -14,7 +14,8 @@ fn shown_config(node: &mut Node) -> Value {
     let mut stream = TcpStream::connect(node.server().address(Port::Debug).expect("a debug port")).expect("it listens");
     stream.write_all(b"json config\n").expect("the socket takes a line");
     stream.set_nonblocking(true).expect("a socket");
-    let (mut text, deadline) = (Vec::new(), now() + Duration::from_secs(30));
+    let mut text = Vec::new();
+    let deadline = now() + Duration::from_secs(30);
     loop {
         node.turn().expect("the node runs");
         assert_eq!(stream.read_to_end(&mut text).map_err(|error| error.kind()), Err(ErrorKind::WouldBlock));

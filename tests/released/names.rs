@@ -43,7 +43,8 @@ fn the_status_and_the_metrics_keep_their_released_names() {
     }
 
     let (_, page) = http_get(cluster.nodes.debug_address(1), "/metrics", "localhost");
-    let (shown, mut missing) = (series(&page), series(released_page));
+    let shown = series(&page);
+    let mut missing = series(released_page);
     missing.retain(|line| !shown.contains(line) && (cfg!(target_os = "linux") || !line.contains("memory")));
     assert!(missing.is_empty(), "{missing:?} are not in {page}");
 }

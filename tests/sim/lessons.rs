@@ -30,7 +30,8 @@ fn every_lesson_fails_at_its_last_step_and_only_with_its_rule_broken() {
 #[test]
 fn every_lesson_has_at_most_40_moves_and_explains_each_step() {
     for lesson in LESSONS {
-        let (name, lines) = (lesson.name, Vec::from_iter(script_of(lesson).lines()));
+        let name = lesson.name;
+        let lines = Vec::from_iter(script_of(lesson).lines());
         let steps = lines.iter().filter(|line| line.starts_with('>'));
         assert!(steps.flat_map(|line| line.split(';')).count() <= 40, "{name}");
         for pair in lines.windows(2).filter(|pair| pair[1].starts_with('>')) {

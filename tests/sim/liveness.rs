@@ -220,7 +220,8 @@ fn if_all_syncs_take_longer_than_an_election_timeout_a_leader_stays_and_another_
 /// CONTRIBUTING.md shows this test as the example of a scenario.
 #[test]
 fn a_lease_outlives_its_leader_and_then_expires() {
-    let (seed, second) = (1, Duration::from_secs(1));
+    let seed = 1;
+    let second = Duration::from_secs(1);
     let (mut cluster, leader) = settled(3, seed);
     let survivor = NodeId(leader.0 % 3 + 1);
     cluster.command(leader, "lease grant 5s --id web", second);

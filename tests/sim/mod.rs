@@ -397,7 +397,8 @@ fn a_failing_run_is_reduced_to_a_small_one_in_the_same_way_each_time() {
             (0..times).map(|_| shrink(&failed, budget, &mut |_| ()).expect("it fails again")).collect();
         let smallest = &shrunk[0];
         eprintln!("{name}: {}", smallest.options.command());
-        let (violation, happened) = (&smallest.violation, smallest.transcript.summary());
+        let violation = &smallest.violation;
+        let happened = smallest.transcript.summary();
         assert_eq!(violation.rule, found.rule, "{name}");
         let is_small = smallest.nodes <= 4 && happened.faults.len() <= 6 && happened.ops.len() <= 6;
         assert!(is_small, "{name}: {}", smallest.story());
@@ -435,7 +436,8 @@ fn the_library_shows_a_lesson_by_its_smallest_run() {
     let lines = smallest.transcript.lines();
     let marked = Vec::from_iter(lesson.marks(&lines).iter().map(|mark| mark.line));
     assert_eq!(marked, [lines.len() - 1]);
-    let (short, whole) = (lesson.story(&smallest, true, false), lesson.story(&smallest, true, true));
+    let short = lesson.story(&smallest, true, false);
+    let whole = lesson.story(&smallest, true, true);
     assert!(short.contains("chosen-needs-quorum: ") && short.contains("--break majority "), "{short}");
     assert!(whole.contains("starts with an empty disk"), "{whole}");
     assert!(page(&[(lesson, smallest)]).contains("```mermaid\nsequenceDiagram"));

@@ -248,7 +248,8 @@ fn each_chapter_asks_a_question_that_has_one_right_answer_and_a_step_to_show_it(
 
 #[test]
 fn the_page_in_docs_has_the_runs_of_this_code() {
-    let (path, html) = (concat!(env!("CARGO_MANIFEST_DIR"), "/docs/learn-paxos.html"), standalone::html());
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/learn-paxos.html");
+    let html = standalone::html();
     if std::env::var_os("RECORD").is_some() {
         std::fs::write(path, &html).expect("the page can be written");
     }
@@ -276,7 +277,8 @@ fn a_mistake_is_explained_as_one_and_only_with_its_rule_broken() {
     ] {
         let lesson = LESSONS.iter().find(|lesson| lesson.name == name).expect("a lesson");
         let played = Played::new(lesson).expect("a script");
-        let (broken, kept) = (explanations(&played.broken), explanations(&played.kept));
+        let broken = explanations(&played.broken);
+        let kept = explanations(&played.kept);
         assert!(broken.contains(mistake), "{name}: {broken}");
         assert!(!kept.contains(mistake) && !kept.contains("wrongly"), "{name}: {kept}");
     }
@@ -403,7 +405,8 @@ fn the_server_is_on_loopback_and_serves_only_its_own_page() {
     let address = serve();
     assert!(address.ip().is_loopback());
     let _idle = connect(address);
-    let (script, long) = ("> cluster 3", "#".repeat(BYTES_MAX + 1));
+    let script = "> cluster 3";
+    let long = "#".repeat(BYTES_MAX + 1);
     let own = |line| Request::new(line).headers(["X-Synod: page"]);
     for (request, body, status, text) in [
         (own("GET /"), "", 200, "frame-ancestors 'none'"),

@@ -149,7 +149,8 @@ fn subscribers_that_are_idle_for_minutes_stay_counted_and_get_every_message() {
     let (mut cluster, [leader, one, other]) = healthy(3, 8);
     let subscribers = [leader, one].map(|node| subscribe(&mut cluster, node, "SUBSCRIBE a").unwrap());
     cluster.run_for(180 * SECOND);
-    let (publisher, messages) = (cluster.connect(other, Port::Redis), 20 * AFTER_LEASE.as_secs() as usize);
+    let publisher = cluster.connect(other, Port::Redis);
+    let messages = 20 * AFTER_LEASE.as_secs() as usize;
     for message in 0..messages {
         assert_eq!(talk(&mut cluster, publisher, "PUBLISH a news").unwrap(), ":2", "message {message}");
         cluster.run_for(SECOND / 20);
@@ -267,12 +268,16 @@ fn fault(cluster: &mut Scenario, rng: &mut Rng) -> Duration {
 #[test]
 fn under_faults_a_subscriber_that_stays_is_counted_and_gets_every_message() {
     let seeds: u64 = std::env::var("SEEDS").map_or(3, |seeds| seeds.parse().unwrap());
-    let (mut counted, mut stayed) = (0, 0);
+    let mut counted = 0;
+    let mut stayed = 0;
     for seed in 0..seeds {
-        let ((mut cluster, _), mut rng) = (healthy([3, 3, 5][seed as usize % 3], seed), Rng::with_seed(seed));
+        let (mut cluster, _) = healthy([3, 3, 5][seed as usize % 3], seed);
+        let mut rng = Rng::with_seed(seed);
         for round in 0..6 {
             // Each subscriber with the number of earlier events. An event is a count, perhaps with its message.
-            let (mut subscribers, mut events, mut attempts) = (Vec::new(), Vec::new(), 0);
+            let mut subscribers = Vec::new();
+            let mut events = Vec::new();
+            let mut attempts = 0;
             let mut span = Duration::ZERO;
             for step in 0..12 {
                 if step == 3 {
@@ -318,7 +323,8 @@ fn under_faults_a_subscriber_that_stays_is_counted_and_gets_every_message() {
                 let least = subscribers.iter().filter(|(_, first)| *first <= index).count();
                 assert!(*count >= least, "seed {seed}: {what} counts {count} of {least}");
             }
-            (counted, stayed) = (counted + events.len(), stayed + subscribers.len());
+            counted = counted + events.len();
+            stayed = stayed + subscribers.len();
             assert!(cluster.served(Served::ByAll, 30 * SECOND).is_some(), "seed {seed}");
         }
     }

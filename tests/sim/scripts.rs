@@ -100,7 +100,8 @@ fn play(path: &Path, script: &str) -> String {
 /// A line diff of `old` and `new` by their longest common subsequence, with some context.
 fn diff(old: &str, new: &str) -> String {
     const AROUND: usize = 2;
-    let (old, new): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
+    let old: Vec<&str> = old.lines().collect();
+    let new: Vec<&str> = new.lines().collect();
     let mut common = vec![vec![0_u32; new.len() + 1]; old.len() + 1];
     for i in (0..old.len()).rev() {
         for j in (0..new.len()).rev() {
@@ -108,11 +109,14 @@ fn diff(old: &str, new: &str) -> String {
                 if old[i] == new[j] { common[i + 1][j + 1] + 1 } else { common[i + 1][j].max(common[i][j + 1]) };
         }
     }
-    let (mut i, mut j, mut lines) = (0, 0, Vec::new());
+    let mut i = 0;
+    let mut j = 0;
+    let mut lines = Vec::new();
     while i < old.len() || j < new.len() {
         if i < old.len() && j < new.len() && old[i] == new[j] {
             lines.push((' ', old[i]));
-            (i, j) = (i + 1, j + 1);
+            i = i + 1;
+            j = j + 1;
         } else if j == new.len() || (i < old.len() && common[i + 1][j] >= common[i][j + 1]) {
             lines.push(('-', old[i]));
             i += 1;

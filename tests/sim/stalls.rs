@@ -103,7 +103,8 @@ fn a_node_that_stops_applying_sends_its_waiting_clients_away_until_it_has_caught
         let waiting = lines.map(|lines| redis(&mut cluster, stalled, lines));
         let elsewhere = redis(&mut cluster, other, "BLPOP zidle 0");
         let watcher = cluster.connect(stalled, Port::Binary);
-        let (range, after) = (Range::of_prefix("z"), cluster.status(stalled).revision);
+        let range = Range::of_prefix("z");
+        let after = cluster.status(stalled).revision;
         let watch = Frame::Request(Request::without_session(RequestOp::Watch { range, after }));
         for frame in [Frame::Hello(Hello::of_client(String::new(), 0)), watch] {
             cluster.send(watcher, &frame::encode_to_bytes(&frame, 1));
@@ -148,8 +149,10 @@ fn writes_that_were_sent_to_a_paused_node_are_refused_when_it_wakes_up_much_late
         let [paused, other, _] = nodes;
         let holder = redis(&mut cluster, paused, "SET zlock me NX");
         let waiter = redis(&mut cluster, paused, "BLPOP zjobs 0");
-        let (caller, reader) = (cluster.connect(paused, Port::Api), cluster.connect(paused, Port::Redis));
-        let (flusher, popper) = (cluster.connect(paused, Port::Redis), cluster.connect(paused, Port::Redis));
+        let caller = cluster.connect(paused, Port::Api);
+        let reader = cluster.connect(paused, Port::Redis);
+        let flusher = cluster.connect(paused, Port::Redis);
+        let popper = cluster.connect(paused, Port::Redis);
         assert_eq!(talk(&mut cluster, other, "RPUSH zlist job"), ":1");
         cluster.run_for(SECOND);
         assert_eq!(replies(&mut cluster, holder), "+OK");
@@ -238,7 +241,8 @@ fn a_node_that_is_paused_during_a_pop_delivers_the_job_or_leaves_it_in_the_queue
         cluster.heal();
         cluster.run_for(10 * SECOND);
 
-        let (reply, left) = (replies(&mut cluster, worker), talk(&mut cluster, other, "LLEN zjobs"));
+        let reply = replies(&mut cluster, worker);
+        let left = talk(&mut cluster, other, "LLEN zjobs");
         if reply == "*2 $5 zjobs $3 job" {
             assert_eq!(left, ":0");
             delivered += 1;

@@ -16,7 +16,8 @@ pub struct Request {
 impl Request {
     /// An HTTP/1.1 request for `localhost`. `line`: the method and the target.
     pub fn new(line: &str) -> Request {
-        let (line, host) = (line.into(), "localhost".into());
+        let line = line.into();
+        let host = "localhost".into();
         Request { line, version: "1.1", host, headers: String::new(), body: Vec::new() }
     }
 

@@ -205,7 +205,8 @@ impl Application {
         let mut application =
             Application { library, worker_exits: 0, ledger, variables, producer: None, worker: None, _settings };
         let (mut producer, reader) = application.spawn(library.commands().0);
-        let (mut input, ledger) = (producer.0.stdin.take().expect("it is piped"), application.ledger.clone());
+        let mut input = producer.0.stdin.take().expect("it is piped");
+        let ledger = application.ledger.clone();
         let feeder = Background::start(move || {
             thread::sleep(PACE);
             let next = lock(&ledger).next(library);
@@ -227,7 +228,8 @@ impl Application {
         command.envs(self.variables.iter().cloned()).stdin(Stdio::piped());
         let (output, sink) = std::io::pipe().expect("a pipe");
         let process = Group::spawn(command.stderr(sink.try_clone().expect("a descriptor")).stdout(sink));
-        let (library, ledger) = (self.library, self.ledger.clone());
+        let library = self.library;
+        let ledger = self.ledger.clone();
         let lines = BufReader::new(output).lines().map_while(Result::ok);
         (process, thread::spawn(move || lines.for_each(|line| lock(&ledger).note(library, line))))
     }
@@ -317,7 +319,9 @@ impl Drop for Application {
     fn drop(&mut self) {
         if thread::panicking() {
             let ledger = lock(&self.ledger);
-            let (library, given, completed) = (self.library, ledger.given, ledger.completed);
+            let library = self.library;
+            let given = ledger.given;
+            let completed = ledger.completed;
             let said = [&ledger.errors[..], &ledger.log].concat().join("\n");
             eprintln!("{library:?} has completed job {completed} of {given}, and said:\n{said}");
         }

@@ -43,7 +43,8 @@ impl Load {
 
     /// As [`Load::finish_after_faults`], and no operation has failed or waited for [`TIMEOUT`].
     pub(crate) fn finish(self) -> Value {
-        let (name, summary) = (self.name, self.finish_after_faults());
+        let name = self.name;
+        let summary = self.finish_after_faults();
         assert_eq!((&summary["not_done"], &summary["unknown"]), (&0.into(), &0.into()), "{name}: {summary}");
         summary
     }

@@ -385,7 +385,8 @@ pub fn connect(address: impl ToSocketAddrs) -> TcpStream {
 
 /// Sends `request`, and returns everything until the node closes the connection.
 pub fn exchange(address: SocketAddr, request: &str) -> String {
-    let (mut stream, mut response) = (connect(address), String::new());
+    let mut stream = connect(address);
+    let mut response = String::new();
     stream.write_all(request.as_bytes()).expect("the node reads");
     stream.read_to_string(&mut response).expect("the node answers in text");
     response

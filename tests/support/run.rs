@@ -141,7 +141,8 @@ pub fn lines_of(stream: impl Read + Send + 'static) -> Receiver<String> {
 
 /// Reads up to the end of `part`, and returns all that it has read.
 pub fn read_to(part: &str, from: &mut impl Read) -> String {
-    let (mut seen, mut byte) = (Vec::new(), [0]);
+    let mut seen = Vec::new();
+    let mut byte = [0];
     while !seen.ends_with(part.as_bytes()) {
         let read = from.read_exact(&mut byte);
         read.unwrap_or_else(|_| panic!("{part:?} is missing: {}", String::from_utf8_lossy(&seen)));

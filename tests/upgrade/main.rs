@@ -48,7 +48,8 @@ fn a_client_of_0_3_gets_an_error_for_a_large_value() {
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let release = Build::release(Release::named("0.3.0"));
     let cluster = support::start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
-    let (endpoints, mut redis) = (cluster.endpoints(), Redis::connect(cluster.redis_address(1)));
+    let endpoints = cluster.endpoints();
+    let mut redis = Redis::connect(cluster.redis_address(1));
     assert_eq!(redis.ask("SET early value"), "+OK");
     assert_eq!(redis.call(&["SET", "large", &"v".repeat(2 << 20)]), "+OK");
     let refuses = |arguments: &[&str], words| assert_refused(&release.synod(&endpoints, arguments), words);
@@ -64,7 +65,8 @@ fn a_client_of_0_3_gets_an_error_for_a_large_value() {
 #[test]
 fn old_reads_pass_over_a_node_of_0_3() {
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    let (release, present) = (Build::release(Release::named("0.3.0")), Build::present());
+    let release = Build::release(Release::named("0.3.0"));
+    let present = Build::present();
     let mut cluster = start_cluster_of(&release.synodd, 3, &[]);
     let endpoints = cluster.endpoints();
     let say = |arguments: &[&str]| succeed(&present.synod(&endpoints, arguments));
@@ -89,7 +91,8 @@ fn assert_no_unknown_bytes(cluster: &TestCluster) {
 fn upgrade(from: Release) {
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     println!("upgrading from {}", from.version);
-    let (release, present) = (Build::release(from), Build::present());
+    let release = Build::release(from);
+    let present = Build::present();
     let directory = tempfile::tempdir().expect("the system has room for a directory");
     salvage_release(&release, &present, directory.path());
     let has_scripts = from.protocol >= 3;
@@ -207,7 +210,8 @@ impl<'a> Counter<'a> {
     const TTL: Duration = Duration::from_secs(3_600);
 
     fn start(builds: [&'a Build; 2], endpoints: &'a str) -> Counter<'a> {
-        let (started, ttl) = (support::now(), format!("{}s", Counter::TTL.as_secs()));
+        let started = support::now();
+        let ttl = format!("{}s", Counter::TTL.as_secs());
         succeed(&builds[0].synod(endpoints, &["put", "steps", "0", "--ttl", &ttl]));
         Counter { builds, endpoints, count: 0, started }
     }
@@ -265,7 +269,8 @@ fn refuse_release(cluster: &mut TestCluster, release: &Build, present: &Build) {
     assert_eq!(cluster.wait_for_end(id).code(), Some(BAD_DIRECTORY));
     assert!(cluster.log().iter().any(|line| line.contains("newer than")), "the reason is in the log");
 
-    let (data, aside) = (cluster.data_dir(id), cluster.data_dir(id).with_extension("aside"));
+    let data = cluster.data_dir(id);
+    let aside = cluster.data_dir(id).with_extension("aside");
     fs::rename(&data, &aside).expect("no process uses it");
     cluster.start_node(id).expect("it can be run");
     let words = format!("the cluster has changed to protocol version {NEWEST}");

@@ -203,7 +203,8 @@ fn send_receipt(global: &Global, endpoint: &str, slot: Slot) -> io::Result<()> {
 
 /// Copies the file from any node that has it; returns the offer, and the address of the last node.
 fn fetch(global: &Global, copy: &mut PartialFile, wanted: Wanted) -> io::Result<Result<(Offer, String), CopyError>> {
-    let (mut reasons, mut unable) = (BTreeMap::new(), BTreeMap::new());
+    let mut reasons = BTreeMap::new();
+    let mut unable = BTreeMap::new();
     let mut rounds = 0;
     while rounds < ROUNDS_MAX {
         let before = (copy.length, unable.len());
@@ -310,7 +311,8 @@ fn copy_from(global: &Global, source: &mut Source, copy: &mut PartialFile, floor
 
 /// Waits until the node has a snapshot of `floor` or a later slot, as long as the node makes progress.
 fn wait_for_offer(global: &Global, source: &mut Source, floor: Slot) -> Result<Offer, CopyError> {
-    let (mut wait, began) = (SnapshotWait::new(floor, global.timeout), now());
+    let mut wait = SnapshotWait::new(floor, global.timeout);
+    let began = now();
     loop {
         source.ask(floor, OFFSET_OF_NO_BYTE, 1)?;
         if let Some(Transfer::Offer { slot, bytes, content }) = source.receive(ASK_AGAIN)? {
@@ -356,11 +358,13 @@ impl SnapshotWait {
         let [taking, written, newest] =
             [status.snapshot_taking, status.snapshot_written, status.snapshot_slot].map(Option::unwrap_or_default);
         if self.progress != [applied, taking, written, newest] {
-            (self.progress, self.progress_at) = ([applied, taking, written, newest], now);
+            self.progress = [applied, taking, written, newest];
+            self.progress_at = now;
         }
         let free_bytes = status.free_bytes;
         if free_bytes > self.free_bytes_max {
-            (self.free_bytes_max, self.freed_at) = (free_bytes, now);
+            self.free_bytes_max = free_bytes;
+            self.freed_at = now;
         }
         let snapshot_bytes = status.snapshot_bytes.max(status.data_bytes).unwrap_or(0);
         let is_full = taking == 0 && free_bytes < snapshot_bytes;
@@ -404,7 +408,8 @@ impl PartialFile {
                 return Err(CopyError::Source(why.into()));
             }
         }
-        (self.offer, self.length) = (Some(offer), 0);
+        self.offer = Some(offer);
+        self.length = 0;
         self.output.file.truncate(0).map_err(|source| self.failed("cut", source))
     }
 

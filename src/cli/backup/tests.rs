@@ -109,7 +109,9 @@ fn hello_of(node: u16) -> Hello {
 
 /// Node 1 has a full disk. Node 2 finishes an empty snapshot while it is asked for its status.
 fn serve(mut stream: TcpStream, node: u16) -> io::Result<()> {
-    let (mut inbox, mut scratch, mut has_snapshot) = (bytes::BytesMut::new(), [0; 1024], false);
+    let mut inbox = bytes::BytesMut::new();
+    let mut scratch = [0; 1024];
+    let mut has_snapshot = false;
     let offer = Frame::Transfer(Transfer::Offer { slot: Slot(7), bytes: 0, content: 2 });
     while let count @ 1.. = stream.read(&mut scratch)? {
         inbox.extend_from_slice(&scratch[..count]);

@@ -73,7 +73,8 @@ pub(super) fn execute(global: &Global, args: &BundleArgs) -> CliResult {
         let text = match global.output {
             Output::Json => escape::json(json!({ "file": file, "reports": count, "keys": names.len() })),
             Output::Text => {
-                let (reports, keys) = (counted(count, "report"), counted(names.len(), "key"));
+                let reports = counted(count, "report");
+                let keys = counted(names.len(), "key");
                 format!("{file}: {reports}, with anonymized names for {keys}")
             }
         };

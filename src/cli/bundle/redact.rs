@@ -85,7 +85,8 @@ fn forms<'a>(key: &[u8], name: &'a str) -> Vec<(String, &'a str)> {
 /// Replaces each form that is not a part of a longer word.
 fn replace_words(text: &str, forms: &[(String, &str)]) -> String {
     let is_in_word = |char: Option<char>| char.is_some_and(char::is_alphanumeric);
-    let (mut result, mut rest) = (String::with_capacity(text.len()), text);
+    let mut result = String::with_capacity(text.len());
+    let mut rest = text;
     while let Some(first) = rest.chars().next() {
         let begins = !is_in_word(result.chars().next_back()) || !first.is_alphanumeric();
         let found = forms.iter().find(|(form, _)| {

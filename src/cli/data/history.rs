@@ -191,7 +191,8 @@ fn changed_keys(client: &mut Client, range: &Range, (one, other): (u64, u64)) ->
         let names = client.scan_at(Range { content: RangeContent::Keys, ..range.clone() }, revision)?;
         Ok::<_, Error>(BTreeSet::from_iter(names.entries.into_iter().map(|entry| (entry.key, entry.value.version))))
     };
-    let (before, after) = (versions(one)?, versions(other)?);
+    let before = versions(one)?;
+    let after = versions(other)?;
     let mut keys = Vec::from_iter(before.symmetric_difference(&after).map(|(key, _)| key.clone()));
     keys.dedup();
     Ok(keys)

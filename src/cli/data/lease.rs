@@ -40,7 +40,8 @@ pub(super) fn keep(global: &Global, client: &mut Client, id: &Bytes) -> CliResul
             thread::sleep(renewal.renew_at().since(sent).min(LOOK));
             continue;
         }
-        let (end, was_failing) = (client.run(renewal.request())?, renewal.failure().is_some());
+        let end = client.run(renewal.request())?;
+        let was_failing = renewal.failure().is_some();
         renewal.on_answer(sent, now(), end.clone());
         // An outage does not end the command: only the cluster knows whether the lease has outlived it.
         if renewal.is_gone() || (matches!(end, End::NotDone(_)) && !end.is_retryable()) {

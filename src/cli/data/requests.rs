@@ -26,7 +26,8 @@ pub(super) fn run_pages(client: &mut Client, mut op: RequestOp) -> io::Result<En
         };
         entries.append(&mut page.entries);
         let Some(next) = next else {
-            (page.count, page.next) = (entries.len() as u64, None);
+            page.count = entries.len() as u64;
+            page.next = None;
             page.entries = entries;
             return Ok(end);
         };

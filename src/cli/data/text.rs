@@ -46,12 +46,14 @@ fn lease_reply(reply: &LeaseReply) -> Vec<u8> {
         LeaseReply::Renewed(ttl_ms) => format!("renewed for {}\n", time(*ttl_ms)).into_bytes(),
         LeaseReply::Revoked(keys) => format!("revoked, {} deleted\n", counted(*keys, "key")).into_bytes(),
         LeaseReply::Found(lease) => {
-            let (ttl, remaining) = (time(lease.ttl_ms), time(lease.remaining_ms));
+            let ttl = time(lease.ttl_ms);
+            let remaining = time(lease.remaining_ms);
             format!("ttl {ttl}\nremaining {remaining}\nkeys {}\n", lease.keys).into_bytes()
         }
         LeaseReply::Page(leases, _) => {
             let row = |lease: &LeaseInfo| {
-                let (ttl, remaining) = (time(lease.ttl_ms), time(lease.remaining_ms));
+                let ttl = time(lease.ttl_ms);
+                let remaining = time(lease.remaining_ms);
                 after_id(&lease.id, format!("\t{ttl}\t{remaining}\t{}\n", lease.keys))
             };
             leases.iter().flat_map(row).collect()

@@ -110,7 +110,8 @@ impl Node {
 impl State {
     pub(super) fn of(status: &StatusView) -> State {
         let ids = |ids: &[u16]| ids.iter().copied().map(NodeId).collect();
-        let (has_lost_state, code) = (status.has_lost_state(), status.voter_code);
+        let has_lost_state = status.has_lost_state();
+        let code = status.voter_code;
         let has_roster = status.cluster_id.bytes().any(|digit| digit != b'0');
         let is_damaged = status.damage.as_ref().map(|files| !files.is_empty());
         let join_addresses = status.join_addresses.iter().map(|place| (place.id.map(NodeId), place.address.clone()));

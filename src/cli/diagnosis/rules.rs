@@ -47,7 +47,10 @@ fn clusters(nodes: &[Node]) -> Vec<Cluster> {
     for (node, state) in members.into_iter().chain(others) {
         let Some(id) = &state.cluster else { continue };
         if !clusters.iter().any(|known| known.id == *id) {
-            let (id, nodes, keys, serves) = (id.clone(), Vec::new(), None, false);
+            let id = id.clone();
+            let nodes = Vec::new();
+            let keys = None;
+            let serves = false;
             clusters.push(Cluster { id, nodes, keys, serves });
         }
         for cluster in clusters.iter_mut().filter(|known| known.id == *id) {
@@ -192,7 +195,8 @@ impl<'a> Founded<'a> {
             Some(newest) => (newest.voters.clone(), newest.learners.clone()),
             // Before 0.3.0, all nodes are voters, and the status does not list them.
             None => {
-                let (named, silent) = (nodes.iter().filter_map(|node| node.member), states(nodes));
+                let named = nodes.iter().filter_map(|node| node.member);
+                let silent = states(nodes);
                 let peers = silent.flat_map(|state| state.peers_up.iter().copied());
                 (Vec::from_iter(BTreeSet::from_iter(named.chain(peers))), Vec::new())
             }
@@ -348,14 +352,16 @@ impl<'a> Founded<'a> {
         let mut damaged =
             self.members.iter().filter(|state| state.is_damaged == Some(true) && state.holds == Holds::Data);
         damaged.find_map(|state| {
-            let (node, has_peers) = (state.id, self.has_sound_peers(state.id));
+            let node = state.id;
+            let has_peers = self.has_sound_peers(state.id);
             (!(state.differs && has_peers)).then_some(Diagnosis::Damage { node, has_peers })
         })
     }
 
     fn diverged(&self) -> Option<Diagnosis> {
         let state = self.members.iter().filter(|state| state.differs).min_by_key(|state| state.votes)?;
-        let (node, silent) = (state.id, self.silent(&self.voters));
+        let node = state.id;
+        let silent = self.silent(&self.voters);
         let can_recover = !state.votes && self.can_recover(node);
         let may_be_damaged = self.members.iter().any(|state| state.differs && state.is_damaged.is_none());
         Some(match can_recover || silent.is_empty() {
@@ -463,7 +469,8 @@ fn without_tls(nodes: &[Node]) -> Option<Diagnosis> {
 /// The first of these nodes at whose address something is running.
 fn unreachable<'a>(mut nodes: impl Iterator<Item = &'a Node>) -> Option<Diagnosis> {
     nodes.find_map(|node| {
-        let (name, reason) = (node.name(), refusal(node)?.into());
+        let name = node.name();
+        let reason = refusal(node)?.into();
         Some(Diagnosis::Unreachable { name, reason })
     })
 }

@@ -243,7 +243,8 @@ fn one_changed_field_is_diagnosed_at_its_node() {
 fn endpoints_that_are_no_members_are_diagnosed_too() {
     let fourth = |kind| Ok(status(4, &[Intact, Intact, Intact, kind]));
     let mut removed = status(4, &[Intact; 4]);
-    (removed["role"], removed["config"]) = (json!("removed"), json!(0));
+    removed["role"] = json!("removed");
+    removed["config"] = json!(0);
     let no_tls = NoStatus::NoAnswer("the other side speaks no TLS".into());
     for (answer, name, words) in [
         (fourth(Empty), "not_a_member", "run `synod members add 4=db4:1`"),
@@ -266,7 +267,8 @@ fn endpoints_that_are_no_members_are_diagnosed_too() {
 fn nodes_that_do_not_list_their_voters_are_diagnosed() {
     let mut rows = rows(&[Emptied, Emptied, Intact], false);
     for status in rows.iter_mut().flat_map(|row| &mut row.answer) {
-        (status["voters"], status["config"]) = (Value::Null, Value::Null);
+        status["voters"] = Value::Null;
+        status["config"] = Value::Null;
     }
     expect(&rows, "lost_majority", "directory of n3");
 }
@@ -298,7 +300,8 @@ fn a_cluster_that_serves_is_not_salvaged() {
 
 #[test]
 fn a_founder_with_the_roster_only_needs_a_connection() {
-    let (cut_off, linked) = (json!({ "cluster_id": "a", "peers_up": [] }), json!({ "cluster_id": "a" }));
+    let cut_off = json!({ "cluster_id": "a", "peers_up": [] });
+    let linked = json!({ "cluster_id": "a" });
     for kind in [Empty, Restored] {
         for count in 1..=3 {
             let mut kinds = [Intact; 3];
@@ -347,7 +350,8 @@ fn a_node_whose_data_is_only_in_memory_is_backed_up_before_it_stops() {
 
 #[test]
 fn no_restart_is_advised_while_damage_may_be_hidden() {
-    let (hidden, kinds) = (json!({ "damage": null }), [Outvoted, Outvoted, Intact]);
+    let hidden = json!({ "damage": null });
+    let kinds = [Outvoted, Outvoted, Intact];
     expect(&changed(&kinds, &[1], &json!({ "damage": [{}] })), "damage", "do not restart n1");
     expect(&changed(&kinds, &[1, 2, 3], &hidden), "diverged", "restart no node yet, and run this command as an admin");
     expect(&changed(&[Outvoted, Intact, Intact], &[1, 2, 3], &hidden), "diverged", "and restart n1");
@@ -393,7 +397,8 @@ fn a_node_that_the_voters_have_heard_of_is_asked_and_named() {
     let heard = json!({ "known_peers": [{ "id": 7, "address": "db7:1" }] });
     let replica = |role: &str| {
         let mut status = status(1, &[Intact, Emptied, Emptied]);
-        (status["id"], status["role"]) = (7.into(), role.into());
+        status["id"] = 7.into();
+        status["role"] = role.into();
         status["learners"] = if role == "learner" { json!([7, 8]) } else { json!([8]) };
         status
     };

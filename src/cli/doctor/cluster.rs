@@ -80,7 +80,8 @@ fn without_finding(findings: &[Finding], members: &[&Facts], expected: usize) ->
         ("lag", "no node is far behind", count_if(can_compare)),
         ("data", "no node reports damage", told.len()),
     ];
-    let (mut rest, mut unchecked) = (Vec::new(), Vec::new());
+    let mut rest = Vec::new();
+    let mut unchecked = Vec::new();
     for (subject, text, checked) in subjects {
         match checked {
             _ if findings.iter().any(|finding| finding.subject == subject) => {}
@@ -386,8 +387,11 @@ mod tests {
     #[test]
     fn nothing_about_the_cluster_is_ok_before_it_is_initialized() {
         let found = examined([1, 2, 3].map(node).map(|mut node| {
-            (node.status.founded, node.status.voter, node.status.has_quorum) = (false, false, false);
-            (node.status.joins, node.status.peers_up) = (true, Vec::new());
+            node.status.founded = false;
+            node.status.voter = false;
+            node.status.has_quorum = false;
+            node.status.joins = true;
+            node.status.peers_up = Vec::new();
             Ok(node)
         }));
         let unchecked = "not checked, because no member of an initialized cluster answers: nodes, links, lag, data";
@@ -413,7 +417,9 @@ mod tests {
         let found = findings(|all| {
             all.iter_mut().for_each(|node| node.status.peers_up = vec![1, 2]);
             let status = &mut all[2].status;
-            (status.role, status.peers_up, status.applied) = ("removed".into(), Vec::new(), 7);
+            status.role = "removed".into();
+            status.peers_up = Vec::new();
+            status.applied = 7;
         });
         assert_eq!(found, [(Level::Hint, "members", Some(3))]);
     }

@@ -91,7 +91,8 @@ fn measure(directory: &Path) -> io::Result<Vec<Duration>> {
     let file = tempfile::tempfile_in(directory)?;
     file.write_all_at(&vec![0; WRITES * WRITE_BYTES], 0)?;
     file.sync_all()?;
-    let (begin, mut times) = (now(), Vec::new());
+    let begin = now();
+    let mut times = Vec::new();
     for number in 0..WRITES {
         let before = now();
         file.write_all_at(&[1; WRITE_BYTES], (number * WRITE_BYTES) as u64)?;

@@ -96,7 +96,8 @@ impl Finding {
     }
 
     fn new(level: Level, subject: &'static str, text: impl Into<String>, advice: impl Into<String>) -> Finding {
-        let (text, advice) = (text.into(), advice.into());
+        let text = text.into();
+        let advice = advice.into();
         Finding { level, subject, node: None, text, advice, is_node_down: false }
     }
 

@@ -91,7 +91,8 @@ fn wrong_clocks(mut clocks: Vec<Clock>) -> Vec<Finding> {
     let findings = wrong.into_iter().map(|(node, apart)| {
         let level = if apart < CLOCKS_WRONG { Level::Hint } else { Level::Change };
         let advice = "synchronize the clocks of all machines with NTP: after an outage, expiry relies on them to 0.4 s";
-        let (apart, other) = (round_duration(apart), median.node);
+        let apart = round_duration(apart);
+        let other = median.node;
         if is_outvoted {
             let text = format!("its clock differs by {apart} from those of most nodes");
             return Finding::new(level, "clock", text, advice).at(node.into());

@@ -292,7 +292,8 @@ impl Explainer<'_> {
     fn majority(&self) -> Option<String> {
         let (leader, proposed_us) = self.leader()?;
         let (chosen_us, last) = self.decisive()?;
-        let (all, needed) = (self.voters()?, self.voters()? / 2 + 1);
+        let all = self.voters()?;
+        let needed = self.voters()? / 2 + 1;
         let slot = self.request.slot.map_or(String::new(), |slot| format!(" in slot {slot}"));
         let proposed = short_time(proposed_us - self.request.at_us);
         let chosen = short_time(chosen_us - proposed_us);
@@ -401,7 +402,8 @@ impl Explainer<'_> {
 
     /// What else happened at that time: lost messages, missing nodes, elections, long syncs, injected faults.
     fn circumstances(&self) -> Vec<String> {
-        let (from_us, to_us) = (self.request.at_us, self.request.at_us + self.request.took_us as Micros);
+        let from_us = self.request.at_us;
+        let to_us = self.request.at_us + self.request.took_us as Micros;
         let mut lines = Vec::new();
         for node in &self.trace.nodes {
             if let Some(problem) = &node.problem {

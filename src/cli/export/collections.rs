@@ -67,7 +67,8 @@ impl Reader {
                 Err(end) => return Ok(Err(end)),
             };
             let mut lines = Lines::new(&listed.key, page.kind, page.ttl_ms).map_err(io::Error::other)?;
-            let (mut text, mut rank) = (Vec::new(), 0);
+            let mut text = Vec::new();
+            let mut rank = 0;
             loop {
                 page.elements.iter().for_each(|(subkey, value)| lines.push(subkey, value, &mut text));
                 rank += page.elements.len() as u64;

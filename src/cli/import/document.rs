@@ -107,7 +107,9 @@ impl<R: BufRead> Document<R> {
     fn read_value(&mut self) -> io::Result<()> {
         self.value.clear();
         self.peek()?;
-        let (mut depth, mut is_string, mut is_escaped) = (0_usize, false, false);
+        let mut depth = 0_usize;
+        let mut is_string = false;
+        let mut is_escaped = false;
         loop {
             let buffer = self.input.fill_buf()?;
             let end = buffer.iter().position(|byte| {
@@ -123,7 +125,8 @@ impl<R: BufRead> Document<R> {
                 }
                 false
             });
-            let (length, is_at_end) = (end.unwrap_or(buffer.len()), buffer.is_empty());
+            let length = end.unwrap_or(buffer.len());
+            let is_at_end = buffer.is_empty();
             self.value.extend_from_slice(&buffer[..length]);
             self.input.consume(length);
             match end {

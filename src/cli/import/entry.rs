@@ -66,8 +66,10 @@ impl Entry {
         if members(line) > object.len() {
             return Err(NAME_TWICE.into());
         }
-        let (key, ttl) = (take_bytes(&mut object, "key")?, take_ttl(&mut object)?);
-        let (is_continued, has_more) = (take_flag(&mut object, "continued")?, take_flag(&mut object, "more")?);
+        let key = take_bytes(&mut object, "key")?;
+        let ttl = take_ttl(&mut object)?;
+        let is_continued = take_flag(&mut object, "continued")?;
+        let has_more = take_flag(&mut object, "more")?;
         let type_name = object.swap_remove("type").unwrap_or_default();
         let kind = Kind::ALL.into_iter().find(|kind| type_name == kind.name());
         let mut part = match unfinished.take() {
@@ -107,7 +109,8 @@ impl Entry {
     }
 
     fn without_ttl((key, value): (Bytes, Bytes)) -> Entry {
-        let (content, ttl) = (Content::String(value), Ttl::Never);
+        let content = Content::String(value);
+        let ttl = Ttl::Never;
         Entry { key, content, ttl }
     }
 
@@ -183,7 +186,10 @@ fn cause(error: &serde_json::Error) -> String {
 
 /// The number of members of an object, without those of inner ones. A parsed object keeps only the last one of each name.
 fn members(line: &str) -> usize {
-    let (mut members, mut depth, mut is_text, mut is_escaped) = (0, 0, false, false);
+    let mut members = 0;
+    let mut depth = 0;
+    let mut is_text = false;
+    let mut is_escaped = false;
     for byte in line.bytes() {
         match byte {
             _ if is_escaped => is_escaped = false,

@@ -106,9 +106,11 @@ impl Input {
     }
 
     fn read(&mut self, from: u64) -> Result<Option<(u64, Entry)>, String> {
-        let (unit, is_line) = (self.unit(), matches!(self.format, Format::Lines(_)));
+        let unit = self.unit();
+        let is_line = matches!(self.format, Format::Lines(_));
         // A collection has the number of its first line.
-        let (mut first, mut unfinished) = (0, None::<Unfinished>);
+        let mut first = 0;
+        let mut unfinished = None::<Unfinished>;
         loop {
             let next = match &mut self.format {
                 Format::Dump(dump) => match dump.next(&mut self.gate)? {
@@ -167,7 +169,8 @@ impl Format {
         const START_BYTES: usize = 9;
         const BLANKS_MAX: u64 = 64 << 10;
         let mut text = stream::utf8(input)?;
-        let (mut head, mut start) = (Vec::new(), Vec::new());
+        let mut head = Vec::new();
+        let mut start = Vec::new();
         for byte in text.by_ref().take(BLANKS_MAX).bytes() {
             let byte = byte?;
             head.push(byte);

@@ -139,7 +139,8 @@ impl Init<'_> {
     /// The named nodes, and the connections to those that answer.
     fn connect(&mut self) -> Result<(Vec<Named>, Vec<Source>), Setback> {
         let security = self.global.security().map_err(refused)?;
-        let (mut nodes, mut sources) = (Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut sources = Vec::new();
         for member in self.list.members() {
             let hello = match Source::connect_with(&member.address, self.step_timeout(), security) {
                 Ok(source) => {
@@ -159,7 +160,8 @@ impl Init<'_> {
     }
 
     fn found(&mut self, sources: &mut [Source], mut request: InitRequest, id: u64) -> Result<(), Setback> {
-        let (record, hellos) = (self.record(), Vec::from_iter(sources.iter().map(Source::hello)));
+        let record = self.record();
+        let hellos = Vec::from_iter(sources.iter().map(Source::hello));
         match self.authorised {
             Some(authorised) if authorised != id => {
                 let reason = "a data directory was replaced while this command ran: run `synod doctor`; if a node has only \
@@ -254,7 +256,8 @@ impl Init<'_> {
     }
 
     fn report(&self, cluster: &Cluster, keys: u64) -> Exit {
-        let (id, is_new) = (format!("{:016x}", cluster.id), self.authorised == Some(cluster.id));
+        let id = format!("{:016x}", cluster.id);
+        let is_new = self.authorised == Some(cluster.id);
         let slot = cluster.restored_slot();
         let nodes: Vec<u16> = cluster.members.iter().map(|node| node.0).collect();
         let names = Vec::from_iter(nodes.iter().map(u16::to_string)).join(" ");

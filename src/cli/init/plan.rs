@@ -65,7 +65,9 @@ type Seen<'a> = (&'a Named, &'a Hello, &'a NodeHello);
 pub(super) fn next_step(nodes: &[Named], terms: Terms) -> CliResult<Step> {
     let seen: Vec<Seen<'_>> = nodes.iter().filter_map(answered).collect();
     if let Some((named, _, own)) = seen.iter().find(|(named, _, own)| own.node != named.node) {
-        let (address, meant, found) = (&named.address, named.node, own.node);
+        let address = &named.address;
+        let meant = named.node;
+        let found = own.node;
         return Err(CliError::not_done(format!("{found} answers at {address}, not {meant}: correct the list")));
     }
     if let Some((named, ..)) = differing(&seen, |(_, hello, _)| hello.cluster_name.clone()) {

@@ -114,7 +114,8 @@ fn show_path(path: &Path, printer: &mut Printer) -> CliResult<()> {
 }
 
 fn read_text(input: DataFile) -> CliResult<String> {
-    let (name, mut bytes) = (input.name.clone(), Vec::new());
+    let name = input.name.clone();
+    let mut bytes = Vec::new();
     let text = match input.into_reader().take(HEX_BYTES_MAX + 1).read_to_end(&mut bytes) {
         Err(error) => Err(TextFault::Io(error)),
         Ok(length) if length as u64 > HEX_BYTES_MAX => Err(TextFault::TooLong { bytes_max: HEX_BYTES_MAX }),

@@ -98,7 +98,9 @@ impl Printer {
 
     pub(super) fn finish(&mut self) -> io::Result<()> {
         let verdict = if self.damage > 0 { "damaged" } else { "clean" };
-        let (files, parts, damage) = (self.files, self.parts, self.damage);
+        let files = self.files;
+        let parts = self.parts;
+        let damage = self.damage;
         match self.output {
             Output::Text => writeln!(self.out, "{verdict}: {parts} parts, damage at {damage} places")?,
             Output::Json => self.line(&json!({

@@ -128,7 +128,8 @@ impl Action {
             let members = list.members().iter().cloned();
             Vec::from_iter(members.map(|member| NewMember { node: member.node, address: member.address, role }))
         };
-        let (mut add, mut remove) = (Vec::new(), Vec::new());
+        let mut add = Vec::new();
+        let mut remove = Vec::new();
         match self {
             Action::List => return Ok(MembersOp::List),
             Action::Cancel => return Ok(MembersOp::Cancel),
@@ -328,7 +329,8 @@ impl Notes {
         self.announce(op, view);
         if reason != self.reason && self.shown_at.elapsed() >= NOTE_AFTER {
             print_note(format_args!("waiting: {reason}"));
-            (self.reason, self.shown_at) = (reason.into(), now());
+            self.reason = reason.into();
+            self.shown_at = now();
         }
     }
 }

@@ -97,7 +97,8 @@ pub(super) fn how_to_start(op: &MembersOp, view: &MembersView) -> Option<String>
     };
     let voters = view.members.iter().filter(|member| is_voter(member));
     let addresses = voters.map(|voter| &voter.address[..]).filter(|address| !address.is_empty());
-    let (names, list) = (sentence(&absent), quoted(Vec::from_iter(addresses).join(",")));
+    let names = sentence(&absent);
+    let list = quoted(Vec::from_iter(addresses).join(","));
     Some(format!(
         "{names} {what} with its --id and --advertise, the TLS and users flags of the other nodes, and\n  --join {list}"
     ))
@@ -154,7 +155,8 @@ pub(super) fn warnings(op: &MembersOp, before: &MembersView, after: &MembersView
             lines.extend(unknown.map(|node| format!("note: {node} was not a member")));
             let outdated = ids(after, |member| member.has_outdated_list);
             if !outdated.is_empty() {
-                let (names, list) = (sentence(&outdated), cluster_list(after));
+                let names = sentence(&outdated);
+                let list = cluster_list(after);
                 lines.push(format!(
                     "next: restart {names}, one node at a time, with\n  --cluster {list}\nor with --join in its place, which never needs an update"
                 ));

@@ -95,11 +95,14 @@ fn a_replacement_can_be_repeated_while_the_old_voter_drains() {
 #[test]
 fn a_change_in_progress_shows_targets_problems_and_how_to_start_the_new_node() {
     let mut view = view();
-    (view.is_complete, view.waits_for) = (false, "n7 is not connected".into());
+    view.is_complete = false;
+    view.waits_for = "n7 is not connected".into();
     view.members[0].is_preferred = true;
     view.members[2].target = None;
     let new = &mut view.members[3];
-    (new.target, new.lag, new.problem) = (Some(Voter), None, "is not connected".into());
+    new.target = Some(Voter);
+    new.lag = None;
+    new.problem = "is not connected".into();
     new.address = "[::1]:7007".into();
     let expected = "\
 configuration 8: 3 voters, 1 may fail
@@ -119,7 +122,8 @@ a change is in progress: n7 is not connected
 
 #[test]
 fn advice_has_real_addresses_and_concerns_only_nodes_with_a_list() {
-    let (mut view, add) = (view(), op("add --replica 7=db7:7009").expect("it is valid"));
+    let mut view = view();
+    let add = op("add --replica 7=db7:7009").expect("it is valid");
     view.members[2].address.clear();
     view.members[3].address = "[::1]:7007".into();
     let [note] = &show::warnings(&add, &view, &view)[..] else {
@@ -131,7 +135,8 @@ fn advice_has_real_addresses_and_concerns_only_nodes_with_a_list() {
     assert!(next.contains("'1=db1:7001,2=db2:7001,3=HOST:PORT,7=[::1]:7007'"), "{next}");
     assert!(show::list(&view).contains("\n3   unknown "));
     assert_eq!(members_json(&view)["members"][2]["address"], "");
-    (view.members[3].address, view.members[3].problem) = ("db7:7009".into(), "advertises far:7001".into());
+    view.members[3].address = "db7:7009".into();
+    view.members[3].problem = "advertises far:7001".into();
     let note = show::warnings(&add, &view, &view).remove(0);
     assert!(note.starts_with("note: n7 advertises far:7001 to clients, but its peers keep db7:7009"), "{note}");
     view.members[3].lag = None;
@@ -141,7 +146,8 @@ fn advice_has_real_addresses_and_concerns_only_nodes_with_a_list() {
 
 #[test]
 fn the_result_names_the_nodes_that_can_be_stopped() {
-    let (before, mut after) = (view(), view());
+    let before = view();
+    let mut after = view();
     after.members.drain(..2);
     let op = op("remove 1 2 9").expect("it is valid");
     let line = "OK configuration 8: voters n3; 0 may fail; read replicas n7. You can stop n1 and n2\n";

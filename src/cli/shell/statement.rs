@@ -58,13 +58,15 @@ impl Statement {
     /// Reads the next statement. Returns false at the end of the input. After an error, `text` has what was read.
     pub(super) fn read(&mut self, source: &mut dyn Source) -> Result<bool, ReadError> {
         let mut lexer = Lexer::new(Origin::Person);
-        let (mut is_continuation, mut has_cr_line_ends) = (false, false);
+        let mut is_continuation = false;
+        let mut has_cr_line_ends = false;
         self.tokens = loop {
             let Some(line) = source.line(is_continuation)? else {
                 return lexer.finish().map(|()| false).map_err(|error| self.word_error(error));
             };
             if !is_continuation {
-                (self.line, has_cr_line_ends) = (line.number, line.follows == b'\r');
+                self.line = line.number;
+                has_cr_line_ends = line.follows == b'\r';
             }
             self.keep(line.bytes)?;
             // A CR within quotes belongs to the value, unless it is how the lines of this file end.

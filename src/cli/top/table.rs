@@ -47,7 +47,8 @@ impl Figures {
             Some(after.counter(name)?.saturating_sub(before))
         };
         let mean = |count: &str, micros: &str| {
-            let (count, micros) = (more(count)?, more(micros)?);
+            let count = more(count)?;
+            let micros = more(micros)?;
             Some(Duration::from_micros(micros.checked_div(count)?))
         };
         let counters = after.counters.as_object();
@@ -252,7 +253,8 @@ mod tests {
         let before = [node(1, 1_000, counters(10, 0, 5, 9_000)), node(2, 90_000, counters(900, 0, 900, 9_000))];
         let silent = Node { name: "node 3".into(), answer: Err("refused".into()) };
         let after = [node(1, 3_000, counters(210, 40, 7, 13_000)), node(2, 500, counters(1, 0, 1, 1)), silent];
-        let (before, after) = (observation(before), observation(after));
+        let before = observation(before);
+        let after = observation(after);
         let table = Table::new(Some(&before), &after);
         let expected = "\
 node 1 leads   120 requests/s   revision 8   2 keys, 4 KiB

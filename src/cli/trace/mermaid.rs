@@ -13,7 +13,8 @@ pub(super) fn diagram(scene: &Scene) -> String {
         diagram.participant(id(lane), Some(name));
     }
     for event in &scene.events {
-        let (from, to) = (id(event.from), id(event.to));
+        let from = id(event.from);
+        let to = id(event.to);
         match event.kind {
             Kind::Message => diagram.message(from, to, &event.label),
             Kind::Lost => diagram.lost(from, to, &event.label),

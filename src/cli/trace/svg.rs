@@ -43,7 +43,8 @@ pub(super) fn picture(scene: &Scene, title: &str) -> String {
     let begin_us = scene.begin_us();
     let moments: BTreeSet<Micros> = scene.events.iter().map(|event| event.from_us).collect();
     for moment in moments {
-        let (ms, height) = ((moment - begin_us) as f64 / 1e3, heights[&moment]);
+        let ms = (moment - begin_us) as f64 / 1e3;
+        let height = heights[&moment];
         svg += &format!("<text class=\"time\" x=\"4\" y=\"{height:.0}\">{ms:.2} ms</text>\n");
     }
     for event in &scene.events {
@@ -55,13 +56,17 @@ pub(super) fn picture(scene: &Scene, title: &str) -> String {
 }
 
 fn draw(event: &Event, top: f64, bottom: f64, ms: f64) -> String {
-    let (from, to, label) = (place(event.from), place(event.to), escape::xml(&event.label));
+    let from = place(event.from);
+    let to = place(event.to);
+    let label = escape::xml(&event.label);
     let why = event.why.as_ref().map(|(_, why)| format!(". {}", escape::xml(why)));
     let time = format!("<title>{ms:.3} ms: {label}{}</title>", why.unwrap_or_default());
     match event.kind {
         Kind::Sync => {
-            let (x, height) = (from - 4.0, (bottom - top).max(3.0));
-            let (beside, middle) = (from + 8.0, top.midpoint(bottom) + 4.0);
+            let x = from - 4.0;
+            let height = (bottom - top).max(3.0);
+            let beside = from + 8.0;
+            let middle = top.midpoint(bottom) + 4.0;
             format!(
                 "<rect class=\"sync\" x=\"{x}\" y=\"{top:.0}\" width=\"8\" height=\"{height:.0}\">{time}</rect>\
                  <text class=\"time\" x=\"{beside}\" y=\"{middle:.0}\">{label}</text>\n"
@@ -102,7 +107,8 @@ fn heights(events: &[Event]) -> BTreeMap<Micros, f64> {
     let mut moments: Vec<Micros> = events.iter().flat_map(|event| [event.from_us, event.to_us]).collect();
     moments.sort_unstable();
     moments.dedup();
-    let (mut height, mut before) = (TOP, moments.first().copied().unwrap_or_default());
+    let mut height = TOP;
+    let mut before = moments.first().copied().unwrap_or_default();
     let heights = moments.into_iter().map(|moment| {
         if moment > before {
             height += STEP + STEP_GROWTH * ((moment - before) as f64).log10();

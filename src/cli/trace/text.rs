@@ -45,7 +45,8 @@ fn row(event: &Event, lanes: usize, width: usize) -> String {
     let place = |lane: usize| lane * width + width / 2;
     let mut row = vec![' '; lanes * width];
     (0..lanes).for_each(|lane| row[place(lane)] = '│');
-    let (from, to) = (place(event.from), place(event.to));
+    let from = place(event.from);
+    let to = place(event.to);
     match event.kind {
         Kind::Sync => row[from] = '█',
         Kind::Note => row[from] = '*',
@@ -57,7 +58,8 @@ fn row(event: &Event, lanes: usize, width: usize) -> String {
                 _ => (to, head),
             };
             row[from.min(end)..=from.max(end)].fill('─');
-            (row[from], row[end]) = (tail, head);
+            row[from] = tail;
+            row[end] = head;
         }
     }
     row.into_iter().collect()

@@ -57,7 +57,8 @@ pub(super) fn spawn(endpoints: &[String], options: &Options, security: Security)
 
 impl Driver {
     fn run(&mut self) -> io::Result<()> {
-        let (mut completions, mut was_closing) = (Vec::new(), false);
+        let mut completions = Vec::new();
+        let mut was_closing = false;
         loop {
             let (commands, is_closing) = self.mailbox.take_commands();
             commands.into_iter().for_each(|command| self.on_command(command));

@@ -56,7 +56,8 @@ impl Guard {
         client: &Client,
         job: impl FnOnce(Keeper<T>) -> F,
     ) -> Result<(Guard, T), Error> {
-        let (mailbox, acquired) = (client.mailbox(), Signal::new(None));
+        let mailbox = client.mailbox();
+        let acquired = Signal::new(None);
         let guard = Guard { state: Signal::default(), client: client.clone() };
         let job = Job(Box::pin(job(Keeper {
             mailbox: mailbox.clone(),
@@ -115,7 +116,8 @@ impl<T> Keeper<T> {
 
     /// Runs an operation ahead of the program's calls, with the timeout of the options or a shorter one.
     pub(super) async fn run(&self, op: RequestOp, timeout: Duration) -> End {
-        let (reply, timeout) = (Reply::new(None), timeout.min(self.mailbox.timeout));
+        let reply = Reply::new(None);
+        let timeout = timeout.min(self.mailbox.timeout);
         let command = |token| Command::Run { token, op, timeout, reply: reply.clone() };
         if let Err(failure) = self.mailbox.command(command) {
             return End::NotDone(failure);
@@ -130,7 +132,8 @@ impl<T> Keeper<T> {
 
     /// Waits for `event`. `None`: the time has come, a second has passed, or the keeper must stop.
     pub(super) async fn wait<R>(&self, until: Time, mut event: impl FnMut(&Context<'_>) -> Poll<R>) -> Option<R> {
-        let (at, mut has_timer) = (until.min(now() + SLEEP_MAX), false);
+        let at = until.min(now() + SLEEP_MAX);
+        let mut has_timer = false;
         poll_fn(|context| {
             let given_up = self.state.poll(context, |state| state.is_given_up.then_some(()));
             if given_up.is_ready() || self.mailbox.is_closing() || now() >= at {
@@ -168,7 +171,8 @@ impl<T> Keeper<T> {
                 break;
             }
             // No wait may delay the notice of the loss.
-            let (sent, lost_at) = (now(), renewal.until() - notice(renewal.ttl()));
+            let sent = now();
+            let lost_at = renewal.until() - notice(renewal.ttl());
             if is_lost {
                 self.sleep(sent + SLEEP_MAX).await;
             } else if sent < renewal.renew_at() {

@@ -84,7 +84,8 @@ fn new_id(prefix: impl AsRef<[u8]>) -> Result<Bytes, Error> {
 
 /// The job of one lease, from the grant to the revocation.
 async fn run(keeper: Keeper<()>, id: Bytes, ttl: Duration) {
-    let (grant, sent) = (calls::grant(id.clone(), ttl), now());
+    let grant = calls::grant(id.clone(), ttl);
+    let sent = now();
     let end = keeper.run(grant.op, Duration::MAX).await;
     match crate::calls::result(end, None).and_then(grant.decode) {
         Ok(()) => {

@@ -87,7 +87,8 @@ impl Client {
 async fn run(keeper: Keeper<Contest>, mut claim: Claim, until: Time, is_done: fn(&Claim) -> bool) {
     match wait_for_lock(&keeper, &mut claim, until, is_done).await {
         Ok(Some(hold)) => {
-            let (renewal, release) = (hold.to_renewal(), hold.release());
+            let renewal = hold.to_renewal();
+            let release = hold.release();
             keeper.keep(Contest::Won(hold.into()), renewal, release, loss_of).await;
         }
         Ok(None) => {
@@ -110,7 +111,8 @@ async fn wait_for_lock(
     until: Time,
     is_done: fn(&Claim) -> bool,
 ) -> Result<Option<Hold>, Error> {
-    let (mut watch, mut tried_at) = (None, Time::ZERO);
+    let mut watch = None;
+    let mut tried_at = Time::ZERO;
     while !is_done(claim) {
         match claim.next(now()) {
             Step::Run(op) => {

@@ -218,7 +218,8 @@ impl Mailbox {
     pub(super) fn stop(&self) -> Vec<Command> {
         let mut mail = lock(&self.mail);
         mail.is_stopped = true;
-        let (calls, commands) = (mem::take(&mut mail.calls), mem::take(&mut mail.commands));
+        let calls = mem::take(&mut mail.calls);
+        let commands = mem::take(&mut mail.commands);
         drop(mail);
         calls.into_values().for_each(|call| call.refuse(closed()));
         commands

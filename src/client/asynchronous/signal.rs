@@ -43,7 +43,8 @@ impl<T> Clone for Signal<T> {
 
 impl<T> Signal<T> {
     pub(super) fn new(value: T) -> Signal<T> {
-        let (wakers, last_wait) = (BTreeMap::new(), POLLED);
+        let wakers = BTreeMap::new();
+        let last_wait = POLLED;
         Signal(Arc::new(Mutex::new(Inner { value, wakers, last_wait })))
     }
 

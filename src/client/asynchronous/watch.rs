@@ -64,7 +64,8 @@ impl Backlog {
     }
 
     pub(super) fn end(&mut self, error: Error) {
-        (self.has_ended, self.error) = (true, Some(error));
+        self.has_ended = true;
+        self.error = Some(error);
     }
 
     /// The next item of the stream. `None`: there is none yet.
@@ -115,7 +116,8 @@ impl Subscription {
     }
 
     fn start(&mut self) {
-        let (range, backlog) = (self.range.clone(), self.backlog.clone());
+        let range = self.range.clone();
+        let backlog = self.backlog.clone();
         match self.mailbox.command(|token| Command::Watch { token, range, backlog }) {
             Ok(token) => self.token = token,
             Err(failure) => self.backlog.with(|backlog| backlog.end(Error::NotDone(failure))),

@@ -81,7 +81,8 @@ impl Client {
         limit: Option<Duration>,
         mut on_wait: impl FnMut(&MembersView, &str),
     ) -> Result<MembersView, Error> {
-        let (timeout, now) = (self.options.timeout, self.pool.now());
+        let timeout = self.options.timeout;
+        let now = self.pool.now();
         let goal = Goal::new(&op, seen);
         let accepted = self.request_change(goal, limit.map_or(timeout, |limit| limit.min(timeout)))?;
         let until = match op {
@@ -94,7 +95,8 @@ impl Client {
 
     /// Returns the first view that has the change.
     fn request_change(&mut self, goal: Goal<'_>, timeout: Duration) -> Result<MembersView, Error> {
-        let (mut config, until) = (goal.before.config, self.pool.now() + timeout);
+        let mut config = goal.before.config;
+        let until = self.pool.now() + timeout;
         loop {
             let op = goal.op.clone();
             let refusal = match self.request_members(MembersRequest { config, op }, until.since(self.pool.now())) {
@@ -124,12 +126,14 @@ impl Client {
         until: Option<Time>,
         on_wait: &mut dyn FnMut(&MembersView, &str),
     ) -> Result<MembersView, Error> {
-        let (mut pause, mut problem) = (PAUSE_MIN, None);
+        let mut pause = PAUSE_MIN;
+        let mut problem = None;
         // The last configuration in which the change could still be cancelled.
         let mut staged_in = None;
         let mut completed_at = None;
         loop {
-            let (stage, now) = (goal.stage(&view), self.pool.now());
+            let stage = goal.stage(&view);
+            let now = self.pool.now();
             if let Some(reason) = goal.refusal(&view).filter(|_| stage != Stage::Absent) {
                 return Err(self.take_back(goal, &view, reason));
             }
@@ -168,8 +172,10 @@ impl Client {
 
     /// Undoes a change whose new node is refused for `reason`.
     fn take_back(&mut self, goal: Goal<'_>, view: &MembersView, reason: String) -> Error {
-        let (timeout, inverse) = (self.options.timeout, goal.inverse(view));
-        let (undo, until) = (Goal::undo(&inverse, view), self.pool.now() + timeout);
+        let timeout = self.options.timeout;
+        let inverse = goal.inverse(view);
+        let undo = Goal::undo(&inverse, view);
+        let until = self.pool.now() + timeout;
         let undone = (self.request_change(undo, timeout))
             .and_then(|accepted| self.wait_for_goal(undo, accepted, Some(until), &mut |_, _| {}));
         let refused = |rest| failure(Cause::Code(Code::Refused), format!("{reason}, {rest}"));
@@ -374,7 +380,8 @@ mod tests {
 
     /// `4+` adds a voter, `7r` adds a read replica, and `3-` removes a member.
     fn change(words: &str) -> MembersOp {
-        let (mut add, mut remove) = (Vec::new(), Vec::new());
+        let mut add = Vec::new();
+        let mut remove = Vec::new();
         for MemberView { node, address, target, .. } in view(words, true).members {
             match target {
                 Some(role) => add.push(NewMember { node, address, role }),
@@ -428,7 +435,8 @@ mod tests {
             ("1 7r", "7r 8r", "1 7r 8r!", change("8-"), "an earlier replica stays"),
             ("1 7r!", "8r 7-", "1 8r!", change("7r 8-"), "a replaced replica returns"),
         ] {
-            let (before, after) = (view(before, true), view(after, true));
+            let before = view(before, true);
+            let after = view(after, true);
             let inverse = Goal::new(&change(op), &before).inverse(&after);
             assert_eq!(inverse, expected, "{case}");
             let undo = Goal::undo(&inverse, &after);
@@ -439,7 +447,9 @@ mod tests {
 
     #[test]
     fn a_change_waits_for_a_move_but_not_for_an_address_that_is_only_advertised() {
-        let (op, before, mut after) = (change("4+"), view("1", true), view("1 4", true));
+        let op = change("4+");
+        let before = view("1", true);
+        let mut after = view("1 4", true);
         for (problem, expected) in [("has moved to x:1", Stage::Switching), ("advertises x:1", Stage::Complete)] {
             after.members[1].problem = problem.into();
             assert_eq!(Goal::new(&op, &before).stage(&after), expected, "{problem}");
@@ -449,7 +459,8 @@ mod tests {
     #[test]
     fn a_change_is_complete_only_when_its_own_result_has_taken_effect() {
         let replace = change("4+ 3-");
-        let (cancel, leader) = (MembersOp::Cancel, MembersOp::Leader(NodeId(2)));
+        let cancel = MembersOp::Cancel;
+        let leader = MembersOp::Leader(NodeId(2));
         let before = view("1 2 3- 4+", false);
         for (op, members, is_complete, expected, case) in [
             (&replace, "1 2 3- 4+", false, Stage::Staged, "n4 catches up"),

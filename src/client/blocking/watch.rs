@@ -120,7 +120,8 @@ impl Watch {
     }
 
     fn end(&mut self, error: Error) {
-        (self.has_ended, self.error) = (true, Some(error));
+        self.has_ended = true;
+        self.error = Some(error);
     }
 }
 

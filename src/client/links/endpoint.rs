@@ -151,7 +151,9 @@ impl Endpoint {
 
     /// Connects to the node of this process, which needs no handshake.
     pub(super) fn connect_within_node(&mut self) {
-        (self.link, self.cluster_id, self.version_max) = (Link::Up, 1, PROTOCOL_VERSION_MAX);
+        self.link = Link::Up;
+        self.cluster_id = 1;
+        self.version_max = PROTOCOL_VERSION_MAX;
     }
 
     /// Begins a dial, or begins it again at another IP address.

@@ -197,7 +197,8 @@ impl Links {
             && !addresses.contains(&self.endpoints[self.current].address)
             && let Some(endpoint) = self.at_address(&other.endpoints[other.current].address)
         {
-            (self.current, self.reader) = (endpoint, endpoint);
+            self.current = endpoint;
+            self.reader = endpoint;
             self.endpoints[endpoint].node.clone_from(&other.endpoints[other.current].node);
         }
     }
@@ -335,7 +336,8 @@ impl Links {
         let found = &mut self.endpoints[endpoint];
         let was_slow = self.is_tls && !found.may_become_slow();
         found.greeted(node, cluster.map_or(0, ClusterId::get), hello.version_max, now);
-        (self.unreachable_since, self.hello_grace) = (None, Duration::ZERO);
+        self.unreachable_since = None;
+        self.hello_grace = Duration::ZERO;
         if was_slow {
             found.has_refused = false;
         }

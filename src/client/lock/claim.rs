@@ -143,7 +143,8 @@ impl Claim {
     #[must_use]
     pub fn with_lease(mut self, lease: &Bytes) -> Claim {
         for key in self.place.iter_mut().chain([&mut self.lock]) {
-            (key.lease, key.is_borrowed) = (Some(lease.clone()), true);
+            key.lease = Some(lease.clone());
+            key.is_borrowed = true;
         }
         self
     }
@@ -254,7 +255,8 @@ impl Claim {
             }
             End::NotDone(failure) if self.does_without(failure.cause) => Ok(()),
             end if self.is_answered && (end.is_retryable() || end.is_maybe_done()) => {
-                let (after, until) = (None, now + PAUSE);
+                let after = None;
+                let until = now + PAUSE;
                 self.wait = Some(Wait { after, until });
                 Ok(())
             }
@@ -300,7 +302,8 @@ impl Claim {
                 }
             }
             State::Confirming(hold) if was_held => {
-                let (value, token) = (hold.value().clone(), hold.token());
+                let value = hold.value().clone();
+                let token = hold.token();
                 self.state = State::Held(self.hold(value, token, request));
             }
             State::Confirming(_) => self.begin(),
@@ -411,7 +414,8 @@ impl Claim {
     /// pause.
     pub fn on_watch_ended(&mut self, now: Time) {
         if let Some(wait) = &mut self.wait {
-            (wait.after, wait.until) = (None, wait.until.min(now + PAUSE));
+            wait.after = None;
+            wait.until = wait.until.min(now + PAUSE);
         }
     }
 }

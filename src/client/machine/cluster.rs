@@ -67,7 +67,8 @@ impl ClientMachine {
             Verdict::OneAddress => self.rebind(now, Binding::chosen(None, now), effects),
             Verdict::Unresolved => {}
             Verdict::Nobody => {
-                let (cluster, until) = (None, now);
+                let cluster = None;
+                let until = now;
                 self.rebind(now, Binding::Chosen { cluster, until }, effects);
             }
             Verdict::Cluster(cluster, nodes) => {

@@ -258,7 +258,8 @@ impl ClientMachine {
             return;
         };
         operation.unserved_since.get_or_insert(now);
-        let (base, max) = (self.options.backoff_base, self.options.backoff_max);
+        let base = self.options.backoff_base;
+        let max = self.options.backoff_max;
         let jitter = full_jitter(self.links.rng(), base, max, operation.slow_tries().saturating_sub(1));
         let until = now + jitter.max(at_least) + self.budget.spend(now);
         self.operations.back_off(serial, until);

@@ -132,7 +132,8 @@ pub(super) fn prepare(
     if !operation.needs_number() {
         return Readiness::Ready;
     }
-    let (is_bound, clock) = (operation.is_in_doubt() || operation.is_settle(), links.clock());
+    let is_bound = operation.is_in_doubt() || operation.is_settle();
+    let clock = links.clock();
     // The write's time limit may come from a node with a wrong log clock, such as one that is waiting to be added. If
     // the limit is outdated and the write cannot have run, give it a new name.
     if let Some(name) = operation.name.filter(|_| !is_bound)
@@ -164,7 +165,8 @@ fn check_cluster(name: &mut WriteName, is_bound: bool, endpoint: usize, links: &
         cluster => cluster,
     };
     if is_bound && name.cluster != 0 && name.cluster != cluster {
-        let (id, address) = (name.cluster, &links.get(endpoint).address);
+        let id = name.cluster;
+        let address = &links.get(endpoint).address;
         let detail = format!("the write belongs to cluster {id:016x}, {address} to {cluster:016x}");
         return Readiness::Unfit(Failure::new(Cause::Protocol, detail));
     }

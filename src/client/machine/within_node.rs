@@ -60,7 +60,8 @@ impl ClientMachine {
         let Readiness::Ready = prepare(now, &mut operation, ENDPOINT, &mut self.links, &mut self.writes) else {
             return Err(operation.op);
         };
-        let (serial, timeout) = (self.operations.next_serial(), self.options.attempt_timeout);
+        let serial = self.operations.next_serial();
+        let timeout = self.options.attempt_timeout;
         let (attempt, request) = begin_attempt(now, (serial, &mut operation), ENDPOINT, timeout, &mut self.writes);
         let first =
             FirstAttempt { serial, operation, request_id: attempt.request_id, deadline: attempt.until.min(deadline) };

@@ -49,7 +49,8 @@ struct Running {
 impl Censuses {
     /// Lets a client wait for the census of its endpoints, which begins unless it is in progress.
     pub(super) fn join(&mut self, now: Time, client: usize, machine: &ClientMachine, network: &mut Network<'_>) {
-        let (endpoints, cluster_name) = (machine.configured(), machine.cluster_name());
+        let endpoints = machine.configured();
+        let cluster_name = machine.cluster_name();
         let is_same = |running: &&mut Running| running.endpoints == endpoints && running.cluster_name == cluster_name;
         if let Some(running) = self.running.iter_mut().find(is_same) {
             running.clients.insert(client);

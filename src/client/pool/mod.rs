@@ -301,7 +301,8 @@ impl Pool {
         let Some(connection) = self.connections.get_mut(place).and_then(Option::as_mut) else {
             return;
         };
-        let (client, endpoint) = (connection.client, connection.endpoint);
+        let client = connection.client;
+        let endpoint = connection.endpoint;
         if connection.is_dialling() {
             match connection.finish_dial() {
                 Ok(false) => return,
@@ -328,7 +329,8 @@ impl Pool {
             let Some(connection) = self.connections.get_mut(place).and_then(Option::as_mut) else {
                 return; // one of its frames led to the end of the connection
             };
-            let (client, endpoint) = (connection.client, connection.endpoint);
+            let client = connection.client;
+            let endpoint = connection.endpoint;
             let outcome = connection.read(&mut self.scratch, is_ending);
             if connection.wants_flush() {
                 self.dirty.push(place);
@@ -352,7 +354,8 @@ impl Pool {
 
     fn step_frames(&mut self, place: usize, now: Time) {
         while let Some(connection) = self.connections.get_mut(place).and_then(Option::as_mut) {
-            let (client, endpoint) = (connection.client, connection.endpoint);
+            let client = connection.client;
+            let endpoint = connection.endpoint;
             let may_move_on = !connection.is_greeted() && connection.has_rest();
             let mut next = connection.next_frame();
             if let Ok(Some((_, Frame::Hello(hello)))) = &next
@@ -603,7 +606,8 @@ impl Pool {
         let Some(connection) = self.connections.get_mut(place).and_then(Option::as_mut) else {
             return;
         };
-        let (client, endpoint) = (connection.client, connection.endpoint);
+        let client = connection.client;
+        let endpoint = connection.endpoint;
         if let Err(error) = connection.flush() {
             if let Some(detail) = connection.refusal() {
                 return self.step_now(client, Input::Garbled { endpoint, detail });

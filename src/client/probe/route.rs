@@ -84,7 +84,8 @@ impl Routes {
 
     /// A session with the node of `contact`, which was reached at `endpoint`.
     fn session(&self, contact: Contact, endpoint: &str) -> Result<DebugPort, ContactError> {
-        let (hello, cluster) = (contact.hello.clone(), contact.cluster.clone());
+        let hello = contact.hello.clone();
+        let cluster = contact.cluster.clone();
         let refusal = match contact.into_debug_session() {
             Ok(stream) => return Ok(DebugPort::new(hello.node, stream)),
             Err(refusal) => refusal,

@@ -260,8 +260,11 @@ impl Survey {
     }
 
     fn dial(&mut self, address: &str, is_endpoint: bool) -> io::Result<()> {
-        let (index, to, sender) = (self.probes.len(), address.to_owned(), self.arrivals.0.clone());
-        let (timeout, security) = (self.timeout, self.security.clone());
+        let index = self.probes.len();
+        let to = address.to_owned();
+        let sender = self.arrivals.0.clone();
+        let timeout = self.timeout;
+        let security = self.security.clone();
         thread::Builder::new().name("probe".into()).spawn(move || {
             let _ = sender.send((index, Contact::open_all(&to, timeout, &security))); // fails if the survey has ended
         })?;
@@ -303,7 +306,8 @@ impl Survey {
             Ok(contacts) => contacts,
             Err(error) => return self.probes[index].contact = Err(error),
         };
-        let (dialled, are_several) = (self.probes.remove(index), contacts.len() > 1);
+        let dialled = self.probes.remove(index);
+        let are_several = contacts.len() > 1;
         let probes = contacts.into_iter().map(|(resolved, contact)| Probe {
             address: dialled.address.clone(),
             resolved: are_several.then_some(resolved),
@@ -342,7 +346,8 @@ impl Survey {
 
     fn learn(&mut self, config: Option<u64>, nodes: impl Iterator<Item = (NodeId, String)>) {
         if config > self.config {
-            (self.config, self.members) = (config, BTreeMap::new());
+            self.config = config;
+            self.members = BTreeMap::new();
         }
         for (node, address) in nodes.filter(|_| config == self.config) {
             let known = self.members.entry(node).or_default();

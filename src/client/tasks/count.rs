@@ -74,7 +74,10 @@ impl Task for Count {
                 begun_at.get_or_insert(revision);
                 *keys += page.count;
             }
-            Update::Restart => (*keys, *begun_at) = (0, None),
+            Update::Restart => {
+                *keys = 0;
+                *begun_at = None;
+            }
             Update::Changed(page) => {
                 // A key that exists since before the first page was counted once, whatever its value.
                 let is_new = |created: u64| begun_at.is_none_or(|begun_at| created > begun_at);

@@ -187,7 +187,8 @@ fn a_range_at_rest_needs_no_corrections() {
 fn the_steps_of_a_scan_add_up_to_the_same() {
     for seed in 0..20 {
         let mut cluster = Cluster::new(seed, 150);
-        (cluster.writes, cluster.forgotten) = (20, 20);
+        cluster.writes = 20;
+        cluster.forgotten = 20;
         let mut scan = Scan::new(Range::default());
         let mut table = BTreeMap::new();
         while let Some(op) = scan.next_op() {
@@ -233,7 +234,8 @@ fn a_long_scan_asks_for_changes_between_its_pages() {
 #[test]
 fn a_scan_that_the_nodes_always_forget_gives_up() {
     let mut cluster = Cluster::new(1, 150);
-    (cluster.writes, cluster.forgotten) = (20, 100);
+    cluster.writes = 20;
+    cluster.forgotten = 100;
     let failure = cluster.run(&mut SortedScan::new(Range::default())).expect_err("no end");
     assert_eq!(failure.cause, Cause::Code(Code::Busy));
 }
@@ -282,7 +284,8 @@ fn a_level_has_each_key_and_folder_once() {
         let mut word = |most| Bytes::from_iter((0..rng.usize(..=most)).map(|_| b"ab/\xff"[rng.usize(..4)]));
         let mut keys = Vec::from_iter((0..300).map(|_| word(7)).filter(|key| !key.is_empty()));
         keys.iter().for_each(|key| drop(cluster.log.write(put_of(key.clone(), "v"))));
-        let (prefix, delimiter) = (word(1), word(2));
+        let prefix = word(1);
+        let delimiter = word(2);
 
         keys.retain(|key| key.starts_with(&prefix));
         keys.sort();

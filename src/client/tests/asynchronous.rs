@@ -99,7 +99,8 @@ fn a_program_uses_keys_and_ranges() {
         for key in ["c", "d", "e"] {
             client.put(key, vec![0; 600_000]).await.unwrap();
         }
-        let (mut entries, mut keys) = (client.entries(Range::default()), Vec::new());
+        let mut entries = client.entries(Range::default());
+        let mut keys = Vec::new();
         while let Some(entry) = entries.next().await {
             keys.push(entry.unwrap().key);
         }
@@ -107,7 +108,8 @@ fn a_program_uses_keys_and_ranges() {
         assert_eq!(client.del_range(Range::default()).await.unwrap(), 5);
         assert_eq!(client.count(Range::default()).await.unwrap(), 0);
 
-        let (range, after) = (Range::default(), 0);
+        let range = Range::default();
+        let after = 0;
         let refused = client.call(RequestOp::Watch { range, after }).await;
         assert_eq!(cause(refused).name(), "bad_request");
     });

@@ -237,7 +237,8 @@ fn an_operation_is_interrupted_and_the_client_goes_on() {
     client.put("k", "0").expect("put");
     nodes[0].conduct.is_silent.store(true, Ordering::SeqCst);
     let interrupter = thread::spawn({
-        let (interrupt, conduct) = (interrupt.clone(), nodes[0].conduct.clone());
+        let interrupt = interrupt.clone();
+        let conduct = nodes[0].conduct.clone();
         let before = conduct.requests.load(Ordering::SeqCst);
         move || {
             wait_until("the write was sent", || conduct.requests.load(Ordering::SeqCst) > before);

@@ -195,7 +195,8 @@ fn a_census_does_not_tie_a_client_to_a_cluster_that_never_serves() {
 fn a_census_leaves_a_hasty_operation_half_of_its_time() {
     let mut script = Script::undecided(&["a", "b"]);
     assert_eq!(script.client.census_times(script.now).1, Duration::from_millis(250));
-    let (op, deadline) = (get(), script.now + Duration::from_millis(100));
+    let op = get();
+    let deadline = script.now + Duration::from_millis(100);
     script.step(Input::Submit { token: 2, op, deadline });
     assert_eq!(script.client.census_times(script.now).1, Duration::from_millis(50));
 }
@@ -252,7 +253,8 @@ fn every_address_of_a_name_counts_in_any_order() {
 fn a_lookup_that_outlasts_the_connect_timeout_is_awaited_and_not_repeated() {
     for (clusters, expected) in [([CLUSTER, CLUSTER], "done"), ([CLUSTER, OTHER], "lead to 2 clusters")] {
         let nodes = nodes(clusters);
-        let (mut pool, mut completions) = (Pool::new().expect("a pool"), Vec::new());
+        let mut pool = Pool::new().expect("a pool");
+        let mut completions = Vec::new();
         pool.names_after(Duration::ZERO).held = Some(0);
         let client = pool.add(ClientMachine::new(vec!["db.test:1".into()], options()));
         pool.submit(pool.now(), client, 1, get(), 3 * PATIENCE);
@@ -276,7 +278,8 @@ fn a_pool_leaves_a_pinned_machine_with_its_cluster() {
     let shared = Security::default().with_shared_cluster();
     shared.share_cluster(id(OTHER));
     for security in [shared, Security::default().with_cluster_id(id(OTHER))] {
-        let (mut pool, mut completions) = (Pool::with_security(security).expect("a pool"), Vec::new());
+        let mut pool = Pool::with_security(security).expect("a pool");
+        let mut completions = Vec::new();
         let endpoints = nodes.iter().map(|node| node.address.clone()).collect();
         let client = pool.add(ClientMachine::new(endpoints, options()).of_cluster(CLUSTER));
         pool.submit(pool.now(), client, 1, get(), PATIENCE);
@@ -309,7 +312,8 @@ fn a_survey_shows_every_cluster_behind_a_name() {
             rows.filter(|row| !row.address.is_empty()).partition(|row| row.stray.is_some());
         (own.len(), strays.into_iter().map(|row| row.address).collect::<Vec<_>>())
     };
-    let (free, pinned) = (Security::default(), Security::default().with_cluster_id(id(CLUSTER)));
+    let free = Security::default();
+    let pinned = Security::default().with_cluster_id(id(CLUSTER));
     assert_eq!(rows(&[a, other, b, dead], &free), (2, vec![other.into()]));
     assert_eq!(rows(&[other, a], &pinned), (1, vec![other.into()]));
     assert_eq!(rows(&[other, a], &free).1.len(), 1, "a tie");

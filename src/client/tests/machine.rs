@@ -435,7 +435,8 @@ fn a_node_that_has_served_and_allows_no_more_is_dialled_again() {
     script.answer("a", opened(7));
     script.did();
     let refuse = |script: &mut Script| {
-        let (code, detail) = (ErrorCode::NotAllowed, "the TLS files have changed".into());
+        let code = ErrorCode::NotAllowed;
+        let detail = "the TLS files have changed".into();
         script.frame("a", 0, Frame::Error { code, detail });
     };
     refuse(&mut script);

@@ -64,7 +64,8 @@ impl FakeNode {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("bound").to_string();
         let conduct = Arc::new(Conduct::default());
-        let (shared, rules) = (state.clone(), conduct.clone());
+        let shared = state.clone();
+        let rules = conduct.clone();
         let thread = thread::spawn(move || {
             listener.set_nonblocking(true).expect("a socket option");
             let mut served = Vec::new();
@@ -76,7 +77,8 @@ impl FakeNode {
                         stream.set_read_timeout(wait).expect("a socket option");
                         stream.set_nodelay(true).expect("a socket option");
                         let stream = Stream::accept(stream, credentials.as_ref());
-                        let (state, rules) = (shared.clone(), rules.clone());
+                        let state = shared.clone();
+                        let rules = rules.clone();
                         rules.connections.fetch_add(1, Ordering::SeqCst);
                         served.push(thread::spawn(move || {
                             serve(stream, node, &state, &rules);
@@ -102,7 +104,8 @@ impl Drop for FakeNode {
 }
 
 fn serve(mut stream: Stream, node: u16, state: &Mutex<ClientLog>, conduct: &Conduct) {
-    let (mut inbox, mut scratch) = (BytesMut::new(), [0; 65_536]);
+    let mut inbox = BytesMut::new();
+    let mut scratch = [0; 65_536];
     while !conduct.stop.load(Ordering::SeqCst) {
         let read = stream.read(&mut scratch);
         let _ = stream.flush(); // a handshake writes after reads

@@ -277,7 +277,9 @@ impl World {
 #[test]
 fn every_operation_keeps_its_word_whatever_happens_to_its_attempts() {
     for version in [Version::Old, Version::New, Version::Changes] {
-        let (mut done, mut not_done, mut unknown) = (0, 0, 0);
+        let mut done = 0;
+        let mut not_done = 0;
+        let mut unknown = 0;
         for seed in 0..150 {
             let mut world = World::new(seed, version);
             world.run(120);

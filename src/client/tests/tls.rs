@@ -61,7 +61,8 @@ fn the_async_client_uses_tls_and_host_names() {
     let ca = Authority::new();
     let node = node(Credentials::load(&node_files(&ca)).unwrap());
     let endpoints = [node.address.replace("127.0.0.1", "localhost")];
-    let (options, security) = (options(), security(admin_files(&ca)));
+    let options = options();
+    let security = security(admin_files(&ca));
     let client = crate::asynchronous::Client::connect_with(&endpoints, options, security).unwrap();
     assert_eq!(super::asynchronous::block_on(client.incr("k", 2)).unwrap(), 2);
 }
@@ -78,7 +79,8 @@ fn a_client_reads_changed_files_once_they_fit() {
     assert!(hello().is_ok(), "the old files are used");
     let other = Authority::new();
     let strange = admin_files(&other);
-    let (from, to) = (strange.own.unwrap(), files.own.unwrap());
+    let from = strange.own.unwrap();
+    let to = files.own.unwrap();
     for (from, to) in [(strange.ca, files.ca.clone()), (from.0, to.0), (from.1, to.1)] {
         std::fs::copy(from, to).unwrap();
     }
@@ -112,7 +114,8 @@ fn a_node_without_tls_is_named() {
         for stream in listener.incoming().take(2) {
             let mut stream = stream.unwrap();
             let _ = stream.read(&mut [0; 1024]).unwrap();
-            let (code, detail) = (ErrorCode::BadMagic, "no frame of this protocol".into());
+            let code = ErrorCode::BadMagic;
+            let detail = "no frame of this protocol".into();
             let error = frame::encode_to_bytes(&Frame::Error { code, detail }, 0);
             stream.write_all(&error).unwrap();
         }

@@ -303,7 +303,8 @@ impl Script {
     fn with_watch() -> Script {
         let mut script = Script::in_version_2();
         let range = Range::of_key("k");
-        let (op, deadline) = (RequestOp::Watch { range, after: 5 }, Time::from_millis(1 << 40));
+        let op = RequestOp::Watch { range, after: 5 };
+        let deadline = Time::from_millis(1 << 40);
         script.step(Input::Submit { token: 2, op, deadline });
         assert_eq!(script.did(), "a< watch");
         script.answer("a", changes(7, &[6, 7]));
@@ -374,7 +375,8 @@ fn lists_for_an_earlier_attempt_of_a_watch_do_not_count() {
 fn a_list_with_types_asks_for_plain_values_if_the_node_or_its_leader_has_no_tags() {
     use synod_proto::kv::{Entry, Page, Query, RangeContent, TypedValue, Versioned};
     for version_max in [2, 3] {
-        let (mut script, mut hello) = (Script::new(&["a"]), node_hello(1));
+        let mut script = Script::new(&["a"]);
+        let mut hello = node_hello(1);
         script.submit(1, RequestOp::Query(Query::Range(Range::default().with_types())));
         script.connected("a");
         hello.version_max = version_max;
@@ -384,7 +386,11 @@ fn a_list_with_types_asks_for_plain_values_if_the_node_or_its_leader_has_no_tags
         }
         let (.., request) = script.requests.last().expect("a request was sent");
         assert!(matches!(&request.op, RequestOp::Query(Query::Range(range)) if range.content == RangeContent::Values));
-        let (key, value, created, version, ttl_ms) = ("k".into(), "v".into(), 1, 1, None);
+        let key = "k".into();
+        let value = "v".into();
+        let created = 1;
+        let version = 1;
+        let ttl_ms = None;
         let value = Versioned { value, created, version };
         let entries = vec![Entry { key, value, ttl_ms }];
         script.answer("a", done(1, Answer::Page(Box::new(Page { entries, ..Page::default() }))));

@@ -45,7 +45,8 @@ impl Script {
 
     /// The revisions that were reported since the last call, and the revision up to which nothing is missing.
     fn reported(&mut self) -> (Vec<u64>, u64) {
-        let (mut revisions, mut position) = (Vec::new(), 0);
+        let mut revisions = Vec::new();
+        let mut position = 0;
         for (_, end) in self.ends.drain(..) {
             let End::Done(Served::Changes(list)) = end else { panic!("{end:?}") };
             revisions.extend(list.changes.iter().map(|change| change.revision));
@@ -62,7 +63,8 @@ impl Script {
                 match line.strip_prefix("connect ") {
                     Some(name) if names.contains(&name) => {
                         self.connected(name);
-                        let (code, detail) = (ErrorCode::WrongCluster, String::new());
+                        let code = ErrorCode::WrongCluster;
+                        let detail = String::new();
                         self.frame(name, 0, Frame::Error { code, detail });
                     }
                     Some(name) => self.refused(name),
@@ -319,7 +321,8 @@ fn a_cluster_that_has_not_finished_its_upgrade_refuses_a_watch() {
 #[test]
 fn a_watch_with_types_takes_plain_values_only_from_a_node_that_sends_no_tags() {
     let put = |revision, value: &'static str| {
-        let (key, value) = ("k".into(), Some(value.into()));
+        let key = "k".into();
+        let value = Some(value.into());
         Outcome::Done(Served::Changes(KeyChanges {
             revision,
             age_ms: 1,
@@ -330,14 +333,16 @@ fn a_watch_with_types_takes_plain_values_only_from_a_node_that_sends_no_tags() {
         RequestOp::Watch { range, after } => (range.content, *after),
         other => panic!("{other:?}"),
     };
-    let (mut script, range) = (Script::new(&["a", "b"]), Range::of_key("k").with_types());
+    let mut script = Script::new(&["a", "b"]);
+    let range = Range::of_key("k").with_types();
     script.step(Input::Submit { token: 1, op: RequestOp::Watch { range, after: 5 }, deadline: Time(u64::MAX) });
     script.up("a", 1);
     let first = script.id_of_last_request();
     script.answer("a", put(6, ""));
     assert_eq!(script.did(), "connect a; a< HELLO; a< watch; a< unwatch; a< watch");
     assert_eq!(asked(&script), (RangeContent::Values, 5));
-    let (outcome, leader) = (put(7, ""), None);
+    let outcome = put(7, "");
+    let leader = None;
     script.frame("a", first, Frame::Reply(Reply { outcome, leader }));
     script.answer("a", put(6, "\x01\x01"));
     script.answer("a", put(7, ""));

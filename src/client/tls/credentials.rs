@@ -178,7 +178,8 @@ impl Credentials {
         match expected {
             None => shared.accepted.check(certificate, intermediates, now),
             Some(expected) => {
-                let (trust, expected) = (shared.trust.clone(), expected.clone());
+                let trust = shared.trust.clone();
+                let expected = expected.clone();
                 DialVerifier { trust, expected }.check(certificate, intermediates, now)
             }
         }

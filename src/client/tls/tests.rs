@@ -52,7 +52,8 @@ impl Pair {
 
     /// Carries out the handshake. Returns the first error of each side.
     fn shake(&mut self) -> (Option<String>, Option<String>) {
-        let (mut near, mut far) = (None, None);
+        let mut near = None;
+        let mut far = None;
         for _ in 0..8 {
             if near.is_none() {
                 near = step(&mut self.dialled).map(|error| error.to_string());
@@ -90,7 +91,8 @@ fn bytes_arrive_whole_whatever_the_sockets_take() {
     let credentials = authority.credentials(NODE_2);
     let mut pair = Pair::new(&credentials, node(2), &credentials);
     let sent: Vec<u8> = (0..3_000_000_u32).map(|number| (number / 7) as u8).collect();
-    let (mut offset, mut received) = (0, Vec::new());
+    let mut offset = 0;
+    let mut received = Vec::new();
     let mut size = 1;
     // Bytes that are written before the end of the handshake wait for it.
     while received.len() < sent.len() {
@@ -260,7 +262,8 @@ fn a_connection_that_is_cut_is_no_end() {
 
 #[test]
 fn the_side_that_refuses_says_why_and_the_other_what_it_means() {
-    let (authority, stranger) = (Authority::new(), Authority::new());
+    let authority = Authority::new();
+    let stranger = Authority::new();
     let expired = |params: &mut CertificateParams| params.not_after = date_time_ymd(2001, 2, 3);
     let future = |params: &mut CertificateParams| params.not_before = date_time_ymd(3001, 2, 3);
     let alice = "synod://test/user/alice";
@@ -269,7 +272,8 @@ fn the_side_that_refuses_says_why_and_the_other_what_it_means() {
     let new_alice = load(&authority.issue("new", &[alice], future));
     let old_node = load(&authority.issue("old_node", &[NODE_2], expired));
     let [two, alice, other] = [NODE_2, alice, "synod://other/node/2"].map(|uri| authority.credentials(uri));
-    let (strange, strange_alice) = (stranger.credentials(NODE_2), stranger.credentials("synod://test/user/alice"));
+    let strange = stranger.credentials(NODE_2);
+    let strange_alice = stranger.credentials("synod://test/user/alice");
     let refused = "refuses this one: the certificate of this side";
     // who dials, whom, who accepts, words of the one that dials, words of the one that accepts
     for (dials, expected, accepts, near, far) in [
@@ -318,7 +322,8 @@ fn text_is_recognised_on_both_sides() {
 
 #[test]
 fn credentials_that_do_not_fit_name_the_file_and_the_cause() {
-    let (authority, stranger) = (Authority::new(), Authority::new());
+    let authority = Authority::new();
+    let stranger = Authority::new();
     let path = |name: &str| authority.path(name);
     authority.issue("two", &[NODE_2], |_| {});
     authority.issue("three", &["synod://test/node/3"], |_| {});
@@ -333,7 +338,9 @@ fn credentials_that_do_not_fit_name_the_file_and_the_cause() {
     fs::write(path("empty"), "").unwrap();
     fs::write(path("locked"), "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n")
         .unwrap();
-    let (ca, two, key) = (path("ca.crt"), path("two.crt"), path("two.key"));
+    let ca = path("ca.crt");
+    let two = path("two.crt");
+    let key = path("two.key");
     // CA, certificate, key, the file that is named, and the cause
     for (ca, certificate, key, file, cause) in [
         (&path("missing"), &two, &key, "missing", "cannot read"),

@@ -82,7 +82,8 @@ impl Trust {
         usage: KeyUsage,
         enforces_dates: bool,
     ) -> Result<VerifiedPath<'p>, webpki::Error> {
-        let (algorithms, roots) = (self.algorithms.all, &self.roots.roots);
+        let algorithms = self.algorithms.all;
+        let roots = &self.roots.roots;
         let mut at = now;
         let mut tried = 1;
         loop {

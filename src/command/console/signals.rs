@@ -95,7 +95,8 @@ impl Catcher {
     /// start stay ignored, also in its children. SIGCHLD does not: the system would discard their exit statuses.
     pub fn new(signals: &[i32]) -> io::Result<Catcher> {
         let signals: Vec<i32> = signals.iter().copied().filter(|it| !is_signal_ignored(*it)).collect();
-        let (is_fatal, has_caught) = (Arc::new(AtomicBool::new(true)), Arc::<AtomicBool>::default());
+        let is_fatal = Arc::new(AtomicBool::new(true));
+        let has_caught = Arc::<AtomicBool>::default();
         let (reader, writer) = UnixStream::pair()?;
         for signal in &signals {
             flag::register_conditional_default(*signal, is_fatal.clone())?;

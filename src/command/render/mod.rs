@@ -108,7 +108,8 @@ pub fn untagged(change: &KeyChange) -> (KeyChange, Option<&'static str>) {
         Some(TypedValue::Collection(name)) => (Some(Default::default()), Some(name)),
         None => (None, None),
     };
-    let (revision, key) = (change.revision, change.key.clone());
+    let revision = change.revision;
+    let key = change.key.clone();
     (KeyChange { revision, key, value }, collection)
 }
 
@@ -121,7 +122,9 @@ fn node_lines(list: &NodeList) -> Vec<String> {
         let or_none = |address: &str| {
             if address.is_empty() { "-".into() } else { address.to_owned() }
         };
-        let (role, advertise, debug) = (node.role.name(), or_none(&node.advertise), or_none(&node.debug));
+        let role = node.role.name();
+        let advertise = or_none(&node.advertise);
+        let debug = or_none(&node.debug);
         let redis = match node.redis.is_empty() {
             true => String::new(),
             false => format!(" redis {}", node.redis),

@@ -301,7 +301,8 @@ impl Connections {
                     let is_peer = matches!(&hello.kind, HelloKind::Node(node) if node.node == peer);
                     let is_trusted = is_peer && self.security.check(&hello.kind, &state.channel).is_ok();
                     if code == ErrorCode::WrongCluster && !state.is_guess {
-                        let (from, dialled) = (peer, false);
+                        let from = peer;
+                        let dialled = false;
                         actions.push(Action::Deliver(Input::Hello { from, hello, dialled }));
                     } else if matches!(code, ErrorCode::UnknownNode | ErrorCode::NotAllowed) && is_trusted {
                         actions.push(Action::Deliver(Input::Excluded { hello }));
@@ -352,8 +353,10 @@ impl Connections {
     }
 
     fn check_client(&self, hello: &Hello, own: &Hello) -> Result<(), (ErrorCode, String)> {
-        let (name, own_name) = (&hello.cluster_name, &own.cluster_name);
-        let (id, own_id) = (hello.cluster_id, own.cluster_id);
+        let name = &hello.cluster_name;
+        let own_name = &own.cluster_name;
+        let id = hello.cluster_id;
+        let own_id = own.cluster_id;
         if !name.is_empty() && name != own_name {
             let detail = format!("this is cluster {own_name:?}, not {name:?}");
             Err((ErrorCode::WrongCluster, detail))

@@ -142,7 +142,8 @@ impl Peer {
     /// The handshake on the dialled connection succeeded. Both sides have these feature bits.
     pub(super) fn came_up(&mut self, now: Time, features: u64) {
         self.up_since = Some(now);
-        (self.features, self.was_refused) = (features, false);
+        self.features = features;
+        self.was_refused = false;
         self.failed_dials = 0;
         self.has_closed = false;
     }

@@ -120,7 +120,8 @@ mod tests {
             let cluster = "test".into();
             Channel::Tls(Some(Name { cluster, who }))
         };
-        let (node, user) = (|id| tls(Who::Node(NodeId(id))), tls(Who::User("3".into())));
+        let node = |id| tls(Who::Node(NodeId(id)));
+        let user = tls(Who::User("3".into()));
         let require = |takes_secrets| Security::Require { takes_secrets };
         // security, channel, may be node 3, may be a client
         for (security, channel, as_node, as_client) in [

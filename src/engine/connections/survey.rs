@@ -41,7 +41,8 @@ impl Surveys {
     /// A new demand is met at once.
     pub(super) fn follow(&mut self, identity: &Identity) {
         if !self.follows(identity) {
-            (self.demand, self.pause) = (identity.survey_demand(), Duration::ZERO);
+            self.demand = identity.survey_demand();
+            self.pause = Duration::ZERO;
             self.not_before = Time::ZERO;
         }
     }
@@ -109,7 +110,8 @@ pub(super) fn answer(identity: &Identity) -> Bytes {
         config: 0,
         nodes: identity.peer_addresses().map(record).collect(),
     };
-    let (outcome, leader) = (Outcome::Done(Served::Nodes(list)), None);
+    let outcome = Outcome::Done(Served::Nodes(list));
+    let leader = None;
     let mut bytes = Vec::new();
     frame::encode(&Frame::Hello(hello), 0, &mut bytes);
     frame::encode(&Frame::Reply(Reply { outcome, leader }), 0, &mut bytes);

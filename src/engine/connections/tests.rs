@@ -102,7 +102,8 @@ fn a_client_is_refused_for_another_cluster_by_name_and_by_id() {
 
 #[test]
 fn two_nodes_greet_each_other_and_the_dialler_may_send() {
-    let (mut one, mut two) = (node(1, |_| {}), node(2, |_| {}));
+    let mut one = node(1, |_| {});
+    let mut two = node(2, |_| {});
     let (mut dialled, hello) = one.dial(ID, 2);
     assert_eq!(dialled.role(), Role::Greeting(NodeId(2)));
     let (accepted, mut actions) = two.accept(5, hello);
@@ -131,7 +132,8 @@ fn two_nodes_greet_each_other_and_the_dialler_may_send() {
 
 #[test]
 fn an_error_after_the_hello_keeps_the_link_down_and_its_report_counts() {
-    let (mut one, two) = (node(1, |_| {}), node(2, |_| {}));
+    let mut one = node(1, |_| {});
+    let two = node(2, |_| {});
     let (mut state, _) = one.dial(ID, 2);
     let reply = two.machine.identity().hello_to(Some(NodeId(1)));
     let mut actions = Vec::new();
@@ -143,7 +145,8 @@ fn an_error_after_the_hello_keeps_the_link_down_and_its_report_counts() {
 
 #[test]
 fn a_newer_connection_of_a_peer_replaces_its_older_one() {
-    let (mut one, two) = (node(1, |_| {}), node(2, |_| {}));
+    let mut one = node(1, |_| {});
+    let two = node(2, |_| {});
     let hello = two.machine.identity().hello_to(Some(NodeId(1)));
     let (older, _) = one.accept(ID, hello.clone());
     let (_newer, actions) = one.accept(ID + 1, hello);
@@ -167,7 +170,8 @@ fn a_node_of_another_cluster_is_refused_on_both_sides_and_reported_where_it_was_
 
 #[test]
 fn another_cluster_at_a_guessed_address_is_refused_and_not_reported() {
-    let (mut one, two) = (node(1, |_| {}), node(2, |settings| settings.cluster_name = "other".into()));
+    let mut one = node(1, |_| {});
+    let two = node(2, |settings| settings.cluster_name = "other".into());
     let (mut dialled, _) = one.dial(ID, 2);
     dialled.mark_as_guess();
     let actions = one.receive((ID, &mut dialled), two.machine.identity().hello_to(Some(NodeId(1))));
@@ -176,7 +180,8 @@ fn another_cluster_at_a_guessed_address_is_refused_and_not_reported() {
 
 #[test]
 fn only_the_dialled_peer_may_answer_a_dial() {
-    let (mut one, three) = (node(1, |_| {}), node(3, |_| {}));
+    let mut one = node(1, |_| {});
+    let three = node(3, |_| {});
     for (reply, code) in [
         (three.machine.identity().hello_to(Some(NodeId(1))), ErrorCode::UnknownNode),
         (client("test"), ErrorCode::NotAllowed),
@@ -189,7 +194,8 @@ fn only_the_dialled_peer_may_answer_a_dial() {
 
 #[test]
 fn a_dial_that_is_refused_after_a_close_reports_the_death_of_the_peer() {
-    let (mut one, two) = (node(1, |_| {}), node(2, |_| {}));
+    let mut one = node(1, |_| {});
+    let two = node(2, |_| {});
     let dead = |one: &mut Node| {
         let state = one.connections.dialled(NOW, ID, NodeId(2));
         one.connections.closed(NOW, ID, state, DialFailure::Refused)

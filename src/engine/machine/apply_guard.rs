@@ -40,7 +40,8 @@ mod tests {
             low: 1,
             op: Op::Txn(Box::new(txn)),
         };
-        let (slot, entry) = (Slot(1), body::batch(LogTime(1), &[command]));
+        let slot = Slot(1);
+        let entry = body::batch(LogTime(1), &[command]);
         let mut machine = Machine::new(Settings::new(NodeId(1), vec![NodeId(1)]));
         let error = machine.recover(Record::Learned { slot, entry }).unwrap_err();
         assert!(error.starts_with("slot 1: applying the entry panicked: "), "{error}");

@@ -211,7 +211,8 @@ impl Applier {
         state.share(&entry.body);
         state.is_prefetched = writes.has_proposed(slot);
         let is_void = state.is_void(stamp) || entry.kind == EntryKind::Part;
-        let (time, revision) = (state.log_time(), state.revision());
+        let time = state.log_time();
+        let revision = state.revision();
         apply_guard::catch_panic(slot, || state.apply_entry(slot, stamp, content, &mut applied))?;
         assert!(state.log_time() >= time, "log-time-never-falls: slot {slot} has lowered it from {}", time.0);
         assert!(state.revision() >= revision, "revision-counts-changes: slot {slot} has lowered it from {revision}");
@@ -234,7 +235,8 @@ mod tests {
     #[test]
     fn entries_are_applied_only_once_they_are_chosen() {
         let mut parts = Parts::leading();
-        let (noop, Consensus { replica, out, .. }) = (body::noop(parts.state.log_time()), &mut parts.consensus);
+        let noop = body::noop(parts.state.log_time());
+        let Consensus { replica, out, .. } = &mut parts.consensus;
         let slots = [(); 2].map(|()| replica.propose(parts.now, noop.clone(), out).unwrap());
         assert_eq!(parts.apply(), 0);
         parts.sync();

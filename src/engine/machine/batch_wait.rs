@@ -112,14 +112,18 @@ mod tests {
     /// The sizes of the batches of a leader on a disk of [`SYNC`], during 100 ms. Writes arrive at these times, in tenths of
     /// a millisecond. `think`: each answered client writes again after so many of those.
     fn batches(mut arrivals: Vec<u64>, think: Option<u64>) -> Vec<usize> {
-        let (mut wait, mut sizes, mut queued) = (BatchWait::default(), Vec::new(), 0);
-        let (mut chosen, mut syncing_since) = (0, 0);
+        let mut wait = BatchWait::default();
+        let mut sizes = Vec::new();
+        let mut queued = 0;
+        let mut chosen = 0;
+        let mut syncing_since = 0;
         for tick in 0..1_000 {
             let now = Time(tick * 100_000);
             if chosen < sizes.len() && tick == syncing_since + 100 {
                 let again = think.map(|think| (1..=sizes[chosen] as u64).map(move |client| tick + client * think));
                 arrivals.extend(again.into_iter().flatten());
-                (chosen, syncing_since) = (chosen + 1, tick);
+                chosen = chosen + 1;
+                syncing_since = tick;
             }
             queued += arrivals.iter().filter(|at| **at == tick).count();
             wait.update(now, Slot(chosen as u64), queued);

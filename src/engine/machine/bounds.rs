@@ -27,7 +27,8 @@ pub struct Bounded {
 
 /// All sizes between two steps.
 pub(super) fn sizes(settings: &Settings, state: &State, consensus: &Consensus, clients: &Clients) -> [Bounded; 11] {
-    let (requests, bytes) = (settings.queue_requests, settings.queue_bytes);
+    let requests = settings.queue_requests;
+    let bytes = settings.queue_bytes;
     let window = usize::try_from(settings.window_slots).unwrap_or(usize::MAX);
     // All slots that phase 1 finds are open at once, also beyond the window. An acceptor limits their number.
     let open = window.saturating_add(AHEAD_SLOTS_MAX);

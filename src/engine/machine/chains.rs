@@ -42,7 +42,8 @@ pub(super) fn propose(
         assert!(bytes <= BODY_BYTES_MAX, "entries-decode: a batch of {bytes} bytes, and no chains");
         return propose_entry(now, consensus, batch.entry.clone());
     }
-    let (whole, mut slot) = (batch.entry.clone(), consensus.replica.first_open());
+    let whole = batch.entry.clone();
+    let mut slot = consensus.replica.first_open();
     for part in body::cut(&whole, ballot, slot, entry_bytes / PARTS_PER_ENTRY) {
         batch.entry = part.clone();
         slot = propose_entry(now, consensus, part);

@@ -85,7 +85,8 @@ mod tests {
 
     #[test]
     fn a_request_is_answered_after_its_survey_and_a_second_one_at_once() {
-        let (mut parts, mut init) = (Parts::of(1), Init::default());
+        let mut parts = Parts::of(1);
+        let mut init = Init::default();
         parts.consensus = Consensus::new(&Settings::new(OWN, Vec::new()));
         parts.start();
         let own =

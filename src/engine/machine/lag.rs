@@ -41,7 +41,8 @@ impl Lag {
         if applied >= self.awaited {
             // A node that reaches a slot too late is still lagging, until it reaches one in time.
             self.is_lagging = self.waited >= self.limit && applied < chosen;
-            (self.awaited, self.waited) = (chosen, Duration::ZERO);
+            self.awaited = chosen;
+            self.waited = Duration::ZERO;
         } else if hears_leader {
             self.waited += elapsed;
             self.is_lagging |= self.waited >= self.limit;

@@ -110,7 +110,8 @@ impl Pauses {
         match self.phase {
             Phase::None if !self.wanted.is_zero() => {
                 self.left = std::mem::take(&mut self.wanted);
-                (self.phase, self.is_understood) = (Phase::Announced, is_understood());
+                self.phase = Phase::Announced;
+                self.is_understood = is_understood();
                 return Some(self.left);
             }
             Phase::Gathering => self.phase = Phase::Ending,
@@ -155,7 +156,8 @@ impl Pauses {
     /// A turn's inputs have ended. Announces the pause that work has asked for, if there is one.
     #[inline]
     pub(super) fn announce_wanted(&mut self, now: Time, consensus: &mut Consensus) {
-        let (identity, members) = (&consensus.identity, consensus.replica.membership());
+        let identity = &consensus.identity;
+        let members = consensus.replica.membership();
         let understands = |peer: &NodeId| !members.contains(*peer) || identity.both_know(*peer, FEATURE_PAUSE);
         if let Some(length) = self.on_gathered(|| identity.links.connected().iter().all(understands)) {
             // An older build does not understand the announcement, but a heartbeat at least restarts its election
@@ -197,7 +199,8 @@ mod tests {
 
     #[test]
     fn overlapping_pauses_count_once_and_one_that_is_not_ended_counts_as_announced() {
-        let (mut pauses, ms) = (Pauses::default(), Time::from_millis);
+        let mut pauses = Pauses::default();
+        let ms = Time::from_millis;
         for (now, node, length) in [(100, 1, SECOND), (200, 2, SECOND), (300, 2, Duration::ZERO)] {
             pauses.note(ms(now), NodeId(node), length);
             pauses.stop_clock(ms(now), [1, 2].map(NodeId), [1, 2, 3].map(NodeId), 2);
@@ -207,7 +210,8 @@ mod tests {
 
     #[test]
     fn the_clock_stands_still_while_the_voters_that_do_not_pause_are_no_quorum() {
-        let (mut pauses, ms) = (Pauses::default(), Time::from_millis);
+        let mut pauses = Pauses::default();
+        let ms = Time::from_millis;
         for (now, node) in [(100, 2), (200, 3)] {
             pauses.note(ms(now), NodeId(node), SECOND);
             pauses.stop_clock(ms(now), [NodeId(1)], [1, 2, 3].map(NodeId), 2);

@@ -70,7 +70,8 @@ impl ReadPath<'_> {
             return;
         }
         let agreement = Agreement::of(&self.consensus.replica, &self.consensus.identity);
-        let (time, state) = (&self.consensus.time, self.state);
+        let time = &self.consensus.time;
+        let state = self.state;
         let clocks = || (time.read_clock(state), time.estimate(now, state));
         let Clients { reads, runner, .. } = &mut *self.clients;
         reads.answer(&agreement, (state, runner), clocks, &mut self.consensus.out, directives);
@@ -101,10 +102,8 @@ impl ReadPath<'_> {
 
     /// The read index for reads that arrive now: the slot that must be applied before they are answered.
     fn read_index(&self) -> Slot {
-        let (index, applied) = (
-            self.consensus.replica.learner().chosen_upto().max(self.consensus.time.last_old_write()),
-            self.state.applied(),
-        );
+        let index = self.consensus.replica.learner().chosen_upto().max(self.consensus.time.last_old_write());
+        let applied = self.state.applied();
         assert!(
             index >= applied || !self.settings.rules.apply_without_holes,
             "reads-see-done-writes: read index {index}, and slot {applied} is applied"

@@ -267,7 +267,8 @@ mod tests {
     #[test]
     fn only_the_reports_of_members_count_and_only_for_a_while() {
         let mut parts = Parts::of(3);
-        let (mut reports, now) = (Reports::new(&parts.settings), parts.now);
+        let mut reports = Reports::new(&parts.settings);
+        let now = parts.now;
         let progress = own_progress(now, &parts.consensus, Slot(7), u64::MAX, Duration::ZERO, false);
         for (node, is_member) in [(NodeId(2), true), (NodeId(9), false)] {
             reports.on_progress(now, node, progress.clone(), &mut parts.consensus);

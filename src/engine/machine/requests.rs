@@ -107,7 +107,8 @@ pub(super) fn follow_agreement(
     watches: &mut Watches,
     directives: &mut Vec<Directive>,
 ) {
-    let (agreement, replica) = (consensus.agreement(), &consensus.replica);
+    let agreement = consensus.agreement();
+    let replica = &consensus.replica;
     let is_kept = |slot, entry: &_| replica.open_entry(slot) == Some(entry) || replica.learner().knows(slot);
     clients.on_agreement(now, &agreement, is_kept, directives);
     if !consensus.is_sound() {

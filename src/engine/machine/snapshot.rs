@@ -38,7 +38,8 @@ impl SnapshotAccess<'_> {
     /// Begins a snapshot of the current state. The record for `snapshot-covers-prefix` is the last one so far,
     /// and the snapshot may get its name only after that is synced.
     pub fn begin(&mut self, directives: &mut Vec<Directive>) -> Summary {
-        let (slot, chosen) = (self.state.applied(), self.consensus.replica.learner().chosen_upto());
+        let slot = self.state.applied();
+        let chosen = self.consensus.replica.learner().chosen_upto();
         assert!(
             slot <= chosen || !self.rules.apply_without_holes,
             "snapshot-covers-prefix: a snapshot of slot {slot}, chosen up to {chosen}"
@@ -165,7 +166,8 @@ mod tests {
         parts.start();
         for is_newer in [true, false] {
             parts.directives.clear();
-            let (now, fetched) = (parts.now, Parts::leading().state);
+            let now = parts.now;
+            let fetched = Parts::leading().state;
             let slot = fetched.applied();
             let replaced =
                 with(&mut parts, |mut snapshots, directives| snapshots.replace_state(now, fetched, directives));

@@ -55,7 +55,8 @@ impl Standing {
             return Some("it has not caught up since it started".into());
         }
         self.is_lagging().then(|| {
-            let (applied, chosen) = (state.applied(), consensus.replica.learner().observed_upto());
+            let applied = state.applied();
+            let chosen = consensus.replica.learner().observed_upto();
             format!("it is seconds behind, at slot {applied} of {chosen}: check whether its disk is full or slow")
         })
     }
@@ -75,7 +76,8 @@ pub(super) fn is_confirmed_voter(consensus: &Consensus) -> bool {
 /// Why this node votes or not, for tools and for people. The command lines up to 0.5.0 know no codes, and look for the
 /// words in `synod_client::status::older`.
 pub(super) fn voter_reason(consensus: &Consensus) -> (VoterCode, String) {
-    let (own, newest) = (consensus.replica.membership(), consensus.identity.members.newest().number);
+    let own = consensus.replica.membership();
+    let newest = consensus.identity.members.newest().number;
     if let Some(reason) = consensus.stranded() {
         (VoterCode::Stranded, reason.into())
     } else if !consensus.identity.is_member() {

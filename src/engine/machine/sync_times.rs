@@ -21,7 +21,8 @@ impl SyncTimes {
         let mut sorted = self.recent;
         let sorted = &mut sorted[..self.count.min(SYNCS_KEPT)];
         sorted.sort_unstable();
-        (self.median, self.longest) = (sorted[sorted.len() / 2], sorted[sorted.len() - 1]);
+        self.median = sorted[sorted.len() / 2];
+        self.longest = sorted[sorted.len() - 1];
     }
 
     /// Zero before the first sync.

@@ -201,7 +201,8 @@ fn a_stall_that_is_over_refuses_nobody_whose_write_this_turn_proposes() {
 #[test]
 fn a_newer_start_is_remembered_by_what_comes_behind_its_hello_and_not_by_what_the_process_before_it_answered() {
     let [one, from] = [1, 2].map(NodeId);
-    let (ballot, promised) = (Ballot { round: 1, node: one }, Ballot { round: 2, node: from });
+    let ballot = Ballot { round: 1, node: one };
+    let promised = Ballot { round: 2, node: from };
     let answer = Message::Nack { ballot, promised };
     for (dialled, answer_counts) in [(true, false), (false, true)] {
         let mut machine = Machine::new(Settings::new(one, vec![one, from]));

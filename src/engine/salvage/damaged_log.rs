@@ -79,9 +79,13 @@ impl DamagedLog {
         (own, covered): (NodeId, Slot),
         is_wanted: impl Fn(u64) -> bool,
     ) -> Result<(), Failure> {
-        let (mut stretch, mut is_own_unit) = (Stretch::default(), false);
+        let mut stretch = Stretch::default();
+        let mut is_own_unit = false;
         let mut take = |part| match part {
-            Part::Unit(unit) => (stretch.watermark, is_own_unit) = (stretch.unproven, is_wanted(unit.log_id)),
+            Part::Unit(unit) => {
+                stretch.watermark = stretch.unproven;
+                is_own_unit = is_wanted(unit.log_id);
+            }
             Part::Record(record) if is_own_unit => self.add(&mut stretch, own, covered, record),
             Part::Damage(..) => self.close(std::mem::take(&mut stretch)),
             _ => {}

@@ -94,7 +94,9 @@ impl Records {
             Record::Peer { node, .. } if node == own => self.has_lost_state = true,
             Record::Peer { node, incarnation, start } => _ = self.peers.insert(node, (incarnation, start)),
             Record::Life(incarnation) => {
-                (self.incarnation, self.recovered_in, self.has_lost_state) = (Some(incarnation), None, false);
+                self.incarnation = Some(incarnation);
+                self.recovered_in = None;
+                self.has_lost_state = false;
             }
             Record::Recovered { config } => self.recovered_in = Some(config),
             Record::Promised(_) | Record::Used(_) | Record::Lease(_) => {}

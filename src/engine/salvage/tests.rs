@@ -153,7 +153,8 @@ fn a_gap_is_refused_until_the_operator_decides() {
 fn an_entry_that_panics_is_named_and_can_be_skipped() {
     // No leader proposes so many actions: the space for their answers underflows.
     let txn = Txn { then: vec![Action::Get { key: "k".into() }; 40_000], ..Txn::default() };
-    let (slot, entry) = (Slot(2), batch(2, Op::Txn(Box::new(txn))));
+    let slot = Slot(2);
+    let entry = batch(2, Op::Txn(Box::new(txn)));
     let one = directory(1, &[learned(1, "a"), Record::Learned { slot, entry }, learned(3, "c")]);
     assert!(refusal(&[&one]).contains("--skip 2"));
     let skipping = |slot| {
@@ -216,7 +217,8 @@ fn met(node: u16) -> Record {
 #[test]
 fn logs_that_were_set_aside_fill_each_others_holes_and_are_no_voters() {
     let records = [vote(1, 1, "first"), vote(2, 1, "second"), vote(3, 1, "last")];
-    let (one, two) = (directory(1, &records), directory(2, &records));
+    let one = directory(1, &records);
+    let two = directory(2, &records);
     damage(&one, "first");
     damage(&two, "second");
     assert!(refusal(&[&one]).contains("add --past-damage"));
@@ -237,7 +239,8 @@ fn logs_that_were_set_aside_fill_each_others_holes_and_are_no_voters() {
 
 #[test]
 fn a_watermark_after_damage_proves_no_earlier_vote_chosen() {
-    let (watermark, last) = (Record::ChosenUpto(Slot(1)), vote(2, 2, "b"));
+    let watermark = Record::ChosenUpto(Slot(1));
+    let last = vote(2, 2, "b");
     let two = directory(2, &[vote(1, 2, "chosen")]);
     for is_one_unit in [false, true] {
         let one = directory(1, &[vote(1, 1, "stale")]);
@@ -273,7 +276,8 @@ fn directories_without_their_rosters_must_know_a_common_node() {
         set_aside(&disk, node);
         disk
     };
-    let (one, two) = (nameless(1, &[met(3), vote(1, 1, "a")]), nameless(2, &[vote(2, 1, "b")]));
+    let one = nameless(1, &[met(3), vote(1, 1, "a")]);
+    let two = nameless(2, &[vote(2, 1, "b")]);
     assert!(refusal(&[&one, &two]).contains("too damaged to show that dir2 belongs to the same cluster as dir1"));
     let salvaged = run(&[&one, &two, &nameless(3, &[met(2), vote(3, 1, "c")]), &nameless(4, &[])]);
     assert_eq!((values(&salvaged).as_str(), salvaged.coverage.is_complete()), ("a b c", false));
@@ -283,7 +287,8 @@ fn directories_without_their_rosters_must_know_a_common_node() {
 
 #[test]
 fn a_log_that_has_lost_its_end_adds_entries_but_is_no_voter() {
-    let (one, two) = (directory(1, &[]), directory(2, &[vote(1, 1, "a")]));
+    let one = directory(1, &[]);
+    let two = directory(2, &[vote(1, 1, "a")]);
     let shorter = two.contents(&segment_name(1)).unwrap();
     append(&two, ("test", 2), &[vote(2, 1, "b")]);
     let (mut storage, _) = Storage::open(two.clone(), &storage::Options::new(NodeId(2), "test", 2)).unwrap();
@@ -313,7 +318,8 @@ fn a_log_that_is_set_aside_overwrites_no_earlier_one() {
 
 #[test]
 fn only_the_log_that_was_set_aside_last_is_read() {
-    let (one, earlier) = (directory(1, &[vote(1, 1, "a")]), directory(2, &[vote(2, 1, "foreign")]));
+    let one = directory(1, &[vote(1, 1, "a")]);
+    let earlier = directory(2, &[vote(2, 1, "foreign")]);
     set_aside(&one, 1);
     let name = format!("{}{}", segment_name(2), storage::DAMAGED_SUFFIX);
     one.create(&name).unwrap();
@@ -371,10 +377,12 @@ fn voters_are_counted_in_the_last_configuration_and_in_any_with_undecided_slots(
     let voters = [3, 4, 5].map(|node| member(node, MemberRole::Voter));
     let next =
         Configuration { number: 2, first: Slot(3), members: [&voters[..], &[member(6, MemberRole::Learner)]].concat() };
-    let (slot, entry) = (Slot(1), body::config(ballot(1, 1), &next));
+    let slot = Slot(1);
+    let entry = body::config(ballot(1, 1), &next);
     let change = Record::Learned { slot, entry };
     let noop = body::noop(LogTime(0));
-    let (slot, old) = (Slot(2), ballot(1, 1));
+    let slot = Slot(2);
+    let old = ballot(1, 1);
     let last_is_voted = Record::Accepted { slot, ballot: old, entry: noop.clone() };
     let last_is_chosen = Record::Learned { slot, entry: noop };
     let of = |node, records: &[&Record]| directory(node, &records.iter().copied().cloned().collect::<Vec<_>>());
@@ -384,10 +392,12 @@ fn voters_are_counted_in_the_last_configuration_and_in_any_with_undecided_slots(
     };
 
     // The old voters have switched, so the new ones may have chosen anything.
-    let (one, two) = (of(1, &[&change, &last_is_chosen]), of(2, &[&change]));
+    let one = of(1, &[&change, &last_is_chosen]);
+    let two = of(2, &[&change]);
     assert_eq!((counted(&[&one, &two]), counted(&[&two, &of(3, &[])])), ((2, false), (1, true)));
     // The new voters do not know what the old ones have chosen in their last slot.
-    let (three, four) = (of(3, &[&change, &last_is_voted]), of(4, &[&change]));
+    let three = of(3, &[&change, &last_is_voted]);
+    let four = of(4, &[&change]);
     assert_eq!(counted(&[&three, &four]), (1, false));
     let learner = of(6, &[&change, &last_is_chosen]);
     assert_eq!((counted(&[&three, &learner]), counted(&[&three, &four, &learner])), ((2, false), (2, true)));
@@ -406,7 +416,8 @@ fn a_log_that_changes_while_it_is_read_is_refused() {
 
 #[test]
 fn the_result_is_a_backup_of_the_cluster() {
-    let (one, shelf) = (directory(1, &[vote(1, 1, "a")]), SimDisk::new(2));
+    let one = directory(1, &[vote(1, 1, "a")]);
+    let shelf = SimDisk::new(2);
     let name = add_snapshot(&shelf, &one);
     let header = backup::prove(shelf.open(&name).unwrap(), &name).unwrap().header;
     assert_eq!((header.cluster_id, header.summary.keys), (cluster_id("test", &roster()), 1));
@@ -415,7 +426,8 @@ fn the_result_is_a_backup_of_the_cluster() {
 #[test]
 fn an_unreadable_block_is_damage_like_any_other_unless_the_error_passes() {
     let disk = directory(1, &[vote(1, 1, "first"), vote(2, 1, "last")]);
-    let (snapshot, segment) = (add_snapshot(&disk, &disk), segment_name(1));
+    let snapshot = add_snapshot(&disk, &disk);
+    let segment = segment_name(1);
     let with = |name: &str, offset: u32, reads| {
         let copy = disk.fork();
         copy.make_unreadable(name, offset.into(), reads);

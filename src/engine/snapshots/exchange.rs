@@ -131,7 +131,8 @@ impl<Fs: Files> Snapshots<Fs> {
             self.transfer.refuse(from, slot, reason, &mut context.transfer());
             return Ok(());
         }
-        let (files, name) = (context.storage.files(), temporary_name(slot));
+        let files = context.storage.files();
+        let name = temporary_name(slot);
         match files.create(&name).map_err(|source| Failure::new("create", files.path(&name), source)) {
             Ok(file) => self.transfer.begin(from, offer, file, &mut context.transfer()),
             Err(failure) => return self.refuse_fetch(from, slot, failure, context),

@@ -33,7 +33,8 @@ impl Pieces {
         if self.missing.len() >= WINDOW || self.next >= self.bytes {
             return None;
         }
-        let (offset, length) = (self.next, self.length_at(self.next));
+        let offset = self.next;
+        let length = self.length_at(self.next);
         self.missing.insert(offset, 0);
         self.next += u64::from(length);
         Some((offset, length))

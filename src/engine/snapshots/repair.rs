@@ -121,7 +121,8 @@ impl<Fs: Files> Snapshots<Fs> {
     fn on_damaged_segment(&mut self, segment: u32) {
         if self.repair.segment.is_none_or(|known| known < segment) {
             self.repair.segment = Some(segment);
-            (self.repair.slot, self.repair.has_checkpoint) = (None, false);
+            self.repair.slot = None;
+            self.repair.has_checkpoint = false;
         }
     }
 

@@ -199,7 +199,8 @@ impl<F: File> SnapshotTransfer<F> {
         kept: &[SnapshotInfo],
         context: &mut TransferContext<'_, Fs>,
     ) -> Result<Vec<Slot>, Fatal> {
-        let (mut bytes, mut wanted) = (0, Vec::new());
+        let mut bytes = 0;
+        let mut wanted = Vec::new();
         while bytes < self.thresholds.serve_turn_bytes
             && let Some(request) = self.requests.pop_front()
         {
@@ -215,7 +216,10 @@ impl<F: File> SnapshotTransfer<F> {
             let mut piece = None;
             if kept.iter().any(|kept| kept.slot == slot) {
                 match read(context.files, request)? {
-                    Ok(read) => (piece, self.sent_at) = (read, Some(context.now)),
+                    Ok(read) => {
+                        piece = read;
+                        self.sent_at = Some(context.now);
+                    }
                     // Soon the error has passed, or the snapshot is replaced. A peer asks again; a client does not.
                     Err(damage) => {
                         self.unreadable = Some(damage);
@@ -606,12 +610,14 @@ mod tests {
 
     #[test]
     fn a_silent_source_is_left_in_time_although_its_link_comes_up_again_and_again() {
-        let (source, files) = (NodeId(2), SimDisk::new(1));
+        let source = NodeId(2);
+        let files = SimDisk::new(1);
         let mut machine = Machine::new(Settings::new(NodeId(1), vec![NodeId(1), source, NodeId(3)]));
         let timeout = machine.settings().election_timeout;
         let mut transfer = SnapshotTransfer::default();
         let offer = Offer { slot: Slot(5), bytes: 10, content: 7 };
-        let (mut directives, mut outgoing) = (Vec::new(), Vec::new());
+        let mut directives = Vec::new();
+        let mut outgoing = Vec::new();
         let now = Time::from_millis(1);
         let file = files.create(&temporary_name(offer.slot)).unwrap();
         let mut context = TransferContext {

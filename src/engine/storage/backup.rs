@@ -64,7 +64,8 @@ pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) 
         let what = format!("its revision {} is too high to start a new cluster", header.summary.revision);
         reader.damage(0, what)
     })?;
-    let (mut all, mut keys) = (Checker::new(header.summary), Checker::new(restored));
+    let mut all = Checker::new(header.summary);
+    let mut keys = Checker::new(restored);
     loop {
         let at = reader.at();
         let checked = match reader.next_block()? {
@@ -109,14 +110,16 @@ fn restored(backup: Summary, min_revision: u64) -> Option<Summary> {
 /// The checksum of the file is adjusted by the difference between the headers. Computing it again would hide damage.
 pub fn set_date<F: File>(file: F, path: &str, unix_ms: u64) -> Result<(), OpenError> {
     let reader = SnapshotReader::over(file, path)?;
-    let (mut header, length) = (reader.header().clone(), reader.length());
+    let mut header = reader.header().clone();
+    let length = reader.length();
     let old = header.encode();
     header.taken_unix_ms = unix_ms;
     let new = header.encode();
     if length < (new.len() + TRAILER_BYTES) as u64 {
         return Err(reader.damage(reader.at(), "the trailer is missing".into()));
     }
-    let (mut file, mut stated) = (reader.into_file(), [0; 4]);
+    let mut file = reader.into_file();
+    let mut stated = [0; 4];
     let crc_at = length - stated.len() as u64;
     let read = file.read_exact_at(&mut stated, crc_at);
     read.map_err(|source| Failure::new("read", path, source))?;
@@ -215,7 +218,8 @@ mod tests {
         let mut log = Programs::new();
         let actions = [Action::grant("l", Duration::from_secs(9)), Action::put_with_lease("k", "", "l")];
         log.write(Op::Txn(Box::new(Txn::default().then(actions))));
-        let (disk, target) = (SimDisk::new(1), SimDisk::new(2));
+        let disk = SimDisk::new(1);
+        let target = SimDisk::new(2);
         let slot = write(&disk, &mut log.state);
         restore(&disk, slot, &target).unwrap();
         let loading = Loading::begin(&target, &snapshot_name(slot), State::new()).unwrap();
@@ -225,7 +229,8 @@ mod tests {
     }
 
     fn check_restored(mut state: State) {
-        let (disk, target) = (SimDisk::new(1), SimDisk::new(2));
+        let disk = SimDisk::new(1);
+        let target = SimDisk::new(2);
         let slot = write(&disk, &mut state);
         restore(&disk, slot, &target).unwrap();
         target.crash();
@@ -252,17 +257,20 @@ mod tests {
 
     #[test]
     fn a_minimum_revision_only_raises_and_is_part_of_the_base() {
-        let (disk, mut state) = (SimDisk::new(1), state_of_version_2(40, 100));
+        let disk = SimDisk::new(1);
+        let mut state = state_of_version_2(40, 100);
         let slot = write(&disk, &mut state);
         let restored_with = |min_revision| {
-            let (open, target) = (|| disk.open(&snapshot_name(slot)).unwrap(), SimDisk::new(2));
+            let open = || disk.open(&snapshot_name(slot)).unwrap();
+            let target = SimDisk::new(2);
             let proven = prove_with_min_revision(open(), "out.snap", min_revision).unwrap();
             begin_cluster(open(), "out.snap", &proven, &target).unwrap();
             let loading = Loading::begin(&target, &snapshot_name(slot), State::new()).unwrap();
             let (_, restored) = loading.finish().unwrap();
             (restored.revision(), restored.digest())
         };
-        let (plain, raised) = (restored_with(0), restored_with(MIN_REVISION_MAX));
+        let plain = restored_with(0);
+        let raised = restored_with(MIN_REVISION_MAX);
         assert_eq!(restored_with(5), plain);
         assert_eq!(raised.0, MIN_REVISION_MAX);
         assert_ne!(raised.1, plain.1, "nodes with different revisions found no cluster");
@@ -281,7 +289,9 @@ mod tests {
         }
         let disk = SimDisk::new(1);
         let slot = write(&disk, &mut state_of_version_3(40, 100));
-        let (name, dated, bad) = (snapshot_name(slot), disk.fork(), disk.fork());
+        let name = snapshot_name(slot);
+        let dated = disk.fork();
+        let bad = disk.fork();
         date(&dated, &name);
         assert_eq!(proven(&dated, slot).unwrap().header.taken_unix_ms, DATE);
         let restored = |backup| {

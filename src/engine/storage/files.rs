@@ -266,7 +266,8 @@ impl Reserve {
         let (last, has_failed) = &mut *lock(&self.free_bytes);
         match told {
             Ok(bytes) => {
-                (*last, *has_failed) = (Some(bytes), false);
+                *last = Some(bytes);
+                *has_failed = false;
                 Ok(bytes)
             }
             Err(error) => {
@@ -355,7 +356,8 @@ impl Files for Disk {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let ((directory, from), (_, to)) = (self.locate(from), self.locate(to));
+        let (directory, from) = self.locate(from);
+        let (_, to) = self.locate(to);
         Ok(rustix::fs::renameat(directory, from, directory, to)?)
     }
 
@@ -538,7 +540,8 @@ mod tests {
     #[test]
     fn a_locked_directory_is_followed_and_another_one_at_its_path_is_left_alone() {
         let temp = tempfile::tempdir().unwrap();
-        let (path, moved) = (temp.path().join("data"), temp.path().join("moved"));
+        let path = temp.path().join("data");
+        let moved = temp.path().join("moved");
         let disk = Disk::new(&path);
         disk.create_directory().unwrap();
         let _lock = disk.lock().unwrap();

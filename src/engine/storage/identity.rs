@@ -171,7 +171,8 @@ fn decode(bytes: &[u8]) -> Result<Identity, String> {
     let Some((content, stated)) = bytes.split_last_chunk::<4>() else {
         return Err("too short".into());
     };
-    let (stated, computed) = (u32::from_be_bytes(*stated), crc32fast::hash(content));
+    let stated = u32::from_be_bytes(*stated);
+    let computed = crc32fast::hash(content);
     if stated != computed {
         return Err(format!("its crc is {computed:08x}, expected {stated:08x}"));
     }

@@ -322,11 +322,13 @@ fn archive_earlier_log<Fs: Files>(files: &Fs, log_id: u64) -> Result<(), OpenErr
 fn check_owner<Fs: Files>(files: &Fs, identity: &Identity, options: &Options) -> Result<(), OpenError> {
     let directory = files.directory();
     if identity.cluster_name != options.cluster_name {
-        let (found, expected) = (identity.cluster_name.clone(), options.cluster_name.clone());
+        let found = identity.cluster_name.clone();
+        let expected = options.cluster_name.clone();
         return Err(OpenError::OtherCluster { directory, found, expected });
     }
     if identity.node != options.node {
-        let (found, expected) = (identity.node, options.node);
+        let found = identity.node;
+        let expected = options.node;
         return Err(OpenError::OtherNode { directory, found, expected });
     }
     Ok(())

@@ -50,7 +50,8 @@ impl<Fs: Files> Storage<Fs> {
 
     /// The files whose headers show that they were replaced, cut or overwritten. Read errors are left to the scrub.
     fn find_replaced(&self, snapshots: &[Slot]) -> Vec<Damage> {
-        let (files, retry) = (&self.files, Retry::NoWait);
+        let files = &self.files;
+        let retry = Retry::NoWait;
         let segments = self.wal.needed_segments().map(|it| check_header(files, it, self.identity.log_id, retry).err());
         let snapshots =
             snapshots.iter().map(|slot| SnapshotReader::open_with(files, &snapshot_name(*slot), retry).err());

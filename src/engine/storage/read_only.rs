@@ -65,7 +65,8 @@ pub(crate) fn identity<Fs: Files>(files: &Fs) -> Result<Identity, OpenError> {
 
 /// A checksum over the names and readable bytes of all segments.
 pub(crate) fn fingerprint<Fs: Files>(files: &Fs) -> Result<u32, Failure> {
-    let (mut crc, mut slice) = (crc32fast::Hasher::new(), Vec::new());
+    let mut crc = crc32fast::Hasher::new();
+    let mut slice = Vec::new();
     for name in names(files)?.iter().filter(|name| segment_of(name).is_some()) {
         let failed = |source| Failure::new("read", files.path(name), source);
         let file = files.open(name).map_err(failed)?;

@@ -145,7 +145,8 @@ impl<Fs: Files> LogReader<Fs> {
         if count < slice.len() {
             unreadable::read(&file, &path, &mut slice[count..], offset + count as u64, self.retry)??;
         }
-        (self.slice, self.slice_at) = (slice, at);
+        self.slice = slice;
+        self.slice_at = at;
         self.open = Some((at.segment, file));
         Ok(())
     }

@@ -219,7 +219,8 @@ impl<Fs: Files> Recovery<'_, Fs> {
         }
         let name = segment_name(torn.at.segment);
         let path = self.files.path(&name);
-        let (offset, bytes) = (torn.at.offset, torn.length);
+        let offset = torn.at.offset;
+        let bytes = torn.length;
         log::warn!(
             "{path}: torn tail at offset {offset}: {}; {bytes} bytes that were never synced are cut off",
             damage.what

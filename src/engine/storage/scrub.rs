@@ -335,7 +335,8 @@ impl<Fs: Files> LogScrub<Fs> {
                 Checked::Bytes(_) => {}
                 Checked::More => return None,
                 Checked::SegmentEnds => {
-                    (self.at, self.file) = (beginning_of(self.at.segment + 1), None);
+                    self.at = beginning_of(self.at.segment + 1);
+                    self.file = None;
                     return None;
                 }
                 Checked::BadBody(_, bad) | Checked::Bad(bad) => return Some(bad),
@@ -399,7 +400,8 @@ impl<Fs: Files> LogScrub<Fs> {
             Err(fault) => return bad(self.at, fault.to_string()),
         };
         if let Some(chain) = self.chain.take().filter(|chain| *chain != unit.synced) {
-            let (name, Position { offset, .. }) = (segment_name(unit.at.segment), unit.at);
+            let name = segment_name(unit.at.segment);
+            let Position { offset, .. } = unit.at;
             let synced = unit.synced;
             let what = format!(
                 "the next unit, in {name} offset {offset}, says that the log was synced up to {synced} before it"
@@ -452,7 +454,8 @@ impl InUnit {
             self.body = Some(body);
             return if count == 0 { Checked::More } else { Checked::Bytes(count) };
         }
-        let (computed, stated) = (body.crc.finalize(), body.stated);
+        let computed = body.crc.finalize();
+        let stated = body.stated;
         if computed == stated {
             return Checked::Bytes(count);
         }

@@ -190,7 +190,8 @@ fn take_reply(from: &mut Reader<'_>, is_of_client: bool) -> Result<Item, DecodeE
 fn take_name(from: &mut Reader<'_>) -> Result<Box<[u8]>, DecodeError> {
     let length = usize::from(from.u16("key length")?);
     if length == 0 || length > KEY_BYTES_MAX {
-        let (field, value) = ("key length", length as u64);
+        let field = "key length";
+        let value = length as u64;
         return Err(DecodeError::OutOfRange { field, value });
     }
     from.slice(length, "key").map(Box::from)
@@ -327,7 +328,9 @@ mod tests {
     }
 
     fn lease(number: u64) -> Item {
-        let (id, number, deadline) = (b"id".as_slice().into(), LeaseNumber(number), LogTime(9_000));
+        let id = b"id".as_slice().into();
+        let number = LeaseNumber(number);
+        let deadline = LogTime(9_000);
         let head = LeaseHead { number, ttl_ms: 5, deadline };
         Item::Lease { id, head }
     }
@@ -361,7 +364,8 @@ mod tests {
     #[test]
     fn the_shortest_key_item_has_the_length_of_the_bound() {
         let value = Versioned { value: Bytes::new(), created: 1, version: 1 };
-        let (key, expiry) = (Box::default(), None);
+        let key = Box::default();
+        let expiry = None;
         let item = Item::Key { key, value, expiry };
         assert_eq!(encoded(&item).len(), KEY_ITEM_BYTES_MIN);
     }
@@ -388,7 +392,8 @@ mod tests {
         let get = |number| Action::Get { key: key(number % 20) };
         let txn = Txn { then: (0..ACTIONS_MAX).map(get).collect(), ..Txn::default() };
         let done = log.write(Op::Txn(Box::new(txn)));
-        let (number, valid_until) = (1, Some(LogTime(1)));
+        let number = 1;
+        let valid_until = Some(LogTime(1));
         let item = Item::Reply { number, valid_until, done };
         let bytes = encoded(&item).len();
         assert!((1_800_000..=ITEM_BYTES_MAX).contains(&bytes), "{bytes} bytes, at most {ITEM_BYTES_MAX}");

@@ -61,7 +61,8 @@ impl<F: File> SyncedMark<F> {
     /// If the file was deleted, replaced or never created, makes the next [`SyncedMark::advance`] create it.
     pub(super) fn check<Fs: Files<File = F>>(&mut self, files: &Fs) {
         if !self.file.as_ref().is_some_and(|file| files.is_named(SYNCED_NAME, file)) {
-            (self.file, self.position) = (None, None);
+            self.file = None;
+            self.position = None;
         }
     }
 

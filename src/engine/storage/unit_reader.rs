@@ -218,13 +218,15 @@ mod tests {
         buffer.place(AT, AT, 7);
         let all: Vec<u8> = buffer.pieces().iter().flat_map(|piece| piece.to_vec()).collect();
         for cut in 0..=all.len() {
-            let (mut part, mut whole) = (Part(&all[..cut]), Part(&all));
+            let mut part = Part(&all[..cut]);
+            let mut whole = Part(&all);
             let Ok(header) = header_at(&mut part, AT, u32::MAX, Some(7));
             let Ok(header) = header else {
                 assert!(cut < UNIT_HEADER_BYTES, "the header is whole in {cut} bytes");
                 continue;
             };
-            let (mut unit, mut found) = (UnitReader::new(header), Vec::new());
+            let mut unit = UnitReader::new(header);
+            let mut found = Vec::new();
             loop {
                 let Ok(next) = unit.next(&mut part);
                 let place = match next {

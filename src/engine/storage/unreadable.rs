@@ -71,12 +71,14 @@ pub(super) fn read_prefix<F: File>(file: &F, buffer: &mut [u8], offset: u64, ret
     if try_read(file, buffer, offset)? {
         return Ok(buffer.len());
     }
-    let (mut done, mut retries) = (0, 0);
+    let mut done = 0;
+    let mut retries = 0;
     while done < buffer.len() {
         let at = offset + done as u64;
         let end = buffer.len().min(done + rest_of_block(at));
         if try_read(file, &mut buffer[done..end], at)? {
-            (done, retries) = (end, 0);
+            done = end;
+            retries = 0;
         } else if retry == Retry::Wait && retries < RETRIES {
             file.pause(RETRY_AFTER);
             retries += 1;

@@ -138,7 +138,8 @@ impl<Fs: Files> Wal<Fs> {
         segment_bytes: u32,
         records: &[Record],
     ) -> Result<(), OpenError> {
-        let (size, log_id) = (segment_bytes.min(FIRST_SEGMENT_BYTES), identity.log_id);
+        let size = segment_bytes.min(FIRST_SEGMENT_BYTES);
+        let log_id = identity.log_id;
         let header = SegmentHeader { format: identity.format, segment: 1, size, log_id };
         let mut new_segment = NewSegment::begin(files, header, None)?;
         if !records.is_empty() {
@@ -292,7 +293,8 @@ impl<Fs: Files> Wal<Fs> {
             return Err(failure.into());
         }
         if next.is_some() {
-            (tip.file, tip.is_left) = (next, false);
+            tip.file = next;
+            tip.is_left = false;
         }
         tip.end = end;
         if self.refused.take().is_some() {
@@ -342,7 +344,10 @@ impl<Fs: Files> Wal<Fs> {
         let tip = self.tip()?;
         let segment = tip.end.segment;
         match synced {
-            Ok(file) => (tip.file, tip.synced) = (Some(file), tip.end),
+            Ok(file) => {
+                tip.file = Some(file);
+                tip.synced = tip.end;
+            }
             Err(source) => return Err(self.fail(segment, "sync", source)),
         }
         self.truncation.note_synced();
@@ -377,7 +382,8 @@ impl<Fs: Files> Wal<Fs> {
     /// truncated. The segment ahead has no units, so it is simply created again.
     pub(super) fn find_missing(&mut self, is_there: impl Fn(&String) -> bool) -> Option<u32> {
         let State::Open(Tip { file: Some(file), end, .. }) = &self.state else { return None };
-        let (current, ahead) = (end.segment, end.segment + 1);
+        let current = end.segment;
+        let ahead = end.segment + 1;
         let has_size = !file.length().is_ok_and(|bytes| bytes != self.segments[&current].into());
         let is_current_there = self.files.is_named(&segment_name(current), file) && has_size;
         if !is_there(&segment_name(ahead)) {

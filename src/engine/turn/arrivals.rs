@@ -14,7 +14,9 @@ pub(super) fn is_pipelined(inputs: &[TurnInput]) -> bool {
         Input::Client { id, .. } => Some(id.connection),
         _ => None,
     });
-    let (mut requests, mut connections, mut last) = (0, 0, None);
+    let mut requests = 0;
+    let mut connections = 0;
+    let mut last = None;
     for connection in asked {
         requests += 1;
         // The requests of one connection are adjacent.

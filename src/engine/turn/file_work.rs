@@ -200,7 +200,8 @@ impl<F: Files> Turn<F> {
     fn advance_snapshots(&mut self, env: &mut impl Environment<F::File>) -> Result<Time, Fatal> {
         let now = env.now();
         let was_busy = self.snapshots.is_busy();
-        let (appended, has_room) = (self.records.take_appended_bytes(), self.records.retry_at().is_none());
+        let appended = self.records.take_appended_bytes();
+        let has_room = self.records.retry_at().is_none();
         let (snapshots, mut context) = self.snapshots_at(now);
         snapshots.step(appended, has_room, &mut context)?;
         if let Some(damage) = self.snapshots.take_unreadable() {

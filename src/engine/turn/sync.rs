@@ -68,7 +68,8 @@ impl<F: Files> Turn<F> {
         if records == 0 {
             return Ok(None);
         }
-        let (up_to, took) = (self.records.appended, env.now().since(began));
+        let up_to = self.records.appended;
+        let took = env.now().since(began);
         let file = wal.begin_sync().map_err(Fatal::Storage)?;
         Ok(Some((Unit { records, up_to, took }, file)))
     }

@@ -71,7 +71,8 @@ impl UnsyncedRecords {
         if written > 0 {
             observe(&self.records[..written]);
         } else if self.bytes > WAITING_BYTES_MAX {
-            let (bytes, room) = (self.bytes as usize, wal.sure_bytes() as usize);
+            let bytes = self.bytes as usize;
+            let room = wal.sure_bytes() as usize;
             return Err(Fatal::Storage(StorageError::Full { bytes, room }));
         }
         let bytes: u64 = self.records.drain(..written).map(|record| record_bytes(&record)).sum();

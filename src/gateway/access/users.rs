@@ -380,7 +380,8 @@ mod tests {
 
     #[test]
     fn a_wrong_line_is_named() {
-        let (one, secret) = (hash(1), secret(1));
+        let one = hash(1);
+        let secret = secret(1);
         for (text, line, part) in [
             (String::new(), 0, "no user"),
             ("# nobody\n".into(), 0, "no user"),

@@ -79,7 +79,8 @@ impl Buffers {
         if self.held_bytes() == 0 {
             self.unfinished_since = None;
         } else if self.unfinished_since.is_none() || self.received - self.unfinished_at >= FRAME_PROGRESS_BYTES as u64 {
-            (self.unfinished_since, self.unfinished_at) = (Some(now), self.received);
+            self.unfinished_since = Some(now);
+            self.unfinished_at = self.received;
         }
     }
 
@@ -237,7 +238,8 @@ mod tests {
 
     #[test]
     fn an_unfinished_frame_and_a_reader_that_stands_still_have_deadlines() {
-        let (mut buffers, ms) = (Buffers::default(), Time::from_millis);
+        let mut buffers = Buffers::default();
+        let ms = Time::from_millis;
         buffers.append(b"abc");
         buffers.settle(ms(5), 10);
         buffers.settle(ms(9), 10);

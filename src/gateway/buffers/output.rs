@@ -138,7 +138,8 @@ impl Output {
                 Err(error) => return Err(error),
             }
         }
-        let (pieces, tail) = (self.pieces.len(), self.tail.len());
+        let pieces = self.pieces.len();
+        let tail = self.tail.len();
         assert!(
             pieces + tail == 0,
             "totals-match-contents: {pieces} pieces and {tail} bytes of output are not counted"

@@ -158,8 +158,10 @@ mod tests {
 
     #[test]
     fn a_question_ends_with_the_last_answer_or_when_its_time_is_over() {
-        let (ms, mut collector) = (Time::from_millis, Collector::default());
-        let (first, second) = (begin(&mut collector, 0, 16), begin(&mut collector, 500, 17));
+        let ms = Time::from_millis;
+        let mut collector = Collector::default();
+        let first = begin(&mut collector, 0, 16);
+        let second = begin(&mut collector, 500, 17);
         for node in NODES {
             assert!(collector.take(ms(600)).is_none());
             collector.answer(second, node, Ok(Bytes::from_static(b"OK\n")));

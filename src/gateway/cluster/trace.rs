@@ -119,7 +119,8 @@ fn text_of(trace: &Trace) -> String {
     let mut lines: Vec<(Micros, String)> = messages.chain(syncs).chain(notes).collect();
     lines.sort_by_key(|(at_us, _)| *at_us);
     for (at_us, line) in &lines[lines.len().saturating_sub(ROWS_MAX)..] {
-        let (seconds, micros) = (at_us.div_euclid(1_000_000), at_us.rem_euclid(1_000_000));
+        let seconds = at_us.div_euclid(1_000_000);
+        let micros = at_us.rem_euclid(1_000_000);
         push_line(&mut out, &format!("{seconds}.{micros:06}s {line}"));
     }
     String::from_utf8_lossy(&out).into_owned()

@@ -78,7 +78,8 @@ impl Monitor {
 
     pub(crate) fn request(&mut self, at: Time, id: RequestId, op: &RequestOp) {
         self.event_log.recorder.request(at, id, op);
-        let (name, event) = (op.name(), self.event_log.next_event(at));
+        let name = op.name();
+        let event = self.event_log.next_event(at);
         *event = Event::Request { connection: id.connection, request: id.request, name };
     }
 

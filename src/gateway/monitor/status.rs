@@ -61,7 +61,8 @@ pub(crate) fn view(
     now: Time,
     faults: &Faults,
 ) -> StatusView {
-    let (mut view, status) = (StatusView::default(), machine.status(now));
+    let mut view = StatusView::default();
+    let status = machine.status(now);
     add_standing(&mut view, &status, machine);
     add_agreement(&mut view, &status);
     add_members(&mut view, &status, machine, now);
@@ -118,12 +119,14 @@ fn add_agreement(view: &mut StatusView, status: &Status) {
 }
 
 fn add_members(view: &mut StatusView, status: &Status, machine: &Machine, now: Time) {
-    let (members, join) = (machine.member_planner(now).view().members, machine.identity().join_addresses());
+    let members = machine.member_planner(now).view().members;
+    let join = machine.identity().join_addresses();
     let guessed = members.iter().filter_map(|member| {
         let at = machine.identity().guessed_link(member.node).filter(|at| *at != member.address)?;
         Some(GuessedLink::new(member.node.0, at.to_owned(), member.address.clone()))
     });
-    let (addresses, peers) = (join.iter().flatten(), machine.consensus().known_peers());
+    let addresses = join.iter().flatten();
+    let peers = machine.consensus().known_peers();
     view.config = Some(status.config);
     view.voters = Some(ids(&status.voters));
     view.learners = ids(&status.learners);
@@ -142,7 +145,8 @@ fn add_members(view: &mut StatusView, status: &Status, machine: &Machine, now: T
 }
 
 fn add_store(view: &mut StatusView, status: &Status, machine: &Machine) {
-    let (quota, memory) = (&status.quota, machine.limits().memory());
+    let quota = &status.quota;
+    let memory = machine.limits().memory();
     view.revision = status.revision;
     view.digest = Some(format!("{:016x}", status.digest));
     view.content = Some(format!("{:016x}", status.content));
@@ -182,7 +186,8 @@ fn add_reads(view: &mut StatusView, status: &Status) {
 
 fn add_files(view: &mut StatusView, storage: &StorageStatus, now: Time) {
     let StorageStatus { snapshots, fetch, .. } = storage;
-    let (newest, under_way) = (snapshots.kept.first(), snapshots.under_way);
+    let newest = snapshots.kept.first();
+    let under_way = snapshots.under_way;
     view.damage = Some(damage(storage.damage.findings()));
     view.snapshot_slot = newest.map(|newest| newest.slot.0);
     view.snapshot_bytes = newest.map(|newest| newest.bytes);

@@ -31,7 +31,9 @@ fn all<T>(next: impl Fn(Option<&T>) -> Option<T>) -> Vec<T> {
 }
 
 fn next_action(last: Option<&Action>) -> Option<Action> {
-    let (key, lease, ttl) = (KEY, KEY, Ttl::Never);
+    let key = KEY;
+    let lease = KEY;
+    let ttl = Ttl::Never;
     Some(match last {
         None => Action::Get { key },
         Some(Action::Get { .. }) => Action::Put { key, value: VALUE, ttl },
@@ -51,7 +53,9 @@ fn next_action(last: Option<&Action>) -> Option<Action> {
 }
 
 fn next_write(last: Option<&Op>) -> Option<Op> {
-    let (key, value, want_previous) = (KEY, VALUE, false);
+    let key = KEY;
+    let value = VALUE;
+    let want_previous = false;
     Some(match last {
         None => Op::Open,
         Some(Op::Open) => Op::Close,
@@ -100,7 +104,9 @@ fn next_query(last: Option<&Query>) -> Option<Query> {
 }
 
 fn next_request(last: Option<&RequestOp>) -> Option<RequestOp> {
-    let (key, at_least, valid_until) = (KEY, Slot(1), LogTime(1));
+    let key = KEY;
+    let at_least = Slot(1);
+    let valid_until = LogTime(1);
     Some(match last {
         None => RequestOp::Write(Op::Open),
         Some(RequestOp::Write(_)) => RequestOp::WriteOnce { valid_until, op: Op::Settle },
@@ -245,7 +251,8 @@ fn every_request_needs_the_right_to_every_key_that_it_names() {
 #[test]
 fn a_request_for_keys_of_several_prefixes_needs_the_right_to_all_of_them() {
     let users = users();
-    let (own, foreign) = (KEY, Bytes::from_static(b"other/x"));
+    let own = KEY;
+    let foreign = Bytes::from_static(b"other/x");
     let put = |key: &Bytes| Action::Put { key: key.clone(), value: VALUE, ttl: Ttl::Never };
     let txn =
         |keys: [&Bytes; 2]| RequestOp::Write(Op::Txn(Box::new(Txn { then: keys.map(put).into(), ..Txn::default() })));

@@ -168,7 +168,8 @@ mod tests {
         ];
         for (index, (op, limit, answer)) in cases.into_iter().enumerate() {
             let [below, above] = [limit, limit + 1].map(|bytes| {
-                let (mut client, mut outcome) = (Version3::default(), done(answer(bytes)));
+                let mut client = Version3::default();
+                let mut outcome = done(answer(bytes));
                 client.on_request(1, &op);
                 client.on_reply(1, &mut outcome);
                 assert!(client.0.is_empty());

@@ -50,13 +50,15 @@ impl Bounds {
 
     /// The shortest way to a node and back. `None`: not both directions are known.
     pub(super) fn round_trip(&self, a: NodeId, b: NodeId) -> Option<u64> {
-        let (there, back) = (self.0.get(&(a, b))?, self.0.get(&(b, a))?);
+        let there = self.0.get(&(a, b))?;
+        let back = self.0.get(&(b, a))?;
         Some(u64::try_from(there + back).unwrap_or_default())
     }
 
     /// The offset of `b` against `a`, and its error.
     fn offset(&self, a: NodeId, b: NodeId) -> Option<(Micros, u64)> {
-        let (upper, lower) = (self.0.get(&(a, b))?, -self.0.get(&(b, a))?);
+        let upper = self.0.get(&(a, b))?;
+        let lower = -self.0.get(&(b, a))?;
         // Rounded up, so that the interval is covered.
         Some(((upper + lower).div_euclid(2), (upper - lower).unsigned_abs().div_ceil(2)))
     }

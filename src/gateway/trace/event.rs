@@ -105,8 +105,10 @@ impl From<Gist> for Says {
             Gist::Refusal { promised } => says.promised = Some(promised),
             Gist::NoVotes => says.reported = Some(0),
             Gist::Votes { count, slot, ballot, checksum } => {
-                (says.reported, says.checksum) = (Some(count.into()), Some(checksum.into()));
-                (says.reported_slot, says.reported_ballot) = (Some(slot), Some(ballot));
+                says.reported = Some(count.into());
+                says.checksum = Some(checksum.into());
+                says.reported_slot = Some(slot);
+                says.reported_ballot = Some(ballot);
             }
         }
         says
@@ -246,13 +248,19 @@ impl From<Event> for Flat {
                 flat.reason = Some(reason);
             }
             What::Request { connection, request, op } => {
-                (flat.connection, flat.request, flat.op) = (Some(connection), Some(request), Some(op))
+                flat.connection = Some(connection);
+                flat.request = Some(request);
+                flat.op = Some(op);
             }
             What::Reply { connection, request, outcome } => {
-                (flat.connection, flat.request, flat.outcome) = (Some(connection), Some(request), Some(outcome))
+                flat.connection = Some(connection);
+                flat.request = Some(request);
+                flat.outcome = Some(outcome);
             }
             What::Synced { records, up_to, took_us } => {
-                (flat.records, flat.up_to, flat.took_us) = (Some(records), Some(up_to), Some(took_us))
+                flat.records = Some(records);
+                flat.up_to = Some(up_to);
+                flat.took_us = Some(took_us);
             }
             What::LinkUp(peer) | What::LinkDown(peer) | What::Died(peer) => flat.peer = Some(peer),
             What::Note(text) => flat.text = Some(text),

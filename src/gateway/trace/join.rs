@@ -251,7 +251,8 @@ impl<'a> Joiner<'a> {
                     nodes: BTreeMap::new(),
                 });
                 if times.ballot >= view.ballot {
-                    (view.ballot, view.entry) = (times.ballot, times.entry.clone());
+                    view.ballot = times.ballot;
+                    view.entry = times.entry.clone();
                 }
                 view.taken_over |= times.taken_over;
                 let progress = match times {

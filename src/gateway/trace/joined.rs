@@ -316,7 +316,8 @@ fn pairs<S: Serializer>(pairs: &[(&str, Value)], serializer: S) -> Result<S::Ok,
 }
 
 fn up_and_problem<S: Serializer>(problem: &Option<String>, serializer: S) -> Result<S::Ok, S::Error> {
-    let (up, problem) = (problem.is_none().into(), problem.as_deref().into());
+    let up = problem.is_none().into();
+    let problem = problem.as_deref().into();
     pairs(&[("up", up), ("problem", problem)], serializer)
 }
 

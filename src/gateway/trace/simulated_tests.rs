@@ -59,10 +59,13 @@ fn run(seed: u64, max_drift: Micros, events_max: usize) -> Run {
             continue;
         }
         let [sender, receiver] = [from, to].map(|place| NodeId(place + 1));
-        let (mut at_us, mut number, mut arrived_us) = (rng.i64(0..100_000), 0, 0);
+        let mut at_us = rng.i64(0..100_000);
+        let mut number = 0;
+        let mut arrived_us = 0;
         let mut breaks_us = rng.i64(RUN_US / 4..RUN_US * 2);
         while at_us < RUN_US {
-            (number, slot) = (number + 1, slot + 1);
+            number = number + 1;
+            slot = slot + 1;
             // TCP keeps the order.
             let slowest = rng.i64(31..3000);
             arrived_us = (at_us + rng.i64(30..=slowest)).max(arrived_us + 1);
@@ -86,7 +89,8 @@ fn run(seed: u64, max_drift: Micros, events_max: usize) -> Run {
             at_us += rng.i64(1..60_000);
             if at_us >= breaks_us {
                 events[usize::from(from)].push((breaks_us, What::LinkDown(receiver)));
-                (number, breaks_us) = (0, at_us + rng.i64(RUN_US / 4..RUN_US * 2));
+                number = 0;
+                breaks_us = at_us + rng.i64(RUN_US / 4..RUN_US * 2);
             }
         }
     }

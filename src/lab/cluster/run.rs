@@ -269,7 +269,9 @@ fn torture(args: &ClusterArgs, duration: Duration) -> Result<u8, ClusterError> {
 fn welcome(cluster: &LocalCluster, leader: u16, users: Option<&UserFiles>, is_temporary: bool) -> String {
     let node = |id: u16| {
         let role = if id == leader { "  leader" } else { "" };
-        let (address, debug, redis) = (cluster.address(id), cluster.debug_address(id), cluster.redis_address(id));
+        let address = cluster.address(id);
+        let debug = cluster.debug_address(id);
+        let redis = cluster.redis_address(id);
         let api = cluster.api_address(id);
         let sentinel = cluster.has_sentinel_ports().then(|| format!("  sentinel {}", cluster.sentinel_address(id)));
         let sentinel = sentinel.unwrap_or_default();
@@ -277,8 +279,10 @@ fn welcome(cluster: &LocalCluster, leader: u16, users: Option<&UserFiles>, is_te
     };
     let nodes: String = cluster.ids().into_iter().map(node).collect();
     let redis = cluster.redis_address(leader).port();
-    let (debug, api) = (cluster.debug_address(leader), cluster.api_address(leader));
-    let (ip, port) = (debug.ip(), debug.port());
+    let debug = cluster.debug_address(leader);
+    let api = cluster.api_address(leader);
+    let ip = debug.ip();
+    let port = debug.port();
     let more = match cluster.certificates() {
         None => {
             format!(

@@ -102,7 +102,8 @@ pub(super) fn story() -> Vec<Value> {
 pub(super) fn lessons(describe: fn(&Script) -> Value) -> Vec<Value> {
     let lesson = |lesson: &Lesson| {
         let mut described = describe(&parsed(script_of(lesson)));
-        (described["name"], described["topic"]) = (lesson.name.into(), lesson.topic.into());
+        described["name"] = lesson.name.into();
+        described["topic"] = lesson.topic.into();
         described["rule"] = lesson.rule.into();
         described
     };

@@ -115,7 +115,8 @@ fn is_answer(line: &str) -> bool {
 
 /// A paragraph after its label, with a hanging indent.
 fn wrapped(label: &str, text: &str) -> String {
-    let (mut lines, mut length) = (label.to_owned(), 0);
+    let mut lines = label.to_owned();
+    let mut length = 0;
     for word in text.split_whitespace() {
         if length > 0 && label.len() + length + 1 + word.len() > WIDTH {
             lines += &format!("\n{:1$}", "", label.len());

@@ -12,7 +12,8 @@ pub(super) fn of(script: &Script) -> Value {
     let mut scenes = Vec::new();
     let played = script.play_and_watch(|stage| {
         let mut scene = scene::of(stage);
-        (scene["waiting"], scene["next"]) = (json!([]), Value::Null);
+        scene["waiting"] = json!([]);
+        scene["next"] = Value::Null;
         for card in scene["cards"].as_array_mut().into_iter().flatten() {
             card["moves"] = json!([]);
         }

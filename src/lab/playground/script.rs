@@ -54,12 +54,14 @@ pub struct ScriptError {
 
 impl ScriptError {
     fn whole(cause: impl Into<String>) -> ScriptError {
-        let (line, cause) = (None, cause.into());
+        let line = None;
+        let cause = cause.into();
         ScriptError { line, cause }
     }
 
     fn at(line: usize, cause: impl Into<String>) -> ScriptError {
-        let (line, cause) = (Some(line), cause.into());
+        let line = Some(line);
+        let cause = cause.into();
         ScriptError { line, cause }
     }
 
@@ -89,7 +91,9 @@ impl Script {
             return Err(ScriptError::too_large());
         }
         let text = decode(bytes)?.replace("\r\n", "\n").replace('\r', "\n");
-        let (mut steps, mut comment, mut count) = (Vec::<Step>::new(), Vec::new(), 0);
+        let mut steps = Vec::<Step>::new();
+        let mut comment = Vec::new();
+        let mut count = 0;
         for (line, text) in (1..).zip(text.lines().map(str::trim)) {
             if let Some(text) = text.strip_prefix('#') {
                 comment.push(text.trim().to_owned());
@@ -146,7 +150,8 @@ impl Script {
     /// As [`Script::play`], and shows the stage to `watch` after each line.
     pub(super) fn play_and_watch(&self, mut watch: impl FnMut(&Stage)) -> Result<Run, ScriptError> {
         let is_recorded = self.steps.iter().any(|step| !step.output.is_empty());
-        let (mut stage, mut text) = (Stage::with_journal(), String::new());
+        let mut stage = Stage::with_journal();
+        let mut text = String::new();
         let comment = |lines: &[String]| String::from_iter(lines.iter().map(|line| format!("# {line}\n")));
         for step in &self.steps {
             // With a rule switched off, a node may contradict itself, and then it stops as a real one would.

@@ -78,7 +78,9 @@ impl Server {
 }
 
 fn converse(mut stream: TcpStream) -> io::Result<()> {
-    let (mut input, mut buffer, deadline) = (Vec::new(), vec![0; 64 * 1024], Deadline::start());
+    let mut input = Vec::new();
+    let mut buffer = vec![0; 64 * 1024];
+    let deadline = Deadline::start();
     let response = loop {
         let count = deadline.wait_for(|left| stream.set_read_timeout(left).and_then(|()| stream.read(&mut buffer)))?;
         input.extend_from_slice(&buffer[..count]);
@@ -89,7 +91,8 @@ fn converse(mut stream: TcpStream) -> io::Result<()> {
             None => {}
         }
     };
-    let (mut rest, deadline) = (response.as_bytes(), Deadline::start());
+    let mut rest = response.as_bytes();
+    let deadline = Deadline::start();
     while !rest.is_empty() {
         let count = deadline.wait_for(|left| stream.set_write_timeout(left).and_then(|()| stream.write(rest)))?;
         rest = &rest[count..];

@@ -15,7 +15,8 @@ const HEAD: &str = "\
 pub fn html() -> String {
     // A line for each run keeps the differences between two recordings readable.
     let list = |runs: Vec<Value>| Vec::from_iter(runs.iter().map(Value::to_string)).join(",\n");
-    let (story, lessons) = (list(catalog::story()), list(catalog::lessons(recording::of)));
+    let story = list(catalog::story());
+    let lessons = list(catalog::lessons(recording::of));
     // Only the kinds of message that occur, so that a new kind does not outdate the file.
     let mut words = words::to_json();
     if let Some(kinds) = words.as_object_mut() {

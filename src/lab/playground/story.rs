@@ -46,7 +46,9 @@ struct Terms {
 /// Plays a chapter. Returns its outline with a picture after each command, so that the page can show a step in motion.
 /// `ends` has the number of each step's last picture.
 pub(super) fn chapter(script: &Script, view: View) -> Value {
-    let (mut stage, mut pictures, mut ends) = (Stage::with_journal(), Vec::new(), Vec::new());
+    let mut stage = Stage::with_journal();
+    let mut pictures = Vec::new();
+    let mut ends = Vec::new();
     for line in script.commands() {
         for command in line.split(';') {
             stage.play(command).expect("a test plays it");
@@ -56,7 +58,8 @@ pub(super) fn chapter(script: &Script, view: View) -> Value {
         ends.push(pictures.len() - 1);
     }
     let mut chapter = script.outline();
-    (chapter["pictures"], chapter["ends"]) = (recording::as_changes(&pictures), ends.into());
+    chapter["pictures"] = recording::as_changes(&pictures);
+    chapter["ends"] = ends.into();
     chapter["has_votes"] = Terms::of(&stage, view).majority.into();
     chapter
 }
@@ -222,7 +225,8 @@ impl Terms {
 
     /// The colour and the words of an arrow; `None` if it adds nothing to the story.
     fn label(&self, journal: &Journal, message: &MessageRecord) -> Option<(&'static str, String)> {
-        let (ballot, is_first) = (message.ballot?, message.slot == Some(FIRST_SLOT));
+        let ballot = message.ballot?;
+        let is_first = message.slot == Some(FIRST_SLOT);
         let value = journal.proposed(ballot, FIRST_SLOT);
         let has_watermark = message.fields.iter().any(|(field, slot)| field == "chosen_upto" && slot != "0");
         let is_named = self.view == View::NamedMessages;

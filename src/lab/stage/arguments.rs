@@ -85,10 +85,12 @@ pub(super) fn set_options(settings: &mut Settings, options: &[&str]) -> Result<(
 }
 
 fn enable_changes(settings: &mut Settings, alpha: &str) -> Result<(), String> {
-    (settings.alpha, settings.version) = (number(alpha, 1..=1_024)? as _, 3);
+    settings.alpha = number(alpha, 1..=1_024)? as _;
+    settings.version = 3;
     settings.features |= FEATURE_PROGRESS;
     settings.advertise = format!("{}:7001", settings.node);
-    (settings.progress_every, settings.promote_after) = (Duration::from_millis(100), Duration::from_secs(1));
+    settings.progress_every = Duration::from_millis(100);
+    settings.promote_after = Duration::from_secs(1);
     settings.debug = format!("{}:7101", settings.node);
     let addresses = settings.nodes.iter().map(|node| (*node, format!("{node}:7001")));
     settings.addresses = addresses.collect();

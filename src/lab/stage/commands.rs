@@ -136,7 +136,8 @@ impl Stage {
             }
             ("txn", [id, clauses @ ..]) => self.transaction(self.running(id)?, clauses)?,
             ("watch", [id, prefix]) => {
-                let (range, after) = (Range::of_prefix((*prefix).to_owned()), self.watched_upto);
+                let range = Range::of_prefix((*prefix).to_owned());
+                let after = self.watched_upto;
                 self.send_request(self.running(id)?, RequestOp::Watch { range, after });
             }
             ("forbid", [id]) => self.forbid_watches(self.running(id)?),
@@ -203,7 +204,8 @@ impl Stage {
             ("hold-sync", [id]) => self.node(self.known(id)?).holds_sync = true,
             ("begin-sync", [id]) => {
                 let node = self.node(self.running(id)?);
-                (node.holds_sync, node.syncing) = (true, node.pending.len());
+                node.holds_sync = true;
+                node.syncing = node.pending.len();
             }
             ("end-sync", [id]) => self.end_sync(self.running(id)?),
             ("finish-sync", [id]) => {

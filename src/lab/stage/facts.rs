@@ -18,7 +18,8 @@ impl Stage {
     pub(super) fn show_facts(&mut self, id: NodeId, names: &[&str]) -> StageResult {
         let node = &self.nodes[&id];
         let machine = node.machine.as_ref().expect("a node that runs");
-        let (status, state) = (machine.status(node.now), machine.state());
+        let status = machine.status(node.now);
+        let state = machine.state();
         let fact = |name: &&str| {
             let fact = match (*name, machine.identity().hello_to(None).kind) {
                 ("version", _) => format!("{} known={}", status.version, machine.upgrade_view().cluster_version()),

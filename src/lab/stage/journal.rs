@@ -62,7 +62,8 @@ impl Journal {
 
     /// A request or a reply, which arrives at once.
     fn exchange(&mut self, from: NodeId, to: NodeId, kind: &str, value: &str, fields: Vec<(String, String)>) {
-        let (sent, arrived) = (self.tick(), self.tick());
+        let sent = self.tick();
+        let arrived = self.tick();
         self.messages.push(MessageRecord {
             from: from.0,
             to: to.0,
@@ -86,7 +87,8 @@ impl Journal {
     fn check_agreement(&mut self, id: NodeId, slot: Slot, entry: &Entry) {
         let (first, chosen) = self.chosen.entry(slot).or_insert_with(|| (id, entry.clone()));
         if chosen != entry {
-            let (earlier, later) = (why::named(chosen), why::named(entry));
+            let earlier = why::named(chosen);
+            let later = why::named(entry);
             let text = match *first == id {
                 true => format!("Node {} chose {earlier} for slot {slot}, and later {later}.", id.0),
                 false => format!("Node {} chose {earlier} for slot {slot}, and node {} chose {later}.", first.0, id.0),
@@ -188,8 +190,10 @@ impl Stage {
             ..MessageRecord::default()
         };
         if let Some(message) = paxos_message(&message.input) {
-            (record.ballot, record.slot) = (message.ballot(), message.slot());
-            (record.value, record.fields) = (why::summary(message), why::fields(message));
+            record.ballot = message.ballot();
+            record.slot = message.slot();
+            record.value = why::summary(message);
+            record.fields = why::fields(message);
             if let Message::Promise(promise) = message {
                 record.reported.clone_from(&promise.accepted);
             }
@@ -258,7 +262,10 @@ impl Stage {
         match journal.syncs.iter_mut().find(|sync| sync.node == id && sync.to.is_none()) {
             Some(sync) => sync.records += 1,
             None => {
-                let (node, from, to, records) = (id, journal.tick(), None, 1);
+                let node = id;
+                let from = journal.tick();
+                let to = None;
+                let records = 1;
                 journal.syncs.push(SyncRecord { node, from, to, records });
             }
         }

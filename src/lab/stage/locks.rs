@@ -33,7 +33,8 @@ impl Stage {
         if self.contenders.len() == CONTENDERS_MAX {
             return Err(format!("at most {CONTENDERS_MAX} processes ask for the lock"));
         }
-        let (node, request) = (&self.nodes[&id], self.requests.len());
+        let node = &self.nodes[&id];
+        let request = self.requests.len();
         let mut claim = Claim::new(KEY.into(), name, request as u64, ttl).under(node.settings.rules);
         // Pretend that the cluster has refused the lease, so that the claim gives its key a TTL instead. That is easier
         // to read, and works in a plain cluster.

@@ -71,7 +71,9 @@ impl Stage {
 
 /// `add n4 n5 replica n6 remove n1`.
 fn change(words: &[&str]) -> StageResult<MembersOp> {
-    let (mut add, mut remove, mut role) = (Vec::new(), Vec::new(), None);
+    let mut add = Vec::new();
+    let mut remove = Vec::new();
+    let mut role = None;
     for word in words {
         match (*word, role) {
             ("add", _) => role = Some(MemberRole::Voter),

@@ -93,7 +93,8 @@ impl Node {
     /// Whether the node keeps all rules that safety depends on. If not, its messages may claim more than its disk
     /// proves.
     fn keeps_safety_rules(&self) -> bool {
-        let (pre_vote, backoff) = (true, true);
+        let pre_vote = true;
+        let backoff = true;
         let rules = self.settings.rules;
         Rules::KEPT == Rules { pre_vote, backoff, ..rules }
     }
@@ -284,7 +285,9 @@ impl Stage {
         machine.start(node.now, &mut effects);
         node.shown_applied = machine.state().applied();
         node.shown_ballot = machine.state().timeline().ballot;
-        (node.machine, node.synced, node.checked_upto) = (Some(machine), 0, Slot::ZERO);
+        node.machine = Some(machine);
+        node.synced = 0;
+        node.checked_upto = Slot::ZERO;
         self.perform(id, effects);
         self.end_turn(id);
         Ok(())
@@ -294,7 +297,8 @@ impl Stage {
     /// immediately.
     fn crash(&mut self, id: NodeId) {
         let node = self.node(id);
-        (node.machine, node.holds_sync) = (None, false);
+        node.machine = None;
+        node.holds_sync = false;
         node.transfer = SnapshotTransfer::default();
         node.pending.clear();
         node.syncing = 0;
@@ -311,7 +315,8 @@ impl Stage {
     /// Deletes the data directory. The next start creates a new one.
     fn erase(&mut self, id: NodeId) {
         let node = self.node(id);
-        (node.disk, node.files) = (Disk::default(), SimDisk::new(1));
+        node.disk = Disk::default();
+        node.files = SimDisk::new(1);
         node.settings.past_starts.clear();
         node.settings.start = Start::default();
         node.settings.incarnation = Incarnation { generation: 1, token: node.settings.incarnation.token + 0x1_0000 };

@@ -21,7 +21,8 @@ impl Stage {
         let bodies = match words {
             ["WATCH", key, revision, ..] => {
                 let revision = number(revision.trim_end_matches(','), 0..=1 << 62)?;
-                let (watched, commands) = (vec![(key.to_string().into(), revision)], commands.skip(1).collect());
+                let watched = vec![(key.to_string().into(), revision)];
+                let commands = commands.skip(1).collect();
                 vec![Body::Transaction { watched, commands }]
             }
             _ => commands.map(Body::Command).collect(),

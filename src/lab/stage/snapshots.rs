@@ -56,7 +56,8 @@ impl Stage {
 
     /// Flips a bit in the middle of a node's newest snapshot.
     pub(super) fn damage_snapshot(&mut self, id: NodeId) -> StageResult {
-        let (files, newest) = (&self.nodes[&id].files, newest(&self.nodes[&id].files));
+        let files = &self.nodes[&id].files;
+        let newest = newest(&self.nodes[&id].files);
         let name = snapshot_name(newest.ok_or(format!("{id} has no snapshot"))?);
         let length = files.contents(&name).map_or(0, |bytes| bytes.len() as u64);
         assert!(files.flip_bit(&name, length / 2, 0));
@@ -100,7 +101,8 @@ impl Stage {
         act: impl FnOnce(&mut SnapshotTransfer<SimFile>, &mut TransferContext<'_, SimDisk>) -> T,
     ) -> T {
         let first_line = self.lines.len();
-        let (mut effects, mut outgoing) = (Vec::new(), Vec::new());
+        let mut effects = Vec::new();
+        let mut outgoing = Vec::new();
         let node = self.node(id);
         let mut context = TransferContext {
             now: node.now,
@@ -166,7 +168,8 @@ impl Stage {
     fn install(&mut self, id: NodeId, slot: Slot, state: State) {
         let node = self.node(id);
         snapshot::publish(&node.files, slot).expect("the stage's disk works");
-        let (now, mut effects) = (node.now, Vec::new());
+        let now = node.now;
+        let mut effects = Vec::new();
         let machine = node.machine.as_mut().expect("it runs");
         machine.install(now, state, &mut effects);
         node.shown_applied = slot;

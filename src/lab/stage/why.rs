@@ -124,12 +124,14 @@ impl Reaction<'_> {
     fn wrongly_learned(&self, message: &Message) -> Option<String> {
         let has_watermark = matches!(message, Message::Accept { .. } | Message::Heartbeat(_));
         let ballot = message.ballot().filter(|_| has_watermark && !self.rules.compare_ballots)?;
-        let (before, after) = (self.before.learner(), self.after.learner());
+        let before = self.before.learner();
+        let after = self.after.learner();
         let mut votes = self.before.acceptor()?.votes_from(before.chosen_upto().next());
         let (slot, vote) = votes.find(|(slot, vote)| {
             vote.ballot != ballot && !before.knows(*slot) && after.entry(*slot) == Some(&vote.entry)
         })?;
-        let (value, voted_at) = (named(&vote.entry), vote.ballot);
+        let value = named(&vote.entry);
+        let voted_at = vote.ballot;
         Some(format!(
             " It wrongly takes {value} as chosen for slot {slot}: it accepted that at {voted_at}, not at {ballot}."
         ))
@@ -207,14 +209,16 @@ impl Reaction<'_> {
 
     /// A reported vote that speaks against what a new leader proposes with `accept`.
     fn wrongly_adopted(&self, accept: &MessageRecord) -> Option<String> {
-        let (slot, proposed) = (accept.slot.filter(|_| accept.is_rescue)?, accept.value.as_ref()?);
+        let slot = accept.slot.filter(|_| accept.is_rescue)?;
+        let proposed = accept.value.as_ref()?;
         let is_received = |it: &&MessageRecord| it.ballot == accept.ballot && matches!(it.fate, Fate::Arrived(_));
         let reported = self.earlier.iter().filter(is_received).flat_map(|promise| &promise.reported);
         let reported = reported.filter(|vote| vote.slot == slot).map(|vote| (vote.ballot, value_of(&vote.entry)));
         let own = self.before.acceptor().and_then(|acceptor| acceptor.vote(slot));
         let votes = reported.chain(own.map(|vote| (vote.ballot, value_of(&vote.entry))));
         let (same, others): (Vec<_>, Vec<_>) = votes.partition(|(_, value)| value == proposed);
-        let ((taken_at, _), (other_at, other)) = (same.iter().max()?, others.iter().max()?);
+        let (taken_at, _) = same.iter().max()?;
+        let (other_at, other) = others.iter().max()?;
         match other_at.cmp(taken_at) {
             Ordering::Less => None,
             Ordering::Equal => Some(format!(
@@ -265,7 +269,9 @@ impl Reaction<'_> {
         let Some((slot, voters, entry)) = open else {
             return format!("knows already that slot {last} is chosen. One more vote changes nothing.");
         };
-        let (value, quorum, from) = (named(entry), self.quorum(), self.from.0);
+        let value = named(entry);
+        let quorum = self.quorum();
+        let from = self.from.0;
         match (self.after.open_votes(slot), voters.contains(&self.from)) {
             (None, false) if self.awaits_sync && !self.rules.sync_before_own_vote => {
                 format!(

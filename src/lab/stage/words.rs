@@ -64,7 +64,8 @@ impl Stage {
     pub(super) fn show_applied(&mut self, id: NodeId) {
         let node = &self.nodes[&id];
         let Some(machine) = &node.machine else { return };
-        let (state, mut highest) = (machine.state(), node.shown_ballot);
+        let state = machine.state();
+        let mut highest = node.shown_ballot;
         let mut lines = Vec::new();
         for slot in (node.shown_applied.0 + 1..=state.applied().0).map(Slot) {
             if !node.settings.rules.apply_without_holes && !machine.replica().learner().knows(slot) {
@@ -173,7 +174,8 @@ impl Stage {
             }
             _ => Vec::new(),
         };
-        let (mut words, mut rest) = (String::new(), text.as_str());
+        let mut words = String::new();
+        let mut rest = text.as_str();
         for (slot, entry) in entries {
             if let Some((before, after)) = rest.split_once(&entry.to_string()) {
                 words += before;

@@ -245,7 +245,8 @@ impl Folder {
                 place.display()
             )));
         }
-        let (authority, trusted) = (self.authority()?, self.trusted()?);
+        let authority = self.authority()?;
+        let trusted = self.trusted()?;
         let pair = self.issue(&authority, &holder, now)?;
         create_whole(&place, |place| write_holder(place, &trusted, &pair))?;
         Ok(holder)
@@ -266,7 +267,8 @@ impl Folder {
                 place.display()
             )));
         }
-        let (authority, trusted) = (self.authority()?, self.trusted()?);
+        let authority = self.authority()?;
+        let trusted = self.trusted()?;
         let others = self.nodes.members().iter().filter(|other| other.node != member.node);
         let (replaced, kept): (Vec<&Member>, Vec<&Member>) = others.partition(|other| other.address == member.address);
         let replaced = replaced.first().map(|other| other.node);
@@ -300,7 +302,8 @@ impl Folder {
     /// # Errors
     /// The CA's key is missing, or files cannot be written. The remaining holders keep what they have.
     pub fn renew(&self, now: SystemTime) -> Result<Vec<Holder>, CertsError> {
-        let (authority, trusted) = (self.authority()?, self.trusted()?);
+        let authority = self.authority()?;
+        let trusted = self.trusted()?;
         let holders = self.holders()?;
         for holder in &holders {
             self.reissue(&authority, &trusted, holder, now)?;
@@ -355,7 +358,8 @@ impl Folder {
     /// # Errors
     /// There is only one CA, or the old one has signed a certificate that is still in use.
     pub fn end_ca(&self) -> Result<Vec<Holder>, CertsError> {
-        let (authority, trusted) = (self.authority()?, self.trusted()?);
+        let authority = self.authority()?;
+        let trusted = self.trusted()?;
         let signer = authority.name();
         let own: Vec<String> = certificates(&trusted).filter(|text| is_of(text, &signer)).collect();
         if own.len() != 1 || certificates(&trusted).count() < 2 {
@@ -628,7 +632,8 @@ mod tests {
     #[test]
     fn a_renewal_keeps_the_old_files_and_a_ca_is_replaced_in_three_rounds() {
         let (_place, folder) = folder();
-        let (old_ca, old) = (read(&folder, "ca/ca.crt"), read(&folder, "node-1/tls.crt"));
+        let old_ca = read(&folder, "ca/ca.crt");
+        let old = read(&folder, "node-1/tls.crt");
         folder.renew(now()).unwrap();
         assert_eq!(read(&folder, "node-1/tls.crt.old"), old);
         assert_ne!(read(&folder, "node-1/tls.crt"), old);
@@ -662,7 +667,8 @@ mod tests {
         folder.change_hosts(&hosts, &[]).unwrap();
         folder.renew(now()).unwrap();
         let mut folder = Folder::open(&folder.path).unwrap();
-        let (node, address) = (NodeId(4), "db4:7001".into());
+        let node = NodeId(4);
+        let address = "db4:7001".into();
         assert_eq!(folder.add_node(&Member { node, address }, now()).unwrap(), None);
         let mut folder = Folder::open(&folder.path).unwrap();
         for host in ["synod.example", "10.0.0.9", "a.kv.example", "localhost"] {
@@ -682,7 +688,8 @@ mod tests {
     fn a_node_moves_or_takes_the_address_of_another() {
         let (_place, mut folder) = folder();
         let mut add = |node, address: &str| {
-            let (node, address) = (NodeId(node), address.into());
+            let node = NodeId(node);
+            let address = address.into();
             folder.add_node(&Member { node, address }, now())
         };
         assert!(add(1, "db1.example:7001").unwrap_err().to_string().contains("has a certificate"));

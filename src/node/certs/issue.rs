@@ -135,6 +135,7 @@ fn parameters(name: &str, now: SystemTime, lifetime: Duration) -> CertificatePar
     let begin = date_time_ymd(1970, 1, 1) + since_1970.saturating_sub(BEGIN_AGO);
     let mut parameters = CertificateParams::default();
     parameters.distinguished_name = common_name(name);
-    (parameters.not_before, parameters.not_after) = (begin, begin + lifetime);
+    parameters.not_before = begin;
+    parameters.not_after = begin + lifetime;
     parameters
 }

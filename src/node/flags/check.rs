@@ -50,7 +50,8 @@ impl Arguments {
             started_file,
             flags,
         } = self;
-        let (node, own_address) = (own.node, own.address.clone());
+        let node = own.node;
+        let own_address = own.address.clone();
         if flags.data_dir.to_string_lossy().contains(char::is_control) && !flags.data_dir.exists() {
             return Err(UsageError::DataDirectory { given: flags.data_dir });
         }
@@ -148,7 +149,8 @@ impl Arguments {
 
     /// This node's id, and the default of its addresses.
     fn own_entry(&self) -> Result<Member, UsageError> {
-        let (flags, host_name) = (&self.flags, own_id::host_name());
+        let flags = &self.flags;
+        let host_name = own_id::host_name();
         let list = match (&self.join, flags.cluster.members()) {
             (None, []) => return Err(UsageError::NoList),
             (None, _) => &flags.cluster,

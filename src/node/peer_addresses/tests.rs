@@ -72,7 +72,8 @@ fn a_handshake_proves_only_the_address_that_was_dialled() {
 
 #[test]
 fn the_source_is_dialled_after_the_listed_addresses_have_failed_since_the_peer_connected() {
-    let (mut addresses, incoming) = (stale(), from("10.0.0.9:50000"));
+    let mut addresses = stale();
+    let incoming = from("10.0.0.9:50000");
     assert_eq!(failing(&mut addresses, None), [OLD, OLD]);
     dial(&mut addresses, None);
     addresses.begin_round();
@@ -98,7 +99,8 @@ fn the_source_gets_a_listed_port_and_is_never_this_node() {
 
 #[test]
 fn a_slow_look_up_holds_back_the_other_addresses_only_briefly() {
-    let (mut addresses, incoming) = (listing(&[NAME]), from("10.0.0.9:50000"));
+    let mut addresses = listing(&[NAME]);
+    let incoming = from("10.0.0.9:50000");
     assert!(addresses.dial(Time::ZERO, incoming, |_| Ok(())).is_err());
     assert_eq!(addresses.failed(), None);
     let later = addresses.dial(Time::ZERO + LOOK_UP_WAIT, incoming, |_| panic!("it is pending"));
@@ -113,7 +115,8 @@ fn a_slow_look_up_holds_back_the_other_addresses_only_briefly() {
 
 #[test]
 fn a_name_is_looked_up_again_after_a_dial_has_failed() {
-    let (mut addresses, mut asked) = (stale(), 0);
+    let mut addresses = stale();
+    let mut asked = 0;
     dial(&mut addresses, None);
     addresses.reached();
     for expected in [0, 1, 1] {

@@ -59,7 +59,8 @@ impl Listeners {
     /// Closes a port until [`Listeners::open_again`]: the system refuses connections, so clients try another address.
     pub(super) fn close(&mut self, port: Port) {
         for listener in self.open.iter_mut().filter(|listener| listener.port == port) {
-            (listener.socket, listener.is_ready) = (None, false);
+            listener.socket = None;
+            listener.is_ready = false;
         }
     }
 
@@ -70,7 +71,8 @@ impl Listeners {
             let mut socket = TcpListener::bind(listener.address)?;
             socket::lengthen_queue(&socket)?;
             registry.register(&mut socket, listener.token, Interest::READABLE)?;
-            (listener.socket, listener.is_ready) = (Some(socket), true);
+            listener.socket = Some(socket);
+            listener.is_ready = true;
         }
         Ok(())
     }
@@ -112,7 +114,8 @@ fn bind(port: Port, text: &str) -> Result<Vec<TcpListener>, ServerError> {
 fn bind_each_family(mut found: Vec<SocketAddr>) -> io::Result<Vec<TcpListener>> {
     found.sort_by_key(SocketAddr::is_ipv6);
     let mut last = io::Error::new(ErrorKind::NotFound, "the name resolves to no address");
-    let (mut listeners, mut bound) = (Vec::new(), None::<SocketAddr>);
+    let mut listeners = Vec::new();
+    let mut bound = None::<SocketAddr>;
     for mut address in found {
         match bound {
             Some(bound) if bound.is_ipv6() == address.is_ipv6() => continue,
@@ -233,7 +236,8 @@ impl Server {
     }
 
     fn add_client(&mut self, mut stream: TcpStream, remote: SocketAddr, port: Port, now: Time) {
-        let (number, has_descriptors) = (self.links.next_number(), self.has_descriptor_for(port));
+        let number = self.links.next_number();
+        let has_descriptors = self.has_descriptor_for(port);
         match self.gateway.open((number, remote, stream.local_addr().ok()), port, has_descriptors, now) {
             Ok(()) => self.add_stream(stream, remote, port, now),
             // One write is enough, because the send buffer of a new socket is empty.

@@ -43,7 +43,8 @@ impl Server {
     /// new clients are left out, every second turn begins with the smallest inputs, which would otherwise wait for the burst.
     fn take_round(&mut self, class: Class, turn: u64) -> Vec<u64> {
         let round = &mut self.rounds.0[class as usize];
-        let (mut ready, was_behind) = (std::mem::take(&mut round.ready), std::mem::take(&mut round.is_behind));
+        let mut ready = std::mem::take(&mut round.ready);
+        let was_behind = std::mem::take(&mut round.is_behind);
         if class != Class::New {
             let first = ready.partition_point(|number| *number <= round.served_last);
             ready.rotate_left(first);
@@ -69,7 +70,9 @@ impl Server {
             self.rounds.0[class as usize].ready.push(*number);
         }
         let metrics = &self.gateway.monitor().metrics;
-        let (turn, bytes_before, links_before) = (metrics.turns, metrics.bytes_in, self.links.len());
+        let turn = metrics.turns;
+        let bytes_before = metrics.bytes_in;
+        let links_before = self.links.len();
         // The classes share the limits other than time, so they take turns at being first.
         let mut classes = CLASSES;
         classes.rotate_left(turn as usize % CLASSES.len());
@@ -91,7 +94,8 @@ impl Server {
                 self.read_client(number, machine);
                 let ended = *began.insert(self.time());
                 let round = &mut self.rounds.0[class as usize];
-                (round.served_last, round.spent) = (number, round.spent + ended.since(since));
+                round.served_last = number;
+                round.spent = round.spent + ended.since(since);
             }
             self.rounds.0[class as usize].ready = ready; // with its memory
         }
@@ -99,7 +103,8 @@ impl Server {
 
     /// The class follows from the input, not from the time: a client is not to blame if the system suspends the node.
     fn read_client(&mut self, number: u64, machine: &Machine) {
-        let (bytes_before, commands_before) = (self.gateway.monitor().metrics.bytes_in, self.gateway.redis_commands());
+        let bytes_before = self.gateway.monitor().metrics.bytes_in;
+        let commands_before = self.gateway.redis_commands();
         self.serve(number, machine, self.clock);
         let bytes = self.gateway.monitor().metrics.bytes_in - bytes_before;
         let commands = self.gateway.redis_commands().saturating_sub(commands_before);

@@ -215,7 +215,8 @@ fn unix_ms() -> u64 {
 /// Unix time in microseconds.
 pub(super) fn unix_us() -> u64 {
     let now = clock_gettime(ClockId::Realtime);
-    let (seconds, nanos) = (now.tv_sec.unsigned_abs(), now.tv_nsec.unsigned_abs());
+    let seconds = now.tv_sec.unsigned_abs();
+    let nanos = now.tv_nsec.unsigned_abs();
     seconds.saturating_mul(1_000_000).saturating_add(nanos / 1_000)
 }
 
@@ -341,7 +342,8 @@ impl Server {
         let Some(link) = self.links.get(number).filter(|_| place.is_some()) else {
             return self.drop_frame(self.clock, to, summary, "no link");
         };
-        let (is_full, at) = (link.unsent_bytes() > PeerOutput::within(self.config.buffer_bytes).bytes_max, self.time());
+        let is_full = link.unsent_bytes() > PeerOutput::within(self.config.buffer_bytes).bytes_max;
+        let at = self.time();
         self.gateway.monitor().metrics.frame_out(summary.name);
         self.gateway.monitor().event_log.push(at, Event::Sent(to, FrameSummary { place, ..summary }));
         if is_full {

@@ -28,11 +28,13 @@ impl Server {
         let Some(side) = self.links.get_mut(number).and_then(|link| link.peer_side.as_mut()) else {
             return;
         };
-        let (state, mut actions) = (&mut side.state, Vec::new());
+        let state = &mut side.state;
+        let mut actions = Vec::new();
         let received = (hello.clone(), error_follows(&side.buffers.input));
         self.connections.set_clients(self.gateway.clients(Port::Binary));
         self.connections.on_hello(now, (number, state), received, machine.identity(), &mut actions);
-        let (is_client, channel) = (state.role() == Role::Client, state.channel().clone());
+        let is_client = state.role() == Role::Client;
+        let channel = state.channel().clone();
         if let Role::From(peer) = state.role() {
             self.addresses.get_mut(&peer).into_iter().for_each(PeerAddresses::begin_round);
             self.connections.hurry_dial(now, peer);

@@ -118,7 +118,8 @@ impl Host for Sockets<'_> {
     }
 
     fn usage(&self) -> Usage {
-        let (cpu_time, resident_bytes) = (process::cpu_time(), process::resident_bytes());
+        let cpu_time = process::cpu_time();
+        let resident_bytes = process::resident_bytes();
         Usage { cpu_time, resident_bytes, memory_limit_bytes: synod_platform::memory_limit() }
     }
 

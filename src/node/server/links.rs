@@ -79,7 +79,8 @@ impl Server {
 
     fn detach_after(&mut self, failure: DialFailure, number: u64, why: &str, now: Time) -> Option<Handover> {
         let link = self.links.get_mut(number)?;
-        let (side, remote) = (*link.peer_side.take()?, link.connection.remote());
+        let side = *link.peer_side.take()?;
+        let remote = link.connection.remote();
         link.count(self.gateway.budget());
         self.connections.explain_probe(number, why);
         match side.state.role() {

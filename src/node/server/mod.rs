@@ -414,14 +414,16 @@ impl Server {
     /// Polls until a batch of events is not full, so that the turn knows all input that arrived before it
     /// (`deadlines-after-inputs`). Returns the time before which all input is known.
     fn poll_all(&mut self, wait: Option<Duration>, stays_awake: bool) -> io::Result<Time> {
-        let (mut began, mut wait) = (self.time(), self.wait(wait));
+        let mut began = self.time();
+        let mut wait = self.wait(wait);
         for _ in 0..POLLS_PER_GATHER {
             // A process that was stopped wakes with this error. Its deadlines are due, but their answers may have arrived.
             while let Err(error) = self.next_events(wait, stays_awake) {
                 if error.kind() != ErrorKind::Interrupted {
                     return Err(error);
                 }
-                (began, wait) = (self.time(), Some(Duration::ZERO));
+                began = self.time();
+                wait = Some(Duration::ZERO);
             }
             let now = self.read_clock();
             let events = std::mem::replace(&mut self.events, Events::with_capacity(0));
@@ -442,7 +444,8 @@ impl Server {
         if !stays_awake {
             return self.poll.poll(&mut self.events, wait);
         }
-        let (began, mut awake) = (self.read_clock(), Duration::ZERO);
+        let began = self.read_clock();
+        let mut awake = Duration::ZERO;
         let awake_for = wait.map_or(BUSY_POLL_TIME, |wait| wait.min(BUSY_POLL_TIME));
         // The bound is a time, not a number of polls: another thread may keep this core for milliseconds.
         while awake < awake_for {

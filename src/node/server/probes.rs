@@ -25,7 +25,8 @@ impl Server {
             return self.connections.postpone_survey(now);
         }
         self.look_ups_until = None;
-        let (uses_tls, mut probes) = (self.tls.dials_with_tls(ANYONE), Vec::new());
+        let uses_tls = self.tls.dials_with_tls(ANYONE);
+        let mut probes = Vec::new();
         for index in 0..self.join.len() {
             let name = self.join[index].text.clone();
             self.join[index].look_up(now, true, |name| self.resolver.ask(name));

@@ -78,7 +78,8 @@ impl Server {
             let Some(side) = &mut link.peer_side else {
                 return self.with_node(machine, |gateway, node| gateway.process(number, node, now));
             };
-            let (role, buffers) = (side.state.role(), &mut side.buffers);
+            let role = side.state.role();
+            let buffers = &mut side.buffers;
             if role == Role::Fresh && first_line::is_no_frame(&buffers.input) {
                 let Some(foreign) = first_line::foreign_on_binary_port(&buffers.input, false) else {
                     return true; // wait for more bytes, until the deadline for HELLO

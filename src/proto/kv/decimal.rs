@@ -59,7 +59,8 @@ fn parse(text: &[u8]) -> Option<i128> {
 fn format(units: i128) -> String {
     let scale = 10_u128.pow(FRACTION_DIGITS_MAX);
     let sign = if units < 0 { "-" } else { "" };
-    let (whole, fraction) = (units.unsigned_abs() / scale, units.unsigned_abs() % scale);
+    let whole = units.unsigned_abs() / scale;
+    let fraction = units.unsigned_abs() % scale;
     let text = format!("{sign}{whole}.{fraction:017}");
     text.trim_end_matches('0').trim_end_matches('.').to_string()
 }

@@ -170,7 +170,8 @@ impl Details {
         };
         let mut provenance = None;
         if let Some(cause) = cause {
-            let (unix_ms, length) = (from.try_get_u64().ok()?, from.try_get_u8().ok()?);
+            let unix_ms = from.try_get_u64().ok()?;
+            let length = from.try_get_u8().ok()?;
             let name = take_bytes(from, length.into())?;
             let user = Some(std::str::from_utf8(&name).ok()?).filter(|user| !user.is_empty());
             provenance = Some(Provenance::new(unix_ms, user, cause));
@@ -240,7 +241,8 @@ mod tests {
 
     #[test]
     fn details_round_trip_and_truncated_ones_are_refused() {
-        let (user, id) = ("u".repeat(USER_NAME_BYTES_MAX), Bytes::from(vec![7; KEY_BYTES_MAX]));
+        let user = "u".repeat(USER_NAME_BYTES_MAX);
+        let id = Bytes::from(vec![7; KEY_BYTES_MAX]);
         let by = |user, cause| Some(Provenance::new(u64::MAX, user, cause));
         for details in [
             Details::default(),

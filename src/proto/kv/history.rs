@@ -75,7 +75,8 @@ impl KeyChange {
     pub fn transition(&self) -> Option<Transition> {
         let mut rest = self.value.clone().filter(|value| value.len() >= NUMBERS_BYTES)?;
         let created = Some(rest.get_u64()).filter(|created| *created > 0);
-        let (was_created, version) = (rest.get_u64(), rest.get_u64());
+        let was_created = rest.get_u64();
+        let version = rest.get_u64();
         let length = Some(rest.get_u32() as usize).filter(|length| *length <= rest.len())?;
         let value = Versioned { value: rest.split_to(length), created: was_created, version };
         let previous = (was_created > 0).then(|| Entry { key: self.key.clone(), value, ttl_ms: None });

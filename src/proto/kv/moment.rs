@@ -71,7 +71,8 @@ fn parse_date(text: &str) -> Option<SystemTime> {
         _ => return (zone == "Z").then_some(local),
     };
     let number = |high: u8, low: u8| Some(char::from(high).to_digit(10)? * 10 + char::from(low).to_digit(10)?);
-    let (hours, minutes) = (number(h1, h2).filter(|it| *it < 24)?, number(m1, m2).filter(|it| *it < 60)?);
+    let hours = number(h1, h2).filter(|it| *it < 24)?;
+    let minutes = number(m1, m2).filter(|it| *it < 60)?;
     let offset = Duration::from_secs(u64::from(hours * 60 + minutes) * 60);
     match sign {
         b'+' | b' ' => local.checked_sub(offset),

@@ -347,7 +347,8 @@ fn take_origin(reader: &mut Reader<'_>, stamp: &mut Stamp) -> Result<u64, Decode
 }
 
 fn take_part<'a, B: ByteString<'a>>(reader: &mut Reader<'a>) -> Result<Part<B>, DecodeError> {
-    let (first, last) = (Slot::take(reader, "first slot")?, Slot::take(reader, "last slot")?);
+    let first = Slot::take(reader, "first slot")?;
+    let last = Slot::take(reader, "last slot")?;
     if last <= first {
         return Err(DecodeError::OutOfRange { field: "last slot", value: last.0 });
     }
@@ -499,7 +500,8 @@ mod tests {
         let ballot = Ballot { round: 3, node: synod_paxos::NodeId(1) };
         let mut whole = Batch::new(Stamp { time: LogTime(5), ballot, latest_unix_ms: 9 }, Some(8), 0);
         whole.push(&command(Op::Close));
-        let (whole, mut joined) = (whole.seal(), Vec::new());
+        let whole = whole.seal();
+        let mut joined = Vec::new();
         for entry in cut(&whole, ballot, Slot(7), 30) {
             let Ok((stamp, EntryContent::Part(part))) = decode::<&[u8]>(&entry) else { panic!("{entry}") };
             assert_eq!((stamp.ballot, part.first, part.last), (ballot, Slot(7), Slot(9)));
@@ -528,7 +530,8 @@ mod tests {
         // This name, read as a command, would be an OPEN.
         let name = "\0".repeat(33) + "\u{1}";
         let authors = [Author::NOBODY, Author::Number(UserNumber(7)), Author::Name(name.into()), Author::NOBODY];
-        let (plain, named) = (sealed(&[Author::NOBODY; 4]), sealed(&authors));
+        let plain = sealed(&[Author::NOBODY; 4]);
+        let named = sealed(&authors);
         assert_eq!((plain.body[1], named.body.len()), (FORMAT_WITH_BALLOT, plain.body.len() + 4 * 2 + 1 + 34));
         let found = content::<Bytes>(&named).expect("the batch is whole");
         assert_eq!((found.authors(), found.unix_ms()), (&authors[..], Some(8)));

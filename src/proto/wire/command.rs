@@ -173,7 +173,8 @@ impl Head {
         if op & OP_OF_CLIENT == 0 {
             return Author::Session(self.session());
         }
-        let (id, valid_until) = (self.id, LogTime(self.word));
+        let id = self.id;
+        let valid_until = LogTime(self.word);
         Author::Client { id, valid_until }
     }
 }

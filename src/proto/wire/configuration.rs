@@ -24,7 +24,8 @@ impl Field for Configuration {
     }
 
     fn take(from: &mut Reader<'_>, field: &'static str) -> Result<Self, DecodeError> {
-        let (number, first) = (take_number(from)?, Slot::take(from, "first slot")?);
+        let number = take_number(from)?;
+        let first = Slot::take(from, "first slot")?;
         let count = take_member_count(from, MEMBER_BYTES_MIN, "member count")?;
         let mut members: Vec<Member> = Vec::with_capacity(count);
         for _ in 0..count {
@@ -57,7 +58,8 @@ impl Field for Member {
     fn take(from: &mut Reader<'_>, field: &'static str) -> Result<Self, DecodeError> {
         let node = NodeId::take(from, field)?;
         let address = from.text8(ADDRESS_BYTES_MAX, "address")?;
-        let (role, target) = (MemberRole::take(from, "role")?, Field::take(from, "target role")?);
+        let role = MemberRole::take(from, "role")?;
+        let target = Field::take(from, "target role")?;
         let flags = match from.u8("member flags")? {
             flags if flags & !(FLAG_NEW | FLAG_PREFERRED) == 0 => flags,
             byte => return Err(DecodeError::Unknown { field, byte }),

@@ -191,7 +191,8 @@ impl<'a> EffectReader<'a> {
             ),
             TAG_CUT => checked(tag, Effect::Cut { key, rank: from.u64("rank")?, count: from.u64("count")? }),
             TAG_PUBLISH | TAG_SHARD_PUBLISH => {
-                let (channel, message) = (take_value(from, "channel")?, take_value(from, "message")?);
+                let channel = take_value(from, "channel")?;
+                let message = take_value(from, "message")?;
                 checked(
                     tag,
                     match tag {

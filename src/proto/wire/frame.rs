@@ -144,11 +144,13 @@ pub fn encode_to_pieces(frame: &Frame, request_id: u64) -> [Bytes; 2] {
         _ => return [encode_to_bytes(frame, request_id), Bytes::new()],
     };
     let Message::Accept { entry, .. } = &mut head else { unreachable!("it was matched above") };
-    let (body, body_crc) = (std::mem::take(&mut entry.body), entry.crc);
+    let body = std::mem::take(&mut entry.body);
+    let body_crc = entry.crc;
     let mut out = Vec::with_capacity(SMALL_FRAME_BYTES);
     encode(&Frame::Paxos(head), request_id, &mut out);
     // The head ends with the length and the crc of the body.
-    let (length, body_length_at) = (out.len() - PREFIX_BYTES + body.len(), out.len() - 8);
+    let length = out.len() - PREFIX_BYTES + body.len();
+    let body_length_at = out.len() - 8;
     assert!(length <= FRAME_BYTES_MAX, "ACCEPT of {length} bytes");
     BigEndian::write_u32(&mut out, length as u32);
     BigEndian::write_u32(&mut out[body_length_at..], body.len() as u32);

@@ -27,7 +27,8 @@ impl InitRequest {
         if !(1..=MEMBERS_MAX).contains(&self.founders.len()) {
             return Err(format!("a new cluster has 1 to {MEMBERS_MAX} nodes"));
         }
-        let (base, mut above) = (self.founders[0].0.base, NodeId(0));
+        let base = self.founders[0].0.base;
+        let mut above = NodeId(0);
         for (entry, address) in &self.founders {
             if entry.node <= std::mem::replace(&mut above, entry.node) {
                 return Err("node ids must be at least 1, and in ascending order".into());

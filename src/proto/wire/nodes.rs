@@ -102,7 +102,8 @@ pub(super) fn put_nodes(list: &NodeList, out: &mut Writer<'_>) {
 }
 
 pub(super) fn take_nodes(from: &mut Reader<'_>) -> Result<NodeList, DecodeError> {
-    let (version, log_time) = (from.u16("version")?, LogTime::take(from, "log time")?);
+    let version = from.u16("version")?;
+    let log_time = LogTime::take(from, "log time")?;
     let config = from.count("config")?;
     let count = take_member_count(from, RECORD_BYTES_MIN, "node count")?;
     let mut nodes: Vec<NodeRecord> = Vec::with_capacity(count);

@@ -106,7 +106,8 @@ pub(super) fn put_progress(progress: &Progress, out: &mut Writer<'_>) {
 }
 
 pub(super) fn take_progress(from: &mut Reader<'_>) -> Result<Progress, DecodeError> {
-    let (applied, free_bytes) = (Slot::take(from, "applied")?, from.u64("free_bytes")?);
+    let applied = Slot::take(from, "applied")?;
+    let free_bytes = from.u64("free_bytes")?;
     let health = match from.u8("health")? {
         health if health & !(RECOVERING | DIVERGED | STOPPING | STALLED) == 0 => health,
         byte => return Err(DecodeError::Unknown { field: "health", byte }),

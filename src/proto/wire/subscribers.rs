@@ -86,9 +86,13 @@ pub(super) fn put_report(report: &SubscriberReport, out: &mut Writer<'_>) {
 }
 
 pub(super) fn take_report(from: &mut Reader<'_>) -> Result<SubscriberReport, DecodeError> {
-    let (run, stamp) = (from.u64("run")?, from.u64("stamp")?);
-    let (heard_run, heard_stamp) = (from.u64("heard run")?, from.u64("heard stamp")?);
-    let (held, base, version) = (from.u64("held")?, from.u64("base")?, from.u64("version")?);
+    let run = from.u64("run")?;
+    let stamp = from.u64("stamp")?;
+    let heard_run = from.u64("heard run")?;
+    let heard_stamp = from.u64("heard stamp")?;
+    let held = from.u64("held")?;
+    let base = from.u64("base")?;
+    let version = from.u64("version")?;
     let flags = from.u8("flags")?;
     if flags & !(WANTS_ANSWER | HAS_GAP | IS_PARTIAL) != 0 {
         return Err(DecodeError::Unknown { field: "flags", byte: flags });
@@ -116,7 +120,9 @@ fn take_version(from: &mut Reader<'_>) -> Result<TableVersion, DecodeError> {
 }
 
 fn take_count(from: &mut Reader<'_>) -> Result<SubscriberCount, DecodeError> {
-    let (kind, count, length) = (from.u8("kind")?, from.u32("count")?, from.u16("name length")?);
+    let kind = from.u8("kind")?;
+    let count = from.u32("count")?;
+    let length = from.u16("name length")?;
     if kind > 2 {
         return Err(DecodeError::Unknown { field: "kind", byte: kind });
     }

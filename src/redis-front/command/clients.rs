@@ -20,7 +20,8 @@ pub(super) fn client_kill(words: Words<'_>) -> Parsed {
     let mut filter = KillFilter::default();
     if let [address] = words {
         filter.fields.push(field("addr", address));
-        (filter.includes_caller, filter.is_old_form) = (true, true);
+        filter.includes_caller = true;
+        filter.is_old_form = true;
         return Ok(ConnectionCommand::ClientKill(filter).into());
     }
     for option in words.chunks(2) {
@@ -63,7 +64,8 @@ pub(super) fn client_unblock(words: Words<'_>) -> Parsed {
 
 /// All connections are of type `normal`, or `pubsub` while they subscribe to something.
 pub(super) fn client_list(words: Words<'_>) -> Parsed {
-    let (mut ids, mut flag) = (None, None);
+    let mut ids = None;
+    let mut flag = None;
     match words {
         [] => {}
         [option, kind] if is(option, "TYPE") => flag = Some(client_type(kind)?),

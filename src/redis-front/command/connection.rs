@@ -9,7 +9,9 @@ use crate::resp::Protocol;
 use synod_redis::database;
 
 pub(super) fn hello(words: Words<'_>) -> Parsed {
-    let (mut protocol, mut login, mut name) = (None, None, None);
+    let mut protocol = None;
+    let mut login = None;
+    let mut name = None;
     let mut options = words.iter();
     if let Some(version) = options.next() {
         protocol = match number::parse(version) {

@@ -271,7 +271,8 @@ pub fn descriptions() -> &'static [Description] {
 
 /// The command of either table with this name, in any case.
 pub fn description(name: &[u8]) -> Option<&'static Description> {
-    let (all, name) = (descriptions(), name.to_ascii_lowercase());
+    let all = descriptions();
+    let name = name.to_ascii_lowercase();
     all.get(all.binary_search_by(|found| found.name.as_bytes().cmp(&name)).ok()?)
 }
 
@@ -288,7 +289,8 @@ impl Description {
     }
 
     fn of_data(spec: &DataSpec) -> Description {
-        let (keys, (_, has_movable_keys)) = (spec.keys, spec.keys.positions());
+        let keys = spec.keys;
+        let (_, has_movable_keys) = spec.keys.positions();
         let flags = [
             ("write", spec.is_write()),
             ("readonly", !spec.is_write()),

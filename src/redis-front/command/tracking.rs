@@ -8,7 +8,8 @@ use bytes::Bytes;
 pub(crate) const NO_TARGET: Error = error::fixed("ERR The client ID you want redirect to does not exist");
 
 pub(super) fn tracking(words: Words<'_>) -> Parsed {
-    let (mut options, mut rest) = (TrackingOptions::default(), words[1..].iter());
+    let mut options = TrackingOptions::default();
+    let mut rest = words[1..].iter();
     while let Some(option) = rest.next() {
         match &option.to_ascii_lowercase()[..] {
             b"bcast" => options.is_broadcast = true,

@@ -86,12 +86,16 @@ impl Network {
 #[test]
 fn confirmed_counts_are_seen_at_every_node_despite_lost_frames_and_restarts() {
     for seed in 0..20 {
-        let (mut network, mut model) = (Network::new(seed, 15), [[0; 4]; 3]);
+        let mut network = Network::new(seed, 15);
+        let mut model = [[0; 4]; 3];
         for step in 2..100 {
-            let (node, name, count) = (network.rng.usize(..3), network.rng.usize(..4), network.rng.usize(..3));
+            let node = network.rng.usize(..3);
+            let name = network.rng.usize(..4);
+            let count = network.rng.usize(..3);
             if step % 20 == 0 {
                 network.frames.retain(|(from, to, _)| ![*from, *to].contains(&node));
-                (network.nodes[node], model[node]) = (start(node, step), [0; 4]);
+                network.nodes[node] = start(node, step);
+                model[node] = [0; 4];
                 (0..300).for_each(|_| network.tick());
             }
             model[node][name] = count;
@@ -165,7 +169,8 @@ fn a_node_that_has_just_started_vouches_for_no_silent_peer() {
         network.nodes[1].set(&channel("a"), 1);
         network.confirm(1);
         // Node 1 pauses, and the only other node that knows its subscriber starts again.
-        (network.nodes[0], network.nodes[1].step_at) = (start(0, 2), None);
+        network.nodes[0] = start(0, 2);
+        network.nodes[1].step_at = None;
         network.frames.clear();
         network.link(1, 0, Link::Down);
         assert_eq!(network.ask(reader), Verdict::Unreachable(NodeId(1)));

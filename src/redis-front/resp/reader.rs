@@ -264,7 +264,8 @@ fn short_number(input: &[u8], kind: u8) -> Option<(usize, &[u8])> {
         match rest {
             [b'\r', _, after @ ..] => return Some((number, after)),
             [digit @ b'0'..=b'9', after @ ..] if (1..=SHORT_NUMBER_MAX / 10).contains(&number) => {
-                (number, rest) = (number * 10 + usize::from(digit & 15), after);
+                number = number * 10 + usize::from(digit & 15);
+                rest = after;
             }
             _ => return None,
         }
@@ -312,7 +313,8 @@ mod tests {
 
     /// All requests in `input`, which arrives in pieces of this length, and the error that ends them.
     fn read(mut reader: Reader, input: &[u8], piece: usize) -> (Vec<Request>, Option<ProtocolError>) {
-        let (mut buffer, mut requests) = (BytesMut::new(), Vec::new());
+        let mut buffer = BytesMut::new();
+        let mut requests = Vec::new();
         for piece in input.chunks(piece.max(1)) {
             buffer.extend_from_slice(piece);
             loop {
@@ -390,7 +392,8 @@ mod tests {
         fn a_request_that_is_read_in_place_has_the_same_words_and_length(
             input in "\\*[0-3]{1,2}\r\n([$*](0?[0-2]|-1|)\r[\nx][a\r]{0,2}\r\n){0,4}",
         ) {
-            let (mut rest, mut words) = (input.as_bytes(), [&[][..]; WHOLE_WORDS_MAX]);
+            let mut rest = input.as_bytes();
+            let mut words = [&[][..]; WHOLE_WORDS_MAX];
             let whole = Reader::default().whole(&mut rest, &mut words);
             prop_assert!(whole.is_some() || rest == input.as_bytes());
             if let Some(words) = whole {

@@ -114,7 +114,8 @@ impl Failure {
     /// The error to reply with, if a retry of the request would fail in the same way. Like an error in Redis, it fails
     /// only its own command, and not the rest of the pipeline.
     pub fn final_error(&self) -> Option<Error> {
-        let (detail, cause) = (&self.detail, RefusalCause::of(self.code, &self.detail));
+        let detail = &self.detail;
+        let cause = RefusalCause::of(self.code, &self.detail);
         Some(match self.code {
             _ if self.is_unknown => return None,
             Code::NoSpace if cause == Some(RefusalCause::OverQuota) => {
@@ -172,13 +173,15 @@ impl Batch {
 
     /// The units are the steps of one command. Each gets its own request, and a refusal ends them all.
     pub fn run_singly(&mut self) {
-        (self.run.part_max, self.run.is_one_command) = (Some(1), true);
+        self.run.part_max = Some(1);
+        self.run.is_one_command = true;
     }
 
     /// Sets the protocol and the user with which the units run. `watched` has the keys of the connection's WATCH if the
     /// cluster does not run programs yet, and is otherwise `None`.
     pub fn prepare(&mut self, protocol: Protocol, user: Option<User>, watched: Option<Vec<Watched>>) {
-        (self.run.program.protocol, self.run.program.user) = (protocol, user);
+        self.run.program.protocol = protocol;
+        self.run.program.user = user;
         self.run.version2 = watched.map(version2::State::new);
     }
 
@@ -281,7 +284,8 @@ impl Batch {
             Err(Failure { code: Code::TooLarge, .. }) => return self.on_too_large(unix_ms),
             Err(Failure { code: Code::WrongType, .. }) if !matches!(request, Request::Program) => {
                 // The cluster has collections, so it runs programs, even if this node has not applied the upgrade.
-                (self.run.avoids_native, self.run.version2) = (true, None);
+                self.run.avoids_native = true;
+                self.run.version2 = None;
                 return self.ask(unix_ms);
             }
             Err(failure) => return self.on_failure(failure, unix_ms),
@@ -338,7 +342,8 @@ impl Batch {
                 count = 0;
             }
             OutcomeRef::NeedsScript(_) if !self.run.sends_scripts => {
-                (self.run.sends_scripts, count) = (true, count - 1)
+                self.run.sends_scripts = true;
+                count = count - 1;
             }
             _ if count < self.run.part => self.run.resent_max = Some(RESENT_FACTOR * count),
             _ => {}
@@ -371,7 +376,8 @@ impl Batch {
     }
 
     fn ask_version2(&mut self, part: usize, op: RequestOp, unix_ms: u64) -> BatchStep {
-        (self.run.part, self.run.request) = (part, Request::Version2);
+        self.run.part = part;
+        self.run.request = Request::Version2;
         if op.is_large() { self.on_too_large(unix_ms) } else { BatchStep::Ask(op) }
     }
 
@@ -438,8 +444,10 @@ mod tests {
 
     #[test]
     fn a_long_batch_is_not_sent_again_for_each_unit_that_runs_alone() {
-        let (mut batch, words) = (Batch::default(), vec![Bytes::from("LPOP"), Bytes::from("list")]);
-        let (spec, script) = (synod_redis::table::find(&words).unwrap(), None);
+        let mut batch = Batch::default();
+        let words = vec![Bytes::from("LPOP"), Bytes::from("list")];
+        let spec = synod_redis::table::find(&words).unwrap();
+        let script = None;
         let command = RedisCommand { spec, words, script };
         (0..1_000).for_each(|_| batch.push(0, command.clone()));
         let sent = [1, 1, 32, 966].map(|ran| {

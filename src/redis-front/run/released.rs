@@ -80,7 +80,8 @@ mod tests {
         let transaction = Body::Transaction { watched: Vec::new(), commands: vec![command.words.clone()] };
         assert_eq!(bodies, [Body::Command(command.words), transaction]);
 
-        let (outcome, mut reply) = (program::Outcome::Reply("$-1\r\n".into()), Vec::new());
+        let outcome = program::Outcome::Reply("$-1\r\n".into());
+        let mut reply = Vec::new();
         outcome.append_to(&mut reply);
         let done = Done { slot: Slot(1), revision: 1, answer: Answer::Program(reply.into()) };
         let next = batch.receive(Outcome::Done(Served::Done(done)), &mut Runner::default(), 0);

@@ -116,7 +116,8 @@ impl Units {
         if let Some(text) = command.script {
             self.bytes += self.scripts.add(command.words[1], text);
         }
-        let (length, form) = (self.open.len() - start, Form::Command(command.spec));
+        let length = self.open.len() - start;
+        let form = Form::Command(command.spec);
         self.list.push(Unit { length, form, db, may_write: command.spec.is_write(), native: Native::of(db, command) });
     }
 
@@ -127,7 +128,8 @@ impl Units {
         for (hash, text) in &queued.scripts.0 {
             self.bytes += self.scripts.add(hash, text);
         }
-        let (length, form) = (self.open.len() - start, Form::Transaction { commands: queued.commands.count() });
+        let length = self.open.len() - start;
+        let form = Form::Transaction { commands: queued.commands.count() };
         self.list.push(Unit { length, form, db, may_write: queued.may_write, native: None });
     }
 

@@ -67,7 +67,8 @@ impl Sentinel {
 
     /// The `+switch-master` messages that send the client to another address. They are empty unless it has subscribed.
     pub fn announce(&self, service: &str, from: &str, to: &str) -> Vec<u8> {
-        let ((old_host, old_port), (host, port)) = (host_and_port(from), host_and_port(to));
+        let (old_host, old_port) = host_and_port(from);
+        let (host, port) = host_and_port(to);
         let text = format!("{service} {old_host} {old_port} {host} {port}");
         let mut out = Vec::new();
         for channel in self.channels.iter().filter(|channel| channel.matches(SWITCH_CHANNEL.as_bytes())) {
@@ -127,7 +128,8 @@ impl Sentinel {
 
     /// Each channel has a reply of its own, with the number of subscriptions after it.
     fn subscribe(&mut self, command: &[u8], names: &[Bytes], context: &mut ProcessorContext<'_>) {
-        let (is_pattern, is_new) = (command.starts_with(b"p"), !command.ends_with(b"unsubscribe"));
+        let is_pattern = command.starts_with(b"p");
+        let is_new = !command.ends_with(b"unsubscribe");
         let of_kind = self.channels.iter().filter(|channel| channel.is_pattern == is_pattern);
         let names =
             if names.is_empty() { of_kind.map(|channel| channel.name.clone()).collect() } else { names.to_vec() };

@@ -30,7 +30,9 @@ impl Node for TestNode {
 }
 
 fn talk_as(node: &TestNode, sentinel: &mut Sentinel, view: &View, lines: &str) -> String {
-    let (mut identity, mut shared, mut out) = (Identity::Nobody, Default::default(), Vec::new());
+    let mut identity = Identity::Nobody;
+    let mut shared = Default::default();
+    let mut out = Vec::new();
     let mut context = ProcessorContext {
         now: Time::ZERO,
         node,
@@ -98,7 +100,8 @@ fn a_learner_names_the_same_voter_and_lists_all_voters_as_sentinels() {
 
 #[test]
 fn subscribers_are_told_to_move_when_a_node_is_lost_or_the_leader_changes() {
-    let (mut view, mut switches) = (view(), Switches::default());
+    let mut view = view();
+    let mut switches = Switches::default();
     let mut after = |change: fn(&mut View)| {
         change(&mut view);
         let switch = switches.next(&view);
@@ -117,12 +120,17 @@ fn subscribers_are_told_to_move_when_a_node_is_lost_or_the_leader_changes() {
 
 #[test]
 fn a_node_that_was_named_before_the_first_leader_is_left_when_it_is_lost() {
-    let (mut view, mut switches) = (view(), Switches::default());
-    (view.has_leader, view.leader) = (false, None);
+    let mut view = view();
+    let mut switches = Switches::default();
+    view.has_leader = false;
+    view.leader = None;
     view.places.swap(0, 1);
     assert_eq!((view.chosen().unwrap().node, switches.next(&view)), (1, None));
-    (view.has_leader, view.leader, view.places[1].is_connected) = (true, Some(3), false);
-    let (from, to) = ("db1:7201".into(), "db3:7201".into());
+    view.has_leader = true;
+    view.leader = Some(3);
+    view.places[1].is_connected = false;
+    let from = "db1:7201".into();
+    let to = "db3:7201".into();
     assert_eq!(switches.next(&view), Some(Switch { from, to }));
 }
 
@@ -167,7 +175,8 @@ fn other_questions_have_the_answers_of_a_sentinel() {
 
 #[test]
 fn subscribers_learn_of_another_address() {
-    let (node, view) = (TestNode(None), view());
+    let node = TestNode(None);
+    let view = view();
     let mut sentinel = Sentinel::new(1, "127.0.0.1:9".into(), Time::ZERO);
     let talk = |sentinel: &mut Sentinel, lines| talk_as(&node, sentinel, &view, lines);
     let heard = |sentinel: &Sentinel| {

@@ -127,7 +127,8 @@ impl Blocking {
     /// Begins an attempt, and returns the command for it.
     pub(super) fn attempt(&mut self) -> Option<&RedisCommand> {
         let blocked = self.0.as_mut()?;
-        (blocked.phase, blocked.revision) = (Phase::Attempting, 0);
+        blocked.phase = Phase::Attempting;
+        blocked.revision = 0;
         Some(&blocked.command)
     }
 
@@ -142,7 +143,10 @@ impl Blocking {
         match (verdict, blocked.phase) {
             (Verdict::Attempt, _) => {}
             (Verdict::Empty, Phase::Ending) => self.give_up(&Reply::NullArray, replies, context),
-            (Verdict::Empty, _) => (blocked.phase, blocked.has_waited) = (Phase::Waiting, true),
+            (Verdict::Empty, _) => {
+                blocked.phase = Phase::Waiting;
+                blocked.has_waited = true;
+            }
         }
         verdict == Verdict::Attempt
     }
@@ -154,7 +158,9 @@ impl Blocking {
         if let Some(reply) = blocked.unblocked.take().or(is_over.then_some(Reply::NullArray)) {
             return self.give_up(&reply, replies, context);
         }
-        (blocked.command.words, blocked.phase, blocked.has_waited) = (words, Phase::Waiting, true);
+        blocked.command.words = words;
+        blocked.phase = Phase::Waiting;
+        blocked.has_waited = true;
         blocked.request_trial(Trial::After(blocked.revision), context.shared);
     }
 
@@ -262,7 +268,10 @@ fn group_of(mut words: &[Bytes]) -> Option<&Bytes> {
     let mut group = None;
     loop {
         match words {
-            [option, name, _consumer, rest @ ..] if is(option, "GROUP") => (group, words) = (Some(name), rest),
+            [option, name, _consumer, rest @ ..] if is(option, "GROUP") => {
+                group = Some(name);
+                words = rest;
+            }
             [word, rest @ ..] if !is(word, "STREAMS") => words = rest,
             _ => return group,
         }

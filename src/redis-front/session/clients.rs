@@ -63,7 +63,8 @@ impl Clients<'_> {
     /// The questions of CLIENT LIST, one for each page. The last one is for the first page that has not been fetched
     /// yet, unless the answers show that the list is complete.
     pub(super) fn list_questions(&self, ids: Option<&[u64]>, context: &ProcessorContext<'_>) -> Vec<Question> {
-        let (mut questions, mut after) = (Vec::new(), Vec::new());
+        let mut questions = Vec::new();
+        let mut after = Vec::new();
         let mut has_more = ids.is_none_or(|ids| ids.iter().any(|id| self.is_of_other_node(*id)));
         while let Some(question) = self.question(Action::List(after.clone()), context).filter(|_| has_more) {
             let pages = texts(self.prepared.partial_answers(&question));

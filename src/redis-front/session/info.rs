@@ -37,7 +37,8 @@ pub(super) fn reply(wanted: &[Bytes], context: &ProcessorContext<'_>) -> Reply {
 }
 
 fn server(facts: &Facts, process: Option<Process>, context: &ProcessorContext<'_>) -> String {
-    let (seconds, unix_us) = (facts.uptime.as_secs(), context.node.unix_us());
+    let seconds = facts.uptime.as_secs();
+    let unix_us = context.node.unix_us();
     let process = process.map_or(String::new(), |process| format!("process_id:{}\n", process.id));
     format!(
         "{}{process}run_id:{:040x}\ntcp_port:{}\nserver_time_usec:{unix_us}\nuptime_in_seconds:{seconds}\nuptime_in_days:{}\n\
@@ -51,7 +52,8 @@ fn server(facts: &Facts, process: Option<Process>, context: &ProcessorContext<'_
 }
 
 fn clients(facts: &Facts, context: &ProcessorContext<'_>) -> String {
-    let ((connected, limit), blocked) = (facts.clients, context.shared.blocked.len());
+    let (connected, limit) = facts.clients;
+    let blocked = context.shared.blocked.len();
     let tracking = context.shared.tracking.len();
     format!(
         "connected_clients:{connected}\ncluster_connections:0\nmaxclients:{limit}\nblocked_clients:{blocked}\n\
@@ -60,7 +62,8 @@ fn clients(facts: &Facts, context: &ProcessorContext<'_>) -> String {
 }
 
 fn memory(facts: &Facts, process: Option<Process>, context: &ProcessorContext<'_>) -> String {
-    let ((used, peak), (scripts, script_bytes)) = (facts.memory_bytes, context.shared.scripts.usage());
+    let (used, peak) = facts.memory_bytes;
+    let (scripts, script_bytes) = context.shared.scripts.usage();
     let private = [("used_memory", used), ("used_memory_peak", peak), ("used_memory_scripts", script_bytes as u64)];
     let resident = process.and_then(|process| Some(("used_memory_rss", process.resident_bytes?)));
     let private = private.into_iter().chain(resident);
@@ -122,7 +125,8 @@ fn persistence(facts: &Facts) -> String {
 }
 
 fn stats(facts: &Facts, context: &ProcessorContext<'_>) -> String {
-    let (counts, subscribers) = (&context.shared.counts, &context.shared.subscribers);
+    let counts = &context.shared.counts;
+    let subscribers = &context.shared.subscribers;
     let [keys, items, prefixes] = context.shared.trackers.sizes().map(|size| size as u64);
     let figures = [
         ("total_connections_received", counts.connections),

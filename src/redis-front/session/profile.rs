@@ -101,9 +101,11 @@ impl Profile {
 
     /// The connection in CLIENT LIST. `state` has the fields of its line that the other components know.
     pub(super) fn info(&self, now: Time, user: &str, is_subscriber: bool, state: &str) -> ClientInfo {
-        let (Profile { address, name, library_name, library_version, .. }, id) = (self, self.id());
+        let Profile { address, name, library_name, library_version, .. } = self;
+        let id = self.id();
         let local = self.local_address.map(|local| local.to_string()).unwrap_or_default();
-        let (age, idle) = (now.since(self.begun).as_secs(), now.since(self.active_at).as_secs());
+        let age = now.since(self.begun).as_secs();
+        let idle = now.since(self.active_at).as_secs();
         ClientInfo {
             id,
             connection: self.connection,

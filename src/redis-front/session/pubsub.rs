@@ -170,7 +170,8 @@ impl Pubsub {
     }
 
     pub(super) fn begin_wait(&mut self, wait: Wait, context: &mut ProcessorContext<'_>) {
-        let (connection, subscribers) = (self.connection, &mut context.shared.subscribers);
+        let connection = self.connection;
+        let subscribers = &mut context.shared.subscribers;
         match wait {
             // A connection with subscriptions is closed when the lease ends. One without any is not, so its wait needs
             // a timeout.
@@ -183,7 +184,8 @@ impl Pubsub {
 
     /// Ends the wait, if there is one and it is over. Returns the result of [`Wait::Totals`].
     pub(super) fn end_wait(&mut self, context: &mut ProcessorContext<'_>) -> Option<Verdict> {
-        let (wait, subscribers) = (self.wait.as_mut()?, &mut context.shared.subscribers);
+        let wait = self.wait.as_mut()?;
+        let subscribers = &mut context.shared.subscribers;
         let verdict = subscribers.exchange.take_verdict(self.connection);
         match (wait, verdict) {
             (Wait::Counted(held), Some(_)) => context.out.append(held),
@@ -266,7 +268,8 @@ impl Pubsub {
         context: &mut ProcessorContext<'_>,
         change: impl FnOnce(&mut Self, &mut ProcessorContext<'_>),
     ) {
-        let (version, written) = (context.shared.subscribers.exchange.version(), context.out.len());
+        let version = context.shared.subscribers.exchange.version();
+        let written = context.out.len();
         change(self, context);
         if context.node.has_programs() && context.shared.subscribers.exchange.version() != version {
             let wait = self.wait.take().unwrap_or(Wait::Counted(Vec::new()));

@@ -34,7 +34,8 @@ fn check(script: &[(&str, &str)]) {
 }
 
 fn check_with(new_store: fn() -> Store, script: &[(&str, &str)]) {
-    let (mut store, mut client) = (new_store(), Client::new());
+    let mut store = new_store();
+    let mut client = Client::new();
     for (line, reply) in script {
         assert_eq!(client.talk(&mut store, line), *reply, "{line}");
     }
@@ -149,7 +150,8 @@ fn times_to_live() {
 
 #[test]
 fn a_key_that_was_set_with_a_time_to_live_is_gone_after_it() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     assert_eq!(client.talk(&mut store, "SET k v PX 100"), "+OK");
     store.sleep(101);
     assert_eq!(client.talk(&mut store, "GET k | SET k w NX PX 100"), "$-1 +OK");
@@ -194,7 +196,8 @@ fn a_transaction_runs_completely_or_not_at_all() {
 #[test]
 fn a_transaction_does_not_run_if_a_watched_key_has_changed() {
     for mut store in [Store::new(), Store::version2()] {
-        let (mut client, mut other) = (Client::new(), Client::new());
+        let mut client = Client::new();
+        let mut other = Client::new();
         for (before, watched, change, expected) in [
             ("SET k 1", "WATCH k", "GET k", "*1 +OK"),
             ("SET k 1", "WATCH k", "SET k 1", "*-1"),
@@ -225,7 +228,8 @@ fn a_transaction_does_not_run_if_a_watched_key_has_changed() {
 
 #[test]
 fn a_transaction_does_not_run_after_a_failed_watch() {
-    let (mut store, mut client) = (Store::version2(), Client::new());
+    let mut store = Store::version2();
+    let mut client = Client::new();
     let transaction = "MULTI | INCR n | EXEC";
     let many: String = (0..2000).map(|number| format!(" k{number}")).collect();
     let no_leader = || [Some(not_done(Code::NoLeader, ""))].into();
@@ -247,7 +251,8 @@ fn a_transaction_does_not_run_after_a_failed_watch() {
 
 #[test]
 fn commands_that_read_first_begin_again_if_others_change_their_keys() {
-    let (mut store, mut client) = (Store::version2(), Client::new());
+    let mut store = Store::version2();
+    let mut client = Client::new();
     client.talk(&mut store, "SET k a");
     store.intruder = Some("SET k b");
     assert_eq!(client.talk(&mut store, "RENAME k l"), "+OK");
@@ -271,7 +276,8 @@ fn a_pipeline_of_many_commands_takes_few_requests() {
 
 #[test]
 fn long_values_fit_into_a_pipeline_but_not_into_one_transaction() {
-    let (mut store, mut client) = (Store::version2(), Client::new());
+    let mut store = Store::version2();
+    let mut client = Client::new();
     let value = "v".repeat(1 << 20);
     let sets = ["a", "b", "c"].map(|key| resp(&["SET", key, &value])).concat();
     assert_eq!(client.send(&mut store, &sets), b"+OK\r\n".repeat(3));
@@ -285,7 +291,8 @@ fn long_values_fit_into_a_pipeline_but_not_into_one_transaction() {
 
 #[test]
 fn commands_that_read_much_run_in_small_groups() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     let value = "v".repeat(1 << 20);
     client.send(&mut store, &resp(&["SET", "a", &value]));
     client.talk(&mut store, "COPY a b | COPY a c | COPY a d | COPY a e | COPY a f");
@@ -317,7 +324,9 @@ fn scan_returns_every_key_once_also_if_another_node_gave_the_cursor() {
         client.talk(&mut store, &sets.join(" | "));
         client.talk(&mut store, "SET other v");
         for forgets in [false, true] {
-            let (mut cursor, mut keys, mut pages) = ("0".to_string(), vec![], 0);
+            let mut cursor = "0".to_string();
+            let mut keys = vec![];
+            let mut pages = 0;
             loop {
                 let reply = client.talk(&mut store, &format!("SCAN {cursor} MATCH k* COUNT 10"));
                 let words: Vec<&str> = reply.split(' ').collect();
@@ -346,7 +355,8 @@ fn scan_returns_every_key_once_also_if_another_node_gave_the_cursor() {
 fn a_failed_request_is_an_error_that_no_client_repeats_wrongly() {
     let no_leader = || not_done(Code::NoLeader, "");
     let uncertain = || Outcome::Unknown { code: Code::LeaderLost };
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     let loading = "-LOADING no leader at present, nothing was done";
     let not_done = "-NOTDONE no leader at present, nothing was done";
     let unclear = "-UNCERTAIN the write may have been done or not: wait 3 seconds, then read before you try again";
@@ -386,7 +396,8 @@ fn a_final_refusal_concerns_only_its_own_command() {
         (Code::Forbidden, "no right", "-NOPERM no right"),
     ] {
         for mut store in [Store::new(), Store::version2()] {
-            let (mut client, refusal) = (Client::new(), Some(not_done(code, detail)));
+            let mut client = Client::new();
+            let refusal = Some(not_done(code, detail));
             store.plan = [refusal.clone(), None, refusal.clone(), refusal].into();
             let replies = client.talk(&mut store, "SET a 1 | SET big 1 | SET b 1 | PING | MGET a big b");
             assert_eq!(replies, format!("+OK {error} +OK +PONG *3 $1 1 $-1 $1 1"));
@@ -396,7 +407,8 @@ fn a_final_refusal_concerns_only_its_own_command() {
 
 #[test]
 fn the_commands_behind_a_refused_one_share_requests_again() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     store.plan = vec![Some(not_done(Code::NoSpace, "")); 9].into();
     let replies = client.talk(&mut store, &["SET k v"; 256].join(" | "));
     assert_eq!(replies.matches("+OK").count(), 255);
@@ -407,7 +419,8 @@ fn the_commands_behind_a_refused_one_share_requests_again() {
 fn only_a_missing_leader_is_reported_as_one() {
     // A node that shuts down closes the connection instead.
     for code in Code::ALL.into_iter().filter(|code| !code.is_unknown() && *code != Code::ShuttingDown) {
-        let (mut store, mut client) = (Store::new(), Client::new());
+        let mut store = Store::new();
+        let mut client = Client::new();
         store.plan = [Some(not_done(code, ""))].into();
         let reply = client.talk(&mut store, "INCR n");
         let is_leaderless = matches!(code, Code::NoLeader | Code::NotLeader);
@@ -418,7 +431,8 @@ fn only_a_missing_leader_is_reported_as_one() {
 
 #[test]
 fn a_pause_within_a_command_does_not_end_the_pipeline() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     store.plan = [None, Some(not_done(Code::NoLeader, ""))].into();
     assert_eq!(client.send(&mut store, b"INCR n\r\n*2\r\n$4\r\nINCR\r\n"), b":1\r\n");
     let reply = client.send(&mut store, b"$1\r\nn\r\n");
@@ -427,7 +441,8 @@ fn a_pause_within_a_command_does_not_end_the_pipeline() {
 
 #[test]
 fn connection_commands_need_no_cluster() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     let script = [
         ("PING", "+PONG"),
         ("PING a", "$1 a"),
@@ -467,7 +482,8 @@ fn a_user_gets_no_further_than_its_rights() {
     let secret = format!("syn_{}", "a".repeat(32));
     let hash = SecretHash::of(&secret.parse().unwrap());
     let file = format!("app {hash} write=app/ read=shared/\nother no-secret admin");
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     client.node.users = Some(file.parse().unwrap());
     let no_login = "-NOAUTH Authentication required.";
     let wrong = "-WRONGPASS invalid username-password pair or user is disabled.";
@@ -539,7 +555,8 @@ fn a_lock_is_taken_renewed_and_released_by_scripts() {
 
 #[test]
 fn some_commands_take_any_number_of_keys() {
-    let (mut store, mut client) = (Store::version2(), Client::new());
+    let mut store = Store::version2();
+    let mut client = Client::new();
     let keys: Vec<String> = (0..3000).map(|number| format!("k{number}")).collect();
     let keys = keys.join(" ");
     client.talk(&mut store, "SET k0 a | SET k2999 b");
@@ -554,7 +571,8 @@ fn some_commands_take_any_number_of_keys() {
 
 #[test]
 fn a_transaction_of_long_replies_stays_within_the_limit_of_output() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     client.talk(&mut store, &format!("CLIENT SETNAME {}", "n".repeat(60_000)));
     let count = OUTPUT_BYTES_MAX / 60_000 + 100;
     let transaction = format!("MULTI\r\n{}EXEC\r\n", "CLIENT GETNAME\r\n".repeat(count));

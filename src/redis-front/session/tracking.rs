@@ -79,7 +79,10 @@ impl Tracking {
             context.shared.trackers.flushes_after = context.node.position().slot;
         }
         context.shared.tracking.insert(connection);
-        (self.is_on, self.connection, self.target, self.options) = (true, connection, target, options);
+        self.is_on = true;
+        self.connection = connection;
+        self.target = target;
+        self.options = options;
         prefixes.into_iter().for_each(|prefix| self.add(Interest::Prefix(prefix), context));
         Ok(())
     }
@@ -187,7 +190,8 @@ impl Tracking {
     /// The keys of a write are invalidated now. So the client hears of its own change right after the reply, even if
     /// this node applies it later.
     pub(super) fn on_command(&mut self, command: &RedisCommand, db: u8, context: &mut ProcessorContext<'_>) {
-        let (is_cached, is_no_loop) = (self.caches_next(), self.options.is_no_loop);
+        let is_cached = self.caches_next();
+        let is_no_loop = self.options.is_no_loop;
         for named in command.spec.keys(&command.words) {
             // This is a copy, which does not keep the input in memory.
             let key = Bytes::from([database::prefix(db), &named.key[..named.key.len().min(KEY_BYTES_MAX)]].concat());
@@ -215,14 +219,17 @@ impl Tracking {
             return;
         }
         let accesses = Access::all_of(report); // `None`: the unit used too many keys to report them
-        let (connection, revision, is_no_loop) = (self.connection, self.revision_seen, self.options.is_no_loop);
+        let connection = self.connection;
+        let revision = self.revision_seen;
+        let is_no_loop = self.options.is_no_loop;
         if accesses.is_none() && is_cached {
             context.shared.trackers.invalidate_all(connection);
         }
         for access in accesses.into_iter().flatten() {
             let key = Bytes::copy_from_slice(access.key);
             let interest = Interest::Key(key.clone());
-            let (was_tracked, is_tracked) = (self.interests.contains(&interest), is_cached && access.was_read);
+            let was_tracked = self.interests.contains(&interest);
+            let is_tracked = is_cached && access.was_read;
             let trackers = &mut context.shared.trackers;
             if !is_no_loop && (was_tracked && access.was_changed || is_tracked && access.was_changed_after_read) {
                 trackers.invalidate(connection, &key);

@@ -108,7 +108,8 @@ impl Watches {
         let mut watching = self.watching.take().expect("a WATCH has asked for this outcome");
         let done = match Failure::check(outcome) {
             Err(failure) if failure.code == Code::WrongType && !self.has_met_collection => {
-                (self.has_met_collection, watching.query) = (true, Query::Keys(Vec::new()));
+                self.has_met_collection = true;
+                watching.query = Query::Keys(Vec::new());
                 return Ok(self.read(watching));
             }
             checked => checked?,

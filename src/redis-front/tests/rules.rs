@@ -43,7 +43,8 @@ fn a_request_without_the_right_never_reaches_the_machine() {
 
 #[test]
 fn a_reply_above_the_memory_limit_is_delivered_and_leaves_space_for_small_ones() {
-    let (mut bench, large) = (Bench::new(None), "x".repeat(9 << 20));
+    let mut bench = Bench::new(None);
+    let large = "x".repeat(9 << 20);
     let [slow, second, small] = [(); 3].map(|()| bench.connect(Port::Redis, "alice"));
     let get = |bench: &mut Bench, id, value: &str| {
         bench.get(id, Port::Redis);
@@ -68,7 +69,8 @@ fn a_reply_above_the_memory_limit_is_delivered_and_leaves_space_for_small_ones()
 
 #[test]
 fn the_repeat_of_a_large_command_does_not_compete_for_memory_again() {
-    let (mut bench, value) = (Bench::new(None), "x".repeat(2 << 20));
+    let mut bench = Bench::new(None);
+    let value = "x".repeat(2 << 20);
     let id = bench.connect(Port::Redis, "alice");
     bench.send(id, &resp(&["SET", "k", &value]));
     let [(asked, first)] = bench.requests().try_into().expect("the first attempt");

@@ -34,7 +34,8 @@ pub(crate) static COMMANDS: &[Spec] = &[
 ];
 
 fn getbit(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    let (offset, key) = (bit_offset(&args[1], None)?, cx.key(&args[0])?);
+    let offset = bit_offset(&args[1], None)?;
+    let key = cx.key(&args[0])?;
     Ok(Reply::yes(operations::get(cx.string(&key)?.unwrap_or_default(), offset)))
 }
 
@@ -73,7 +74,8 @@ fn bitpos(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         _ => return Err(Error::new("ERR The bit argument must be 1 or 0.")),
     };
     let key = cx.key(&args[0])?;
-    let (value, part) = (cx.string(&key)?, part(&args[2..], true)?);
+    let value = cx.string(&key)?;
+    let part = part(&args[2..], true)?;
     // An absent key has any number of bits that are 0.
     let Some(value) = value else {
         return Ok(Reply::Number(if is_set { -1 } else { 0 }));
@@ -101,7 +103,8 @@ fn bitop(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     if operation == BitOperation::Not && args.len() != 3 {
         return Err(Error::new("ERR BITOP NOT must be called with a single source key."));
     }
-    let (to, mut result) = (cx.key(&args[1])?, copied(cx, &args[2])?);
+    let to = cx.key(&args[1])?;
+    let mut result = copied(cx, &args[2])?;
     for name in &args[if operation == BitOperation::Not { 2 } else { 3 }..] {
         let key = cx.key(name)?;
         let bytes = length(cx, &key)?.max(result.len());
@@ -133,7 +136,8 @@ fn bitfield(cx: &mut CommandContext<'_>, args: &[Bytes], may_write: bool) -> Res
     }
     let mut replies = Vec::with_capacity(steps.len());
     for mut step in steps {
-        let (bytes, value) = (bytes_of(step.field), cx.string(&key)?.unwrap_or_default());
+        let bytes = bytes_of(step.field);
+        let value = cx.string(&key)?.unwrap_or_default();
         let before: Vec<u8> = bytes.clone().map(|at| value.get(at).copied().unwrap_or(0)).collect();
         let mut after = before.clone();
         step.field.offset %= 8;
@@ -188,7 +192,8 @@ fn part(words: &[Bytes], checks_unit: bool) -> Result<Option<Part>, Error> {
 }
 
 fn field_steps(mut words: &[Bytes]) -> Result<Vec<FieldStep>, Error> {
-    let (mut steps, mut overflow) = (Vec::new(), Overflow::Wrap);
+    let mut steps = Vec::new();
+    let mut overflow = Overflow::Wrap;
     while !words.is_empty() {
         words = match words {
             [name, how, rest @ ..] if is(name, "OVERFLOW") => {
@@ -196,12 +201,14 @@ fn field_steps(mut words: &[Bytes]) -> Result<Vec<FieldStep>, Error> {
                 rest
             }
             [name, kind, offset, rest @ ..] if is(name, "GET") => {
-                let (field, change) = (field(kind, offset)?, FieldChange::Get);
+                let field = field(kind, offset)?;
+                let change = FieldChange::Get;
                 steps.push(FieldStep { field, change, overflow });
                 rest
             }
             [name, kind, offset, number, rest @ ..] if is(name, "SET") || is(name, "INCRBY") => {
-                let (field, number) = (field(kind, offset)?, integer(number)?);
+                let field = field(kind, offset)?;
+                let number = integer(number)?;
                 let change = match is(name, "SET") {
                     true => FieldChange::Set(number),
                     false => FieldChange::Add(number),

@@ -168,7 +168,8 @@ pub(super) fn store(
 pub(super) fn index_range(start: i64, stop: i64, length: usize) -> Range<usize> {
     let length = length as i64;
     let absolute = |index: i64| if index < 0 { index + length } else { index };
-    let (start, end) = (absolute(start).clamp(0, length), absolute(stop).saturating_add(1).clamp(0, length));
+    let start = absolute(start).clamp(0, length);
+    let end = absolute(stop).saturating_add(1).clamp(0, length);
     start as usize..end.max(start) as usize
 }
 

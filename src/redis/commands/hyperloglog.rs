@@ -35,7 +35,8 @@ pub(crate) static COMMANDS: &[Spec] = &[
 
 fn load(cx: &mut CommandContext<'_>, key: &Key) -> Result<Option<Sketch>, Error> {
     let Some(bytes) = cx.string(key)? else { return Ok(None) };
-    let (sketch, length) = (Sketch::decode(bytes), bytes.len().min(2 * REGISTERS));
+    let sketch = Sketch::decode(bytes);
+    let length = bytes.len().min(2 * REGISTERS);
     cx.spend(length as u64 / if sketch.as_ref().is_ok_and(Sketch::is_dense) { 128 } else { 2 })?;
     sketch.map(Some).map_err(|invalid| match invalid {
         Invalid::Foreign => error::fixed("WRONGTYPE Key is not a valid HyperLogLog string value."),
@@ -72,7 +73,8 @@ fn raise_steps(sketch: &Sketch) -> u64 {
 
 /// The highest value of each register, and whether any of the sketches is dense.
 fn union(cx: &mut CommandContext<'_>, names: &[Bytes]) -> Result<([u8; REGISTERS], bool), Error> {
-    let (mut registers, mut is_dense) = ([0; REGISTERS], false);
+    let mut registers = [0; REGISTERS];
+    let mut is_dense = false;
     for name in names {
         if let Some(sketch) = load(cx, &cx.key(name)?)? {
             cx.spend(if sketch.is_dense() { PASS_STEPS } else { sketch.runs() as u64 })?;
@@ -90,7 +92,8 @@ fn pfadd(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         return add_in_place(cx, &key, &args[1..]).map(Reply::yes);
     }
     let found = load(cx, &key)?;
-    let (mut has_changed, mut sketch) = (found.is_none(), found.unwrap_or_default());
+    let mut has_changed = found.is_none();
+    let mut sketch = found.unwrap_or_default();
     for element in &args[1..] {
         cx.spend(raise_steps(&sketch))?;
         has_changed |= sketch.add(element);
@@ -140,7 +143,8 @@ fn pfcount(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
 }
 
 fn pfmerge(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    let ((registers, is_dense), key) = (union(cx, args)?, cx.key(&args[0])?);
+    let (registers, is_dense) = union(cx, args)?;
+    let key = cx.key(&args[0])?;
     let mut sketch = load(cx, &key)?.unwrap_or_default();
     if is_dense {
         sketch.set_dense(&registers);

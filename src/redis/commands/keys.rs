@@ -77,7 +77,8 @@ fn relocate(cx: &mut CommandContext<'_>, from: &Key, to: &Key, events: [Event; 2
 
 /// Returns whether the key was renamed.
 fn rename(cx: &mut CommandContext<'_>, args: &[Bytes], replaces: bool) -> Result<bool, Error> {
-    let (from, to) = (cx.key(&args[0])?, cx.key(&args[1])?);
+    let from = cx.key(&args[0])?;
+    let to = cx.key(&args[1])?;
     cx.get(&from)?.ok_or(error::NO_SUCH_KEY)?;
     if from == to || !replaces && cx.get(&to)?.is_some() {
         return Ok(false);
@@ -86,7 +87,8 @@ fn rename(cx: &mut CommandContext<'_>, args: &[Bytes], replaces: bool) -> Result
 }
 
 fn move_to(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    let (from, to) = (cx.key(&args[0])?, cx.key_in(database::parse(&args[1])?, &args[0])?);
+    let from = cx.key(&args[0])?;
+    let to = cx.key_in(database::parse(&args[1])?, &args[0])?;
     if from == to {
         return Err(SAME_KEY);
     }
@@ -98,7 +100,8 @@ fn move_to(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
 }
 
 fn copy(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    let (mut db, mut replaces) = (cx.db, false);
+    let mut db = cx.db;
+    let mut replaces = false;
     let mut options = args[2..].iter();
     while let Some(option) = options.next() {
         if is(option, "REPLACE") {
@@ -109,7 +112,8 @@ fn copy(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
             return Err(error::SYNTAX);
         }
     }
-    let (from, to) = (cx.key(&args[0])?, cx.key_in(db, &args[1])?);
+    let from = cx.key(&args[0])?;
+    let to = cx.key_in(db, &args[1])?;
     if from == to {
         return Err(SAME_KEY);
     }

@@ -122,7 +122,8 @@ fn matches(
     prefix: &[u8],
     mut from: Vec<u8>,
 ) -> Result<(Items, Option<Bytes>), Error> {
-    let (pattern, count) = (options.pattern.as_deref().unwrap_or(b"*"), options.count as usize);
+    let pattern = options.pattern.as_deref().unwrap_or(b"*");
+    let count = options.count as usize;
     let mut found = Items::new(cx);
     while let keys @ [_, ..] = &chunk(cx, (cx.db, prefix), &mut from, count.min(CHUNK_KEYS) + 1)?[..] {
         for (name, kind) in keys {
@@ -144,7 +145,8 @@ fn keys(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 
 fn scan(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let options = ScanOptions::parse(args)?;
-    let (cursor, prefix) = (Cursor(options.cursor), glob::prefix(options.pattern.as_deref().unwrap_or_default()));
+    let cursor = Cursor(options.cursor);
+    let prefix = glob::prefix(options.pattern.as_deref().unwrap_or_default());
     let from = match cx.caches.key_cursors.resume(options.cursor, &prefix) {
         Resume::At(name) => name,
         Resume::Search(near) => search(cx, cursor, &prefix, &near)?,

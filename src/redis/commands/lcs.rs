@@ -40,7 +40,10 @@ struct Part {
 }
 
 fn parse(options: &[Bytes]) -> Result<LcsAnswer, Error> {
-    let (mut has_length, mut has_places, mut with_length, mut length_min) = (false, false, false, 0);
+    let mut has_length = false;
+    let mut has_places = false;
+    let mut with_length = false;
+    let mut length_min = 0;
     let mut options = options.iter();
     while let Some(option) = options.next() {
         if is(option, "LEN") {
@@ -73,7 +76,9 @@ pub(super) fn lcs(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, 
         }
         other => other,
     };
-    let (one, other, answer) = (&string(&args[0])?, &string(&args[1])?, parse(&args[2..])?);
+    let one = &string(&args[0])?;
+    let other = &string(&args[1])?;
+    let answer = parse(&args[2..])?;
     let cells = (one.len() + 1) * (other.len() + 1);
     if cells * size_of::<u32>() > TABLE_BYTES_MAX {
         let text = "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len";
@@ -120,7 +125,8 @@ impl Table {
     /// The parts of the sequence. The last one comes first.
     fn parts(&self, one: &[u8], other: &[u8]) -> Vec<Part> {
         let mut parts: Vec<Part> = Vec::new();
-        let (mut row, mut column) = (one.len(), other.len());
+        let mut row = one.len();
+        let mut column = other.len();
         while row > 0 && column > 0 {
             if one[row - 1] != other[column - 1] {
                 match self.at(row - 1, column) > self.at(row, column - 1) {
@@ -130,7 +136,8 @@ impl Table {
                 continue;
             }
             let before = parts.last_mut().filter(|part| part.at == (row, column));
-            (row, column) = (row - 1, column - 1);
+            row = row - 1;
+            column = column - 1;
             match before {
                 Some(part) => *part = Part { at: (row, column), length: part.length + 1 },
                 None => parts.push(Part { at: (row, column), length: 1 }),

@@ -151,7 +151,8 @@ fn move_element(cx: &mut CommandContext<'_>, names: &[Bytes], from: End, to: End
         return Ok(Reply::Null);
     };
     cx.spend_reply(value.len())?;
-    let (value, length) = (Bytes::copy_from_slice(value), list.len());
+    let value = Bytes::copy_from_slice(value);
+    let length = list.len();
     drop(list);
     // The push comes first, so that a list that is rotated is never empty and keeps its TTL.
     let target = cx.key(&names[1])?;
@@ -189,14 +190,16 @@ fn lset(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 }
 
 fn lrange(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    let (start, stop) = (number::integer(&args[1])?, number::integer(&args[2])?);
+    let start = number::integer(&args[1])?;
+    let stop = number::integer(&args[2])?;
     let (_, list) = open(cx, &args[0], List)?;
     let elements = list.ranks(common::index_range(start, stop, list.len()));
     Items::of(cx, elements.map(|(_, value)| value)).map(Items::into_array)
 }
 
 fn ltrim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    let (start, stop) = (number::integer(&args[1])?, number::integer(&args[2])?);
+    let start = number::integer(&args[1])?;
+    let stop = number::integer(&args[2])?;
     let key = cx.key(&args[0])?;
     let length = cx.elements(&key, List)?.len();
     if length == 0 {
@@ -269,7 +272,9 @@ pub(super) fn lrem(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply,
 }
 
 fn lpos(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    let (mut nth, mut count, mut searched) = (1, None, 0);
+    let mut nth = 1;
+    let mut count = None;
+    let mut searched = 0;
     for option in args[2..].chunks(2) {
         match option {
             [name, value] if is(name, "rank") => nth = common::symmetric_integer(value)?,

@@ -49,18 +49,33 @@ fn dump(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 
 /// Returns REPLACE, and the unit of the TTL. Accesses are not tracked, so IDLETIME and FREQ are only checked.
 fn options(mut words: &[Bytes]) -> Result<(bool, TimeUnit), Error> {
-    let (mut replaces, mut unit, mut has_idle_time, mut has_frequency) = (false, TimeUnit::Px, false, false);
+    let mut replaces = false;
+    let mut unit = TimeUnit::Px;
+    let mut has_idle_time = false;
+    let mut has_frequency = false;
     loop {
         match words {
             [] => return Ok((replaces, unit)),
-            [name, rest @ ..] if is(name, "replace") => (replaces, words) = (true, rest),
-            [name, rest @ ..] if is(name, "absttl") => (unit, words) = (TimeUnit::Pxat, rest),
+            [name, rest @ ..] if is(name, "replace") => {
+                replaces = true;
+                words = rest;
+            }
+            [name, rest @ ..] if is(name, "absttl") => {
+                unit = TimeUnit::Pxat;
+                words = rest;
+            }
             [name, value, rest @ ..] if is(name, "idletime") && !has_frequency => match integer(value)? {
-                0.. => (has_idle_time, words) = (true, rest),
+                0.. => {
+                    has_idle_time = true;
+                    words = rest;
+                }
                 _ => return Err(error::fixed("ERR Invalid IDLETIME value, must be >= 0")),
             },
             [name, value, rest @ ..] if is(name, "freq") && !has_idle_time => match integer(value)? {
-                0..=255 => (has_frequency, words) = (true, rest),
+                0..=255 => {
+                    has_frequency = true;
+                    words = rest;
+                }
                 _ => return Err(error::fixed("ERR Invalid FREQ value, must be >= 0 and <= 255")),
             },
             _ => return Err(error::SYNTAX),

@@ -39,7 +39,8 @@ pub(crate) static COMMANDS: &[Spec] = &[
 ];
 
 fn publish(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, Error> {
-    let (channel, message) = (&args[0], &args[1]);
+    let channel = &args[0];
+    let message = &args[1];
     if channel.len() > CHANNEL_BYTES_MAX {
         return Err(Error::new(format!("ERR a channel name has at most {CHANNEL_BYTES_MAX} bytes")));
     }
@@ -62,7 +63,8 @@ fn channels(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind) -> Result<R
         return Err(Error::subcommand_syntax("PUBSUB", if kind == Shard { "shardchannels" } else { "channels" }));
     }
     cx.options.subscribers.check_complete()?;
-    let (pattern, mut names) = (args.first().map_or(&b"*"[..], |pattern| pattern), Vec::new());
+    let pattern = args.first().map_or(&b"*"[..], |pattern| pattern);
+    let mut names = Vec::new();
     for name in cx.options.subscribers.names(kind) {
         cx.spend(CHANNEL_STEPS)?;
         if cx.matches(pattern, &name)? && may_read(cx, &name).is_ok() {

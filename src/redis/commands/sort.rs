@@ -48,12 +48,17 @@ impl<'a> Options<'a> {
                 _ if is(word, "alpha") => options.is_alphabetic = true,
                 [offset, limit, rest @ ..] if is(word, "limit") => {
                     options.offset = number::integer(offset)?.max(0) as usize;
-                    (options.limit, words) = (number::integer(limit)?.try_into().ok(), rest);
+                    options.limit = number::integer(limit)?.try_into().ok();
+                    words = rest;
                 }
-                [target, rest @ ..] if may_store && is(word, "store") => (options.target, words) = (Some(target), rest),
+                [target, rest @ ..] if may_store && is(word, "store") => {
+                    options.target = Some(target);
+                    words = rest;
+                }
                 [pattern, rest @ ..] if is(word, "by") => {
                     options.is_unsorted |= !pattern.contains(&b'*');
-                    (options.by, words) = (Some(&pattern[..]), rest);
+                    options.by = Some(&pattern[..]);
+                    words = rest;
                 }
                 [pattern, rest @ ..] if is(word, "get") => {
                     options.get.push(pattern);

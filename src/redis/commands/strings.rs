@@ -74,7 +74,8 @@ impl SetOptions {
 
     /// Parses the words after the value. An option may be repeated, but must not contradict another.
     pub fn parse(words: &[Bytes]) -> Result<SetOptions, Error> {
-        let (mut parsed, mut time) = (SetOptions::PLAIN, None);
+        let mut parsed = SetOptions::PLAIN;
+        let mut time = None;
         let mut words = words.iter();
         while let Some(word) = words.next() {
             let mut argument = || words.next().ok_or(error::SYNTAX);
@@ -278,7 +279,8 @@ fn append(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 
 fn setrange(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let offset = usize::try_from(integer(&args[1])?).map_err(|_| error::OFFSET_RANGE)?;
-    let (key, part) = (cx.key(&args[0])?, &args[2]);
+    let key = cx.key(&args[0])?;
+    let part = &args[2];
     let before = length(cx, &key)?;
     if part.is_empty() {
         return Ok(Reply::count(before));
@@ -290,12 +292,14 @@ fn setrange(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error>
 
 /// Both positions are included, and negative ones count from the end.
 fn getrange(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    let (start, end) = (integer(&args[1])?, integer(&args[2])?);
+    let start = integer(&args[1])?;
+    let end = integer(&args[2])?;
     let key = cx.key(&args[0])?;
     let length = length(cx, &key)? as i64;
     let position = |at: i64| if at < 0 { (length + at).max(0) } else { at };
     let is_reversed = start < 0 && end < 0 && start > end;
-    let (start, end) = (position(start), position(end).min(length - 1));
+    let start = position(start);
+    let end = position(end).min(length - 1);
     substring(cx, &key, if is_reversed || start > end { 0..0 } else { start as usize..end as usize + 1 })
 }
 

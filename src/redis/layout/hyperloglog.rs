@@ -315,7 +315,8 @@ fn sigma(mut x: f64) -> f64 {
     }
     let mut weight = 0.5;
     converge(x, || {
-        (x, weight) = (x * x, weight * 2.0);
+        x = x * x;
+        weight = weight * 2.0;
         x * weight
     })
 }
@@ -327,7 +328,8 @@ fn tau(mut x: f64) -> f64 {
     }
     let mut weight = 1.0;
     let sum = converge(1.0 - x, || {
-        (x, weight) = (x.sqrt(), weight / 2.0);
+        x = x.sqrt();
+        weight = weight / 2.0;
         -(1.0 - x) * (1.0 - x) * weight
     });
     sum / 3.0

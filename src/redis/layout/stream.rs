@@ -113,7 +113,8 @@ impl fmt::Display for Id {
 impl Counters {
     /// The stored value.
     pub fn encode(&self) -> Vec<u8> {
-        let (last, deleted) = (self.last_id.0.to_be_bytes(), self.max_deleted_id.0.to_be_bytes());
+        let last = self.last_id.0.to_be_bytes();
+        let deleted = self.max_deleted_id.0.to_be_bytes();
         [&last[..], &deleted, &self.entries_added.to_be_bytes()].concat()
     }
 

@@ -90,7 +90,8 @@ impl LogLimit {
     /// How many more lines may follow this one in its period. `None`: it is dropped.
     pub(super) fn take(&mut self, unix_ms: u64) -> Option<u32> {
         if unix_ms.abs_diff(self.began_ms) >= LOG_PERIOD_MS {
-            (self.began_ms, self.lines) = (unix_ms, 0);
+            self.began_ms = unix_ms;
+            self.lines = 0;
         }
         self.lines = self.lines.saturating_add(1);
         LOG_LINES_MAX.checked_sub(self.lines)

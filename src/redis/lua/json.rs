@@ -80,12 +80,16 @@ impl Encoder<'_> {
         if depth > self.depth_max {
             return Err(Failure::Raise(format!("Cannot serialise, excessive nesting ({depth})")));
         }
-        let (mut last, mut items) = (0, 0_usize);
+        let mut last = 0;
+        let mut items = 0_usize;
         for pair in table.pairs::<Value, Value>() {
             self.env.meter.spend_value(0)?;
             match pair?.0 {
                 // Redis counts in 32 bits, and takes a table with a larger key for an object.
-                Value::Integer(index @ 1..=0x7fff_ffff) => (last, items) = (last.max(index as usize), items + 1),
+                Value::Integer(index @ 1..=0x7fff_ffff) => {
+                    last = last.max(index as usize);
+                    items = items + 1;
+                }
                 _ => return Ok(0),
             }
         }
@@ -159,7 +163,8 @@ pub(super) fn decode(env: Env<'_>, arguments: &[Value]) -> Result<Vec<Value>, Fa
         return Err(Failure::Raise("JSON parser does not support UTF-16 or UTF-32".into()));
     }
     env.meter.spend_value(8 * text.len())?;
-    let (depth_max, is_lenient) = (count(arguments, 1), arguments[2] == Value::Boolean(true));
+    let depth_max = count(arguments, 1);
+    let is_lenient = arguments[2] == Value::Boolean(true);
     let mut decoder = Decoder { env, text: &text, at: 0, token_start: 0, depth_max, is_lenient };
     let first = decoder.token()?;
     let value = env.build(text.len(), || decoder.value(first, 1))?;
@@ -211,7 +216,8 @@ impl Decoder<'_> {
             Token::Punctuation(b'{') => b'}',
             other => return Err(self.expected("value", &other)),
         };
-        let (table, mut index) = (self.table(depth)?, 0);
+        let table = self.table(depth)?;
+        let mut index = 0;
         while let Some((key, first)) = self.member(close, index)? {
             table.raw_set(key, self.value(first, depth + 1)?)?;
             index += 1;

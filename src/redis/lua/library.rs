@@ -156,7 +156,9 @@ const NATIVES: [(&str, Native); 8] = [
 
 /// A search for plain text in linear time: the text, what to find, and the offset at which to begin.
 fn find(env: Env<'_>, arguments: &[Value]) -> Result<Vec<Value>, Failure> {
-    let (subject, wanted, from) = (text(arguments, 0), text(arguments, 1), count(arguments, 2));
+    let subject = text(arguments, 0);
+    let wanted = text(arguments, 1);
+    let from = count(arguments, 2);
     let found = memchr::memmem::find(&subject[from..], &wanted);
     env.meter.spend_value(found.unwrap_or(subject.len() - from) + wanted.len())?;
     let ends = found.map(|at| [from + at + 1, from + at + wanted.len()].map(|end| Value::Number(end as f64)));

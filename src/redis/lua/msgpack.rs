@@ -43,7 +43,8 @@ fn pack_value(env: Env<'_>, value: &Value, depth: usize, out: &mut Vec<u8>) -> R
 }
 
 fn pack_table(env: Env<'_>, table: &Table, depth: usize, out: &mut Vec<u8>) -> Result<(), Failure> {
-    let (mut len, mut last) = (0, 0);
+    let mut len = 0;
+    let mut last = 0;
     for pair in table.pairs::<Value, Value>() {
         env.meter.spend_value(0)?;
         len += 1;
@@ -99,7 +100,8 @@ fn pack_float(number: f64, out: &mut Vec<u8>) {
 /// Arguments: the bytes, the most values to unpack, and the offset of the first. The results are the offset of the
 /// rest, or -1 if there is none, and the values.
 pub(super) fn unpack(env: Env<'_>, arguments: &[Value]) -> Result<Vec<Value>, Failure> {
-    let (bytes, limit) = (text(arguments, 0), count(arguments, 1));
+    let bytes = text(arguments, 0);
+    let limit = count(arguments, 1);
     let mut reader = Reader { env, rest: &bytes[count(arguments, 2)..] };
     let mut values = vec![Value::Nil];
     while !reader.rest.is_empty() && values.len() <= limit {

@@ -58,7 +58,8 @@ type Parsed<T = ()> = Result<T, String>;
 
 /// The error is a syntax error in the words of Lua 5.1.
 pub(super) fn rewrite(chunk: Chunk, script: &[u8]) -> Parsed<Rewritten> {
-    let (lexer, function) = (Lexer::new(script), Function { has_varargs: true, ..Function::default() });
+    let lexer = Lexer::new(script);
+    let function = Function { has_varargs: true, ..Function::default() };
     let mut parser = Parser { lexer, tokens: 0, functions: 0, depth: 0, height: 0, operations: 0, function };
     parser.advance()?;
     parser.block()?;
@@ -68,7 +69,9 @@ pub(super) fn rewrite(chunk: Chunk, script: &[u8]) -> Parsed<Rewritten> {
     let mut edits = parser.lexer.edits;
     edits.reverse();
     edits.sort_by_key(|(offset, edit)| (*offset, *edit != Edit::Close));
-    let (mut source, mut copied, tokens) = (Vec::from(PROLOGUE), 0, parser.tokens + edits.len() as u64);
+    let mut source = Vec::from(PROLOGUE);
+    let mut copied = 0;
+    let tokens = parser.tokens + edits.len() as u64;
     source.extend_from_slice(if chunk == Chunk::Script { b"(KEYS, ARGV, ...) " } else { b"(...) " });
     for (offset, edit) in edits {
         source.extend_from_slice(&script[copied..offset]);
@@ -243,7 +246,8 @@ impl Parser<'_> {
     }
 
     fn statement(&mut self) -> Parsed {
-        let (keyword, line) = (self.fixed(), self.lexer.line);
+        let keyword = self.fixed();
+        let line = self.lexer.line;
         if !matches!(keyword, "if" | "while" | "do" | "for" | "repeat" | "function" | "local" | "return" | "break") {
             return self.call_or_assignment();
         }
@@ -263,7 +267,8 @@ impl Parser<'_> {
     }
 
     fn branches(&mut self) -> Parsed {
-        let (mut most, mut links) = (0, 0);
+        let mut most = 0;
+        let mut links = 0;
         loop {
             self.expression()?;
             self.expect("then")?;
@@ -347,7 +352,8 @@ impl Parser<'_> {
             return Err(self.lexer.error(&limit));
         }
         let outer = (self.function, self.operations);
-        (self.function, self.operations) = (Function::default(), 0);
+        self.function = Function::default();
+        self.operations = 0;
         self.expect("(")?;
         let mut has_more = self.fixed() != ")";
         while has_more {
@@ -396,7 +402,8 @@ impl Parser<'_> {
     /// concatenation, and so no number.
     fn operand(&mut self, limit: u8) -> Parsed<bool> {
         let outer = self.descend()?;
-        let (start, mut is_text) = (self.lexer.start, self.lexer.kind == Kind::Literal { is_string: true });
+        let start = self.lexer.start;
+        let mut is_text = self.lexer.kind == Kind::Literal { is_string: true };
         if matches!(self.fixed(), "not" | "-" | "#") {
             self.advance()?;
             self.operand(UNARY_PRIORITY)?;
@@ -444,7 +451,8 @@ impl Parser<'_> {
     }
 
     fn suffixed(&mut self) -> Parsed<Suffixed> {
-        let (start, line) = (self.lexer.start, self.lexer.line);
+        let start = self.lexer.start;
+        let line = self.lexer.line;
         let mut last = if self.lexer.kind == Kind::Name {
             self.name()?;
             Suffixed::Variable

@@ -231,7 +231,8 @@ fn a_call_does_not_read_the_clock_for_each_word() {
         assert_eq!(store.call(&call), ":0");
         READINGS.take()
     };
-    let (few, many) = (readings(1).min(readings(1)), readings(2_000));
+    let few = readings(1).min(readings(1));
+    let many = readings(2_000);
     assert!((few + 20..few + 100).contains(&many), "{few} readings for one word, {many} for 2,000");
 }
 
@@ -255,7 +256,8 @@ fn work_that_ends_in_an_error_or_a_large_reply_is_counted() {
     let mut steps = |script: &str| {
         let body = Body::Command(vec!["eval".into(), script.to_owned().into(), "0".into()]);
         let units = vec![RedisUnit { db: 0, body }];
-        let (program, log) = (Program { units, ..Program::default() }, &store.programs);
+        let program = Program { units, ..Program::default() };
+        let log = &store.programs;
         let terms = Terms { unit_steps: 200_000, ..Terms::after(&log.state, log.now, 0) };
         let mut run = Run::new(&log.state, Overlay::default(), terms);
         store.executor.run_program(&program, &mut run);
@@ -273,7 +275,8 @@ fn a_short_attempt_leaves_a_large_allocation_or_compilation_to_a_longer_one() {
     let mut finishes = |script: &str, steps| {
         let body = Body::Command(vec!["eval".into(), script.to_owned().into(), "0".into()]);
         let units = vec![RedisUnit { db: 0, body }];
-        let (program, log) = (Program { units, ..Program::default() }, &store.programs);
+        let program = Program { units, ..Program::default() };
+        let log = &store.programs;
         let mut run = Run::new(&log.state, Overlay::default(), Terms::after(&log.state, log.now, 0));
         run.limit_attempt(steps);
         let outcomes = store.executor.run_program(&program, &mut run);

@@ -132,7 +132,8 @@ impl Vm {
         let libraries = StdLib::STRING | StdLib::TABLE | StdLib::MATH | StdLib::BIT | StdLib::DEBUG;
         let lua = Lua::new_with(libraries, LuaOptions::new().catch_rust_panics(true))?;
         let meter = Rc::new(Meter::new(clocks));
-        let (natives, shared) = (library::natives(&lua, &meter, has_redis_8)?, lua.create_table()?);
+        let natives = library::natives(&lua, &meter, has_redis_8)?;
+        let shared = lua.create_table()?;
         // Luau runs functions such as `type` and `select` without a call only if their environment is marked as safe. Marking
         // the real globals would also resolve the names in scripts there, outside the sandbox.
         let builtins = lua.create_table_from(lua.globals().pairs::<Value, Value>().flatten())?;
@@ -144,7 +145,8 @@ impl Vm {
         let globals: [Table; 2] = [shared.get("globals")?, shared.get("library_globals")?];
         globals.iter().for_each(|globals| globals.set_safeenv(true));
         let pacing = Rc::new(Cell::new(None));
-        let (interrupted, paced) = (meter.clone(), Rc::clone(&pacing));
+        let interrupted = meter.clone();
+        let paced = Rc::clone(&pacing);
         lua.set_interrupt(move |lua| {
             let steps = INTERRUPT_STEPS + collect_if_due(lua, &paced);
             Ok(interrupted.spend(steps).map(|()| VmState::Continue)?)
@@ -178,7 +180,8 @@ impl Vm {
         let limit = used.saturating_add(memory_bytes);
         self.pacing.set((!is_short_attempt).then_some((used + memory_bytes / 2, limit)));
         let mut call = || {
-            let (keys, arguments) = (convert::strings(env, keys)?, convert::strings(env, arguments)?);
+            let keys = convert::strings(env, keys)?;
+            let arguments = convert::strings(env, arguments)?;
             let function = function.map(|name| self.lua.create_string(name)).transpose()?;
             let (is_ok, value, detail): (bool, Value, Option<u32>) = self.lua.scope(|scope| {
                 let host =

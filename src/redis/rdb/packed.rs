@@ -37,10 +37,12 @@ pub(super) fn intset(mut bytes: &[u8]) -> Option<Words> {
 
 /// The encoding of Redis 7, and of streams.
 pub(super) fn listpack(mut bytes: &[u8]) -> Option<Words> {
-    let (rest, mut words) = (&mut bytes, Vec::new());
+    let rest = &mut bytes;
+    let mut words = Vec::new();
     take(rest, 6)?; // the length and the count
     while **rest != [END] {
-        let (before, tag) = (rest.len(), unsigned(rest, 1)?);
+        let before = rest.len();
+        let tag = unsigned(rest, 1)?;
         words.push(match tag {
             ..0x80 => signed(tag, 8),
             0x80..0xc0 => text(rest, tag & 0x3f)?,
@@ -102,7 +104,8 @@ impl Listpack {
 
 /// The encoding of hashes before Redis 2.6.
 pub(super) fn zipmap(mut bytes: &[u8]) -> Option<Words> {
-    let (rest, mut words) = (&mut bytes, Vec::new());
+    let rest = &mut bytes;
+    let mut words = Vec::new();
     take(rest, 1)?; // the count
     while **rest != [END] {
         let length = unsigned(rest, 1).and_then(|short| if short == 0xfe { unsigned(rest, 4) } else { Some(short) })?;
@@ -116,7 +119,8 @@ pub(super) fn zipmap(mut bytes: &[u8]) -> Option<Words> {
 
 /// The encoding before Redis 7.
 pub(super) fn ziplist(mut bytes: &[u8]) -> Option<Words> {
-    let (rest, mut words) = (&mut bytes, Vec::new());
+    let rest = &mut bytes;
+    let mut words = Vec::new();
     take(rest, 10)?; // the length, the offset of the last word, and the count
     while **rest != [END] {
         if unsigned(rest, 1)? == 0xfe {

@@ -56,7 +56,8 @@ enum Length {
 impl<R: BufRead> Source<R> {
     /// Reading fails after `steps_max`.
     pub fn new(reader: R, steps_max: u64) -> Source<R> {
-        let (checksum, templates) = (CHECKSUM.digest(), BTreeMap::new());
+        let checksum = CHECKSUM.digest();
+        let templates = BTreeMap::new();
         Source { reader, checksum, steps: 0, steps_max, unsupported: None, is_valkey: false, templates }
     }
 
@@ -106,7 +107,8 @@ impl<R: BufRead> Source<R> {
     }
 
     pub(super) fn bytes(&mut self, length: u64) -> Result<Vec<u8>, String> {
-        let (mut bytes, mut left) = (Vec::new(), length);
+        let mut bytes = Vec::new();
+        let mut left = length;
         while left > 0 {
             let part = left.min(STRING_BYTES_MAX);
             bytes.clear();
@@ -175,7 +177,8 @@ impl<R: BufRead> Source<R> {
     }
 
     fn compressed(&mut self) -> Result<Vec<u8>, String> {
-        let (stored, length) = (self.length()?, self.length()?);
+        let stored = self.length()?;
+        let length = self.length()?;
         let stored = self.bytes(stored)?;
         if !self.keeps(length) {
             return Ok(Vec::new());

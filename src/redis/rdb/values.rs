@@ -77,7 +77,8 @@ fn unknown_type(tag: u8) -> String {
 
 /// Reads the field names that later hashes of a dump refer to.
 pub fn read_template<R: BufRead>(source: &mut Source<R>) -> Result<(), String> {
-    let (id, mut fields) = (source.length()?, Vec::new());
+    let id = source.length()?;
+    let mut fields = Vec::new();
     for _ in 0..source.length()? {
         fields.push(source.string()?);
     }
@@ -127,7 +128,8 @@ pub fn skip_module_data<R: BufRead>(source: &mut Source<R>) -> Result<(), String
 
 /// Reads past an array of Redis 8.8.
 fn skip_array<R: BufRead>(source: &mut Source<R>) -> Result<(), String> {
-    let (count, has_cursor) = (source.length()?, source.length()? != 0);
+    let count = source.length()?;
+    let has_cursor = source.length()? != 0;
     source.skip_lengths(has_cursor.into())?;
     for _ in 0..count {
         source.skip_lengths(1)?; // the index
@@ -161,7 +163,8 @@ fn read_expiring_fields<R: BufRead>(source: &mut Source<R>, tag: u8, builder: &m
     let is_expiry_last = tag == 22 && source.is_valkey();
     (0..source.length()?).try_for_each(|_| {
         let expiry = (!is_expiry_last).then(|| source.length()).transpose()?;
-        let (field, value) = (source.string()?, source.string()?);
+        let field = source.string()?;
+        let value = source.string()?;
         let expiry = expiry.map_or_else(|| source.time_ms(), Ok)?;
         add_field(source, &field, &value, expiry)
     })
@@ -314,7 +317,8 @@ fn add_entries<R: BufRead>(
     for _ in 0..entries {
         let head = take(3)?;
         let flags: u64 = number(head.first())?;
-        let (ms, sequence) = (number(head.get(1))?, number(head.get(2))?);
+        let ms = number(head.get(1))?;
+        let sequence = number(head.get(2))?;
         let id = Id::new(base.ms().wrapping_add_signed(ms), base.sequence().wrapping_add_signed(sequence));
         let fields = if flags & SAME_FIELDS != 0 {
             shared.iter().zip(take(shared.len())?).flat_map(|(field, value)| [&field[..], value]).collect()
@@ -346,7 +350,8 @@ fn read_group<R: BufRead>(
     counters: Counters,
     builder: &mut Builder,
 ) -> Result<(), String> {
-    let (name, last_id) = (source.string()?, read_id(source)?);
+    let name = source.string()?;
+    let last_id = read_id(source)?;
     let entries_read = match version {
         1 => derive_entries_read(last_id, builder.first_entry(), counters),
         _ => Some(source.length()?).filter(|read| *read != u64::MAX),
@@ -366,7 +371,8 @@ fn read_group<R: BufRead>(
         })
     };
     for _ in 0..source.length()? {
-        let (owner, seen_ms) = (source.string()?, source.time_ms()?);
+        let owner = source.string()?;
+        let seen_ms = source.time_ms()?;
         let active_ms =
             if version >= 3 { source.array().map(i64::from_le_bytes)?.try_into().ok() } else { Some(seen_ms) };
         add(source, builder, &Element::Consumer(&name, &owner, Activity { seen_ms, active_ms }))?;

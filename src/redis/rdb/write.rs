@@ -143,7 +143,8 @@ impl Output {
         self.string(name);
         self.id(group.last_id);
         self.length(group.entries_read.unwrap_or(u64::MAX));
-        let (pending, consumers) = (stream::pending_prefix(name), stream::consumers_prefix(name));
+        let pending = stream::pending_prefix(name);
+        let consumers = stream::consumers_prefix(name);
         self.count(elements.prefix(&pending).len());
         for (subkey, value) in elements.prefix(&pending) {
             let pending = Pending::decode(value);
@@ -167,7 +168,8 @@ impl Output {
 
 /// Entries of a stream as a listpack. They share no fields, and their ids are relative to the first one.
 fn node(entries: &[(Id, &[u8])]) -> Vec<u8> {
-    let (base, mut pack) = (entries[0].0, super::packed::Listpack::default());
+    let base = entries[0].0;
+    let mut pack = super::packed::Listpack::default();
     // Live entries, deleted entries, shared fields, and the end of this header.
     [entries.len() as i64, 0, 0, 0].into_iter().for_each(|number| pack.number(number));
     for (id, fields) in entries {

@@ -48,7 +48,8 @@ pub trait Comparison: Sized {
 
     /// Checks Synod against the recordings, with pipelines of this length. Returns the requests that succeeded.
     fn check_recordings(pipeline: usize) -> Vec<String> {
-        let (recordings, name) = (recordings::<Self>(), format!("Synod, {pipeline} at a time"));
+        let recordings = recordings::<Self>();
+        let name = format!("Synod, {pipeline} at a time");
         recordings.iter().for_each(|file| file.check(&name, &|requests| section(Self::synod(), requests, pipeline)));
         recordings.iter().flat_map(Recording::successes).map(String::from).collect()
     }
@@ -70,9 +71,12 @@ pub trait Comparison: Sized {
         let variable = |name| std::env::var(name).ok().and_then(|number| number.parse::<u64>().ok());
         let seeds = variable("SEED").map_or(0..variable("SEQUENCES").unwrap_or(Self::SEQUENCES), |seed| seed..seed + 1);
         let count = seeds.end - seeds.start;
-        let (mut differences, mut successes, mut ended_early) = (BTreeMap::new(), BTreeSet::new(), 0);
+        let mut differences = BTreeMap::new();
+        let mut successes = BTreeSet::new();
+        let mut ended_early = 0;
         for seed in seeds {
-            let (synod, redis) = (Self::synod(), Self::redis(server));
+            let synod = Self::synod();
+            let redis = Self::redis(server);
             let mut pair = Pair { synod, redis, queued: Default::default(), history: Vec::new() };
             match Self::run(seed, &mut pair) {
                 Ok(()) => {}
@@ -164,7 +168,8 @@ struct Answer {
 }
 
 fn answers(side: &mut impl Side, queued: &mut Vec<String>, requests: &[&str]) -> Vec<Answer> {
-    let (replies, unix_ms) = (side.ask(requests), side.unix_ms());
+    let replies = side.ask(requests);
+    let unix_ms = side.unix_ms();
     let part = |(request, reply): (String, &mut Value)| {
         make_canonical(&request, reply, unix_ms);
         (request, reply.to_string())

@@ -11,7 +11,8 @@ pub struct Grammar(pub &'static [(&'static str, &'static str)]);
 impl Grammar {
     /// The words of a request in one of these forms, which are separated by line breaks.
     pub fn request(&self, rng: &mut Rng, forms: &str) -> Vec<String> {
-        let (forms, mut words) = (Vec::from_iter(forms.lines()), Vec::new());
+        let forms = Vec::from_iter(forms.lines());
+        let mut words = Vec::new();
         let form = Vec::from_iter(forms[rng.usize(..forms.len())].split_whitespace());
         self.expand(rng, &form, &mut words);
         words

@@ -49,8 +49,10 @@ impl Recording {
     }
 
     fn check_by(&self, name: &str, side: &Section<'_>, is_same: impl Fn(&str, &str) -> bool) {
-        let (found, path) = (answered(&self.text, side), self.path.display());
-        let (mut differences, mut is_reported) = (Vec::new(), false);
+        let found = answered(&self.text, side);
+        let path = self.path.display();
+        let mut differences = Vec::new();
+        let mut is_reported = false;
         for (number, (recorded, found)) in (1..).zip(self.text.lines().zip(found.lines())) {
             is_reported &= !recorded.is_empty();
             if !is_same(recorded, found) && !std::mem::replace(&mut is_reported, true) {
@@ -91,7 +93,8 @@ pub(super) fn selection(
         (seed, exchanges, kinds)
     }));
     let mut text = String::from("# Random sequences. Do not edit: `make redis-recordings` selects them again.\n");
-    let (mut seen, mut selected) = (BTreeSet::new(), 0);
+    let mut seen = BTreeSet::new();
+    let mut selected = 0;
     while selected < lines {
         let worth = |kinds: &BTreeSet<(usize, String)>| kinds.difference(&seen).map(|kind| kind.0).sum::<usize>();
         let best = (0..candidates.len()).max_by_key(|index| worth(&candidates[*index].2));

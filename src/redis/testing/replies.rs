@@ -59,7 +59,8 @@ pub(super) fn make_canonical(request: &str, reply: &mut Value, unix_ms: u64) {
 /// The requests use TTLs of at most 5 s, multiples of 10 s, and fixed dates.
 fn round_expiry(name: &str, reply: &mut Value, unix_ms: u64) {
     let Some(time @ 0..) = reply.integer() else { return };
-    let (unit, is_ttl) = (if name.starts_with('P') { 1_000 } else { 1 }, name.ends_with("TTL"));
+    let unit = if name.starts_with('P') { 1_000 } else { 1 };
+    let is_ttl = name.ends_with("TTL");
     match time / unit - if is_ttl { 0 } else { unix_ms as i64 / 1_000 } {
         seconds @ ..FAR_SECONDS => *reply = Value::Line(format!("in about {} s", (seconds + 3) / 10 * 10)),
         _ if is_ttl => *reply = Value::Line("in years".into()),

@@ -48,7 +48,8 @@ fn each_type_keeps_its_elements_and_ends_with_the_last_one() {
 #[test]
 fn a_consumer_that_polls_is_seen_once_a_second_and_active_only_with_entries() {
     let mut store = Store::default();
-    let (start, poll) = (store.log.unix_ms, "XREADGROUP GROUP g c STREAMS x >");
+    let start = store.log.unix_ms;
+    let poll = "XREADGROUP GROUP g c STREAMS x >";
     play(&mut store, "XGROUP CREATE x g 0 MKSTREAM -> +OK");
     for (later_ms, request, idle, inactive) in [
         (0, poll, 0, -1),
@@ -114,10 +115,13 @@ fn approximate_trimming_removes_whole_blocks() {
 #[test]
 fn a_scan_returns_every_lasting_member_while_others_come_and_go() {
     for seed in 0..4 {
-        let (mut store, mut rng) = (Store::default(), fastrand::Rng::with_seed(seed));
+        let mut store = Store::default();
+        let mut rng = fastrand::Rng::with_seed(seed);
         let name = |index| format!("member:{index:04}");
         store.ask(&format!("SADD s {}", numbered(1000, name)));
-        let (mut seen, mut cursor, mut pages) = (BTreeSet::new(), Bytes::from("0"), 0);
+        let mut seen = BTreeSet::new();
+        let mut cursor = Bytes::from("0");
+        let mut pages = 0;
         while pages == 0 || cursor != "0" {
             let page = store.call([words("SSCAN s"), vec![cursor], words("COUNT 50")].concat()).strings();
             cursor = page[0].clone();

@@ -18,7 +18,8 @@ fn sealed(value: &[u8]) -> Bytes {
 
 /// One key of each type, and the command that reads it.
 fn samples() -> (Store, [(&'static str, &'static str); 7]) {
-    let (mut store, long) = (Store::default(), "x".repeat(200));
+    let mut store = Store::default();
+    let long = "x".repeat(200);
     store.log.upgrade(Capability::Redis8.version());
     for line in [
         "HSETEX e PX 9000 FIELDS 2 a 1 b 2",

@@ -100,7 +100,8 @@ fn rights_are_checked_for_every_key_that_is_touched() {
     for line in ["RPUSH app/l a", "SET secret/a 1", "SADD shared/s a"] {
         store.ask(line);
     }
-    let (readable, writable) = (vec!["shared/".into()], vec!["app/".into()]);
+    let readable = vec!["shared/".into()];
+    let writable = vec!["app/".into()];
     store.program.user = Some(User { name: "app".into(), readable, writable });
     for (line, reply) in [
         ("SUNIONSTORE app/s shared/s", ":1"),

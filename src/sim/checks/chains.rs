@@ -22,7 +22,8 @@ impl Checks {
     /// The chosen prefix has reached `slot`. If a whole chain ends there, its batch becomes the content of the slot.
     pub(super) fn join_chain(&mut self, slot: Slot) -> CheckResult {
         let Some(part) = self.part_in(slot) else { return Ok(()) };
-        let (first, last) = (part.first, part.last);
+        let first = part.first;
+        let last = part.last;
         self.chains.begun += u64::from(slot == first);
         if !self.is_unbroken(slot) || self.configurations.begins_within(first.next()..=slot) {
             return Ok(());

@@ -218,7 +218,8 @@ impl Elections {
         let loser = self.candidacy(node);
         loser.leads = false;
         if tries <= 1 {
-            (loser.losing_since, loser.urgent_reasons) = (local, 0);
+            loser.losing_since = local;
+            loser.urgent_reasons = 0;
         }
         let took = local.since(loser.losing_since);
         if tries < LOST_IN_A_ROW + loser.urgent_reasons || took >= LOST_TOO_FAST {
@@ -264,7 +265,9 @@ mod tests {
     #[test]
     fn a_quorum_of_the_arrived_promises_must_allow_an_entry() {
         let mut elections = Elections::new(3);
-        let (old, new, mine) = (entry(b"old"), entry(b"new"), entry(b"mine"));
+        let old = entry(b"old");
+        let new = entry(b"new");
+        let mine = entry(b"mine");
         let accepted = AcceptedEntry { slot: Slot(1), ballot: ballot(2, 2), chosen: false, entry: new.clone() };
         elections.on_receive(NodeId(1), NodeId(2), &promise(ballot(3, 1), vec![accepted]));
         let own = Some((ballot(1, 1), old.crc));

@@ -100,7 +100,8 @@ impl Expected {
         if stamp.ballot < self.ballot {
             return false;
         }
-        (self.ballot, self.log_time) = (stamp.ballot, self.log_time.max(stamp.time));
+        self.ballot = stamp.ballot;
+        self.log_time = self.log_time.max(stamp.time);
         self.unix_ms = content.unix_ms().unwrap_or(0);
         self.provenances.begin(content);
         let expiries = self.present.iter().filter_map(|(key, item)| {

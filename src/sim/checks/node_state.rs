@@ -29,7 +29,8 @@ impl Checks {
         self.check_acceptor(node, machine)?;
         let disk = &self.disks[usize::from(node.0) - 1];
         let learner = machine.replica().learner();
-        let (from, upto) = (disk.chosen_upto, learner.chosen_upto());
+        let from = disk.chosen_upto;
+        let upto = learner.chosen_upto();
         if upto < from {
             return fail("watermarks-never-fall", format!("{node} knew all up to {from} as chosen, now up to {upto}"));
         }
@@ -158,7 +159,8 @@ impl Checks {
                 created = begun.or_else(|violation| self.report(violation.rule, violation.text).map(|()| None))?;
             }
             let excess = Excess::of(slot, content.commands(), &self.programs)?;
-            let (data_before, before) = (data_bytes(&self.reference), usage_of(&self.reference));
+            let data_before = data_bytes(&self.reference);
+            let before = usage_of(&self.reference);
             let is_whole = entry.kind == EntryKind::Part && !matches!(content, EntryContent::Part(_));
             if self.reference.complete_chain(entry).map(|batch| batch.is_some()) != Ok(is_whole) {
                 let what = if is_whole { "ends a whole chain, which is dropped" } else { "applies a broken chain" };
@@ -200,12 +202,14 @@ impl Checks {
             checked.collect::<CheckResult>()?;
             self.reply_room.check(slot, content.commands(), &self.reference)?;
             self.expected.end();
-            let (expected, found) = (self.expected.summary(), (self.reference.keys(), self.reference.revision()));
+            let expected = self.expected.summary();
+            let found = (self.reference.keys(), self.reference.revision());
             if expected != found {
                 let text = format!("slot {slot} leaves keys and revision {found:?}, it should be {expected:?}");
                 return fail("expire-by-log-time", text);
             }
-            let (expected, found) = (self.expected.lease_count(), self.reference.leases());
+            let expected = self.expected.lease_count();
+            let found = self.reference.leases();
             if expected != found {
                 return fail("lease-ends-whole", format!("slot {slot} leaves {found} leases, it should be {expected}"));
             }

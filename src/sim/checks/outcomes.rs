@@ -69,7 +69,8 @@ impl Operations {
         if first == op {
             return Ok(());
         }
-        let (first, op) = (narrate::op(first), narrate::op(op));
+        let first = narrate::op(first);
+        let op = narrate::op(op);
         fail("number-names-one-write", format!("a client's write {number} is {op}, and was {first} before"))
     }
 

@@ -84,7 +84,8 @@ impl Programs {
         if (outcomes == logged || publishes) && EffectReader::new(&encoded).flatten().eq(effects.iter()) {
             return Ok(());
         }
-        let (units, ran) = (&program.units, Vec::from_iter(effects.iter()));
+        let units = &program.units;
+        let ran = Vec::from_iter(effects.iter());
         let again = Vec::from_iter(EffectReader::new(&encoded).flatten());
         fail(
             rule,

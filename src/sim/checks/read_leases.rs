@@ -27,7 +27,8 @@ pub(crate) fn check_read_leases(nodes: &[SimNode], now: Time) -> CheckResult {
         let free = lease.voters.iter().filter(is_free);
         if 2 * free.clone().count() >= lease.voters.len() {
             let Lease { ballot, ends, .. } = lease;
-            let (leader, free) = (ballot.node, Vec::from_iter(free.map(ToString::to_string)).join(", "));
+            let leader = ballot.node;
+            let free = Vec::from_iter(free.map(ToString::to_string)).join(", ");
             let text = format!("{leader} holds a read lease of {ballot} until {ends}, which does not bind {free}");
             return fail("lease-binds-quorum", text);
         }
@@ -51,7 +52,8 @@ fn is_bound(node: &SimNode, lease: &Lease<'_>) -> bool {
     let Some(replica) = replica.filter(|replica| replica.votes() && node.busy_until < lease.ends) else {
         return true;
     };
-    let (leader, promised) = (lease.ballot.node, replica.promised());
+    let leader = lease.ballot.node;
+    let promised = replica.promised();
     let is_bound_against = |rival: &NodeId| {
         replica.grants().blocking(*rival).is_some_and(|grant| {
             // A recovery adopts the highest promise of any peer, and then waits without knowing the holder.

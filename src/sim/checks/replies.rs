@@ -80,7 +80,8 @@ fn stale_answer(served: &Served) -> Option<(Done, u32)> {
     match served {
         Served::Stale { slot, revision, age_ms, found } => {
             let answer = found.clone().map_or(Answer::NotFound, Answer::Found);
-            let (slot, revision) = (*slot, *revision);
+            let slot = *slot;
+            let revision = *revision;
             Some((Done { slot, revision, answer }, *age_ms))
         }
         Served::StaleDone { done, age_ms } => Some((done.clone(), *age_ms)),
@@ -209,7 +210,8 @@ impl Checks {
         match self.done.get(&name_of(writer, number)) {
             Some(first) if first == done => Ok(()),
             Some(first) if first.slot != done.slot => {
-                let (slot, first) = (done.slot, first.slot);
+                let slot = done.slot;
+                let first = first.slot;
                 let text = format!("{node} runs write {number} in slot {slot}, but it already ran in slot {first}");
                 fail("run-writes-once", text)
             }

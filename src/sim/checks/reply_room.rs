@@ -35,7 +35,8 @@ impl ReplyRoomCheck {
 
     /// Changes the size of the cache. `state` is the state after the chosen prefix.
     pub(super) fn limit(&mut self, bytes: u64, state: &State) {
-        (self.bytes, self.kept) = (bytes, kept_in(state));
+        self.bytes = bytes;
+        self.kept = kept_in(state);
     }
 
     /// `state` has applied these commands in `slot`.

@@ -31,7 +31,8 @@ impl Checks {
     /// Checks that a salvage has every chosen entry, which a leader may acknowledge at any moment, and that it has passed
     /// through the cluster's state after the last acknowledged slot.
     pub(crate) fn check_salvaged(&self, replay: &Replay) -> Result<(), String> {
-        let (acknowledged, state) = (self.last_acknowledged(), &replay.salvaged.state);
+        let acknowledged = self.last_acknowledged();
+        let state = &replay.salvaged.state;
         if state.applied() < acknowledged {
             return Err(format!("slot {acknowledged} was acknowledged, and the salvage ends at {}", state.applied()));
         }
@@ -59,7 +60,8 @@ impl Checks {
     /// Checks that a salvage of one directory has every acknowledged entry that its node helped to choose, or has
     /// learned. Returns the number of those that the directory holds only as votes.
     pub(crate) fn check_own_votes(&self, node: NodeId, replay: &Replay) -> Result<u64, String> {
-        let (salvaged, mut votes) = (&replay.salvaged, 0);
+        let salvaged = &replay.salvaged;
+        let mut votes = 0;
         let snapshot = Slot(salvaged.state.applied().0 - replay.slots.len() as u64);
         let held = self.disks[usize::from(node.0) - 1].held.range(snapshot.next()..);
         for (slot, (ballot, _)) in held.take_while(|(slot, _)| **slot <= self.last_acknowledged()) {

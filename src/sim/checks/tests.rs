@@ -56,7 +56,8 @@ fn the_recovery_of_an_earlier_incarnation_in_an_old_copy_does_not_count() {
 
 #[test]
 fn a_node_with_an_old_copy_may_campaign_at_a_used_ballot_but_not_lead_at_it() {
-    let (mut checks, ballot) = (Checks::new(3), Ballot { round: 7, node: NODE });
+    let mut checks = Checks::new(3);
+    let ballot = Ballot { round: 7, node: NODE };
     syncs(&mut checks, &[Record::Used(ballot)]);
     checks.proposed.insert((Slot(1), ballot), 0);
     checks.on_append(NODE, &[Record::Used(ballot)]);
@@ -95,7 +96,8 @@ fn votes(checks: &mut Checks, slots: impl Iterator<Item = u64>) {
 }
 
 fn learns(checks: &mut Checks, slot: u64) {
-    let (slot, entry) = (Slot(slot), body::noop(LogTime::default()));
+    let slot = Slot(slot);
+    let entry = body::noop(LogTime::default());
     checks.on_append(NODE, &[Record::Learned { slot, entry }]);
 }
 
@@ -123,7 +125,8 @@ fn votes_that_a_lagging_node_accepts_may_stay_in_its_log() {
 fn slots_that_a_node_learns_after_votes_far_ahead_may_stay_in_its_log() {
     let mut checks = Checks::new(5);
     applies(&mut checks, 445);
-    let (least, begun) = (most(&checks, [445, 440]), checks.disk_mut(NODE).written);
+    let least = most(&checks, [445, 440]);
+    let begun = checks.disk_mut(NODE).written;
     votes(&mut checks, 524..526);
     for slot in 446..524 {
         learns(&mut checks, slot);
@@ -178,7 +181,8 @@ fn the_log_of_a_node_that_keeps_up_does_not_grow_with_time() {
 
 /// Three voters. n1 and [`NODE`] have chosen slot 1 at each of these ballots, and `NODE` has then lost its disk.
 fn with_a_lost_vote(ballots: &[Ballot]) -> Checks {
-    let (mut checks, entry) = (Checks::new(3), body::noop(LogTime(0)));
+    let mut checks = Checks::new(3);
+    let entry = body::noop(LogTime(0));
     for (ballot, node) in ballots.iter().flat_map(|ballot| [(*ballot, NodeId(1)), (*ballot, NODE)]) {
         checks.on_append(node, &[Record::Accepted { slot: Slot(1), ballot, entry: entry.clone() }]);
         checks.on_sync(node).expect("a vote breaks no rule");
@@ -190,7 +194,8 @@ fn with_a_lost_vote(ballots: &[Ballot]) -> Checks {
 
 #[test]
 fn recovery_must_restore_a_chosen_entry_at_its_ballot_or_as_chosen() {
-    let (slot, entry) = (Slot(1), body::noop(LogTime(0)));
+    let slot = Slot(1);
+    let entry = body::noop(LogTime(0));
     let [lower, chosen_at] = [1, 2].map(|round| Ballot { round, node: NodeId(1) });
     let copy = |ballot| Record::Copied { slot, ballot, entry: entry.clone() };
     let learned = Record::Learned { slot, entry: entry.clone() };
@@ -220,7 +225,8 @@ fn recovery_must_restore_a_chosen_entry_at_its_ballot_or_as_chosen() {
 #[test]
 fn a_vote_for_another_entry_must_not_leave_a_quorum_without_the_chosen_one() {
     let mut checks = with_a_lost_vote(&[Ballot { round: 1, node: NodeId(1) }]);
-    let (ballot, entry) = (Ballot { round: 2, node: NodeId(3) }, body::noop(LogTime(1)));
+    let ballot = Ballot { round: 2, node: NodeId(3) };
+    let entry = body::noop(LogTime(1));
     checks.on_append(NodeId(1), &[Record::Accepted { slot: Slot(1), ballot, entry }]);
     assert_eq!(checks.on_sync(NodeId(1)).expect_err("n1 and n3 lack it").rule, "every-quorum-has-chosen");
 }

@@ -113,7 +113,8 @@ impl TimeCheck {
         if let Some(writer) = request.writer() {
             let times = self.writes.entry(name_of(writer, request.number));
             let (first, last) = times.or_insert((now, now));
-            (*first, *last) = (now.min(*first), now.max(*last));
+            *first = now.min(*first);
+            *last = now.max(*last);
         }
     }
 
@@ -149,7 +150,8 @@ impl TimeCheck {
     fn check_stamp(&self, before: &State, stamp: Stamp, content: &EntryContent, created: Time) -> CheckResult {
         let slot = before.applied().next();
         if stamp.time < before.log_time() {
-            let (stamp, known) = (stamp.time.0, before.log_time().0);
+            let stamp = stamp.time.0;
+            let known = before.log_time().0;
             let text = format!("slot {slot} is stamped {stamp} ms, and log time was {known} ms before it");
             return fail("log-time-never-falls", text);
         }
@@ -168,7 +170,8 @@ impl TimeCheck {
     fn check_expiries(&mut self, slot: Slot, log_time: LogTime, created: Time) -> CheckResult {
         let is_early = |lifetime: &Lifetime| lifetime.expiry <= log_time && created < lifetime.until;
         if let Some((key, lifetime)) = self.running.iter().find(|(_, lifetime)| is_early(lifetime)) {
-            let (early, set_in) = (lifetime.until.since(created), lifetime.slot);
+            let early = lifetime.until.since(created);
+            let set_in = lifetime.slot;
             let text = format!("slot {slot} ends the TTL that slot {set_in} gave {key:?}, {early:?} too early");
             return fail("no-early-expiry", text);
         }
@@ -189,7 +192,8 @@ impl TimeCheck {
         let message_age = MESSAGE_AGE.max(3 * self.election_timeout);
         let decided_at = created.min(last + on_slow_clock(2 * message_age)) + on_slow_clock(self.election_timeout);
         if self.last_read > decided_at {
-            let (number, read) = (command.number, self.last_read);
+            let number = command.number;
+            let read = self.last_read;
             let text = format!(
                 "write {number} of a client runs in slot {slot}. It was proposed at {created}, its last attempt came at \
                  {last}, and a read that arrived at {read} did not show it"
@@ -280,7 +284,8 @@ impl TimeCheck {
             let elections = self.barriers.iter().filter(is_between).count() as u32;
             let counts_downtime = !self.errors.has_jumps && !self.is_single_voter;
             if (elections == 0 || counts_downtime) && arrived > lifetime.gone_by + LOST_PER_ELECTION * elections {
-                let (key, late) = (&value.0, arrived.since(lifetime.gone_by));
+                let key = &value.0;
+                let late = arrived.since(lifetime.gone_by);
                 let text = format!("a read returns {key:?} {late:?} after its TTL, and after {elections} elections");
                 return fail("reads-wait-for-expiry", text);
             }

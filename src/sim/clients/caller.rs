@@ -32,7 +32,8 @@ impl Program for Caller {
 impl World {
     /// Runs an operation on a host that has no other connections. It does not become part of the history.
     pub(crate) fn call(&mut self, client: usize, op: RequestOp, timeout: Duration) -> Result<End, Violation> {
-        let (token, deadline) = (self.clients.caller.token + 1, self.cluster.now + timeout);
+        let token = self.clients.caller.token + 1;
+        let deadline = self.cluster.now + timeout;
         self.clients.caller = Caller { client: Some(client), token, end: None };
         let input = Input::Submit { token, op, deadline };
         self.clients.library.input(&mut self.cluster, client, input, &mut self.clients.caller)?;

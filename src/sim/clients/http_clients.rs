@@ -142,16 +142,20 @@ impl HttpClients {
 
     /// Continues the client's operation, or begins the next one. Returns `false` if that one is left out.
     fn has_operation(&mut self, cluster: &Cluster, client: usize) -> bool {
-        let (now, is_calm, state) = (cluster.now, cluster.liveness_phase.is_some(), self.get(client));
+        let now = cluster.now;
+        let is_calm = cluster.liveness_phase.is_some();
+        let state = self.get(client);
         if state.begun.is_some_and(|(at, _)| now.since(at) < REPEAT_TIME) {
             return true;
         }
         let id = OpId { client: state.name as u32, lane: 0, number: state.operations };
-        (state.operations, state.begun) = (state.operations + 1, None);
+        state.operations = state.operations + 1;
+        state.begun = None;
         if !is_calm && !cluster.options.keeps_op(id) {
             return false;
         }
-        let (mut rng, state) = (cluster.clients[client].stream(id), self.get(client));
+        let mut rng = cluster.clients[client].stream(id);
+        let state = self.get(client);
         state.counter.begin(id.number, now, &mut rng);
         state.begun = Some((now, is_calm));
         cluster.shared.transcript.operation_begun(id);
@@ -163,7 +167,8 @@ impl HttpClients {
         let Some(connection) = cluster.connection_of(client) else {
             return;
         };
-        let (is_calm, state) = (cluster.liveness_phase.is_some(), self.get(client));
+        let is_calm = cluster.liveness_phase.is_some();
+        let state = self.get(client);
         let mut rest = state.counter.request();
         let first = rest.split_to(state.rng.usize(1..rest.len()));
         let is_impatient = !is_calm && state.rng.u8(..4) == 0;
@@ -179,7 +184,8 @@ impl HttpClients {
 
     /// Bytes arrive from the node.
     fn on_bytes(&mut self, cluster: &mut Cluster, client: usize, bytes: &[u8]) -> Result<(), Violation> {
-        let (version, state) = (cluster.shared.checks.borrow().version(), self.get(client));
+        let version = cluster.shared.checks.borrow().version();
+        let state = self.get(client);
         let verdict = state.counter.receive(bytes, version, &mut state.rng);
         for mark in state.counter.marks.drain(..).collect::<Vec<_>>() {
             cluster.shared.counts.borrow_mut().mark(mark);
@@ -205,7 +211,9 @@ impl HttpClients {
     }
 
     fn end_request(&mut self, cluster: &mut Cluster, client: usize, verdict: Verdict) {
-        let (nodes, healthy, state) = (cluster.nodes.len(), cluster.majority(), self.get(client));
+        let nodes = cluster.nodes.len();
+        let healthy = cluster.majority();
+        let state = self.get(client);
         if verdict != Verdict::Again
             && let Some((_, true)) = state.begun.take()
             && verdict != Verdict::Failed
@@ -222,7 +230,8 @@ impl HttpClients {
 
     fn pause(&mut self, cluster: &mut Cluster, client: usize) {
         let state = self.get(client);
-        (state.is_waiting, state.timer) = (false, None);
+        state.is_waiting = false;
+        state.timer = None;
         if state.owed > 0 {
             let pause = Duration::from_millis(state.rng.u64(PAUSE_MS));
             self.set_timer(cluster, client, pause, false);
@@ -230,8 +239,10 @@ impl HttpClients {
     }
 
     fn set_timer(&mut self, cluster: &mut Cluster, client: usize, after: Duration, is_waiting: bool) {
-        let (at, state) = (cluster.now + after, self.get(client));
-        (state.timer, state.is_waiting) = (Some(at), is_waiting);
+        let at = cluster.now + after;
+        let state = self.get(client);
+        state.timer = Some(at);
+        state.is_waiting = is_waiting;
         cluster.queue.push(at, Event::HttpTimer(client));
     }
 }

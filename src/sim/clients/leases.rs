@@ -97,7 +97,8 @@ fn condition(rng: &mut Rng) -> Condition {
 }
 
 fn action(rng: &mut Rng) -> Action {
-    let (key, lease) = (key(rng), lease(rng));
+    let key = key(rng);
+    let lease = lease(rng);
     match rng.u8(0..12) {
         0 => grant(lease, rng),
         1 => Action::keep_alive(lease),

@@ -96,7 +96,8 @@ impl Library {
         to: ToClient,
         program: &mut dyn Program,
     ) -> Result<(), Violation> {
-        let (ToClient { client, connection, endpoint, event }, detail) = (to, String::new());
+        let ToClient { client, connection, endpoint, event } = to;
+        let detail = String::new();
         let input = match event {
             ClientEvent::Connected => ClientInput::Connected { endpoint },
             ClientEvent::Refused => ClientInput::Refused { endpoint, detail },
@@ -329,7 +330,8 @@ impl Library {
 
     /// Replaces a client with a new one that does nothing yet.
     pub(crate) fn replace_client(&mut self, cluster: &mut Cluster, client: usize) -> Result<(), Violation> {
-        let (cause, why) = (Cause::Closed, String::new());
+        let cause = Cause::Closed;
+        let why = String::new();
         for lane in 0..cluster.clients[client].lanes.len() {
             if let Some(op) = cluster.clients[client].lanes[lane].clone() {
                 self.mark_unknown(client, &op);

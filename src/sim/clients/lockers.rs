@@ -107,7 +107,8 @@ pub(crate) fn clients(options: &Options, prng: Prng) -> Vec<SimClient> {
     let names = FIRST_NAME..FIRST_NAME + count;
     let client = |name| {
         let mut client = SimClient::new(name, 1, options.size(), mix.clone(), prng);
-        (client.is_brief, client.last_done[0]) = (false, u32::MAX); // the end of a run does not wait for it
+        client.is_brief = false;
+        client.last_done[0] = u32::MAX; // the end of a run does not wait for it
         client
     };
     names.map(client).collect()
@@ -150,7 +151,10 @@ impl Program for Lockers {
     /// Nobody works under its lock any more.
     fn on_replaced(&mut self, _: &mut Cluster, client: usize) {
         if let Some(locker) = self.lockers.get_mut(&client) {
-            (locker.claim, locker.hold, locker.pending, locker.unseen) = (None, None, None, None);
+            locker.claim = None;
+            locker.hold = None;
+            locker.pending = None;
+            locker.unseen = None;
             self.holders.remove(&client);
         }
     }
@@ -206,7 +210,8 @@ impl Lockers {
                 0 => hold.keep_for(Duration::from_micros(locker.rng.u64(1..PAUSE_US))),
                 _ => hold.release(),
             };
-            (locker.hold, locker.claim) = (None, None);
+            locker.hold = None;
+            locker.claim = None;
             self.holders.remove(&client);
             return self.request_lock(library, cluster, client, Request::Release, op);
         }
@@ -222,7 +227,8 @@ impl Lockers {
 
     /// Does what is due at a client that wants the lock.
     fn step_claim(&mut self, library: &mut Library, cluster: &mut Cluster, client: usize) -> Result<(), Violation> {
-        let (now, rules) = (cluster.now, cluster.options.rules);
+        let now = cluster.now;
+        let rules = cluster.options.rules;
         let Some(Locker { claim: slot, rng, .. }) = self.lockers.get_mut(&client) else {
             return Ok(());
         };
@@ -330,7 +336,8 @@ impl Lockers {
         locker.renews = locker.rng.bool();
         let work = if locker.renews { locker.rng.u64(0..WORK_US) } else { 2 * WORK_US };
         locker.done_at = cluster.now + Duration::from_micros(work);
-        (locker.hold, locker.is_ending) = (Some(hold.clone()), false);
+        locker.hold = Some(hold.clone());
+        locker.is_ending = false;
         cluster.shared.counts.borrow_mut().mark("locks held");
         let token = hold.token();
         cluster.log_at(Host::Client(client), || format!("has the lock with token {token}"));
@@ -345,7 +352,9 @@ impl Lockers {
             self.holders.remove(&client);
             return Ok(());
         }
-        let (token, until, expires_at) = (hold.token(), hold.until(), hold.expires_at());
+        let token = hold.token();
+        let until = hold.until();
+        let expires_at = hold.expires_at();
         let since = expires_at - 10 * expires_at.since(until); // a tenth is left for clocks
         let holder = Holder { token, since, until };
         let before = self.holders.insert(client, holder);
@@ -376,7 +385,8 @@ impl Lockers {
 }
 
 fn lock_later(cluster: &mut Cluster, client: usize, at: Time) {
-    let (generation, lane) = (cluster.clients[client].generation, 0);
+    let generation = cluster.clients[client].generation;
+    let lane = 0;
     let event = Event::Submit { client, generation, lane };
     cluster.queue.push(at.max(cluster.now), event);
 }

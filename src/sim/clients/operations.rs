@@ -83,7 +83,8 @@ pub(crate) fn draw(id: OpId, at_least: Slot, newer: Newer, pages: &mut Pages, rn
 fn txn(id: OpId, rng: &mut Rng) -> Txn {
     let mut conditions: Vec<Condition> = (0..rng.usize(0..3)).map(|_| condition(rng)).collect();
     let mut actions = |most| (0..rng.usize(0..=most)).map(|_| action(id, rng)).collect::<Vec<_>>();
-    let (mut then, otherwise) = (actions(4), actions(2));
+    let mut then = actions(4);
+    let otherwise = actions(2);
     if then.is_empty() {
         // As `incr`, `expire` and the like: one action, no condition.
         conditions.clear();
@@ -136,7 +137,8 @@ fn range(rng: &mut Rng) -> Range {
         true => any_key(rng),
         false => Bytes::new(),
     };
-    let (start, end) = (bound(), bound());
+    let start = bound();
+    let end = bound();
     Range {
         start,
         end,

@@ -188,7 +188,8 @@ impl RedisClients {
     }
 
     pub(crate) fn on_timer(&mut self, cluster: &mut Cluster, client: usize) -> Result<(), Violation> {
-        let (connection, state) = (cluster.connection_of(client), self.get(client));
+        let connection = cluster.connection_of(client);
+        let state = self.get(client);
         match (state.timer.take(), &mut state.conversation, connection) {
             (Some((_, Timer::Begin)), ..) => self.begin_conversation(cluster, client),
             (Some((_, Timer::Send)), Some(conversation), Some(connection)) => {
@@ -205,7 +206,8 @@ impl RedisClients {
                 self.continue_conversation(cluster, client)
             }
             (Some((_, Timer::ReplyTimeout)), Some(conversation), Some(connection)) if state.must_be_served => {
-                let (node, text) = (state.node, format!("a healthy node does not answer: {conversation}"));
+                let node = state.node;
+                let text = format!("a healthy node does not answer: {conversation}");
                 if cluster.majority().contains(&node) && cluster.is_intact(connection) {
                     let rule = "liveness";
                     cluster.shared.checks.borrow().unless_ignored(Err(Violation { rule, text }))?;
@@ -249,7 +251,8 @@ impl RedisClients {
             Some(_) if matches!(state.timer, Some((_, Timer::Send))) => {}
             Some(pause) => self.set_timer(cluster, client, pause, Timer::Send),
             None => {
-                let (node, must_be_served) = (state.node, state.must_be_served);
+                let node = state.node;
+                let must_be_served = state.must_be_served;
                 let patience = match must_be_served && cluster.majority().contains(&node) {
                     true => 4 * cluster.nodes[node].redis_timeout,
                     false => REPLY_TIMEOUT,
@@ -262,7 +265,8 @@ impl RedisClients {
 
     /// Ends the client's conversation, if it has one: it is over, it has timed out, or its connection is gone.
     pub(crate) fn end_conversation(&mut self, cluster: &mut Cluster, client: usize) -> Result<(), Violation> {
-        let (is_calm, nodes) = (cluster.liveness_phase.is_some(), cluster.nodes.len());
+        let is_calm = cluster.liveness_phase.is_some();
+        let nodes = cluster.nodes.len();
         let is_version_1 = cluster.shared.checks.borrow().version() == 1;
         let state = self.get(client);
         let Some(mut conversation) = state.conversation.take() else {
@@ -333,7 +337,8 @@ impl RedisClients {
             conversation.greet();
         }
         let state = self.get(client);
-        (state.conversation, state.must_be_served) = (Some(conversation), cluster.liveness_phase.is_some());
+        state.conversation = Some(conversation);
+        state.must_be_served = cluster.liveness_phase.is_some();
         state.begun_at_revision = cluster.nodes[state.node].machine().map_or(0, |machine| machine.state().revision());
         if is_connected {
             return self.continue_conversation(cluster, client);
@@ -347,8 +352,10 @@ impl RedisClients {
 
     /// `None`: the client has nothing to do on this beat.
     fn next_conversation(&mut self, cluster: &mut Cluster, client: usize) -> Option<Conversation> {
-        let (is_calm, is_ending) = (cluster.liveness_phase.is_some(), self.owe_nothing());
-        let (history, state) = (&mut self.history, self.clients.get_mut(&client)?);
+        let is_calm = cluster.liveness_phase.is_some();
+        let is_ending = self.owe_nothing();
+        let history = &mut self.history;
+        let state = self.clients.get_mut(&client)?;
         let index = state.index;
         if let Some(ttl) = self.wanted_ttl {
             return (index == 0).then(|| history.begin_expiring(index, ttl, &mut state.rng));

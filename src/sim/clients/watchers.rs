@@ -135,8 +135,10 @@ impl Program for Watchers {
             return library.crash(cluster, client, self);
         }
         watcher.last_token += 1;
-        let (token, WatchPosition { range, after }) = (watcher.last_token, watcher.position.clone());
-        let (earlier, is_restless) = (watcher.token.replace(token), watcher.is_restless);
+        let token = watcher.last_token;
+        let WatchPosition { range, after } = watcher.position.clone();
+        let earlier = watcher.token.replace(token);
+        let is_restless = watcher.is_restless;
         if let Some(token) = earlier {
             library.input(cluster, client, ClientInput::Unwatch { token }, self)?;
         }
@@ -168,7 +170,8 @@ impl Program for Watchers {
         }
         let event = match end {
             End::Done(Served::Changes(list)) => {
-                let (range, after) = (watcher.position.range.clone(), watcher.position.after);
+                let range = watcher.position.range.clone();
+                let after = watcher.position.after;
                 let who = Host::Client(client).to_string();
                 let checked = cluster.shared.checks.borrow_mut().check_changes(&who, &mut watcher.position, list);
                 cluster.shared.checks.borrow().unless_ignored(checked)?;
@@ -279,7 +282,8 @@ mod tests {
             };
             let mut world = World::new(&options, Transcript::default());
             for watcher in world.clients.watchers.0.values_mut() {
-                (watcher.is_restless, watcher.position.range) = (false, KeyRange::default());
+                watcher.is_restless = false;
+                watcher.position.range = KeyRange::default();
             }
             let node_of_watch = |world: &World| {
                 let serves = |machine: &synod_engine::machine::Machine| machine.watched().next().is_some();
@@ -289,7 +293,8 @@ mod tests {
             check(world.run_to(Time::from_millis(2_000)));
             let node = node_of_watch(&world).unwrap_or_else(|| panic!("seed {seed}: nobody serves the watch"));
             fail(&mut world, node);
-            let (failed_at, before) = (world.cluster.now, world.cluster.shared.checks.borrow().revision());
+            let failed_at = world.cluster.now;
+            let before = world.cluster.shared.checks.borrow().revision();
             check(world.run_to(failed_at + PATIENCE - Duration::from_millis(500)));
             let revision = world.cluster.shared.checks.borrow().revision();
             assert!(revision > before, "seed {seed}: nothing was written");

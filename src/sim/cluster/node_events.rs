@@ -263,7 +263,8 @@ impl Cluster {
         let Some(rng) = self.operator_rng.as_mut().filter(|_| is_faulty) else {
             return meant;
         };
-        let (other, is_stale) = (rng.usize(0..self.nodes.len()), rng.u8(0..20) == 0);
+        let other = rng.usize(0..self.nodes.len());
+        let is_stale = rng.u8(0..20) == 0;
         let has_changed = self.shared.checks.borrow().newest_configuration().number > 1;
         if !is_stale || !has_changed || [meant, dialler].contains(&other) || !self.nodes[other].is_up() {
             return meant;

@@ -41,7 +41,8 @@ pub(crate) fn clients(options: &Options, nodes: usize, prng: Prng) -> Vec<SimCli
 
 /// The nodes of a new cluster, with small limits that are often reached, and its α. `kinds`: the faults of its run.
 pub(crate) fn nodes(options: &Options, kinds: FaultSet, prng: Prng) -> (Vec<SimNode>, u64) {
-    let (size, pace) = (options.size(), pace(kinds, prng));
+    let size = options.size();
+    let pace = pace(kinds, prng);
     let mut rng = prng.stream(Stream::Settings, 0, 0);
     let ids: Vec<NodeId> = (1..=size as u16).map(NodeId).collect();
     let batch_bytes = 1 << rng.u32(8..14);
@@ -67,7 +68,8 @@ pub(crate) fn nodes(options: &Options, kinds: FaultSet, prng: Prng) -> (Vec<SimN
         _ => (false, DiskSpeed::FAST),
     };
     let overlay_bytes = if rng.u8(0..4) == 0 { 8 * rng.usize(..40_000) } else { OVERLAY_BYTES };
-    let (founders, mut alpha) = (founders(options), 0);
+    let founders = founders(options);
+    let mut alpha = 0;
     let is_older =
         kinds.has(Fault::OtherBuild) && prng.stream(Stream::Settings, 3, 0).u8(0..CLUSTERS_OF_OLDER_VERSIONS) == 0;
     let has_patient_redis = prng.stream(Stream::Settings, 4, 0).u8(0..CLUSTERS_WITH_PATIENT_REDIS) == 0;
@@ -101,7 +103,9 @@ pub(crate) fn nodes(options: &Options, kinds: FaultSet, prng: Prng) -> (Vec<SimN
             let disk = SimDisk::new(rng.u64(..)).named(&id.to_string());
             let clocks = (clock, Clock::new(Time::ZERO, Time(rng.u64(0..1 << 40)), 0));
             let mut node = SimNode::new(settings, (segment_bytes, snapshot_bytes, pace), clocks, disk);
-            (node.never_blocks, node.usual_speed, node.speed) = (never_blocks, usual_speed, usual_speed);
+            node.never_blocks = never_blocks;
+            node.usual_speed = usual_speed;
+            node.speed = usual_speed;
             node.set_list(if usize::from(id.0) <= founders { founders } else { size });
             node.switches = Switches::breaking(|name| options.broken().contains(&name));
             // Many broken rules do damage only while the followers have not learned of a chosen entry.

@@ -98,7 +98,10 @@ fn bad_hello(kind: Fault, from: Option<NodeId>, receiver: &Identity, rng: &mut R
     }
     match kind {
         Fault::WrongCluster => hello.cluster_name = OTHER_CLUSTER.into(),
-        Fault::OldVersion => (hello.version_min, hello.version_max) = (OLD_VERSION, OLD_VERSION),
+        Fault::OldVersion => {
+            hello.version_min = OLD_VERSION;
+            hello.version_max = OLD_VERSION;
+        }
         _ => {}
     }
     let bytes = frame::encode_to_bytes(&Frame::Hello(hello), 0);

@@ -83,7 +83,8 @@ pub(crate) fn flip_bit_at_rest(cluster: &mut Cluster, node: usize, rng: &mut Rng
     if end <= begin {
         return;
     }
-    let (offset, bit) = (rng.usize(begin..end), rng.u8(0..8));
+    let offset = rng.usize(begin..end);
+    let bit = rng.u8(0..8);
     let byte = match rng.u8(0..4) {
         0 => {
             sim_node.disk.make_unreadable(name, offset as u64, rng.u64(1..=PASSING_READS_MAX));
@@ -91,7 +92,8 @@ pub(crate) fn flip_bit_at_rest(cluster: &mut Cluster, node: usize, rng: &mut Rng
         }
         1 => {
             sim_node.disk.make_unreadable(name, offset as u64, u64::MAX);
-            (sim_node.has_lost_block, sim_node.lost_offset) = (true, Some(offset));
+            sim_node.has_lost_block = true;
+            sim_node.lost_offset = Some(offset);
             cluster.shared.counts.borrow_mut().mark("unreadable block");
             None
         }
@@ -241,7 +243,8 @@ pub(crate) fn restore_copy(cluster: &mut Cluster, node: usize) {
 
 /// Offset of the last unit of a segment; 0 if there is none. Units of an earlier use of the file may follow it.
 fn last_unit(segment: u32, contents: &[u8]) -> usize {
-    let (mut at, mut last) = (UNITS_BEGIN, 0);
+    let mut at = UNITS_BEGIN;
+    let mut last = 0;
     while let Some(bytes) = contents.get(at..at + UNIT_HEADER_BYTES)
         && let Ok(unit) = UnitHeader::parse(bytes)
         && (unit.at.segment, unit.at.offset as usize) == (segment, at)

@@ -50,7 +50,8 @@ impl Gap {
         };
         match (*self, slot_with_effects(&message)) {
             (Gap::Armed, Some(slot)) => {
-                let (leader, until) = (from, now + PATIENCE);
+                let leader = from;
+                let until = now + PATIENCE;
                 *self = Gap::Open { leader, slot, until };
                 true
             }

@@ -101,7 +101,8 @@ impl Nemesis {
         let size = cluster.nodes.len();
         // A smaller cluster gets the same faults at the same nodes, as far as it has them. Half of the faults hit a
         // leader, because they have the largest effect there.
-        let (drawn, other) = (rng.usize(..) % size, rng.usize(..) % size);
+        let drawn = rng.usize(..) % size;
+        let other = rng.usize(..) % size;
         let node = Some(rng.bool()).filter(|hits| *hits).and(cluster.leader()).unwrap_or(drawn);
         let client = rng.usize(..) % cluster.clients.len();
         let until = fault_end(cluster, rng);
@@ -196,7 +197,8 @@ fn inject_into_node(
         }
         Fault::SmallQuota => {
             cluster.fault(kind);
-            let (bytes, is_explicit) = (rng.u64(256..512) << rng.u32(0..10), rng.bool());
+            let bytes = rng.u64(256..512) << rng.u32(0..10);
+            let is_explicit = rng.bool();
             if rng.bool() {
                 cluster.nodes[node].limit_memory(bytes, until);
                 cluster.log_at(Host::Node(node), || format!("has only {bytes} B of memory"));
@@ -213,7 +215,8 @@ fn inject_into_node(
         // Counted when it takes effect.
         Fault::PowerCutInOperation | Fault::KillInOperation => {
             cluster.nodes[node].is_killed_in_operation = kind == Fault::KillInOperation;
-            let (time_within, of_install) = (rng.u64(1..=6), rng.u64(1..=INSTALL_OPERATIONS));
+            let time_within = rng.u64(1..=6);
+            let of_install = rng.u64(1..=INSTALL_OPERATIONS);
             match rng.u8(0..3) {
                 0 => cluster.nodes[node].ends_in_install = Some(of_install),
                 _ => cluster.nodes[node].disk.cut_power_after(time_within),
@@ -384,7 +387,8 @@ fn stall(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
     let until = cluster.now + Duration::from_micros(rng.u64(50_000..STALL_US));
     let node = Host::Node(node);
     for connection in cluster.connections.values_mut() {
-        let (drawn, to_acceptor) = (rng.u8(0..3) > 0, rng.bool());
+        let drawn = rng.u8(0..3) > 0;
+        let to_acceptor = rng.bool();
         if drawn && connection.links_to_peer(node) {
             connection.stall(to_acceptor, until);
         }
@@ -410,7 +414,9 @@ fn reset(cluster: &mut Cluster, clients: &mut Clients, rng: &mut Rng) -> Result<
     let Some((connection, link)) = cluster.connections.iter().nth(place) else {
         return Ok(());
     };
-    let (connection, dialler, acceptor) = (*connection, link.dialler, link.acceptor);
+    let connection = *connection;
+    let dialler = link.dialler;
+    let acceptor = link.acceptor;
     cluster.fault(Fault::Reset);
     for end in [dialler, Host::Node(acceptor)] {
         let told = cluster.close_at(connection, end)?;

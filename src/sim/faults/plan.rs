@@ -80,7 +80,8 @@ mod tests {
     fn a_shorter_plan_is_a_prefix_of_a_longer_one() {
         let whole = Options::new(11);
         let short = Options { fault_duration: whole.fault_duration / 3, ..whole.clone() };
-        let (whole, short) = (Plan::draw(&whole, Prng::new(11)), Plan::draw(&short, Prng::new(11)));
+        let whole = Plan::draw(&whole, Prng::new(11));
+        let short = Plan::draw(&short, Prng::new(11));
         assert!(!short.faults.is_empty() && short.faults.len() < whole.faults.len());
         assert_eq!(short.faults[..], whole.faults[..short.faults.len()]);
     }

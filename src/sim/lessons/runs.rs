@@ -42,7 +42,8 @@ impl Lesson {
             false => smallest.violation.to_string(),
         };
         let kept = if holds { "holds" } else { "FAILS, too, which is a defect" };
-        let (text, command) = (self.text(), smallest.options.command());
+        let text = self.text();
+        let command = smallest.options.command();
         format!("{text}\n{run}\n\nwith the rule kept, the same seed {kept}\nto run it again: {command}\n")
     }
 }

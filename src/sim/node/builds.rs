@@ -41,7 +41,8 @@ impl SimNode {
     }
 
     fn set_build(&mut self, build: Build) {
-        (self.settings.version, self.settings.features) = (build.version, build.features);
+        self.settings.version = build.version;
+        self.settings.features = build.features;
     }
 
     /// Selects another build for the next starts: in half of all cases the newest.

@@ -72,7 +72,8 @@ impl Clock {
     /// The first simulated time at which the clock shows at least `local`.
     pub(crate) fn when(&self, local: Time) -> Time {
         let span = local.0.saturating_sub(self.showed.0);
-        let (whole, rest) = (span / self.rate, span % self.rate);
+        let whole = span / self.rate;
+        let rest = span % self.rate;
         Time(self.since.0 + whole * MILLION + (rest * MILLION).div_ceil(self.rate))
     }
 

@@ -45,7 +45,9 @@ impl DirectoryCopy {
     /// Restores the copy. The capacity of the disk stays as it is.
     pub(crate) fn restore_into(self, node: &mut SimNode) {
         self.disk.set_capacity(node.disk.capacity());
-        (node.disk, node.flipped_bit, node.deleted_after) = (self.disk, self.flipped_bit, self.deleted_after);
+        node.disk = self.disk;
+        node.flipped_bit = self.flipped_bit;
+        node.deleted_after = self.deleted_after;
     }
 }
 

@@ -286,7 +286,8 @@ impl SimEnvironment {
         }
         // Reading takes a little time, in which more input may arrive.
         self.now = self.now + Duration::from_nanos(self.rng.u64(1_000..20_000));
-        let (local, unix_us) = (self.local(), self.unix_ms() * 1000);
+        let local = self.local();
+        let unix_us = self.unix_ms() * 1000;
         let host = &self.sockets;
         self.gateway.after_poll(&Node { machine, host }, local, unix_us);
         self.take_requests(self.now, inputs);
@@ -392,7 +393,8 @@ impl SimEnvironment {
     }
 
     fn take(&mut self, arrival: Arrival, at: Time, machine: &Machine, inputs: &mut Vec<TurnInput>) {
-        let (local, first) = (self.local(), inputs.len());
+        let local = self.local();
+        let first = inputs.len();
         match arrival {
             Arrival::Accepted(..) | Arrival::Users(_) => {}
             Arrival::Connected(connection) => self.sockets.connected(local, connection, machine.identity()),
@@ -461,7 +463,8 @@ impl SimEnvironment {
                     if let (Role::From(from), Frame::Progress(progress)) = (role, &frame) {
                         self.quotas.on_report(local, from, progress.quota_bytes);
                     }
-                    let (gateway, node) = (&mut self.gateway.gateway, Node { machine, host: &self.sockets });
+                    let gateway = &mut self.gateway.gateway;
+                    let node = Node { machine, host: &self.sockets };
                     match frame {
                         Frame::Subscribers(report) => {
                             gateway.front::<RedisFront>().on_peer_subscribers(from, *report, local)
@@ -517,7 +520,8 @@ impl SimEnvironment {
         machine: &Machine,
         inputs: &mut Vec<TurnInput>,
     ) {
-        let (local, is_old) = (self.local(), self.build.version < PROTOCOL_VERSION_MAX);
+        let local = self.local();
+        let is_old = self.build.version < PROTOCOL_VERSION_MAX;
         if port == Port::Binary && (is_old || self.users.is_some()) {
             for (request, frame) in decode(bytes.clone()) {
                 let Frame::Request(Request { op, .. }) = frame else {
@@ -546,7 +550,8 @@ impl SimEnvironment {
     }
 
     fn note(&mut self, note: &Note) {
-        let (now, node) = (self.now, self.node);
+        let now = self.now;
+        let node = self.node;
         self.shared.transcript.push(now, || match narrate::note(note) {
             (words, true) => LineKind::Event { host: Some(Host::of(node)), text: words },
             (words, false) => LineKind::Detail { host: Host::of(node), text: words },
@@ -723,7 +728,8 @@ impl Environment<SimFile> for SimEnvironment {
 
     fn begin_sync(&mut self, file: SimFile) {
         self.shared.counts.borrow_mut().mark("syncs in the background");
-        let (node, checks) = (self.node, self.shared.checks.borrow());
+        let node = self.node;
+        let checks = self.shared.checks.borrow();
         let told = || narrate::records(checks.unsynced(node)).map(|unit| format!("begins to sync: {unit}"));
         self.shared.transcript.detail(self.now, Host::of(node), told);
         self.syncs.begin(file, self.now, &mut self.rng);
@@ -737,7 +743,8 @@ impl Environment<SimFile> for SimEnvironment {
 
     fn worked(&mut self, steps: u64) {
         let time = Duration::from_nanos(steps * STEP_NANOS);
-        (self.now, self.worked) = (self.now + time, self.worked + time);
+        self.now = self.now + time;
+        self.worked = self.worked + time;
     }
 
     fn sliced(&mut self, _: Duration) {}
@@ -746,7 +753,8 @@ impl Environment<SimFile> for SimEnvironment {
         match what {
             Event::Note(note) => self.note(&note),
             Event::Synced { .. } => {
-                let (node, now) = (self.node, self.now);
+                let node = self.node;
+                let now = self.now;
                 let checked = {
                     let mut checks = self.shared.checks.borrow_mut();
                     let told = || narrate::records(checks.unsynced(node)).map(|kept| format!("has on disk: {kept}"));

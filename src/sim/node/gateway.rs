@@ -70,8 +70,8 @@ impl SimGateway {
         let mut secret = [0; 32];
         Rng::with_seed(seed).fill(&mut secret);
         secret[..2].copy_from_slice(&node.0.to_be_bytes());
-        let (buffer_bytes, first_reply_bytes) =
-            (config.buffer_bytes, FIRST_REPLY_BYTES[seed as usize % FIRST_REPLY_BYTES.len()]);
+        let buffer_bytes = config.buffer_bytes;
+        let first_reply_bytes = FIRST_REPLY_BYTES[seed as usize % FIRST_REPLY_BYTES.len()];
         let late_writes = LateWrites::new(config.request_timeout);
         let mut gateway = Gateway::new(config, None, (secret, 0), |shared| RedisFront::new(shared, None));
         gateway.budget().scale_down(buffer_bytes, first_reply_bytes);
@@ -162,9 +162,11 @@ impl SimGateway {
 
     /// A client of the binary port has completed its handshake.
     pub(crate) fn adopt(&mut self, id: u64, channel: Channel, hello: &Hello, now: Time) {
-        let (remote, buffers) = (REMOTE, Buffers::default());
+        let remote = REMOTE;
+        let buffers = Buffers::default();
         self.gateway.adopt(Handover { id, remote, buffers }, channel, hello, now);
-        let (port, unread) = (Port::Binary, BytesMut::new());
+        let port = Port::Binary;
+        let unread = BytesMut::new();
         self.sockets.insert(id, Socket { port, unread });
     }
 

@@ -31,7 +31,8 @@ impl Heap {
 
     pub(crate) fn hold(&mut self, usage: u64, history_bytes: u64) {
         self.history_bytes = history_bytes;
-        (self.usage, self.usage_peak) = (usage, usage.max(self.usage_peak));
+        self.usage = usage;
+        self.usage_peak = usage.max(self.usage_peak);
     }
 
     /// A measurement, and the usage at which only an eighth of the memory would be left.

@@ -158,7 +158,8 @@ impl Sockets {
             self.begin_dial(now, peer, state);
         }
         if self.connections.is_survey_due(now) {
-            let (join, own) = (self.join.clone(), identity.hello_to(None));
+            let join = self.join.clone();
+            let own = identity.hello_to(None);
             let probes = join.into_iter().map(|node| self.probe(now, node, &own)).collect();
             inputs.extend(self.connections.begin_survey(now, probes).map(Into::into));
         }
@@ -166,7 +167,8 @@ impl Sockets {
 
     /// The simulated network has no connection from a node to itself, so that answer is there at once.
     fn probe(&mut self, now: Time, node: NodeId, own: &Hello) -> (Probe, Option<ConnectionId>) {
-        let (name, address) = (address_of(node), address_of(node));
+        let name = address_of(node);
+        let address = address_of(node);
         let (result, id) = match matches!(&own.kind, HelloKind::Node(own) if own.node == node) {
             true => (Ok(own.clone().into()), None),
             false => {

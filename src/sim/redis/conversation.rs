@@ -93,7 +93,8 @@ impl Conversation {
     pub(super) fn push(&mut self, script: Script, stall_max: Duration, rng: &mut Rng) {
         for pipeline in script {
             let replies_before = self.requests.len();
-            let (mut bytes, mut ends) = (Vec::new(), Vec::new());
+            let mut bytes = Vec::new();
+            let mut ends = Vec::new();
             for command in &pipeline {
                 bytes.extend(command.encode(&self.prefix));
                 ends.push(bytes.len());

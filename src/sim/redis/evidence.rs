@@ -226,10 +226,14 @@ impl Reader {
 
     fn unwatch(&mut self) {
         if let Some(Step { sent, answered, .. }) = self.evidence.steps.last().filter(|_| !self.watched.is_empty()) {
-            let (sent, answered, action) = (*sent, *answered, Action::Unwatch);
+            let sent = *sent;
+            let answered = *answered;
+            let action = Action::Unwatch;
             self.evidence.steps.push(Step { sent, answered, action });
         }
         self.watched.clear();
-        (self.has_rewatched, self.must_abort, self.may_abort) = (false, false, false);
+        self.has_rewatched = false;
+        self.must_abort = false;
+        self.may_abort = false;
     }
 }

@@ -33,7 +33,8 @@ fn broken_rule_with(exchanges: &[Exchange], has_forgetful_node: bool) -> Option<
         for (request, (_, sent, answered, _, reply)) in conversation.requests.iter_mut().zip(own()) {
             let reply = Reply::parse(&format!("{reply}\r\n")).map(|(reply, _)| reply);
             request.reply = reply.ok().map(|reply| (reply, Time::from_millis(*answered)));
-            (request.sent, request.is_pipelined) = (Some(Time::from_millis(*sent)), true);
+            request.sent = Some(Time::from_millis(*sent));
+            request.is_pipelined = true;
         }
         checked = checked.and(history.end(conversation, Time::from_millis(100)));
     }
@@ -93,7 +94,8 @@ fn a_pipeline_that_has_written_gets_no_error_that_makes_clients_repeat_it() {
 #[test]
 fn exec_runs_if_and_only_if_no_watched_key_has_changed() {
     let watch = |at, reply| (0, at, at + 1, Command::Watch(vec![0]), reply);
-    let (create, remove) = ((1, 10, 11, INCR, ":1"), (1, 30, 31, GETDEL, ONE));
+    let create = (1, 10, 11, INCR, ":1");
+    let remove = (1, 30, 31, GETDEL, ONE);
     let read = (0, 20, 21, GET, ONE);
     for (before, may_commit, may_abort) in [
         (vec![watch(1, "+OK")], true, false),

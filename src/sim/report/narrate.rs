@@ -138,8 +138,8 @@ pub(crate) fn op(op: &Op) -> String {
 /// Leaves out the middle of a long text. The end of a reply has its slot.
 fn shortened(mut text: String) -> String {
     let start = |(at, _)| at;
-    let (from, to) =
-        (text.char_indices().nth(SHOWN_CHARS).map(start), text.char_indices().nth_back(SHOWN_CHARS).map(start));
+    let from = text.char_indices().nth(SHOWN_CHARS).map(start);
+    let to = text.char_indices().nth_back(SHOWN_CHARS).map(start);
     if let Some((from, to)) = from.zip(to).filter(|(from, to)| from < to) {
         text.replace_range(from..to, "…");
     }

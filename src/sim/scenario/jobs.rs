@@ -160,7 +160,8 @@ impl Run {
             Trouble::Faults => (faults, [3, 3, 3, 1, 5][seed as usize % 5]),
             Trouble::MixedBuilds => (faults.with(Fault::OtherBuild), 3),
         };
-        let (members, join) = (Some(false), Some(false));
+        let members = Some(false);
+        let join = Some(false);
         let options =
             Options { nodes: Some(nodes), faults, fault_duration: STORM, members, join, ..Options::new(seed) };
         let hosts = vec![SimClient::of_node(0, Prng::new(seed))];
@@ -419,8 +420,10 @@ impl Scenario {
 
     /// Has a node hand out no more jobs, as SIGTERM does. Returns when its shutdown may begin.
     fn drain(&mut self, node: NodeId) -> Time {
-        let (now, node) = (self.world.cluster.now, &mut self.world.cluster.nodes[super::place(node)]);
-        let (clock, process) = (node.clock, node.process.as_mut());
+        let now = self.world.cluster.now;
+        let node = &mut self.world.cluster.nodes[super::place(node)];
+        let clock = node.clock;
+        let process = node.process.as_mut();
         let until = process.and_then(|process| process.env.gateway().front::<RedisFront>().drain(clock.at(now)));
         until.map_or(now, |until| clock.when(until))
     }

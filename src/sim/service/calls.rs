@@ -28,7 +28,8 @@ impl Service<'_> {
     /// Waiters keep their places while they change nodes, and get the lock one after another.
     fn take_turns(&mut self) -> Result<(), Violation> {
         const LOCK: &str = "POST /v1/locks/service";
-        let (mut leases, mut token) = (Vec::new(), 0);
+        let mut leases = Vec::new();
+        let mut token = 0;
         for ttl in [40 * WAITER_TTL].into_iter().chain([WAITER_TTL; WAITERS]) {
             let grant = json!({ "ttl_ms": ttl.as_millis() as u64, "prefix": "lock/service/" });
             let lease = self.call("POST /v1/leases", Some(grant))?["id"].take();
@@ -66,7 +67,8 @@ impl Service<'_> {
     }
 
     fn watch_and_delete(&mut self) -> Result<(), Violation> {
-        let (prefix, count) = (format!("{KEY_PREFIX}-service/range/"), self.rng.usize(1..6));
+        let prefix = format!("{KEY_PREFIX}-service/range/");
+        let count = self.rng.usize(1..6);
         for number in 0..count {
             let put = json!({ "op": "put", "key": format!("{prefix}{number}"), "value": "" });
             self.call("POST /v1/txn", Some(json!({ "then": [put] })))?;

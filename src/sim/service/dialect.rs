@@ -81,7 +81,8 @@ impl Dialect {
                     _ if body.starts_with('{') => "Content-Type: application/json\r\n".into(),
                     _ => String::new(),
                 };
-                let (line, length) = (words[..2].join(" "), body.len());
+                let line = words[..2].join(" ");
+                let length = body.len();
                 format!("{line} HTTP/1.1\r\nHost: localhost\r\n{header}Content-Length: {length}\r\n\r\n{body}")
             }
         }

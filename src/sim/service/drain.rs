@@ -23,7 +23,9 @@ impl Service<'_> {
     pub(super) fn replace_by_import(&mut self) -> Result<Export, Violation> {
         // The job is so large that a full quota would leave too little memory to pop it. The sorted set is added
         // because it has an index, and its import takes two parts.
-        let (node, job, member) = (self.any_member(), "j".repeat(self.scale.bytes(LARGE_BYTES)), "m".repeat(400));
+        let node = self.any_member();
+        let job = "j".repeat(self.scale.bytes(LARGE_BYTES));
+        let member = "m".repeat(400);
         let [client] = self.connect_to([node])?;
         self.ask(client, &["RPUSH", &key("backlog"), "small", &job], ORDINARY)?;
         self.ask(client, &["ZADD", &key("scores"), "1", &member, "2", &member[1..]], ORDINARY)?;
@@ -54,7 +56,8 @@ impl Service<'_> {
 
     /// Shows that the quota is full, and pops all elements of all lists.
     pub(super) fn drain(&mut self, export: &Export) -> Result<(), Violation> {
-        let (node, text) = (self.any_member(), |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned());
+        let node = self.any_member();
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let [client] = self.connect_to([node])?;
         self.send(client, &["SET", &key("growth"), "refused"]);
         let reply = self.reply(client, RULE)?;

@@ -65,7 +65,8 @@ impl Service<'_> {
     /// `None`: it is gone.
     fn read_collection(&mut self, key: &Bytes) -> Result<Option<Content>, Violation> {
         let invalid = |why: String| violation(format!("the export of {} is invalid: {why}", key.escape_ascii()));
-        let (mut version, mut elements) = (0, Vec::new());
+        let mut version = 0;
+        let mut elements = Vec::new();
         let tag = loop {
             let op = RequestOp::Elements { key: key.clone(), version, rank: elements.len() as u64 };
             let page = match self.run_op(op)?.answer {

@@ -21,7 +21,8 @@ const REPLY_BYTES: usize = 2 << 20;
 impl Service<'_> {
     pub(super) fn fill_reply_room(&mut self) -> Result<(), Violation> {
         let reply_bytes = self.scale.bytes(REPLY_BYTES);
-        let (page, node) = (key("reply"), self.any_member());
+        let page = key("reply");
+        let node = self.any_member();
         let [client] = self.connect_to([node])?;
         self.ask(client, &["SET", &page, &"r".repeat(reply_bytes)], ORDINARY)?;
         self.world.run_for(10 * MOMENT)?; // the connections that have just closed release their replies
@@ -38,7 +39,8 @@ impl Service<'_> {
         self.world.run_for(MOMENT)?;
         let body =
             json!({ "then": [{ "op": "get", "key": page }, { "op": "put", "key": key("replied"), "value": "" }] });
-        let (body, cluster) = (body.to_string(), &mut self.world.cluster);
+        let body = body.to_string();
+        let cluster = &mut self.world.cluster;
         for writer in writers {
             let head = format!("Host: localhost\r\nContent-Type: application/json\r\nIdempotency-Key: room/{writer}");
             let bytes = format!("POST /v1/txn HTTP/1.1\r\n{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());

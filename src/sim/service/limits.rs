@@ -33,11 +33,14 @@ impl Scale {
 
     /// Gives a node these limits from its next start on.
     pub(crate) fn apply(self, node: &mut SimNode) {
-        let (real, settings) = (Settings::new(node.id, vec![node.id]), &mut node.settings);
-        (settings.batch_bytes, settings.part_bytes) = (self.bytes(real.batch_bytes), self.bytes(real.part_bytes));
-        (settings.window_bytes, settings.backlog_bytes) =
-            (self.bytes(real.window_bytes), self.bytes(real.backlog_bytes));
-        (settings.window_slots, settings.queue_requests) = (real.window_slots, real.queue_requests);
+        let real = Settings::new(node.id, vec![node.id]);
+        let settings = &mut node.settings;
+        settings.batch_bytes = self.bytes(real.batch_bytes);
+        settings.part_bytes = self.bytes(real.part_bytes);
+        settings.window_bytes = self.bytes(real.window_bytes);
+        settings.backlog_bytes = self.bytes(real.backlog_bytes);
+        settings.window_slots = real.window_slots;
+        settings.queue_requests = real.queue_requests;
         // This needs the real α. No round of heartbeats begins during a chain that is longer than α, so its parts would
         // be resent.
         settings.alpha = real.alpha;

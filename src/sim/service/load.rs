@@ -89,7 +89,9 @@ impl Service<'_> {
         }
         let leader = self.world.cluster.leader().expect("the cluster is healthy");
         let bytes_per_second = self.scale.bytes(BYTES_PER_SECOND_MIN) * [1, 1, 2, 4][self.rng.usize(..4)];
-        let (world, rng, large_bytes) = (&mut *self.world, &mut self.rng, self.scale.bytes(LARGE_BYTES));
+        let world = &mut *self.world;
+        let rng = &mut self.rng;
+        let large_bytes = self.scale.bytes(LARGE_BYTES);
         let mut load = Load {
             world,
             host: self.host,
@@ -137,7 +139,8 @@ impl Load<'_> {
         self.upload(nodes)?;
         self.check_copies(nodes.len())?;
         self.await_catch_up()?;
-        (self.wait_max, self.replica_lag) = (TIMEOUT, Duration::ZERO);
+        self.wait_max = TIMEOUT;
+        self.replica_lag = Duration::ZERO;
         if has_slow_disks {
             self.slow_down_followers();
             self.upload(&nodes[..1])?;
@@ -151,7 +154,8 @@ impl Load<'_> {
 
     /// Checks how often each link has carried this number of large values.
     fn check_copies(&self, values: usize) -> Result<(), Violation> {
-        let (cluster, large_bytes) = (&self.world.cluster, self.large_bytes);
+        let cluster = &self.world.cluster;
+        let large_bytes = self.large_bytes;
         let is_slow = cluster.network.bulk_bytes.values().any(|bytes| *bytes >= large_bytes / 2);
         cluster.shared.counts.borrow_mut().marks(EVENTS[0], u64::from(is_slow));
         cluster.network.bulk_bytes.iter().try_for_each(|((from, to), bytes)| {
@@ -167,7 +171,8 @@ impl Load<'_> {
     /// Notes the members to which the leader has a new connection.
     fn note_replaced_connections(&mut self) {
         let Some(last) = self.replaces_after else { return };
-        let (cluster, leader) = (&self.world.cluster, Host::Node(self.leader));
+        let cluster = &self.world.cluster;
+        let leader = Host::Node(self.leader);
         let new = cluster.connections.range(last + 1..).filter(|(_, link)| link.dialler == leader);
         let members = cluster.majority();
         self.behind.extend(new.map(|(_, link)| link.acceptor).filter(|node| members.contains(node)));
@@ -310,14 +315,16 @@ impl Load<'_> {
     /// Takes the reply to the open command, if it has arrived. An error or a missing reply breaks `rule`.
     fn receive(&mut self, writer: &mut Writer, rule: &'static str) -> Result<(), Violation> {
         let Some(sent_at) = writer.sent_at else { return Ok(()) };
-        let (cluster, node) = (&mut self.world.cluster, Host::Node(writer.node));
+        let cluster = &mut self.world.cluster;
+        let node = Host::Node(writer.node);
         let waited = cluster.now.since(sent_at);
         let Some(reply) =
             cluster.sockets.get_mut(&writer.connection).and_then(|input| writer.dialect.take_reply(input))
         else {
             return require(waited < 2 * TIMEOUT, rule, || format!("a write at {node} has no reply after {waited:?}"));
         };
-        (writer.sent_at, writer.answered_at) = (None, cluster.now);
+        writer.sent_at = None;
+        writer.answered_at = cluster.now;
         require(!reply.is_error, rule, || format!("after {waited:?}, a write at {node} gets {:?}", reply.text))
     }
 }

@@ -118,7 +118,8 @@ impl Service<'_> {
         let machines = world.cluster.nodes.iter().filter_map(|node| node.machine());
         let data = machines.map(|machine: &Machine| data_bytes(machine.state())).max();
         let scale = Scale::of(&world.cluster.nodes[0]);
-        let (bytes, is_explicit) = (data.unwrap_or(0) + FREE_BYTES, true);
+        let bytes = data.unwrap_or(0) + FREE_BYTES;
+        let is_explicit = true;
         for node in 0..world.cluster.nodes.len() {
             world.cluster.nodes[node].repair();
             world.cluster.nodes[node].upgrade();
@@ -208,7 +209,8 @@ impl Service<'_> {
 
     /// Begins or ends the state of the cluster that causes a refusal.
     fn set_cause(&mut self, cause: Cause, is_on: bool) -> Result<(), Violation> {
-        let (nodes, world) = (0..self.world.cluster.nodes.len(), &mut *self.world);
+        let nodes = 0..self.world.cluster.nodes.len();
+        let world = &mut *self.world;
         let mut delay = MOMENT;
         match cause {
             Cause::Request | Cause::OldVersion => {}

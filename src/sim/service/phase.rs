@@ -38,7 +38,8 @@ pub(super) fn key(name: &str) -> String {
 
 /// Lets time pass until the members have followed one leader for [`STEADY`], in at least this protocol version.
 pub(super) fn await_health(world: &mut World, version: u16) -> Result<(), Violation> {
-    let (begun, mut steady) = (world.cluster.now, (None, world.cluster.now));
+    let begun = world.cluster.now;
+    let mut steady = (None, world.cluster.now);
     while world.cluster.now.since(steady.1) < STEADY {
         let members = world.cluster.majority();
         let leader_of = |node: &usize| {
@@ -75,7 +76,8 @@ impl Service<'_> {
 
     /// `None`: the leader is the only member.
     pub(super) fn any_follower(&mut self) -> Option<usize> {
-        let (mut members, leader) = (self.world.cluster.majority(), self.world.cluster.leader());
+        let mut members = self.world.cluster.majority();
+        let leader = self.world.cluster.leader();
         members.retain(|node| Some(*node) != leader);
         self.rng.choice(members)
     }

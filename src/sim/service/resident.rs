@@ -61,7 +61,8 @@ impl Resident {
             disconnect(cluster, host, old);
         }
         let connection = connect(cluster, host, self.node, self.dialect.port());
-        (self.connection, self.met) = (Some((connection, cluster.nodes[self.node].start)), None);
+        self.connection = Some((connection, cluster.nodes[self.node].start));
+        self.met = None;
     }
 
     fn put(&mut self) -> Request {
@@ -140,7 +141,8 @@ impl Resident {
                 self.met = self.met.map(|(refusal, _)| (refusal, true));
             }
             Request::Get if reply.value() != self.written => {
-                let (written, found) = (self.written, reply.value());
+                let written = self.written;
+                let found = reply.value();
                 return Err(Violation {
                     rule: "reads-see-done-writes",
                     text: format!("{}: its write {written:?} was acknowledged, and it reads {found:?}", self.who()),
@@ -158,7 +160,8 @@ impl Resident {
 
     fn unserved(&self, request: Request, answer: &str) -> Violation {
         let shown = |text: &str| text.chars().take(SHOWN_MAX).collect::<String>();
-        let (request, answer) = (shown(&self.dialect.encode(request, self.name, self.puts)), shown(answer));
+        let request = shown(&self.dialect.encode(request, self.name, self.puts));
+        let answer = shown(answer);
         Violation {
             rule: "ordinary-requests-succeed",
             text: format!("{} sends {request:?}, and gets {answer:?}", self.who()),
@@ -167,7 +170,8 @@ impl Resident {
 
     fn who(&self) -> String {
         let history = self.met.map(|(refusal, _)| refusal.events[self.dialect as usize]);
-        let (name, node) = (self.name, Host::Node(self.node));
+        let name = self.name;
+        let node = Host::Node(self.node);
         format!("resident {name} at {node} ({})", history.unwrap_or("after no refusal"))
     }
 }

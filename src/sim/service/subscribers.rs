@@ -17,7 +17,8 @@ impl Service<'_> {
             let members = self.world.cluster.majority().into_iter();
             Vec::from_iter(members.map(|node| connect(&mut self.world.cluster, self.host, node, Port::Redis)))
         };
-        let (subscribers, publishers) = (open(), open());
+        let subscribers = open();
+        let publishers = open();
         self.world.run_for(MOMENT)?;
         for (index, subscriber) in subscribers.iter().enumerate() {
             self.ask(*subscriber, &["SUBSCRIBE", CHANNEL], ORDINARY)?;

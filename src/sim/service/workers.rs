@@ -34,7 +34,8 @@ const TURN_TIME: Duration = Duration::from_millis(150);
 
 impl Service<'_> {
     pub(super) fn check_slow_workers(&mut self) -> Result<(), Violation> {
-        let (node, list) = (self.any_member(), key("jobs"));
+        let node = self.any_member();
+        let list = key("jobs");
         let event = EVENTS[usize::from(self.world.cluster.leader() != Some(node))];
         let [producer, workers @ ..] = self.connect_to([node; 1 + JOBS + READERS])?;
         let jobs = Vec::from_iter((0..JOBS).map(|number| number.to_string().repeat(self.rng.usize(JOB_BYTES))));
@@ -73,7 +74,8 @@ impl Service<'_> {
     pub(super) fn check_turns(&mut self) -> Result<(), Violation> {
         let (Some(leader), Some(follower)) = (self.world.cluster.leader(), self.any_follower()) else { return Ok(()) };
         let [producer, waiters @ ..] = self.connect_to([leader, leader, follower])?;
-        let (list, mut served) = (key("turns"), [0; 2]);
+        let list = key("turns");
+        let mut served = [0; 2];
         waiters.into_iter().for_each(|waiter| self.send(waiter, &["BLPOP", &list, "0"]));
         for _ in 0..TURNS {
             self.world.run_for(TURN_TIME)?;

@@ -23,7 +23,8 @@ fn a_run_with_another_failure_is_not_kept() {
 #[test]
 fn the_search_ends_when_nothing_more_can_be_left_out() {
     let mut judge = |_: &Options, _: &Transcript| {
-        let (rule, text) = ("always", String::new());
+        let rule = "always";
+        let text = String::new();
         Err(Violation { rule, text })
     };
     let mut lines = 0;

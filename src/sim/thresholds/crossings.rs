@@ -95,7 +95,8 @@ impl Crossings {
 
     /// An answer may be older than the leader's oldest digest, or its oldest mark.
     fn on_ack(&mut self, from: NodeId, ack: &HeartbeatAck, replica: &Replica) {
-        let (first, (newest, _)) = (replica.digests().first(), replica.digests().newest());
+        let first = replica.digests().first();
+        let (newest, _) = replica.digests().newest();
         let is_full = newest.0 + 1 - first.0 == self.limits.paxos.digests as u64;
         self.count("over digests", is_full && ack.applied < first);
         let rounds = self.rounds.get(&from).filter(|rounds| rounds.len() == self.limits.paxos.marks);

@@ -82,7 +82,9 @@ fn is_json_lines(start: &[u8]) -> bool {
 
 /// The forms of a file, each with the number of its first line. The iterator ends after the first unreadable form.
 fn forms(bytes: Vec<u8>) -> impl Iterator<Item = (u64, Result<Option<Timed>, LineError>)> {
-    let (mut at, mut line, mut broken) = (0, 1, false);
+    let mut at = 0;
+    let mut line = 1;
+    let mut broken = false;
     let is_json = has_json_objects(&bytes);
     let mut keys = Keys::Unknown;
     std::iter::from_fn(move || {
@@ -96,7 +98,9 @@ fn forms(bytes: Vec<u8>) -> impl Iterator<Item = (u64, Result<Option<Timed>, Lin
         }
         let began = reader.line;
         let form = reader.form(0);
-        (at, line, broken) = (reader.at, reader.line, form.is_err());
+        at = reader.at;
+        line = reader.line;
+        broken = form.is_err();
         let form = form.map_err(LineError::NotEdn);
         Some((began, form.and_then(|form| from_jepsen(form, &mut keys)).and_then(history::parse)))
     })

@@ -161,7 +161,8 @@ fn meaning(operation: &Operation, origin: usize, values: &mut Values) -> Option<
             let [expected, new] = operation.argument.as_array()?.as_slice() else {
                 return None;
             };
-            let (expected, new) = (values.id_of(expected), values.id_of(new));
+            let expected = values.id_of(expected);
+            let new = values.id_of(new);
             let swap = Transition { precondition: Precondition::Is(expected), effect: Effect::Set(new) };
             match result {
                 None => swap,
@@ -322,7 +323,8 @@ mod tests {
     fn results_say_what_the_format_says() {
         use Function::{Cas, Delete, Get, Put};
         let ok = |value| End::Ok { value, time: 2, place: None };
-        let (a, b) = (ValueId(2), ValueId(3));
+        let a = ValueId(2);
+        let b = ValueId(3);
         let step = |precondition, effect| Some((Transition { precondition, effect }, true));
         let open = |precondition, effect| Some((Transition { precondition, effect }, false));
         let pair = || json!(["a", "b"]);

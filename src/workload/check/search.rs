@@ -136,7 +136,8 @@ impl Search {
         let completed: Vec<Completed> = ops
             .iter()
             .filter_map(|op| {
-                let (step, call) = (op.step, op.call);
+                let step = op.step;
+                let call = op.call;
                 op.end.map(|end| Completed { step, call, end })
             })
             .collect();
@@ -354,7 +355,8 @@ impl Search {
     }
 
     fn apply_transition(&mut self, step: Transition) -> bool {
-        let (before, after) = (self.current, step.apply(self.current));
+        let before = self.current;
+        let after = step.apply(self.current);
         if before == after {
             return true;
         }
@@ -366,14 +368,16 @@ impl Search {
 
     fn take(&mut self, index: Index) {
         self.undo_log.push(Undo::Taken(index));
-        let (before, after) = (self.prev[index], self.next[index]);
+        let before = self.prev[index];
+        let after = self.next[index];
         self.next[before] = after;
         self.prev[after] = before;
         self.account(index, |left| *left -= 1);
     }
 
     fn untake(&mut self, index: Index) {
-        let (before, after) = (self.prev[index], self.next[index]);
+        let before = self.prev[index];
+        let after = self.next[index];
         self.next[before] = index;
         self.prev[after] = index;
         self.account(index, |left| *left += 1);

@@ -159,7 +159,8 @@ fn random_small(random: &mut fastrand::Rng) -> History {
             3 => Value::Null,
             at => json!(values[at]),
         };
-        let (one, two) = (value(), value());
+        let one = value();
+        let two = value();
         let (function, argument, result) = match random.usize(0..7) {
             0 | 1 => (Function::Get, Value::Null, one),
             2 | 3 => (Function::Put, if one.is_null() { json!("a") } else { one }, Value::Null),
@@ -234,7 +235,8 @@ fn a_stale_read_on_one_crowded_key_is_found_at_once() {
 #[test]
 fn it_agrees_with_brute_force_on_thousands_of_small_histories() {
     let base = 20_000;
-    let (mut linearizable, mut not) = (0, 0);
+    let mut linearizable = 0;
+    let mut not = 0;
     for seed in base..base + 8_000 {
         let history = random_small(&mut fastrand::Rng::with_seed(seed));
         let expected = brute_force::is_linearizable(&history.operations);

@@ -69,7 +69,8 @@ impl Violation {
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (needed, all) = (self.needed.len(), self.operations);
+        let needed = self.needed.len();
+        let all = self.operations;
         match &self.why {
             Some(why) if self.key.is_null() => writeln!(f, "{why}:")?,
             Some(why) => writeln!(f, "key {}: {why}:", short_value(&self.key))?,
@@ -116,7 +117,8 @@ fn svg(violation: &Violation) -> String {
     const STEP: usize = 40;
     let picture = Picture::new(violation);
     let bars = picture.moments * STEP + 20;
-    let (width, height) = (120 + bars + 520, 60 + picture.rows.len() * ROW);
+    let width = 120 + bars + 520;
+    let height = 60 + picture.rows.len() * ROW;
     let mut out = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" font-family=\"monospace\" \
          font-size=\"13\">\n<rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n\

@@ -341,7 +341,8 @@ pub(crate) fn of_leases(page: &Page) -> Value {
 }
 
 fn lease_entry(value: &Value) -> Option<Entry> {
-    let (id, number) = (bytes_of(value.get("id")?)?, |name| value.get(name)?.as_u64());
+    let id = bytes_of(value.get("id")?)?;
+    let number = |name| value.get(name)?.as_u64();
     Some(LeaseInfo::new(id, number("ttl_ms")?, number("remaining_ms")?, number("key_count")?).into_entry())
 }
 

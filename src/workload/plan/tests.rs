@@ -285,7 +285,9 @@ fn what_begins_in_warm_up_or_loads_does_not_count() {
     let text = "keys k uniform 10\nvalues v unique 8\nload k v\nwarmup 10ms\nclient a\n for 30ms\n  get $k\n end\nend";
     let program = script::parse(text.as_bytes(), &BTreeMap::new()).unwrap();
     let mut plan = Plan::new(program, 1, "");
-    let (mut now, mut counts, mut loaded) = (Time::ZERO, Vec::new(), 0);
+    let mut now = Time::ZERO;
+    let mut counts = Vec::new();
+    let mut loaded = 0;
     while !plan.is_over() {
         let mut open = Vec::new();
         while let Some(action) = plan.next(now) {

@@ -70,7 +70,8 @@ mod tests {
     fn places_go_on_in_the_order_of_their_times_in_whatever_order_they_came() {
         for seed in 0..50 {
             let mut rng = fastrand::Rng::with_seed(seed);
-            let (mut timers, mut waiting) = (Timers::default(), Vec::new());
+            let mut timers = Timers::default();
+            let mut waiting = Vec::new();
             for round in 0..60 {
                 let now = Time::from_millis(round);
                 for _ in 0..rng.usize(0..6) {

@@ -218,7 +218,8 @@ impl Worker {
             Ended::NotDone { cause, why } => Ended::NotDone { cause, why },
             Ended::Unknown { cause, why } => Ended::Unknown { cause, why },
         };
-        let (mut value, mut version) = (Datum::Absent, Datum::Unset);
+        let mut value = Datum::Absent;
+        let mut version = Datum::Unset;
         if let Ended::Done(reply) = &ended {
             value = reply.value().map_or(Datum::Absent, Datum::Bytes);
             version = version_of(reply).map_or(Datum::Unset, Datum::Number);

@@ -27,7 +27,8 @@ pub(super) fn statements(text: &[u8]) -> impl Iterator<Item = Result<Vec<Word>, 
     lexer::statements(text).map(|statement| match statement {
         Ok(tokens) => {
             let words = tokens.into_iter().map(|token| {
-                let (line, column) = (token.line, token.column);
+                let line = token.line;
+                let column = token.column;
                 Word::new(token.bytes, Position { line, column })
             });
             Ok(words.collect())

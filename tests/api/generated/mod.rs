@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 
 /// Runs a script in a new directory that has `openapi.json`. `$GENERATORS` is where `make test-generated` installs them.
 fn runs_every_operation(script: &str) {
-    let (cluster, place) = (start_cluster(1, &super::FLAGS), directory());
+    let cluster = start_cluster(1, &super::FLAGS);
+    let place = directory();
     Redis::connect(cluster.redis_address(1)).ask("RPUSH jobs a");
     let (_, served) = http_get(cluster.debug_address(1), "/v1/openapi.json", "localhost");
     std::fs::write(place.path().join("openapi.json"), served).unwrap();

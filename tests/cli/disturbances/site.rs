@@ -92,7 +92,8 @@ impl Site {
     pub(super) fn halt_after(&mut self, line: &str, read_bytes: usize) -> Halted {
         let mut client = support::client(&self.cluster.addresses(), PATIENCE);
         let revision = client.revision().expect("the cluster answers");
-        let ((reach, reached), (gate, opened)) = (channel(), channel::<()>());
+        let (reach, reached) = channel();
+        let (gate, opened) = channel::<()>();
         let mut reach = Some(reach);
         let address = self.gate(move |bytes| {
             let is_halfway = |_: &mut _| bytes > read_bytes || client.revision().is_ok_and(|now| now > revision);

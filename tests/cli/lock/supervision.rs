@@ -196,7 +196,8 @@ fn sigkill_of_synod_its_group_or_its_supervisor_ends_all_descendants() {
         // The shell leaves `synod` a child that is no part of the job.
         let line = format!(r#"sleep 60 & echo $! >older; exec {words} sh -c "$0""#);
         let mut synod = Process::spawn(scene.command("sh").args(["-c", &line, &deaf]));
-        let (family, older) = (scene.family(), scene.pid("older"));
+        let family = scene.family();
+        let older = scene.pid("older");
         kill_process(family[0], Signal::KILL).expect("it runs");
         assert_eq!(synod.status().code(), Some(137), "{words}");
         assert!(have_ended(&family) && !have_ended(&[older]), "{words}");
@@ -209,7 +210,8 @@ fn sigkill_of_both_synod_and_its_supervisor_ends_the_command() {
     let scene = Scene::new();
     let script = "echo $PPID >supervisor; echo $$ >command; exec sleep 60";
     let synod = Process::spawn(&mut scene.job(LOCK, script));
-    let (supervisor, command) = (scene.pid("supervisor"), scene.pid("command"));
+    let supervisor = scene.pid("supervisor");
+    let command = scene.pid("command");
     synod.signal(Signal::STOP);
     wait_for("it stops", || state(synod.pid()) == Some('T'));
     kill_process(supervisor, Signal::KILL).expect("it runs");

@@ -24,10 +24,12 @@ fn undo_beside(cluster: &TestCluster, words: &[String], writer: impl FnOnce() + 
     let output = tempfile::NamedTempFile::new().expect("a file");
     let proxy = TcpListener::bind("127.0.0.1:0").expect("a port");
     proxy.set_nonblocking(true).expect("a socket");
-    let (address, node) = (proxy.local_addr().expect("it is bound").to_string(), cluster.address(1));
+    let address = proxy.local_addr().expect("it is bound").to_string();
+    let node = cluster.address(1);
     let mut command = run::synod(["--endpoints", &address, "--timeout", "30s", "undo"]);
     command.args(words).stdout(output.reopen().expect("it exists")).stderr(Stdio::piped());
-    let (mut child, writer) = (command.spawn().expect("it starts"), Mutex::new(Some(writer)));
+    let mut child = command.spawn().expect("it starts");
+    let writer = Mutex::new(Some(writer));
     let forward = |mut near: TcpStream, mut far: &TcpStream| -> io::Result<()> {
         let mut bytes = vec![0; 1 << 16];
         while let count @ 1.. = read_some(&mut near, &mut bytes)? {
@@ -75,7 +77,8 @@ fn shell(cluster: &TestCluster, line: &str) -> Ran {
 fn an_undo_keeps_expiries_and_later_changes_and_names_what_it_cannot_restore() {
     let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
     let run = |line: &str| shell(&cluster, line);
-    let (mut client, hour) = (client(&cluster.addresses(), PATIENCE), Duration::from_secs(3600));
+    let mut client = client(&cluster.addresses(), PATIENCE);
+    let hour = Duration::from_secs(3600);
     let leases = ["live", "ends", "lock/job/1"].map(|id| Action::grant(id, hour));
     let leased = [("leased", "live"), ("orphan", "ends"), ("lock/job", "lock/job/1")];
     let puts = [Action::put("plain", "1"), Action::put("again", "1"), Action::put_with_ttl("ttl", "1", hour)];
@@ -174,7 +177,8 @@ fn an_undo_destroys_a_collection_only_if_it_is_forced() {
 
 #[test]
 fn the_printed_commands_undo_a_delete_and_then_the_import_before_it() {
-    let (cluster, folder) = (start_cluster(1, &[]), directory());
+    let cluster = start_cluster(1, &[]);
+    let folder = directory();
     let file = folder.path().join("bad.jsonl");
     let lines = ["a", "b", "new"].map(|name| format!(r#"{{"key":"my app/{name}","value":"bad"}}"#));
     std::fs::write(&file, lines.join("\n") + "\n" + r#"{"key":"set","type":"set","elements":["a"]}"#).expect("written");

@@ -67,7 +67,8 @@ impl Model {
 
     /// What an undo of these revisions writes, and which keys it skips.
     fn plan(&self, undone: &[usize], prefix: &str, is_forced: bool) -> (Changes, BTreeSet<&'static str>) {
-        let (mut writes, mut skipped) = (Changes::new(), BTreeSet::new());
+        let mut writes = Changes::new();
+        let mut skipped = BTreeSet::new();
         for key in KEYS.into_iter().filter(|key| key.starts_with(prefix)) {
             let own = Vec::from_iter(undone.iter().copied().filter(|at| self.0[*at].changed.contains(key)));
             let Some(old) = own.first().map(|first| self.at(first - 1, key)) else { continue };
@@ -120,9 +121,11 @@ fn an_undo_takes_back_what_the_model_does() {
         (0..rng.usize(1..5)).for_each(|_| model.write(&mut rng, &mut client));
         // Earlier undos are among these revisions.
         let recent = model.last().saturating_sub(7) + 1..=model.last();
-        let (first, is_to) = (rng.usize(recent), rng.u8(..5) == 0);
+        let first = rng.usize(recent);
+        let is_to = rng.u8(..5) == 0;
         let undone = Vec::from_iter((first..=model.last()).filter(|at| is_to || *at == first || rng.bool()));
-        let (prefix, is_forced) = (["", "", "a/"][rng.usize(..3)], rng.u8(..6) == 0);
+        let prefix = ["", "", "a/"][rng.usize(..3)];
+        let is_forced = rng.u8(..6) == 0;
         let mut words = Vec::from_iter(undone.chunk_by(|one, next| one + 1 == *next).map(|run| match run {
             [first, .., last] => format!("{first}..{last}"),
             _ => run[0].to_string(),
@@ -134,7 +137,8 @@ fn an_undo_takes_back_what_the_model_does() {
         words.push(format!("--prefix={prefix}"));
         words.extend(is_forced.then(|| "--force".into()));
 
-        let (planned_at, (mut writes, mut skipped)) = (model.last(), model.plan(&undone, prefix, is_forced));
+        let planned_at = model.last();
+        let (mut writes, mut skipped) = model.plan(&undone, prefix, is_forced);
         let meanwhile = if writes.is_empty() { 0 } else { rng.usize(..3) };
         let ran = undo_beside(&cluster, &words, || (0..meanwhile).for_each(|_| model.write(&mut rng, &mut client)));
         skipped.extend(writes.keys().filter(|key| model.has_new_version(planned_at, key)));

@@ -62,7 +62,8 @@ impl Directories {
         let mut own = Scenario::unchecked(SIZE.into(), 1);
         start_all(&mut own);
         (0..10).for_each(|_| put(&mut own, "old"));
-        let (older_backup, old) = (restored(&mut own), copy(&own));
+        let older_backup = restored(&mut own);
+        let old = copy(&own);
         ids().into_iter().for_each(|id| own.kill(id));
         start_all(&mut own);
         put(&mut own, "new");
@@ -75,7 +76,8 @@ impl Directories {
         let short_foreign_backup = restored(&mut other);
         (0..30).for_each(|_| put(&mut other, "foreign"));
         let long_foreign_backup = restored(&mut other);
-        let (own, foreign) = (copy(&own), copy(&other));
+        let own = copy(&own);
+        let foreign = copy(&other);
         Directories { own, old, older_backup, newest_backup, foreign, short_foreign_backup, long_foreign_backup }
     }
 
@@ -194,7 +196,8 @@ fn start(all: &Directories, directory: Directory, count: u16, are_founded: bool)
 }
 
 fn check_replaced(cluster: &mut Scenario, id: NodeId, ending: Ending, cell: &str) {
-    let (read, stale) = (get(cluster, id, ""), get(cluster, id, "--stale"));
+    let read = get(cluster, id, "");
+    let stale = get(cluster, id, "--stale");
     let (is_voter, reason) = voter(cluster, id);
     let cell = format!("{cell}: {id} answers {read:?}, stale {stale:?}, votes: {is_voter} ({reason})");
     match ending {

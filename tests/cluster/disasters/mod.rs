@@ -480,7 +480,8 @@ fn salvage_named(site: &mut Site, advice: &str, nodes: &[u16]) {
 
 /// The document's procedure, up to the start of the new nodes.
 fn salvage(site: &mut Site, _: &str) {
-    let ([salvage, _], [start, _]) = (blocks("A lost majority"), blocks("Restoring"));
+    let [salvage, _] = blocks("A lost majority");
+    let [start, _] = blocks("Restoring");
     let (restore, _) = start.split_once("&&").expect("two commands");
     let restore = restore.replace("monday.snap", "saved.snap");
     // Node 2 keeps running. If it writes meanwhile, the message says to try again.
@@ -495,7 +496,8 @@ fn salvage(site: &mut Site, _: &str) {
 
 /// The rest of that procedure.
 fn found_salvaged(site: &mut Site, _: &str) {
-    let ([_, check], [_, found]) = (blocks("A lost majority"), blocks("Restoring"));
+    let [_, check] = blocks("A lost majority");
+    let [_, found] = blocks("Restoring");
     let shown = site.run(&found.replace("monday.snap", "saved.snap"));
     assert!(shown.ends_with("3 of 3 keys\n"), "{shown}");
     site.wait_until_healthy();
@@ -512,7 +514,9 @@ fn damage_log(site: &mut Site) {
 fn flip_bit(site: &Site, node: u16) {
     let path = site.path(&format!("data/{node}/wal-0000000001.log"));
     let log = std::fs::File::options().read(true).write(true).open(path);
-    let (log, offset, mut byte) = (log.expect("the log"), 4096 + 50, [0]);
+    let log = log.expect("the log");
+    let offset = 4096 + 50;
+    let mut byte = [0];
     log.read_exact_at(&mut byte, offset).expect("it can be read");
     log.write_all_at(&[byte[0] ^ 1], offset).expect("it can be written");
 }

@@ -46,7 +46,8 @@ pub(super) struct Server {
 impl Server {
     pub(super) fn start(serve: impl Fn(TcpStream) + Clone + Send + 'static) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let (address, is_closed) = (listener.local_addr().expect("it is bound"), Arc::new(AtomicBool::new(false)));
+        let address = listener.local_addr().expect("it is bound");
+        let is_closed = Arc::new(AtomicBool::new(false));
         let server = Server { address, is_closed: is_closed.clone() };
         thread::spawn(move || {
             for stream in listener.incoming().flatten().take_while(|_| !is_closed.load(Ordering::SeqCst)) {
@@ -67,7 +68,8 @@ impl Drop for Server {
 
 /// Hands each frame with its request id to `take`, until the connection ends.
 pub(super) fn read_frames(stream: &TcpStream, mut take: impl FnMut(u64, Frame) -> ControlFlow<()>) {
-    let (mut input, mut buffer) = (BytesMut::new(), [0; 4096]);
+    let mut input = BytesMut::new();
+    let mut buffer = [0; 4096];
     let mut stream = stream.try_clone().expect("a file descriptor");
     while let Ok(count @ 1..) = read_some(&mut stream, &mut buffer) {
         input.extend_from_slice(&buffer[..count]);
@@ -115,7 +117,8 @@ impl Script {
 
     /// Runs `synod init` for all addresses. Returns its end, and what it has asked.
     fn run(self, flags: &[&str]) -> (Ran, Vec<Asked>) {
-        let (numbers, script) = (1..=self.hellos.len(), Arc::new(Mutex::new(self)));
+        let numbers = 1..=self.hellos.len();
+        let script = Arc::new(Mutex::new(self));
         let start = |number| {
             let script = script.clone();
             Server::start(move |stream| {
@@ -220,7 +223,8 @@ fn a_cluster_that_is_not_the_one_asked_for_is_left_alone() {
 fn a_record_of_another_cluster_or_one_that_is_out_of_reach_stops_the_command() {
     let directory = support::directory();
     let path = |name: &str| directory.path().join(name).display().to_string();
-    let (record, waiting) = (path("record"), || Script::of([1, 2].map(empty)));
+    let record = path("record");
+    let waiting = || Script::of([1, 2].map(empty));
     fs::write(&record, "00000000000000c1\n").expect("it is written");
     waiting().assert_refused(&["--record", &record], "records that cluster 00000000000000c1 was initialized");
     Script::of(founded()).assert_refused(&["--record", &record], "records cluster 00000000000000c1, but the nodes");

@@ -71,7 +71,8 @@ fn kill_and_repeat(held: Step, restarted: &[u16]) {
     let mut cluster = waiting(3, 3, &[1], &[]);
     let proxy = Proxy { held, is_holding: Arc::new(true.into()), is_reached: Arc::default() };
     let servers = NODES.map(|id| {
-        let (proxy, node) = (proxy.clone(), (id, cluster.address(id)));
+        let proxy = proxy.clone();
+        let node = (id, cluster.address(id));
         Server::start(move |client| proxy.serve(node, &client))
     });
     let directory = support::directory();

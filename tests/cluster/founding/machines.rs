@@ -83,7 +83,8 @@ impl Node {
         let mut settings = self.settings.clone();
         settings.incarnation.token += 1 << 32;
         settings.start.token += 1 << 32;
-        (settings.start.counter, settings.past_starts) = (1, Vec::new());
+        settings.start.counter = 1;
+        settings.past_starts = Vec::new();
         Node::start(settings, Origin::Empty, Vec::new())
     }
 
@@ -145,16 +146,19 @@ impl Node {
 
     /// The same, but the peer's reply may be lost.
     pub(super) fn dial_losing(&mut self, peer: &mut Node, is_reply_lost: bool) {
-        let (from, to) = (self.settings.node, peer.settings.node);
+        let from = self.settings.node;
+        let to = peer.settings.node;
         if !self.machine.identity().dial_list().contains_key(&to) {
             return;
         }
         let [mut here, mut there] = [to, from].map(|peer| Connections::new([peer], 1, NOW, 0));
-        let (mut outgoing, mut incoming) = (here.dialled(NOW, 1, to), there.accepted(NOW, 1));
+        let mut outgoing = here.dialled(NOW, 1, to);
+        let mut incoming = there.accepted(NOW, 1);
         let Some(Frame::Hello(hello)) = here.connected(NOW, &mut outgoing, self.machine.identity()) else {
             panic!("HELLO is the first frame");
         };
-        let (mut actions, mut reply) = (Vec::new(), None);
+        let mut actions = Vec::new();
+        let mut reply = None;
         there.on_hello(NOW, (1, &mut incoming), (hello, false), peer.machine.identity(), &mut actions);
         for action in actions.drain(..) {
             match action {
@@ -205,7 +209,8 @@ impl Node {
     /// records.
     pub(super) fn fingerprint(&self) -> String {
         let hellos = [1, 2, 3].map(|peer| self.machine.identity().hello_to(Some(NodeId(peer))));
-        let (dialled, status) = (self.machine.identity().dial_list().keys(), self.machine.status(NOW));
+        let dialled = self.machine.identity().dial_list().keys();
+        let status = self.machine.status(NOW);
         let disk = (self.rosters(), &self.written[self.synced..]);
         format!("{:?}", (hellos, dialled, status.waits_for, status.voter_reason, disk, &self.waiting))
     }

@@ -179,7 +179,8 @@ fn an_empty_node_waits_while_its_id_is_in_use_and_then_replaces_that_node() {
 #[test]
 fn a_request_waits_for_a_new_look_up_of_a_name() {
     let mut cluster = support::prepare(1, &[]);
-    let (address, port) = (cluster.address(1).to_string(), cluster.address(1).port());
+    let address = cluster.address(1).to_string();
+    let port = cluster.address(1).port();
     let mut command = Command::new(support::SYNODD);
     command.args(["--id", "1", "--exit-with-parent", "--segment-bytes", "8MiB", "--data-dir"]);
     command.arg(cluster.data_dir(1)).stdin(Stdio::piped()).stderr(Stdio::null());

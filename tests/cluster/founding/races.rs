@@ -108,7 +108,8 @@ impl Race {
         let mut search = Search::new(self);
         let nodes = (1..=self.size() as u16).map(|id| search.intern(Node::waiting(id))).collect();
         let first = World { nodes, ..World::default() };
-        let (mut seen, mut open) = (BTreeSet::from([first.clone()]), VecDeque::from([(first, Vec::new())]));
+        let mut seen = BTreeSet::from([first.clone()]);
+        let mut open = VecDeque::from([(first, Vec::new())]);
         let mut winners = BTreeSet::new();
         while let Some((world, path)) = open.pop_front() {
             if let Err(violation) = search.check(&world).and_then(|()| search.check_repeat(&world)) {
@@ -232,7 +233,8 @@ impl Search {
     }
 
     fn compute(&self, state: StateId, event: &Event) -> (Node, bool) {
-        let (mut node, mut waits) = (self.states[state].node.clone(), false);
+        let mut node = self.states[state].node.clone();
+        let mut waits = false;
         match event {
             Event::Request(request) => {
                 // A waiting node surveys all the time, so an earlier survey may end just after the request has arrived.

@@ -47,7 +47,8 @@ fn recovering() -> Node {
 #[test]
 fn a_founded_node_accepts_only_a_repeat_of_its_own_request() {
     let [mut first, second] = found(Node::waiting(1), Node::waiting(2));
-    let (same, larger) = (init_of(&[&first, &second]), init_of(&[&first, &second, &Node::waiting(3)]));
+    let same = init_of(&[&first, &second]);
+    let larger = init_of(&[&first, &second, &Node::waiting(3)]);
     let replaced = init_of(&[&first, &second.emptied()]);
     for init in [larger, replaced] {
         assert_refuses(&mut first, &init, &[], "it belongs to cluster");
@@ -135,7 +136,8 @@ fn a_restored_node_refuses_beside_another_backup_but_not_beside_an_empty_node() 
 #[test]
 fn a_silent_address_puts_the_request_off() {
     let [mut node, second, third] = [1, 2, 3].map(Node::waiting);
-    let (init, before) = (init_of(&[&node]), node.hello());
+    let init = init_of(&[&node]);
+    let before = node.hello();
     assert_eq!(node.request(&init), None);
     let survey = node.survey([Some(second.hello()), None, Some(third.hello())]);
     assert_refusal(node.end_survey(survey), Code::Busy, "seed1:7001 does not answer");
@@ -147,7 +149,8 @@ fn a_silent_address_puts_the_request_off() {
 #[test]
 fn a_second_request_is_put_off_while_the_first_is_shown_and_checked() {
     let [mut node, second] = [1, 2].map(Node::waiting);
-    let (both, alone) = (init_of(&[&node, &second]), init_of(&[&node]));
+    let both = init_of(&[&node, &second]);
+    let alone = init_of(&[&node]);
     assert_eq!(node.request(&both), None);
     assert_refusal(node.request(&alone), Code::Busy, "checking another `synod init`");
     assert_eq!(node_part(&mut node.hello()).listed, [NodeId(1), NodeId(2)]);
@@ -159,7 +162,8 @@ fn a_second_request_is_put_off_while_the_first_is_shown_and_checked() {
 #[test]
 fn only_a_survey_that_began_after_the_request_decides_it() {
     let [mut node, mut other] = [1, 2].map(Node::waiting);
-    let (init, rival) = (init_of(&[&node]), init_of(&[&other]));
+    let init = init_of(&[&node]);
+    let rival = init_of(&[&other]);
     let early = node.survey([Some(other.hello())]);
     assert_accepts(&mut other, &rival, &[&node]);
     assert_eq!((node.request(&init), node.end_survey(early)), (None, None));
@@ -169,7 +173,8 @@ fn only_a_survey_that_began_after_the_request_decides_it() {
 #[test]
 fn a_node_that_is_founded_during_the_survey_refuses() {
     let [mut node, mut second, third] = [1, 2, 3].map(Node::waiting);
-    let (first, larger) = (init_of(&[&node, &second]), init_of(&[&node, &second, &third]));
+    let first = init_of(&[&node, &second]);
+    let larger = init_of(&[&node, &second, &third]);
     assert_accepts(&mut node, &first, &[]);
     assert_accepts(&mut second, &first, &[]);
     assert_eq!(node.request(&larger), None);
@@ -183,7 +188,8 @@ fn a_node_that_is_founded_during_the_survey_refuses() {
 #[test]
 fn a_trial_changes_nothing() {
     let mut node = Node::waiting(1);
-    let (trial, before) = (InitRequest { is_trial: true, ..init_of(&[&node]) }, node.hello());
+    let trial = InitRequest { is_trial: true, ..init_of(&[&node]) };
+    let before = node.hello();
     assert!(matches!(node.init(&trial, &[]), Outcome::Done(_)));
     assert_eq!((node.hello(), node.rosters()), (before, Vec::new()));
 }
@@ -216,7 +222,8 @@ fn a_request_is_refused_if_it_is_malformed_or_forwarded_or_the_node_shuts_down()
 #[test]
 fn a_node_is_founded_only_by_confirmations_of_its_present_roster_from_all_founders() {
     let [mut node, second, third] = [1, 2, 3].map(Node::waiting);
-    let (old, new) = (init_of(&[&node, &second, &third]), init_of(&[&node, &second, &third.emptied()]));
+    let old = init_of(&[&node, &second, &third]);
+    let new = init_of(&[&node, &second, &third.emptied()]);
     let is_founded_by = |node: &mut Node, from, init: &InitRequest| {
         node.step(Input::Roster { from: NodeId(from), founded: false, roster: init.roster() });
         node.sync();
@@ -259,7 +266,8 @@ fn a_repeat_founds_a_single_node_whichever_of_its_records_were_lost() {
 fn a_node_makes_up_no_roster_with_a_peer_that_another_command_has_named() {
     let [mut node, second] = [1, 2].map(Node::waiting);
     let mut emptied = second.emptied();
-    let (old, new) = (init_of(&[&node, &second]), init_of(&[&node, &emptied]));
+    let old = init_of(&[&node, &second]);
+    let new = init_of(&[&node, &emptied]);
     assert_accepts(&mut node, &old, &[]);
     assert_accepts(&mut emptied, &new, &[]);
     meet(&mut node, &mut emptied);
@@ -269,7 +277,8 @@ fn a_node_makes_up_no_roster_with_a_peer_that_another_command_has_named() {
 #[test]
 fn a_node_takes_the_roster_of_a_founded_peer_only_with_its_directory_and_data() {
     let [first, mut second] = found(Node::restored(1, BACKUP), Node::restored(2, BACKUP));
-    let (store, roster) = (second.store(), init_of(&[&first, &second]).roster());
+    let store = second.store();
+    let roster = init_of(&[&first, &second]).roster();
     let of_cluster = |id| Node::with(1, Origin::Cluster(id), |_| {});
     for (mut node, is_taken, case) in [
         (Node::restored(1, BACKUP), true, "the founder, which has missed the request"),

@@ -44,7 +44,8 @@ fn a_chain_applies_only_if_it_ends_within_its_configuration_and_never_delays_the
         let log = log(Slot(switch));
         for applied in FIRST..=log.len() as u64 {
             let mut state = after(&log[..applied as usize]);
-            let (has_switched, is_whole) = (applied + 1 == switch, applied == LAST);
+            let has_switched = applied + 1 == switch;
+            let is_whole = applied == LAST;
             let snapshot = if has_switched || is_whole { applied } else { FIRST - 1 };
             assert_eq!(
                 (state.configurations().current().is_some(), state.get(b"k").is_some(), state.begin_snapshot().slot),

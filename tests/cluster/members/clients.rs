@@ -79,7 +79,8 @@ fn watcher(mut watch: Watch) -> impl FnMut() -> bool {
 
 /// The lock is never lost. A renewal counts as progress twice, because they are seconds apart.
 fn holder(mut lock: Lock) -> impl FnMut() -> bool {
-    let (mut left, mut credit) = (lock.time_left(), 0_u32);
+    let mut left = lock.time_left();
+    let mut credit = 0_u32;
     move || {
         thread::sleep(PAUSE);
         lock.renew().expect("the lock is kept");
@@ -91,7 +92,9 @@ fn holder(mut lock: Lock) -> impl FnMut() -> bool {
 
 /// Increments at the node that the Sentinels name. A removed node refuses or closes the connection, as in a shutdown.
 fn redis(sentinels: Vec<SocketAddr>) -> impl FnMut() -> bool {
-    let (mut connection, mut last, mut in_doubt) = (None, 0, 0);
+    let mut connection = None;
+    let mut last = 0;
+    let mut in_doubt = 0;
     move || {
         thread::sleep(PAUSE);
         let connect = || sentinels.iter().find_map(|sentinel| open(master(*sentinel)?).ok());
@@ -106,7 +109,9 @@ fn redis(sentinels: Vec<SocketAddr>) -> impl FnMut() -> bool {
             return false;
         };
         assert!((last + 1..=last + 1 + in_doubt).contains(&value), "{value} follows {last}");
-        (connection, in_doubt, last) = (Some(open), in_doubt - (value - last - 1), value);
+        connection = Some(open);
+        in_doubt = in_doubt - (value - last - 1);
+        last = value;
         true
     }
 }

@@ -122,7 +122,8 @@ fn nodes_that_advertise_a_wrong_address_keep_the_one_that_works() {
     operator.stop(3);
     launch(&mut operator, 3);
     for (at, id) in [(0, 1), (1, 3)] {
-        let (address, problem) = (operator.cluster.address(id), format!("advertises {}", wrong(id)));
+        let address = operator.cluster.address(id);
+        let problem = format!("advertises {}", wrong(id));
         operator.wait_for_members(|view| {
             view["members"][at]["address"] == address.to_string() && view["members"][at]["problem"] == problem
         });

@@ -142,7 +142,8 @@ fn a_removed_node_says_that_it_is_not_a_member() {
     operator.run("synod members remove 2");
     let ended = lines.next().expect("the end of the watch");
     assert!(ended.contains("this node is not a member"), "{ended}");
-    let (cause, detail) = (Cause::Code(Code::ShuttingDown), "this node is not a member".into());
+    let cause = Cause::Code(Code::ShuttingDown);
+    let detail = "this node is not a member".into();
     let failure = Failure { cause, detail, tries: 1 };
     assert!(failure.to_string().starts_with("shutting_down: this node is not a member"));
 }

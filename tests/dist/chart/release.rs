@@ -118,7 +118,8 @@ impl Release<'_> {
         self.kubelet.pending.extend(successors.iter().cloned());
         // `kubectl delete` can wait forever for an object that is created again at once.
         let objects = ordinals.iter().map(|n| format!(" pvc/data-synod-{n} pod/synod-{n}"));
-        let (plane, before) = (self.plane, self.ids(ordinals));
+        let plane = self.plane;
+        let before = self.ids(ordinals);
         self.shell(&format!("kubectl delete --wait=false{}", objects.collect::<String>()));
         self.kubelet.run_until("the pods are gone", |_| {
             let pods = plane.get("api/v1", "pods").to_string();

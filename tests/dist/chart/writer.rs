@@ -38,7 +38,8 @@ impl Writer {
         let (running, stop) = mpsc::channel();
         let thread = thread::spawn(move || {
             let mut replies = BufReader::new(shell.0.stdout.take().unwrap()).lines();
-            let (mut count, mut longest) = (0, Duration::ZERO);
+            let mut count = 0;
+            let mut longest = Duration::ZERO;
             while stop.recv_timeout(WRITE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 count += 1;
                 let start = now();

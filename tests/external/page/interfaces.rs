@@ -77,7 +77,8 @@ fn reset(client: &mut blocking::Client) -> Revisions {
     client.del_range(Range::default()).unwrap();
     client.txn(Txn::default().then(["web", "lock/job/1"].map(|lease| Action::grant(lease, 2 * HOUR)))).unwrap();
     client.put_with_lease("svc", "up", "web").unwrap();
-    let (old, version) = (client.put("color", "red").unwrap(), client.put("app/n", "41").unwrap());
+    let old = client.put("color", "red").unwrap();
+    let version = client.put("app/n", "41").unwrap();
     let current = client.put_with_ttl("color", "blue", HOUR).unwrap();
     client.put("app/db/host", "db1").unwrap();
     Revisions { old, current, version }
@@ -137,7 +138,8 @@ fn curl(cluster: &TestCluster, parts: &[&str]) -> Command {
 /// Calls the method with this name, and formats its result. `$wait` is `.await` for the async client.
 macro_rules! call {
     ($client:ident, $method:expr, $row:expr, $at:ident $(, $($wait:tt)+)?) => {{
-        let (app, color) = (Range::of_prefix("app/"), Range::of_key("color"));
+        let app = Range::of_prefix("app/");
+        let color = Range::of_key("color");
         let text = |result: &dyn std::fmt::Debug| format!("{result:?}");
         match $method {
             "get" => text(&$client.get("color")$($($wait)+)?.unwrap()),
@@ -237,8 +239,8 @@ fn every_cell_of_the_table_has_the_result_of_its_row() {
     let rows = Vec::from_iter(rows.map(|line| Vec::from_iter(line.split('|').skip(1).map(str::trim))));
     assert_eq!(Vec::from_iter(rows.iter().map(|row| row[0])), EXPECTED.map(|(name, ..)| name));
 
-    let (cluster, mut browser) =
-        (start_cluster(1, &[API, ["--redis-listen", REDIS_ADDRESS]].concat()), Browser::start(&[]));
+    let cluster = start_cluster(1, &[API, ["--redis-listen", REDIS_ADDRESS]].concat());
+    let mut browser = Browser::start(&[]);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let mut blocking = client(&cluster.addresses(), PATIENCE);
     let mut options = Options::random().unwrap();
@@ -254,7 +256,9 @@ fn every_cell_of_the_table_has_the_result_of_its_row() {
                 continue;
             }
             let at = reset(&mut blocking);
-            let (before, cell, words) = (state(&mut blocking), at.fill_in(row[column]), at.fill_in(words));
+            let before = state(&mut blocking);
+            let cell = at.fill_in(row[column]);
+            let words = at.fill_in(words);
             let parts = marked(&cell, '`');
             let last_word =
                 if cell.contains("&prev") { Some("red") } else { name.starts_with("watch").then_some("blue") };

@@ -17,7 +17,8 @@ fn an_admin_sees_the_cluster_and_a_user_only_their_keys() {
         synod(["user", "add"]).args(words).arg("--users").arg(&users).run().ok().stdout.trim().to_owned()
     };
     add(&["--no-secret", "admin", "admin"]);
-    let (shop, ops) = (add(&["shop", "read=shop/"]), add(&["ops", "admin"]));
+    let shop = add(&["shop", "read=shop/"]);
+    let ops = add(&["ops", "admin"]);
     let cluster = start_default_cluster(1, &[TLS, "--users", users.to_str().expect("a path in text"), API[0], API[1]]);
     for key in ["shop/chair", "wages/ann"] {
         cluster.synod(["put", key, "1"]).run().ok();

@@ -150,7 +150,8 @@ fn five_nodes_fit_a_laptop_and_the_tour_rescues_an_accepted_write() {
         serde_json::from_value::<Vec<String>>(fields).expect("texts")
     };
     let [lost, promise, accept] = [show(0, "ACCEPTED"), show(1, "PROMISE"), show(2, "ACCEPT")];
-    let (old_ballot, slot) = (&lost[0], &lost[1]);
+    let old_ballot = &lost[0];
+    let slot = &lost[1];
     assert_eq!(promise[1], format!("color=green in slot {slot} at ballot {old_ballot}"));
     assert_eq!(accept[1..], [slot, "color=green"]);
     assert_ne!(&accept[0], old_ballot);

@@ -29,7 +29,8 @@ struct Playground {
 impl Playground {
     fn start(arguments: &[&str]) -> Playground {
         let mut server = Process::spawn(synod(["playground", "--port", "0"]).args(arguments).stdout(Stdio::piped()));
-        let (output, mut line) = (server.0.stdout.take(), String::new());
+        let output = server.0.stdout.take();
+        let mut line = String::new();
         let read = BufReader::new(output.expect("a pipe")).read_line(&mut line);
         read.expect("synod prints its address");
         Playground::open(line.split(' ').nth(1).expect("an address"), Some(server))
@@ -145,7 +146,8 @@ fn the_file_in_docs_tells_the_story_and_all_lessons_on_a_phone_without_a_network
     playground.browser.resize(360, 740);
     playground.assert_shows("#story-text", "consensus");
     playground.set_link(None);
-    let (mut outcomes, mut verdicts) = (Vec::new(), Vec::new());
+    let mut outcomes = Vec::new();
+    let mut verdicts = Vec::new();
     while playground.text("#lessons").is_empty() {
         assert_eq!(playground.browser.eval("document.documentElement.scrollWidth"), 360);
         outcomes

@@ -90,7 +90,8 @@ fn inspected(bytes: &[u8]) -> Vec<serde_json::Value> {
 fn synod_inspect_reads_every_hex_example_of_the_document() {
     for (name, example) in examples() {
         let shown = inspected(&example.bytes);
-        let (first, last) = (&shown[1], &shown[shown.len() - 1]);
+        let first = &shown[1];
+        let last = &shown[shown.len() - 1];
         assert_eq!(last["verdict"], "clean", "{name}: {last}");
         let expected = example.caption.split(' ').next().expect("a caption has words");
         if name.starts_with("body-") {
@@ -164,7 +165,8 @@ fn documented_disk_bytes_match_the_storage() {
     assert_eq!(shown("disk-segment"), hex(&header));
 
     let options = Options::new(NodeId(2), "synod", 1);
-    let (slot, ballot_1) = (Slot(9), ballot(1, 1));
+    let slot = Slot(9);
+    let ballot_1 = ballot(1, 1);
     let accepted = Record::Accepted { slot, ballot: ballot_1, entry: noop() };
     let records = [Record::Promised(ballot(2, 3)), accepted];
     // Appending these records to an empty log creates the unit of the document …

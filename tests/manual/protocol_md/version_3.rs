@@ -15,7 +15,8 @@ pub(super) fn frames(frames: &[(&'static str, u64, Frame)]) -> Vec<(&'static str
     let found = frames.iter().find(|(name, ..)| *name == "forward");
     let (_, relay, mut forward) = found.expect("there is such an example").clone();
     if let Frame::Forward { heartbeat, .. } = &mut forward {
-        let (ballot, round) = (ballot(1, 1), 512);
+        let ballot = ballot(1, 1);
+        let round = 512;
         *heartbeat = Some(HeartbeatId { ballot, round });
     }
     [vec![("forward-with-heartbeat", relay, forward), ("request-lease", 42, lease())], members()].concat()
@@ -44,7 +45,8 @@ pub(super) fn bodies() -> Vec<(&'static str, Entry)> {
 
 /// A program has created a set that expires.
 fn effects(stamp: Stamp) -> Entry {
-    let (key, deadline) = (b"tags", Deadline::At(LogTime(91_000)));
+    let key = b"tags";
+    let deadline = Deadline::At(LogTime(91_000));
     let mut writer = EffectWriter::default();
     for effect in [
         Effect::Create { key, kind: 2 },
@@ -67,7 +69,8 @@ fn effects(stamp: Stamp) -> Entry {
 fn members() -> Vec<(&'static str, u64, Frame)> {
     let address = |id: u16| format!("127.0.0.1:700{id}");
     let new = NewMember { node: NodeId(2), address: address(2), role: MemberRole::Voter };
-    let (add, remove) = (vec![new], Vec::new());
+    let add = vec![new];
+    let remove = Vec::new();
     let request = MembersRequest { config: 1, op: MembersOp::Change { add, remove } };
     let member = |id, role, lag, problem: &str| MemberView {
         node: NodeId(id),

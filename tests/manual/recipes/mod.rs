@@ -403,7 +403,8 @@ fn the_services_outlast_an_outage() {
 #[test]
 fn the_audit_file_resumes_within_a_revision_and_reports_a_gap() {
     let mut scene = Scene::new(Language::Shell);
-    let (mut client, file) = (scene.client(), scene.directory.path().join("log"));
+    let mut client = scene.client();
+    let file = scene.directory.path().join("log");
     client.put("a", "1").expect("the cluster answers");
     let first = scene.start("audit log");
     scene.wait_until("the present key is written", |scene| scene.read("log").ends_with('\n'));

@@ -32,7 +32,9 @@ struct Nginx {
 impl Nginx {
     /// Starts one process with the page's configuration, in which only the addresses are replaced.
     fn start(cluster: &TestCluster) -> Nginx {
-        let (directory, ports, page) = (tempfile::tempdir().unwrap(), Ports::reserve(), page("http.md"));
+        let directory = tempfile::tempdir().unwrap();
+        let ports = Ports::reserve();
+        let page = page("http.md");
         let (site, _) = page.split_once("```nginx\n").unwrap().1.split_once("```").unwrap();
         let mut site = site.replace("127.0.0.1:8080", &ports.address(1));
         for id in cluster.ids() {
@@ -157,7 +159,9 @@ fn behind_nginx_no_write_runs_twice_or_is_wrongly_reported_as_not_done() {
 
     let writes = Arc::new(Mutex::new(Vec::new()));
     let start_writer = |(writer, kind): (usize, Kind)| {
-        let (address, writes, mut count) = (address.clone(), writes.clone(), 0);
+        let address = address.clone();
+        let writes = writes.clone();
+        let mut count = 0;
         Background::start(move || {
             count += 1;
             let key = format!("w/{kind:?}/{writer}/{count}");

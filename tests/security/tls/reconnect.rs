@@ -130,7 +130,8 @@ fn storm(count: usize, is_alone: bool) {
     drop(connect_all(count, address, &credentials, || {}));
     cluster.nodes.kill_node(follower);
     cluster.nodes.start_node(follower).expect("it starts");
-    let (began, mut back_after) = (now(), None);
+    let began = now();
+    let mut back_after = None;
     let is_back = |nodes: &LocalCluster| field(nodes, follower, "has_quorum") == Some(true.into());
     let clients = connect_all(count, address, &credentials, || {
         if back_after.is_none() && is_back(&cluster.nodes) {

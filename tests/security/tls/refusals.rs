@@ -42,7 +42,8 @@ fn refused(cluster: &mut TestCluster, directory: &Path) -> [Refused; 4] {
         let list = folder.list().clone();
         Folder::create(&directory.join(name), cluster, list, today()).expect("certificates")
     };
-    let (stranger, shop) = (create("stranger", "synod"), create("shop", "shop"));
+    let stranger = create("stranger", "synod");
+    let shop = create("shop", "shop");
     folder.add_user("late", today() - 900 * DAY).expect("a certificate");
     folder.add_user("early", today() + 30 * DAY).expect("a certificate");
     // `synod` itself refuses a certificate that fits no CA of its own.

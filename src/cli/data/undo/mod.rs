@@ -107,7 +107,8 @@ pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
     let skipped = steps.iter().filter(|step| matches!(step.verdict, Verdict::Skip)).count() as u64;
     let writes = Vec::from_iter(steps.iter().filter_map(Write::of));
     let batches = batches(&writes);
-    let (keys, transactions) = (counted(writes.len() as u64, "key"), batches.len());
+    let keys = counted(writes.len() as u64, "key");
+    let transactions = batches.len();
     announce(&steps, to, lost_up_to, transactions);
     if asks && !writes.is_empty() && !confirm(&format!("Change {keys}?"))? {
         return Err(CliError::new(Exit::No, "nothing was changed"));
@@ -118,7 +119,8 @@ pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
     if args.dry_run {
         tally.written = writes.len() as u64;
     } else if let Err(error) = batches.into_iter().try_for_each(|batch| writer.write(batch)) {
-        let (written, with) = (tally.written, to.map(|to| format!(" with --to {to}")).unwrap_or_default());
+        let written = tally.written;
+        let with = to.map(|to| format!(" with --to {to}")).unwrap_or_default();
         print_error(&format!("the undo has stopped after {written} of {keys}; repeat the command{with} for the rest"));
         return show_error(global, error).map_err(|error| {
             CliError::new(Exit::Unknown, format!("unknown, the last transaction may or may not take effect: {error}"))
@@ -163,7 +165,8 @@ fn read_steps(
             "revision {last} is in the future: the revision of the store is {end}"
         ))));
     }
-    let (mut after, mut attempt) = (wanted, 0);
+    let mut after = wanted;
+    let mut attempt = 0;
     loop {
         let error = match plan_steps(global, client, args, range, [after, last, end]) {
             Ok(steps) => return Ok(Ok((steps, (after > wanted).then_some(after)))),

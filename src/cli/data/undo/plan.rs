@@ -81,7 +81,8 @@ pub(super) fn split_revisions(steps: &[Step]) -> Vec<u64> {
     let of = |is_wanted: fn(&Verdict) -> bool| {
         BTreeSet::from_iter(steps.iter().filter(|step| is_wanted(&step.verdict)).flat_map(|step| &step.revisions))
     };
-    let (written, skipped) = (of(|it| matches!(it, Verdict::Write(..))), of(|it| matches!(it, Verdict::Skip)));
+    let written = of(|it| matches!(it, Verdict::Write(..)));
+    let skipped = of(|it| matches!(it, Verdict::Skip));
     written.intersection(&skipped).map(|revision| **revision).collect()
 }
 

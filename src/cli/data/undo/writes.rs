@@ -50,7 +50,8 @@ impl Write<'_> {
 pub(super) fn batches<'a>(mut writes: &[Write<'a>]) -> Vec<Vec<Write<'a>>> {
     let mut batches = Vec::new();
     while !writes.is_empty() {
-        let (mut conditions, mut bytes) = (0, 0);
+        let mut conditions = 0;
+        let mut bytes = 0;
         let fitting = writes.iter().take_while(|write| {
             conditions += write.conditions.len();
             bytes += write.action.value().map_or(0, Bytes::len);

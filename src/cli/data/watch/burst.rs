@@ -22,7 +22,8 @@ impl Burst {
     }
 
     pub(super) fn add(&mut self, change: KeyChange) {
-        (self.last, self.count) = (change, self.count + 1);
+        self.last = change;
+        self.count = self.count + 1;
     }
 
     /// Adds changes until there was none for the time `quiet`. `wait` is the longest time between two calls of `is_stopped`.
@@ -64,8 +65,10 @@ mod tests {
             thread::sleep(Duration::from_millis(1));
             Ok(revisions.next().map(change))
         });
-        let (backlog, mut burst) = (backlog.unwrap(), Burst::of(change(1)));
-        let (quiet, begun) = (Duration::from_millis(20), boottime());
+        let backlog = backlog.unwrap();
+        let mut burst = Burst::of(change(1));
+        let quiet = Duration::from_millis(20);
+        let begun = boottime();
         let is_late = || boottime() - begun > Duration::from_secs(120);
         burst.gather(&backlog, (quiet, quiet), is_late).unwrap();
         assert!(!is_late());

@@ -91,11 +91,13 @@ impl Hook<'_> {
         let stdin = describe(&change, &mut command)?;
 
         let signals = &mut *self.signals.borrow_mut();
-        let (mut signal, mut kill_at) = (None, Duration::MAX);
+        let mut signal = None;
+        let mut kill_at = Duration::MAX;
         signals.catch(true);
         let status = job::run(&command, stdin, signals, |progress| {
             if signal.is_none() && progress.signal.is_some() {
-                (signal, kill_at) = (progress.signal, boottime() + job::GRACE);
+                signal = progress.signal;
+                kill_at = boottime() + job::GRACE;
             }
             Limit { term_at: Duration::MAX, kill_at }
         });

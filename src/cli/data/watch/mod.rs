@@ -66,7 +66,8 @@ pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand
     let DataCommand::Watch { initial, debounce, command: words, .. } = &mut command else {
         return Err(CliError::usage("this command is not a watch"));
     };
-    let (has_present, words) = (*initial, std::mem::take(words));
+    let has_present = *initial;
+    let words = std::mem::take(words);
     let quiet = debounce.as_deref().map(parse_quiet).transpose()?;
     let action = Hook::new(words, global)?.map_or(Action::Print(global.output), |hook| Action::Run(hook, quiet));
     let (range, after) = watched(command)?;

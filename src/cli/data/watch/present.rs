@@ -40,7 +40,8 @@ impl Present {
 
     /// Reads a range. Also returns the revision at which the keys are exact.
     pub(super) fn read(client: &mut Client, range: Range) -> Result<(Present, u64), Error> {
-        let (mut present, mut updates) = (Present::new(), client.updates(range));
+        let mut present = Present::new();
+        let mut updates = client.updates(range);
         for update in &mut updates {
             present.apply(update?).map_err(|error| Error::Io(explain(&error)))?;
         }
@@ -67,7 +68,8 @@ impl Present {
     }
 
     fn push(&mut self, entry: &Entry) -> io::Result<()> {
-        let (key, value) = (&entry.key[..], &entry.value.value[..]);
+        let key = &entry.key[..];
+        let value = &entry.value.value[..];
         let lengths = [key, value].map(|bytes| (bytes.len() as u32).to_le_bytes());
         self.index.push((entry.value.version, self.length));
         for part in [lengths.as_flattened(), key, value] {
@@ -95,7 +97,8 @@ impl Present {
     }
 
     fn entry_at(&mut self, offset: u64) -> io::Result<(Bytes, Bytes)> {
-        let (file, mut lengths) = (self.file.get_mut(), [[0; 4]; 2]);
+        let file = self.file.get_mut();
+        let mut lengths = [[0; 4]; 2];
         file.seek(SeekFrom::Start(offset))?;
         file.read_exact(lengths.as_flattened_mut())?;
         let [key_bytes, value_bytes] = lengths.map(|length| u32::from_le_bytes(length) as usize);

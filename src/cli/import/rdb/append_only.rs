@@ -26,7 +26,8 @@ pub(in crate::cli::import) fn whole_base(directory: &Path) -> Result<PathBuf, St
     let mut lines = String::new();
     let read = File::open(manifest).and_then(|file| file.take(MANIFEST_BYTES_MAX).read_to_string(&mut lines));
     read.map_err(|error| failed(manifest, error))?;
-    let (mut base, mut command_bytes) = (None, 0u64);
+    let mut base = None;
+    let mut command_bytes = 0u64;
     for line in lines.trim_start_matches('\u{feff}').lines().map(str::trim) {
         let words = shlex::split(line).unwrap_or_else(|| vec![line.into()]);
         let field = |name: &str| words.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1].as_str());

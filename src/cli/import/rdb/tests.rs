@@ -31,7 +31,8 @@ fn shown(bytes: &[u8]) -> BTreeMap<String, String> {
                 format!("{}={} {:?};", field.escape_ascii(), value.escape_ascii(), hash.ttl(field))
             })),
             Content::Collection(kind, tree) => {
-                let (mut lines, mut line) = (Lines::new(b"k", *kind as u8, None).unwrap(), Vec::new());
+                let mut lines = Lines::new(b"k", *kind as u8, None).unwrap();
+                let mut line = Vec::new();
                 tree.iter().for_each(|(subkey, value)| lines.push(subkey, value, &mut line));
                 lines.finish(&mut line);
                 let line = String::from_utf8(line).unwrap();
@@ -89,7 +90,8 @@ fn the_base_of_an_append_only_directory_says_what_it_lacks() {
 
 #[test]
 fn every_type_and_encoding_of_redis_7_0_is_read() {
-    let (mut keys, long) = (shown(DUMP), "x".repeat(70));
+    let mut keys = shown(DUMP);
+    let long = "x".repeat(70);
     let stream = keys.remove("stream").unwrap();
     let (before, after) = stream.split_once("seen_ms:").unwrap();
     let expected = "stream [{last_id:8-0,max_deleted_id:8-0,entries_added:4},\

@@ -185,7 +185,8 @@ impl Case {
     }
 
     fn receive(&mut self, end: End) -> Result<(), End> {
-        (self.sent, self.now) = (self.now, self.now + LATENCY);
+        self.sent = self.now;
+        self.now = self.now + LATENCY;
         let value = self.claim.value();
         let received = self.claim.receive(self.sent, self.now, end);
         assert_ne!(self.claim.value(), value, "each request has a value of its own");

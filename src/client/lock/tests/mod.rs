@@ -41,7 +41,8 @@ pub(super) fn serve(log: &mut ClientLog, version: u16, op: RequestOp) -> End {
 
 /// The keys that were removed after a revision.
 fn removals(log: &ClientLog, after: u64) -> Vec<KeyChange> {
-    let (range, revision) = (Range::default(), log.state.revision());
+    let range = Range::default();
+    let revision = log.state.revision();
     if revision == after {
         return Vec::new();
     }
@@ -114,7 +115,8 @@ fn a_claim_ends_if_the_cluster_never_answered() {
 
 #[test]
 fn work_is_told_to_end_in_time_and_the_lock_of_another_stays() {
-    let (mut script, at) = (Script::new(), |ms: u64| Time::from_millis(1_000 + ms));
+    let mut script = Script::new();
+    let at = |ms: u64| Time::from_millis(1_000 + ms);
     script.step(true);
     let mut hold = script.hold();
     assert_eq!(hold.renew_at().since(at(0)).as_millis(), 3_333);

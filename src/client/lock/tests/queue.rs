@@ -48,7 +48,8 @@ impl Line {
     /// Runs all claims until each waits. They have seen the changes up to the revision `seen`.
     fn settle(&mut self, mut seen: u64) {
         loop {
-            let (removed, requests) = (removals(&self.log, seen), self.requests);
+            let removed = removals(&self.log, seen);
+            let requests = self.requests;
             seen = self.log.state.revision();
             // The last waiter is the fastest.
             for (index, slot) in self.claims.iter_mut().enumerate().rev() {

@@ -182,7 +182,8 @@ impl World {
         if message.valid_until < self.now_ms {
             return;
         }
-        let (mut end, version) = (None, self.version);
+        let mut end = None;
+        let version = self.version;
         self.change(|log| end = Some(serve(log, version, message.op)));
         let arrives_at = self.now_ms + delay(&mut self.rng);
         let is_lost = self.rng.u8(0..20) == 0;

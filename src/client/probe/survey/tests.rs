@@ -87,7 +87,8 @@ fn a_second_cluster_has_a_quarter_of_the_timeout_to_answer() {
     let mut late = survey(&[("m2", true, Some((1, 8)))]);
     let contact = late.probes.remove(0).contact.unwrap();
     let mut survey = survey(&[("m2", true, None), ("m1", true, Some((1, 7)))]);
-    (survey.pending, survey.timeout) = (1, Duration::from_secs(400));
+    survey.pending = 1;
+    survey.timeout = Duration::from_secs(400);
     let sender = survey.arrivals.0.clone();
     thread::spawn(move || {
         thread::sleep(Duration::from_millis(200));
@@ -123,7 +124,8 @@ fn the_newest_configuration_names_the_members() {
 #[test]
 fn without_a_node_list_the_hello_names_the_members() {
     let mut survey = survey(&[("m1", true, Some((1, 7)))]);
-    (survey.config, survey.members) = (None, BTreeMap::new());
+    survey.config = None;
+    survey.members = BTreeMap::new();
     let hello = &mut survey.probes[0].contact.as_mut().unwrap().hello;
     hello.listed = vec![NodeId(1), NodeId(2)];
     hello.config =

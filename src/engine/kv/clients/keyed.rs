@@ -111,7 +111,8 @@ mod tests {
 
     /// Applies a write of client 1 that may run for another second.
     fn apply(log: &mut ClientLog, (number, low): (u64, u64), op: Op) -> Applied {
-        let (id, valid_until) = (1, LogTime(log.now.0 + 1000));
+        let id = 1;
+        let valid_until = LogTime(log.now.0 + 1000);
         let writer = Writer::Client { id, valid_until };
         log.entry(&[Command { writer, number, low, op }]).remove(0)
     }

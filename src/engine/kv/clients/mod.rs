@@ -158,7 +158,8 @@ impl ClientRecords {
         if client.is_keyed() {
             return Admission::Refused(Refusal::NumberReused);
         }
-        let (head_before, bytes_before) = (client.head_digest(id), client.replies.bytes());
+        let head_before = client.head_digest(id);
+        let bytes_before = client.replies.bytes();
         client.changed_in = slot;
         let dropped = client.replies.raise_low(command.low);
         self.holdings.subtract(client.replies.owner(), bytes_before - client.replies.bytes());

@@ -171,7 +171,8 @@ impl Replies {
         if !self.has_space(number, mark, done) {
             return Err(Refusal::Busy);
         }
-        let (bytes, done) = (reply_bytes(done), done.clone());
+        let bytes = reply_bytes(done);
+        let done = done.clone();
         let kept = Kept { number, mark, done, part };
         if self.kept.back().is_none_or(|last| last.number < number) {
             self.kept.push_back(kept);

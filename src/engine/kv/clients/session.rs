@@ -376,7 +376,8 @@ impl Record for Session {
 
 impl Session {
     fn touch(&mut self, at: Position, now: LogTime) {
-        (self.last, self.last_time) = (at, now);
+        self.last = at;
+        self.last_time = now;
     }
 
     fn session_head(&self, id: u128) -> SessionHead {

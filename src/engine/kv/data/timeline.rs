@@ -99,7 +99,8 @@ mod tests {
     use synod_proto::kv::query::PAGE_KEYS_MAX;
 
     fn apply_noop(state: &mut State, stamp: Stamp, unix_ms: u64) {
-        let (unix_ms, commands) = (Some(unix_ms), Vec::new());
+        let unix_ms = Some(unix_ms);
+        let commands = Vec::new();
         let noop = EntryContent::<Bytes>::Commands { unix_ms, commands };
         state.apply_entry(state.applied().next(), stamp, &noop, &mut Vec::new());
     }

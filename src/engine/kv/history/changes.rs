@@ -132,7 +132,9 @@ impl Changes {
 
     /// The next changes come from this entry.
     pub(in crate::kv) fn share(&mut self, entry: &Bytes) {
-        (self.entry, self.is_new_entry, self.copied_bytes) = (entry.clone(), true, 0);
+        self.entry = entry.clone();
+        self.is_new_entry = true;
+        self.copied_bytes = 0;
         self.headroom.begin_entry();
     }
 
@@ -337,7 +339,8 @@ mod tests {
 
     #[test]
     fn changes_and_their_empty_places_take_a_share_of_a_small_memory() {
-        let (mut changes, value) = (Changes::default(), vec![b'v'; 100_000]);
+        let mut changes = Changes::default();
+        let value = vec![b'v'; 100_000];
         changes.fit_memory(Some(80 << 20));
         changes.begin_after(0);
         for (revisions, value) in [(1..100_000, None), (100_000..100_100, Some(&value[..]))] {
@@ -377,7 +380,8 @@ mod tests {
 
     #[test]
     fn an_entry_beyond_the_bound_stays_for_a_while_and_displaces_nothing() {
-        let (mut changes, value) = (Changes::default(), vec![b'v'; 1 << 20]);
+        let mut changes = Changes::default();
+        let value = vec![b'v'; 1 << 20];
         for (revisions, value) in [(1..=1, &value[..1]), (2..=41, &value[..]), (42..=42, &value[..1])] {
             changes.share(&Bytes::from_static(b"entry"));
             revisions.for_each(|revision| changes.push((revision, Mark::NONE), key(b'k', 1), Some(value), None));
@@ -390,7 +394,8 @@ mod tests {
 
     #[test]
     fn copies_raise_the_bound_only_so_far() {
-        let (mut changes, value) = (Changes::default(), vec![b'v'; 1 << 20]);
+        let mut changes = Changes::default();
+        let value = vec![b'v'; 1 << 20];
         changes.share(&Bytes::from_static(b"entry"));
         (1..=120).for_each(|revision| changes.push((revision, Mark::NONE), key(b'k', 1), Some(&value), None));
         assert!(changes.bytes <= (1 + COPIED_PER_BOUND) * CHANGES_BYTES_MAX + value.len());

@@ -159,7 +159,9 @@ impl Chunk {
     /// Stores the replaced state `old`: its revisions and mark in `head`, and its term and value in this chunk.
     #[inline]
     fn keep(&mut self, head: &mut Head, old: &Stored, term: Term<'_>) {
-        (head.created, head.version, head.old_mark) = (old.created(), old.version(), old.mark());
+        head.created = old.created();
+        head.version = old.version();
+        head.old_mark = old.mark();
         if let Term::Date(number) | Term::Lease(number, _) = term {
             let id = if let Term::Lease(_, id) = term { id } else { &[] };
             self.text.extend_from_slice(&number.to_le_bytes());
@@ -213,7 +215,8 @@ impl History {
         old: Option<(&Stored, Term<'_>)>,
     ) {
         if self.budget_bytes == 0 {
-            (self.complete_after, self.complete_unix_ms) = (revision, mark.unix_ms());
+            self.complete_after = revision;
+            self.complete_unix_ms = mark.unix_ms();
             return;
         }
         let open = &mut self.open;
@@ -250,7 +253,8 @@ impl History {
     fn trim(&mut self) {
         if self.is_open_full() {
             // The next records are probably like these.
-            let (heads, text) = (Vec::with_capacity(self.open.heads.len()), Vec::with_capacity(self.open.text.len()));
+            let heads = Vec::with_capacity(self.open.heads.len());
+            let text = Vec::with_capacity(self.open.text.len());
             let mut full = std::mem::replace(&mut self.open, Chunk { heads, text, ..Chunk::default() });
             full.heads.shrink_to_fit();
             full.text.shrink_to_fit();
@@ -262,7 +266,8 @@ impl History {
             let oldest = self.sealed.pop_front().expect("the open chunk alone is within the budget");
             self.sealed_bytes -= oldest.bytes;
             let last = &oldest.heads[oldest.heads.len() - 1];
-            (self.complete_after, self.complete_unix_ms) = (last.revision, last.mark.unix_ms());
+            self.complete_after = last.revision;
+            self.complete_unix_ms = last.mark.unix_ms();
         }
     }
 
@@ -303,7 +308,8 @@ impl History {
 
     /// Processes up to `records_max` more records. For each, it sets the link in the previous record of the same key.
     pub(in crate::kv) fn link(&mut self, records_max: usize) {
-        let (mut links, mut last) = (Vec::new(), None);
+        let mut links = Vec::new();
+        let mut last = None;
         for record in self.since((self.unlinked.0, &self.unlinked.1)).take(records_max) {
             let (revision, key) = *last.insert(record.position());
             if record.head.version > self.complete_after {

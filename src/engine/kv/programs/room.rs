@@ -96,7 +96,8 @@ impl UnitMemory {
     pub(crate) const UNLIMITED: UnitMemory = UnitMemory { bytes: u64::MAX, node: NodeId(0), is_measured: false };
 
     fn refusal(self) -> Stop {
-        let (bytes, node) = (round_size(self.bytes), self.node);
+        let bytes = round_size(self.bytes);
+        let node = self.node;
         let more = if self.is_measured { "more memory" } else { "a higher --quota" };
         Stop::OverQuota(format!(
             "it needs more memory than the {bytes} that {node} can spare; work in smaller steps, delete keys, or give {node} \

@@ -155,8 +155,10 @@ impl<'a> Run<'a> {
     /// Limits the program by time instead of steps.
     pub(crate) fn limit_time(&mut self, limit: TimeLimit, clocks: Option<Clocks>) {
         let meter = &mut self.meter;
-        (meter.unit_steps, meter.attempt_steps) = (limit.steps(), limit.steps());
-        (meter.time_limit, meter.timer) = (Some(limit), clocks.map(|clocks| Timer::start(limit, clocks)));
+        meter.unit_steps = limit.steps();
+        meter.attempt_steps = limit.steps();
+        meter.time_limit = Some(limit);
+        meter.timer = clocks.map(|clocks| Timer::start(limit, clocks));
     }
 
     /// The time limit at which a unit has stopped.

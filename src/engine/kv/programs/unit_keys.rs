@@ -180,7 +180,8 @@ impl<'a> UnitKeys<'a> {
         let mut removed_from = Place::MAX;
         while let Some(Changed { place, base_slot_before }) = journal.keys.pop() {
             let pending = keys.at_mut(place);
-            (pending.base_slot, pending.undo) = (base_slot_before, None);
+            pending.base_slot = base_slot_before;
+            pending.undo = None;
             if pending.slot.is_none() {
                 draft::retire(keys.remove(place).draft, garbage);
                 removed_from = place;
@@ -237,7 +238,8 @@ impl<'a> UnitKeys<'a> {
         if pending.slot.is_none() && pending.elements().is_some_and(|elements| elements.is_flat()) {
             pending.base_slot = self.slot;
         }
-        let (needs_journal, is_own) = (pending.undo == Some(Undo::ByElement), pending.base_slot == self.slot);
+        let needs_journal = pending.undo == Some(Undo::ByElement);
+        let is_own = pending.base_slot == self.slot;
         let Some(elements) = pending.elements() else { return };
         if !is_own || elements.layer_count() > 0 {
             elements.open_layer(self.slot);

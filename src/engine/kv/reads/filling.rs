@@ -140,7 +140,8 @@ impl Filling {
         unix_ms: u64,
     ) {
         self.page.count += 1;
-        let (old, mut ttl_ms) = (version.state, None);
+        let old = version.state;
+        let mut ttl_ms = None;
         let value = match content {
             RangeContent::Count => return,
             RangeContent::Keys => Bytes::new(),

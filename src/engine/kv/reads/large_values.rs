@@ -73,7 +73,8 @@ mod tests {
     /// and checks that it has changed nothing.
     fn refusal_of(version: u16, bytes: usize, actions: Vec<Action>) -> Option<Refusal> {
         let txn = |actions: Vec<Action>| Op::Txn(Box::new(Txn::default().then(actions)));
-        let (mut log, value) = (ClientLog::new(), bytes::Bytes::from(vec![b'1'; bytes]));
+        let mut log = ClientLog::new();
+        let value = bytes::Bytes::from(vec![b'1'; bytes]);
         log.upgrade(version);
         log.write(txn(vec![
             Action::Grant { lease: "lease".into(), ttl_ms: 60_000 },
@@ -88,7 +89,8 @@ mod tests {
 
     #[test]
     fn a_transaction_that_would_destroy_a_value_which_it_cannot_return_is_refused_whole() {
-        let (key, lease) = (|| "k".into(), || "lease".into());
+        let key = || "k".into();
+        let lease = || "lease".into();
         for (action, destroys) in [
             (Action::del("k"), true),
             (Action::put("k", ""), true),

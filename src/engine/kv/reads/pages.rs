@@ -104,7 +104,8 @@ impl State {
             } else if let Some(remaining_ms) = filling.count(Some(lease.head.deadline), now)
                 && range.content != RangeContent::Count
             {
-                let (id, keys) = (Bytes::copy_from_slice(id), lease.size.keys as u64);
+                let id = Bytes::copy_from_slice(id);
+                let keys = lease.size.keys as u64;
                 filling.push_entry(LeaseInfo::new(id, lease.head.ttl_ms, remaining_ms, keys).into_entry());
             }
         });
@@ -171,11 +172,15 @@ mod tests {
 
     /// All keys of a query, over all of its pages, and the number of pages.
     fn all(state: &State, query: Query) -> (Vec<String>, usize, u64) {
-        let (mut next, mut keys, mut pages, mut count) = (Some(query), Vec::new(), 0, 0);
+        let mut next = Some(query);
+        let mut keys = Vec::new();
+        let mut pages = 0;
+        let mut count = 0;
         while let Some(query) = next {
             let page = state.query(&query, LogTime(0));
             keys.extend(keys_of(&page));
-            (pages, count) = (pages + 1, count + page.count);
+            pages = pages + 1;
+            count = count + page.count;
             next = query.after(&page);
         }
         (keys, pages, count)

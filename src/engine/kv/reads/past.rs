@@ -81,7 +81,9 @@ impl State {
 
     /// Finds the values of a change. `None`: that needs further calls of [`State::link_history`].
     pub(crate) fn step<'a>(&'a self, PastChange(record): PastChange<'a>, has_details: bool) -> Option<Step<'a>> {
-        let (store, event, (_, key)) = (self.store(), record.event(), record.position());
+        let store = self.store();
+        let event = record.event();
+        let (_, key) = record.position();
         let current = match store.get(key) {
             _ if event.kind == EventKind::Removal => None,
             Some(stored) if stored.version() == event.revision => Some(store.version_of(stored)),

@@ -240,13 +240,15 @@ impl State {
         for client in self.clients.remove_expired(now, self.rules) {
             self.digest.client_gone(client);
         }
-        let (mut keys, mut bytes) = (0, 0);
+        let mut keys = 0;
+        let mut bytes = 0;
         while keys < EXPIRED_KEYS_MAX
             && bytes < EXPIRED_BYTES_MAX
             && self.store.revision() < self.revision_max
             && let Some(expired) = self.store.expire_next(now, &mut self.digest)
         {
-            (keys, bytes) = (keys + expired.keys.max(1), bytes + expired.bytes);
+            keys = keys + expired.keys.max(1);
+            bytes = bytes + expired.bytes;
             self.expired_keys += expired.keys;
         }
     }

@@ -152,8 +152,11 @@ mod tests {
     #[test]
     fn any_other_entry_discards_the_chain_and_its_later_parts_are_void() {
         let [a, b, c] = &chain(2, 3, "v");
-        let ([old_a, old_b, old_c], [_, new_b, _]) = (&chain(1, 3, "o"), &chain(3, 3, "n"));
-        let (void, same, newer) = (&barrier(1), &barrier(2), &barrier(3));
+        let [old_a, old_b, old_c] = &chain(1, 3, "o");
+        let [_, new_b, _] = &chain(3, 3, "n");
+        let void = &barrier(1);
+        let same = &barrier(2);
+        let newer = &barrier(3);
         let mut logs = vec![[old_a, old_b, old_c], [same, b, c], [old_a, b, c], [a, b, old_c]];
         logs.extend([void, same, newer, old_b, new_b].map(|other| [a, other, c]));
         for log in logs {
@@ -165,7 +168,8 @@ mod tests {
 
     #[test]
     fn a_chain_may_begin_inside_an_abandoned_one() {
-        let ([a, ..], [x, y, z]) = (&chain(2, 3, "v"), &chain(3, 4, "n"));
+        let [a, ..] = &chain(2, 3, "v");
+        let [x, y, z] = &chain(3, 4, "n");
         assert_eq!(after(&[a, x, y, z]).get(b"k").unwrap().value, "n");
     }
 }

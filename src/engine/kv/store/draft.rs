@@ -162,7 +162,8 @@ pub(in crate::kv) fn insert_all(key: &[u8], run: &[Element<'_>], keys: &mut impl
 
 /// `value` with `part` at `offset`. Copies `value` only if it is shared.
 fn written(value: Bytes, offset: u32, part: &[u8]) -> Bytes {
-    let (start, end) = (offset as usize, offset as usize + part.len());
+    let start = offset as usize;
+    let end = offset as usize + part.len();
     let length = value.len().max(end);
     let mut value = value.try_into_mut().map(Vec::from).unwrap_or_else(|shared| {
         let mut copy = Vec::with_capacity(length);

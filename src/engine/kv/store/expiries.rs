@@ -190,7 +190,8 @@ mod tests {
     fn many_keys_in_any_order_are_as_in_a_sorted_map() {
         for seed in 0..40 {
             let mut random = fastrand::Rng::with_seed(seed);
-            let (mut expiries, mut model) = (Expiries::default(), BTreeMap::new());
+            let mut expiries = Expiries::default();
+            let mut model = BTreeMap::new();
             for step in 0..3_000 {
                 // Ascending, descending, or at random.
                 let time = [step, 3_000 - step, random.u64(0..200)][seed as usize % 3];

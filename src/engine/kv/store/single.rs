@@ -26,7 +26,8 @@ pub(in crate::kv) enum Change<'a> {
 
 impl<'a> Change<'a> {
     fn set<B: AsRef<[u8]>>(key: &'a B, value: &'a B) -> Change<'a> {
-        let (key, value) = (key.as_ref(), value.as_ref());
+        let key = key.as_ref();
+        let value = value.as_ref();
         Change::Set { key, value }
     }
 }

@@ -67,7 +67,9 @@ impl Store {
             }
         }
         draft::insert_all(run_key, &run, &mut staged);
-        let (mut index, mut bytes, mut latest) = (0, 0, None);
+        let mut index = 0;
+        let mut bytes = 0;
+        let mut latest = None;
         let mut keys = std::mem::take(&mut self.staging);
         if keys.iter().nth(PREFETCHED_KEYS.start).is_some() {
             self.prefetch_keys(keys.iter().take(PREFETCHED_KEYS.end).map(|(key, _)| &**key));
@@ -79,7 +81,8 @@ impl Store {
                     Some(Content::Collection(_)) | None => 0,
                 };
             if index == ACTIONS_MAX || bytes + size > REVISION_BYTES_MAX {
-                (index, bytes) = (0, 0);
+                index = 0;
+                bytes = 0;
             }
             let changed = draft.map(|Draft { content, lifetime }| {
                 latest = latest.max(lifetime.and_then(Lifetime::own_deadline));
@@ -90,7 +93,8 @@ impl Store {
             });
             self.commit_draft(&key, changed, was_removed, index == 0);
             self.recent.note_program();
-            (index, bytes) = (index + 1, bytes + size);
+            index = index + 1;
+            bytes = bytes + size;
         }
         keys.shrink(KEPT_KEYS);
         self.staging = keys;

@@ -156,7 +156,8 @@ mod tests {
         for seed in 0..20 {
             println!("seed {seed}");
             let mut rng = fastrand::Rng::with_seed(seed);
-            let (mut table, mut model) = (KeyTable::seeded(seed), BTreeMap::new());
+            let mut table = KeyTable::seeded(seed);
+            let mut model = BTreeMap::new();
             for step in 0..1_000 {
                 let key = Key::from(&vec![rng.u8(..3); rng.usize(1..2 + 2 * seed as usize)][..]);
                 let place = table.find(&key);

@@ -350,7 +350,8 @@ mod tests {
     proptest! {
         #[test]
         fn it_does_what_a_tree_does(steps in prop::collection::vec((0..60_u64, 0..4), 0..400)) {
-            let (mut map, mut model) = (OrderedMap::default(), BTreeMap::new());
+            let mut map = OrderedMap::default();
+            let mut model = BTreeMap::new();
             for (at, (key, step)) in steps.into_iter().enumerate() {
                 let at = at as u64;
                 match (step, map.get_mut(&key.to_be_bytes())) {
@@ -466,7 +467,8 @@ mod tests {
     #[test]
     fn a_prefetch_looks_at_an_entry_for_every_key_that_is_there() {
         let map = map_of(0..1000);
-        let (near, far) = (Cell::new(0), Cell::new(0));
+        let near = Cell::new(0);
+        let far = Cell::new(0);
         let look = |keys: &[u64]| {
             let count = |seen: &Cell<u64>| {
                 seen.set(seen.get() + 1);

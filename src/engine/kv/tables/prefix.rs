@@ -17,7 +17,8 @@ pub(in crate::kv) struct Prefix {
 
 impl Prefix {
     pub(in crate::kv) fn between(first: &[u8], last: &[u8]) -> Prefix {
-        let (len, mut bytes) = (common_len(&first[..first.len().min(BYTES_MAX)], last), [0; BYTES_MAX]);
+        let len = common_len(&first[..first.len().min(BYTES_MAX)], last);
+        let mut bytes = [0; BYTES_MAX];
         bytes[..len].copy_from_slice(&first[..len]);
         Prefix { len: len as u8, bytes }
     }

@@ -19,8 +19,10 @@ fn state_of(capability: Capability) -> State {
 
 /// Applies a write of `user`, this many milliseconds after the beginning by both clocks.
 fn write(state: &mut State, ms: u64, user: &str, op: Op) {
-    let (slot, writer) = (state.applied().next(), Writer::Client { id: 1, valid_until: LogTime(60_000) });
-    let (commands, authors) = (vec![Command { writer, number: slot.0, low: slot.0, op }], vec![state.author(user)]);
+    let slot = state.applied().next();
+    let writer = Writer::Client { id: 1, valid_until: LogTime(60_000) };
+    let commands = vec![Command { writer, number: slot.0, low: slot.0, op }];
+    let authors = vec![state.author(user)];
     let content = EntryContent::Authored { unix_ms: UNIX_MS + ms, commands, authors };
     state.apply_entry(slot, LogTime(ms), &content, &mut Vec::new());
 }

@@ -544,9 +544,11 @@ proptest! {
         prop_assert_eq!(contents(&loaded), contents(&then));
         prop_assert!(loaded.session_views().eq(then.session_views()));
         // Later entries have the same effect on both.
-        let (mut loaded, mut then) = (loaded, then);
+        let mut loaded = loaded;
+        let mut then = then;
         for (_, commands) in &entries[cut..] {
-            let (mut one, mut other) = (Vec::new(), Vec::new());
+            let mut one = Vec::new();
+            let mut other = Vec::new();
             loaded.apply(loaded.applied().next(), now, commands, &mut one);
             then.apply(then.applied().next(), now, commands, &mut other);
             // Only the reply to a client that used one number for two writes may differ. The digests below are equal.
@@ -666,7 +668,8 @@ fn a_state_of_no_use_any_more_is_freed_in_slices() {
 
 #[test]
 fn a_number_that_was_used_for_another_write_is_refused_and_the_state_is_as_if_it_were_a_repeat() {
-    let (mut forked, mut repeating) = (Log::new(), Log::new());
+    let mut forked = Log::new();
+    let mut repeating = Log::new();
     let session = forked.open(1);
     repeating.open(1);
     let first = write(session, 1, put("k", "parent"));

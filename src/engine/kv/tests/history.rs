@@ -24,7 +24,10 @@ struct Model {
 
 impl Model {
     fn step(&mut self, rng: &mut Rng) {
-        let (log, one, other, ttl) = (&mut self.log, key(rng), key(rng), Duration::from_millis(rng.u64(1..30)));
+        let log = &mut self.log;
+        let one = key(rng);
+        let other = key(rng);
+        let ttl = Duration::from_millis(rng.u64(1..30));
         let value = vec![rng.u8(..); [0, 3, 3, 1025][rng.usize(..4)]];
         match rng.u8(..10) {
             0 => transact(log, [Action::del(one), Action::put(other, value)]),
@@ -56,7 +59,8 @@ impl Model {
 
     /// Reads all pages, a few records at a time, while writes go on. `None`: compacted.
     fn read(&mut self, revision: u64, query: Query, rng: &mut Rng) -> Option<Vec<(Bytes, Versioned)>> {
-        let (mut read, mut entries) = (OldRead::new(revision, query, 0), Vec::new());
+        let mut read = OldRead::new(revision, query, 0);
+        let mut entries = Vec::new();
         loop {
             let Some(Filled { page, .. }) = read.advance(&self.log.state, &mut rng.usize(..9), rng.usize(1..200))
             else {
@@ -101,7 +105,8 @@ impl Model {
 #[test]
 fn old_reads_and_previous_values_are_those_of_the_model() {
     for seed in 0..90 {
-        let (rng, budget) = (&mut Rng::with_seed(seed), [700, 8_000, HISTORY_BYTES][seed as usize % 3]);
+        let rng = &mut Rng::with_seed(seed);
+        let budget = [700, 8_000, HISTORY_BYTES][seed as usize % 3];
         let mut model = Model { log: Programs::new(), copies: vec![BTreeMap::new()] };
         model.log.state.set_history_budget(budget);
         for round in 0..60 {
@@ -150,7 +155,8 @@ fn pages_are_bounded_among_many_deleted_and_newer_keys() {
     write("b", |key| Action::put(key, ""));
     for (reverse, expected) in [(false, [10_000, 5, 0]), (true, [0, 10_000, 5])] {
         let mut next = Some(Query::Range(Range { reverse, ..Range::default() }).at(revision));
-        let (mut counts, mut found) = (Vec::new(), Vec::new());
+        let mut counts = Vec::new();
+        let mut found = Vec::new();
         while let Some(query) = next {
             let page = log.state.query_page(&query, log.now, PAGE_BYTES).page;
             next = query.after(&page);

@@ -54,7 +54,8 @@ fn pass(log: &mut Programs, ms: u64) {
 }
 
 fn entries(log: &Programs, query: LeaseQuery) -> Vec<Entry> {
-    let (mut next, mut all) = (Some(Query::from(query)), Vec::new());
+    let mut next = Some(Query::from(query));
+    let mut all = Vec::new();
     while let Some(query) = next {
         let page = log.state.query_page(&query, log.now, 1).page;
         next = query.after(&page);
@@ -132,7 +133,8 @@ fn only_changes_of_keys_take_a_revision() {
 fn a_write_that_keeps_the_ttl_keeps_the_lease() {
     let effect = |effect: Effect<'static>| move |log: &mut Programs| log.run(|view| view.emit(effect).unwrap());
     let action = |action: Action| move |log: &mut Programs| drop(run(log, [action.clone()]));
-    let (key, value) = (&b"a"[..], &b"2"[..]);
+    let key = &b"a"[..];
+    let value = &b"2"[..];
     let put_until = |deadline| effect(Effect::Put { key, value, deadline });
     let deadline = Deadline::At(LogTime(1_100));
     type Write<'a> = &'a dyn Fn(&mut Programs);
@@ -206,7 +208,8 @@ fn the_quota_knows_the_growth_of_each_action() {
     let mut log = Programs::new();
     log.write(put("a", "1"));
     for action in [grant("l", 9), Action::attach("a", "l"), attached("b", "l")] {
-        let (op, before) = (op([action]), log.state.data_usage());
+        let op = op([action]);
+        let before = log.state.data_usage();
         let growth_max = cost::usage::growth_max(&op);
         assert!(op.adds_data());
         log.write(op);
@@ -262,7 +265,9 @@ fn a_program_that_changes_a_key_of_a_due_lease_ends_the_whole_lease_first() {
     let mut log = with_lease();
     add_backlog(&mut log, 99);
     log.now.0 += 100;
-    let (key, value, deadline) = (&b"a"[..], &b"2"[..], Deadline::Keep);
+    let key = &b"a"[..];
+    let value = &b"2"[..];
+    let deadline = Deadline::Keep;
     log.run(|view| view.emit(Effect::Put { key, value, deadline }).unwrap());
     let revision = log.state.revision();
     let ended = (revision - 1, true);
@@ -273,7 +278,8 @@ fn a_program_that_changes_a_key_of_a_due_lease_ends_the_whole_lease_first() {
 fn random_step(log: &mut Programs, rng: &mut Rng) {
     log.now.0 += rng.u64(..6);
     let action = |_| {
-        let (key, lease) = (format!("k{}", rng.u8(..12)), format!("l{}", rng.u8(..6)));
+        let key = format!("k{}", rng.u8(..12));
+        let lease = format!("l{}", rng.u8(..6));
         match rng.u8(..8) {
             0 | 1 => grant(lease, rng.u64(1..80)),
             2 => Action::keep_alive(lease),
@@ -300,17 +306,21 @@ fn snapshot(log: &mut Programs, mut between: impl FnMut(&mut Programs)) -> Vec<I
 fn a_snapshot_has_the_leases_of_its_slot_and_continues_like_the_original() {
     for seed in 0..20 {
         println!("seed {seed}");
-        let (mut log, mut rng) = (Programs::new(), Rng::with_seed(seed));
+        let mut log = Programs::new();
+        let mut rng = Rng::with_seed(seed);
         (0..20).for_each(|_| random_step(&mut log, &mut rng));
-        let (summary, still) = (log.state.summary(), snapshot(&mut log, |_| {}));
-        let (mut loader, mut checker) = (Loader::new(summary, State::new()), Checker::new(summary));
+        let summary = log.state.summary();
+        let still = snapshot(&mut log, |_| {});
+        let mut loader = Loader::new(summary, State::new());
+        let mut checker = Checker::new(summary);
         for item in &still {
             checker.add(item).and(loader.add(item.clone())).unwrap();
         }
         checker.finish().unwrap();
         let mut copy = log.clone();
         copy.state = loader.finish().unwrap();
-        let (mut same, mut steps) = (rng.clone(), 0);
+        let mut same = rng.clone();
+        let mut steps = 0;
         let changing = snapshot(&mut log, |log| {
             random_step(log, &mut rng);
             steps += 1;
@@ -325,7 +335,8 @@ fn a_snapshot_has_the_leases_of_its_slot_and_continues_like_the_original() {
 #[test]
 fn a_key_without_its_lease_is_refused_in_a_snapshot() {
     let mut log = with_lease();
-    let (summary, items) = (log.state.summary(), snapshot(&mut log, |_| {}));
+    let summary = log.state.summary();
+    let items = snapshot(&mut log, |_| {});
     let key = items.last().unwrap();
     assert_eq!(Checker::new(summary).add(key), Err(LoadError::Order));
     assert_eq!(Loader::new(summary, State::new()).add(key.clone()), Err(LoadError::Order));
@@ -334,9 +345,12 @@ fn a_key_without_its_lease_is_refused_in_a_snapshot() {
 #[test]
 fn two_leases_with_one_id_are_refused_in_a_snapshot() {
     let summary = with_lease().state.summary();
-    let (mut loader, mut checker) = (Loader::new(summary, State::new()), Checker::new(summary));
+    let mut loader = Loader::new(summary, State::new());
+    let mut checker = Checker::new(summary);
     for (number, expected) in [(1, Ok(())), (2, Err(LoadError::Order))] {
-        let (id, number, deadline) = (b"id".as_slice().into(), LeaseNumber(number), LogTime(9_000));
+        let id = b"id".as_slice().into();
+        let number = LeaseNumber(number);
+        let deadline = LogTime(9_000);
         let head = item::LeaseHead { number, ttl_ms: 5, deadline };
         let lease = Item::Lease { id, head };
         assert_eq!(checker.add(&lease), expected);

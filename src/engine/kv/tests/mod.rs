@@ -23,7 +23,8 @@ fn loader_of(state: &mut State, summary: Summary) -> impl Fn(fn(&Item) -> bool) 
     };
     while state.next_of_snapshot(1, give).unwrap() {}
     move |is_kept| {
-        let (mut loader, mut checker) = (Loader::new(summary, State::new()), Checker::new(summary));
+        let mut loader = Loader::new(summary, State::new());
+        let mut checker = Checker::new(summary);
         let kept = || items.iter().filter(|item| is_kept(item));
         let checked = kept().try_for_each(|item| checker.add(item)).and_then(|()| checker.finish());
         let loaded = kept().try_for_each(|item| loader.add(item.clone())).and_then(|()| loader.finish());

@@ -348,7 +348,9 @@ proptest! {
         let (before, after) = log.split_at(cut.min(log.len()));
         let mut replay = Replay::new();
         before.iter().for_each(|(pause, drawn)| replay.entry(*pause, drawn));
-        let (model, now, numbers) = (replay.model.clone(), replay.now, replay.numbers.clone());
+        let model = replay.model.clone();
+        let now = replay.now;
+        let numbers = replay.numbers.clone();
         let (summary, state) = reload(&mut replay, after);
         prop_assert_eq!(state.summary(), summary);
         let mut loaded = Replay { state, model, now, numbers };

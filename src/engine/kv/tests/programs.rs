@@ -38,7 +38,8 @@ fn fill(view: &mut dyn View, key: &[u8], elements: std::ops::Range<u32>) {
         view.emit(Effect::Create { key, kind: 7 }).unwrap();
     }
     for element in elements {
-        let (subkey, value) = (&element.to_be_bytes(), b"value");
+        let subkey = &element.to_be_bytes();
+        let value = b"value";
         view.emit(Effect::Insert { key, subkey, value }).unwrap();
     }
 }
@@ -46,11 +47,14 @@ fn fill(view: &mut dyn View, key: &[u8], elements: std::ops::Range<u32>) {
 fn random_effect(rng: &mut Rng, now: LogTime) -> Effect<'static> {
     const WORDS: [&[u8]; 6] = [b"a", b"b", b"c", b"d", b"a key that is too long to be inline", &[b'x'; 1024]];
     let mut word = || WORDS[rng.usize(..WORDS.len())];
-    let (key, other, value) = (word(), word(), word());
+    let key = word();
+    let other = word();
+    let value = word();
     let at = Deadline::At(LogTime(now.0 + rng.u64(0..40) - 5));
     let deadline = [Deadline::Never, Deadline::Keep, at][rng.usize(..3)];
     let mut number = || [0, 0, 1, 2, 3, u64::MAX][rng.usize(..6)];
-    let (rank, count) = (number(), number());
+    let rank = number();
+    let count = number();
     match rng.u8(..16) {
         0 => Effect::Put { key, value, deadline },
         1 => Effect::Write { key, offset: rng.u32(..9), part: value },
@@ -81,7 +85,8 @@ fn items(bytes: &[u8]) -> Vec<Item> {
 }
 
 fn load(summary: item::Summary, items: Vec<Item>) -> Result<State, snapshot::LoadError> {
-    let (mut loader, mut checker) = (Loader::new(summary, State::new()), Checker::new(summary));
+    let mut loader = Loader::new(summary, State::new());
+    let mut checker = Checker::new(summary);
     let checked = items.iter().try_for_each(|item| checker.add(item)).and_then(|()| checker.finish());
     let loaded = items.into_iter().try_for_each(|item| loader.add(item)).and_then(|()| loader.finish());
     assert_eq!(checked.is_ok(), loaded.is_ok(), "{checked:?}");
@@ -89,14 +94,16 @@ fn load(summary: item::Summary, items: Vec<Item>) -> Result<State, snapshot::Loa
 }
 
 fn command(number: u64, op: Op) -> Command {
-    let (id, valid_until) = (9, LogTime(60_000));
+    let id = 9;
+    let valid_until = LogTime(60_000);
     let writer = Writer::Client { id, valid_until };
     Command { writer, number, low: 1, op }
 }
 
 /// Effects that publish a message and set the key `k`.
 fn effects(base: u64, value: &str) -> Op {
-    let (mut writer, value) = (EffectWriter::default(), value.as_bytes());
+    let mut writer = EffectWriter::default();
+    let value = value.as_bytes();
     let deadline = Deadline::Never;
     writer.push(Effect::Put { key: b"k", value, deadline }).unwrap();
     writer.push(Effect::Publish { channel: b"c", message: value }).unwrap();
@@ -111,7 +118,8 @@ fn effects(base: u64, value: &str) -> Op {
 /// Applies an entry that was created in `round`. Returns whether each command is done.
 fn entry(state: &mut State, (round, time): (u64, u64), commands: Vec<Command>) -> Vec<bool> {
     let stamp = Stamp { time: LogTime(time), ballot: Ballot { round, node: NodeId(1) }, latest_unix_ms: 1 };
-    let (content, mut applied) = (EntryContent::Commands { unix_ms: Some(1), commands }, Vec::new());
+    let content = EntryContent::Commands { unix_ms: Some(1), commands };
+    let mut applied = Vec::new();
     state.apply_entry(state.applied().next(), stamp, &content, &mut applied);
     applied.iter().map(|applied| matches!(applied, Applied::Done(_))).collect()
 }
@@ -149,8 +157,10 @@ fn the_digest_of_each_version_is_fixed_and_covers_values_and_messages() {
 fn the_overlay_predicts_the_state_whatever_the_effects() {
     for seed in 0..30 {
         println!("seed {seed}");
-        let (mut rng, mut log) = (Rng::with_seed(seed), Programs::new());
-        let (mut overlay, mut open) = (Overlay::default(), std::collections::VecDeque::new());
+        let mut rng = Rng::with_seed(seed);
+        let mut log = Programs::new();
+        let mut overlay = Overlay::default();
+        let mut open = std::collections::VecDeque::new();
         let mut now = log.now;
         for _ in 0..60 {
             now.0 += rng.u64(0..8);
@@ -167,7 +177,8 @@ fn the_overlay_predicts_the_state_whatever_the_effects() {
                     run.end_unit().unwrap();
                 }
             }
-            let (predicted, ran) = (dump(&mut run), run.finish());
+            let predicted = dump(&mut run);
+            let ran = run.finish();
             open.push_back((now, ran.effects(log.state.applied(), None), predicted));
             overlay = ran.overlay;
             for (now, effects, predicted) in open.drain(..rng.usize(..=open.len()).min(2)) {
@@ -203,12 +214,14 @@ fn layers_predict_busy_collections_while_their_entries_are_applied() {
     let mut waits = 0;
     for seed in 0..12 {
         println!("seed {seed}");
-        let (mut rng, mut log) = (Rng::with_seed(seed), Programs::new());
+        let mut rng = Rng::with_seed(seed);
+        let mut log = Programs::new();
         log.run(|view| [b"a", b"b"].map(|key| fill(view, key, 0..5)));
         // The reference state. It applies every entry immediately, so it never has an overlay.
         let mut ahead = Programs::new();
         ahead.run(|view| [b"a", b"b"].map(|key| fill(view, key, 0..5)));
-        let (mut overlay, mut open) = (Overlay::new(0, (seed as usize % 4) << 17), std::collections::VecDeque::new());
+        let mut overlay = Overlay::new(0, (seed as usize % 4) << 17);
+        let mut open = std::collections::VecDeque::new();
         for _ in 0..100 {
             let slot = Slot(log.state.applied().0 + 1 + open.len() as u64);
             let mut run = Run::new(&log.state, overlay, Terms { slot, ..Terms::after(&log.state, log.now, 0) });
@@ -251,7 +264,8 @@ fn a_unit_with_more_changes_than_its_layers_hold_goes_on_with_a_copy() {
     run.emit(Effect::Cut { key: b"k", rank: 50, count: 100 }).unwrap();
     fill(&mut run, b"k", 200..1_000);
     run.end_unit().unwrap();
-    let (predicted, ran) = (dump(&mut run), run.finish());
+    let predicted = dump(&mut run);
+    let ran = run.finish();
     assert_eq!(ran.overlay.keys.at(0).1.base_slot, log.state.applied().next());
     let effects = ran.effects(log.state.applied(), None);
     log.write(Op::Effects(effects));
@@ -260,7 +274,9 @@ fn a_unit_with_more_changes_than_its_layers_hold_goes_on_with_a_copy() {
 
 #[test]
 fn a_unit_that_changed_a_collection_in_place_is_undone_whole() {
-    let (mut rng, mut log, key) = (Rng::with_seed(1), Programs::new(), b"k");
+    let mut rng = Rng::with_seed(1);
+    let mut log = Programs::new();
+    let key = b"k";
     let mut run = Run::new(&log.state, Overlay::default(), Terms::after(&log.state, log.now, 0));
     for _ in 0..300 {
         run.begin_unit().unwrap();
@@ -269,8 +285,11 @@ fn a_unit_that_changed_a_collection_in_place_is_undone_whole() {
         let before = dump(&mut run);
         run.begin_unit().unwrap();
         for _ in 0..6 {
-            let (subkey, value) = (&rng.u32(..20).to_be_bytes(), &[rng.u8(..)]);
-            let (rank, count, deadline) = (rng.u64(..12), rng.u64(..11), Deadline::Never);
+            let subkey = &rng.u32(..20).to_be_bytes();
+            let value = &[rng.u8(..)];
+            let rank = rng.u64(..12);
+            let count = rng.u64(..11);
+            let deadline = Deadline::Never;
             let effect = match rng.u8(..12) {
                 0 => Effect::Create { key, kind: 7 },
                 1 => Effect::SetDeadline { key, deadline },
@@ -282,7 +301,8 @@ fn a_unit_that_changed_a_collection_in_place_is_undone_whole() {
         run.undo_unit();
         assert_eq!(dump(&mut run), before);
     }
-    let (predicted, ran) = (dump(&mut run), run.finish());
+    let predicted = dump(&mut run);
+    let ran = run.finish();
     let effects = ran.effects(log.state.applied(), None);
     log.write(Op::Effects(effects));
     assert_eq!(log.run(dump), predicted);
@@ -299,7 +319,9 @@ fn effects_decode_as_they_were_encoded_and_damaged_ones_never_panic() {
         assert_eq!(EffectReader::new(&bytes).collect::<Result<Vec<_>, _>>(), Ok(all));
         let at = rng.usize(..bytes.len().min(64));
         bytes[at] = rng.u8(..12);
-        let (encoded, base, reply) = (bytes.into(), Slot(0), None);
+        let encoded = bytes.into();
+        let base = Slot(0);
+        let reply = None;
         Programs::new().write(Op::Effects(Effects { base, is_conditional: true, encoded, reply }));
     }
 }
@@ -354,7 +376,8 @@ fn a_collection_that_is_due_behind_many_keys_is_created_again_without_its_deadli
     let time = log.now.0 + 10;
     log.run(|view| {
         for key in 0..2_000_u32 {
-            let (key, deadline) = (&key.to_be_bytes(), Deadline::At(LogTime(time - 1)));
+            let key = &key.to_be_bytes();
+            let deadline = Deadline::At(LogTime(time - 1));
             view.emit(Effect::Put { key, value: b"", deadline }).unwrap();
         }
         fill(view, b"hash", 0..3);
@@ -373,7 +396,8 @@ fn a_collection_that_is_due_behind_many_keys_is_created_again_without_its_deadli
 fn a_snapshot_has_the_collections_of_its_slot_whatever_happens_to_them() {
     let mut log = Programs::new();
     log.run(|view| [b"a", b"b", b"c"].into_iter().for_each(|key| fill(view, key, 0..2_000)));
-    let (summary, quiet) = (log.state.summary(), snapshot(&mut log, usize::MAX, |_| {}));
+    let summary = log.state.summary();
+    let quiet = snapshot(&mut log, usize::MAX, |_| {});
     let mut slices = 0;
     let busy = snapshot(&mut log, 4_000, |log| {
         slices += 1;
@@ -427,9 +451,11 @@ fn garbage_is_freed_as_fast_as_busy_programs_make_it() {
 #[test]
 fn a_large_copy_is_freed_in_steps_however_it_leaves_the_overlay() {
     for way in ["removed", "removed later", "undone", "reset", "applied"] {
-        let (log, key) = (Programs::new(), b"k");
+        let log = Programs::new();
+        let key = b"k";
         let terms = Terms::after(&log.state, log.now, 0);
-        let (slot, mut run) = (terms.slot, Run::new(&log.state, Overlay::default(), terms));
+        let slot = terms.slot;
+        let mut run = Run::new(&log.state, Overlay::default(), terms);
         run.begin_unit().unwrap();
         fill(&mut run, key, 0..2_000);
         match way {
@@ -459,7 +485,8 @@ fn native_writes_replace_and_expire_a_collection_but_never_read_it() {
     log.run(|view| fill(view, b"k", 0..3));
     let key = Bytes::from("k");
     let txn = |actions: &[Action]| Op::Txn(Box::new(Txn { then: actions.to_vec(), ..Txn::default() }));
-    let (get, remove) = (Action::Get { key: key.clone() }, Action::Del { key: key.clone() });
+    let get = Action::Get { key: key.clone() };
+    let remove = Action::Del { key: key.clone() };
     let add = Action::Add { key: key.clone(), by: 1 };
     let reads = [
         put_if_absent("k", "v"),
@@ -481,7 +508,8 @@ fn native_writes_replace_and_expire_a_collection_but_never_read_it() {
 
 #[test]
 fn a_program_sees_the_stored_collection_after_refused_effects_and_after_a_load() {
-    let (mut log, mut overlay) = (Programs::new(), Overlay::default());
+    let mut log = Programs::new();
+    let mut overlay = Overlay::default();
     let load = Op::Load(Box::new(Load {
         key: "k".into(),
         kind: 7,
@@ -492,7 +520,8 @@ fn a_program_sees_the_stored_collection_after_refused_effects_and_after_a_load()
     }));
     // Each entry has two programs that add an element. In some, the second one is refused or a load follows.
     for (round, trouble) in (0..).zip(["", "", "refused", "", "", "load", "", ""]) {
-        let (mut ops, mut predicted) = (Vec::new(), Vec::new());
+        let mut ops = Vec::new();
+        let mut predicted = Vec::new();
         for element in 2 * round..2 * round + 2 {
             let mut run = Run::new(&log.state, overlay, Terms::after(&log.state, log.now, 0));
             fill(&mut run, b"k", element..element + 1);
@@ -538,7 +567,8 @@ fn a_long_unit_is_undone_without_restoring_each_element() {
 
 #[test]
 fn a_short_attempt_does_not_sort_a_large_overlay_and_later_scans_need_not() {
-    let (log, mut overlay) = (Programs::new(), Overlay::default());
+    let log = Programs::new();
+    let mut overlay = Overlay::default();
     for (steps, added, can_scan) in [
         (u64::MAX, 0..2_000, None),
         (5_000, 0..0, Some(false)),
@@ -573,7 +603,8 @@ fn a_program_may_return_to_any_of_its_many_keys() {
 fn a_load_replaces_its_key_and_continues_only_its_own_collection() {
     let mut log = Programs::new();
     let load = |kind, version, subkey: &'static str| {
-        let (key, elements) = ("k".into(), vec![(subkey.into(), "v".into())]);
+        let key = "k".into();
+        let elements = vec![(subkey.into(), "v".into())];
         Op::Load(Box::new(Load {
             key,
             kind,
@@ -643,7 +674,8 @@ fn a_program_neither_reads_a_marked_key_nor_scans_past_it() {
 
 #[test]
 fn a_unit_that_meets_a_bound_has_no_effect_even_if_it_ignores_the_error() {
-    let (mut log, large) = (Programs::new(), vec![0; command::SMALL_VALUE_BYTES_MAX]);
+    let mut log = Programs::new();
+    let large = vec![0; command::SMALL_VALUE_BYTES_MAX];
     log.run(|view| {
         set(view, b"a", &large).and_then(|()| set(view, b"b", &large)).unwrap();
         assert_eq!(set(view, b"c", &large), Err(Stop::EffectBytes));

@@ -61,7 +61,8 @@ fn key(rng: &mut Rng) -> &'static str {
 }
 
 fn native_write(rng: &mut Rng, model: &State) -> Op {
-    let (key, lease) = (Bytes::from(key(rng)), Bytes::from(LEASE));
+    let key = Bytes::from(key(rng));
+    let lease = Bytes::from(LEASE);
     let value = Bytes::from(rng.u8(..).to_string());
     let ttl = [Ttl::Never, Ttl::Keep, Ttl::After(rng.u64(1..40))][rng.usize(..3)];
     let version = model.visible(&key).map_or(0, Stored::version);
@@ -94,7 +95,8 @@ fn native_write(rng: &mut Rng, model: &State) -> Op {
         15 | 16 => Action::KeepAlive { lease },
         _ => Action::Revoke { lease },
     };
-    let (lease, ttl_ms) = (LEASE.into(), 60);
+    let lease = LEASE.into();
+    let ttl_ms = 60;
     let actions = vec![Action::Grant { lease, ttl_ms }, action];
     Op::Txn(Box::new(match rng.bool() {
         true => Txn::default().then(actions),
@@ -127,7 +129,8 @@ fn all_keys(log: &ClientLog) -> Vec<String> {
 impl Program {
     /// Runs one unit, and then one that is undone.
     fn run(self, view: &mut dyn View) -> Result<Seen, Stop> {
-        let (rng, mut seen) = (&mut Rng::with_seed(self.seed), Seen::default());
+        let rng = &mut Rng::with_seed(self.seed);
+        let mut seen = Seen::default();
         view.begin_unit()?;
         for _ in 0..rng.u8(1..=2) {
             self.step(view, rng, &mut seen)?;
@@ -186,9 +189,12 @@ impl Leader {
     fn propose(&mut self, rng: &mut Rng, mut first: Option<Program>) -> Option<(Program, Slot)> {
         self.model.now.0 += rng.u64(..4);
         self.model.entry(&[]);
-        let (mut commands, mut answers, mut waiting) = (Vec::new(), Vec::new(), None);
+        let mut commands = Vec::new();
+        let mut answers = Vec::new();
+        let mut waiting = None;
         for _ in 0..rng.u8(1..=3) {
-            let (seed, watched) = (rng.u64(..), self.applied.state.revision());
+            let seed = rng.u64(..);
+            let watched = self.applied.state.revision();
             let program = first.take().or((rng.u8(..3) > 0).then_some(Program { seed, watched }));
             let op = match program.map(|program| (program, self.run(program))) {
                 Some((_, Ok(effects))) => Op::Effects(effects),
@@ -212,16 +218,19 @@ impl Leader {
 
     fn command(&mut self, op: Op) -> Command {
         self.commands += 1;
-        let (id, valid_until) = (1, LogTime(self.model.now.0 + 5_000));
+        let id = 1;
+        let valid_until = LogTime(self.model.now.0 + 5_000);
         Command { writer: Writer::Client { id, valid_until }, number: self.commands, low: self.commands, op }
     }
 
     /// Runs a program for the next entry, and on the model. `Err`: it waits for this slot.
     fn run(&mut self, program: Program) -> Result<Effects, Slot> {
-        let (state, slot) = (&self.applied.state, self.next_slot());
+        let state = &self.applied.state;
+        let slot = self.next_slot();
         let terms = Terms { slot, ..Terms::after(state, self.model.now, 0) };
         let mut run = Run::new(state, std::mem::take(&mut self.overlay), terms);
-        let (seen, ran) = (program.run(&mut run), run.finish());
+        let seen = program.run(&mut run);
+        let ran = run.finish();
         let effects = ran.effects(state.applied(), Some(Bytes::new()));
         self.overlay = ran.overlay;
         let Ok(seen) = seen else {
@@ -258,10 +267,12 @@ impl Leader {
 
 #[test]
 fn programs_and_native_writes_in_open_slots_have_the_results_of_a_serial_run() {
-    let (mut waited, mut overlapped) = (0, 0);
+    let mut waited = 0;
+    let mut overlapped = 0;
     for seed in 0..SEEDS {
         println!("seed {seed}");
-        let (rng, mut leader) = (&mut Rng::with_seed(seed), Leader::default());
+        let rng = &mut Rng::with_seed(seed);
+        let mut leader = Leader::default();
         let mut waiting: Option<(Program, Slot)> = None;
         for _ in 0..ENTRIES {
             waiting = leader.propose(rng, waiting.map(|(program, _)| program));
@@ -273,7 +284,8 @@ fn programs_and_native_writes_in_open_slots_have_the_results_of_a_serial_run() {
             }
         }
         (0..leader.open.len()).for_each(|_| leader.apply());
-        (waited, overlapped) = (waited + leader.waited, overlapped + leader.overlapped);
+        waited = waited + leader.waited;
+        overlapped = overlapped + leader.overlapped;
     }
     assert!(waited > 1_000 && overlapped > 1_000, "{waited} and {overlapped}");
 }

@@ -250,7 +250,8 @@ impl Limits<'_> {
         let peers = self.members.voters().iter().filter(|node| **node != own);
         let reported = peers.filter_map(|node| Some(self.unit_memory_at(*node, self.reports.of(*node)?.quota_bytes)));
         let own_memory = self.unit_memory_at(own, self.capacity.own_quota_bytes());
-        let (mut least, mut least_measured) = (UnitMemory::UNLIMITED, UnitMemory::UNLIMITED);
+        let mut least = UnitMemory::UNLIMITED;
+        let mut least_measured = UnitMemory::UNLIMITED;
         for memory in reported.chain([own_memory]) {
             least = least.min(memory);
             least_measured = if memory.is_measured { least_measured.min(memory) } else { least_measured };
@@ -307,7 +308,8 @@ mod tests {
     fn the_lowest_quota_of_a_voter_counts_once_the_version_shares_it() {
         let mut parts = Parts::of(3);
         parts.settings.quota = Quota { bytes: 900 << 20, is_explicit: true };
-        let (capacity, mut reports) = (Capacity::new(&parts.settings), Reports::new(&parts.settings));
+        let capacity = Capacity::new(&parts.settings);
+        let mut reports = Reports::new(&parts.settings);
         let report =
             own_progress(parts.now, &parts.consensus, Default::default(), 500 << 20, Default::default(), false);
         reports.on_progress(parts.now, NodeId(3), report, &mut parts.consensus);
@@ -347,7 +349,8 @@ mod tests {
     #[test]
     fn a_unit_may_take_half_of_the_measured_free_memory() {
         let parts = Parts::of(1);
-        let (capacity, mut reports) = (Capacity::new(&parts.settings), Reports::new(&parts.settings));
+        let capacity = Capacity::new(&parts.settings);
+        let mut reports = Reports::new(&parts.settings);
         assert!(!capacity.limits(&parts.state, &parts.consensus, &reports).unit_memories().own.is_measured);
         reports.note_free_memory(OWN, 100 << 20, parts.state.usage());
         let memories = capacity.limits(&parts.state, &parts.consensus, &reports).unit_memories();
@@ -356,8 +359,10 @@ mod tests {
 
     #[test]
     fn a_small_voter_limits_a_unit_and_a_small_read_replica_does_not() {
-        let (mut parts, small) = (Parts::of(2), NodeId(2));
-        let (capacity, mut reports) = (Capacity::new(&parts.settings), Reports::new(&parts.settings));
+        let mut parts = Parts::of(2);
+        let small = NodeId(2);
+        let capacity = Capacity::new(&parts.settings);
+        let mut reports = Reports::new(&parts.settings);
         let report = own_progress(parts.now, &parts.consensus, Default::default(), 0, Default::default(), false);
         reports.on_progress(parts.now, small, report, &mut parts.consensus);
         reports.note_free_memory(small, 78 << 20, 0);

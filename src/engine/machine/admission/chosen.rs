@@ -24,7 +24,8 @@ pub(in crate::machine) fn refused<B>(refusal: Refusal, command: &Command<B>, sta
 }
 
 fn refused_to_client<B>(refusal: Refusal, command: &Command<B>, state: &State) -> Outcome {
-    let (number, low) = (command.number, command.low);
+    let number = command.number;
+    let low = command.low;
     let (code, detail) = match refusal {
         Refusal::NumberReused => (
             Code::NumberReused,

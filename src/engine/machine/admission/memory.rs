@@ -83,7 +83,8 @@ pub(in crate::machine) fn check_write(spare: UnitMemory, bytes: u64, rebuilt_byt
     if needed <= spare.bytes || !spare.is_measured {
         return Ok(());
     }
-    let ([needed, bytes], node) = ([needed, spare.bytes].map(round_size), spare.node);
+    let [needed, bytes] = [needed, spare.bytes].map(round_size);
+    let node = spare.node;
     let words = format!(
         "of {node}: this write needs {needed} until it is applied, more than the {bytes} that {node} can spare; write smaller \
          values, delete keys, or give {node} more memory"
@@ -129,7 +130,8 @@ impl RealMemory {
         configured_bytes: u64,
     ) -> Option<bool> {
         self.last = Some((memory, memory.usage_max(usage + history)));
-        let (quota, was_short) = (self.quota(configured_bytes), self.is_short);
+        let quota = self.quota(configured_bytes);
+        let was_short = self.is_short;
         let percent = if was_short { SHORT_PERCENT.1 } else { SHORT_PERCENT.0 };
         self.is_short = quota.is_lowered() && usage >= quota.bytes() / 100 * percent;
         (self.is_short != was_short).then_some(self.is_short)

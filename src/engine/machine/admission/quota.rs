@@ -93,7 +93,9 @@ impl QuotaCheck<'_> {
     }
 
     fn check(&self, growth: u64, pending: u64, allowance: Allowance) -> Result<(), String> {
-        let (limit, is_lowered, node) = (self.limit.0.bytes(), self.limit.0.is_lowered(), self.limit.1);
+        let limit = self.limit.0.bytes();
+        let is_lowered = self.limit.0.is_lowered();
+        let node = self.limit.1;
         let used = pending + self.used_bytes();
         let reserve = RESERVE_BYTES_MIN.max(limit / QUOTA_PER_RESERVE);
         let reserve = match allowance {

@@ -31,7 +31,8 @@ pub(in crate::machine) fn check_valid_until(command: &Command, now: LogTime) -> 
     let Writer::Client { valid_until, .. } = command.writer else {
         return Ok(());
     };
-    let (ahead_ms, behind_ms) = (valid_until.0.saturating_sub(now.0), now.0.saturating_sub(valid_until.0));
+    let ahead_ms = valid_until.0.saturating_sub(now.0);
+    let behind_ms = now.0.saturating_sub(valid_until.0);
     let words = if ahead_ms > VALID_MS_REFUSED {
         format!("the write may run for another {ahead_ms} ms of log time, at most {VALID_MS_REFUSED}")
     } else if behind_ms > GRACE_MS && command.op != Op::Settle {

@@ -85,8 +85,8 @@ impl Clients {
                 let reply = Reply { outcome: relay.lost(Code::LeaderLost), leader: reply.leader };
                 return directives.push(Directive::Reply { id: relay.id, reply });
             }
-            let (next, heartbeat) =
-                (self.relays.next_part(self.runner.service_time(now), (from, relay), offset), Some(heartbeat));
+            let next = self.relays.next_part(self.runner.service_time(now), (from, relay), offset);
+            let heartbeat = Some(heartbeat);
             directives.extend(next.as_ref().and_then(|_| self.relays.author(relay)).map(Directive::AuthorOfForward));
             directives.extend(next.map(|(id, request)| Directive::Forward { id, to: from, relay, request, heartbeat }));
         } else if let Outcome::Done(Served::ReplyPart { offset, part }) = &reply.outcome

@@ -80,7 +80,9 @@ impl LargeReplies {
             if let (Op::Effects(effects), Applied::Done(done)) = (&command.op, applied)
                 && let Some(reply) = effects.reply.filter(|_| done.answer == Answer::ReplyLost && done.slot == slot)
             {
-                let (client, number, reply) = (command.writer.id(), command.number, Bytes::copy_from_slice(reply));
+                let client = command.writer.id();
+                let number = command.number;
+                let reply = Bytes::copy_from_slice(reply);
                 self.keep(Logged { client, number, slot, reply });
             }
         }
@@ -142,7 +144,8 @@ impl LargeReplies {
         let Requester::Peer { node, relay } = requester else {
             return lost;
         };
-        let (key, start) = ((node, relay), offset as usize);
+        let key = (node, relay);
+        let start = offset as usize;
         match self.fetched.get(&key).map(|fetched| &fetched.reply) {
             Some(reply) if start < reply.len() => {
                 let part = reply.slice(start..reply.len().min(start + PART_BYTES));

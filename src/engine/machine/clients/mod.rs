@@ -149,7 +149,9 @@ impl Clients {
     pub(super) fn limit_units(&mut self, memories: UnitMemories, has_chains: bool) {
         self.spare_memory = memories.least_measured;
         let limits = &mut self.runner.limits;
-        (limits.memory, limits.own_memory, limits.has_chains) = (memories.least, memories.own, has_chains);
+        limits.memory = memories.least;
+        limits.own_memory = memories.own;
+        limits.has_chains = has_chains;
     }
 
     /// The last batch was cut into a chain, which ends in `last`.

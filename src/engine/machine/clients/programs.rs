@@ -184,7 +184,8 @@ impl Programs {
         before: WriteCost,
         runner: &mut Runner,
     ) -> Prepared {
-        let (state, (stamp, unix_ms)) = (next.state, next.stamps);
+        let state = next.state;
+        let (stamp, unix_ms) = next.stamps;
         let Writer::Client { id, valid_until } = command.writer else {
             return Prepared::Refuse(refuse(Code::BadRequest, "a session cannot run a program".into()));
         };
@@ -217,7 +218,8 @@ impl Programs {
             }
         }
         self.mark_native_writes(batch, next.slot);
-        let (admitted, shortage) = (Cell::new(WriteCost::default()), Cell::new(None));
+        let admitted = Cell::new(WriteCost::default());
+        let shortage = Cell::new(None);
         let admit = |cost, allowance| {
             let checked = next.admission.check(command, (cost, allowance), before);
             checked.inspect_err(|refused| shortage.set(Some(refused.clone())))?;
@@ -266,7 +268,8 @@ impl Programs {
             End::Slow(attempt) => return Prepared::Slow(attempt),
             End::Failed(refusal) => return Prepared::Refuse(refusal),
         }
-        let (slot, base) = (next.slot, effects.base);
+        let slot = next.slot;
+        let base = effects.base;
         self.open.push_back(Open { slot, base, number });
         self.slots.insert(number, slot);
         Prepared::Propose { op: Op::Effects(effects), cost: admitted.get(), large_reply }

@@ -93,7 +93,8 @@ impl ReadIndexRequest {
     /// There is a new leader or a new connection to it: a request that is not answered is sent again at the end of this
     /// turn.
     pub(super) fn resend_now(&mut self, now: Time) {
-        (self.resend_at, self.repeats) = (self.resend_at.map(|_| now), 0);
+        self.resend_at = self.resend_at.map(|_| now);
+        self.repeats = 0;
     }
 
     pub(super) fn is_overdue(&self, now: Time) -> bool {
@@ -191,7 +192,8 @@ mod tests {
 
     #[test]
     fn a_request_is_answered_when_its_round_is_confirmed_and_its_index_is_applied() {
-        let (n2, n3) = (NodeId(2), NodeId(3));
+        let n2 = NodeId(2);
+        let n3 = NodeId(3);
         let mut pending = PendingReadIndex::default();
         pending.push(n2, request(1));
         pending.begin_round(4, Slot(9));
@@ -222,7 +224,8 @@ mod tests {
 
     #[test]
     fn a_request_is_sent_again_after_growing_pauses_under_its_own_number() {
-        let (ms, pause) = (Time::from_millis, Duration::from_millis(10));
+        let ms = Time::from_millis;
+        let pause = Duration::from_millis(10);
         let mut last = ReadIndexRequest::new(Start { counter: 1, token: 7 });
         assert_eq!(last.next(ms(0), true, pause), request(1));
         assert!(!last.is_overdue(ms(9)) && last.is_overdue(ms(10)));

@@ -322,7 +322,8 @@ mod tests {
     }
 
     fn index(slot: u64) -> ReadIndex {
-        let (slot, clock) = (Slot(slot), None);
+        let slot = Slot(slot);
+        let clock = None;
         ReadIndex { slot, clock }
     }
 

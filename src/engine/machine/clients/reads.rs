@@ -157,7 +157,8 @@ impl Reads {
         let ask = self.request.next(now, has_new_reads, self.resend_after);
         self.queue.request_index(ask.number);
         if !self.rules.ask_for_position {
-            let (slot, clock) = (Slot::ZERO, None);
+            let slot = Slot::ZERO;
+            let clock = None;
             self.queue.on_index(ask.number, ReadIndex { slot, clock });
         }
         self.index_counts.requested += 1;
@@ -303,7 +304,8 @@ impl Reads {
 
     /// Makes the next attempt of a program. `None`: it waits again.
     fn run(&mut self, ready: ReadyProgram, (state, runner): (&State, &mut Runner), now: LogTime) -> Option<Outcome> {
-        let (requester, clock) = (ready.requester, ready.clock);
+        let requester = ready.requester;
+        let clock = ready.clock;
         let terms = Terms { seed: runner.seed(), access: Access::Read { clock }, ..runner.terms(state, now) };
         let call = Call {
             program: &ready.program,

@@ -86,7 +86,8 @@ impl Relays {
         mut request: Request,
         takes_parts: bool,
     ) -> (u64, Request) {
-        let (has_effect, bytes) = (request.op.has_effect(), request_bytes(&request));
+        let has_effect = request.op.has_effect();
+        let bytes = request_bytes(&request);
         let mut upload = None;
         if takes_parts
             && request.op.payload_bytes() > 2 * self.part_bytes
@@ -126,7 +127,9 @@ impl Relays {
         let relay = self.in_flight.get_mut(&number).filter(|relay| relay.to == from)?;
         let is_next = |upload: &&mut Upload| upload.asked < Some(offset) && offset <= upload.body.length;
         let Upload { request, body, bytes, asked, deadline, .. } = relay.upload.as_deref_mut().filter(is_next)?;
-        (*asked, relay.deadline, relay.has_effect) = (Some(offset), *deadline, false);
+        *asked = Some(offset);
+        relay.deadline = *deadline;
+        relay.has_effect = false;
         if now >= *deadline {
             return None;
         }
@@ -254,8 +257,10 @@ mod tests {
 
     #[test]
     fn the_chain_of_another_write_gives_an_upload_no_time_to_send_its_parts() {
-        let (mut relays, ms) = (Relays::new(Start::default(), 100), Time::from_millis);
-        let (id, write) = (RequestId { connection: 1, request: 1 }, RequestOp::Write(put("k", &"v".repeat(500))));
+        let mut relays = Relays::new(Start::default(), 100);
+        let ms = Time::from_millis;
+        let id = RequestId { connection: 1, request: 1 };
+        let write = RequestOp::Write(put("k", &"v".repeat(500)));
         let (number, _) = relays.add((id, NodeId(2)), (Time::ZERO, ms(100)), request(write), true);
         relays.extend_writes(ms(2_000));
         assert!(relays.next_part(ms(150), (NodeId(2), number), 0).is_none());

@@ -110,7 +110,8 @@ mod tests {
 
     #[test]
     fn the_other_items_keep_their_turns_when_some_are_taken() {
-        let (mut rotation, mut taken) = (Rotation::default(), Vec::new());
+        let mut rotation = Rotation::default();
+        let mut taken = Vec::new();
         push(&mut rotation, &[111, 113, 211, 312, 313, 314, 412]);
         assert_eq!(rotation.pop(), Some(111));
         rotation.take_if(&|item| item % 2 == 1, &mut taken);

@@ -227,7 +227,9 @@ impl SlowQueue {
 
     /// A turn begins.
     pub(super) fn on_turn(&mut self, now: Time, service_time: Time) {
-        (self.now, self.service_time, self.second_steps) = (now, service_time, [0; 2]);
+        self.now = now;
+        self.service_time = service_time;
+        self.second_steps = [0; 2];
         self.second.begin_rest(now);
         if self.chain_end.is_none() {
             self.full.begin_rest(now);
@@ -313,7 +315,8 @@ impl SlowQueue {
         let waiting = self.rotation(kind, attempt).pop()?;
         let job = self.release(waiting)?;
         if attempt.is_full() {
-            (self.is_full_taken, self.full.was_chain) = (true, attempt == Attempt::Chain);
+            self.is_full_taken = true;
+            self.full.was_chain = attempt == Attempt::Chain;
         }
         Some(job)
     }
@@ -366,7 +369,8 @@ impl SlowQueue {
                 && let Err(refusal) = (SlowWait { has_time, queued, keeps_place }).check(self.queued_max)
             {
                 refusals.push((waiting.job.requester(), refusal));
-                (waiting.is_vacant, waiting.leaves_at) = (true, service_time);
+                waiting.is_vacant = true;
+                waiting.leaves_at = service_time;
                 if has_time && keeps_place {
                     waiting.leaves_at = service_time + PLACE_KEPT_FOR;
                     self.vacant.insert(waiting.job.connection(), waiting.place);
@@ -410,7 +414,8 @@ impl Waiting {
 
     /// Puts the repeat of a write in its vacant place.
     pub(super) fn fill(&mut self, write: QueuedWrite) {
-        let (deadline, service_time) = (write.deadline, write.service_since);
+        let deadline = write.deadline;
+        let service_time = write.service_since;
         let Job::Write(old) = &self.job else { unreachable!("only writes keep their places") };
         let job = Job::Write(QueuedWrite { attempt: old.attempt, ..write });
         *self = Waiting::new(job, self.place, deadline, service_time);
@@ -456,13 +461,15 @@ impl Lane {
 
     /// Whether the rest is over, a job of this kind waits, and it is neither the other kind's turn nor a chain's.
     fn is_due(&self, kind: Kind, now: Time) -> bool {
-        let (own, is_rested) = (self.waiting[kind as usize].len(), self.unmeasured.is_none() && now >= self.not_before);
+        let own = self.waiting[kind as usize].len();
+        let is_rested = self.unmeasured.is_none() && now >= self.not_before;
         is_rested && own > 0 && (self.last != Some(kind) || own == self.units()) && !self.is_chain_due(now)
     }
 
     /// An attempt that causes a rest has begun in the turn of `began`.
     fn on_attempt(&mut self, kind: Kind, began: Time, is_undone: bool) {
-        (self.unmeasured, self.was_undone) = (Some(began), is_undone);
+        self.unmeasured = Some(began);
+        self.was_undone = is_undone;
         if !self.was_chain {
             self.last = Some(kind);
         }

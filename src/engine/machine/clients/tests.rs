@@ -107,7 +107,8 @@ impl Node {
     }
 
     fn propose(&mut self) -> ProposedBatch {
-        let (state, limit) = (&State::new(), (QuotaLimit::configured(u64::MAX), OWN));
+        let state = &State::new();
+        let limit = (QuotaLimit::configured(u64::MAX), OWN);
         let replica = Replica::new(Settings::new(OWN, vec![OWN]).replica_config(Membership::founding([OWN])));
         let next = NextEntry {
             slot: Slot(1),
@@ -166,7 +167,8 @@ fn a_follower_forwards_a_write_and_reads_at_the_index_that_the_leader_sends() {
     let other_process = ReadPositionId { start: 1, ..ask };
     node.clients.reads.on_read_index(other_process, Slot::ZERO, None);
     let answer = |node: &mut Node| {
-        let (state, mut out) = (State::under(synod_paxos::rules::Rules::KEPT, 1), Outbox::default());
+        let state = State::under(synod_paxos::rules::Rules::KEPT, 1);
+        let mut out = Outbox::default();
         node.with(|clients, agreement, directives| {
             clients.reads.answer(agreement, (&state, &mut clients.runner), || (None, LogTime(0)), &mut out, directives)
         });
@@ -235,10 +237,12 @@ fn a_leader_that_steps_down_refuses_what_waited_and_leaves_what_it_proposed_unkn
     node.clients.writes.on_proposed(Slot(1), batch);
     node.request(client(2), delete());
     node.request(client(3), get());
-    (node.role, node.leader) = (Role::Follower, None);
+    node.role = Role::Follower;
+    node.leader = None;
     node.with(|clients, agreement, directives| clients.on_agreement(NOW, agreement, |_, _| true, directives));
     let code = Code::LeaderLost;
-    let (unknown, refused) = (Outcome::Unknown { code }, not_done(Code::NotLeader));
+    let unknown = Outcome::Unknown { code };
+    let refused = not_done(Code::NotLeader);
     assert_eq!(node.outcomes(), [unknown, refused.clone(), refused]);
     assert!(node.clients.is_idle());
 }
@@ -289,7 +293,8 @@ fn large_requests_leave_a_quarter_of_the_queue_to_small_ones() {
     let mut node = Node::leading();
     node.clients.queue_limits.bytes = 4 << 20;
     let put = |bytes| {
-        let (key, value) = (Bytes::from_static(b"k"), vec![0; bytes].into());
+        let key = Bytes::from_static(b"k");
+        let value = vec![0; bytes].into();
         RequestOp::Write(Op::Put { key, value, if_absent: false, want_previous: false })
     };
     assert!(

@@ -76,7 +76,8 @@ impl Uploads {
     ) -> Result<RequestOp, Outcome> {
         let name =
             Name { peer, client: head.session.id, number: head.number, is_keyed: head.low == 0, body: part.body };
-        let (length, offset) = (part.body.length as usize, part.offset as usize);
+        let length = part.body.length as usize;
+        let offset = part.offset as usize;
         let end = offset.saturating_add(part.bytes.len());
         if end > length {
             return Err(refuse(Code::BadRequest, format!("a part ends at byte {end} of a write of {length}")));
@@ -86,7 +87,8 @@ impl Uploads {
         }
         let new = || Upload { content: Content::Arriving(Vec::with_capacity(length)), used_at: now, deadline };
         let upload = self.bodies.entry(name).or_insert_with(new);
-        (upload.used_at, upload.deadline) = (now, deadline);
+        upload.used_at = now;
+        upload.deadline = deadline;
         if let Content::Arriving(bytes) = &mut upload.content
             && bytes.len() == offset
         {

@@ -107,12 +107,14 @@ impl WriteQueue {
     /// A short write of `bytes` arrives while long ones wait.
     fn pass_first_long(&mut self, service_time: Time, bytes: usize) {
         let index = self.len() - self.long;
-        let (first, (since, passed)) = (&mut self.queue[index], self.passed.get_or_insert((service_time, 0)));
+        let first = &mut self.queue[index];
+        let (since, passed) = self.passed.get_or_insert((service_time, 0));
         if *passed < first.bytes && service_time.since(*since) < PASSED_FOR_MAX {
             *passed += bytes;
         } else {
             first.service_since = service_time; // otherwise its long wait would get short writes refused
-            (self.long, self.passed) = (self.long - 1, None);
+            self.long = self.long - 1;
+            self.passed = None;
         }
     }
 
@@ -142,7 +144,8 @@ impl WriteQueue {
         }
         let write = self.queue.pop_front()?;
         if self.long > self.len() {
-            (self.long, self.passed) = (self.len(), None);
+            self.long = self.len();
+            self.passed = None;
         }
         self.bytes -= write.bytes;
         self.programs -= usize::from(write.program().is_some());
@@ -167,7 +170,8 @@ impl WriteQueue {
         let mut taken = Vec::new();
         self.long = self.queue.range(self.len() - self.long..).filter(|write| !is_taken(write)).count();
         self.passed.take_if(|_| self.long == 0);
-        let (bytes, programs) = (&mut self.bytes, &mut self.programs);
+        let bytes = &mut self.bytes;
+        let programs = &mut self.programs;
         self.queue.retain(|write| {
             let is_taken = is_taken(write);
             if is_taken {
@@ -259,7 +263,8 @@ mod tests {
         const LONG: usize = 70_000;
         // One short write arrives and one write leaves every 10 ms.
         for (short, expected) in [(60_000, [3, 7]), (100, [11, 23])] {
-            let (mut queue, mut turns) = (WriteQueue::default(), Vec::new());
+            let mut queue = WriteQueue::default();
+            let mut turns = Vec::new();
             [LONG, LONG, short].into_iter().for_each(|bytes| queue.push(write(bytes, Time::ZERO), bytes == LONG));
             for turn in 1..100 {
                 let now = Time::from_millis(10 * turn);

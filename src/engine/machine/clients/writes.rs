@@ -345,7 +345,9 @@ impl Writes {
 
     /// A change of version or members was proposed in `slot`.
     pub(in crate::machine) fn on_change_proposed(&mut self, slot: Slot, entry: Entry) {
-        let (waiters, cost, large_replies) = (Vec::new(), WriteCost::default(), BTreeMap::new());
+        let waiters = Vec::new();
+        let cost = WriteCost::default();
+        let large_replies = BTreeMap::new();
         let values = OpenValues::default();
         self.proposed.insert(slot, ProposedBatch { entry, waiters, cost, copied_bytes: 0, values, large_replies });
     }
@@ -531,8 +533,9 @@ impl Forming<'_> {
                 self.large_replies.insert(self.waiters.len(), reply);
             }
         } else {
-            let (state, spare, bytes) =
-                (self.next.state, self.next.admission.spare_memory, command_bytes(command) as u64);
+            let state = self.next.state;
+            let spare = self.next.admission.spare_memory;
+            let bytes = command_bytes(command) as u64;
             if let Err(refusal) = memory::check_write(spare, bytes, rebuilt_bytes) {
                 // A repeat rebuilds nothing, but its own bytes still go through the log.
                 let is_repeat = state.keeps_no_reply_for(command);

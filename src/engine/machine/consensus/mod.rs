@@ -223,7 +223,8 @@ impl Consensus {
     #[inline]
     pub(super) fn drain(&mut self, state: &State, directives: &mut Vec<Directive>) {
         if !self.out.is_empty() {
-            let (identity, bytes_max) = (&self.identity, self.part_bytes);
+            let identity = &self.identity;
+            let bytes_max = self.part_bytes;
             for mut output in self.out.drain() {
                 if let Output::Send { message, .. } = &mut output {
                     self.time.on_send(message, state);
@@ -253,7 +254,8 @@ mod tests {
     #[test]
     fn a_start_from_a_snapshot_is_recorded_unless_the_log_proves_its_slot() {
         for is_proven in [false, true] {
-            let (mut parts, state) = (Parts::of(1), Parts::leading().state);
+            let mut parts = Parts::of(1);
+            let state = Parts::leading().state;
             let slot = state.applied();
             parts.consensus.restore(&state);
             parts.state = state;

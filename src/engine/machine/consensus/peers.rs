@@ -70,7 +70,8 @@ impl Consensus {
                     && self.replica.recovery().is_some()
                 {
                     // Recorded first: the identities in the answer are true, whether or not its votes count in the end.
-                    let (own, written) = (self.node, self.out.written());
+                    let own = self.node;
+                    let written = self.out.written();
                     for (record, peer, node) in self.identity.peers.learn_identities(own, &answer.lives, written) {
                         self.replica.expect(node, peer.incarnation.generation);
                         self.append(vec![record], state, directives);
@@ -185,7 +186,8 @@ impl Consensus {
         self.replica.set_read_lease_length(self.identity.read_lease_length());
         if let Some(founders) = self.identity.take_founders() {
             self.replica.set_founders(founders);
-            let (weaker, code) = (self.identity.weaker_peers(), ErrorCode::NotAllowed);
+            let weaker = self.identity.weaker_peers();
+            let code = ErrorCode::NotAllowed;
             directives.extend(weaker.map(|(peer, detail)| Directive::Refuse { peer, code, detail }));
         }
         for peer in self.identity.take_unwanted_peers() {

@@ -122,7 +122,8 @@ impl Founding {
             true => 0,
             false => cluster_id(&self.cluster_name, &roster),
         };
-        (self.roster, self.roster_record) = (roster, record);
+        self.roster = roster;
+        self.roster_record = record;
         self.confirmed.clear();
     }
 

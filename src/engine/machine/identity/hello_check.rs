@@ -112,7 +112,8 @@ fn check_unfounded(identity: &Identity, peer: &NodeHello) -> Result<(), (ErrorCo
         return refuse(words);
     }
     if peer.base != identity.info.base {
-        let (theirs, own) = (peer.base, identity.info.base);
+        let theirs = peer.base;
+        let own = identity.info.base;
         return refuse(format!(
             "n{}'s log begins after slot {} (digest {:016x}), this node's after slot {} (digest {:016x}): restored from \
              different backups; restore all nodes from one",

@@ -75,7 +75,8 @@ impl Identity {
         self.members.on_hello(peer, hello.features & hello::FEATURE_JOIN != 0);
         self.links.on_hello(from, hello, peer);
         records.extend(self.check_own_memory(from, peer, written + records.len() as u64));
-        let (incarnation, start) = (peer.incarnation, peer.start);
+        let incarnation = peer.incarnation;
+        let start = peer.start;
         self.peers.greet(from, dialled, PeerIdentity { incarnation, start });
         if !peer.founded {
             self.founding.meet(from, (peer.incarnation, peer.base));

@@ -113,9 +113,11 @@ impl Identity {
 
     /// Takes addresses, and news of the members, from the nodes that are or may become this node's peers.
     pub(in crate::machine) fn on_survey(&mut self, survey: &Survey) {
-        let (own, is_founded) = (self.info.node, self.founding.has_founded());
+        let own = self.info.node;
+        let is_founded = self.founding.has_founded();
         let mut found: BTreeMap<NodeId, Vec<&str>> = BTreeMap::new();
-        let (mut invited, mut hints) = (BTreeSet::new(), Vec::new());
+        let mut invited = BTreeSet::new();
+        let mut hints = Vec::new();
         self.weakness = None;
         self.excluded_by = None;
         for (probe, answer, peer) in survey.answers() {
@@ -142,7 +144,8 @@ impl Identity {
         if let Some(join) = &mut self.join {
             join.rival = rival;
             join.has_surveyed = true;
-            (join.silent, join.invited_by) = (survey.silent(), invited.first().copied());
+            join.silent = survey.silent();
+            join.invited_by = invited.first().copied();
             join.addresses = survey.addresses();
         }
         self.members.discover(found, invited);
@@ -209,7 +212,8 @@ impl Identity {
 
     /// Whether this node's own state lets it take `roster` in place of the one that it has, if any.
     fn check_roster(&self, roster: &[RosterEntry]) -> Result<(), String> {
-        let (node, own_id) = (self.info.node, self.cluster_id());
+        let node = self.info.node;
+        let own_id = self.cluster_id();
         let is_own = |entry: &RosterEntry| {
             (entry.node, entry.incarnation, entry.base) == (node, self.info.incarnation, self.info.base)
         };
@@ -360,7 +364,9 @@ mod tests {
 
     fn request(nodes: &[&Identity]) -> InitRequest {
         let founder = |of: &&Identity| {
-            let (node, incarnation, base) = (of.info.node, of.info.incarnation, of.info.base);
+            let node = of.info.node;
+            let incarnation = of.info.incarnation;
+            let base = of.info.base;
             let entry = RosterEntry { node, incarnation, base };
             (entry, format!("{node}:7001"))
         };
@@ -387,7 +393,8 @@ mod tests {
     #[test]
     fn every_address_of_a_name_must_answer_in_one_family() {
         let peer = waiting(2);
-        let (up, down) = (Some(&peer), None);
+        let up = Some(&peer);
+        let down = None;
         let [v4, other, v6] = ["10.0.0.2:7001", "10.0.0.3:7001", "[::2]:7001"];
         for (addresses, is_accepted) in [
             (&[(v4, up), (other, up)][..], true),
@@ -407,8 +414,10 @@ mod tests {
 
     #[test]
     fn a_node_that_missed_the_end_of_a_founding_founds_nothing_by_itself_or_without_its_peers() {
-        let (mut node, first) = (waiting(1), waiting(2));
-        let (both, alone) = (request(&[&node, &first]), request(&[&node]));
+        let mut node = waiting(1);
+        let first = waiting(2);
+        let both = request(&[&node, &first]);
+        let alone = request(&[&node]);
         init(&mut node, &both, &survey(&[])).expect("it waits");
         let refusal = init(&mut node, &alone, &survey(&[])).expect_err("n2 may have founded the first");
         assert!(matches!(refusal, InitRefusal::Final(why) if why.contains("has begun a cluster of n1 n2")));

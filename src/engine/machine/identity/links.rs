@@ -125,7 +125,8 @@ impl Links {
         peers: impl Iterator<Item = NodeId>,
         is_optional: impl Fn(NodeId) -> bool,
     ) -> (Vec<NodeId>, Vec<NodeId>) {
-        let (mut absent, mut older) = (Vec::new(), Vec::new());
+        let mut absent = Vec::new();
+        let mut older = Vec::new();
         for member in peers {
             match self.version_of(member) {
                 None if is_optional(member) => {}

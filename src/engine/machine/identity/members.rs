@@ -182,7 +182,8 @@ impl Members {
             }
             self.discovered.insert(node, addresses);
         }
-        (self.inviting, self.has_changed) = (inviting, true);
+        self.inviting = inviting;
+        self.has_changed = true;
     }
 
     /// The most likely address of each peer, in ascending order of id: that of the last link, if there was one. It may
@@ -250,13 +251,15 @@ impl Members {
     fn set_own(&mut self, own: Announcement) {
         self.added_in = own.members().map(|node| (node, self.added_in(node))).collect();
         self.hear_of(&own);
-        (self.own, self.has_changed) = (own, true);
+        self.own = own;
+        self.has_changed = true;
     }
 
     /// Some node of this cluster is in `config`.
     pub(super) fn hear_of(&mut self, config: &Announcement) {
         if config.number > self.newest.number {
-            (self.newest, self.has_changed) = (config.clone(), true);
+            self.newest = config.clone();
+            self.has_changed = true;
         }
     }
 
@@ -264,12 +267,14 @@ impl Members {
     pub(super) fn forget_reports(&mut self) {
         self.peers.retain(|_, peer| peer.config.number == UNFOUNDED);
         self.advertised.retain(|node, _| self.peers.contains_key(node));
-        (self.newest, self.has_changed) = (self.own.clone(), true);
+        self.newest = self.own.clone();
+        self.has_changed = true;
     }
 
     /// An accepted HELLO. `joins`: its sender has `--join`.
     pub(super) fn on_hello(&mut self, hello: &NodeHello, joins: bool) {
-        let (config, listed) = (config_of(hello), (!joins).then(|| hello.listed.clone()));
+        let config = config_of(hello);
+        let listed = (!joins).then(|| hello.listed.clone());
         self.hear_of(&config);
         self.peers.insert(hello.node, Peer { config, listed });
         self.advertised.insert(hello.node, hello.advertise.as_str().into());
@@ -281,7 +286,8 @@ impl Members {
         self.hear_of(config);
         let behind = self.peers.get_mut(&from).filter(|peer| peer.config.number < config.number);
         let Some(peer) = behind else { return false };
-        (peer.config, self.has_changed) = (config.clone(), true);
+        peer.config = config.clone();
+        self.has_changed = true;
         true
     }
 
@@ -339,7 +345,8 @@ impl Members {
         if !std::mem::take(&mut self.has_changed) && self.deadline().is_none_or(|due| now < due) {
             return Vec::new();
         }
-        let (before, mut closed) = (std::mem::take(&mut self.closing), Vec::new());
+        let before = std::mem::take(&mut self.closing);
+        let mut closed = Vec::new();
         for (node, peer) in &self.peers {
             let Err(reason) = self.admit(*node, &peer.config) else {
                 continue;
@@ -414,7 +421,8 @@ mod tests {
 
     #[test]
     fn a_survey_is_told_the_address_that_has_worked() {
-        let (peer, mut members) = (NodeId(2), node_in(1, &config(2, &[1, 2])));
+        let peer = NodeId(2);
+        let mut members = node_in(1, &config(2, &[1, 2]));
         members.advertised.insert(peer, "unknown-name:7001".into());
         let found = vec!["unknown-name:7001", "10.0.0.2:7001"];
         members.discover([(peer, found)].into(), BTreeSet::new());
@@ -430,7 +438,8 @@ mod tests {
 
     #[test]
     fn a_guess_stays_one_if_a_survey_passes_it_on() {
-        let (peer, mut members) = (NodeId(2), node_in(1, &config(2, &[1, 2])));
+        let peer = NodeId(2);
+        let mut members = node_in(1, &config(2, &[1, 2]));
         members.configured.insert(peer, "db2:7001".into());
         members.discover([(peer, vec!["10.0.0.9:7001"])].into(), BTreeSet::new());
         members.update(Time::ZERO);
@@ -442,7 +451,8 @@ mod tests {
 
     #[test]
     fn both_ends_of_a_link_agree_whether_it_is_wanted() {
-        let (old, new) = (config(2, &[1, 2, 3]), config(3, &[3, 4, 5]));
+        let old = config(2, &[1, 2, 3]);
+        let new = config(3, &[3, 4, 5]);
         let cases = [
             ((3, &old), (4, &new), true, "a returning member and a peer that it never knew"),
             ((3, &old), (1, &new), true, "a removed node serves the log"),

@@ -136,7 +136,8 @@ impl Identity {
     /// # Errors
     /// The roster in the log belongs to another cluster than the state.
     pub(super) fn begin_from(&mut self, origin: Origin, is_checked: bool) -> Result<(), String> {
-        (self.origin, self.checks_origin) = (origin, is_checked);
+        self.origin = origin;
+        self.checks_origin = is_checked;
         self.info.base = base_of(self.founding.roster()).unwrap_or(origin.base());
         if self.founding.roster().is_empty() || !is_checked {
             return Ok(());

@@ -105,9 +105,11 @@ mod tests {
 
     #[test]
     fn state_fits_the_cluster_that_it_is_part_of_and_no_state_fits_any() {
-        let (node, base) = (NodeId(1), Base { slot: Slot(9), digest: 7 });
+        let node = NodeId(1);
+        let base = Base { slot: Slot(9), digest: 7 };
         let roster = |base| [RosterEntry { node, incarnation: Incarnation::default(), base }];
-        let (restored, fresh) = (roster(base), roster(Base::default()));
+        let restored = roster(base);
+        let fresh = roster(Base::default());
         let later = Base { slot: Slot(10), ..base };
         let own_id = cluster_id("a", &restored);
         // origin, whether it fits the restored cluster, whether it fits the cluster that began empty

@@ -117,7 +117,8 @@ impl PeerIdentities {
     /// `starts-only-count-up`. If one generation has two tokens, the first one stays.
     fn is_news(&self, node: NodeId, life: PeerIdentity) -> bool {
         self.of(node).is_none_or(|known| {
-            let (old, new) = (known.incarnation, life.incarnation);
+            let old = known.incarnation;
+            let new = life.incarnation;
             new.generation > old.generation || new == old && life.start.counter > known.start.counter
         })
     }
@@ -179,7 +180,8 @@ mod tests {
 
     #[test]
     fn a_new_start_is_remembered_once_its_node_has_read_what_was_remembered_before() {
-        let (mut peers, n2) = (PeerIdentities::default(), NodeId(2));
+        let mut peers = PeerIdentities::default();
+        let n2 = NodeId(2);
         peers.recover(n2, life(1, 5, 55));
         peers.greet(n2, true, life(1, 9, 99));
         assert_eq!(peers.of(n2), Some(life(1, 5, 55)), "its HELLO alone changes nothing");
@@ -195,7 +197,8 @@ mod tests {
 
     #[test]
     fn what_an_older_start_or_life_says_changes_nothing() {
-        let (mut peers, n2) = (PeerIdentities::default(), NodeId(2));
+        let mut peers = PeerIdentities::default();
+        let n2 = NodeId(2);
         peers.recover(n2, life(2, 5, 55));
         for older in [life(2, 5, 56), life(2, 4, 1), life(1, 9, 9)] {
             peers.greet(n2, true, older);

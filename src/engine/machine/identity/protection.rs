@@ -78,7 +78,8 @@ impl Identity {
 
     /// Whether a peer has yet to apply the configuration that added it. A founder was never added.
     fn is_new(&self, peer: &NodeHello) -> bool {
-        let (config, added_in) = (config_of(peer), self.members.added_in(peer.node));
+        let config = config_of(peer);
+        let added_in = self.members.added_in(peer.node);
         let is_founder = is_founder(self.founding.roster(), (peer.node, peer.incarnation));
         let has_joined = config.lists(peer.node) && config.number >= added_in || is_founder && added_in <= 1;
         !has_joined && config.number <= self.members.own().number
@@ -132,7 +133,8 @@ mod tests {
                 if id <= 2 { MemberRole::Voter } else { MemberRole::Learner }
             };
             let members = ids.iter().map(|id| Member::new(NodeId(*id), String::new(), role(*id)));
-            let (first, members) = (Slot(number), members.collect());
+            let first = Slot(number);
+            let members = members.collect();
             identity.switch(&Configuration { number, first, members });
         }
         identity
@@ -174,7 +176,8 @@ mod tests {
 
     #[test]
     fn new_nodes_that_have_met_part_when_the_more_secure_one_is_founded() {
-        let (mut strong, weak) = (node(4, USERS, 0), node(5, TLS, 0));
+        let mut strong = node(4, USERS, 0);
+        let weak = node(5, TLS, 0);
         strong.on_hello(NodeId(5), &weak.hello_to(Some(NodeId(4))), true, 0);
         strong.on_hello(NodeId(1), &node(1, TLS, 4).hello_to(Some(NodeId(4))), true, 0);
         assert!(strong.take_founders().is_some());

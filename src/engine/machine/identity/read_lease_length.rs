@@ -94,7 +94,8 @@ impl ReadLeaseLength {
         if theirs == self.ms() || takes_over || is_taken_over {
             return Ok(());
         }
-        let (theirs, own) = (named(theirs), named(self.ms()));
+        let theirs = named(theirs);
+        let own = named(self.ms());
         Err(format!("its cluster is {theirs}, this one {own} (--read-lease)"))
     }
 }

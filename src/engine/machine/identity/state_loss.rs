@@ -252,7 +252,8 @@ impl StateLoss {
     /// Only the first cause counts.
     fn leave_whole(&mut self, code: VoterCode, state: State) {
         if matches!(self.state, State::Whole) {
-            (self.code, self.state) = (code, state);
+            self.code = code;
+            self.state = state;
         }
     }
 
@@ -266,7 +267,8 @@ impl StateLoss {
 
     /// Takes a new incarnation, which the record with the number `record` keeps.
     pub(super) fn take(&mut self, incarnation: Incarnation, record: u64) {
-        (self.taken, self.mark_of_loss) = (Some(incarnation), None);
+        self.taken = Some(incarnation);
+        self.mark_of_loss = None;
         if let State::Lost { reason, .. } = &mut self.state {
             let reason = std::mem::take(reason);
             self.state = State::Takes { reason, incarnation, record };
@@ -287,7 +289,8 @@ impl StateLoss {
 
     /// A record shows that the node took a new incarnation after the loss.
     pub(super) fn recover_incarnation(&mut self, incarnation: Incarnation) {
-        (self.taken, self.mark_of_loss) = (Some(incarnation), None);
+        self.taken = Some(incarnation);
+        self.mark_of_loss = None;
         self.state = State::Whole;
     }
 

@@ -59,7 +59,9 @@ fn a_checkpoint_between_the_length_of_leases_and_the_roster_carries_the_length()
 #[test]
 fn a_hello_that_was_meant_for_another_node_is_refused_with_or_without_its_receiver() {
     let HelloKind::Node(founded) = hello_of_founded_peer().kind else { unreachable!("it is of a node") };
-    let (meant, incarnation, start) = (NodeId(3), founded.roster[2].incarnation, Start::default());
+    let meant = NodeId(3);
+    let incarnation = founded.roster[2].incarnation;
+    let start = Start::default();
     let records = [Record::Lease(646), Record::Roster(founded.roster), Record::Founded];
     let mut peer = identity_of(PEER);
     let met = Record::Peer { node: meant, incarnation, start };

@@ -34,7 +34,8 @@ impl LogClock {
 
     /// Makes the current reading the base.
     pub(super) fn rebase(&mut self, now: Boottime, limit: Duration) {
-        (self.base, self.at) = (self.precise(now, limit), self.at.max(now));
+        self.base = self.precise(now, limit);
+        self.at = self.at.max(now);
     }
 
     /// Does not count this much of the time since the base.

@@ -203,7 +203,8 @@ impl Timekeeper {
         let boottime = self.turn().boottime;
         match message {
             Message::Heartbeat(heartbeat) if heartbeat.ballot.node == from => {
-                let (ballot, round) = (heartbeat.ballot, heartbeat.round);
+                let ballot = heartbeat.ballot;
+                let round = heartbeat.round;
                 if (HeartbeatId { ballot, round }) >= self.heartbeat {
                     self.heartbeat = HeartbeatId { ballot, round };
                     self.leader_clock = heartbeat.log_time.map(|time| (time, now));
@@ -223,7 +224,8 @@ impl Timekeeper {
 
     /// Adds this node's clock readings to a message that is about to be sent.
     pub(super) fn on_send(&mut self, message: &mut Message, state: &State) {
-        let (turn, reading) = (self.turn, self.reading(state));
+        let turn = self.turn;
+        let reading = self.reading(state);
         match (message, &mut self.term, turn) {
             (Message::Heartbeat(heartbeat), Some(term), Some(turn)) if heartbeat.ballot == term.ballot => {
                 term.rounds.on_heartbeat(heartbeat.round, turn.boottime);
@@ -380,14 +382,17 @@ impl Timekeeper {
             wall_clocks: WallClocks::new(self.slack),
             next_unix_us: 0,
         });
-        (term.barrier, term.has_timeline) = (slot, has_timeline);
-        (term.is_past_barrier, term.is_serving) = (false, false);
+        term.barrier = slot;
+        term.has_timeline = has_timeline;
+        term.is_past_barrier = false;
+        term.is_serving = false;
     }
 
     /// `count-downtime`. The last stamped entry was created before the date that the state has stored, and the current
     /// date is at least the earliest. The slack covers the error of the wall clocks at both ends.
     fn count_downtime(&mut self, dates: Dates, replica: &Replica, state: &State) -> Option<Note> {
-        let (timeline, before) = (state.timeline(), self.reading(state));
+        let timeline = state.timeline();
+        let before = self.reading(state);
         let is_guarded = replica.membership().voters().len() == 1 && before < timeline.guarded_until;
         if !self.counts_downtime || is_guarded || !state.has_ttls() || timeline.unix_ms == 0 {
             return None;
@@ -464,7 +469,8 @@ impl Timekeeper {
     }
 
     fn dates(&self) -> Option<Dates> {
-        let (term, turn) = (self.term.as_ref()?, self.turn?);
+        let term = self.term.as_ref()?;
+        let turn = self.turn?;
         term.wall_clocks.dates(term.quorum, turn.boottime, turn.unix_ms)
     }
 
@@ -486,12 +492,14 @@ impl Timekeeper {
     fn on_stamped(&mut self, now: Time, slot: Slot, is_expiry: bool, state: &State) {
         self.clock.rebase(self.turn().boottime, self.run_limit(state));
         if let Some(term) = &mut self.term {
-            let (barrier, applied) = (term.barrier, state.applied());
+            let barrier = term.barrier;
+            let applied = state.applied();
             assert!(
                 barrier <= applied,
                 "barrier-before-service: slot {slot} is stamped, barrier {barrier}, applied {applied}"
             );
-            (term.last_stamped, term.is_expiry_unannounced) = ((slot, now), is_expiry);
+            term.last_stamped = (slot, now);
+            term.is_expiry_unannounced = is_expiry;
         }
     }
 }

@@ -86,7 +86,9 @@ impl WallClocks {
     pub(super) fn dates(&self, quorum: usize, now: Boottime, unix_ms: u64) -> Option<Dates> {
         let own = Reading { unix_ms, asked: now, received: now };
         let recent = self.peers.values().filter(|peer| now.since(peer.asked) <= self.age_max);
-        let (mut lows, mut highs, mut count) = ([0; MEMBERS_MAX], [0; MEMBERS_MAX], 0);
+        let mut lows = [0; MEMBERS_MAX];
+        let mut highs = [0; MEMBERS_MAX];
+        let mut count = 0;
         for reading in recent.chain([&own]) {
             (lows[count], highs[count]) = reading.bounds(now);
             count += 1;
@@ -113,7 +115,8 @@ mod tests {
     fn clocks(peers: &[u64]) -> WallClocks {
         let mut clocks = WallClocks::new(Duration::from_secs(1));
         for (node, unix_ms) in (2..).zip(peers.iter().copied()) {
-            let (asked, received) = (ms(100), ms(120));
+            let asked = ms(100);
+            let received = ms(120);
             clocks.insert(NodeId(node), Reading { unix_ms, asked, received });
         }
         clocks

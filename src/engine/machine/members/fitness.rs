@@ -126,7 +126,8 @@ impl Fitness<'_> {
     /// What prevents the leader from giving all `members` their target roles; empty if nothing does.
     pub(super) fn obstacles_to_targets(&self, members: &[Member]) -> Vec<String> {
         let next = plan::finish(members);
-        let (voters, span) = (plan::voters(&next), self.settings.promote_after);
+        let voters = plan::voters(&next);
+        let span = self.settings.promote_after;
         let joining = members.iter().filter(|member| plan::is_joining(member));
         let unready = joining.filter_map(|member| match self.guess_problem(member) {
             Some(problem) => Some(format!("{} {problem}", member.node)),

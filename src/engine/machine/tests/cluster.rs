@@ -131,7 +131,8 @@ impl Cluster {
 
     fn connect(&mut self, one: NodeId, other: NodeId) {
         let hello = |from, to| self.nodes[&from].machine.identity().hello_to(Some(to));
-        let (of_one, of_other) = (hello(one, other), hello(other, one));
+        let of_one = hello(one, other);
+        let of_other = hello(other, one);
         for (at, from, hello) in [(one, other, of_other), (other, one, of_one)] {
             let dialled = true;
             self.inputs.push_back((at, Input::Hello { from, hello, dialled }));
@@ -282,7 +283,8 @@ impl Cluster {
 
     fn decide(&mut self, id: NodeId, inputs: impl IntoIterator<Item = Input>) {
         let error_ms = self.wall_clock_errors.get(&id).copied().unwrap_or(0);
-        let (clock, unix_ms) = (Boottime(self.now.0), self.unix_ms().saturating_add_signed(error_ms));
+        let clock = Boottime(self.now.0);
+        let unix_ms = self.unix_ms().saturating_add_signed(error_ms);
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let mut directives = Vec::new();
         for input in [Input::Clock { clock, unix_ms }].into_iter().chain(inputs).chain([Input::Gathered]) {
@@ -298,7 +300,8 @@ impl Cluster {
 
     fn sync(&mut self, id: NodeId) {
         while let Some(node) = self.nodes.get_mut(&id) {
-            let (mut directives, up_to) = (Vec::new(), node.appended);
+            let mut directives = Vec::new();
+            let up_to = node.appended;
             node.machine.step(self.now, Input::Synced { up_to }, &mut directives);
             node.machine.apply(self.now, &mut directives);
             self.carry_out(id, directives);

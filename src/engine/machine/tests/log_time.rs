@@ -59,7 +59,8 @@ fn a_key_that_is_due_after_many_others_is_absent_at_once() {
     let read = cluster.request(leader, RequestOp::Get { key: "lock".into() });
     cluster.deliver();
     assert_eq!(*answer(&cluster, read), Answer::NotFound);
-    let (range, after) = (Range::of_key("lock"), revision);
+    let range = Range::of_key("lock");
+    let after = revision;
     let changes = cluster.request(leader, RequestOp::Query(Query::Changes { range, after }));
     let everything = cluster.request(leader, RequestOp::Query(Query::Range(Range::default())));
     let again = cluster.write(leader, lock("lock", 60_000));

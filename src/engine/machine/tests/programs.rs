@@ -61,12 +61,14 @@ fn run_unit(words: &[&str], view: &mut dyn View) -> Result<String, Stop> {
         "get" => {}
         "count" => return Ok(view.count_keys(number() as u8)?.unwrap().to_string()),
         "append" => {
-            let (offset, part) = (text.len() as u32, words[2].as_bytes());
+            let offset = text.len() as u32;
+            let part = words[2].as_bytes();
             view.emit(Effect::Write { key, offset, part })?;
         }
         "add" => {
             length.map_or_else(|| view.emit(Effect::Create { key, kind: 1 }), |_| Ok(()))?;
-            let (subkey, value) = (words[2].as_bytes(), &[0; 1_000]);
+            let subkey = words[2].as_bytes();
+            let value = &[0; 1_000];
             view.emit(Effect::Insert { key, subkey, value })?;
         }
         "pop" => view.emit(Effect::Cut { key, rank: 0, count: 1 })?,
@@ -75,11 +77,13 @@ fn run_unit(words: &[&str], view: &mut dyn View) -> Result<String, Stop> {
             return Ok("0123456789".repeat(number() as usize));
         }
         "fill" => {
-            let (value, deadline) = (&vec![b'x'; number() as usize], Deadline::Never);
+            let value = &vec![b'x'; number() as usize];
+            let deadline = Deadline::Never;
             view.emit(Effect::Put { key, value, deadline })?;
         }
         "spread" => {
-            let (value, deadline) = (&[b'x'; 100_000], Deadline::Never);
+            let value = &[b'x'; 100_000];
+            let deadline = Deadline::Never;
             for key in (0..number()).map(|index| format!("{}{index}", words[1])) {
                 view.emit(Effect::Put { key: key.as_bytes(), value, deadline })?;
             }
@@ -109,7 +113,8 @@ fn run_unit(words: &[&str], view: &mut dyn View) -> Result<String, Stop> {
         "time" => return Ok(view.unix_us().and(view.unix_us())?.to_string()),
         "repeat" => return Ok("0123456789".repeat(number() as usize)),
         "mark" => {
-            let (offset, part) = (text.len() as u32, b"x");
+            let offset = text.len() as u32;
+            let part = b"x";
             view.emit(Effect::Write { key, offset, part })?;
             return Ok("0123456789".repeat(number() as usize));
         }
@@ -306,7 +311,8 @@ fn a_unit_that_removes_data_takes_effect_only_with_its_reply_in_the_log() {
     assert_eq!(write(&mut cluster, leader, "get k"), "a;");
 
     // Effects and reply fit their limits, but not one entry. So the unit that pops goes without the later ones.
-    let (text, valid_until) = ("take k 200000; fill a 1000000; fill b 1000000", LogTime(9_000));
+    let text = "take k 200000; fill a 1000000; fill b 1000000";
+    let valid_until = LogTime(9_000);
     let op = RequestOp::WriteOnce { valid_until, op: program(text) };
     let session = SessionRef { id: 900, ..SessionRef::default() };
     let request = Request { session, number: 1, low: 1, ..Request::without_session(op) };
@@ -416,7 +422,8 @@ fn a_forwarded_read_only_program_whose_reply_fits_no_frame_is_refused() {
         false
     }));
     for (relay, text) in [(1, "repeat k 300000"), (2, "repeat k 450000")] {
-        let (request, heartbeat) = (Request::without_session(RequestOp::ReadProgram(text.into())), None);
+        let request = Request::without_session(RequestOp::ReadProgram(text.into()));
+        let heartbeat = None;
         cluster.send(from, leader, Input::Forward { from, relay, request, heartbeat });
         cluster.run(SOON);
     }
@@ -429,7 +436,8 @@ fn native_reads_list_a_collection_and_page_through_one_version_of_it() {
     cluster.adjust = |settings| settings.page_bytes = 1_500;
     cluster.stop_node(NodeId(1));
     cluster.start_node(NodeId(1), 3);
-    let (leader, at) = (cluster.leader(), NodeId(1));
+    let leader = cluster.leader();
+    let at = NodeId(1);
     cluster.run(SOON);
     write(&mut cluster, leader, "add q a; add q b; add q c; append s text");
     assert_eq!(ask(&mut cluster, at, RequestOp::Get { key: "q".into() }), Err(Code::WrongType));

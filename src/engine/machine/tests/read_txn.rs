@@ -12,7 +12,8 @@ fn op(txn: Txn) -> Op {
 }
 
 fn lease_exists() -> Condition {
-    let (key, test) = ("l".into(), Test::Lease);
+    let key = "l".into();
+    let test = Test::Lease;
     Condition { key, test }
 }
 
@@ -28,7 +29,8 @@ fn keys_and_leases_that_wait_for_their_removal_are_absent() {
     assert_eq!((log.state.keys(), log.state.leases()), (1, 1));
     for condition in [Condition::exists("k"), Condition::value("k", "a"), lease_exists()] {
         let txn = Txn::when([condition]).otherwise([Action::get("k")]);
-        let (held, answers) = (false, vec![ActionAnswer::Absent]);
+        let held = false;
+        let answers = vec![ActionAnswer::Absent];
         assert_eq!(log.state.read_txn(&txn, log.now), Ok(TxnAnswer { held, answers }));
     }
 }

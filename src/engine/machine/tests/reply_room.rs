@@ -32,7 +32,8 @@ fn started_with(quota_bytes: u64) -> (Cluster, NodeId) {
 
 fn started_in(version: u16, quota_bytes: u64) -> (Cluster, NodeId) {
     let mut cluster = Cluster::start(&[version; 3]);
-    let (bytes, is_explicit) = (quota_bytes, true);
+    let bytes = quota_bytes;
+    let is_explicit = true;
     cluster.quotas.insert(ALL[0], Quota { bytes, is_explicit });
     cluster.stop_node(ALL[0]);
     cluster.start_node(ALL[0], version);
@@ -138,7 +139,8 @@ fn a_user_has_one_share_at_all_nodes_and_under_every_leader_and_gets_it_back() {
 #[test]
 fn a_burst_of_one_user_holds_back_only_the_large_replies_of_another_and_only_until_it_is_applied() {
     let (mut cluster, leader) = started();
-    let (ann, bob) = ((leader, Some(1)), (leader, Some(2)));
+    let ann = (leader, Some(1));
+    let bob = (leader, Some(2));
     let first = (0..20).map(|id| write(&cluster, 2_000 + id, KEYED, fetch())).collect::<Vec<_>>();
     let first = first.into_iter().map(|write| cluster.submit(leader, ann.1, write)).collect::<Vec<_>>();
     let beside = vec![write(&cluster, 3_000, FIRST, small()), write(&cluster, 3_001, FIRST, fetch())];
@@ -217,7 +219,8 @@ fn every_share_is_below_the_lowest_common_limit() {
         let writer = write(&cluster, 1_000, (number, low), small()).writer().unwrap();
         let command = Command { writer, number, low, op: small() };
         let fits = |bytes, records| room.check(state, (&command, 100), (0, Some(Held { bytes, records }))).is_ok();
-        let (bytes, records) = ((mebibytes << 20) - 100, KEYED_CLIENTS_MAX as u64 / 8 * eighths - 1);
+        let bytes = (mebibytes << 20) - 100;
+        let records = KEYED_CLIENTS_MAX as u64 / 8 * eighths - 1;
         assert_eq!([fits(bytes, records), fits(bytes + 1, records), fits(bytes, records + 1)], [true, false, false]);
     }
 }
@@ -225,7 +228,8 @@ fn every_share_is_below_the_lowest_common_limit() {
 #[test]
 fn a_user_with_replies_of_mixed_sizes_leaves_room_for_the_large_ones_of_others() {
     let (mut cluster, leader) = started_with(8 << 20);
-    let (ann, bob) = ((leader, Some(1)), (leader, Some(2)));
+    let ann = (leader, Some(1));
+    let bob = (leader, Some(2));
     let values = txn([Action::put("short", vec![0; 850]), Action::put("long", vec![0; 700_000])]);
     assert_eq!(burst(&mut cluster, bob, 0..1, FIRST, values), 1);
     assert_eq!(burst(&mut cluster, ann, 10..20, FIRST, fetch()), 6);
@@ -254,7 +258,8 @@ fn the_cost_of_a_batch_includes_its_authors() {
 #[test]
 fn the_lowest_quota_refuses_no_delete_or_pop_and_admits_only_the_least_room_of_large_replies() {
     let (mut cluster, leader) = started_with(80 << 20);
-    let (short, at) = (others(leader)[0], (leader, None));
+    let short = others(leader)[0];
+    let at = (leader, None);
     let user = (leader, Some(1));
     for (id, text) in [(100, "add list a"), (101, "add list b")] {
         assert_eq!(burst(&mut cluster, at, id..id + 1, FIRST, program(text)), 1);
@@ -277,7 +282,8 @@ fn the_lowest_quota_refuses_no_delete_or_pop_and_admits_only_the_least_room_of_l
 #[test]
 fn replies_take_at_most_a_sixteenth_of_a_lowered_quota() {
     let (mut cluster, leader) = started_with(1 << 30);
-    let (limit, used) = (256 << 20, 0);
+    let limit = 256 << 20;
+    let used = 0;
     cluster.measure_memory(leader, Memory { limit, used });
     let (quota_bytes, _) = cluster.machine(leader).limits().quota().lowest;
     let done = burst(&mut cluster, (leader, None), 0..20, FIRST, fetch());

@@ -36,7 +36,9 @@ fn a_leader_with_open_slots_gives_the_replies_of_a_serial_run() {
     let mut open_most = 0;
     for seed in 0..SEEDS {
         println!("seed {seed}");
-        let (mut rng, mut cluster, mut writes) = (Rng::with_seed(seed), Cluster::start(&[3; 3]), Vec::new());
+        let mut rng = Rng::with_seed(seed);
+        let mut cluster = Cluster::start(&[3; 3]);
+        let mut writes = Vec::new();
         let leader = cluster.leader();
         cluster.run(Duration::from_millis(200));
         cluster.holds = Some(Box::new(|_, input| match input {
@@ -45,7 +47,9 @@ fn a_leader_with_open_slots_gives_the_replies_of_a_serial_run() {
         }));
         for _ in 0..TURNS {
             for _ in 0..rng.u8(..5) {
-                let (is_program, key, value) = (rng.bool(), rng.char('a'..='d'), rng.alphabetic());
+                let is_program = rng.bool();
+                let key = rng.char('a'..='d');
+                let value = rng.alphabetic();
                 let op = match is_program {
                     true => Op::Program(format!("append {key} {value}").into()),
                     false => put_of(key.to_string(), value.to_string()),

@@ -32,7 +32,8 @@ fn read(text: &str) -> Ask {
 }
 
 fn send(cluster: &mut Cluster, connection: u64, at: NodeId, ask: &Ask) -> u64 {
-    (cluster.connection, cluster.deadline_ms) = (connection, 1_500);
+    cluster.connection = connection;
+    cluster.deadline_ms = 1_500;
     match ask.clone() {
         Ask::Write(op) => cluster.write(at, op),
         Ask::Read(op) => cluster.request(at, op),
@@ -85,8 +86,11 @@ impl Flood {
     /// Asserts that a request succeeds within `ms`, beside at most one long pause. Only after such a pause is it refused and repeated.
     #[track_caller]
     fn assert_serves(&mut self, connection: u64, ask: &Ask, ms: u64) {
-        let (began, mut request) = (self.cluster.unix_ms(), send(&mut self.cluster, connection, self.at, ask));
-        let (mut paused_ms, mut is_repeated, follows_pause) = (0, false, self.has_paused);
+        let began = self.cluster.unix_ms();
+        let mut request = send(&mut self.cluster, connection, self.at, ask);
+        let mut paused_ms = 0;
+        let mut is_repeated = false;
+        let follows_pause = self.has_paused;
         loop {
             let before = self.cluster.unix_ms();
             self.step();
@@ -299,8 +303,8 @@ fn reply_to(cluster: &mut Cluster, at: NodeId, ask: &Ask) -> String {
 #[test]
 fn the_leader_stays_through_its_own_pause_and_through_that_of_its_only_follower() {
     let (mut cluster, leader) = started();
-    let (ballot, [follower, absent]) =
-        (cluster.machine(leader).replica().leader(), others(leader)[..].try_into().unwrap());
+    let ballot = cluster.machine(leader).replica().leader();
+    let [follower, absent] = others(leader)[..].try_into().unwrap();
     assert_eq!(reply_to(&mut cluster, follower, &write("loop k 95000")), ";");
     cluster.stop_node(absent);
     assert_eq!(reply_to(&mut cluster, follower, &read("loop k 95000")), ";");
@@ -370,7 +374,8 @@ fn a_write_is_refused_within_a_second_however_late_its_deadline_and_only_its_rep
     for is_repeated in [true, false] {
         let (mut cluster, leader) = started();
         let ask = |cluster: &mut Cluster, connection: u64, steps: u64| {
-            (cluster.connection, cluster.deadline_ms) = (connection, 60_000);
+            cluster.connection = connection;
+            cluster.deadline_ms = 60_000;
             cluster.write(leader, program(&format!("grind k {steps}")))
         };
         cluster.write(leader, program("loop endless 999999"));

@@ -56,7 +56,8 @@ fn long_put() -> Op {
 #[test]
 fn a_repeat_runs_once_and_sends_no_part_again() {
     let (mut cluster, leader, follower) = started(&[4; 3]);
-    let (sent, text) = (count_parts(&mut cluster), format!("append k {}", "x".repeat(1_000)));
+    let sent = count_parts(&mut cluster);
+    let text = format!("append k {}", "x".repeat(1_000));
     let valid_until = LogTime(cluster.machine(leader).state().log_time().0 + 5_000);
     let op = RequestOp::WriteOnce { valid_until, op: program(&text) };
     let session = SessionRef { id: 7, ..SessionRef::default() };
@@ -75,8 +76,8 @@ fn other_writes_pass_a_slow_upload_whose_age_counts_from_its_last_part() {
         let (mut cluster, _, follower) = started(&[4; 3]);
         cluster.deadline_ms = 60_000;
         cluster.holds = Some(Box::new(|_, input| part_bytes(input).is_some()));
-        let (long, short) =
-            (cluster.write(follower, put("k", &"v".repeat(250))), cluster.write(follower, put("a", "b")));
+        let long = cluster.write(follower, put("k", &"v".repeat(250)));
+        let short = cluster.write(follower, put("a", "b"));
         cluster.run(SOON);
         assert!(answer(&cluster, short).is_ok());
         // The empty part, and three with bytes.
@@ -104,7 +105,8 @@ fn a_write_whose_last_part_was_not_sent_is_not_done() {
 #[test]
 fn an_older_leader_gets_the_write_whole() {
     let (mut cluster, _, follower) = started(&[3; 3]);
-    let (sent, write) = (count_parts(&mut cluster), cluster.write(follower, long_put()));
+    let sent = count_parts(&mut cluster);
+    let write = cluster.write(follower, long_put());
     cluster.run(SOON);
     assert!(answer(&cluster, write).is_ok() && sent.get() == 0);
 }
@@ -153,7 +155,8 @@ fn grow(bytes: usize) -> Action {
 
 #[test]
 fn no_write_makes_a_value_large_before_version_4() {
-    let (mut write, bytes) = (writer(3), SMALL_VALUE_BYTES_MAX + 1);
+    let mut write = writer(3);
+    let bytes = SMALL_VALUE_BYTES_MAX + 1;
     assert_eq!(write(put("k", &"v".repeat(bytes))), Err(Code::NotSupported));
     assert_eq!(lengths(write(txn([grow(bytes), grow(bytes - 1)]))), [None, Some(bytes - 1)]);
     let Ok(Answer::Program(reply)) = write(program(&format!("fill k {bytes}"))) else { panic!("it has not run") };
@@ -163,7 +166,8 @@ fn no_write_makes_a_value_large_before_version_4() {
 #[test]
 fn a_write_answers_with_a_large_value_only_if_it_changes_nothing() {
     const BYTES: usize = 9 << 20;
-    let (mut write, key) = (writer(4), || Bytes::from("k"));
+    let mut write = writer(4);
+    let key = || Bytes::from("k");
     let get = || Action::Get { key: key() };
     assert_eq!(lengths(write(txn(vec![grow(BYTES); 4]))), [Some(BYTES), Some(BYTES), Some(BYTES), None]);
 
@@ -194,7 +198,8 @@ fn a_write_whose_body_the_leader_has_dropped_ends_at_once() {
 #[test]
 fn a_change_of_expiry_counts_as_rebuilding_a_large_value() {
     const BYTES: usize = 9 << 20;
-    let (mut write, expire) = (writer(4), || Action::Expire { key: "k".into(), ttl: Ttl::After(60_000) });
+    let mut write = writer(4);
+    let expire = || Action::Expire { key: "k".into(), ttl: Ttl::After(60_000) };
     let attach = Action::Attach { key: "k".into(), lease: "l".into() };
     let grant = Action::Grant { lease: "l".into(), ttl_ms: 60_000 };
     let answers = lengths(write(txn([grant, grow(BYTES), expire(), expire(), expire(), attach])));
@@ -251,7 +256,8 @@ fn a_turn_applies_ten_milliseconds_of_copying_and_announces_a_longer_entry() {
 
 #[test]
 fn no_answer_has_a_note_in_place_of_a_value() {
-    let (key, bytes) = (|| Bytes::from("k"), SMALL_VALUE_BYTES_MAX + 1);
+    let key = || Bytes::from("k");
+    let bytes = SMALL_VALUE_BYTES_MAX + 1;
     let get = || Action::Get { key: key() };
     let guarded = Txn::when([Condition { key: key(), test: Test::Absent }]).then([grow(1)]).otherwise([get()]);
     let cas = Op::Cas { key: key(), expect: Expect::Version(99), value: key(), want_previous: false };
@@ -279,7 +285,8 @@ fn a_write_outlasts_its_deadline_while_its_chain_or_its_reply_advances() {
             Input::Forward { request, .. } => !holds_chain && matches!(request.op, RequestOp::ReplyPart { .. }),
             _ => false,
         }));
-        let (began, write) = (cluster.unix_ms(), cluster.write(follower, program("take k 450000")));
+        let began = cluster.unix_ms();
+        let write = cluster.write(follower, program("take k 450000"));
         for round in 0..40 {
             cluster.run(3 * SOON);
             if cluster.reply(write).is_some() {

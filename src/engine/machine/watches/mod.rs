@@ -234,7 +234,8 @@ impl Watches {
 
     /// A connection is closed.
     pub(super) fn end_connection(&mut self, connection: u64) {
-        let (first, last) = (RequestId { connection, request: 0 }, last_of(connection));
+        let first = RequestId { connection, request: 0 };
+        let last = last_of(connection);
         let ended: Vec<RequestId> = self.watches.range(first..=last).map(|(id, _)| *id).collect();
         ended.into_iter().for_each(|id| self.end(id));
     }
@@ -346,7 +347,8 @@ impl Watches {
             let ids: Vec<RequestId> = self.watches.keys().copied().collect();
             return ids.into_iter().for_each(|id| self.fall_behind(id, before));
         };
-        let (mut news, mut count) = (BTreeMap::<RequestId, Vec<&Recorded>>::new(), 0);
+        let mut news = BTreeMap::<RequestId, Vec<&Recorded>>::new();
+        let mut count = 0;
         for change in changes {
             for id in self.ranges.candidates(change.key()) {
                 if self.watches[&id].range.contains(change.key()) {
@@ -398,7 +400,8 @@ impl Watches {
         let windows = [false, true].map(|has_previous| self.share_pass(&ready, has_previous, reports.state));
         for id in ready {
             if reports.is_over() {
-                (self.has_more, self.next_behind) = (true, id);
+                self.has_more = true;
+                self.next_behind = id;
                 return;
             }
             if reports.has_room(id.connection) {
@@ -452,7 +455,8 @@ impl Watches {
 
     /// Reports the next changes to a watch that is behind.
     fn advance<'a>(&mut self, id: RequestId, windows: &[Option<Window<'a>>; 2], reports: &mut Reports<'a>) {
-        let (watch, now_at) = (self.watches.get_mut(&id).expect("it is behind"), reports.state.revision());
+        let watch = self.watches.get_mut(&id).expect("it is behind");
+        let now_at = reports.state.revision();
         let position = watch.position.expect("it is behind");
         let window = windows[usize::from(watch.range.content.has_previous())].as_ref();
         let mut shared = None;
@@ -539,20 +543,26 @@ impl Watch {
         changes: impl Iterator<Item = Source<'a>>,
         reports: &mut Reports<'a>,
     ) -> Next {
-        let (state, (position, until)) = (reports.state, revisions.into_inner());
+        let state = reports.state;
+        let (position, until) = revisions.into_inner();
         reports.changes_left = reports.changes_left.saturating_sub(1);
-        let (mut found, mut bytes) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut bytes = 0;
         let revision_bytes_max =
             if state.has(Capability::LargeValues) { LARGE_REVISION_BYTES_MAX } else { REVISION_BYTES_MAX };
         // The revision that is being read, the changes found before it, and its bytes.
-        let (mut revision, mut whole, mut revision_bytes) = (position, 0, 0);
+        let mut revision = position;
+        let mut whole = 0;
+        let mut revision_bytes = 0;
         for change in changes {
             let (changed_at, key) = change.position();
             if changed_at != revision {
                 if bytes >= reports.page_bytes || reports.changes_left == 0 {
                     return Next::Report(found, revision);
                 }
-                (revision, whole, revision_bytes) = (changed_at, found.len(), 0);
+                revision = changed_at;
+                whole = found.len();
+                revision_bytes = 0;
             }
             reports.changes_left = reports.changes_left.saturating_sub(1);
             if !self.range.contains(key) {
@@ -564,7 +574,8 @@ impl Watch {
                 return Next::Report(found, revision - 1);
             };
             let change_bytes = change.bytes();
-            (bytes, revision_bytes) = (bytes + change_bytes, revision_bytes + change_bytes);
+            bytes = bytes + change_bytes;
+            revision_bytes = revision_bytes + change_bytes;
             if revision_bytes > revision_bytes_max {
                 if whole == 0 {
                     return Next::Compacted { after: revision };
@@ -587,7 +598,8 @@ impl Reports<'_> {
     /// Whether a connection takes another list.
     fn has_room(&mut self, connection: u64) -> bool {
         if self.connection != Some(connection) {
-            (self.connection, self.connection_bytes) = (Some(connection), 0);
+            self.connection = Some(connection);
+            self.connection_bytes = 0;
             self.is_open = (self.has_room)(connection);
         }
         self.is_open && self.connection_bytes < self.page_bytes
@@ -600,7 +612,8 @@ impl Reports<'_> {
         self.bytes += bytes;
         let age_ms = self.age_ms;
         let changes = KeyChanges { revision, age_ms, changes };
-        let (outcome, leader) = (Outcome::Done(Served::Changes(changes)), None);
+        let outcome = Outcome::Done(Served::Changes(changes));
+        let leader = None;
         let reply = Reply { outcome, leader };
         self.directives.push(Directive::WatchReply { id, reply });
     }

@@ -63,7 +63,9 @@ impl Progress {
     pub(super) fn on_history(&mut self, now: Time, known_after: u64, revision: u64) {
         self.needs_round = self.round_revision < known_after.midpoint(revision);
         if self.needs_round && now >= self.round_at + ROUND_PAUSE {
-            (self.round_at, self.round_revision, self.needs_round) = (now, revision, false);
+            self.round_at = now;
+            self.round_revision = revision;
+            self.needs_round = false;
         }
     }
 

@@ -91,7 +91,8 @@ mod tests {
         let mut all = Vec::new();
         for (start, end) in keys.iter().flat_map(|start| keys.iter().map(move |end| (start, end))) {
             let id = RequestId { connection: 1, request: all.len() as u64 };
-            let (start, end) = (start.clone(), end.clone());
+            let start = start.clone();
+            let end = end.clone();
             let range = Range { start, end, ..Range::default() };
             ranges.insert(&range, id);
             all.push((range, id));

@@ -79,7 +79,9 @@ fn some_range(rng: &mut Rng) -> Range {
 fn each_watch_reports_each_change_of_its_range_once() {
     for seed in 0..60 {
         let mut rng = Rng::with_seed(seed);
-        let (mut log, mut watches, mut watchers) = (ClientLog::new(), new_watches(), Vec::new());
+        let mut log = ClientLog::new();
+        let mut watches = new_watches();
+        let mut watchers = Vec::new();
         for turn in 0..80 {
             for _ in 0..rng.usize(0..4) {
                 write(&mut log, &mut rng);
@@ -87,10 +89,12 @@ fn each_watch_reports_each_change_of_its_range_once() {
             let revision = log.state.revision();
             if turn < 40 {
                 let after = rng.u64(0..=revision + 3);
-                let (id, range) = (id(turn % 5, turn), some_range(&mut rng));
+                let id = id(turn % 5, turn);
+                let range = some_range(&mut rng);
                 let begun = watches.begin(Time::ZERO, id, (range.clone(), after), &log.state);
                 begun.expect("there is room");
-                let (told, told_to) = (Vec::new(), after);
+                let told = Vec::new();
+                let told_to = after;
                 watchers.push(Watcher { id, range, after, told, told_to });
             }
             let is_last = turn == 79;
@@ -137,7 +141,8 @@ fn progress(revision: u64, age_ms: u32) -> Served {
 
 /// Watch 7 of a key that never changes, at revision 10.
 fn quiet_watch() -> (ClientLog, Watches) {
-    let (mut log, mut watches) = (ClientLog::new(), new_watches());
+    let mut log = ClientLog::new();
+    let mut watches = new_watches();
     (0..10).for_each(|_| drop(log.write(put_of("k", "v"))));
     begin(&mut watches, id(1, 7), Range::of_key("other"), 10, &log.state);
     let told = report(&mut watches, Time::ZERO, &log.state, FRESH);
@@ -191,12 +196,15 @@ fn progress_that_finds_no_room_follows_soon() {
 #[test]
 fn a_quiet_watch_is_told_a_new_position_before_its_old_one_is_forgotten() {
     let (mut log, mut watches) = quiet_watch();
-    let (large, mut position, mut reports) = (vec![b'v'; 1 << 20], 10, 0);
+    let large = vec![b'v'; 1 << 20];
+    let mut position = 10;
+    let mut reports = 0;
     for step in 1..=60 {
         log.write(put_of("k", large.clone()));
         for (_, served) in report(&mut watches, Time::from_millis(100 * step), &log.state, FRESH) {
             let Served::Changes(list) = served else { panic!("{served:?}") };
-            (position, reports) = (list.revision, reports + 1);
+            position = list.revision;
+            reports = reports + 1;
         }
         assert!(position >= log.state.changes_known_after(), "step {step}");
     }
@@ -245,7 +253,8 @@ fn an_election_or_a_stall_of_the_node_ends_no_watch() {
 
 #[test]
 fn a_watch_ends_when_its_changes_are_forgotten() {
-    let (mut log, mut watches) = (ClientLog::new(), new_watches());
+    let mut log = ClientLog::new();
+    let mut watches = new_watches();
     let begin = |watches: &mut Watches, request, after, state: &State| {
         let range = Range::of_prefix("k");
         watches.begin(Time::ZERO, id(1, request), (range, after), state).expect("there is room");
@@ -267,7 +276,8 @@ fn a_watch_ends_when_its_changes_are_forgotten() {
 
 #[test]
 fn a_revision_that_fits_no_frame_ends_the_watch_after_those_before_it() {
-    let (mut log, mut watches) = (ClientLog::new(), new_watches());
+    let mut log = ClientLog::new();
+    let mut watches = new_watches();
     let range = Range::of_prefix("");
     log.write(put_of("k1", vec![b'v'; 1 << 20]));
     log.write(put_of("k2", vec![b'v'; 1 << 20]));
@@ -290,7 +300,8 @@ fn begin(watches: &mut Watches, id: RequestId, range: Range, after: u64, state: 
 
 #[test]
 fn watches_of_a_closed_connection_leave_no_work() {
-    let (mut log, mut watches) = (ClientLog::new(), new_watches());
+    let mut log = ClientLog::new();
+    let mut watches = new_watches();
     for _ in 0..3 {
         log.write(put_of("k", vec![b'v'; PAGE_BYTES]));
     }
@@ -303,7 +314,8 @@ fn watches_of_a_closed_connection_leave_no_work() {
 
 #[test]
 fn a_watch_that_begins_again_has_one_report_of_progress() {
-    let (log, mut watches) = (ClientLog::new(), new_watches());
+    let log = ClientLog::new();
+    let mut watches = new_watches();
     for _ in 0..9 {
         begin(&mut watches, id(1, 1), Range::of_key("k"), 0, &log.state);
     }
@@ -318,7 +330,8 @@ fn a_watch_that_begins_again_has_one_report_of_progress() {
 #[test]
 fn watches_that_had_to_wait_come_first() {
     const WATCHES: u64 = 60;
-    let (mut log, mut watches) = (ClientLog::new(), new_watches());
+    let mut log = ClientLog::new();
+    let mut watches = new_watches();
     for number in 0..WATCHES {
         begin(&mut watches, id(number, number), Range::of_key("k"), 0, &log.state);
     }
@@ -334,7 +347,8 @@ fn watches_that_had_to_wait_come_first() {
 
 #[test]
 fn watches_with_much_news_fall_behind_and_others_do_not() {
-    let (mut log, mut watches) = (ClientLog::new(), new_watches());
+    let mut log = ClientLog::new();
+    let mut watches = new_watches();
     for number in 0..200 {
         begin(&mut watches, id(1, number), Range::of_prefix("many/"), 0, &log.state);
     }
@@ -364,7 +378,8 @@ fn watches_with_much_news_fall_behind_and_others_do_not() {
 
 #[test]
 fn deleting_more_than_the_history_holds_ends_only_watches_with_previous_values() {
-    let (mut log, mut watches) = (ClientLog::new(), new_watches());
+    let mut log = ClientLog::new();
+    let mut watches = new_watches();
     log.state.set_history_budget(crate::kv::HISTORY_BYTES);
     (0..100).for_each(|key| drop(log.write(put_of(key.to_string(), vec![0; 1 << 20]))));
     begin(&mut watches, id(1, 1), Range::default().with_previous(), 100, &log.state);
@@ -378,7 +393,8 @@ fn deleting_more_than_the_history_holds_ends_only_watches_with_previous_values()
 
 #[test]
 fn a_watch_with_previous_values_reaches_as_far_back_as_an_old_read() {
-    let (mut log, mut watches) = (ClientLog::new(), new_watches());
+    let mut log = ClientLog::new();
+    let mut watches = new_watches();
     log.state.set_history_budget(crate::kv::HISTORY_BYTES);
     ["one", "two"].into_iter().for_each(|value| drop(log.write(put_of("k", value))));
     transact(&mut log, vec![Action::del("k")]);
@@ -406,7 +422,8 @@ fn write_others(log: &mut ClientLog, count: usize) {
 #[test]
 fn watches_that_resume_share_one_pass_over_the_changes() {
     for has_previous in [false, true] {
-        let (mut log, mut watches) = (ClientLog::new(), new_watches());
+        let mut log = ClientLog::new();
+        let mut watches = new_watches();
         log.state.set_history_budget(crate::kv::HISTORY_BYTES);
         for _ in 0..2 {
             transact(&mut log, (0..200).map(|key| Action::put(format!("quiet/{key}"), "v")).collect());
@@ -417,7 +434,8 @@ fn watches_that_resume_share_one_pass_over_the_changes() {
             let range = if has_previous { range.with_previous() } else { range };
             begin(&mut watches, id(number, number), range, number % 2, &log.state);
         }
-        let (mut revisions, mut turns) = (BTreeMap::<u64, Vec<u64>>::new(), 0);
+        let mut revisions = BTreeMap::<u64, Vec<u64>>::new();
+        let mut turns = 0;
         while turns == 0 || watches.has_more() {
             watches.prepare(&mut log.state);
             for (request, served) in report(&mut watches, Time::ZERO, &log.state, None) {
@@ -434,7 +452,8 @@ fn watches_that_resume_share_one_pass_over_the_changes() {
 
 #[test]
 fn watches_that_keep_arriving_at_old_revisions_do_not_hold_back_earlier_ones() {
-    let (mut log, mut watches) = (ClientLog::new(), new_watches());
+    let mut log = ClientLog::new();
+    let mut watches = new_watches();
     write_others(&mut log, 70_000);
     log.write(put_of("k", "v"));
     let mut served = Vec::new();

@@ -30,7 +30,8 @@ impl<'a> Window<'a> {
         let changes = listing::changes_after(after, ranges.first()?, state)?;
         let mut lists = Lists::from_iter(ranges.iter().map(|range| (common_prefix(range), Vec::new())));
         let lengths = BTreeSet::from_iter(ranges.iter().map(|range| common_prefix(range).len()));
-        let (mut until, mut work) = (after, 0);
+        let mut until = after;
+        let mut work = 0;
         for change in changes {
             let (revision, key) = change.position();
             if revision != until && work >= changes_max {
@@ -43,7 +44,8 @@ impl<'a> Window<'a> {
                     copies += 1;
                 }
             }
-            (until, work) = (revision, work + copies.max(1));
+            until = revision;
+            work = work + copies.max(1);
         }
         Some(Window { after, until: state.revision(), lists })
     }

@@ -92,7 +92,8 @@ impl<'a, F: File> Walk<'a, F> {
             Ok(header) => {
                 let format = Reader::copying(&bytes[8..12]).u32("format").unwrap_or_default();
                 self.checker = Some(Checker::new(header.summary));
-                let (slot, named) = (header.summary.slot, self.path.rsplit('/').next().and_then(snapshot_of));
+                let slot = header.summary.slot;
+                let named = self.path.rsplit('/').next().and_then(snapshot_of);
                 give(self.path, 0, Part::Snapshot(Box::new(header), format))?;
                 if named.is_some_and(|named| named != slot) {
                     self.damage(0, DamageKind::SnapshotHeader, format!("it is the snapshot of slot {slot}"), give)?;
@@ -137,7 +138,8 @@ impl<'a, F: File> Walk<'a, F> {
         if computed == head.crc {
             self.items(begin, bytes, head.items, give)?;
         } else {
-            let (number, stated) = (head.number, head.crc);
+            let number = head.number;
+            let stated = head.crc;
             let what = format!("block {number} has crc {computed:08x}, expected {stated:08x}");
             self.damage(at, DamageKind::SnapshotBlock, what, give)?;
         }
@@ -182,7 +184,8 @@ impl<'a, F: File> Walk<'a, F> {
         } else if computed != crc {
             Some(format!("the file has crc {computed:08x}, its trailer says {crc:08x}"))
         } else if (blocks, items) != (self.blocks, self.items) {
-            let (has_blocks, has_items) = (self.blocks, self.items);
+            let has_blocks = self.blocks;
+            let has_items = self.items;
             Some(format!("{has_blocks} blocks with {has_items} items, the trailer says {blocks} with {items}"))
         } else if behind > 0 {
             Some(format!("{behind} bytes after the trailer"))

@@ -80,7 +80,8 @@ fn a_whole_log_is_given_record_by_record_with_their_places() {
 #[test]
 fn behind_a_damaged_body_head_or_unit_header_what_follows_is_still_given() {
     let disk = disk_with(&units());
-    let (first, all) = (segment_name(1), units().concat());
+    let first = segment_name(1);
+    let all = units().concat();
     let record_places = places(&disk, |part| matches!(part, Part::Record(_)));
     let unit_places = places(&disk, |part| matches!(part, Part::Unit(_)));
 
@@ -120,7 +121,8 @@ fn a_torn_last_unit_is_no_damage_unless_it_stands_alone() {
     assert_eq!((damage(&parts), torn(&parts)), (vec![], vec![last]));
 
     let file = disk.open(&second).unwrap();
-    let (mut walk, mut found) = (LogWalk::default(), Vec::new());
+    let mut walk = LogWalk::default();
+    let mut found = Vec::new();
     let mut give = |_: &str, at: u64, part: Part| {
         found.push((at, part));
         Ok(())
@@ -144,7 +146,8 @@ fn a_record_of_a_newer_build_is_told_as_such_and_not_as_a_torn_tail() {
 #[test]
 fn what_a_segment_held_in_an_earlier_use_is_unused_room() {
     let disk = disk_with(&units());
-    let (parts, end) = (log_parts(&disk), places(&disk, |part| matches!(part, Part::Unused(_))));
+    let parts = log_parts(&disk);
+    let end = places(&disk, |part| matches!(part, Part::Unused(_)));
     let old = disk.contents(&segment_name(1)).unwrap()[UNITS_BEGIN as usize..].to_vec();
     let room = testing::SEGMENT_BYTES as usize - end[1] as usize;
     disk.overwrite(&segment_name(2), end[1], &old[..room]);

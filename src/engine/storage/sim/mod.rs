@@ -313,7 +313,8 @@ impl SimDisk {
     /// Like [`SimDisk::fail_all_reads`], after `good` more reads.
     pub(crate) fn fail_reads_after(&self, good: u64, reads: u64) {
         let mut inner = self.inner.borrow_mut();
-        (inner.reads_before_outage, inner.failing_reads) = (good, reads);
+        inner.reads_before_outage = good;
+        inner.failing_reads = reads;
     }
 
     /// How long a real disk would have blocked the thread between repeated reads.

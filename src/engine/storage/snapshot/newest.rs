@@ -44,7 +44,8 @@ impl<Fs: Files> Storage<Fs> {
                     restart.damaged.push((slot, Damage { file, offset: 0, kind, what }));
                 }
                 Ok((header, state)) => {
-                    (restart.header, restart.state) = (Some(header), Some(state));
+                    restart.header = Some(header);
+                    restart.state = Some(state);
                     return Ok(restart);
                 }
                 Err(OpenError::Damage(damage)) => {
@@ -64,7 +65,8 @@ impl<Fs: Files> Storage<Fs> {
     /// # Errors
     /// [`OpenError::NoSnapshot`]: entries after the snapshot are missing. The directory is not changed.
     pub(crate) fn check_reach(&self, restart: &Restart) -> Result<(), OpenError> {
-        let (needs, newest) = (self.wal.needs(), restart.slot());
+        let needs = self.wal.needs();
+        let newest = restart.slot();
         if newest < needs {
             return Err(OpenError::NoSnapshot {
                 directory: self.files.directory(),

@@ -192,7 +192,8 @@ impl<F: File> SnapshotReader<F> {
             return Err(format!("the file has crc {computed:08x}, its trailer says {stated:08x}"));
         }
         if (blocks, items) != (self.blocks, self.items) {
-            let (has_blocks, has_items) = (self.blocks, self.items);
+            let has_blocks = self.blocks;
+            let has_items = self.items;
             return Err(format!("{has_blocks} blocks with {has_items} items, the trailer says {blocks} with {items}"));
         }
         if content != self.header.summary.content {

@@ -246,7 +246,8 @@ fn a_newer_format_is_refused_by_name_and_not_as_damage() {
 
 #[test]
 fn two_nodes_with_one_state_write_one_file() {
-    let (one, other) = (SimDisk::new(1), SimDisk::new(2));
+    let one = SimDisk::new(1);
+    let other = SimDisk::new(2);
     let mut first = state(2000, 300);
     let mut second = load(&one, write(&one, &mut first)).unwrap();
     let slot = write(&other, &mut second);
@@ -268,7 +269,8 @@ fn the_scrub_finds_every_flipped_bit_of_a_snapshot() {
     let slot = write(&disk, &mut state(4, 100));
     let name = snapshot_name(slot);
     let pass = || {
-        let (mut scrub, mut findings) = (Scrub::begin(), Vec::new());
+        let mut scrub = Scrub::begin();
+        let mut findings = Vec::new();
         loop {
             let step = storage.scrub(&mut scrub, &[slot], SLICE_BYTES).unwrap();
             findings.extend(step.found);

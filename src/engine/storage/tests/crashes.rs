@@ -127,7 +127,8 @@ fn a_failed_write_or_sync_is_final_and_nothing_is_written_after_it() {
 fn after_a_write_without_room_the_log_is_whole_whenever_the_power_fails() {
     let mut crashed_with_leftovers = 0;
     for seed in 0..300 {
-        let (disk, mut rng) = (SimDisk::new(seed), Rng::with_seed(seed));
+        let disk = SimDisk::new(seed);
+        let mut rng = Rng::with_seed(seed);
         let (mut storage, ..) = open(&disk).unwrap();
         let mut synced: Vec<Record> = Vec::new();
         let mut waiting: Vec<Record> = Vec::new();
@@ -168,13 +169,16 @@ fn whatever_lives_end_by_power_cuts_no_record_comes_back_that_was_not_synced_but
     let unit = |life: u64| vec![Record::Promised(ballot(life)); 30];
     let mut lost = 0;
     for seed in 0..150 {
-        let (disk, mut synced, mut pending) = (SimDisk::new(seed), Vec::new(), Vec::new());
+        let disk = SimDisk::new(seed);
+        let mut synced = Vec::new();
+        let mut pending = Vec::new();
         for life in 1..12 {
             let (mut storage, _, found) = open(&disk).unwrap();
             let is_whole = found == [synced.as_slice(), &pending].concat();
             assert!(found == synced || is_whole, "seed {seed}, life {life}");
             lost += usize::from(!is_whole);
-            (synced, pending) = (found, unit(life));
+            synced = found;
+            pending = unit(life);
             if is_whole {
                 synced.push(accepted(life, 3500));
                 storage.wal_mut().append(&synced[synced.len() - 1..]).unwrap();

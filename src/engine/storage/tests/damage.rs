@@ -236,7 +236,8 @@ fn damage_in_a_unit_is_not_taken_for_a_tear_if_the_header_of_another_follows() {
     // The body of the last unit but one is damaged, and only the header of the last unit reached the disk.
     let disk = disk_with(&log());
     let units = units(&disk);
-    let ((segment, damaged), (_, last)) = (&units[4], &units[5]);
+    let (segment, damaged) = &units[4];
+    let (_, last) = &units[5];
     let name = segment_name(*segment);
     disk.flip_bit(&name, u64::from(damaged.end - 10), 0);
     let behind = last.start as usize + UNIT_HEADER_BYTES;
@@ -260,7 +261,9 @@ fn an_old_record_in_a_reused_place_never_reads_as_valid() {
         copy.overwrite(&name, to.start.into(), &piece(from));
         copy
     };
-    let (first, second, last) = (&units[0].1, &units[1].1, &units[2].1);
+    let first = &units[0].1;
+    let second = &units[1].1;
+    let last = &units[2].1;
     refusal(&copy_over(first, second));
     refusal(&copy_over(&body(first), &body(second)));
     for copy in [copy_over(first, last), copy_over(&body(first), &body(last))] {
@@ -313,7 +316,8 @@ fn a_whole_record_of_an_unknown_kind_is_a_newer_builds_and_is_neither_damage_nor
     for place in 0..=of_last {
         let disk = disk_with(&log());
         let (segment, unit) = units(&disk)[place].clone();
-        let (name, at) = (segment_name(segment), unit.start as usize + UNIT_HEADER_BYTES);
+        let name = segment_name(segment);
+        let at = unit.start as usize + UNIT_HEADER_BYTES;
         make_newer(&disk, &name, at);
         let before = disk.contents(&name);
 

@@ -99,7 +99,8 @@ fn units() -> [Vec<Record>; 2] {
 
 /// The entries that the fourth format added: a change of the version, and a batch of a client without a session.
 fn unit_of_version_2() -> Vec<Record> {
-    let (key, by) = (b"count".as_slice().into(), 3);
+    let key = b"count".as_slice().into();
+    let by = 3;
     let command = Command {
         writer: Writer::Client { id: 9, valid_until: LogTime(5_000) },
         number: 3,
@@ -233,7 +234,8 @@ fn snapshots() -> [(u32, State); 6] {
 #[test]
 fn directories_of_every_format_hold_what_was_written_and_can_be_continued() {
     for format in 1..=DISK_FORMAT {
-        let (disk, expected) = (directory(format), units_of(format).concat());
+        let disk = directory(format);
+        let expected = units_of(format).concat();
         let (mut storage, identity, records) = open(&disk).unwrap_or_else(|error| panic!("format {format}: {error}"));
         assert_eq!(records, expected, "format {format}");
         assert_eq!((identity.node, identity.cluster_name.as_str()), (NodeId(1), "test"));
@@ -250,7 +252,8 @@ fn directories_of_every_format_hold_what_was_written_and_can_be_continued() {
 #[test]
 fn directories_of_every_format_are_salvaged() {
     for format in 1..=DISK_FORMAT {
-        let (disk, records) = (directory(format), units_of(format).concat());
+        let disk = directory(format);
+        let records = units_of(format).concat();
         let roster = records.iter().find_map(|record| match record {
             Record::Roster(roster) => Some(roster),
             _ => None,
@@ -273,7 +276,8 @@ fn directories_of_every_format_are_salvaged() {
 #[test]
 fn a_snapshot_of_every_format_is_loaded() {
     for (format, expected) in snapshots() {
-        let (disk, name) = (SimDisk::new(1), snapshot_name(expected.applied()));
+        let disk = SimDisk::new(1);
+        let name = snapshot_name(expected.applied());
         disk.create(&name).unwrap();
         disk.overwrite(&name, 0, &golden(&format!("snapshot-{format}.hex")));
         let (header, state) = Loading::begin(&disk, &name, State::new()).unwrap().finish().unwrap();
@@ -302,7 +306,8 @@ fn a_newer_format_of_each_file_is_refused_by_name() {
         refused(&name, open(&disk).unwrap_err());
         assert_eq!(disk.contents(&name), before, "it is left as it was");
     }
-    let (disk, name) = (SimDisk::new(1), snapshot_name(Slot(4)));
+    let disk = SimDisk::new(1);
+    let name = snapshot_name(Slot(4));
     let bytes = golden("snapshot-2.hex");
     let header_bytes = u32::from_be_bytes(bytes[12..16].try_into().unwrap()) as usize;
     disk.create(&name).unwrap();
@@ -315,7 +320,8 @@ fn every_golden_file_is_shown_without_damage() {
     let mut shown = 0;
     for found in std::fs::read_dir(path("")).unwrap() {
         let name = found.unwrap().file_name().into_string().unwrap();
-        let (disk, mut formats) = (SimDisk::new(1), Vec::new());
+        let disk = SimDisk::new(1);
+        let mut formats = Vec::new();
         disk.create("file").unwrap();
         disk.overwrite("file", 0, &golden(&name));
         let file = disk.open("file").unwrap();

@@ -19,7 +19,8 @@ struct Backup {
 
 impl Backup {
     fn new(writes: u64) -> Backup {
-        let (shelf, mut state) = (SimDisk::new(0), state(writes, 100));
+        let shelf = SimDisk::new(0);
+        let mut state = state(writes, 100);
         let name = snapshot_name(write(&shelf, &mut state));
         let keys = state.keys();
         Backup { shelf, name, keys }
@@ -64,7 +65,8 @@ const STEPS_OF_MARKING: u64 = 2;
 
 #[test]
 fn a_crash_at_any_step_of_a_restore_leaves_all_keys_or_a_refused_directory() {
-    let (backup, earlier) = (Backup::new(40), Backup::new(50));
+    let backup = Backup::new(40);
+    let earlier = Backup::new(50);
     // An unfinished restore of a backup with a later slot, which a node would prefer.
     let unfinished = SimDisk::new(0);
     earlier.restore(&unfinished).unwrap();
@@ -121,7 +123,9 @@ fn a_restore_can_be_repeated_after_any_failed_operation() {
 
 #[test]
 fn a_bad_backup_marks_a_new_directory_and_spares_a_restored_one() {
-    let (good, bad, target) = (Backup::new(40), Backup::new(40), SimDisk::new(1));
+    let good = Backup::new(40);
+    let bad = Backup::new(40);
+    let target = SimDisk::new(1);
     assert!(bad.shelf.flip_bit(&bad.name, 1000, 0));
     assert!(matches!(bad.restore(&target), Err(RestoreError::File(_))));
     target.crash();
@@ -144,7 +148,8 @@ fn the_temporary_file_of_a_restore_without_a_marker_is_refused_too() {
 
 #[test]
 fn a_node_refuses_a_restored_snapshot_that_is_damaged() {
-    let (backup, target) = (Backup::new(40), SimDisk::new(1));
+    let backup = Backup::new(40);
+    let target = SimDisk::new(1);
     backup.restore(&target).unwrap();
     assert!(target.flip_bit(&backup.name, 1000, 0));
     for attempt in 1..=2 {

@@ -131,7 +131,8 @@ fn crashes_lose_nothing_synced_where_old_units_stand() {
     let mut spares = 0;
     for seed in 0..60 {
         println!("seed {seed}");
-        let (disk, mut rng) = (SimDisk::new(seed), fastrand::Rng::with_seed(seed));
+        let disk = SimDisk::new(seed);
+        let mut rng = fastrand::Rng::with_seed(seed);
         let mut synced = 0;
         for _ in 0..12 {
             let (mut storage, records) = open(&disk);

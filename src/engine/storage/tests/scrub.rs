@@ -12,7 +12,9 @@ use synod_proto::wire::Record;
 
 /// Runs one pass in slices of `slice_bytes`. Returns its findings and the number of bytes read.
 fn pass(storage: &Storage<SimDisk>, slice_bytes: usize) -> (Vec<Finding>, u64) {
-    let (mut scrub, mut findings, mut bytes) = (Scrub::begin(), Vec::new(), 0);
+    let mut scrub = Scrub::begin();
+    let mut findings = Vec::new();
+    let mut bytes = 0;
     for _ in 0..10_000 {
         let step = storage.scrub(&mut scrub, &[], slice_bytes).unwrap();
         bytes += step.bytes;
@@ -90,7 +92,8 @@ fn a_proven_unit_that_is_zeros_is_damage_and_rot_behind_the_last_of_a_full_segme
         assert_eq!(findings[0].damage.kind, DamageKind::UnitHeader);
         disk.overwrite(&name, 0, &before);
     }
-    let (segment, end) = (1, units[1].1.end);
+    let segment = 1;
+    let end = units[1].1.end;
     disk.flip_bit(&segment_name(segment), u64::from(end) + 50, 3);
     disk.flip_bit(&segment_name(segment), u64::from(UNITS_BEGIN) - 50, 3);
     assert_eq!(pass(&storage, SLICE_BYTES).0, []);
@@ -143,7 +146,8 @@ fn a_pass_reads_every_file_from_the_disk() {
         return eprintln!("skipped: the file system of {} is in memory", temp.path().display());
     }
     let before = fetched_bytes().unwrap();
-    let (mut scrub, mut bytes) = (Scrub::begin(), 0);
+    let mut scrub = Scrub::begin();
+    let mut bytes = 0;
     loop {
         let step = storage.scrub(&mut scrub, &[], SLICE_BYTES).unwrap();
         assert_eq!(step.found, None);

@@ -109,7 +109,8 @@ fn a_read_error_that_passes_changes_nothing() {
 #[test]
 fn an_unreadable_block_after_a_bad_unit_may_hide_its_proof_and_is_never_a_torn_tail() {
     let whole = disk();
-    let (name, last) = (segment_name(1), u64::from(units(&whole)[2].1.start));
+    let name = segment_name(1);
+    let last = u64::from(units(&whole)[2].1.start);
     let after = end(&whole).next_multiple_of(BLOCK_BYTES);
     // In the header and in the body of the last unit.
     for flipped in [last + 5, end(&whole) - 1] {

@@ -151,7 +151,8 @@ impl<Fs: Files> Ahead<Fs> {
             return Ok(None);
         }
         let size = segment.size();
-        (self.progress, self.is_full_logged) = (Progress::Idle, false);
+        self.progress = Progress::Idle;
+        self.is_full_logged = false;
         Ok(Some(size))
     }
 

@@ -76,7 +76,8 @@ impl<Fs: Files> Wal<Fs> {
         give: &mut dyn FnMut(Record),
     ) -> Result<Scan, OpenError> {
         assert!(matches!(self.state, State::Unread), "the log is read back once");
-        let (index, truncation) = (&mut self.index, &mut self.truncation);
+        let index = &mut self.index;
+        let truncation = &mut self.truncation;
         let first = *self.segments.keys().next().expect("a log has a segment");
         let mut recovery = Recovery {
             files: &self.files,

@@ -88,7 +88,8 @@ fn assert_kept(disk: &SimDisk, life: &Life, case: &str) {
 #[ignore = "part of `make test-slow`"]
 fn whatever_file_operation_fails_in_whatever_way_nothing_acknowledged_is_lost_and_the_file_is_named() {
     for (op, fault) in FAULTS {
-        let (mut nth, mut ended) = (0, 0);
+        let mut nth = 0;
+        let mut ended = 0;
         loop {
             nth += 1;
             let case = format!("{op:?} number {nth} fails by {fault:?}");

@@ -14,7 +14,8 @@ fn write(turn: &mut Turn<SimDisk>, env: &mut RecordingEnvironment, number: u64, 
     let client = SessionRef { id: 1, opened: Slot(0) };
     let request = from_client(number, client, number, RequestOp::WriteOnce { valid_until, op });
     env.arrivals.push_back(vec![request]);
-    let (reply, until) = (format!("reply {number} done"), env.now + Duration::from_secs(1));
+    let reply = format!("reply {number} done");
+    let until = env.now + Duration::from_secs(1);
     while !env.lines.contains(&reply) {
         turn.run(env).unwrap();
         assert!(env.now < until, "{:#?}", env.lines);

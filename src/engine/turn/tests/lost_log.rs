@@ -81,7 +81,8 @@ fn change(number: u64, voters: &[u16]) -> Record {
         is_preferred: false,
     };
     let next = Configuration { number, first: Slot(1000 * number), members: voters.iter().map(member).collect() };
-    let (slot, ballot) = (Slot(100 * number), ballot_in(number - 1));
+    let slot = Slot(100 * number);
+    let ballot = ballot_in(number - 1);
     let entry = body::config(ballot, &next);
     Record::Accepted { slot, ballot, entry }
 }
@@ -104,7 +105,8 @@ fn with_snapshots() -> SimDisk {
 
 #[test]
 fn the_records_around_the_damage_show_whether_the_node_is_the_only_voter() {
-    let (one, three) = (&[1][..], &[1, 2, 3][..]);
+    let one = &[1][..];
+    let three = &[1, 2, 3][..];
     let cases = [
         ("single", [roster(one), promise(1), promise(1), promise(1)], false),
         ("three", [roster(three), promise(1), promise(1), promise(1)], true),

@@ -339,7 +339,8 @@ fn a_stranded_node_ends_when_its_disk_is_back_but_not_during_a_backup() {
         node.run_for(3);
         node.assert_backup();
 
-        let (changes, until) = (node.disk.changes(), node.env.now + Duration::from_secs(7));
+        let changes = node.disk.changes();
+        let until = node.env.now + Duration::from_secs(7);
         let fatal = loop {
             match node.turn.run(&mut node.env) {
                 Ok(_) => assert!(node.env.now < until, "it stays stranded; suspect: {has_suspect}"),

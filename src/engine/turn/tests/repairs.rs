@@ -33,7 +33,8 @@ pub(super) fn with_values(disk: &SimDisk) -> (Turn<SimDisk>, RecordingEnvironmen
 }
 
 fn lead(disk: &SimDisk) -> (Turn<SimDisk>, RecordingEnvironment) {
-    let (mut turn, mut env) = (open_again(disk), RecordingEnvironment::default());
+    let mut turn = open_again(disk);
+    let mut env = RecordingEnvironment::default();
     turn.start(&mut env).unwrap();
     while turn.machine().status(env.now).role != "leader" || !turn.records.is_empty() {
         turn.run(&mut env).unwrap();

@@ -26,7 +26,9 @@ fn from(node: u16, message: Message) -> Input {
 
 fn accept(leader: u16, slot: u64, entry: Entry) -> Input {
     let ballot = Ballot { round: 1, node: NodeId(leader) };
-    let (config, slot, chosen_upto) = (1, Slot(slot), Slot::ZERO);
+    let config = 1;
+    let slot = Slot(slot);
+    let chosen_upto = Slot::ZERO;
     from(leader, Message::Accept { ballot, config, slot, chosen_upto, entry })
 }
 
@@ -100,12 +102,17 @@ fn an_acceptor_that_fails_during_a_sync_rereads_the_votes_that_were_waiting() {
 #[test]
 fn the_log_is_read_for_a_peer_after_the_chosen_entry_is_in_it() {
     let (mut turn, mut env) = slow_follower(&SimDisk::new(6));
-    let (lost, chosen) = (body::noop(LogTime(1)), body::noop(LogTime(2)));
+    let lost = body::noop(LogTime(1));
+    let chosen = body::noop(LogTime(2));
     run(&mut turn, &mut env, vec![accept(1, 1, lost)], false);
-    let (first, entries, chosen_upto) = (Slot(1), vec![chosen.clone()], Slot(1));
+    let first = Slot(1);
+    let entries = vec![chosen.clone()];
+    let chosen_upto = Slot(1);
     run(&mut turn, &mut env, vec![from(3, Message::Chosen { first, entries, chosen_upto })], false);
     // The directive of a FETCH, once the entry has left the cache.
-    let (to, last, bytes_max) = (NodeId(1), first, 1000);
+    let to = NodeId(1);
+    let last = first;
+    let bytes_max = 1000;
     turn.directives.push(Directive::ReadChosen { to, first, last, bytes_max });
     run(&mut turn, &mut env, vec![], true);
     assert_eq!(turn.inputs, [], "the log still ends with the vote that lost");

@@ -105,7 +105,8 @@ impl Writer {
     fn write(&mut self, turn: &mut Turn<SimDisk>, env: &mut RecordingEnvironment, puts: u64) -> Result<(), Fatal> {
         for _ in 0..puts {
             let view = turn.machine().state().session_views().next().expect("it is open");
-            let (key, number) = (format!("key-{}", self.number % KEYS), self.number + 1);
+            let key = format!("key-{}", self.number % KEYS);
+            let number = self.number + 1;
             self.open = Some((key.clone(), number));
             self.number = number;
             let op = put(key.clone(), value(number));
@@ -202,7 +203,8 @@ fn a_log_that_runs_for_long_is_written_over_files_that_are_spare_and_makes_and_r
     writer.work(&mut turn, &mut env, 160).unwrap();
     disk.fail(DiskOp::Create, 1, Fault::Io);
     disk.fail(DiskOp::Remove, 1, Fault::Io);
-    let (newest, used) = (snapshots(&disk).pop(), disk.used_bytes());
+    let newest = snapshots(&disk).pop();
+    let used = disk.used_bytes();
     writer.write(&mut turn, &mut env, 160).unwrap();
     assert!(snapshots(&disk).pop() > newest, "more were taken");
     assert_eq!(disk.fired().len(), 0, "{:?}", disk.list());
@@ -311,7 +313,8 @@ fn a_snapshot_for_which_there_is_no_room_is_not_begun_to_be_fetched() {
     let disk = SimDisk::new(7);
     let (mut turn, mut env) = begin(&disk).unwrap();
     Writer::default().work(&mut turn, &mut env, 3).unwrap();
-    let (slot, bytes) = (Slot(1_000), 20_000);
+    let slot = Slot(1_000);
+    let bytes = 20_000;
     let is_begun = || disk.list().unwrap().contains(&format!("{}.tmp", snapshot_name(slot)));
     disk.set_capacity(disk.used_bytes() + bytes - 1);
     let content = 0;
@@ -404,7 +407,9 @@ fn loading(is_damaged: bool) -> (Turn<SimDisk>, RecordingEnvironment, SimDisk, S
     let behind = disk.fork();
     writer.write(&mut turn, &mut env, 200).unwrap();
     let newest = turn.storage_status().snapshots.kept[0];
-    let (slot, bytes, content) = (newest.slot, newest.bytes, newest.content);
+    let slot = newest.slot;
+    let bytes = newest.bytes;
+    let content = newest.content;
     let mut file = disk.contents(&snapshot_name(slot)).unwrap();
     file[bytes as usize / 2] ^= u8::from(is_damaged);
 
@@ -413,7 +418,8 @@ fn loading(is_damaged: bool) -> (Turn<SimDisk>, RecordingEnvironment, SimDisk, S
     let (fetching, mut context) = turn.snapshots_at(env.now);
     let offer = Offer { slot, bytes, content };
     fetching.begin_fetch(NodeId(2), offer, &mut context).unwrap();
-    let (from, transfer) = (Remote::Peer(NodeId(2)), Transfer::chunk(slot, 0, file.into()));
+    let from = Remote::Peer(NodeId(2));
+    let transfer = Transfer::chunk(slot, 0, file.into());
     fetching.on_transfer(from, transfer, &mut context).unwrap();
     assert!(turn.snapshots.is_loading());
     (turn, env, behind, slot)
@@ -423,8 +429,10 @@ fn loading(is_damaged: bool) -> (Turn<SimDisk>, RecordingEnvironment, SimDisk, S
 fn a_fetched_snapshot_without_memory_for_two_states_is_checked_and_left_to_the_next_start() {
     for is_damaged in [false, true] {
         let (mut turn, mut env, behind, slot) = loading(is_damaged);
-        let (limit, used) = (1 << 30, 1 << 30);
-        (env.memory, env.now) = (Some(crate::machine::Memory { limit, used }), env.now + MEMORY_EVERY);
+        let limit = 1 << 30;
+        let used = 1 << 30;
+        env.memory = Some(crate::machine::Memory { limit, used });
+        env.now = env.now + MEMORY_EVERY;
         let ended = (0..20).find_map(|_| turn.run(&mut env).err());
         assert!(turn.machine().state().applied() < slot, "it is not loaded");
         assert_eq!(matches!(ended, Some(Fatal::NeedsRestart)), !is_damaged, "{ended:?}");
@@ -444,8 +452,10 @@ fn a_replaced_state_does_not_lower_the_quota_while_it_is_freed() {
         snapshots.step(0, true, &mut context).unwrap();
     }
     assert!(turn.machine().state().applied() == slot && !turn.snapshots.is_loading());
-    let (limit, used) = (1 << 30, 1 << 30);
-    (env.memory, env.now) = (Some(crate::machine::Memory { limit, used }), env.now + MEMORY_EVERY);
+    let limit = 1 << 30;
+    let used = 1 << 30;
+    env.memory = Some(crate::machine::Memory { limit, used });
+    env.now = env.now + MEMORY_EVERY;
     turn.measure_memory(env.now, &mut env);
     assert_eq!(turn.machine().limits().memory(), None);
     while turn.snapshots.free_replaced() {}

@@ -64,7 +64,9 @@ impl Leader {
     }
 
     fn ask_for_piece(&mut self, client: u64, offset: u64) {
-        let (from, slot, length) = (Remote::Client(client), self.slot, 100);
+        let from = Remote::Client(client);
+        let slot = self.slot;
+        let length = 100;
         let transfer = Transfer::Ask { slot, offset, length };
         self.env.requests.push(TurnInput::Transfer { from, transfer });
     }
@@ -124,9 +126,13 @@ fn the_scrub_returns_to_what_it_skipped_for_an_error_that_passed() {
 fn a_read_for_a_peer_or_a_backup_that_meets_an_unreadable_block_does_not_end_the_node() {
     for (place, reads) in [(0, 5), (0, FOR_GOOD), (1, 5), (1, FOR_GOOD)] {
         let mut leader = Leader::new();
-        let ((name, offset), slot) = (leader.blocks()[place].clone(), leader.slot);
+        let (name, offset) = leader.blocks()[place].clone();
+        let slot = leader.slot;
         leader.disk.make_unreadable(&name, offset, reads);
-        let (to, first, last, bytes_max) = (NodeId(2), Slot(1), slot, 1 << 20);
+        let to = NodeId(2);
+        let first = Slot(1);
+        let last = slot;
+        let bytes_max = 1 << 20;
         match place {
             0 => leader.turn.reads.push(0, Read::Chosen { to, first, last, bytes_max }),
             _ => leader.ask_for_piece(5, 7),
@@ -256,7 +262,8 @@ fn a_start_gives_up_no_log_while_the_whole_disk_fails() {
 fn a_start_sets_a_snapshot_aside_only_if_it_stays_unreadable_on_a_working_disk() {
     let Leader { disk, slot, .. } = Leader::new();
     disk.kill();
-    let (name, options) = (snapshot_name(slot), Options::new(NodeId(1), "test", 7));
+    let name = snapshot_name(slot);
+    let options = Options::new(NodeId(1), "test", 7);
     let copy = disk.fork();
     let (storage, _) = Storage::open(copy.clone(), &options).unwrap();
     copy.fail_all_reads(FOR_GOOD);

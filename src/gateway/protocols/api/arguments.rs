@@ -87,7 +87,8 @@ fn percent_decoded(text: &str, plus: u8) -> Result<Bytes, ApiError> {
     if !text.bytes().any(|byte| matches!(byte, b'%' | b'+')) {
         return Ok(Bytes::copy_from_slice(text.as_bytes()));
     }
-    let (mut decoded, mut bytes) = (Vec::with_capacity(text.len()), text.bytes());
+    let mut decoded = Vec::with_capacity(text.len());
+    let mut bytes = text.bytes();
     while let Some(byte) = bytes.next() {
         decoded.push(match byte {
             b'+' => plus,

@@ -71,7 +71,8 @@ impl Body {
                 if !chunks.scan(encoded)? {
                     return Ok(None);
                 }
-                let (mut body, mut at) = (Vec::with_capacity(chunks.content), 0);
+                let mut body = Vec::with_capacity(chunks.content);
+                let mut at = 0;
                 while body.len() < chunks.content
                     && let Some(chunk) = chunk_at(encoded, at, chunks.bytes_max)?
                 {
@@ -121,7 +122,8 @@ impl Chunks {
             if !self.has_last && &encoded[chunk.content.end..chunk.end] != b"\r\n" {
                 return Err(malformed());
             }
-            (self.scanned, self.content) = (chunk.end, self.content + chunk.content.len());
+            self.scanned = chunk.end;
+            self.content = self.content + chunk.content.len();
         }
     }
 }

@@ -64,7 +64,8 @@ impl Call for Elements {
             },
         };
         let first = shown.start + self.start;
-        let (end, read_end) = (shown.end.min(first + self.limit), self.rank + page.elements.len() as u64);
+        let end = shown.end.min(first + self.limit);
+        let read_end = self.rank + page.elements.len() as u64;
         let elements = if first >= end {
             &[][..]
         } else if self.rank == first || (self.rank < first && end <= read_end) {
@@ -72,7 +73,8 @@ impl Call for Elements {
         } else {
             return Ok(self.read(page.version, first));
         };
-        let (length, next) = (shown.end - shown.start, self.start + elements.len() as u64);
+        let length = shown.end - shown.start;
+        let next = self.start + elements.len() as u64;
         Ok(Progress::Respond(Response::json(|object| {
             object.value("type", kind.name());
             object.value("version", &page.version);

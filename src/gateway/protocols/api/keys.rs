@@ -81,7 +81,8 @@ impl Tags {
     fn parse(name: &str, header: Option<&str>) -> Result<Option<Tags>, ApiError> {
         const SEPARATORS: [char; 3] = [',', ' ', '\t'];
         let versions = |list: &str| {
-            let (mut versions, mut rest) = (Vec::new(), list.trim_start_matches(SEPARATORS));
+            let mut versions = Vec::new();
+            let mut rest = list.trim_start_matches(SEPARATORS);
             while !rest.is_empty() {
                 let next = rest.strip_prefix("W/").unwrap_or(rest);
                 let (tag, after) = match next.strip_prefix('"') {
@@ -199,7 +200,8 @@ struct Write {
 }
 
 pub(super) fn put(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
-    let (ttl_ms, keeps_ttl) = (arguments.number("ttl_ms")?, arguments.flag("keep_ttl")?);
+    let ttl_ms = arguments.number("ttl_ms")?;
+    let keeps_ttl = arguments.flag("keep_ttl")?;
     let expiry = Expiry::new(ttl_ms, keeps_ttl, arguments.bytes("lease")).map_err(ApiError::bad_request)?;
     write(arguments, Some(expiry))
 }
@@ -209,7 +211,8 @@ pub(super) fn delete(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiErro
 }
 
 fn write(arguments: &Arguments<'_>, expiry: Option<Expiry>) -> Result<Box<dyn Call>, ApiError> {
-    let (key, [if_match, if_none_match]) = (key_of(arguments)?, Tags::of(arguments)?);
+    let key = key_of(arguments)?;
+    let [if_match, if_none_match] = Tags::of(arguments)?;
     let mut choices = None;
     let matches = match if_match {
         None => None,
@@ -232,8 +235,10 @@ fn write(arguments: &Arguments<'_>, expiry: Option<Expiry>) -> Result<Box<dyn Ca
 
 impl Write {
     fn send(&mut self) -> Progress {
-        let (key, conditions) = (std::mem::take(&mut self.key), std::mem::take(&mut self.conditions));
-        let (value, want_previous) = (std::mem::take(&mut self.value), false);
+        let key = std::mem::take(&mut self.key);
+        let conditions = std::mem::take(&mut self.conditions);
+        let value = std::mem::take(&mut self.value);
+        let want_previous = false;
         let op = match self.expiry.clone() {
             None if conditions.is_empty() => Op::Del { key, want_previous },
             Some(Expiry::Ttl(Ttl::Never)) if conditions.is_empty() => {

@@ -152,7 +152,8 @@ impl Call for Show {
             let lease = page.entries.first().and_then(LeaseInfo::of_entry);
             let lease = lease.ok_or_else(|| ApiError::of_action(ActionError::NoLease).at(done.revision))?;
             self.found = Some((lease, done.revision));
-            let (lease, start) = (self.id.clone(), self.start.clone());
+            let lease = self.id.clone();
+            let start = self.start.clone();
             let query = LeaseQuery::Keys { lease, start };
             return Ok(Progress::read(query.into(), Freshness::AtLeast(done.slot)));
         };

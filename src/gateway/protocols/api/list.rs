@@ -62,7 +62,8 @@ pub(super) fn limit_of(arguments: &Arguments<'_>) -> Result<usize, ApiError> {
 }
 
 pub(super) fn list(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
-    let (reverse, is_counting) = (arguments.flag("reverse")?, arguments.flag("count_only")?);
+    let reverse = arguments.flag("reverse")?;
+    let is_counting = arguments.flag("count_only")?;
     let delimiter = arguments.bytes("delimiter").filter(|delimiter| !delimiter.is_empty());
     if delimiter.is_some() && reverse {
         return Err(ApiError::bad_request("delimiter cannot be combined with reverse"));

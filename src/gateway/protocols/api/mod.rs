@@ -439,7 +439,8 @@ impl ApiSession {
             machine: node.machine,
             context,
         };
-        let (progress, name) = (call.begin(body, facts), facts.name);
+        let progress = call.begin(body, facts);
+        let name = facts.name;
         self.cluster.set_cluster(cluster_view(cluster, name));
         self.reply_bytes = match &progress {
             Ok(Progress::Ask(op)) => expected_bytes(op, Some(node.machine.state())),
@@ -460,7 +461,9 @@ impl ApiSession {
                 self.run(context, op, limit);
             }
             Ok(Progress::AwaitRemoval { key, after, until }) => {
-                (self.phase, self.until, self.waited) = (Phase::Waiting(running), until, Duration::ZERO);
+                self.phase = Phase::Waiting(running);
+                self.until = until;
+                self.waited = Duration::ZERO;
                 let range = Range { content: RangeContent::Keys, ..Range::of_key(key) };
                 context.admit(WAIT_ID, Request::without_session(RequestOp::Watch { range, after }), Cost::SMALL);
             }
@@ -577,7 +580,8 @@ impl ApiSession {
 
     fn respond(&mut self, context: &mut Context<'_>, response: Response) {
         self.delivery.is_last |= context.shared.is_ending;
-        (self.phase, self.until) = (Phase::Idle, context.now + API_IDLE_TIMEOUT);
+        self.phase = Phase::Idle;
+        self.until = context.now + API_IDLE_TIMEOUT;
         response.send(context, self.delivery);
     }
 }

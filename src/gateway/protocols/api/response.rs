@@ -120,7 +120,8 @@ impl Response {
     pub(super) fn send(mut self, context: &mut Context<'_>, mut delivery: Delivery) {
         let may_pass = self.status.starts_with('5') && !self.status.starts_with("501");
         if let Some(source) = delivery.event_source.filter(|_| may_pass) {
-            (self, delivery.is_last) = (self.into_end_event(source), true);
+            self = self.into_end_event(source);
+            delivery.is_last = true;
         }
         context.shared.monitor.metrics.http += 1;
         let date = DateHeader(context.unix_us());

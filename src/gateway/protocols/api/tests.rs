@@ -38,7 +38,8 @@ fn reply(outcome: Outcome) -> Reply {
 }
 
 fn done(answer: Answer) -> Reply {
-    let (slot, revision) = (Slot(1), 7);
+    let slot = Slot(1);
+    let revision = 7;
     reply(Outcome::Done(Served::Done(Done { slot, revision, answer })))
 }
 
@@ -61,7 +62,8 @@ fn the_routes_are_those_of_the_openapi_file() {
     let operations: usize = paths.values().map(|item| item.as_object().unwrap().len()).sum();
     assert_eq!(operations, ROUTES.len());
     for route in ROUTES {
-        let (path, operation) = (route.path, &paths[route.path][route.method.to_lowercase()]);
+        let path = route.path;
+        let operation = &paths[route.path][route.method.to_lowercase()];
         let names = |place: &str| -> BTreeSet<String> {
             let all = operation["parameters"].as_array().into_iter().flatten();
             let all = all.map(|it| it["$ref"].as_str().map_or(it, |to| document.pointer(&to[1..]).unwrap()));
@@ -147,7 +149,8 @@ fn a_bad_request_is_told_its_cause_and_reaches_no_machine() {
     ] {
         let (mut bench, id) = connected(None);
         bench.send(id, request.as_bytes());
-        let (text, line) = (bench.text(id), &request[..request.len().min(150)]);
+        let text = bench.text(id);
+        let line = &request[..request.len().min(150)];
         assert!(text.starts_with(&format!("HTTP/1.1 {status} ")) && text.contains(words), "{line}: {text}");
         assert!(text.matches("HTTP/1.1 4").count() == 1 && text.contains("\"not_done\""), "{line}: {text}");
         assert_eq!(bench.requests().len(), 0, "{line}");
@@ -167,7 +170,8 @@ fn pipelined_requests_run_in_order_however_their_bytes_arrive() {
     let all = keyed_put("Expect: 100-continue\r\n", "first") + &second + &request("HEAD /v1", "", "");
     for piece_bytes in [1, 7, all.len()] {
         let (mut bench, id) = connected(None);
-        let (mut pieces, mut values) = (all.as_bytes().chunks(piece_bytes), Vec::new());
+        let mut pieces = all.as_bytes().chunks(piece_bytes);
+        let mut values = Vec::new();
         loop {
             match &bench.requests()[..] {
                 [] if pieces.len() == 0 => break,
@@ -219,7 +223,10 @@ fn each_request_of_a_connection_has_its_own_user_and_its_own_idempotency_keys() 
         bench.reply(asked, written());
         (session.id, number)
     };
-    let (first, bobs, again, other) = (name("", "v"), name(&bob, "v"), name("", "v"), name("", "w"));
+    let first = name("", "v");
+    let bobs = name(&bob, "v");
+    let again = name("", "v");
+    let other = name("", "w");
     assert!(again == first && bobs.0 != first.0 && other.0 == first.0 && other.1 != first.1);
     bench.output(id);
     for (headers, status) in [("", "403 "), ("Authorization: Bearer wrong\r\n", "401 ")] {
@@ -379,10 +386,13 @@ fn without_its_flag_no_port_serves_data() {
 fn with_tls_and_without_users_the_debug_port_serves_data_only_for_a_certificate() {
     let mut bench = Bench::with(None, |config| {
         config.api_listen = Some("127.0.0.1:1".into());
-        let (ca, own, mode) = (Default::default(), None, TlsMode::Require);
+        let ca = Default::default();
+        let own = None;
+        let mode = TlsMode::Require;
         config.tls = Some(TlsConfig { files: Files { ca, own }, mode });
     });
-    let (plain, get) = (5, request("GET /v1/keys/k", "", ""));
+    let plain = 5;
+    let get = request("GET /v1/keys/k", "", "");
     bench.gateway.open((plain, ([127, 0, 0, 1], 9).into(), None), Port::Debug, true, bench.now).unwrap();
     bench.send(plain, get.as_bytes());
     assert!(bench.text(plain).contains("tls_required") && bench.requests().is_empty());

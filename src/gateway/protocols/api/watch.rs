@@ -50,7 +50,8 @@ pub(super) fn watch(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError
     let wrong = || ApiError::bad_request("Last-Event-ID must be the id of an event, which is a revision");
     let last_id = arguments.headers.last_event_id.filter(|id| !id.is_empty());
     let last_id = last_id.map(|id| decimal(id.as_bytes()).ok_or_else(wrong)).transpose()?;
-    let (after, is_initial) = (At::of(arguments, "after")?, arguments.flag("initial")?);
+    let after = At::of(arguments, "after")?;
+    let is_initial = arguments.flag("initial")?;
     if is_initial && after.is_given() {
         return Err(ApiError::bad_request("initial cannot be combined with after"));
     }
@@ -193,7 +194,8 @@ impl Stream {
             });
         });
         if let Some(revision) = self.scan.as_ref().and_then(|scan| scan.revision()) {
-            (self.scan, self.position) = (None, revision);
+            self.scan = None;
+            self.position = revision;
             push_progress(&mut events, revision);
         }
         self.send(context, events);
@@ -227,13 +229,16 @@ impl Stream {
     }
 
     fn write_change(&self, object: &mut Object<'_>, change: &KeyChange) {
-        let (mut details, mut change, mut before) = (Details::default(), change.clone(), None);
+        let mut details = Details::default();
+        let mut change = change.clone();
+        let mut before = None;
         if self.has_previous()
             && let Some(DetailedTransition { transition, details: of_change, previous, .. }) =
                 change.detailed_transition()
         {
             before = Some((transition.created, transition.previous.map(|entry| Item::new(previous, entry))));
-            (details, change) = (of_change, transition.change);
+            details = of_change;
+            change = transition.change;
         } else if self.range.content == RangeContent::Details
             && let Some(split) = change.split_details()
         {

@@ -138,7 +138,8 @@ impl Interpreter {
 
     /// Returns the result of a command that only shows something. Others write their replies themselves, now or later.
     fn run(&mut self, context: &mut Context<'_>, node: &Node<'_>, command: Command) -> Option<Value> {
-        let (json, event_log) = (self.json, &context.shared.monitor.event_log);
+        let json = self.json;
+        let event_log = &context.shared.monitor.event_log;
         match command {
             Command::Status => return Some(context.status(node)),
             Command::Peers => return Some(views::peers(context, node)),

@@ -146,7 +146,8 @@ fn id_name(id: u128) -> String {
 /// The digest of the log and its effects up to each slot.
 pub(super) fn digests(node: &Node<'_>, from: Option<u64>, count: usize) -> Value {
     let digests = node.machine.replica().digests();
-    let (first, (last, _)) = (digests.first(), digests.newest());
+    let first = digests.first();
+    let (last, _) = digests.newest();
     let newest = (last.0 + 1).saturating_sub(count as u64);
     let begin = from.unwrap_or(newest).max(first.0);
     let rows = (begin..=last.0).take(count).filter_map(|slot| {
@@ -316,8 +317,9 @@ pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
 
 /// The progress of the scrub, and unrepaired damage.
 pub(super) fn scrub(context: &Context<'_>) -> Value {
-    let (scrub, damage, now) =
-        (&context.shared.monitor.storage.scrub, &context.shared.monitor.storage.damage, context.now);
+    let scrub = &context.shared.monitor.storage.scrub;
+    let damage = &context.shared.monitor.storage.damage;
+    let now = context.now;
     let state = match (scrub.bytes_per_second, scrub.under_way) {
         (0, _) => "off",
         (_, Some(_)) => "reads",

@@ -16,9 +16,11 @@ impl DateHeader {
     pub(super) fn bytes(self) -> [u8; 37] {
         const WEEKDAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
         const MONTHS: [&str; 12] = ["Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec", "Jan", "Feb"];
-        let (days, second) = (self.0 / 86_400_000_000, self.0 / 1_000_000 % 86_400);
+        let days = self.0 / 86_400_000_000;
+        let second = self.0 / 1_000_000 % 86_400;
         // Years begin in March here, so that a leap day comes last. The calendar repeats after an era of 400 years.
-        let (era, day_of_era) = ((days + 719_468) / 146_097, (days + 719_468) % 146_097);
+        let era = (days + 719_468) / 146_097;
+        let day_of_era = (days + 719_468) % 146_097;
         let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
         let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
         let month = (5 * day_of_year + 2) / 153;

@@ -104,7 +104,8 @@ impl<'h, 'a> Head<'h, 'a> {
             Ok(Status::Partial) | Err(httparse::Error::TooManyHeaders) => return Err(HeadError::TooLarge),
             Err(error) => return Err(HeadError::Syntax(error)),
         };
-        let (method, target) = (request.method.unwrap_or_default(), Target::of(request.path.unwrap_or_default()));
+        let method = request.method.unwrap_or_default();
+        let target = Target::of(request.path.unwrap_or_default());
         let head = Head { bytes, method, target, is_http_1_1: request.version == Some(1), headers: request.headers };
         let origin = head.single("origin")?;
         let is_probe =

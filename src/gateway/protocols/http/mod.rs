@@ -139,7 +139,8 @@ impl HttpSession {
             Err(refusal) => context.finish(DateHeader(context.unix_us()).add_to(refusal)),
             Ok(request) => {
                 let response = self.deny(context, &request).or_else(|| self.answer(context, node, &request));
-                (self.waiting, self.until) = (Some(request), context.now + HTTP_TIMEOUT);
+                self.waiting = Some(request);
+                self.until = context.now + HTTP_TIMEOUT;
                 response.into_iter().for_each(|response| self.respond(context, response));
             }
         }
@@ -188,7 +189,8 @@ impl HttpSession {
 
 /// The host names by which requests may address this node.
 pub(super) fn known_hosts(context: &Context<'_>, node: &Node<'_>) -> Hosts {
-    let (config, members) = (&context.shared.config, node.machine.node_list(context.now).nodes);
+    let config = &context.shared.config;
+    let members = node.machine.node_list(context.now).nodes;
     let listed = config.members.iter().map(|member| member.address.as_str());
     let listed = listed.chain(config.join.iter().map(String::as_str));
     let members = members.iter().map(|member| member.advertise.as_str());
@@ -220,7 +222,8 @@ fn parse_command(context: &Context<'_>, node: &Node<'_>, body: &[u8]) -> Result<
 /// What the web UI needs besides the trace: the addresses of the other nodes' UIs, what each kind of message means,
 /// whether this node allows faults, and what the entries hold. Values are shown only if the page could also read them.
 fn trace_form(context: &Context<'_>, node: &Node<'_>, redactor: Option<&Redactor>) -> TraceForm {
-    let (config, members) = (&context.shared.config, node.machine.node_list(context.now).nodes);
+    let config = &context.shared.config;
+    let members = node.machine.node_list(context.now).nodes;
     let own = members.iter().find(|member| member.node == config.node);
     let address = |member: &NodeRecord| Some((member.node, page_address(member, own?)?.to_string()));
     let may_use_api = context.shared.users.is_some() || context.check_channel().is_ok();
@@ -242,7 +245,8 @@ fn trace_form(context: &Context<'_>, node: &Node<'_>, redactor: Option<&Redactor
 
 /// The response to a probe, or to `/metrics`.
 fn observe(context: &Context<'_>, node: &Node<'_>, page: Page) -> Response {
-    let (shared, status) = (&context.shared, node.machine.status(context.now));
+    let shared = &context.shared;
+    let status = node.machine.status(context.now);
     let readiness = Readiness::of(node.machine, &status, context.now);
     if page == Page::Metrics {
         return Response::metrics(prometheus::render(&Observation {

@@ -160,7 +160,8 @@ fn ask(head: &Head<'_, '_>, rest: &[u8], site: Site<'_>) -> Result<Option<HttpRe
     if length > BODY_BYTES_MAX {
         return Err(HeadError::TooLarge.into());
     }
-    let (secret, is_head) = (secret_of(head.headers), head.method == "HEAD");
+    let secret = secret_of(head.headers);
+    let is_head = head.method == "HEAD";
     Ok(rest.get(..length).map(|body| HttpRequest { page, secret, is_head, body: body.to_vec() }))
 }
 

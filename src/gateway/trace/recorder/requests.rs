@@ -136,7 +136,10 @@ impl Requests {
         entry.insert(place);
         // The reply sets the other fields.
         let record = &mut records[place as usize];
-        (record.id, record.at, record.op, record.forwarded) = (id, at, name, None);
+        record.id = id;
+        record.at = at;
+        record.op = name;
+        record.forwarded = None;
         record.keys = u32::try_from(keys).unwrap_or(u32::MAX);
         record.key.clear();
         record.key.extend_from_slice(key);

@@ -52,7 +52,8 @@ impl SlotRecord {
     fn raise(&mut self, ballot: Ballot) {
         if ballot > self.ballot {
             self.ballot = ballot;
-            (self.accept, self.synced) = (None, None);
+            self.accept = None;
+            self.synced = None;
             self.votes.clear();
         }
     }

@@ -186,7 +186,8 @@ impl Load {
                 ended
             }));
         }
-        let (counted, failed) = (Arc::clone(&done), Arc::clone(&has_failed));
+        let counted = Arc::clone(&done);
+        let failed = Arc::clone(&has_failed);
         let checker = std::thread::spawn(move || check_all(&finished, &counted, &failed));
         let flags = [&is_ending, &interrupt, &has_failed].map(Arc::clone);
         let start_redis = || RedisClients::start(cluster, seed, beginning, flags);

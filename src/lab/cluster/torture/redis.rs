@@ -84,7 +84,8 @@ impl RedisClients {
         });
         let mut rng = Rng::with_seed(seed);
         let spawn = |client| {
-            let (shared, rng) = (Arc::clone(&shared), rng.fork());
+            let shared = Arc::clone(&shared);
+            let rng = rng.fork();
             thread::spawn(move || {
                 if let Err(wrong) = shared.run(client, rng) {
                     lock(&shared.wrong_reply).get_or_insert(wrong);
@@ -127,7 +128,8 @@ impl RedisClients {
 
 impl Shared {
     fn run(&self, client: usize, mut rng: Rng) -> Result<(), WrongReply> {
-        let (mut connection, mut ending_since) = (None, None);
+        let mut connection = None;
+        let mut ending_since = None;
         for number in 0.. {
             thread::sleep(BEAT - Duration::from_nanos(self.time().0 % BEAT.as_nanos() as u64));
             let mut history = lock(&self.history);

@@ -227,7 +227,8 @@ mod tests {
     #[test]
     fn mostly_a_minority_is_down_and_nobody_is_felled_twice_at_once() {
         let faults = draw(3, 5, Duration::from_secs(3600));
-        let (mut beyond, mut felled) = (0, 0);
+        let mut beyond = 0;
+        let mut felled = 0;
         for (index, fault) in faults.iter().enumerate() {
             if !fault.kind.takes_nodes_down() || fault.kind == FaultKind::KillAll {
                 continue;

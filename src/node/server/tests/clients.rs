@@ -240,7 +240,8 @@ fn when_all_connections_together_hold_too_much_clients_wait_and_each_gets_its_an
         let mut client = node.client();
         let session = client.open();
         let request = Frame::Request(put(session, 1, b"key", &vec![7; 1 << 20]));
-        let (mut stream, bytes) = (client.stream.try_clone().unwrap(), frame::encode_to_bytes(&request, 9));
+        let mut stream = client.stream.try_clone().unwrap();
+        let bytes = frame::encode_to_bytes(&request, 9);
         let (input, stalled) = held();
         writers.push(std::thread::spawn(move || stream.write_all(&bytes[..bytes.len() - 1]).unwrap()));
         clients.push(client);
@@ -349,7 +350,9 @@ fn a_burst_of_clients_has_places_in_the_queue_of_a_busy_node() {
     let node = OneNode::start(1000);
     let longest =
         std::fs::read_to_string("/proc/sys/net/core/somaxconn").map_or(128, |text| text.trim().parse().unwrap());
-    let (address, debug, count) = (node.address, node.debug, 400.min(longest));
+    let address = node.address;
+    let debug = node.debug;
+    let count = 400.min(longest);
     // The closure keeps the node's thread busy, so the node accepts no connection meanwhile.
     node.ask(move |_| {
         for port in [address, debug] {
@@ -398,7 +401,8 @@ fn above_the_limit_clients_are_refused_politely_and_peers_keep_their_reserve() {
 
 /// Sends `request` on a new connection, and returns that if the reply begins with `welcome`.
 fn admitted(port: SocketAddr, request: &[u8], welcome: &[u8]) -> Option<Client> {
-    let (mut client, mut reply) = (Client::new(TcpStream::connect(port).unwrap()), vec![0; welcome.len()]);
+    let mut client = Client::new(TcpStream::connect(port).unwrap());
+    let mut reply = vec![0; welcome.len()];
     client.stream.write_all(request).and_then(|()| client.stream.read_exact(&mut reply)).ok()?;
     (reply == welcome).then_some(client)
 }
@@ -460,7 +464,8 @@ fn the_debug_port_answers_lines_also_after_the_end_of_input() {
 fn a_slow_reader_receives_every_change_and_an_ended_watch_leaves_nothing_in_flight() {
     const CHANGES: u64 = 24;
     let node = OneNode::start(8);
-    let (mut writer, mut watcher) = (node.client(), node.client());
+    let mut writer = node.client();
+    let mut watcher = node.client();
     let session = writer.open();
     let range = Range::of_prefix("");
     let watch = || Frame::Request(Request::without_session(RequestOp::Watch { range: range.clone(), after: 0 }));

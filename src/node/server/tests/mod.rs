@@ -86,7 +86,8 @@ impl OneNode {
         let (errands, inbox) = mpsc::channel::<Option<Errand>>();
         let (started, addresses) = mpsc::channel();
         let thread = std::thread::spawn(move || {
-            let (is_alone, election_timeout) = (config.members.len() == 1, config.election_timeout);
+            let is_alone = config.members.len() == 1;
+            let election_timeout = config.election_timeout;
             let mut node = Node::open(config).unwrap();
             let server = node.server_mut();
             server.elapsed = clock::elapsed;

@@ -98,7 +98,8 @@ fn a_short_answer_goes_back_where_the_question_came_from_if_the_peer_takes_it_th
         assert_eq!(asked_on.receive_past_pings(), Some((0, promised(round))));
     }
     // On a connection that the node opened, the peer may send answers, but no requests.
-    let (answer, question) = (promised(9), Frame::Paxos(Message::Fetch { from: Slot(1), to: Slot(1) }));
+    let answer = promised(9);
+    let question = Frame::Paxos(Message::Fetch { from: Slot(1), to: Slot(1) });
     dialled.send(0, &answer);
     dialled.send(0, &question);
     assert_eq!(dialled.error(), Some(ErrorCode::NotAllowed));
@@ -311,7 +312,8 @@ fn a_host_name_that_no_server_answers_for_hinders_nobody() {
 #[test]
 fn a_peer_whose_name_is_out_of_date_is_dialled_where_it_has_connected_from() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let (real, stale) = (listener.local_addr().unwrap(), SocketAddr::from(([127, 0, 0, 1], 1)));
+    let real = listener.local_addr().unwrap();
+    let stale = SocketAddr::from(([127, 0, 0, 1], 1));
     let node = OneNode::start_among(100, vec![Member { node: NodeId(2), address: stale.to_string() }]);
     wait_for("it dials", || node.ask(|node| node.server().addresses.contains_key(&NodeId(2))));
     node.ask(move |node| {
@@ -326,7 +328,8 @@ fn a_peer_whose_name_is_out_of_date_is_dialled_where_it_has_connected_from() {
     wait_for("the link's address is passed on", || address() == real.to_string());
 
     node.ask(move |node| {
-        let (server, name) = (node.server_mut(), format!("two.test:{}", real.port()));
+        let server = node.server_mut();
+        let name = format!("two.test:{}", real.port());
         server.resolver.look_up = Arc::new(move |_| Ok(vec![real]));
         server.addresses.entry(NodeId(2)).or_default().found(server.clock, &name, &Ok(vec![real]));
     });

@@ -40,7 +40,8 @@ fn a_turn_reads_pipelines_for_a_limited_time_and_others_pass_them() {
         let mut streams: Vec<_> = (0..CLIENTS + 2).map(|_| TcpStream::connect(address).unwrap()).collect();
         streams.iter().for_each(|stream| stream.set_nonblocking(true).unwrap());
         turn_until(node, |server| server.gateway.clients(Port::Redis) == CLIENTS + 2);
-        let (mut newest, mut light) = (streams.pop().unwrap(), streams.pop().unwrap());
+        let mut newest = streams.pop().unwrap();
+        let mut light = streams.pop().unwrap();
         ping(&mut light, 1);
         turn_until(node, |_| light.read(&mut [0; 64]).is_ok());
         node.server_mut().elapsed = ticking;

@@ -201,7 +201,8 @@ fn talk_securely(credentials: &Credentials, port: SocketAddr, text: &str) -> Str
     let mut session = Session::dial(credentials, expected);
     session.complete_handshake(&mut stream).unwrap();
     session.write_vectored(&mut stream, &[IoSlice::new(text.as_bytes())]).unwrap();
-    let (mut answer, mut buffer) = (Vec::new(), [0; 4096]);
+    let mut answer = Vec::new();
+    let mut buffer = [0; 4096];
     while let count @ 1.. = session.read(&mut stream, &mut buffer).unwrap() {
         answer.extend_from_slice(&buffer[..count]);
     }
@@ -226,7 +227,8 @@ fn every_port_speaks_both() {
 fn a_debug_port_that_others_can_reach_asks_for_a_certificate() {
     let played = Played::start(TlsMode::Require);
     played.node.ask(|node| node.server_mut().gateway.listening(Port::Debug, ([192, 0, 2, 1], 1).into()));
-    let (debug, alice) = (played.node.debug, played.authority.credentials("synod://test/user/alice"));
+    let debug = played.node.debug;
+    let alice = played.authority.credentials("synod://test/user/alice");
     for (ask, refusal, answer) in [("help\nquit\n", "ERR not_allowed", "status"), (PROBE, "400 Bad Request", "200 OK")]
     {
         let refused = [talk(debug, ask), talk_securely(&played.nobody(), debug, ask)];

@@ -98,7 +98,9 @@ fn the_secret_in_a_hello_names_the_user() {
 #[test]
 fn who_is_no_user_holds_no_connection_for_ever() {
     let guarded = Guarded::start();
-    let (mut reader, stranger, unknown) = (guarded.client(1), guarded.client_of(2, None), guarded.client(9));
+    let mut reader = guarded.client(1);
+    let stranger = guarded.client_of(2, None);
+    let unknown = guarded.client(9);
     let silent = Client::new(TcpStream::connect(guarded.node.debug).unwrap());
     for _ in 0..2 {
         guarded.node.move_clock(USER_TIMEOUT);
@@ -118,7 +120,8 @@ fn only_admins_see_digests_and_counts_in_the_status() {
         Outcome::Done(Served::Status(text)) => text,
         other => panic!("{other:?}"),
     };
-    let (reader, admin) = (status_of(1), status_of(3));
+    let reader = status_of(1);
+    let admin = status_of(3);
     for name in ["\"digest\"", "\"keys\"", "\"users_problem\""] {
         assert!(!reader.contains(name) && admin.contains(name), "{name}: {reader}\n{admin}");
     }
@@ -128,7 +131,8 @@ fn only_admins_see_digests_and_counts_in_the_status() {
 #[test]
 fn the_debug_port_takes_a_secret_and_http_a_bearer_token() {
     let guarded = Guarded::start();
-    let (debug, http) = (guarded.node.debug, guarded.node.http);
+    let debug = guarded.node.debug;
+    let http = guarded.node.http;
     let run = |byte: Option<u8>, command: &str| {
         let auth = byte.map(|byte| format!("auth {}\n", secret(byte).text())).unwrap_or_default();
         say(debug, &[format!("{auth}{command}\n").as_bytes()])
@@ -179,7 +183,9 @@ fn everybody_gets_the_page_and_only_admins_its_data() {
 #[test]
 fn a_changed_users_file_ends_what_it_no_longer_permits() {
     let guarded = Guarded::start();
-    let (mut reader, mut writer, mut admin) = (guarded.client(1), guarded.client(2), guarded.client(3));
+    let mut reader = guarded.client(1);
+    let mut writer = guarded.client(2);
+    let mut admin = guarded.client(3);
     let session = writer.open();
     let watch = |client: &mut Client| {
         let range = Range::of_prefix("app/");

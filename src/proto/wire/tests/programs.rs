@@ -33,10 +33,12 @@ fn only_a_node_sends_a_program_and_only_an_entry_holds_effects() {
     ] {
         let request = Request::without_session(op);
         assert_eq!(read(&frame::encode_to_bytes(&Frame::Request(request.clone()), 1)), None);
-        let (principal, heartbeat) = (Vec::new(), None);
+        let principal = Vec::new();
+        let heartbeat = None;
         assert_eq!(survives(&Frame::Forward { principal, request, heartbeat }), is_of_nodes);
     }
-    let (mut batch, writer) = (Batch::new(LogTime(1), Some(1), 0), Writer::Client { id: 1, valid_until });
+    let mut batch = Batch::new(LogTime(1), Some(1), 0);
+    let writer = Writer::Client { id: 1, valid_until };
     let pushed = [program, effects].map(|op| batch.try_push(&Command { writer, number: 1, low: 1, op }).is_ok());
     assert_eq!(pushed, [false, true]);
 }
@@ -55,7 +57,8 @@ fn replies_of_programs_and_pages_of_elements_decode_as_they_were_encoded() {
     for served in
         done.into_iter().chain([Served::ReplyPart { offset: 7, part: "part".into() }, Served::NextPart { offset: 7 }])
     {
-        let (outcome, leader) = (Outcome::Done(served), None);
+        let outcome = Outcome::Done(served);
+        let leader = None;
         assert!(survives(&Frame::ForwardReply(Reply { outcome, leader })));
     }
 }

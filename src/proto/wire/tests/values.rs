@@ -296,10 +296,12 @@ fn with_its_fields(version_max: u16, features: u64, mut kind: HelloKind) -> Hell
             node.lease_ms = 500;
         }
         if version_max < 3 {
-            (node.config, node.receiver) = (None, None);
+            node.config = None;
+            node.receiver = None;
         }
         if version_max < 2 {
-            (node.version, node.log_time) = (1, LogTime(0));
+            node.version = 1;
+            node.log_time = LogTime(0);
             node.redis = RedisAddresses::default();
         }
     }

@@ -74,7 +74,8 @@ impl Direct {
                 // Beyond the largest value, let the command itself report the error. The error here advises an upgrade,
                 // which would not help.
                 let fits = |offset: &u32| *offset as usize + part.len() <= VALUE_BYTES_MAX;
-                let (offset, part) = (u32::try_from(number::parse(offset)?).ok().filter(fits)?, part.clone());
+                let offset = u32::try_from(number::parse(offset)?).ok().filter(fits)?;
+                let part = part.clone();
                 (vec![Action::SetRange { key, offset, part }], Form::First)
             }
             (b"incr", []) => add(1),

@@ -121,11 +121,15 @@ impl KeyCopy {
         let slot = self.keys.get_mut(key).ok_or(UNDECLARED)?;
         self.undo.entry(Bytes::copy_from_slice(key)).or_insert_with(|| slot.clone());
         if let Some(value) = value {
-            (slot.value, slot.has_new_value) = (value, true);
+            slot.value = value;
+            slot.has_new_value = true;
         }
         match deadline {
             Deadline::Keep => return Ok(()),
-            Deadline::At(time) if time <= now => (slot.value, slot.deadline) = (None, None),
+            Deadline::At(time) if time <= now => {
+                slot.value = None;
+                slot.deadline = None;
+            }
             Deadline::At(time) => slot.deadline = slot.value.as_ref().map(|_| time),
             Deadline::Never => slot.deadline = None,
         }

@@ -179,7 +179,8 @@ impl State {
         copy.unit_steps = runner.unit_steps;
         let outcomes = runner.executor.run_program(program, copy);
         self.saw_watched_change |= is_broken(copy);
-        let (part, then) = (outcomes.len(), copy.changes());
+        let part = outcomes.len();
+        let then = copy.changes();
         // If the keys came in several pages, even a read needs a transaction, to check that none changed between the
         // pages.
         if then.is_empty() && is_one_read {

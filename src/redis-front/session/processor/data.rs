@@ -74,7 +74,8 @@ impl CommandProcessor {
 
     #[cold]
     fn run_alone(&mut self, command: &CommandRef<'_>, context: &mut ProcessorContext<'_>) -> Option<Ask> {
-        let (kept, has_programs) = (command.keep(), context.node.has_programs());
+        let kept = command.keep();
+        let has_programs = context.node.has_programs();
         if command.route == Route::Blocking {
             let is_due = self.blocking.begin((self.profile.connection(), self.db), kept, context);
             return if is_due { self.attempt(context) } else { None };
@@ -301,7 +302,8 @@ impl CommandProcessor {
         mut replies: impl Iterator<Item = &'a [u8]> + Clone,
         context: &mut ProcessorContext<'_>,
     ) -> Reply {
-        let (count, mut items) = (slots.len(), Vec::with_capacity(replies.clone().map(<[u8]>::len).sum()));
+        let count = slots.len();
+        let mut items = Vec::with_capacity(replies.clone().map(<[u8]>::len).sum());
         for slot in slots {
             let encoded = if let Slot::Local(_) = slot { None } else { replies.next() };
             let local = match slot {

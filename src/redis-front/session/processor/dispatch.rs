@@ -107,7 +107,8 @@ impl CommandProcessor {
         {
             return Some(error);
         }
-        let (bytes, shared) = (self.transaction.bytes() + self.request_bytes, &*context.shared);
+        let bytes = self.transaction.bytes() + self.request_bytes;
+        let shared = &*context.shared;
         let overflows_transaction =
             self.transaction.is_open() && item.is_queued() && bytes > self.available_bytes(shared);
         overflows_transaction.then(|| shared.requests.refusal(bytes, shared.unit_bytes()))

@@ -111,7 +111,9 @@ impl CommandProcessor {
         if input.is_empty() {
             return None;
         }
-        let (mut rest, mut words, mut ask) = (&input[..], [&[][..]; WHOLE_WORDS_MAX], None);
+        let mut rest = &input[..];
+        let mut words = [&[][..]; WHOLE_WORDS_MAX];
+        let mut ask = None;
         while let Some(words) = self.reader.whole(&mut rest, &mut words) {
             let asked = match self.last_row.find(words) {
                 Some(command) => {
@@ -165,7 +167,8 @@ impl CommandProcessor {
     #[inline]
     fn on_request(&mut self, name: &'static str, bytes: usize, context: &mut ProcessorContext<'_>) {
         context.shared.counts.commands += 1;
-        (self.prepared, self.request_bytes) = (Prepared::default(), bytes);
+        self.prepared = Prepared::default();
+        self.request_bytes = bytes;
         self.tracking.on_request(|| self.transaction.is_open() || self.replies.last_command().starts_with("client|"));
         self.replies.note_command(name);
         self.profile.on_command(context.now);

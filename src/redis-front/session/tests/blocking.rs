@@ -17,7 +17,8 @@ fn attempt(client: &mut Client, store: &mut Store) -> Option<Ask> {
 
 #[test]
 fn waiting_writes_nothing_and_each_element_wakes_the_oldest_waiter() {
-    let (mut store, mut producer) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut producer = Client::new();
     let mut workers = [2, 3, 4].map(|id| worker(&mut store, id, "BLPOP other jobs 0 | PING"));
     assert_eq!(store.requests, 0);
     assert!(producer.talk(&mut store, "INFO clients").contains("blocked_clients:3"));
@@ -34,7 +35,8 @@ fn waiting_writes_nothing_and_each_element_wakes_the_oldest_waiter() {
 
 #[test]
 fn a_waiter_whose_element_is_taken_waits_on_in_its_place() {
-    let (mut store, mut producer) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut producer = Client::new();
     let [mut first, mut second] = [2, 3].map(|id| worker(&mut store, id, "BRPOP jobs 0"));
     producer.talk(&mut store, "RPUSH jobs a");
     store.intruder = Some("LPOP jobs");
@@ -46,7 +48,8 @@ fn a_waiter_whose_element_is_taken_waits_on_in_its_place() {
 
 #[test]
 fn the_element_of_a_client_that_has_gone_wakes_the_next_waiter() {
-    let (mut store, mut producer) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut producer = Client::new();
     let [mut first, mut second] = [2, 3].map(|id| worker(&mut store, id, "BLMOVE jobs active LEFT LEFT 0"));
     producer.talk(&mut store, "RPUSH jobs a");
     assert!(attempt(&mut first, &mut store).is_some());
@@ -57,7 +60,8 @@ fn the_element_of_a_client_that_has_gone_wakes_the_next_waiter() {
 
 #[test]
 fn a_timeout_is_a_read_and_never_answers_an_unknown_attempt() {
-    let (mut store, mut producer) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut producer = Client::new();
     let mut client = worker(&mut store, 2, "BZPOPMIN jobs 1");
     client.now = Time::from_millis(1000);
     assert_eq!((client.listen(&mut store), store.requests, store.writes), ("*-1".into(), 1, 0));
@@ -84,7 +88,8 @@ fn a_timeout_is_a_read_and_never_answers_an_unknown_attempt() {
 
 #[test]
 fn client_unblock_ends_a_wait() {
-    let (mut store, mut admin) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut admin = Client::new();
     for (how, reply) in [("", "*-1"), ("ERROR", "-UNBLOCKED client unblocked via CLIENT UNBLOCK")] {
         let mut client = worker(&mut store, 2, "BLPOP jobs 0");
         assert_eq!(admin.talk(&mut store, &format!("CLIENT UNBLOCK 2 {how}")), ":1");
@@ -95,7 +100,8 @@ fn client_unblock_ends_a_wait() {
 
 #[test]
 fn every_reader_of_a_stream_gets_a_new_entry_but_only_one_consumer_of_a_group() {
-    let (mut store, mut producer) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut producer = Client::new();
     producer.talk(&mut store, "XADD s 1-1 f old | XGROUP CREATE s g $");
     let mut clients = [
         worker(&mut store, 2, "XREAD BLOCK 0 STREAMS s $"),
@@ -112,7 +118,8 @@ fn every_reader_of_a_stream_gets_a_new_entry_but_only_one_consumer_of_a_group() 
 
 #[test]
 fn a_blocking_command_does_not_wait_if_it_is_wrong_or_in_a_transaction() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     assert_eq!(client.talk(&mut store, "BLPOP jobs -1"), "-ERR timeout is negative");
     assert!(client.talk(&mut store, "SET k v | BLPOP k 0").starts_with("+OK -WRONGTYPE "));
     assert_eq!(client.talk(&mut store, "MULTI | BLPOP jobs 0 | EXEC"), "+OK +QUEUED *1 *-1");
@@ -139,7 +146,8 @@ fn at_peer<T>(store: &mut Store, now: Time, step: impl FnOnce(&mut Store) -> T) 
 fn waiters_of_different_nodes_take_turns() {
     for (wait, push) in [("BLPOP jobs 0", "RPUSH jobs a"), ("XREADGROUP GROUP g c BLOCK 0 STREAMS s >", "XADD s * f v")]
     {
-        let (mut store, mut producer) = (Store::new(), Client::new());
+        let mut store = Store::new();
+        let mut producer = Client::new();
         producer.talk(&mut store, "XGROUP CREATE s g $ MKSTREAM");
         let mut near = worker(&mut store, 2, wait);
         let mut far = at_peer(&mut store, Time::ZERO, |store| worker(store, 3, wait));
@@ -163,7 +171,9 @@ fn waiters_of_different_nodes_take_turns() {
 
 #[test]
 fn a_claim_holds_one_element_and_only_for_a_moment() {
-    let (mut store, mut producer, now) = (Store::new(), Client::new(), Time::from_millis(50));
+    let mut store = Store::new();
+    let mut producer = Client::new();
+    let now = Time::from_millis(50);
     at_peer(&mut store, Time::ZERO, |store| worker(store, 2, "BLPOP jobs 0"));
     producer.talk(&mut store, "RPUSH jobs a | LPOP jobs");
     at_peer(&mut store, now, Store::advance);
@@ -184,7 +194,9 @@ fn a_claim_holds_one_element_and_only_for_a_moment() {
 #[test]
 fn no_element_is_held_for_a_claimant_that_cannot_take_it() {
     for (claimant, changed) in [("BLPOP other 0", "other"), ("BLMOVE source jobs LEFT LEFT 0", "jobs")] {
-        let (mut store, mut producer, now) = (Store::new(), Client::new(), Time::from_millis(50));
+        let mut store = Store::new();
+        let mut producer = Client::new();
+        let now = Time::from_millis(50);
         at_peer(&mut store, Time::ZERO, |store| worker(store, 2, claimant));
         producer.talk(&mut store, &format!("RPUSH {changed} a | LPOP {changed}"));
         at_peer(&mut store, now, Store::advance);
@@ -197,7 +209,8 @@ fn no_element_is_held_for_a_claimant_that_cannot_take_it() {
 
 #[test]
 fn an_entry_wakes_the_oldest_reader_of_each_group_and_tries_only_one_more() {
-    let (mut store, mut producer) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut producer = Client::new();
     producer.talk(&mut store, "XGROUP CREATE s a $ MKSTREAM | XGROUP CREATE s b $");
     // The last group that a command names is the one that counts.
     let groups =

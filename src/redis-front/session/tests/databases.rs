@@ -36,10 +36,13 @@ fn each_database_has_its_own_keys() {
 
 #[test]
 fn a_scan_of_database_0_skips_the_others() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     let many: String = (0..500).map(|number| format!(" k{number} v")).collect();
     client.talk(&mut store, &format!("MSET A 0 B 0 z 0 | SELECT 1 | MSET{many} | SELECT 12 | SET k v EX 9 | RESET"));
-    let (mut cursor, mut keys, before) = ("0".to_string(), Vec::new(), store.requests);
+    let mut cursor = "0".to_string();
+    let mut keys = Vec::new();
+    let before = store.requests;
     while keys.is_empty() || cursor != "0" {
         let reply = client.talk(&mut store, &format!("SCAN {cursor} COUNT 1"));
         let words: Vec<&str> = reply.split(' ').collect();
@@ -54,7 +57,8 @@ fn a_scan_of_database_0_skips_the_others() {
 
 #[test]
 fn info_follows_every_change_of_a_database_without_a_walk() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     for (lines, counts) in [
         ("SELECT 3 | SET a 1 EX 9 | RPUSH b 1", "db3:keys=2,expires=1"),
         ("RPUSH b 2 | EXPIRE b 5 | RPUSH b 3", "db3:keys=2,expires=2"),
@@ -73,7 +77,8 @@ fn info_follows_every_change_of_a_database_without_a_walk() {
 
 #[test]
 fn select_in_a_transaction_lasts_only_if_it_runs() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     client.talk(&mut store, "SET k 0 | MULTI | SELECT 2 | DISCARD | WATCH k | SET k 0 | MULTI | SELECT 2 | EXEC");
     assert_eq!(client.talk(&mut store, "GET k"), "$1 0");
     client.talk(&mut store, "MULTI | SELECT 2 | SET k 2 | EXEC");
@@ -82,7 +87,8 @@ fn select_in_a_transaction_lasts_only_if_it_runs() {
 
 #[test]
 fn dbsize_and_randomkey_read_no_pages_and_draw_every_key_of_their_database() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     let many: String = (0..500).map(|number| format!(" k{number} v")).collect();
     client.talk(&mut store, &format!("MSET{many} | SELECT 1 | MSET a 1 b 2 c 3 | SELECT 0"));
     assert_eq!(client.talk(&mut store, "DBSIZE"), ":500");

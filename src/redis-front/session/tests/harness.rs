@@ -140,7 +140,8 @@ impl Store {
 
     /// The answer of a leader that is one entry and this many revisions ahead.
     pub(super) fn forwarded_read(&self, revisions: u64) -> Outcome {
-        let (slot, revision) = (self.log.state.applied().next(), self.log.state.revision() + revisions);
+        let slot = self.log.state.applied().next();
+        let revision = self.log.state.revision() + revisions;
         let answer = Answer::Page(Box::default());
         Outcome::Done(Served::Done(Done { slot, revision, answer }))
     }

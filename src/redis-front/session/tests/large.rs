@@ -16,7 +16,8 @@ fn send(client: &mut Client, store: &mut Store, bytes: &[u8]) -> String {
 
 #[test]
 fn a_request_past_a_limit_names_its_flag_and_the_next_one_runs() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     store.shared.unit_bytes = Some(6 * MIB);
     assert_eq!(send(&mut client, &mut store, &request(11).repeat(2)), ":0\r\n:0", "each has the whole limit");
     assert!(send(&mut client, &mut store, &request(12)).ends_with("limit of 6291456 bytes (--redis-bytes)"));
@@ -35,7 +36,9 @@ fn a_request_past_a_limit_names_its_flag_and_the_next_one_runs() {
 
 #[test]
 fn large_requests_share_their_memory_and_small_ones_need_none_of_it() {
-    let (mut store, mut first, mut second) = (Store::new(), Client::new(), Client::numbered(2));
+    let mut store = Store::new();
+    let mut first = Client::new();
+    let mut second = Client::numbered(2);
     store.shared.requests.buffer_bytes = Some(16 * MIB);
     let large = request(10);
     let (most, end) = large.split_at(large.len() - 10);
@@ -54,7 +57,8 @@ fn large_requests_share_their_memory_and_small_ones_need_none_of_it() {
 
 #[test]
 fn a_request_past_a_limit_uses_up_client_caching() {
-    let (mut store, mut client) = (Store::new(), Client::numbered(2));
+    let mut store = Store::new();
+    let mut client = Client::numbered(2);
     store.shared.unit_bytes = Some(6 * MIB);
     client.talk(&mut store, "HELLO 3 | CLIENT TRACKING ON OPTOUT | CLIENT CACHING NO");
     assert!(send(&mut client, &mut store, &request(12)).ends_with("(--redis-bytes)"));

@@ -7,7 +7,8 @@ use synod_redis::lua::sha1_hex;
 
 #[test]
 fn a_pipeline_of_commands_and_transactions_is_one_request() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     let pipeline = ["MULTI | INCR n | EXPIRE n 10 NX | EXEC | GET n"; 20].join(" | ");
     let replies = client.talk(&mut store, &pipeline);
     assert!(replies.starts_with("+OK +QUEUED +QUEUED *2 :1 :1 $1 1 +OK") && replies.ends_with("*2 :20 :0 $2 20"));
@@ -16,7 +17,8 @@ fn a_pipeline_of_commands_and_transactions_is_one_request() {
 
 #[test]
 fn a_transaction_behind_a_failed_command_does_not_run() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     let loading = "-LOADING no leader at present, nothing was done";
     store.plan = [Some(not_done(Code::NoLeader, ""))].into();
     let replies = client.talk(&mut store, "INCR n | MULTI | INCR n | EXEC | MULTI | INCR n");
@@ -29,7 +31,9 @@ fn a_transaction_behind_a_failed_command_does_not_run() {
 fn no_command_of_a_program_whose_reply_was_lost_is_sent_again() {
     for (lines, error, count) in [("LPOP l", "-ERR the command ran", 1), ("LPOP l | LPOP l", "-UNCERTAIN", 2)] {
         let mut store = Store::new();
-        let (slot, revision, answer) = (store.log.state.applied(), 0, synod_proto::kv::Answer::ReplyLost);
+        let slot = store.log.state.applied();
+        let revision = 0;
+        let answer = synod_proto::kv::Answer::ReplyLost;
         store.plan = [Some(Outcome::Done(synod_proto::wire::Served::Done(Done { slot, revision, answer })))].into();
         assert_eq!(Client::new().talk(&mut store, lines).matches(error).count(), count);
         assert_eq!(store.requests, 1);
@@ -38,7 +42,9 @@ fn no_command_of_a_program_whose_reply_was_lost_is_sent_again() {
 
 #[test]
 fn a_pop_takes_effect_only_with_memory_for_its_reply() {
-    let (mut store, mut client, job) = (Store::new(), Client::new(), "j".repeat(5_000));
+    let mut store = Store::new();
+    let mut client = Client::new();
+    let job = "j".repeat(5_000);
     let busy = || Some(synod_engine::machine::busy_for(Duration::ZERO));
     client.talk(&mut store, &format!("RPUSH l {job} {job} {job}"));
     client.node.spare_reply_bytes = Some(4_096);
@@ -55,7 +61,8 @@ fn a_pop_takes_effect_only_with_memory_for_its_reply() {
 
 #[test]
 fn a_long_pipeline_of_pops_reserves_more_and_more() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     (0..100).for_each(|_| drop(client.talk(&mut store, &format!("RPUSH l {}", "j".repeat(10_000)))));
     store.requests = 0;
     assert_eq!(client.talk(&mut store, &["LPOP l"; 100].join(" | ")).matches("$10000").count(), 100);
@@ -64,17 +71,21 @@ fn a_long_pipeline_of_pops_reserves_more_and_more() {
 
 #[test]
 fn before_the_upgrade_a_large_reply_is_delivered_even_at_the_memory_limit() {
-    let (mut store, mut client) = (Store::version2(), Client::new());
+    let mut store = Store::version2();
+    let mut client = Client::new();
     store.log.upgrade(synod_proto::versions::Capability::LargeValues.version());
     client.talk(&mut store, "SETRANGE k 2999999 x");
-    (client.is_memory_full, client.node.spare_reply_bytes, store.requests) = (true, Some(4_096), 0);
+    client.is_memory_full = true;
+    client.node.spare_reply_bytes = Some(4_096);
+    store.requests = 0;
     assert!(client.talk(&mut store, "GETDEL k").starts_with("$3000000 "));
     assert_eq!(store.requests, 1, "an older leader could not read a limit");
 }
 
 #[test]
 fn watch_notices_a_key_that_came_and_went() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     client.talk(&mut store, "WATCH k");
     Client::numbered(2).talk(&mut store, "SET k 1 | DEL k");
     assert_eq!(client.talk(&mut store, "MULTI | SET k 2 | EXEC"), "+OK +QUEUED *-1");
@@ -83,7 +94,8 @@ fn watch_notices_a_key_that_came_and_went() {
 #[test]
 fn a_command_may_name_thousands_of_keys() {
     let words = |count: usize, value: &str| (0..count).map(|number| format!(" k{number}{value}")).collect::<String>();
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     let resp = |line: String| resp(&Vec::from_iter(line.split(' ')));
     assert_eq!(client.send(&mut store, &resp(format!("MSET{}", words(10_000, " v")))), b"+OK\r\n");
     assert_eq!(store.requests, 1);
@@ -96,7 +108,8 @@ fn a_command_may_name_thousands_of_keys() {
 
 #[test]
 fn get_of_a_collection_is_an_error_also_in_a_pipeline() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     client.talk(&mut store, "SET a 1 | SADD s x");
     let wrong = format!("-{}", error::WRONG_TYPE.0);
     assert_eq!(client.talk(&mut store, "GET s"), wrong);
@@ -105,8 +118,10 @@ fn get_of_a_collection_is_an_error_also_in_a_pipeline() {
 
 #[test]
 fn a_script_travels_only_to_a_node_that_lacks_it() {
-    let (mut store, mut client) = (Store::new(), Client::new());
-    let (text, hash) = (b"return redis.call('incr', 'n')", sha1_hex(b"return redis.call('incr', 'n')"));
+    let mut store = Store::new();
+    let mut client = Client::new();
+    let text = b"return redis.call('incr', 'n')";
+    let hash = sha1_hex(b"return redis.call('incr', 'n')");
     store.peer.scripts.insert(hash.as_bytes(), text);
     let call = format!("EVALSHA {} 0", hash.to_uppercase());
     assert_eq!(client.talk(&mut store, &format!("INCR n | {call} | INCR n")), ":1 :2 :3");
@@ -119,7 +134,8 @@ fn a_script_travels_only_to_a_node_that_lacks_it() {
 
 #[test]
 fn scripts_can_be_turned_off_at_the_client_and_at_the_leader() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     store.peer.refuses_scripts = true;
     store.executor = store.peer.executor(None);
     assert!(client.talk(&mut store, "EVAL 'return 1' 0").contains("--redis-scripts"));
@@ -134,7 +150,8 @@ fn scripts_can_be_turned_off_at_the_client_and_at_the_leader() {
 
 #[test]
 fn before_the_upgrade_what_needs_programs_says_so_and_locks_outlast_it() {
-    let (mut store, mut client) = (Store::version2(), Client::new());
+    let mut store = Store::version2();
+    let mut client = Client::new();
     for line in [
         "LPUSH l x",
         "BLPOP l 0",
@@ -156,7 +173,8 @@ fn before_the_upgrade_what_needs_programs_says_so_and_locks_outlast_it() {
 
 #[test]
 fn a_command_that_an_older_leader_lacks_is_refused_with_its_transaction() {
-    let (mut store, mut client) = (Store::version2(), Client::new());
+    let mut store = Store::version2();
+    let mut client = Client::new();
     store.log.upgrade(3);
     for line in ["PFADD h a", "PFCOUNT h", "PFMERGE h", "ZRANK z a WITHSCORE"] {
         assert!(client.talk(&mut store, line).contains("version 4: upgrade all nodes, then run synod finish-upgrade"));
@@ -223,7 +241,9 @@ fn hello_in_a_transaction_changes_the_encoding_of_the_replies_after_it() {
 fn a_node_that_has_not_applied_the_upgrade_watches_a_collection() {
     let cases = [("LLEN l", "*1 :1"), ("RPUSH l b", "*-1"), ("DEL l", "*-1"), ("DEL s", "*-1")];
     for (between, expected) in cases {
-        let (mut store, mut client, mut other) = (Store::new(), Client::new(), Client::numbered(2));
+        let mut store = Store::new();
+        let mut client = Client::new();
+        let mut other = Client::numbered(2);
         client.is_behind = true;
         other.talk(&mut store, "RPUSH l a | SET s 1");
         assert_eq!(client.talk(&mut store, "WATCH l s | GET s"), "+OK $1 1");
@@ -240,7 +260,9 @@ fn such_a_node_gives_the_same_replies_for_a_collection_as_any_other() {
         SCAN 0|SETRANGE l 0 \"\"|GETEX l PX 5000|MSETNX l x m y|FLUSHDB";
     for command in commands.replace(" | ", "\n").split('|') {
         let [behind, current] = [true, false].map(|is_behind| {
-            let (mut store, mut client, mut other) = (Store::new(), Client::new(), Client::numbered(2));
+            let mut store = Store::new();
+            let mut client = Client::new();
+            let mut other = Client::numbered(2);
             client.is_behind = is_behind;
             other.talk(&mut store, "RPUSH l a | SET s 1");
             let reply = client.talk(&mut store, command);
@@ -260,7 +282,9 @@ fn a_node_that_has_just_started_finds_out_whether_the_cluster_has_programs() {
         ("WATCH k", "+OK"),
     ];
     for (command, expected) in cases {
-        let (mut store, mut client, mut other) = (Store::new(), Client::new(), Client::numbered(2));
+        let mut store = Store::new();
+        let mut client = Client::new();
+        let mut other = Client::numbered(2);
         client.node.is_starting = true;
         other.talk(&mut store, "RPUSH l a | SET s 1 | PUBLISH c early");
         assert_eq!(client.talk(&mut store, command), expected);
@@ -270,7 +294,8 @@ fn a_node_that_has_just_started_finds_out_whether_the_cluster_has_programs() {
 
 #[test]
 fn a_watch_that_finds_no_leader_at_such_a_node_prevents_its_transaction() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     client.node.is_starting = true;
     store.plan.push_back(Some(not_done(Code::NoLeader, "")));
     assert!(client.talk(&mut store, "WATCH k").starts_with("-LOADING "));
@@ -280,7 +305,8 @@ fn a_watch_that_finds_no_leader_at_such_a_node_prevents_its_transaction() {
 
 #[test]
 fn a_node_without_data_asks_for_the_version_because_its_cluster_may_be_new() {
-    let (mut store, mut client) = (Store::version2(), Client::new());
+    let mut store = Store::version2();
+    let mut client = Client::new();
     let requests = ["EXISTS k", "SET k v", "EXISTS k"].map(|command| {
         let before = store.requests;
         client.talk(&mut store, command);
@@ -300,7 +326,8 @@ fn a_key_that_cannot_exist_is_absent() {
 
 #[test]
 fn a_refusal_at_a_limit_names_its_own_unit_of_a_pipeline() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     let script = "return(('a'):rep(2^20):find('['..('b'):rep(2^20)..'a]*c'))";
     client.talk(&mut store, &format!("FOO --redis-steps | INCR | EVAL \"{script}\" 0 | INCR n"));
     let lines: Vec<String> = store.shared.refusals.iter().map(|refusal| refusal.line()).collect();
@@ -311,9 +338,11 @@ fn a_refusal_at_a_limit_names_its_own_unit_of_a_pipeline() {
 
 #[test]
 fn slowlog_merges_and_resets_the_logs_of_all_nodes() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     for (shared, unix_ms, user) in [(&store.shared, 1_000, ""), (&store.peer, 2_000, "jobs")] {
-        let (user, words) = (user.into(), vec!["SORT".into(), "k".into()]);
+        let user = user.into();
+        let words = vec!["SORT".into(), "k".into()];
         let client = "10.0.0.7:4000".parse().ok();
         shared.slow_log.push(synod_redis::slow_log::SlowEntry { unix_ms, took_us: 70, user, client, words });
     }

@@ -20,7 +20,9 @@ pub(super) fn messages(client: &mut Client, store: &mut Store) -> String {
 
 #[test]
 fn a_message_reaches_the_subscribers_that_were_there_before_it() {
-    let (mut store, mut publisher, mut client) = (Store::new(), Client::new(), Client::numbered(2));
+    let mut store = Store::new();
+    let mut publisher = Client::new();
+    let mut client = Client::numbered(2);
     publisher.talk(&mut store, "PUBLISH news early");
     let replies = client.talk(&mut store, "SUBSCRIBE news | PSUBSCRIBE n?ws");
     assert_eq!(replies, "*3 $9 subscribe $4 news :1 *3 $10 psubscribe $4 n?ws :2");
@@ -44,7 +46,8 @@ fn a_message_reaches_the_subscribers_that_were_there_before_it() {
 
 #[test]
 fn full_buffers_leave_a_client_only_a_few_subscriptions() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     client.node.spare_reply_bytes = Some(0);
     let names = Vec::from_iter((0..40).map(|number| format!("c{number}")));
     let replies = client.talk(&mut store, &format!("SUBSCRIBE {}", names.join(" ")));
@@ -53,7 +56,9 @@ fn full_buffers_leave_a_client_only_a_few_subscriptions() {
 
 #[test]
 fn shard_channels_have_names_of_their_own() {
-    let (mut store, mut publisher, mut client) = (Store::new(), Client::new(), Client::numbered(2));
+    let mut store = Store::new();
+    let mut publisher = Client::new();
+    let mut client = Client::numbered(2);
     let replies = client.talk(&mut store, "PSUBSCRIBE n* | SSUBSCRIBE news");
     assert_eq!(replies, "*3 $10 psubscribe $2 n* :1 *3 $10 ssubscribe $4 news :1");
     let replies =
@@ -86,7 +91,8 @@ fn a_node_that_is_behind_delivers_no_message_from_before_the_subscription() {
 
 #[test]
 fn many_messages_are_spread_over_turns_and_none_is_lost_or_repeated() {
-    let (mut store, mut writer) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut writer = Client::new();
     let mut clients: Vec<Client> =
         (2..42).map(|id| subscriber(&mut store, id, "SUBSCRIBE __keyspace@0__:k c")).collect();
     let value = "x".repeat(1 << 16);
@@ -107,7 +113,8 @@ fn many_messages_are_spread_over_turns_and_none_is_lost_or_repeated() {
 
 #[test]
 fn notifications_have_the_names_of_redis_once_they_are_configured() {
-    let (mut store, mut writer) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut writer = Client::new();
     let mut client = subscriber(&mut store, 2, "SUBSCRIBE __keyspace@3__:k");
     writer.talk(&mut store, "SET k other | SELECT 3");
     for (setting, events) in [
@@ -128,7 +135,8 @@ fn notifications_have_the_names_of_redis_once_they_are_configured() {
 
 #[test]
 fn before_the_upgrade_changes_of_keys_are_reported_and_release_the_locks_of_spring() {
-    let (mut store, mut writer) = (Store::version2(), Client::new());
+    let mut store = Store::version2();
+    let mut writer = Client::new();
     let mut client = subscriber(&mut store, 2, "HELLO 3 | SUBSCRIBE __keyevent@0__:set locks-channel:locks:a");
     writer.talk(&mut store, "SET locks:a 1");
     writer.talk(&mut store, "DEL locks:a");
@@ -145,7 +153,8 @@ fn before_the_upgrade_changes_of_keys_are_reported_and_release_the_locks_of_spri
 fn beside_an_older_build_pubsub_asks_all_nodes() {
     let mut store = Store::new();
     let peers = &mut store.shared.subscribers.exchange.peers;
-    (peers.leader, peers.voters) = (Some(NodeId(2)), vec![NodeId(2)]);
+    peers.leader = Some(NodeId(2));
+    peers.voters = vec![NodeId(2)];
     peers.links.insert(NodeId(2), Link::Older);
     let _own = subscriber(&mut store, 2, "SUBSCRIBE a | PSUBSCRIBE p*");
     for (name, is_pattern) in [("a", false), ("b", false), ("p*", true), ("q*", true)] {
@@ -186,8 +195,10 @@ fn a_transaction_queues_ssubscribe_and_runs_without_it() {
 
 #[test]
 fn the_time_for_matching_channels_is_bounded() {
-    let (mut store, mut client) = (Store::new(), Client::new());
-    let (name, pattern) = ("a".repeat(4000), format!("*{}b", "a".repeat(2000)));
+    let mut store = Store::new();
+    let mut client = Client::new();
+    let name = "a".repeat(4000);
+    let pattern = format!("*{}b", "a".repeat(2000));
     let names: String = (0..4).map(|number| format!(" {name}{number}")).collect();
     client.talk(&mut store, &format!("HELLO 3 | SUBSCRIBE{names}"));
     let patterns: String = (0..9).map(|number| format!(" {pattern}{number}")).collect();
@@ -226,7 +237,8 @@ fn the_messages_of_one_unit_do_not_count_towards_the_limit_of_a_subscriber() {
 fn a_user_subscribes_only_to_keys_that_it_may_read() {
     let secret = format!("syn_{}", "a".repeat(32));
     let hash = SecretHash::of(&secret.parse().unwrap());
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     client.node.users = Some(format!("app {hash} read=app/").parse().unwrap());
     for (line, reply) in [
         ("SUBSCRIBE news", "-NOAUTH Authentication required."),
@@ -245,7 +257,9 @@ fn a_user_subscribes_only_to_keys_that_it_may_read() {
 
 #[test]
 fn a_script_sees_the_subscribers_of_the_channels_that_its_user_may_read() {
-    let (mut store, mut client, mut subscriber) = (Store::new(), Client::new(), Client::numbered(2));
+    let mut store = Store::new();
+    let mut client = Client::new();
+    let mut subscriber = Client::numbered(2);
     subscriber.talk(&mut store, "SUBSCRIBE app/news other | PSUBSCRIBE a*");
     let pubsub = |arguments: &str| format!("EVAL_RO \"return redis.call('pubsub', unpack(ARGV))\" 0 {arguments}");
     assert_eq!(client.talk(&mut store, &pubsub("numsub other none")), "*4 $5 other :1 $4 none :0");
@@ -260,7 +274,8 @@ fn a_script_sees_the_subscribers_of_the_channels_that_its_user_may_read() {
 
 #[test]
 fn a_subscriber_is_listed_as_type_pubsub() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     client.talk(&mut store, "HELLO 3 | CLIENT SETNAME flags=M");
     for (command, own) in [("SUBSCRIBE news", "pubsub"), ("UNSUBSCRIBE", "normal")] {
         client.talk(&mut store, command);

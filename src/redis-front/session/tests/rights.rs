@@ -20,7 +20,8 @@ fn user(name: &str) -> Client {
 
 #[test]
 fn a_user_may_scan_within_a_prefix_that_it_may_read() {
-    let (mut store, mut shop) = (Store::new(), user("shop"));
+    let mut store = Store::new();
+    let mut shop = user("shop");
     user("ops").talk(&mut store, "MSET cart/a 1 cart/b 2 carts 3 x 4 y 5");
     assert_eq!(shop.talk(&mut store, "KEYS cart/*"), "*2 $6 cart/a $6 cart/b");
     assert_eq!(shop.talk(&mut store, "SCAN 0 MATCH cart/*b"), "*2 $1 0 *1 $6 cart/b");
@@ -37,7 +38,9 @@ fn a_user_may_scan_within_a_prefix_that_it_may_read() {
 
 #[test]
 fn only_the_script_flush_of_an_admin_removes_scripts() {
-    let (mut store, mut shop, mut ops) = (Store::new(), user("shop"), user("ops"));
+    let mut store = Store::new();
+    let mut shop = user("shop");
+    let mut ops = user("ops");
     ops.talk(&mut store, "SCRIPT LOAD return(1)");
     assert_eq!(shop.talk(&mut store, "SCRIPT FLUSH"), "+OK");
     assert_eq!(store.shared.scripts.usage().0, 1);
@@ -47,7 +50,8 @@ fn only_the_script_flush_of_an_admin_removes_scripts() {
 
 #[test]
 fn the_source_of_a_copy_needs_only_to_be_readable() {
-    let (mut store, mut shop) = (Store::new(), user("shop"));
+    let mut store = Store::new();
+    let mut shop = user("shop");
     user("ops").talk(&mut store, "SET catalog/a 1");
     for (line, reply) in [
         ("COPY catalog/a cart/a", ":1"),
@@ -65,7 +69,8 @@ fn the_source_of_a_copy_needs_only_to_be_readable() {
 #[test]
 fn only_admins_see_the_connections_of_other_users() {
     for (name, is_admin) in [("shop", false), ("ops", true)] {
-        let (mut store, mut client) = (Store::new(), user(name));
+        let mut store = Store::new();
+        let mut client = user(name);
         let other =
             |id, user| CommandProcessor::new(id, "127.0.0.1:9".into(), Time::ZERO).client_info(Time::ZERO, user, 0);
         client.node.other_clients = vec![other(1002, "shop"), other(1003, "shop2")];
@@ -98,7 +103,8 @@ fn without_a_user_only_commands_on_the_connection_run() {
 
 #[test]
 fn a_script_has_the_rights_of_its_user_for_keys_that_it_does_not_declare() {
-    let (mut store, mut shop) = (Store::new(), user("shop"));
+    let mut store = Store::new();
+    let mut shop = user("shop");
     for (call, reply) in [
         ("'set', 'cart/a', 1", "+OK"),
         ("'get', 'other'", "-NOPERM shop may not read"),

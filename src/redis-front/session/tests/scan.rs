@@ -7,7 +7,8 @@ use synod_redis::Executor;
 const KEYS: usize = 1500;
 
 fn filled() -> (Store, Client) {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let mut store = Store::new();
+    let mut client = Client::new();
     let pairs: String = (0..KEYS).map(|number| format!(" k{number:04} v")).collect();
     assert_eq!(client.talk(&mut store, &format!("MSET a v z v{pairs}")), "+OK");
     (store, client)
@@ -27,7 +28,9 @@ const CALLS: [&str; 2] = ["SCAN", "EVAL \"return redis.call('SCAN', unpack(ARGV)
 fn scans_that_alternate_between_nodes_read_each_key_a_few_times_also_while_they_delete() {
     for call in CALLS {
         let (mut store, mut client) = filled();
-        let (mut cursor, mut keys, mut other) = ("0".to_string(), Vec::new(), Executor::default());
+        let mut cursor = "0".to_string();
+        let mut keys = Vec::new();
+        let mut other = Executor::default();
         while keys.is_empty() || cursor != "0" {
             let found;
             (cursor, found) = page(&mut store, &mut client, call, &cursor);

@@ -101,7 +101,9 @@ fn a_broadcast_has_every_change_that_the_user_may_read() {
 
 #[test]
 fn invalidations_can_go_to_another_connection_until_it_closes() {
-    let (mut store, mut target, mut client) = (Store::new(), Client::numbered(3), Client::numbered(2));
+    let mut store = Store::new();
+    let mut target = Client::numbered(3);
+    let mut client = Client::numbered(2);
     target.talk(&mut store, "SUBSCRIBE __redis__:invalidate");
     let turn_on = "CLIENT TRACKING ON REDIRECT 3";
     assert_eq!(client.talk(&mut store, turn_on), "-ERR The client ID you want redirect to does not exist");
@@ -156,14 +158,16 @@ fn without_bcast_each_invalidation_names_one_key() {
 
 #[test]
 fn a_resp2_client_can_redirect_its_invalidations_to_itself() {
-    let (mut store, mut client) = (Store::new(), Client::numbered(2));
+    let mut store = Store::new();
+    let mut client = Client::numbered(2);
     client.talk(&mut store, "CLIENT TRACKING ON REDIRECT 2 BCAST | SUBSCRIBE __redis__:invalidate");
     assert_eq!(after("SET k 1", &mut client, &mut store), "*3 $7 message $20 __redis__:invalidate *1 $1 k");
 }
 
 #[test]
 fn every_flush_is_announced_to_tracking_clients_and_to_no_subscriber() {
-    let (mut store, mut subscriber) = (Store::new(), Client::numbered(3));
+    let mut store = Store::new();
+    let mut subscriber = Client::numbered(3);
     let mut client = caching(&mut store, "");
     subscriber.talk(&mut store, "PSUBSCRIBE *");
     for flush in ["FLUSHALL", "SELECT 2 | FLUSHDB", "MULTI | FLUSHDB | EXEC", "EVAL \"redis.call('flushall')\" 0"] {

@@ -31,7 +31,8 @@ struct Cacher {
 impl Cacher {
     fn send(&mut self, value: usize, rng: &mut Rng) {
         let key = KEYS[rng.usize(..KEYS.len())];
-        let (set, get) = (format!("redis.call('set', '{key}', {value})"), format!("redis.call('get', '{key}')"));
+        let set = format!("redis.call('set', '{key}', {value})");
+        let get = format!("redis.call('get', '{key}')");
         let (line, used) = match rng.u8(..10) {
             0..4 => (format!("GET {key}"), Use::Read(key)),
             4 => (format!("EVAL \"return {get}\" 0"), Use::Read(key)),
@@ -112,19 +113,23 @@ fn run_other(store: &mut Store, line: &str) -> String {
 
 #[test]
 fn every_cached_value_is_current_or_has_been_invalidated() {
-    let (mut checked, mut invalidated) = (0, 0);
+    let mut checked = 0;
+    let mut invalidated = 0;
     for seed in 0..20 {
-        let (mut store, mut rng) = (Store::new(), Rng::with_seed(seed));
+        let mut store = Store::new();
+        let mut rng = Rng::with_seed(seed);
         run_other(&mut store, "SET other 1");
         let cacher = |number| {
-            let (mut client, mode) = (Client::numbered(number), MODES[rng.usize(..MODES.len())]);
+            let mut client = Client::numbered(number);
+            let mode = MODES[rng.usize(..MODES.len())];
             client.talk(&mut store, &format!("HELLO 3 | CLIENT TRACKING ON {mode}"));
             let (cache, sent) = Default::default();
             Cacher { client, mode, cache, sent, asked: None, outcome: None, invalidated: 0 }
         };
         let mut cachers: Vec<Cacher> = (0..1 + seed % 4).map(cacher).collect();
         for value in 1..=600 {
-            let (cacher, key) = (rng.usize(..cachers.len()), KEYS[rng.usize(..KEYS.len())]);
+            let cacher = rng.usize(..cachers.len());
+            let key = KEYS[rng.usize(..KEYS.len())];
             match rng.u8(..100) {
                 0..20 => cachers[cacher].send(value, &mut rng),
                 20..75 => cachers[cacher].go_on(&mut store),

@@ -128,7 +128,8 @@ pub(super) fn range(bytes: usize, part: Option<Part>) -> Range<usize> {
         return 0..0;
     }
     let place = |at: i64| if at < 0 { at.saturating_add(length).max(0) } else { at };
-    let (start, end) = (place(start), place(end).min(length - 1));
+    let start = place(start);
+    let end = place(end).min(length - 1);
     if start <= end { start as usize * unit..(end as usize + 1) * unit } else { 0..0 }
 }
 

@@ -264,7 +264,9 @@ fn add_scored(
     given: &mut [Scored<'_>],
 ) -> Result<Reply, Error> {
     let key = cx.key(name)?;
-    let (mut added, mut changed, mut last) = (0, 0, None);
+    let mut added = 0;
+    let mut changed = 0;
+    let mut last = None;
     for run in given.chunks_mut(RUN_LEN_MAX) {
         run.sort_by_key(|(member, _)| *member);
         let members = Members::of(cx, &key)?;

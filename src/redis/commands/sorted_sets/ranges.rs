@@ -66,7 +66,8 @@ impl<'a> Boundary<'a> {
             Boundary::AfterMember(bound) => (bound, true),
         };
         // As in Redis, the result is only meaningful if members and scores are in the same order.
-        let (mut low, mut high) = (0, members.len());
+        let mut low = 0;
+        let mut high = members.len();
         while low < high {
             cx.spend_bytes(bound.len() + 256)?;
             let middle = low.midpoint(high);
@@ -119,7 +120,9 @@ impl<'a> Query<'a> {
     /// `fixed` is the kind of range and the direction, if the command's name implies them.
     fn parse(args: &'a [Bytes], fixed: Option<(By, End)>, is_store: bool) -> Result<Query<'a>, Error> {
         let (mut by, mut from) = fixed.unzip();
-        let (mut offset, mut limit, mut with_scores) = (0, -1, false);
+        let mut offset = 0;
+        let mut limit = -1;
+        let mut with_scores = false;
         let mut options = &args[2..];
         while let [word, rest @ ..] = options {
             options = rest;
@@ -134,7 +137,8 @@ impl<'a> Query<'a> {
                 _ => return Err(error::SYNTAX),
             }
         }
-        let (by, from) = (by.unwrap_or(By::Rank), from.unwrap_or(End::First));
+        let by = by.unwrap_or(By::Rank);
+        let from = from.unwrap_or(End::First);
         if by == By::Rank && limit != -1 {
             let text = "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX";
             return Err(error::fixed(text));

@@ -81,7 +81,8 @@ impl<'a> GroupHandle<'a> {
         consumer: &[u8],
         is_active: bool,
     ) -> Result<(), Error> {
-        let (old, seen_ms) = (self.activity(cx, consumer)?, cx.unix_ms());
+        let old = self.activity(cx, consumer)?;
+        let seen_ms = cx.unix_ms();
         match old {
             None => cx.notify(&self.key, Event::XgroupCreateconsumer)?,
             Some(old) if !is_active && seen_ms.abs_diff(old.seen_ms) < SEEN_PRECISION_MS => return Ok(()),
@@ -226,13 +227,20 @@ impl History {
 
 /// Reads the options of CREATE or SETID. Returns ENTRIESREAD, and whether MKSTREAM was given.
 fn position_options(mut words: &[Bytes], subcommand: &str) -> Result<(Option<u64>, bool), Error> {
-    let (mut entries_read, mut makes_stream) = (None, false);
+    let mut entries_read = None;
+    let mut makes_stream = false;
     loop {
         match words {
             [] => return Ok((entries_read, makes_stream)),
-            [name, rest @ ..] if subcommand == "CREATE" && is(name, "mkstream") => (makes_stream, words) = (true, rest),
+            [name, rest @ ..] if subcommand == "CREATE" && is(name, "mkstream") => {
+                makes_stream = true;
+                words = rest;
+            }
             [name, count, rest @ ..] if is(name, "entriesread") => match number::integer(count)? {
-                count @ -1.. => (entries_read, words) = (count.try_into().ok(), rest),
+                count @ -1.. => {
+                    entries_read = count.try_into().ok();
+                    words = rest;
+                }
                 _ => return Err(error::fixed("ERR value for ENTRIESREAD must be positive or -1")),
             },
             _ => return Err(Error::subcommand_syntax("XGROUP", subcommand)),
@@ -306,7 +314,8 @@ pub(super) fn delete_consumer(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Re
     if !common::remove(cx, &handle.key, Kind::Stream, &handle.consumer_subkey(&args[2]))? {
         return Ok(Reply::Number(0));
     }
-    let (stream, owned) = (handle.stream(cx)?, layout::owned_prefix(handle.name, &args[2]));
+    let stream = handle.stream(cx)?;
+    let owned = layout::owned_prefix(handle.name, &args[2]);
     let mut ranks = Vec::new();
     for (subkey, _) in stream.0.prefix(&owned) {
         cx.spend(LOOKUP_STEPS)?;

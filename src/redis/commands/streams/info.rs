@@ -65,7 +65,8 @@ pub(super) fn consumers(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<R
 
 pub(super) fn groups(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let stream = open(cx, &args[0])?;
-    let (history, mut described) = (History::of(&stream), Vec::new());
+    let history = History::of(&stream);
+    let mut described = Vec::new();
     let count = |prefix: Vec<u8>| Reply::count(stream.0.prefix_ranks(&prefix).len());
     for (name, group) in all_groups(&stream) {
         let mut fields = vec![
@@ -90,7 +91,8 @@ pub(super) fn stream(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Repl
         }),
         _ => return Err(Error::subcommand_syntax("XINFO", "STREAM")),
     };
-    let (counters, entries) = (stream.counters(), stream.entries());
+    let counters = stream.counters();
+    let entries = stream.entries();
     // There is no radix tree, but clients expect its fields. These are its sizes in Redis if entries are small.
     let blocks = entries.len().div_ceil(100);
     let mut fields = vec![

@@ -205,7 +205,8 @@ fn xdel(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 fn xsetid(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let too_small = |than: &str| Err(Error::new(format!("ERR The ID specified in XSETID is smaller than {than}")));
     let last_id = ids::strict(&args[1])?;
-    let (mut entries_added, mut max_deleted_id) = (None, Id::ZERO);
+    let mut entries_added = None;
+    let mut max_deleted_id = Id::ZERO;
     for option in args[2..].chunks(2) {
         match option {
             [name, count] if is(name, "entriesadded") => {
@@ -242,7 +243,8 @@ fn xsetid(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 
 fn range(cx: &mut CommandContext<'_>, args: &[Bytes], from: End) -> Result<Reply, Error> {
     let (start, end) = if from == First { (&args[1], &args[2]) } else { (&args[2], &args[1]) };
-    let (first, last) = (ids::interval_start(start)?, ids::interval_end(end)?);
+    let first = ids::interval_start(start)?;
+    let last = ids::interval_end(end)?;
     let mut count = usize::MAX;
     for option in args[3..].chunks(2) {
         match option {

@@ -42,7 +42,8 @@ pub(super) fn xpending(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Re
         return Err(error::SYNTAX);
     };
     let count = number::integer(count)?.max(0) as usize;
-    let (first, last) = (ids::interval_start(start)?, ids::interval_end(end)?);
+    let first = ids::interval_start(start)?;
+    let last = ids::interval_end(end)?;
     let (handle, _) = open(cx, args)?;
     let stream = handle.stream(cx)?;
     let owned = consumer.first().map(|consumer| layout::owned_prefix(handle.name, consumer));
@@ -149,7 +150,8 @@ pub(super) fn xclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Repl
     let (handle, group) = open(cx, args)?;
     let mut takeover = Takeover::new(cx, handle, &args[2], integer_argument(&args[3], "min-idle-time", "XCLAIM")?);
     let wanted: Vec<Id> = args[4..].iter().map_while(|word| ids::strict(word).ok()).collect();
-    let (now, mut last_id) = (cx.unix_ms(), Id::ZERO);
+    let now = cx.unix_ms();
+    let mut last_id = Id::ZERO;
     let past = |time: i64| u64::try_from(time).map_or(now, |time| time.min(now));
     let mut options = &args[4 + wanted.len()..];
     while let [name, rest @ ..] = options {
@@ -159,16 +161,21 @@ pub(super) fn xclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Repl
             _ if is(name, "justid") => takeover.is_only_id = true,
             [value, rest @ ..] if is(name, "idle") => {
                 let idle = integer_argument(value, "IDLE option", "XCLAIM")?;
-                (takeover.delivered_ms, options) = (past((now as i64).saturating_sub(idle)), rest);
+                takeover.delivered_ms = past((now as i64).saturating_sub(idle));
+                options = rest;
             }
             [value, rest @ ..] if is(name, "time") => {
-                (takeover.delivered_ms, options) = (past(integer_argument(value, "TIME option", "XCLAIM")?), rest);
+                takeover.delivered_ms = past(integer_argument(value, "TIME option", "XCLAIM")?);
+                options = rest;
             }
             [value, rest @ ..] if is(name, "retrycount") => {
-                (takeover.deliveries, options) =
-                    (integer_argument(value, "RETRYCOUNT option", "XCLAIM")?.try_into().ok(), rest);
+                takeover.deliveries = integer_argument(value, "RETRYCOUNT option", "XCLAIM")?.try_into().ok();
+                options = rest;
             }
-            [value, rest @ ..] if is(name, "lastid") => (last_id, options) = (ids::strict(value)?, rest),
+            [value, rest @ ..] if is(name, "lastid") => {
+                last_id = ids::strict(value)?;
+                options = rest;
+            }
             _ => {
                 return Err(Error::new(format!("ERR Unrecognized XCLAIM option '{}'", error::quoted(name, 0))));
             }
@@ -185,17 +192,23 @@ pub(super) fn xclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Repl
 pub(super) fn xautoclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let min_idle_ms = integer_argument(&args[3], "min-idle-time", "XAUTOCLAIM")?;
     let first = ids::interval_start(&args[4])?;
-    let (mut count, mut is_only_id, mut options) = (100, false, &args[5..]);
+    let mut count = 100;
+    let mut is_only_id = false;
+    let mut options = &args[5..];
     loop {
         match options {
             [] => break,
             [name, value, rest @ ..] if is(name, "count") => {
-                (count, options) = (common::at_least(value, 1, "COUNT must be > 0")?, rest);
+                count = common::at_least(value, 1, "COUNT must be > 0")?;
+                options = rest;
                 if count > i64::MAX as usize / 16 {
                     return Err(error::fixed("ERR COUNT must be > 0"));
                 }
             }
-            [name, rest @ ..] if is(name, "justid") => (is_only_id, options) = (true, rest),
+            [name, rest @ ..] if is(name, "justid") => {
+                is_only_id = true;
+                options = rest;
+            }
             _ => return Err(error::SYNTAX),
         }
     }

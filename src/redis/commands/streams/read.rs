@@ -43,21 +43,27 @@ impl<'a> Request<'a> {
                     Some(ms) if ms > i64::MAX - DATE_MS_MAX as i64 => {
                         return Err(error::fixed("ERR timeout is out of range"));
                     }
-                    Some(0..) => (request.may_block, words) = (true, rest),
+                    Some(0..) => {
+                        request.may_block = true;
+                        words = rest;
+                    }
                     Some(_) => return Err(error::fixed("ERR timeout is negative")),
                     None => return Err(error::fixed("ERR timeout is not an integer or out of range")),
                 },
                 [name, count, rest @ ..] if is(name, "count") => {
                     let count = number::integer(count)?;
-                    (request.count, words) = (if count > 0 { count as usize } else { usize::MAX }, rest);
+                    request.count = if count > 0 { count as usize } else { usize::MAX };
+                    words = rest;
                 }
                 [name, group, consumer, rest @ ..] if is(name, "group") => {
                     only_for_groups("GROUP")?;
-                    (request.member, words) = (Some((group, consumer)), rest);
+                    request.member = Some((group, consumer));
+                    words = rest;
                 }
                 [name, rest @ ..] if is(name, "noack") => {
                     only_for_groups("NOACK")?;
-                    (request.needs_ack, words) = (false, rest);
+                    request.needs_ack = false;
+                    words = rest;
                 }
                 [name, streams @ ..] if is(name, "streams") && !streams.is_empty() => {
                     if streams.len() % 2 == 1 {
@@ -92,7 +98,8 @@ fn reply(cx: &CommandContext<'_>, found: Vec<(Reply, Reply)>) -> Reply {
 
 pub(super) fn xread(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let request = Request::parse(args, false)?;
-    let (mut found, mut positions) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut positions = Vec::new();
     for (name, id) in request.names.iter().zip(request.ids) {
         let key = cx.key(name)?;
         let stream = Stream::of(cx, &key)?;

@@ -123,11 +123,16 @@ impl Trim {
 
 /// How many of the entries with these sizes form whole blocks.
 fn whole_blocks(sizes: impl Iterator<Item = usize>) -> usize {
-    let (mut whole, mut entries, mut bytes) = (0, 0, 0);
+    let mut whole = 0;
+    let mut entries = 0;
+    let mut bytes = 0;
     for size in sizes {
-        (entries, bytes) = (entries + 1, bytes + size);
+        entries = entries + 1;
+        bytes = bytes + size;
         if entries == BLOCK_ENTRIES || bytes >= BLOCK_BYTES {
-            (whole, entries, bytes) = (whole + entries, 0, 0);
+            whole = whole + entries;
+            entries = 0;
+            bytes = 0;
         }
     }
     whole

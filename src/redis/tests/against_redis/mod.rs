@@ -65,7 +65,8 @@ impl Comparison for Collections {
     }
 
     fn run(seed: u64, pair: &mut Pair<Self>) -> Result<(), End> {
-        let (rng, mut history) = (&mut Rng::with_seed(seed), Vec::new());
+        let rng = &mut Rng::with_seed(seed);
+        let mut history = Vec::new();
         for line in hello(seed).into_iter().chain((0..REQUESTS).map(|_| requests::of_sequence(rng, seed))) {
             pair.synod.store.log.unix_ms = unix_ms();
             if !pair.synod.is_defined(&line, &history) {
@@ -85,7 +86,9 @@ impl Comparison for Collections {
     }
 
     fn candidate(seed: u64) -> Vec<String> {
-        let (rng, mut synod, mut lines) = (&mut Rng::with_seed(seed), Synod::new(), Vec::from_iter(hello(seed)));
+        let rng = &mut Rng::with_seed(seed);
+        let mut synod = Synod::new();
+        let mut lines = Vec::from_iter(hello(seed));
         let data = DATA[seed as usize % DATA.len()].split('|').map(String::from);
         for line in data.chain((0..REQUESTS).map(|_| requests::of_sequence(rng, seed))) {
             // The effects of these two are random or rounded.
@@ -119,10 +122,12 @@ fn compare_keys<C: Comparison<Synod = Synod, Redis = Redis>>(
         pair.ask(&[&format!("TTL {key}")])?;
         pair.ask(&reads)?;
         // Each side replaces the key by the other's DUMP of it.
-        let (dump, restore) = (words(&format!("DUMP {key}")), format!("RESTORE {key} 0"));
+        let dump = words(&format!("DUMP {key}"));
+        let restore = format!("RESTORE {key} 0");
         let request = |payload: Value| [words(&restore), payload.strings(), words("REPLACE")].concat();
         let [of_redis, of_synod] = [pair.redis.call_quietly(dump.clone()), pair.synod.store.call(dump)].map(request);
-        let (by_redis, by_synod) = (pair.redis.call_quietly(of_synod), pair.synod.store.call(of_redis));
+        let by_redis = pair.redis.call_quietly(of_synod);
+        let by_synod = pair.synod.store.call(of_redis);
         pair.judge(&restore, "+OK +OK", &format!("{by_redis} {by_synod}"))?;
         pair.ask(&reads)?;
     }

@@ -174,7 +174,8 @@ const GENERIC: &str = "TYPE|DEL|EXISTS|PERSIST|GET|STRLEN|INCR %K
 
 /// The next request of the sequence with this seed, as a line. Most of a sequence is from one family.
 pub(super) fn of_sequence(rng: &mut Rng, seed: u64) -> String {
-    let (own, other) = (seed as usize % FAMILIES.len(), rng.usize(..FAMILIES.len()));
+    let own = seed as usize % FAMILIES.len();
+    let other = rng.usize(..FAMILIES.len());
     let family = FAMILIES[if rng.u8(..10) == 0 { other } else { own }];
     let forms = if rng.u8(..25) == 0 { GENERIC } else { family };
     let words = GRAMMAR.request(rng, forms);
@@ -184,7 +185,8 @@ pub(super) fn of_sequence(rng: &mut Rng, seed: u64) -> String {
 /// The words as a line. One line in eight lacks some of them, or has one of the choices in `junk`.
 pub(super) fn sometimes_damaged(rng: &mut Rng, mut words: Vec<String>, junk: &str) -> String {
     if rng.u8(..8) == 0 {
-        let (at, junk) = (rng.usize(1..words.len()), GRAMMAR.choose(rng, junk));
+        let at = rng.usize(1..words.len());
+        let junk = GRAMMAR.choose(rng, junk);
         match rng.u8(..5) {
             0 => drop(words.remove(at)),
             1 => words.truncate(at),

@@ -29,7 +29,8 @@ fn may_block(request: &[Bytes]) -> bool {
 
 impl Synod {
     pub(super) fn new() -> Synod {
-        let (mut store, options) = (Store::default(), Options::default());
+        let mut store = Store::default();
+        let options = Options::default();
         options.subscribers.want_new_keys(true);
         store.log.upgrade(Capability::Redis8.version());
         store.executor = Executor::new(options);
@@ -41,7 +42,8 @@ impl Synod {
             self.store.program.protocol = Protocol::Resp3;
             return (Value::Many('%', Vec::new()), Vec::new());
         }
-        let (request, applied) = (words(line), self.store.log.state.applied());
+        let request = words(line);
+        let applied = self.store.log.state.applied();
         let reply = match self.store.run(vec![Body::Command(request.clone())]).remove(0) {
             Outcome::Reply(bytes) if may_block(&request) && bytes.starts_with(b"-") => self.in_transaction(request),
             Outcome::Reply(bytes) => bytes,
@@ -57,7 +59,8 @@ impl Synod {
     }
 
     fn in_transaction(&mut self, request: Vec<Bytes>) -> Bytes {
-        let (watched, commands) = (Vec::new(), vec![request]);
+        let watched = Vec::new();
+        let commands = vec![request];
         match self.store.run(vec![Body::Transaction { watched, commands }]).remove(0) {
             Outcome::Committed(mut replies) => replies.remove(0),
             other => panic!("{other:?}"),
@@ -97,8 +100,8 @@ impl Synod {
             return false; // after that overflow, Redis may refuse valid weights, too
         }
         if request[0].starts_with("SORT") && has("BY") {
-            let (kind, by) =
-                (self.store.ask(&format!("TYPE {key}")), request.iter().skip_while(|word| **word != "BY").nth(1));
+            let kind = self.store.ask(&format!("TYPE {key}"));
+            let by = request.iter().skip_while(|word| **word != "BY").nth(1);
             return match by.is_some_and(|pattern| pattern.contains('*')) {
                 true => !has("ALPHA") || kind == "+list" && !has("LIMIT"),
                 false => kind != "+set" || has("STORE") && !has("ALPHA"),
@@ -116,7 +119,8 @@ impl Synod {
 
 impl Redis {
     pub(super) fn new(server: &Server) -> Redis {
-        let (mut connection, mut events) = (server.connect(), server.connect());
+        let mut connection = server.connect();
+        let mut events = server.connect();
         connection.ask(&["FLUSHALL", "CONFIG SET sanitize-dump-payload yes notify-keyspace-events KAn"]);
         events.call(&words("PSUBSCRIBE *"));
         Redis { connection, events }
@@ -139,7 +143,8 @@ impl Redis {
     }
 
     fn take_events(&mut self) -> Vec<String> {
-        let (mut events, mut message) = (Vec::new(), self.events.call(&words("PING")));
+        let mut events = Vec::new();
+        let mut message = self.events.call(&words("PING"));
         while let [_, _, channel, event] = &message.strings()[..] {
             events.push(format!("{} {}", event.escape_ascii(), channel["__keyspace@0__:".len()..].escape_ascii()));
             message = self.events.reply();

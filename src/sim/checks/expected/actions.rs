@@ -88,7 +88,8 @@ impl Expected {
                 (Some(value.into()), Ttl::Keep, length)
             }
             Action::SetRange { offset, part, .. } => {
-                let (mut value, first) = (text("").to_vec(), *offset as usize);
+                let mut value = text("").to_vec();
+                let first = *offset as usize;
                 value.resize(value.len().max(first + part.len()), 0);
                 value.splice(first..first + part.len(), part.iter().copied());
                 let length = ActionAnswer::Length(value.len() as u64);
@@ -142,7 +143,8 @@ fn hundredths(text: &[u8]) -> Option<i64> {
 /// The shortest text of a number of hundredths.
 fn decimal(number: i64) -> String {
     let sign = if number < 0 { "-" } else { "" };
-    let (whole, rest) = (number.abs() / SCALE, number.abs() % SCALE);
+    let whole = number.abs() / SCALE;
+    let rest = number.abs() % SCALE;
     match (rest, rest % 10) {
         (0, _) => format!("{sign}{whole}"),
         (_, 0) => format!("{sign}{whole}.{}", rest / 10),

@@ -61,12 +61,14 @@ impl Expected {
         let mut item = live(key).cloned();
         match effect {
             Effect::Put { value, deadline, .. } => {
-                let (value, (expiry, lease)) = (Bytes::copy_from_slice(value), lifetime(deadline));
+                let value = Bytes::copy_from_slice(value);
+                let (expiry, lease) = lifetime(deadline);
                 item = Some(Item { value, expiry, lease, ..empty });
             }
             Effect::Write { offset, part, .. } => {
                 let item = Some(item.get_or_insert(empty)).filter(|item| item.collection.is_none())?;
-                let (mut value, start) = (item.value.to_vec(), offset as usize);
+                let mut value = item.value.to_vec();
+                let start = offset as usize;
                 value.resize(value.len().max(start + part.len()), 0);
                 value[start..start + part.len()].copy_from_slice(part);
                 item.value = value.into();
@@ -91,7 +93,8 @@ impl Expected {
             }
             Effect::Cut { rank, count, .. } => {
                 let (_, elements) = item.as_mut()?.collection.as_mut()?;
-                let (before, mut ranks) = (elements.len(), 0..);
+                let before = elements.len();
+                let mut ranks = 0..;
                 elements.retain(|_, _| ranks.next().is_some_and(|at| at < rank || at - rank >= count));
                 (elements.len() < before).then_some(())?;
             }

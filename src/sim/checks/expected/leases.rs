@@ -38,7 +38,8 @@ impl Expected {
         if self.lease(id).is_some() {
             return ActionAnswer::Failed(ActionError::LeaseExists);
         }
-        let (id, deadline) = (id.clone(), LogTime(self.log_time.0 + ttl_ms));
+        let id = id.clone();
+        let deadline = LogTime(self.log_time.0 + ttl_ms);
         self.leases.push(Lease { id, ttl_ms, deadline });
         ActionAnswer::Done
     }
@@ -48,7 +49,8 @@ impl Expected {
             return GONE;
         };
         lease.deadline = LogTime(self.log_time.0 + lease.ttl_ms);
-        let (expiry, ttl_ms) = (Some((lease.deadline, 0)), lease.ttl_ms);
+        let expiry = Some((lease.deadline, 0));
+        let ttl_ms = lease.ttl_ms;
         let items = self.present.values_mut().chain(changed.values_mut().flatten());
         items.filter(|item| item.has_lease(id)).for_each(|item| item.expiry = expiry);
         for key in self.keys_of(id) {

@@ -24,7 +24,8 @@ impl Expected {
             },
         };
         elements.extend(load.elements.iter().cloned());
-        let (collection, item) = (Some((load.kind, elements)), self.item(0, before, Bytes::new(), load.ttl));
+        let collection = Some((load.kind, elements));
+        let item = self.item(0, before, Bytes::new(), load.ttl);
         self.revision += 1;
         self.set(&load.key, item.map(|item| Item { collection, ..item }));
         Answer::Written { previous: Previous::NotAsked }

@@ -140,7 +140,8 @@ impl Expected {
         for entry in &mut page.entries {
             let (details, rest) = entry.split_details().ok_or("an entry has no details")?;
             self.check_details(&details, rest.value.version, &rest.key)?;
-            (entry.value, entry.ttl_ms) = (rest.value, rest.ttl_ms.filter(|_| !is_old));
+            entry.value = rest.value;
+            entry.ttl_ms = rest.ttl_ms.filter(|_| !is_old);
         }
         Ok(page)
     }
@@ -167,7 +168,8 @@ mod tests {
 
     #[test]
     fn the_author_of_a_write_is_a_user_who_has_sent_this_very_write() {
-        let (del, settle) = (Op::Del { key: "k".into(), want_previous: false }, Op::Settle);
+        let del = Op::Del { key: "k".into(), want_previous: false };
+        let settle = Op::Settle;
         let mut provenances = Provenances { entry_version: Capability::Details.version(), ..Provenances::default() };
         for (user, number, op) in [("ann", 1, &del), ("operator", 1, &del), ("bob", 1, &settle), ("ann", 2, &del)] {
             provenances.on_sent(&request(number, op), Some(user.into()));

@@ -134,7 +134,8 @@ impl Expected {
             }
             LeaseQuery::OfKeys(wanted) => {
                 let shown = keys.into_iter().filter_map(|(key, item)| {
-                    let (value, collection) = (item.lease.clone()?, None);
+                    let value = item.lease.clone()?;
+                    let collection = None;
                     Some((key, Item { value, collection, ..item.clone() }))
                 });
                 let shown = Vec::from_iter(shown);
@@ -168,7 +169,8 @@ impl Expected {
     pub(in crate::checks) fn transition(&self, key: &Bytes, revision: u64) -> Bytes {
         let absent = Versioned { value: Bytes::new(), created: 0, version: 0 };
         let at = |revision| self.version_at(key, revision).map_or(absent.clone(), |item| item.tagged().versioned());
-        let (old, new) = (at(revision - 1), at(revision));
+        let old = at(revision - 1);
+        let new = at(revision);
         let numbers = [new.created, old.created, old.version].map(u64::to_be_bytes);
         [numbers.as_flattened(), &(old.value.len() as u32).to_be_bytes(), &old.value, &new.value].concat().into()
     }

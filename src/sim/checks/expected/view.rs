@@ -70,7 +70,8 @@ impl View for PlainView<'_> {
             None => Value::String(value),
             Some((kind, elements)) => {
                 self.elements = elements.iter().collect();
-                let (kind, elements) = (*kind, &self.elements);
+                let kind = *kind;
+                let elements = &self.elements;
                 Value::Collection { kind, elements }
             }
         };

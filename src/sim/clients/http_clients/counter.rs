@@ -144,7 +144,8 @@ impl Counter {
     /// The bytes of the operation's next request, which is now sent.
     pub(super) fn request(&mut self) -> Bytes {
         self.possible += u64::from(self.is_writing() && !self.is_in_doubt);
-        (self.is_sent, self.is_streaming) = (true, false);
+        self.is_sent = true;
+        self.is_streaming = false;
         self.input.clear();
         let name = &self.key;
         let add = |by: u64, headers: String| {
@@ -307,7 +308,8 @@ impl Counter {
         }
         match &mut self.operation {
             Operation::Keyed { answer, misuses_key, ticket, .. } if rng.u8(..3) == 0 => {
-                (*answer, *misuses_key) = (Some(body), ticket.is_none() && rng.u8(..3) == 0);
+                *answer = Some(body);
+                *misuses_key = ticket.is_none() && rng.u8(..3) == 0;
                 Ok(Verdict::Again)
             }
             _ => Ok(Verdict::Served),
@@ -326,7 +328,9 @@ impl Counter {
 
     /// A response shows `value`, which its operation has raised by `raised`.
     fn see(&mut self, value: u64, raised: u64) -> Result<(), Violation> {
-        let (key, seen, possible) = (&self.key, self.seen, self.possible);
+        let key = &self.key;
+        let seen = self.seen;
+        let possible = self.possible;
         if value > possible {
             let text = format!("{key} is {value}, after {possible} increments that may have run");
             return wrong("keyed-write-runs-once", text);

@@ -55,7 +55,8 @@ pub(crate) fn restore_foreign_directory(cluster: &mut Cluster, node: usize, unti
     disk.set_capacity(u64::MAX);
     restore_foreign_backup(&disk, slots).expect("nothing fails on this disk");
     disk.set_capacity(sim_node.disk.capacity());
-    (sim_node.disk, sim_node.has_foreign_data) = (disk, true);
+    sim_node.disk = disk;
+    sim_node.has_foreign_data = true;
     cluster.log_at(Host::Node(node), || format!("is given a backup of another cluster, of slot {slots}"));
     cluster.queue.push(until, Event::FaultEnds(FaultEnd::Directory(node)));
 }
@@ -71,7 +72,8 @@ pub(crate) fn empty_foreign_directory(cluster: &mut Cluster, node: usize) {
 /// A node has started. If it has lost its directory, a read replica of another cluster may dial it, and remember its id as
 /// that of a voter (`witnesses-of-one-cluster`).
 pub(crate) fn greet_from_foreign_replica(cluster: &mut Cluster, node: usize, seed: u64) -> Result<(), Violation> {
-    let (mut rng, id) = (Rng::with_seed(seed), cluster.nodes[node].id);
+    let mut rng = Rng::with_seed(seed);
+    let id = cluster.nodes[node].id;
     let mut others = Vec::from_iter(cluster.nodes.iter().map(|other| other.id).filter(|other| *other != id));
     rng.shuffle(&mut others);
     let is_due = cluster.options.faults.has(Fault::ForeignDirectory)
@@ -89,13 +91,19 @@ pub(crate) fn greet_from_foreign_replica(cluster: &mut Cluster, node: usize, see
     let entry = |node| RosterEntry { node, incarnation, base: Base::default() };
     let mut hello = machine.identity().hello_to(None);
     let HelloKind::Node(peer) = &mut hello.kind else { unreachable!("it is of a node") };
-    (peer.node, peer.incarnation, peer.founded, peer.base) = (replica, incarnation, true, Base::default());
-    (peer.receiver, peer.remembered) = (Some(id), Some((incarnation, Start::default())));
+    peer.node = replica;
+    peer.incarnation = incarnation;
+    peer.founded = true;
+    peer.base = Base::default();
+    peer.receiver = Some(id);
+    peer.remembered = Some((incarnation, Start::default()));
     peer.roster = sorted(vec![id, voter, replica]).into_iter().map(entry).collect();
-    let (voters, learners) = (sorted(vec![id, voter]), vec![replica]);
+    let voters = sorted(vec![id, voter]);
+    let learners = vec![replica];
     peer.config = Some(Announcement { number: FOREIGN_CONFIG, first: Slot(1), voters, learners });
     if peer.lease_ms == 0 && rng.bool() {
-        (peer.lease_ms, hello.features) = (FOREIGN_LEASE_MS, hello.features | FEATURE_READ_LEASES);
+        peer.lease_ms = FOREIGN_LEASE_MS;
+        hello.features = hello.features | FEATURE_READ_LEASES;
     }
     hello.cluster_id = cluster_id(&hello.cluster_name, &peer.roster);
 

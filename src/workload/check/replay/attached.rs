@@ -50,7 +50,8 @@ impl Replay<'_> {
     /// Runs the steps of an operation, and its events of leases between them.
     pub(super) fn advance_with_leases(&mut self, ordered: &Ordered, bound: u64) -> Result<(), Contradiction> {
         let is_revoke = |event| matches!(event, Event::Revoked { .. });
-        let (steps, mut begin) = (&ordered.deed.steps, 0);
+        let steps = &ordered.deed.steps;
+        let mut begin = 0;
         // Only a revoke removes keys in the middle of a transaction.
         for part in ordered.deed.sightings.split_inclusive(|sighting| is_revoke(sighting.event)) {
             let revoke = part.last().filter(|sighting| is_revoke(sighting.event));

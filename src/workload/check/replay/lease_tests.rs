@@ -33,7 +33,9 @@ fn outcome(lines: &str) -> Outcome {
     for (process, line) in lines.filter(|line| !line.trim().is_empty()).enumerate() {
         let [place, command, answer] = line.split('|').map(str::trim).collect::<Vec<_>>()[..] else { panic!("{line}") };
         let place: Vec<u64> = place.split(' ').map(|number| number.parse().unwrap()).collect();
-        let (time, slot, revision) = (place[0] * 1_000 * MILLI, place[1], place[2]);
+        let time = place[0] * 1_000 * MILLI;
+        let slot = place[1];
+        let revision = place[2];
         let answers: Vec<Value> = serde_json::from_str(&format!("[{answer}]")).unwrap();
         let (function, argument, result) = match parse_line(command).unwrap().into_request_op().unwrap() {
             RequestOp::Write(Op::Txn(txn)) => ("txn", forms::of_txn(&txn), json!({ "held": true, "answers": answers })),
@@ -57,8 +59,10 @@ fn outcome(lines: &str) -> Outcome {
         let mut event = json!({ "process": process, "type": "invoke", "f": function, "value": argument, "time": time });
         text += &format!("{event}\n");
         if slot > 0 {
-            (event["type"], event["value"]) = (json!("ok"), result);
-            (event["slot"], event["revision"]) = (json!(slot), json!(revision));
+            event["type"] = json!("ok");
+            event["value"] = result;
+            event["slot"] = json!(slot);
+            event["revision"] = json!(revision);
             text += &format!("{event}\n");
         }
     }
@@ -228,7 +232,8 @@ impl Clients {
             let op = RequestOp::Write(Op::Txn(Box::new(txn.clone())));
             self.recorder.invoke(process, &op, called).unwrap();
             if self.random.u8(0..12) == 0 {
-                let (cause, why) = (synod_client::Cause::ConnectionLost, String::new());
+                let cause = synod_client::Cause::ConnectionLost;
+                let why = String::new();
                 self.recorder.end(process, &Ended::Unknown { cause, why }, called).unwrap();
                 self.lost.push(txn);
             } else {
@@ -241,7 +246,8 @@ impl Clients {
         self.random.shuffle(&mut txns);
         let commands = txns.iter().map(|(_, txn)| {
             self.writes += 1;
-            let (id, valid_until) = (self.writes.into(), LogTime(self.now_ms + 5_000));
+            let id = self.writes.into();
+            let valid_until = LogTime(self.now_ms + 5_000);
             Command {
                 writer: Writer::Client { id, valid_until },
                 number: 1,
@@ -249,7 +255,8 @@ impl Clients {
                 op: Op::Txn(Box::new(txn.clone())),
             }
         });
-        let (commands, unix_ms) = (commands.collect(), Some(self.now_ms));
+        let commands = commands.collect();
+        let unix_ms = Some(self.now_ms);
         let applied = self.apply(&EntryContent::Commands { unix_ms, commands });
         self.now_ms += 1;
         for ((process, _), applied) in txns.into_iter().zip(applied) {
@@ -276,7 +283,8 @@ impl Clients {
     }
 
     fn watch(&mut self) {
-        let (after, range) = (self.watched, Range::default());
+        let after = self.watched;
+        let range = Range::default();
         let changes = self.state.changes_after(after).unwrap().map(|change| KeyChange {
             revision: change.revision(),
             key: Bytes::copy_from_slice(change.key()),
@@ -314,7 +322,9 @@ impl Clients {
     }
 
     fn action(&mut self) -> Action {
-        let (key, lease, value) = (self.key(), self.lease(), self.random.u8(0..4).to_string());
+        let key = self.key();
+        let lease = self.lease();
+        let value = self.random.u8(0..4).to_string();
         match self.random.u8(0..16) {
             0 if self.reuses_ids => Action::grant(lease, Duration::from_secs(2)),
             0 | 1 => {

@@ -87,7 +87,8 @@ pub(super) fn of(history: &History, order: &[Ordered], unknown: impl Iterator<It
         let txn = forms::txn(&operation.argument).filter(|_| operation.function == Function::Txn);
         for action in txn.iter().flat_map(|txn| txn.actions()) {
             let Some(id) = action.lease() else { continue };
-            let (lease, call) = (leases.entry(id.clone()).or_default(), operation.invoked);
+            let lease = leases.entry(id.clone()).or_default();
+            let call = operation.invoked;
             match action {
                 Action::Grant { ttl_ms, .. } => {
                     lease.grants += 1;

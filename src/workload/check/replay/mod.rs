@@ -254,7 +254,8 @@ impl<'h> Replay<'h> {
         self.reveal_ends(ordered, &coverage.steps, bound)?;
         self.advance(ordered, &coverage.steps, bound)?;
         let Some(counted) = coverage.counted else { return Ok(()) };
-        let (mut least, mut most) = (0, 0);
+        let mut least = 0;
+        let mut most = 0;
         for state in counted.keys.iter().filter_map(|key| self.keys.get(key)) {
             let (present, absent) = state.may_be(&Limits::new(bound, &self.claimed, &self.leases));
             least += u64::from(!absent);

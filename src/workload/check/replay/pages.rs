@@ -58,7 +58,8 @@ fn of_keys(keys: &[Bytes], page: &Page) -> Coverage {
 }
 
 fn of_range<K>(range: &Range, page: &Page, known: &BTreeMap<Bytes, K>, after: Option<u64>) -> Coverage {
-    let (mut start, mut end) = (Bound::Included(range.start.clone()), Bound::Unbounded);
+    let mut start = Bound::Included(range.start.clone());
+    let mut end = Bound::Unbounded;
     if !range.end.is_empty() {
         end = Bound::Excluded(range.end.clone());
     }

@@ -193,7 +193,8 @@ fn saw(operation: &Operation, value: &Value, version: Option<u64>) -> Step {
 
 /// Sets the key to `value`, or removes it if that is null.
 fn write(operation: &Operation, value: &Value) -> Deed {
-    let (key, value) = (key_of(operation), content_of(value));
+    let key = key_of(operation);
+    let value = content_of(value);
     let has_changed = value.is_some();
     let action = match value {
         Some(value) => Action::Put { key, value, ttl: Ttl::Never },

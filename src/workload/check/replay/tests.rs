@@ -75,7 +75,8 @@ impl Clients {
                 self.open[process] = Some((op, None));
             }
             Some((op, None)) if self.random.u8(0..12) == 0 => {
-                let (cause, why) = (synod_client::Cause::ConnectionLost, String::new());
+                let cause = synod_client::Cause::ConnectionLost;
+                let why = String::new();
                 self.recorder.end(process, &Ended::Unknown { cause, why }, now).unwrap();
                 if let RequestOp::Write(op) = op {
                     self.lost.push(op);
@@ -106,7 +107,8 @@ impl Clients {
 
     /// A process that watches all keys receives what it does not know.
     fn watch(&mut self, now: Time) {
-        let (after, range) = (self.watched, Range::default());
+        let after = self.watched;
+        let range = Range::default();
         let changes = self.state.changes_after(after).unwrap().map(|change| KeyChange {
             revision: change.revision(),
             key: Bytes::copy_from_slice(change.key()),
@@ -134,7 +136,8 @@ impl Clients {
     }
 
     fn draw(&mut self) -> RequestOp {
-        let (key, value) = (self.key(), self.value());
+        let key = self.key();
+        let value = self.value();
         let want_previous = false;
         let most = if self.shape.has_all { 10 } else { 6 };
         RequestOp::Write(match self.random.u8(0..most) {
@@ -149,7 +152,8 @@ impl Clients {
     }
 
     fn query(&mut self) -> Query {
-        let (start, end) = (self.key(), self.key());
+        let start = self.key();
+        let end = self.key();
         let range = Range {
             start,
             end: if self.random.bool() { end } else { Bytes::new() },
@@ -182,7 +186,8 @@ impl Clients {
     }
 
     fn action(&mut self) -> Action {
-        let (key, value) = (self.key(), self.value());
+        let key = self.key();
+        let value = self.value();
         let ttl = match self.random.u8(0..6) {
             0 => Ttl::After(30_000),
             1 => Ttl::Keep,
@@ -242,7 +247,8 @@ pub(super) fn text(history: &History) -> String {
 /// Changes an answer, or what is known of an operation.
 fn break_one(history: &mut History, random: &mut fastrand::Rng) {
     let count = history.operations.len();
-    let (one, other) = (random.usize(0..count), random.usize(0..count));
+    let one = random.usize(0..count);
+    let other = random.usize(0..count);
     let donor = history.operations[other].clone();
     let operation = &mut history.operations[one];
     match random.u8(0..4) {
@@ -287,7 +293,8 @@ fn a_correct_store_passes_whatever_its_clients_do() {
 
 #[test]
 fn what_the_replay_passes_the_search_passes() {
-    let (mut passed, mut found) = (0, 0);
+    let mut passed = 0;
+    let mut found = 0;
     for seed in 0..3_000 {
         let shape = Shape { steps: 90, processes: 4, keys: 2, has_all: false };
         let mut random = fastrand::Rng::with_seed(seed);
@@ -367,7 +374,8 @@ fn without_versions(mut value: Value) -> Value {
 
 #[test]
 fn what_the_replay_passes_the_store_could_have_answered() {
-    let (mut passed, mut found) = (0, 0);
+    let mut passed = 0;
+    let mut found = 0;
     for seed in 0..1_500 {
         let shape = Shape { steps: 21, processes: 3, keys: 2, has_all: true };
         let mut random = fastrand::Rng::with_seed(seed);
@@ -418,7 +426,9 @@ fn done_in_turn(operations: &[(&str, Value, Value, (u64, u64))]) -> History {
         lines += &format!("{invoke}\n");
         if *slot > 0 {
             let mut ok = json!({"process": at, "type": "ok", "f": function, "key": "a", "value": answer});
-            (ok["time"], ok["slot"], ok["revision"]) = (json!(at * 10 + 5), json!(slot), json!(revision));
+            ok["time"] = json!(at * 10 + 5);
+            ok["slot"] = json!(slot);
+            ok["revision"] = json!(revision);
             lines += &format!("{ok}\n");
         }
     }

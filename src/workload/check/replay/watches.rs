@@ -69,7 +69,8 @@ pub(super) fn has_all(watch: &Operation, keys: &[Bytes], revision: u64) -> bool 
 
 /// Why a list is not the one of this order, if that is certain.
 fn check(reported: &Reported, order: &[Ordered]) -> Result<(), String> {
-    let (after, upto) = (reported.after, reported.list.revision);
+    let after = reported.after;
+    let upto = reported.list.revision;
     let mut last = after;
     let mut listed: BTreeSet<(u64, &Bytes)> = BTreeSet::new();
     for KeyChange { revision, key, .. } in &reported.list.changes {

@@ -143,7 +143,8 @@ impl KeyState {
         let writes = steps.iter().any(|step| step.writes());
         let needs_nothing_before = !writes || steps.iter().any(|step| step.overwrites());
         let run = |world: &World| {
-            let (writer, used) = (if writes { origin } else { world.writer }, world.used.clone());
+            let writer = if writes { origin } else { world.writer };
+            let used = world.used.clone();
             let contents = moment.run(steps, &world.content).into_iter();
             contents.map(move |content| World { content, writer, used: used.clone() }).collect::<Vec<_>>()
         };
@@ -170,7 +171,8 @@ impl KeyState {
     pub(super) fn remove_attached(&mut self, lease: &Bytes, origin: usize, limits: &Limits<'_>) {
         self.rewrite(limits, |mut world| {
             if lease_of(&world.content) == Some(lease) {
-                (world.content, world.writer) = (None, Some(origin));
+                world.content = None;
+                world.writer = Some(origin);
             }
             Some(world)
         });
@@ -194,7 +196,8 @@ impl KeyState {
 
     /// Whether a test may be true of the key, and whether it may be false.
     fn outcomes(&self, limits: &Limits<'_>, test: impl Fn(&Content) -> bool) -> (bool, bool) {
-        let (mut passes, mut fails) = (self.is_lost, self.is_lost);
+        let mut passes = self.is_lost;
+        let mut fails = self.is_lost;
         for world in &self.worlds {
             let Ok(reachable) = self.reachable(world, limits) else {
                 return (true, true);

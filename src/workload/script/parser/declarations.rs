@@ -122,7 +122,8 @@ impl Parser<'_> {
             return Err(usage(at, USAGE));
         };
         let copies = count.map_or(Ok(1), |count| number(count, 1, CLIENTS_MAX))?;
-        let (mut pipeline, mut rate) = (1, 0);
+        let mut pipeline = 1;
+        let mut rate = 0;
         for option in options.chunks(2) {
             match option {
                 [what, value] if what.text == "pipeline" => pipeline = number(value, 1, PIPELINE_MAX)?,

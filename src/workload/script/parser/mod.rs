@@ -155,7 +155,8 @@ impl<'a> Parser<'a> {
         match Verb::parse(&verb.bytes) {
             Some(Verb::Txn) => {
                 no_arguments(at, rest, "txn, then its lines, then end")?;
-                let (lines, words) = (TxnLines::default(), Vec::new());
+                let lines = TxnLines::default();
+                let words = Vec::new();
                 self.open(Kind::Txn { lines, words }, "txn", at);
                 return Ok(());
             }

@@ -115,7 +115,8 @@ impl Layer {
     /// `rank` must exist.
     pub(super) fn locate(&self, rank: usize) -> Located<'_> {
         let index = self.starts.partition_point(|start| *start <= rank) - 1;
-        let (Piece { below, own }, run) = (self.pieces[index], self.run(index));
+        let Piece { below, own } = self.pieces[index];
+        let run = self.run(index);
         match own.filter(|_| rank < run.start).map(|own| self.element(own)) {
             Some((key, value)) => Located::Own(key, value),
             None => Located::Below(below + rank - run.start, below..below + run.len()),

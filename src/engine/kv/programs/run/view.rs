@@ -203,7 +203,8 @@ impl View for Run<'_> {
         }
         self.meter.expect(SORTED_KEY_COST * self.keys.overlay.keys.unsorted() as u64)?;
         self.keys.overlay.keys.sort();
-        let (keys, meter) = (&self.keys, &mut self.meter);
+        let keys = &self.keys;
+        let meter = &mut self.meter;
         let mark = keys.overlay.first_mark(bounds);
         let store = keys.state.store();
         let mut stored = store.range(bounds).peekable();
@@ -242,7 +243,8 @@ impl View for Run<'_> {
     }
 
     fn count_keys(&mut self, db: u8) -> Result<Option<u64>, Stop> {
-        let (keys, meter) = (&self.keys, &mut self.meter);
+        let keys = &self.keys;
+        let meter = &mut self.meter;
         meter.spend(LOOKUP_COST)?;
         let mark = keys.overlay.first_mark((Bound::Unbounded, Bound::Unbounded));
         if let Some(slot) = mark.map(|(_, slot)| slot).max(keys.overlay.lease_mark()) {

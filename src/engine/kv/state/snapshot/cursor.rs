@@ -100,7 +100,8 @@ impl SnapshotCursor {
 
     /// After the last item: checks that the items have the digest that the state had when the snapshot began.
     pub(super) fn verify(&self) -> Result<(), Mismatch> {
-        let (stated, found) = (self.summary.content, content_of(self.sum, &self.summary));
+        let stated = self.summary.content;
+        let found = content_of(self.sum, &self.summary);
         if found == stated { Ok(()) } else { Err(Mismatch { stated, found }) }
     }
 }

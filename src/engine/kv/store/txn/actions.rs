@@ -272,7 +272,8 @@ impl<'a> Run<'_, 'a> {
     /// [`Run::reserve`].
     fn set_expiry(&mut self, key: &'a [u8], expiry: Option<Expiry>) {
         if let Some(current) = self.current(key) {
-            let (value, collection) = (current.value.to_vec(), current.collection.cloned());
+            let value = current.value.to_vec();
+            let collection = current.collection.cloned();
             self.set(key, Cow::Owned(value), collection, expiry);
         }
     }

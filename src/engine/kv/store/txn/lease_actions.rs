@@ -91,7 +91,8 @@ impl<'a> LeaseDrafts<'a> {
     ) -> Result<Lifetime, ActionError> {
         let draft = self.find(leases, id)?;
         if before != Some(draft.head.number) {
-            let (keys, bytes) = (1, key.len());
+            let keys = 1;
+            let bytes = key.len();
             draft.size = sum(draft.size, Size { keys, bytes }).ok_or(ActionError::LeaseFull)?;
             draft.attached.push(key);
         }
@@ -134,6 +135,7 @@ impl<'a> LeaseDrafts<'a> {
 
 /// Both sizes together, if they are within the limits of a lease.
 fn sum(first: Size, second: Size) -> Option<Size> {
-    let (keys, bytes) = (first.keys + second.keys, first.bytes + second.bytes);
+    let keys = first.keys + second.keys;
+    let bytes = first.bytes + second.bytes;
     (keys <= LEASE_KEYS_MAX && bytes <= LEASE_KEY_BYTES_MAX).then_some(Size { keys, bytes })
 }

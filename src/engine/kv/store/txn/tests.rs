@@ -90,7 +90,8 @@ fn actions_run_in_order_with_one_revision_and_see_each_other() {
         get("new"),
         set("new", "c", Ttl::Never),
     ]);
-    let (done, absent) = (ActionAnswer::Done, ActionAnswer::Absent);
+    let done = ActionAnswer::Done;
+    let absent = ActionAnswer::Absent;
     let expected = [
         absent.clone(),
         done.clone(),

@@ -30,8 +30,11 @@ impl Cluster {
     fn hello_of(&self, id: u16) -> Hello {
         let mut hello = unfounded(NodeId(id), true).hello_to(Some(OWN));
         let HelloKind::Node(peer) = &mut hello.kind else { unreachable!("it is of a node") };
-        (peer.founded, peer.roster, peer.config) = (true, self.roster.clone(), Some(self.config.clone()));
-        (peer.base, peer.lease_ms) = (BACKUP, self.lease_ms);
+        peer.founded = true;
+        peer.roster = self.roster.clone();
+        peer.config = Some(self.config.clone());
+        peer.base = BACKUP;
+        peer.lease_ms = self.lease_ms;
         hello.features |= if self.lease_ms > 0 { FEATURE_READ_LEASES } else { 0 };
         Hello { cluster_id: cluster_id(&hello.cluster_name, &self.roster), ..hello }
     }
@@ -94,7 +97,8 @@ fn an_emptied_node_recovers_in_its_own_cluster_whenever_leftovers_of_the_old_one
 #[test]
 fn a_node_takes_the_read_leases_of_the_cluster_that_it_joins_and_closes_connections_to_the_other() {
     let old = Cluster::new(0xa, 5, &[1, 2, 8], &[7]);
-    let (new, mut node) = (Cluster { lease_ms: 500, ..Cluster::new(0xb, 2, &[1, 2, 3], &[]) }, unfounded(OWN, true));
+    let new = Cluster { lease_ms: 500, ..Cluster::new(0xb, 2, &[1, 2, 3], &[]) };
+    let mut node = unfounded(OWN, true);
     for (cluster, id, unwanted) in [(&old, 7, vec![]), (&new, 1, vec![NodeId(7)]), (&old, 7, vec![NodeId(7)])] {
         assert_eq!(cluster.greet(id, &mut node), []);
         assert_eq!(Vec::from_iter(node.take_unwanted_peers()), unwanted);
@@ -120,7 +124,8 @@ fn a_slow_founder_joins_its_founding_although_the_old_cluster_has_reported_a_los
 
 #[test]
 fn a_node_keeps_a_bounded_number_of_hellos_and_those_of_the_followed_cluster_longest() {
-    let (new, mut node) = (Cluster::new(0xb, 2, &[1, 2, 3], &[]), unfounded(OWN, true));
+    let new = Cluster::new(0xb, 2, &[1, 2, 3], &[]);
+    let mut node = unfounded(OWN, true);
     let crowd = |node: &mut Identity, token| Cluster::new(token, 5, &[1, 2, 3], &[7]).greet(7, node);
     new.greet(1, &mut node);
     (0..10 * MEMBERS_MAX as u64).for_each(|token| assert_eq!(crowd(&mut node, 0x100 + token), []));

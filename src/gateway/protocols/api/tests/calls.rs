@@ -130,7 +130,8 @@ fn locks_and_ranges_need_the_rights_of_their_commands() {
     let users = "all no-secret write\nown no-secret write=lock/\nsome no-secret read write=app/a\nnone no-secret\n";
     let mut node = Node::new(Some(users));
     node.log.write(put("app/a", ""));
-    let (delete, watch) = (request("DELETE /v1/keys?prefix=app/", "", ""), "GET /v1/watch?prefix=app/&initial");
+    let delete = request("DELETE /v1/keys?prefix=app/", "", "");
+    let watch = "GET /v1/watch?prefix=app/&initial";
     for (user, request) in [("some", &delete), ("some", &lock(1, 0)), ("none", &request(watch, "", ""))] {
         let id = node.send(user, request);
         assert!(node.bench.text(id).starts_with("HTTP/1.1 403 ") && node.step() == 0, "{request}");
@@ -155,7 +156,8 @@ fn a_deletion_that_stops_half_way_is_never_reported_as_not_done() {
         for (write, _) in node.bench.requests() {
             node.bench.reply(write, reply(not_done(Code::ShuttingDown, "")));
         }
-        let (text, words) = (node.bench.text(id), if is_slow { "at least 7000 keys" } else { "at least 2000 keys" });
+        let text = node.bench.text(id);
+        let words = if is_slow { "at least 7000 keys" } else { "at least 2000 keys" };
         assert!(text.starts_with("HTTP/1.1 504 ") && text.contains(words), "{text}");
     }
 }

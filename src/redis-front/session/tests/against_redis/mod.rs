@@ -41,7 +41,9 @@ impl Session {
 
 impl Side for Session {
     fn ask(&mut self, requests: &[&str]) -> Vec<(Value, Vec<String>)> {
-        let (out, mut replies, mut read) = (self.send(&pipeline(requests)), Vec::new(), 0);
+        let out = self.send(&pipeline(requests));
+        let mut replies = Vec::new();
+        let mut read = 0;
         while let Some((reply, length)) = Value::parse(&out[read..]) {
             replies.push((reply, Vec::new()));
             read += length;
@@ -90,7 +92,8 @@ impl Comparison for Session {
             pair.ask(&Vec::from_iter(requests.iter().map(String::as_str)))?;
         }
         let bytes = requests::garbage(rng);
-        let (expected, found) = (pair.redis.end(&bytes), pair.synod.send(&bytes));
+        let expected = pair.redis.end(&bytes);
+        let found = pair.synod.send(&bytes);
         let [bytes, expected, found] = [bytes, expected, found].map(|bytes| bytes.escape_ascii().to_string());
         pair.judge(&bytes, &expected, &found)
     }
