@@ -53,9 +53,10 @@ pub(super) fn file_error(error: impl Into<OpenError>) -> CliError {
 pub(super) fn target(file: &Path, force: bool, command: &str) -> CliResult<Target> {
     let name = file.display();
     if file == Path::new(STDOUT) {
-        return match io::stdout().is_terminal() {
-            true => Err(CliError::not_done("a backup is binary: redirect the output to a file or a pipe")),
-            false => Ok(Target::Stdout),
+        return if io::stdout().is_terminal() {
+            Err(CliError::not_done("a backup is binary: redirect the output to a file or a pipe"))
+        } else {
+            Ok(Target::Stdout)
         };
     }
     let Ok(found) = fs::symlink_metadata(file) else {
@@ -72,18 +73,16 @@ pub(super) fn target(file: &Path, force: bool, command: &str) -> CliResult<Targe
             format!("{name} is not a regular file and is not replaced; `synod {command} - >{name}` writes into it");
         return Err(CliError::not_done(why));
     }
-    match force {
-        true => Ok(Target::File(file.to_owned())),
-        false => Err(CliError::not_done(format!("{name} exists; --force replaces it"))),
+    if force {
+        Ok(Target::File(file.to_owned()))
+    } else {
+        Err(CliError::not_done(format!("{name} exists; --force replaces it")))
     }
 }
 
 /// Prints the report about a backup: to standard error if the backup itself went to standard output.
 pub(super) fn report_on(file: &Path, words: &str) {
-    match file == Path::new(STDOUT) {
-        true => print_note(words.trim_end()),
-        false => report(words.as_bytes()),
-    }
+    if file == Path::new(STDOUT) { print_note(words.trim_end()) } else { report(words.as_bytes()) }
 }
 
 impl BackupFile {

@@ -73,9 +73,10 @@ fn convert_or_check(args: &CheckArgs, as_json: bool) -> Result<Exit, ReadError> 
 
 /// Reads a history as text. `-` is standard input.
 fn read(file: &Path) -> Result<String, ReadError> {
-    match file == Path::new("-") {
-        true => read_from(io::stdin().lock()),
-        false => read_from(File::open(file).map_err(ReadError::Io)?),
+    if file == Path::new("-") {
+        read_from(io::stdin().lock())
+    } else {
+        read_from(File::open(file).map_err(ReadError::Io)?)
     }
 }
 

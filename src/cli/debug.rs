@@ -179,9 +179,10 @@ fn exchange(mut port: DebugPort, line: &[u8]) -> Result<(ReplyEnd, io::Result<()
         let mut reply = match port.next_line() {
             // A feed may be silent for any time, and has no last line: it ends when its output is closed.
             Err(DebugError::NoReply { error, .. }) if is_feed && error.kind == io::ErrorKind::WouldBlock => {
-                match is_output_closed() {
-                    true => return Ok((ReplyEnd::Ok, printed)),
-                    false => continue,
+                if is_output_closed() {
+                    return Ok((ReplyEnd::Ok, printed));
+                } else {
+                    continue;
                 }
             }
             reply => reply?,

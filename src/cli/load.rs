@@ -246,10 +246,8 @@ pub(super) fn run_program(
     }
     let verdict = report.history.as_ref().map(|history| check::check(history, flags.check_time));
     // Expectations are not checked for a run that ended early.
-    let unmet = match report.stop.is_some() || report.is_interrupted {
-        true => Vec::new(),
-        false => report.summary.unmet(&expectations),
-    };
+    let unmet =
+        if report.stop.is_some() || report.is_interrupted { Vec::new() } else { report.summary.unmet(&expectations) };
     let figures = match global.output {
         Output::Json => escape::json_line(json(&report, seed, &unmet, verdict.as_ref())),
         Output::Text => table(&report, flags),

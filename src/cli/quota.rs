@@ -60,10 +60,7 @@ impl Usage {
         };
         let percent = self.percent();
         let node = self.node;
-        let cause = match self.is_lowered {
-            true => ", which is lowered to what its real memory can hold",
-            false => "",
-        };
+        let cause = if self.is_lowered { ", which is lowered to what its real memory can hold" } else { "" };
         let share = if percent > SHOWN_PERCENT_MAX {
             "far more than fits the".into()
         } else {
@@ -73,9 +70,10 @@ impl Usage {
     }
 
     pub(super) fn advice(&self) -> &'static str {
-        match self.is_lowered {
-            true => "find keys to delete with `synod du`, restart that node to defragment its memory, or give it more",
-            false => "find keys to delete with `synod du`, or restart that node with more memory or a higher --quota",
+        if self.is_lowered {
+            "find keys to delete with `synod du`, restart that node to defragment its memory, or give it more"
+        } else {
+            "find keys to delete with `synod du`, or restart that node with more memory or a higher --quota"
         }
     }
 }

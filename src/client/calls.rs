@@ -208,10 +208,7 @@ pub(crate) fn settled(result: Result<Served, Error>) -> Result<Settled, Error> {
 
 /// The error of a task that cannot use the answer to its last operation.
 pub(crate) fn task_error(failure: Failure, was_write: bool) -> Error {
-    match was_write {
-        true => Error::Unknown(failure),
-        false => Error::NotDone(failure),
-    }
+    if was_write { Error::Unknown(failure) } else { Error::NotDone(failure) }
 }
 
 /// Why a watch has ended.

@@ -65,9 +65,10 @@ impl std::error::Error for NotAClusterId {}
 impl WrongCluster {
     /// The next step if a node belongs to another cluster.
     pub(super) fn advice(is_pinned: bool) -> &'static str {
-        match is_pinned {
-            true => "check the endpoints; if the cluster was restored, it has a new id, so pin that one",
-            false => "check the endpoints; if the cluster was restored, it has a new id, so restart this client",
+        if is_pinned {
+            "check the endpoints; if the cluster was restored, it has a new id, so pin that one"
+        } else {
+            "check the endpoints; if the cluster was restored, it has a new id, so restart this client"
         }
     }
 }

@@ -54,10 +54,7 @@ impl Route {
             io::ErrorKind::ConnectionRefused => "connection refused".to_string(),
             _ => error.to_string(),
         };
-        self.failures.push(match self.is_one {
-            true => why,
-            false => format!("{address}: {why}"),
-        });
+        self.failures.push(if self.is_one { why } else { format!("{address}: {why}") });
     }
 }
 

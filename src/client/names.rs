@@ -151,10 +151,7 @@ pub(super) fn spawn(name: &str, then: impl FnOnce(String, Addresses) + Send + 's
 
 fn addresses(name: &str) -> Addresses {
     let addresses: Vec<SocketAddr> = name.to_socket_addrs().map_err(|error| error.to_string())?.collect();
-    match addresses.is_empty() {
-        true => Err("the name has no address".into()),
-        false => Ok(addresses),
-    }
+    if addresses.is_empty() { Err("the name has no address".into()) } else { Ok(addresses) }
 }
 
 #[cfg(test)]

@@ -178,10 +178,7 @@ impl Lexer {
         };
         // A backslash at the end of a word, as in `C:\`, would join the word with the next command.
         let may_continue = |word: &Token| self.quote.is_some() && word.may_span_lines();
-        match self.word.as_ref().is_none_or(may_continue) {
-            true => Ok(None),
-            false => Err(error),
-        }
+        if self.word.as_ref().is_none_or(may_continue) { Ok(None) } else { Err(error) }
     }
 
     /// Checks that the input may end here.
@@ -242,10 +239,7 @@ impl Lexer {
 
     /// Takes a character, or one byte if the input is not UTF-8 here.
     fn take<'a>(&mut self, rest: &mut &'a [u8]) -> &'a [u8] {
-        let length = match rest[0].is_ascii() {
-            true => 1,
-            false => first_char(rest).map_or(1, char::len_utf8),
-        };
+        let length = if rest[0].is_ascii() { 1 } else { first_char(rest).map_or(1, char::len_utf8) };
         self.column = self.column.saturating_add(1);
         let (character, after) = rest.split_at(length);
         *rest = after;

@@ -186,9 +186,10 @@ impl If {
 
 /// Checked with each clause, so that the rest of a long input is not parsed.
 fn check_count(what: &str, count: usize) -> Result<(), ParseError> {
-    match count <= ACTIONS_MAX {
-        true => Ok(()),
-        false => Err(ParseError::TooLarge { message: format!("{count} {what}, at most {ACTIONS_MAX}") }),
+    if count <= ACTIONS_MAX {
+        Ok(())
+    } else {
+        Err(ParseError::TooLarge { message: format!("{count} {what}, at most {ACTIONS_MAX}") })
     }
 }
 

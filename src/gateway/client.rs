@@ -189,11 +189,7 @@ impl Client {
     /// Whether so much output is unsent that input should wait. The threshold is lower during a pause, so that a client
     /// does not alternate with every write.
     pub(crate) fn is_output_high(&self) -> bool {
-        self.unsent_bytes()
-            > match self.is_paused {
-                true => CLIENT_OUTPUT_LOW_BYTES,
-                false => CLIENT_OUTPUT_HIGH_BYTES,
-            }
+        self.unsent_bytes() > if self.is_paused { CLIENT_OUTPUT_LOW_BYTES } else { CLIENT_OUTPUT_HIGH_BYTES }
     }
 
     /// Whether it has sent the beginning of a request, and more of it than a person would type.

@@ -43,9 +43,10 @@ impl InFlight {
     pub(crate) fn insert(&mut self, id: u64, answer_bytes: usize, is_read: bool, arrival: Arrival) {
         let (Ok(place) | Err(place)) = self.place(id);
         let request = OpenRequest { id, answer_bytes, is_read, arrival };
-        match place == self.requests.len() {
-            true => self.requests.push_back(request),
-            false => self.requests.insert(place, request),
+        if place == self.requests.len() {
+            self.requests.push_back(request)
+        } else {
+            self.requests.insert(place, request)
         }
         self.bytes += answer_bytes;
     }

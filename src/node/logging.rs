@@ -148,10 +148,13 @@ fn public_target(target: &str) -> Cow<'_, str> {
         return Cow::Borrowed(target);
     };
     Cow::Owned(match path.split_once("::") {
-        Some(("engine" | "gateway" | "node", module)) => match TOP_LEVEL.iter().any(|top| module.starts_with(top)) {
-            true => format!("synod::{module}"),
-            false => format!("synod::node::{module}"),
-        },
+        Some(("engine" | "gateway" | "node", module)) => {
+            if TOP_LEVEL.iter().any(|top| module.starts_with(top)) {
+                format!("synod::{module}")
+            } else {
+                format!("synod::node::{module}")
+            }
+        }
         Some(("redis_front", module)) => format!("synod::redis::{module}"),
         _ => format!("synod::{path}"),
     })

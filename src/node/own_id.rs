@@ -103,9 +103,10 @@ pub fn is_per_node(path: &Path) -> bool {
 
 /// Replaces `{id}` in `path`.
 pub(crate) fn fill_in(path: &Path, node: NodeId) -> PathBuf {
-    match is_per_node(path) {
-        true => path.to_string_lossy().replace(PLACEHOLDER, &node.0.to_string()).into(),
-        false => path.to_owned(),
+    if is_per_node(path) {
+        path.to_string_lossy().replace(PLACEHOLDER, &node.0.to_string()).into()
+    } else {
+        path.to_owned()
     }
 }
 

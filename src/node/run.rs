@@ -62,9 +62,10 @@ fn log_quota(machine: &Machine) {
     let quota = machine.limits().quota();
     let used = round_size(quota.usage);
     let own = round_size(quota.own);
-    match quota.usage > quota.own {
-        true => log::warn!("the data takes {used}, above the memory quota of {own}: delete keys, or raise --quota"),
-        false => log::info!("the data takes {used} of the memory quota of {own}"),
+    if quota.usage > quota.own {
+        log::warn!("the data takes {used}, above the memory quota of {own}: delete keys, or raise --quota")
+    } else {
+        log::info!("the data takes {used} of the memory quota of {own}")
     }
 }
 

@@ -54,10 +54,7 @@ impl Syncer {
 
     /// The result of the sync; `None` while it runs. `wait`: waits for it.
     pub(crate) fn take(&self, wait: bool) -> Option<Synced<File>> {
-        let taken = match wait {
-            true => self.synced.recv().map_err(TryRecvError::from),
-            false => self.synced.try_recv(),
-        };
+        let taken = if wait { self.synced.recv().map_err(TryRecvError::from) } else { self.synced.try_recv() };
         match taken {
             Ok(synced) => Some(synced),
             Err(TryRecvError::Empty) => None,

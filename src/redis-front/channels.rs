@@ -49,9 +49,8 @@ impl Channel {
     /// channel has no messages and needs no right.
     pub fn judge<E>(&self, has_publish: bool, mut judge: impl FnMut(Right<'_>) -> Result<(), E>) -> Result<(), E> {
         let beginning = self.beginning();
-        let mut judge_keys = |keys: &[u8], is_prefix: bool| match is_prefix {
-            true => judge(Right::ReadRange(&Range::of_prefix(keys.to_vec()))),
-            false => judge(Right::Read(keys)),
+        let mut judge_keys = |keys: &[u8], is_prefix: bool| {
+            if is_prefix { judge(Right::ReadRange(&Range::of_prefix(keys.to_vec()))) } else { judge(Right::Read(keys)) }
         };
         if let Some(key) = stored_key(&beginning) {
             return judge_keys(&key, self.is_pattern);
@@ -81,18 +80,12 @@ impl Channel {
 
     /// Whether a message on `channel` belongs to this subscription.
     pub(super) fn matches(&self, channel: &[u8]) -> bool {
-        match self.is_pattern {
-            true => glob::matches(&self.name, channel),
-            false => self.name == channel,
-        }
+        if self.is_pattern { glob::matches(&self.name, channel) } else { self.name == channel }
     }
 
     /// The bytes with which all channels of the pattern begin.
     fn beginning(&self) -> Vec<u8> {
-        match self.is_pattern {
-            true => glob::prefix(&self.name),
-            false => self.name.to_vec(),
-        }
+        if self.is_pattern { glob::prefix(&self.name) } else { self.name.to_vec() }
     }
 
     /// The channel `NAME-channel:KEY` for a removed key below `NAME:`, if this subscription is for such channels. Before

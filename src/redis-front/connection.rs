@@ -326,9 +326,10 @@ impl ProtocolSession for RedisSession {
             session.cluster.set_cluster(front(context).cluster);
             session.stop_if_given_up(context.client);
             session.cluster.settle_late(context.clocks(), context.stall().min(front(context).shared.timeout()));
-            let next = match session.space_deadline().is_some_and(|deadline| deadline <= context.now) {
-                true => session.cluster.give_up()?,
-                false => session.cluster.on_deadline(context.clocks()),
+            let next = if session.space_deadline().is_some_and(|deadline| deadline <= context.now) {
+                session.cluster.give_up()?
+            } else {
+                session.cluster.on_deadline(context.clocks())
             };
             session.follow(context, next)
         });

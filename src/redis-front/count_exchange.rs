@@ -439,9 +439,8 @@ impl Exchange {
                     let is_newer = |copy: &TableVersion| copy.run != contact.run || copy.version > contact.copy.version;
                     let vouched =
                         |other: &Contact| if other.copies.contains(&unknown(**node)) { 0 } else { other.current };
-                    let vouches = |voter: &&NodeId| match **voter == self.peers.own {
-                        true => !contact.is_unknown,
-                        false => self.at(**voter, vouched) >= stamp,
+                    let vouches = |voter: &&NodeId| {
+                        if **voter == self.peers.own { !contact.is_unknown } else { self.at(**voter, vouched) >= stamp }
                     };
                     let has_majority = 2 * self.peers.voters.iter().filter(vouches).count() > self.peers.voters.len();
                     // The majority knows of a read replica's new subscribers, but not that its last ones have left.
@@ -457,18 +456,24 @@ impl Exchange {
         let stamp_of = |(wait, _): &(Wait, Time)| if let Wait::Current { stamp } = wait { Some(*stamp) } else { None };
         let wanted_stamp = self.waits.values().filter_map(stamp_of).max();
         let version = self.table.version;
-        let copy = |(node, contact): (&NodeId, &Contact)| match contact.is_unknown {
-            true => Some(unknown(*node)),
-            false => (!contact.copy.is_empty()).then(|| contact.version(*node)),
+        let copy = |(node, contact): (&NodeId, &Contact)| {
+            if contact.is_unknown {
+                Some(unknown(*node))
+            } else {
+                (!contact.copy.is_empty()).then(|| contact.version(*node))
+            }
         };
         let copies: Vec<TableVersion> = self.contacts.iter().filter_map(copy).collect();
         for contact in self.contacts.values_mut() {
             let Link::Open(connection) = contact.link else { continue };
             let is_behind = contact.held < version && (now < self.copies_expire_at || !self.waits.is_empty());
             let is_needed = is_behind || contact.is_unknown || wanted_stamp.is_some();
-            let is_time = |(at, stamp): (Time, u64)| match contact.is_late(now) || !is_needed {
-                true => now.since(at) >= RENEW_EVERY,
-                false => contact.sent < version || Some(stamp) < wanted_stamp || now.since(at) >= RETRY_EVERY,
+            let is_time = |(at, stamp): (Time, u64)| {
+                if contact.is_late(now) || !is_needed {
+                    now.since(at) >= RENEW_EVERY
+                } else {
+                    contact.sent < version || Some(stamp) < wanted_stamp || now.since(at) >= RETRY_EVERY
+                }
             };
             let wants_answer = (is_needed || !self.table.is_empty()) && contact.asked.is_none_or(is_time);
             if !std::mem::take(&mut contact.is_owed_answer) && !wants_answer {

@@ -239,9 +239,10 @@ impl Builder {
     }
 
     fn check_group(&self, group: &[u8]) -> Result<(), String> {
-        match self.tree.contains(&stream::group_subkey(group)) {
-            true => Ok(()),
-            false => Err(format!("the group \"{}\" is used before it is defined", group.escape_ascii())),
+        if self.tree.contains(&stream::group_subkey(group)) {
+            Ok(())
+        } else {
+            Err(format!("the group \"{}\" is used before it is defined", group.escape_ascii()))
         }
     }
 
@@ -284,9 +285,6 @@ impl Builder {
             self.counters.last_id = self.counters.last_id.max(last);
             self.tree.insert(stream::COUNTERS, &self.counters.encode());
         }
-        match self.tree.is_empty() {
-            true => Err(format!("the {} has no elements", self.kind.name())),
-            false => Ok(self.tree),
-        }
+        if self.tree.is_empty() { Err(format!("the {} has no elements", self.kind.name())) } else { Ok(self.tree) }
     }
 }

@@ -22,10 +22,7 @@ pub fn parse(text: &[u8]) -> Option<i64> {
         let digit = digit.checked_sub(b'0').filter(|digit| *digit < 10)?;
         let sum = sum.checked_mul(10)?;
         // The lowest number has no positive counterpart.
-        match is_negative {
-            true => sum.checked_sub(digit.into()),
-            false => sum.checked_add(digit.into()),
-        }
+        if is_negative { sum.checked_sub(digit.into()) } else { sum.checked_add(digit.into()) }
     })
 }
 
@@ -102,10 +99,7 @@ pub fn format_double(value: f64) -> String {
     let exponent: i32 = exponent.parse().expect("an exponent is an integer");
     // The zeros between the last digit and the point; negative: the digits after the point.
     let zeros = exponent + 1 - digits.bytes().filter(u8::is_ascii_digit).count() as i32;
-    match (-6..=7).contains(&zeros) || exponent.abs() < 4 {
-        true => value.to_string(),
-        false => format!("{digits}e{exponent:+}"),
-    }
+    if (-6..=7).contains(&zeros) || exponent.abs() < 4 { value.to_string() } else { format!("{digits}e{exponent:+}") }
 }
 
 /// Shows `take` the text of [`format_double`]. The usual scores need no allocation.

@@ -240,13 +240,14 @@ impl Program {
             byte => return Err(DecodeError::Unknown { field: "format", byte }),
         };
         let protocol = if from.flag("protocol")? { Protocol::Resp3 } else { Protocol::Resp2 };
-        let user = match from.flag("user")? {
-            true => Some(User {
+        let user = if from.flag("user")? {
+            Some(User {
                 name: String::from_utf8_lossy(&take_string(from)?).into_owned(),
                 readable: take_strings(from)?,
                 writable: take_strings(from)?,
-            }),
-            false => None,
+            })
+        } else {
+            None
         };
         let mut client = None;
         let mut scripts = Vec::new();

@@ -158,9 +158,10 @@ impl Reply {
             Reply::Set(items) => list(out, if is_new { b'~' } else { b'*' }, items, protocol),
             Reply::Push(items) => list(out, if is_new { b'>' } else { b'*' }, items, protocol),
             Reply::Map(pairs) => {
-                match is_new {
-                    true => head(out, b'%', pairs.len()),
-                    false => head(out, b'*', 2 * pairs.len()),
+                if is_new {
+                    head(out, b'%', pairs.len())
+                } else {
+                    head(out, b'*', 2 * pairs.len())
                 }
                 for (key, value) in pairs {
                     key.write(protocol, out);

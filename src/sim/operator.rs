@@ -82,12 +82,13 @@ pub(super) fn operate(cluster: &mut Cluster) -> Result<(), Violation> {
         let checks = cluster.shared.checks.borrow();
         (checks.version(), checks.newest_configuration())
     };
-    let op = match version < VERSION_WITH_CONFIG {
-        true => RequestOp::FinishUpgrade,
-        false => RequestOp::Members(Box::new(MembersRequest {
+    let op = if version < VERSION_WITH_CONFIG {
+        RequestOp::FinishUpgrade
+    } else {
+        RequestOp::Members(Box::new(MembersRequest {
             config: newest.number - u64::from(rng.u8(0..10) == 0),
             op: draw_op(&newest, cluster.nodes.len(), &mut rng),
-        })),
+        }))
     };
     let bytes = frame::encode_to_bytes(&Frame::Request(Request::without_session(op)), 1);
     for _ in 0..rng.u8(1..=2) {
@@ -125,10 +126,8 @@ fn draw_change(newest: &Configuration, machines: usize, rng: &mut Rng) -> Member
     let mut add = Vec::new();
     let mut remove = Vec::new();
     for (place, node) in nodes.into_iter().enumerate() {
-        let role = match place < voters {
-            true => Some(MemberRole::Voter),
-            false => (rng.u8(0..4) == 0).then_some(MemberRole::Learner),
-        };
+        let role =
+            if place < voters { Some(MemberRole::Voter) } else { (rng.u8(0..4) == 0).then_some(MemberRole::Learner) };
         let address = format!("{node}:7001");
         match role {
             _ if role == newest.member(node).map(|member| member.role) => {}

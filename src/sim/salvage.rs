@@ -112,8 +112,9 @@ fn check_backup(salvaged: &mut Salvaged) -> Result<(), String> {
     salvaged.write(file, name).map_err(|error| error.to_string())?;
     let file = shelf.open(name).map_err(|error| error.to_string())?;
     let proven = backup::prove(file, name).map_err(|error| error.to_string())?;
-    match proven.header.summary == salvaged.state.summary() {
-        true => Ok(()),
-        false => Err("the backup differs from the salvaged state".into()),
+    if proven.header.summary == salvaged.state.summary() {
+        Ok(())
+    } else {
+        Err("the backup differs from the salvaged state".into())
     }
 }

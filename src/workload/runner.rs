@@ -166,9 +166,10 @@ pub fn run<'n>(
         plan: Plan::new(program, settings.seed, &run),
         summary: Summary::default(),
         meter: Meter::new(&settings.endpoints, &settings.options, &settings.security),
-        recorder: match is_recorded {
-            true => Some(Recorder::new(settings.history.as_deref(), settings.is_checked).map_err(RecordError::Io)?),
-            false => None,
+        recorder: if is_recorded {
+            Some(Recorder::new(settings.history.as_deref(), settings.is_checked).map_err(RecordError::Io)?)
+        } else {
+            None
         },
         fault_requests: FaultRequests::new(settings.security.clone()),
         nodes,

@@ -56,10 +56,13 @@ fn evaluate(expression: &str, file: &Path) -> Option<u64> {
     }
     let term = expression.trim_end_matches(" as u64");
     let name = term.rsplit("::").next()?;
-    term.replace('_', "").parse().ok().or_else(|| match read(file).contains(&format!("const {name}: ")) {
-        true => value_of(name, file),
-        // A constant of another file counts if the page links to it too.
-        false => named_figures().find(|figure| figure.name == name).and_then(|figure| value_of(name, &figure.file)),
+    term.replace('_', "").parse().ok().or_else(|| {
+        if read(file).contains(&format!("const {name}: ")) {
+            value_of(name, file)
+        } else {
+            // A constant of another file counts if the page links to it too.
+            named_figures().find(|figure| figure.name == name).and_then(|figure| value_of(name, &figure.file))
+        }
     })
 }
 

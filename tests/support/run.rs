@@ -30,9 +30,10 @@ pub fn with_path(program: impl AsRef<OsStr>) -> Command {
 /// Ctrl-C also reaches the shell, unless the line begins with `exec`.
 pub fn at_terminal(line: &str) -> Command {
     let mut command = with_path("script");
-    match cfg!(target_os = "linux") {
-        true => command.args(["--quiet", "--return", "--command", line, "/dev/null"]),
-        false => command.args(["-q", "/dev/null", "sh", "-c", line]),
+    if cfg!(target_os = "linux") {
+        command.args(["--quiet", "--return", "--command", line, "/dev/null"])
+    } else {
+        command.args(["-q", "/dev/null", "sh", "-c", line])
     };
     command.env("SHELL", "/bin/sh").env("TERM", "xterm");
     command

@@ -63,9 +63,10 @@ impl Change {
         let head = |revision: u64, details: &Details, name: &str| {
             let provenance = details.provenance.as_ref();
             let (time, user) = provenance.map_or(("unknown".into(), "-".into()), |it| (it.time(), user_column(it)));
-            match is_long {
-                true => format!("{revision}\t{time}\t{user}\t{name}\t").into_bytes(),
-                false => format!("{revision}\t{name}\t").into_bytes(),
+            if is_long {
+                format!("{revision}\t{time}\t{user}\t{name}\t").into_bytes()
+            } else {
+                format!("{revision}\t{name}\t").into_bytes()
             }
         };
         let mut lines = Vec::new();

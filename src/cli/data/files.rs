@@ -50,9 +50,10 @@ pub(super) fn fetch_transaction(command: &mut DataCommand, is_literal: bool) -> 
     let mut read_value = |path: &[u8]| {
         let value = read_file(path, "in quotes it is text")?;
         bytes += value.len();
-        match bytes <= TXN_BYTES_MAX {
-            true => Ok(value),
-            false => Err(format!("the files have more than the {TXN_BYTES_MAX} bytes of a transaction")),
+        if bytes <= TXN_BYTES_MAX {
+            Ok(value)
+        } else {
+            Err(format!("the files have more than the {TXN_BYTES_MAX} bytes of a transaction"))
         }
     };
     let parsed = TxnLines::parse_text(&text, if is_literal { None } else { Some(&mut read_value) });

@@ -47,10 +47,7 @@ pub(super) fn run_all<T>(
         match client.run(op)? {
             End::Done(served) => {
                 if let Err(failure) = receive(task, served)? {
-                    return Ok(Err(match is_write {
-                        true => End::Unknown(failure),
-                        false => End::NotDone(failure),
-                    }));
+                    return Ok(Err(if is_write { End::Unknown(failure) } else { End::NotDone(failure) }));
                 }
             }
             end => return Ok(Err(end)),

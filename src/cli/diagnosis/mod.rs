@@ -152,9 +152,10 @@ pub(super) fn ask(global: &Global) -> io::Result<Option<Diagnosis>> {
 pub(super) fn of(global: &Global, rows: &[NodeStatus]) -> io::Result<Option<Diagnosis>> {
     let timeout = STATUS_TIMEOUT.min(global.timeout);
     let further = further_endpoints(rows);
-    let mut rows = match further.is_empty() {
-        true => rows.to_vec(),
-        false => Survey::begin(&[&global.endpoints[..], &further].concat(), timeout, global.security()?)?.statuses()?,
+    let mut rows = if further.is_empty() {
+        rows.to_vec()
+    } else {
+        Survey::begin(&[&global.endpoints[..], &further].concat(), timeout, global.security()?)?.statuses()?
     };
     drop_failed_aliases(&mut rows, &further);
     let mut nodes: Vec<Node> = rows.iter().map(Node::of).collect();

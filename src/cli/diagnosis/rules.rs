@@ -77,15 +77,17 @@ fn before_founding(nodes: &[Node]) -> Option<Diagnosis> {
     let unasked = states(nodes).filter(|state| state.joins && state.join_addresses.is_empty());
     let unseen = unseen.chain(unasked.map(|_| "the nodes in --join".into()));
     // An awaited node without a known address is probably one of the silent endpoints.
-    let missing = match silent.is_empty() {
-        true => Vec::from_iter(BTreeSet::from_iter(unseen)),
-        false => silent.into_iter().map(Node::name).collect(),
+    let missing = if silent.is_empty() {
+        Vec::from_iter(BTreeSet::from_iter(unseen))
+    } else {
+        silent.into_iter().map(Node::name).collect()
     };
     if states(nodes).any(|state| state.holds == Holds::Remains) {
         let copies = Copies { found: found_copies(nodes), ..Copies::default() };
-        return Some(match missing.is_empty() {
-            true => Diagnosis::AllDataLost { copies },
-            false => Diagnosis::CopiesMissing { missing, copies },
+        return Some(if missing.is_empty() {
+            Diagnosis::AllDataLost { copies }
+        } else {
+            Diagnosis::CopiesMissing { missing, copies }
         });
     }
     if !missing.is_empty() {
@@ -318,9 +320,10 @@ impl<'a> Founded<'a> {
         }
         let has_backups = self.voters_with(|state| matches!(state.holds, Holds::Backup { .. })) == lost;
         let copies = self.copies_without(&[]);
-        Some(match copies == Copies::default() {
-            true => Diagnosis::AllDataLost { copies },
-            false => Diagnosis::LostMajority { lost, copies, has_backups },
+        Some(if copies == Copies::default() {
+            Diagnosis::AllDataLost { copies }
+        } else {
+            Diagnosis::LostMajority { lost, copies, has_backups }
         })
     }
 

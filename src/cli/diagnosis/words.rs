@@ -137,10 +137,13 @@ impl Diagnosis {
                 format!("{from} has no connection to {to}{reason}")
             }
             Diagnosis::NoLeader => "the nodes are connected, but have no leader".into(),
-            Diagnosis::NotAMember { node, was_member, .. } => match was_member {
-                true => format!("{node} has been removed from the cluster"),
-                false => format!("{node} has not been added to the cluster"),
-            },
+            Diagnosis::NotAMember { node, was_member, .. } => {
+                if was_member {
+                    format!("{node} has been removed from the cluster")
+                } else {
+                    format!("{node} has not been added to the cluster")
+                }
+            }
             Diagnosis::UnusedEndpoint { address } => {
                 format!("nothing answers at {address}, and no member has that address")
             }
@@ -166,14 +169,16 @@ impl Diagnosis {
                  a cluster before all nodes answer. If a machine is gone for good, take it out of --endpoints, and restart the nodes \
                  without it in {}{}",
                 and(missing),
-                match joins {
-                    true => "--join",
-                    false => "--cluster. If the cluster had data, first restore a backup on each, or they initialize an empty store",
-                },
-                match has_begun {
-                    true => ". Initialization has begun with it, so first move their directories aside, and repeat any restore",
-                    false => "",
-                }
+                if joins {
+"--join"
+} else {
+"--cluster. If the cluster had data, first restore a backup on each, or they initialize an empty store"
+},
+                if has_begun {
+". Initialization has begun with it, so first move their directories aside, and repeat any restore"
+} else {
+""
+}
             ),
             Diagnosis::CopiesMissing { missing, copies } => format!(
                 "start {} with the old data, which may be the only copy, or repair the network. Only if that data is gone for \
@@ -325,10 +330,11 @@ impl Diagnosis {
                 was_member,
             } => {
                 let add = format!("`synod members add {}={address}`", node.0);
-                match was_member {
-                    true => format!("stop {node} and take it out of --endpoints, or add it again with {add}"),
-                    false => format!("run {add}, or use `synod members replace` if it replaces a node"),
-                }
+                if was_member {
+format!("stop {node} and take it out of --endpoints, or add it again with {add}")
+} else {
+format!("run {add}, or use `synod members replace` if it replaces a node")
+}
             }
             Diagnosis::UnusedEndpoint { address } => format!("take {address} out of --endpoints, or start its node"),
         }

@@ -149,9 +149,10 @@ fn state(node: &Facts) -> Vec<Finding> {
         findings.push(Finding::hint("members", "it is not a member", ""));
     } else if !status.voter && !status.is_learner() {
         let text = format!("it does not count as a voter: {}", status.voter_reason);
-        findings.push(match status.voter_code == Some(VoterCode::Unconfirmed) {
-            true => Finding::hint("votes", text, ""),
-            false => Finding::symptom("votes", text),
+        findings.push(if status.voter_code == Some(VoterCode::Unconfirmed) {
+            Finding::hint("votes", text, "")
+        } else {
+            Finding::symptom("votes", text)
         });
     }
     if status.disk_stalled {
@@ -257,9 +258,10 @@ fn sync(node: &Facts, sick: &[SickNode]) -> Option<Finding> {
 
 fn memory(facts: &[&Facts]) -> Option<Finding> {
     let usage = Usage::fullest(facts.iter().map(|node| &node.status))?;
-    Some(match usage.is_high() {
-        true => Finding::change("quota", usage.text(), usage.advice()).at(usage.node.into()),
-        false => Finding::fine("quota", usage.text()),
+    Some(if usage.is_high() {
+        Finding::change("quota", usage.text(), usage.advice()).at(usage.node.into())
+    } else {
+        Finding::fine("quota", usage.text())
     })
 }
 

@@ -48,10 +48,7 @@ pub(super) fn examine(directory: &Path) -> Vec<Finding> {
 
 /// The directory itself, or the nearest one above it that exists.
 fn nearest(directory: &Path) -> io::Result<PathBuf> {
-    let above = directory.ancestors().map(|path| match path.as_os_str().is_empty() {
-        true => Path::new("."),
-        false => path,
-    });
+    let above = directory.ancestors().map(|path| if path.as_os_str().is_empty() { Path::new(".") } else { path });
     for path in above {
         match fs::metadata(path) {
             Ok(found) if found.is_dir() => return Ok(path.to_owned()),

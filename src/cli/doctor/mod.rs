@@ -87,10 +87,7 @@ impl Finding {
     }
 
     fn diagnosis(diagnosis: Diagnosis) -> Finding {
-        let level = match diagnosis.is_outside_cluster() {
-            true => Level::Hint,
-            false => Level::Change,
-        };
+        let level = if diagnosis.is_outside_cluster() { Level::Hint } else { Level::Change };
         let is_node_down = matches!(diagnosis, Diagnosis::NodeDown { .. });
         Finding { is_node_down, ..Finding::new(level, "diagnosis", diagnosis.finding(), diagnosis.next_step()) }
     }

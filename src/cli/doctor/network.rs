@@ -50,9 +50,10 @@ fn round_trips(trace: &Trace) -> Option<Finding> {
         micros.div_ceil(100_000)
     );
     let has_leader = statuses.iter().any(|status| status.has_quorum);
-    Some(match has_leader {
-        true => Finding::hint("round_trip", text, advice),
-        false => Finding::change("round_trip", text, advice),
+    Some(if has_leader {
+        Finding::hint("round_trip", text, advice)
+    } else {
+        Finding::change("round_trip", text, advice)
     })
 }
 

@@ -215,16 +215,17 @@ impl Explainer<'_> {
         let usage = Usage::fullest(statuses.iter()).filter(|_| self.request.outcome == "no_space")?;
         let free_bytes = statuses.iter().map(|status| status.free_bytes).min()?;
         let is_disk_low = |status: &StatusView| status.offered_bytes() / 2 < status.disk_reserve_bytes.unwrap_or(0);
-        Some(match usage.is_high() && !statuses.iter().any(is_disk_low) {
-            true => [
+        Some(if usage.is_high() && !statuses.iter().any(is_disk_low) {
+            [
                 format!("Nothing was done, because the memory quota was full: {}.", usage.text()),
                 format!("What to do: {}.", usage.advice()),
-            ],
-            false => [
+            ]
+        } else {
+            [
                 "Nothing was done, because it did not fit into the memory quota, or onto the disks of a majority."
                     .into(),
                 format!("Now the fullest disk has {} free, and {}.", round_size(free_bytes), usage.text()),
-            ],
+            ]
         })
     }
 
@@ -297,10 +298,7 @@ impl Explainer<'_> {
         let slot = self.request.slot.map_or(String::new(), |slot| format!(" in slot {slot}"));
         let proposed = short_time(proposed_us - self.request.at_us);
         let chosen = short_time(chosen_us - proposed_us);
-        let by = match leader == last {
-            true => "its own disk".to_string(),
-            false => format!("node {}", last.0),
-        };
+        let by = if leader == last { "its own disk".to_string() } else { format!("node {}", last.0) };
         Some(format!(
             "Node {} proposed it{slot} after {proposed}. {needed} of {all} nodes had to store it, which took {chosen}: the last \
              that was needed was {by}.",
@@ -322,12 +320,15 @@ impl Explainer<'_> {
         let (Some((leader, proposed_us)), Some((chosen_us, voter))) = (self.leader(), self.decisive()) else {
             return parts;
         };
-        let wait = |took| match leader == *node {
-            true => format!("It waited {took} until node {} proposed it.", node.0),
-            false => format!(
-                "It took {took} to get from node {} to the leader, node {}, and be proposed there.",
-                node.0, leader.0
-            ),
+        let wait = |took| {
+            if leader == *node {
+                format!("It waited {took} until node {} proposed it.", node.0)
+            } else {
+                format!(
+                    "It took {took} to get from node {} to the leader, node {}, and be proposed there.",
+                    node.0, leader.0
+                )
+            }
         };
         part(Some(*at_us), Some(proposed_us), &wait);
         let synced_us = self.when(voter, Stage::Synced);

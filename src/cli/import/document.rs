@@ -62,10 +62,13 @@ impl<R: BufRead> Document<R> {
                 }
                 Expected::Member { .. } if self.skip(b'}')? => Expected::Document,
                 Expected::Member { is_first } => self.member(is_first)?,
-                Expected::Element { is_in_object, .. } if self.skip(b']')? => match is_in_object {
-                    true => Expected::Member { is_first: false },
-                    false => Expected::Document,
-                },
+                Expected::Element { is_in_object, .. } if self.skip(b']')? => {
+                    if is_in_object {
+                        Expected::Member { is_first: false }
+                    } else {
+                        Expected::Document
+                    }
+                }
                 Expected::Element { is_first, is_in_object } => {
                     self.read_item(is_first)?;
                     self.expected = Expected::Element { is_first: false, is_in_object };

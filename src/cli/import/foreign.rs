@@ -111,10 +111,9 @@ pub(super) fn binary_file(head: &[u8]) -> Option<String> {
 
 /// What to import instead of the file with this line, which is not JSON.
 pub(super) fn text_file(line: &str) -> String {
-    match line.contains('\t') {
-        true => "instead of the lines of `synod list --values`, import those of `synod export`".into(),
-        false => {
-            format!("import reads one such object per line, a Redis dump, or the output of {OF_ETCD} or {OF_CONSUL}")
-        }
+    if line.contains('\t') {
+        "instead of the lines of `synod list --values`, import those of `synod export`".into()
+    } else {
+        format!("import reads one such object per line, a Redis dump, or the output of {OF_ETCD} or {OF_CONSUL}")
     }
 }

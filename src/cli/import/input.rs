@@ -55,9 +55,10 @@ impl Input {
         let is_dump = rdb::begins_with(&head);
         let input = Cursor::new(head).chain(file);
         Ok(Input {
-            format: match is_dump {
-                true => Format::Dump(Dump::new(Reader::new(Box::new(input)), unix_ms(), skips_unsupported)?),
-                false => Format::of(input).map_err(|error| error.to_string())?,
+            format: if is_dump {
+                Format::Dump(Dump::new(Reader::new(Box::new(input)), unix_ms(), skips_unsupported)?)
+            } else {
+                Format::of(input).map_err(|error| error.to_string())?
             },
             source,
             foreign: Foreign::default(),
@@ -132,9 +133,10 @@ impl Input {
             if unfinished.is_none() {
                 first = number;
             }
-            let entry = match is_line {
-                true => Entry::parse_line(as_text(number, bytes)?, &mut self.foreign, &mut unfinished),
-                false => Entry::parse_element(bytes, &mut self.foreign).map(Some),
+            let entry = if is_line {
+                Entry::parse_line(as_text(number, bytes)?, &mut self.foreign, &mut unfinished)
+            } else {
+                Entry::parse_element(bytes, &mut self.foreign).map(Some)
             };
             match entry.and_then(|entry| entry.map(|entry| self.gate.admit(entry)).transpose()) {
                 _ if number < from => unfinished = None,
@@ -181,9 +183,10 @@ impl Format {
         }
         let capacity = text.capacity();
         let reader: Reader = BufReader::with_capacity(capacity, Box::new(Cursor::new(head).chain(text)));
-        Ok(match Document::<Reader>::begins_with(&start) {
-            true => Format::Document(Document::new(reader)),
-            false => Format::Lines(Lines::new(reader)),
+        Ok(if Document::<Reader>::begins_with(&start) {
+            Format::Document(Document::new(reader))
+        } else {
+            Format::Lines(Lines::new(reader))
         })
     }
 }

@@ -28,9 +28,10 @@ fn read_header(path: &Path, check: bool) -> CliResult<Header> {
         Exit::DAMAGED => CliError::new(Exit::No, error),
         _ => CliError::usage(error),
     })?;
-    let header = match check {
-        true => backup::prove(file, &name).map(|proven| proven.header),
-        false => SnapshotReader::over(file, &name).map(|reader| reader.header().clone()),
+    let header = if check {
+        backup::prove(file, &name).map(|proven| proven.header)
+    } else {
+        SnapshotReader::over(file, &name).map(|reader| reader.header().clone())
     };
     header.map_err(restore::refusal).map_err(|error| match error.exit() {
         Exit::DAMAGED => error,

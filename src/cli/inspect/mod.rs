@@ -94,9 +94,10 @@ fn show_path(path: &Path, printer: &mut Printer) -> CliResult<()> {
     if let Some(message) = input.foreign_format("synod inspect -") {
         return Err(CliError::usage(message));
     }
-    let unknown = CliError::usage(match input.is_empty() {
-        true => format!("{name} is empty"),
-        false => format!("{name} is not a backup, a snapshot, a log segment or an IDENTITY file"),
+    let unknown = CliError::usage(if input.is_empty() {
+        format!("{name} is empty")
+    } else {
+        format!("{name} is not a backup, a snapshot, a log segment or an IDENTITY file")
     });
     if !input.is_own() {
         if data_file::is_stdin(path) && !input.is_empty() {

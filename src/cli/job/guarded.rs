@@ -60,10 +60,7 @@ impl Guarded {
         self.signals.catch(false);
         let code = self.take_signal();
         let is_signalled = self.signals.flag().load(Ordering::SeqCst);
-        self.notes.flush(match is_signalled {
-            true => FLUSH_AFTER_SIGNAL,
-            false => Duration::MAX,
-        });
+        self.notes.flush(if is_signalled { FLUSH_AFTER_SIGNAL } else { Duration::MAX });
         code
     }
 

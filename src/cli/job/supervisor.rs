@@ -105,9 +105,10 @@ impl Supervisor {
     }
 
     fn on_limit(&mut self, limit: Limit) {
-        match self.is_overdue {
-            true => self.limit.kill_at = self.limit.kill_at.min(limit.kill_at),
-            false => self.limit = limit,
+        if self.is_overdue {
+            self.limit.kill_at = self.limit.kill_at.min(limit.kill_at);
+        } else {
+            self.limit = limit;
         }
     }
 

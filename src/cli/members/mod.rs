@@ -111,10 +111,7 @@ fn parse_id(text: &str) -> Result<NodeId, String> {
 }
 
 fn parse_named(text: &str) -> Result<Named, String> {
-    match text.contains(['=', ':']) {
-        true => text.parse().map(Named::New),
-        false => parse_id(text).map(Named::Old),
-    }
+    if text.contains(['=', ':']) { text.parse().map(Named::New) } else { parse_id(text).map(Named::Old) }
 }
 
 fn parse_preferred(text: &str) -> Result<Preferred, String> {
@@ -136,9 +133,10 @@ impl Action {
             Action::Leader { node } => return Ok(MembersOp::Leader(*node)),
             Action::Prefer { nodes } => {
                 let ids: Vec<NodeId> = nodes.iter().filter_map(|preferred| preferred.0).collect();
-                return match ids.is_empty() || ids.len() == nodes.len() {
-                    true => Ok(MembersOp::Prefer(ids)),
-                    false => Err(CliError::usage("`none` cannot be combined with ids")),
+                return if ids.is_empty() || ids.len() == nodes.len() {
+                    Ok(MembersOp::Prefer(ids))
+                } else {
+                    Err(CliError::usage("`none` cannot be combined with ids"))
                 };
             }
             Action::Add { replica, nodes } => {
@@ -187,9 +185,10 @@ fn fit_replacement(add: &mut [NewMember], remove: &[NodeId], view: &MembersView)
     // A replaced voter looks like a read replica while it drains its clients.
     old.retain(|old| !is_repeated || old.target.is_some());
     for new in add {
-        let are_replicas = match old.is_empty() {
-            true => member(view, new.node).is_some_and(show::is_replica),
-            false => old.iter().all(|old| show::is_replica(old)),
+        let are_replicas = if old.is_empty() {
+            member(view, new.node).is_some_and(show::is_replica)
+        } else {
+            old.iter().all(|old| show::is_replica(old))
         };
         if are_replicas && member(view, new.node).is_some_and(show::is_voter) {
             return Err(format!("{} is a voter: give the new read replica an unused id", new.node));

@@ -176,9 +176,10 @@ fn cluster_list(view: &MembersView) -> String {
 
 /// A list of addresses as one word for a shell.
 fn quoted(list: String) -> String {
-    match list.chars().all(|letter| letter.is_ascii_alphanumeric() || "=,:.-_".contains(letter)) {
-        true => list,
-        false => shlex::try_quote(&list).unwrap_or_default().into_owned(),
+    if list.chars().all(|letter| letter.is_ascii_alphanumeric() || "=,:.-_".contains(letter)) {
+        list
+    } else {
+        shlex::try_quote(&list).unwrap_or_default().into_owned()
     }
 }
 

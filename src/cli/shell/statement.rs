@@ -101,9 +101,10 @@ impl Statement {
 
     fn keep(&mut self, line: &[u8]) -> Result<(), ReadError> {
         self.text.extend([line, b"\n"].concat());
-        match self.text.len() <= BYTES_MAX {
-            true => Ok(()),
-            false => Err(self.error(format!("the command has more than {BYTES_MAX} bytes; is a quote open?"))),
+        if self.text.len() <= BYTES_MAX {
+            Ok(())
+        } else {
+            Err(self.error(format!("the command has more than {BYTES_MAX} bytes; is a quote open?")))
         }
     }
 

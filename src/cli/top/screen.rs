@@ -48,10 +48,7 @@ impl Screen {
     /// Draws the lines over the old ones. They are cut to the size of the terminal.
     pub(super) fn draw(&self, lines: &[String]) -> io::Result<()> {
         let state = lock(&self.0);
-        match state.is_shown {
-            true => print_all(picture(lines, size()).as_bytes()),
-            false => Ok(()),
-        }
+        if state.is_shown { print_all(picture(lines, size()).as_bytes()) } else { Ok(()) }
     }
 }
 

@@ -290,9 +290,10 @@ fn secret_line(output: Output, name: &str, secret: Option<&Secret>) -> String {
 /// Describes a user and its rights. A prefix that ends within a word covers more than it seems to, and
 /// one that looks like a pattern covers less.
 fn describe(user: &User) -> String {
-    let mut words = match user.grants.is_empty() {
-        true => format!("user {}, who may only see the status of nodes", user.name),
-        false => format!("user {}, with the rights: {}", user.name, rights_of(user).join(", ")),
+    let mut words = if user.grants.is_empty() {
+        format!("user {}, who may only see the status of nodes", user.name)
+    } else {
+        format!("user {}, with the rights: {}", user.name, rights_of(user).join(", "))
     };
     for grant in &user.grants {
         if let Some(warning) = grant.pattern_warning() {

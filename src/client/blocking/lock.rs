@@ -194,10 +194,7 @@ impl Lock {
     /// next call tries again.
     pub fn renew(&mut self) -> Result<(), Error> {
         self.held.renewed.renew(&mut self.client);
-        match self.is_held() {
-            true => Ok(()),
-            false => Err(Error::NotDone(self.loss())),
-        }
+        if self.is_held() { Ok(()) } else { Err(Error::NotDone(self.loss())) }
     }
 
     /// Runs `work` while a thread renews the lock.

@@ -341,9 +341,10 @@ fn is_refusal(error: &Error) -> bool {
 /// complete in between.
 fn overridden(is_cancelled: bool) -> Error {
     let refused = |detail: &str| failure(Cause::Code(Code::Refused), detail.into());
-    match is_cancelled {
-        true => Error::NotDone(refused("the change was cancelled: check `synod members`")),
-        false => Error::Unknown(refused("the members have changed meanwhile: check `synod members`")),
+    if is_cancelled {
+        Error::NotDone(refused("the change was cancelled: check `synod members`"))
+    } else {
+        Error::Unknown(refused("the members have changed meanwhile: check `synod members`"))
     }
 }
 

@@ -32,10 +32,7 @@ impl Renewed {
     }
 
     pub(super) fn time_left(&self) -> Duration {
-        match self.is_own() {
-            true => self.renewal().time_left(now()),
-            false => Duration::ZERO,
-        }
+        if self.is_own() { self.renewal().time_left(now()) } else { Duration::ZERO }
     }
 
     pub(super) fn must_end_within(&self) -> Option<Duration> {

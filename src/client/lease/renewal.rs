@@ -81,10 +81,7 @@ impl Renewal {
 
     /// For how long it certainly does not expire. Zero: it may be lost.
     pub fn time_left(&self, now: Time) -> Duration {
-        match self.is_gone {
-            true => Duration::ZERO,
-            false => self.until.since(now),
-        }
+        if self.is_gone { Duration::ZERO } else { self.until.since(now) }
     }
 
     /// Whether no renewal can help any more.

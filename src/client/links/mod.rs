@@ -267,10 +267,7 @@ impl Links {
         let mut ready = order.filter(|place| self.endpoints[*place].may_dial(now));
         let first = ready.next()?;
         let is_promising = |place: &usize| self.endpoints[*place].is_promising(now);
-        match self.endpoints[first].is_unproven() {
-            true => ready.find(is_promising).or(Some(first)),
-            false => Some(first),
-        }
+        if self.endpoints[first].is_unproven() { ready.find(is_promising).or(Some(first)) } else { Some(first) }
     }
 
     /// The next endpoint in use. A configured one always is.
@@ -422,9 +419,10 @@ impl Links {
         Trouble {
             lasting: trouble.lasting && !was_allowed,
             is_foreign,
-            detail: match is_foreign {
-                true => format!("{}: {}", trouble.detail, WrongCluster::advice(self.binding.is_pinned())),
-                false => trouble.detail,
+            detail: if is_foreign {
+                format!("{}: {}", trouble.detail, WrongCluster::advice(self.binding.is_pinned()))
+            } else {
+                trouble.detail
             },
         }
     }

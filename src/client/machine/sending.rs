@@ -35,9 +35,10 @@ impl ClientMachine {
             let Some(operation) = self.operations.get_mut(serial) else {
                 continue;
             };
-            let up = match operation.is_for_any_node() {
-                true => self.links.up_for_reads(now, &self.options, effects),
-                false => self.links.up(),
+            let up = if operation.is_for_any_node() {
+                self.links.up_for_reads(now, &self.options, effects)
+            } else {
+                self.links.up()
             };
             let Some(endpoint) = up else {
                 self.operations.make_ready(serial);

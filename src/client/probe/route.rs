@@ -114,9 +114,10 @@ impl Routes {
 /// Checks by its status that the expected node runs the commands of a session.
 fn check_identity(port: &mut DebugPort, cluster: &Cluster) -> Result<(), ContactError> {
     let status = StatusView::from_json(&port.json("status").map_err(DebugError::into_cause)?);
-    match status.id == port.node().0 && status.cluster_id == format!("{:016x}", cluster.id) {
-        true => Ok(()),
-        false => Err(denied("another node answers there")),
+    if status.id == port.node().0 && status.cluster_id == format!("{:016x}", cluster.id) {
+        Ok(())
+    } else {
+        Err(denied("another node answers there"))
     }
 }
 

@@ -92,9 +92,10 @@ impl Cluster {
             RequestOp::Write(op) => Served::Done(self.write(op)),
             RequestOp::Query(query) => {
                 let is_forgotten = matches!(query, Query::Changes { .. }) && self.rng.u8(0..100) < self.forgotten;
-                let page = match is_forgotten {
-                    true => Page { is_compacted: true, ..Page::default() },
-                    false => self.log.state.query(&query, LogTime(0)),
+                let page = if is_forgotten {
+                    Page { is_compacted: true, ..Page::default() }
+                } else {
+                    self.log.state.query(&query, LogTime(0))
                 };
                 self.page(page)
             }

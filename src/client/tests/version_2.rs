@@ -108,9 +108,10 @@ fn a_write_drops_the_time_limit_from_a_node_without_data_unless_it_may_have_run(
         let mut hello = store::hello(1, 2, LogTime(0));
         hello.cluster_id = CLUSTER;
         script.frame("a", 0, Frame::Hello(hello));
-        match is_lost {
-            true => script.lost("a"),
-            false => script.answer("a", not_done(Code::NotFounded)),
+        if is_lost {
+            script.lost("a")
+        } else {
+            script.answer("a", not_done(Code::NotFounded))
         }
         script.up_2("b", 2);
         script.wait(200);

@@ -96,10 +96,7 @@ pub(super) fn answer(identity: &Identity) -> Bytes {
     hello.features |= FEATURE_PROBE;
     let record = |(node, advertise)| NodeRecord {
         node,
-        role: match identity.is_connected(node) {
-            true => NodeRole::Follower,
-            false => NodeRole::Unknown,
-        },
+        role: if identity.is_connected(node) { NodeRole::Follower } else { NodeRole::Unknown },
         advertise,
         debug: String::new(),
         redis: String::new(),

@@ -78,9 +78,10 @@ impl Pauses {
     /// Whether work of up to `length` may run now. If not, a pause is announced, and a further turn follows at once.
     pub(super) fn ask(&mut self, length: Duration) -> bool {
         let is_granted = matches!(self.phase, Phase::Gathering | Phase::Ending) && length <= self.left;
-        match is_granted {
-            true => self.left -= length,
-            false => self.wanted = self.wanted.max(length),
+        if is_granted {
+            self.left -= length;
+        } else {
+            self.wanted = self.wanted.max(length);
         }
         is_granted
     }

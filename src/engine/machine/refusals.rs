@@ -36,9 +36,10 @@ pub(super) fn not_supported(detail: String) -> Outcome {
 
 /// Refuses a request that the version of the cluster or of its leader lacks.
 pub(super) fn needs_upgrade(request: &Request, words: String) -> Outcome {
-    match request.op.is_large() && request.needs() <= Capability::LargeValues {
-        true => refuse_for(RefusalCause::LargeBeforeUpgrade, words),
-        false => refuse_for(RefusalCause::UpgradeUnfinished, words),
+    if request.op.is_large() && request.needs() <= Capability::LargeValues {
+        refuse_for(RefusalCause::LargeBeforeUpgrade, words)
+    } else {
+        refuse_for(RefusalCause::UpgradeUnfinished, words)
     }
 }
 

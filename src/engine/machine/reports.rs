@@ -118,9 +118,12 @@ impl Reports {
     /// Whether a quorum has `bytes` free on disk, by the last reports. A peer that has not reported is no reason to
     /// refuse writes.
     pub(super) fn has_room_at_quorum(&self, bytes: u64, replica: &Replica) -> bool {
-        let has_room = |node: &&NodeId| match **node == self.node {
-            true => replica.free_bytes() >= bytes,
-            false => self.of(**node).is_none_or(|report| report.free_bytes >= bytes),
+        let has_room = |node: &&NodeId| {
+            if **node == self.node {
+                replica.free_bytes() >= bytes
+            } else {
+                self.of(**node).is_none_or(|report| report.free_bytes >= bytes)
+            }
         };
         let membership = replica.membership();
         let with_room = membership.voters().iter().filter(has_room).count();
@@ -221,9 +224,10 @@ impl Reports {
         let keeps_up = is_healthy && self.chosen.front().is_some_and(|(_, upto)| progress.applied >= *upto);
         let before = self.recent(from, now, self.age_max);
         let since = before.and(self.keeps_up_since(from)).unwrap_or(now);
-        let configured_quota_bytes = match progress.quota().is_lowered() {
-            true => (self.last.get(&from)).map_or(u64::MAX, |report| report.configured_quota_bytes),
-            false => progress.quota_bytes,
+        let configured_quota_bytes = if progress.quota().is_lowered() {
+            (self.last.get(&from)).map_or(u64::MAX, |report| report.configured_quota_bytes)
+        } else {
+            progress.quota_bytes
         };
         let report =
             Report { configured_quota_bytes, is_compact, progress, at: now, keeps_up_since: keeps_up.then_some(since) };

@@ -93,9 +93,6 @@ impl From<Hello> for Answer {
 
 impl Probe {
     pub(super) fn place(&self) -> String {
-        match self.name == self.address {
-            true => self.name.clone(),
-            false => format!("{} ({})", self.name, self.address),
-        }
+        if self.name == self.address { self.name.clone() } else { format!("{} ({})", self.name, self.address) }
     }
 }

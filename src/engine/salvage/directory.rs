@@ -146,9 +146,10 @@ impl<Fs: Files> Directory<Fs> {
         let damaged = damaged.filter(|old| !records.is_founded || records.shares_incarnation_with(&old.records));
         let snapshot = newest_header(files)?;
         let roster = records.founders().or_else(|| damaged.as_ref()?.records.founders()).cloned().unwrap_or_default();
-        let cluster_id = match roster.is_empty() {
-            true => snapshot.as_ref().map_or(0, |header| header.cluster_id),
-            false => cluster_id(&identity.cluster_name, &roster),
+        let cluster_id = if roster.is_empty() {
+            snapshot.as_ref().map_or(0, |header| header.cluster_id)
+        } else {
+            cluster_id(&identity.cluster_name, &roster)
         };
         if cluster_id == 0 && damaged.is_none() && !records.has_lost_state {
             return Err(SalvageError::NeverJoined(name));
@@ -195,12 +196,13 @@ impl<Fs: Files> Directory<Fs> {
     /// Its sightings for the slots after `covered`, which must not be below [`Directory::needs`]. A slot may have two.
     pub(super) fn sightings_after(&self, covered: Slot) -> impl Iterator<Item = (Slot, Sighting)> {
         let sightings = self.records.sightings.range(covered.next()..);
-        let sightings = sightings.map(|(&slot, &sighting)| match slot <= self.records.watermark {
-            true => {
+        let sightings = sightings.map(|(&slot, &sighting)| {
+            if slot <= self.records.watermark {
                 let rank = Rank::Chosen;
                 (slot, Sighting { rank, ..sighting })
+            } else {
+                (slot, sighting)
             }
-            false => (slot, sighting),
         });
         sightings.chain(self.damaged.iter().flat_map(DamagedLog::sightings).filter(move |(slot, _)| *slot > covered))
     }
@@ -278,9 +280,8 @@ impl<Fs: Files> Directory<Fs> {
         let own = other.incarnation();
         let last = other.identity.starts.last().map_or(0, |start| start.counter);
         let known = self.records.peers.get(&other.identity.node);
-        known.is_some_and(|(incarnation, start)| match *incarnation == own {
-            true => start.counter > last,
-            false => incarnation.generation > own.generation,
+        known.is_some_and(|(incarnation, start)| {
+            if *incarnation == own { start.counter > last } else { incarnation.generation > own.generation }
         })
     }
 }

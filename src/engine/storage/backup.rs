@@ -94,9 +94,10 @@ pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) 
 /// The digest depends on the revision, so nodes that were restored to different revisions cannot found a cluster
 /// together.
 fn restored(backup: Summary, min_revision: u64) -> Option<Summary> {
-    let (revision, timeline) = match Capability::Timeline.is_in(backup.version) {
-        true => (backup.revision, backup.timeline.restored()),
-        false => (backup.revision + REVISION_GAP, backup.timeline),
+    let (revision, timeline) = if Capability::Timeline.is_in(backup.version) {
+        (backup.revision, backup.timeline.restored())
+    } else {
+        (backup.revision + REVISION_GAP, backup.timeline)
     };
     let revision = revision.max(min_revision);
     let mut digest = Digest::resume(backup.digest);

@@ -140,9 +140,10 @@ pub(super) fn refuse_unfinished<Fs: Files>(files: &Fs) -> Result<(), OpenError> 
     let names = names(files)?;
     let has_log = names.iter().any(|name| segment_of(name).is_some());
     let is_unfinished = |name: &String| name == MARKER_NAME || (!has_log && is_temporary_snapshot(name));
-    match names.iter().any(is_unfinished) {
-        true => Err(OpenError::UnfinishedRestore { directory: files.directory() }),
-        false => Ok(()),
+    if names.iter().any(is_unfinished) {
+        Err(OpenError::UnfinishedRestore { directory: files.directory() })
+    } else {
+        Ok(())
     }
 }
 
@@ -177,9 +178,10 @@ impl fmt::Display for RestoreError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             RestoreError::Occupied { directory, names } => {
-                let what = match names.iter().any(|name| name == IDENTITY_NAME) {
-                    true => "it is the data directory of a node",
-                    false => "the directory is not empty",
+                let what = if names.iter().any(|name| name == IDENTITY_NAME) {
+                    "it is the data directory of a node"
+                } else {
+                    "the directory is not empty"
                 };
                 let (shown, others) = names.split_at(names.len().min(NAMES_MAX));
                 write!(f, "{directory}: {what}, it holds {}", shown.join(", "))?;

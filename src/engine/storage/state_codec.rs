@@ -175,10 +175,7 @@ pub fn take_item(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
 fn take_reply(from: &mut Reader<'_>, is_of_client: bool) -> Result<Item, DecodeError> {
     Ok(Item::Reply {
         number: from.count("reply number")?,
-        valid_until: match is_of_client {
-            true => Some(LogTime::take(from, "valid_until")?),
-            false => None,
-        },
+        valid_until: if is_of_client { Some(LogTime::take(from, "valid_until")?) } else { None },
         done: Done {
             slot: Slot::take(from, "reply slot")?,
             revision: from.count("reply revision")?,
@@ -223,10 +220,7 @@ fn take_collection(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
             kind: from.u8("collection kind")?,
             created: from.count("created")?,
             version: from.count("version")?,
-            expiry: match from.flag("expires")? {
-                true => Some(Expiry::from_word(from.u64("expiry")?)),
-                false => None,
-            },
+            expiry: if from.flag("expires")? { Some(Expiry::from_word(from.u64("expiry")?)) } else { None },
             elements: from.count("element count")?,
         },
     })
@@ -236,10 +230,7 @@ fn take_key(from: &mut Reader<'_>, expires: bool) -> Result<Item, DecodeError> {
     Ok(Item::Key {
         key: take_name(from)?,
         value: take_versioned(from)?,
-        expiry: match expires {
-            true => Some(Expiry::from_word(from.u64("expiry")?)),
-            false => None,
-        },
+        expiry: if expires { Some(Expiry::from_word(from.u64("expiry")?)) } else { None },
     })
 }
 

@@ -389,9 +389,10 @@ impl<Fs: Files> Wal<Fs> {
         if !is_there(&segment_name(ahead)) {
             self.segments.remove(&ahead);
         }
-        match is_current_there {
-            true => (self.first_segment()..current).rfind(|segment| !is_there(&segment_name(*segment))),
-            false => Some(current),
+        if is_current_there {
+            (self.first_segment()..current).rfind(|segment| !is_there(&segment_name(*segment)))
+        } else {
+            Some(current)
         }
     }
 
@@ -452,9 +453,11 @@ impl<Fs: Files> Wal<Fs> {
         if self.segments.contains_key(&(end.segment + 1)) {
             return Ok(0);
         }
-        Ok(match self.spares.is_damaged(end.segment) {
-            true => self.ahead.rest(), // the next write must not wait until this segment is full
-            false => self.ahead.due(end.offset, self.segments[&end.segment]),
+        Ok(if self.spares.is_damaged(end.segment) {
+            // the next write must not wait until this segment is full
+            self.ahead.rest()
+        } else {
+            self.ahead.due(end.offset, self.segments[&end.segment])
         })
     }
 

@@ -27,10 +27,7 @@ pub(super) fn is_pipelined(inputs: &[TurnInput]) -> bool {
 
 /// Bytes of the entries that `input` may append to the log. Barriers do not count: they may use the reserve for promises.
 pub(super) fn entry_bytes(input: &TurnInput) -> usize {
-    let bytes = |entry: &Entry| match entry.is_unstamped() {
-        true => 0,
-        false => entry.body.len() + RECORD_BYTES,
-    };
+    let bytes = |entry: &Entry| if entry.is_unstamped() { 0 } else { entry.body.len() + RECORD_BYTES };
     match input.as_machine() {
         Some(Input::Paxos { message, .. }) => match message {
             Message::Accept { entry, .. } => bytes(entry),

@@ -25,10 +25,8 @@ pub fn without_user(text: &str, name: &str) -> Option<String> {
 
 /// The text in which `new` replaces the line of its user.
 pub fn with_line(text: &str, new: &UserLine) -> String {
-    let replace = |line| match is_line_of(&new.user.name, line) {
-        true => format!("{new}{}", after_words(line)),
-        false => line.to_owned(),
-    };
+    let replace =
+        |line| if is_line_of(&new.user.name, line) { format!("{new}{}", after_words(line)) } else { line.to_owned() };
     text.split_inclusive('\n').map(replace).collect()
 }
 

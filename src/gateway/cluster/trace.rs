@@ -20,9 +20,10 @@ pub(crate) const PAGE_SLOTS: usize = 200;
 /// The command with which a node asks all nodes for their reports. Each has at most `events` events. The page asks each
 /// second, and gets only the requests and slots that it draws.
 pub(crate) fn report_command(events: usize, is_for_page: bool) -> String {
-    match is_for_page {
-        true => format!("json report {events} {PAGE_REQUESTS} {PAGE_SLOTS}"),
-        false => format!("json report {events}"),
+    if is_for_page {
+        format!("json report {events} {PAGE_REQUESTS} {PAGE_SLOTS}")
+    } else {
+        format!("json report {events}")
     }
 }
 
@@ -96,10 +97,7 @@ pub(crate) fn read_report(node: NodeId, answer: &Answer) -> Report {
     let read = || {
         let view: Value = serde_json::from_str(view_of(answer)?).map_err(|error| error.to_string())?;
         let report = Report::from_json(&view).map_err(|error| error.to_string())?;
-        match report.node == node {
-            true => Ok(report),
-            false => Err(format!("it reports as node {}", report.node.0)),
-        }
+        if report.node == node { Ok(report) } else { Err(format!("it reports as node {}", report.node.0)) }
     };
     read().unwrap_or_else(|problem: String| Report::missing(node, problem))
 }

@@ -242,10 +242,7 @@ pub(super) fn sentences(text: &str) -> String {
         let is_first = begins && character.is_alphabetic();
         begins = (begins && !character.is_alphanumeric()) || (character == ' ' && last == '.');
         last = character;
-        match is_first {
-            true => character.to_ascii_uppercase(),
-            false => character,
-        }
+        if is_first { character.to_ascii_uppercase() } else { character }
     };
     text.chars().map(capital).collect()
 }

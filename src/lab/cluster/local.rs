@@ -439,9 +439,10 @@ impl LocalCluster {
 
     fn flags(&self, id: u16) -> Vec<String> {
         let mut flags = vec!["--id".into(), id.to_string()];
-        match self.uses_join {
-            true => flags.extend(["--join".into(), self.endpoints(), "--listen".into(), self.address(id).to_string()]),
-            false => flags.extend(["--cluster".into(), self.members(&self.listed)]),
+        if self.uses_join {
+            flags.extend(["--join".into(), self.endpoints(), "--listen".into(), self.address(id).to_string()])
+        } else {
+            flags.extend(["--cluster".into(), self.members(&self.listed)])
         }
         flags.extend(["--data-dir".into(), self.data_dir(id).display().to_string()]);
         if let Some(folder) = &self.certificates {

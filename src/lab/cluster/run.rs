@@ -184,9 +184,10 @@ pub fn wait_quietly(
     let mut log = LogPrinter::default();
     let mut held = Vec::new();
     let started = cluster.wait_for_nodes(&ids, LEADER_TIMEOUT, is_interrupted, |id, line| {
-        match is_routine(line, is_fixture) && held.len() < HELD_LINES_MAX {
-            true => held.push((id, line.to_string())),
-            false => log.print(id, line),
+        if is_routine(line, is_fixture) && held.len() < HELD_LINES_MAX {
+            held.push((id, line.to_string()))
+        } else {
+            log.print(id, line)
         }
     });
     if !matches!(started, Ok(_) | Err(ClusterError::Interrupted)) {

@@ -100,9 +100,12 @@ impl Stage {
     /// The time limit of a new write. The client reads log time only when its last limit has passed.
     fn valid_until(&self, id: NodeId) -> LogTime {
         let machine = self.nodes[&id].machine.as_ref();
-        let read_at = machine.filter(|_| !self.keeps_time_limit).map(|machine| match self.has_many_clients {
-            true => machine.log_time(self.nodes[&id].now).0,
-            false => Some(machine.state().log_time().0).filter(|now| *now >= VALID_MS).unwrap_or(0),
+        let read_at = machine.filter(|_| !self.keeps_time_limit).map(|machine| {
+            if self.has_many_clients {
+                machine.log_time(self.nodes[&id].now).0
+            } else {
+                Some(machine.state().log_time().0).filter(|now| *now >= VALID_MS).unwrap_or(0)
+            }
         });
         LogTime(read_at.unwrap_or(0) + VALID_MS)
     }

@@ -89,9 +89,10 @@ impl Journal {
         if chosen != entry {
             let earlier = why::named(chosen);
             let later = why::named(entry);
-            let text = match *first == id {
-                true => format!("Node {} chose {earlier} for slot {slot}, and later {later}.", id.0),
-                false => format!("Node {} chose {earlier} for slot {slot}, and node {} chose {later}.", first.0, id.0),
+            let text = if *first == id {
+                format!("Node {} chose {earlier} for slot {slot}, and later {later}.", id.0)
+            } else {
+                format!("Node {} chose {earlier} for slot {slot}, and node {} chose {later}.", first.0, id.0)
             };
             self.note_violation(text);
         }
@@ -143,10 +144,7 @@ impl Stage {
 
     pub(super) fn journal_crash(&mut self, id: NodeId) {
         let was_syncing = self.journal.as_mut().is_some_and(|journal| journal.end_sync(id));
-        let text = match was_syncing {
-            true => "crashes, and loses what was not synced",
-            false => "crashes",
-        };
+        let text = if was_syncing { "crashes, and loses what was not synced" } else { "crashes" };
         self.journal_event(id, text, Tone::Bad);
     }
 

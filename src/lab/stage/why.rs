@@ -174,9 +174,10 @@ impl Reaction<'_> {
 
     fn on_promise(&self, ballot: Ballot) -> String {
         let Some((_, had)) = self.before.promise_count().filter(|(own, _)| *own == ballot) else {
-            return match self.before.role() == Role::Leader(ballot) {
-                true => "leads already: a quorum had promised before, and it does not wait for the others.".into(),
-                false => format!("ignores the promise: it no longer campaigns at {ballot}."),
+            return if self.before.role() == Role::Leader(ballot) {
+                "leads already: a quorum had promised before, and it does not wait for the others.".into()
+            } else {
+                format!("ignores the promise: it no longer campaigns at {ballot}.")
             };
         };
         let quorum = self.quorum();

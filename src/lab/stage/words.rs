@@ -203,10 +203,7 @@ impl Stage {
                 commands.join(", ")
             }
         };
-        match has_ballot {
-            true => format!("{words} created={}", stamp.ballot),
-            false => words,
-        }
+        if has_ballot { format!("{words} created={}", stamp.ballot) } else { words }
     }
 
     pub(super) fn of_record(&self, record: &Record) -> String {

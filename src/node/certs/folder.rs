@@ -422,12 +422,13 @@ impl Folder {
         let authority = Authority::from_key(&self.cluster, &key)
             .map_err(|error| CertsError::Refused(format!("{}: {error}", file.display())))?;
         let signer = authority.name();
-        match certificates(&self.trusted()?).any(|text| is_of(&text, &signer)) {
-            true => Ok(authority),
-            false => Err(CertsError::Refused(format!(
+        if certificates(&self.trusted()?).any(|text| is_of(&text, &signer)) {
+            Ok(authority)
+        } else {
+            Err(CertsError::Refused(format!(
                 "{} does not match the {CA_CERTIFICATE} in the same folder",
                 file.display()
-            ))),
+            )))
         }
     }
 
@@ -462,12 +463,13 @@ pub fn parse_host(host: &str) -> Result<String, String> {
     let name = host.strip_suffix('.').unwrap_or(host);
     let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
     let is_label = |label: &str| (1..=63).contains(&label.len()) && label.bytes().all(is_part);
-    match name.len() <= 253 && name.strip_prefix("*.").unwrap_or(name).split('.').all(is_label) {
-        true => Ok(name.to_ascii_lowercase()),
-        false => Err(format!(
+    if name.len() <= 253 && name.strip_prefix("*.").unwrap_or(name).split('.').all(is_label) {
+        Ok(name.to_ascii_lowercase())
+    } else {
+        Err(format!(
             "{host:?} is not a host name or an IP address; leave out any scheme and port, and write non-ASCII \
              letters as punycode"
-        )),
+        ))
     }
 }
 

@@ -230,10 +230,7 @@ impl Server {
         let before = inputs.len();
         for new in [&mut self.inputs, self.gateway.inputs()] {
             // Inputs are large, so they are not copied if that can be avoided.
-            match inputs.is_empty() {
-                true => std::mem::swap(inputs, new),
-                false => inputs.append(new),
-            }
+            if inputs.is_empty() { std::mem::swap(inputs, new) } else { inputs.append(new) }
         }
         self.gateway.monitor().metrics.inputs += (inputs.len() - before) as u64;
     }

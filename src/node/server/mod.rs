@@ -385,9 +385,10 @@ impl Server {
         self.ready.take(&mut ready);
         for number in &ready {
             let link = self.links.get(*number);
-            match link.is_some_and(|link| link.peer().is_some() || link.is_new_from_member()) {
-                true => self.serve(*number, machine, now),
-                false => self.ready_clients.note(*number),
+            if link.is_some_and(|link| link.peer().is_some() || link.is_new_from_member()) {
+                self.serve(*number, machine, now)
+            } else {
+                self.ready_clients.note(*number)
             }
         }
         self.taken = ready;

@@ -147,9 +147,10 @@ impl Server {
                 return false;
             }
         }
-        let session = match link.port.accepts_tls_1_2() {
-            true => Session::accept_old(certificates.credentials()),
-            false => Session::accept(certificates.credentials()),
+        let session = if link.port.accepts_tls_1_2() {
+            Session::accept_old(certificates.credentials())
+        } else {
+            Session::accept(certificates.credentials())
         };
         link.connection.decide(Some(session), now);
         if let Some(state) = link.state() {

@@ -181,9 +181,10 @@ impl Range {
 
     /// Whether the bounds are those of [`Range::of_key`].
     pub fn is_one_key(&self) -> bool {
-        match self.start.len() < KEY_BYTES_MAX {
-            true => self.end.strip_suffix(b"\0") == Some(&self.start[..]),
-            false => !self.end.is_empty() && self.end == next_key(&self.start),
+        if self.start.len() < KEY_BYTES_MAX {
+            self.end.strip_suffix(b"\0") == Some(&self.start[..])
+        } else {
+            !self.end.is_empty() && self.end == next_key(&self.start)
         }
     }
 

@@ -226,10 +226,7 @@ fn take_changes(from: &mut Reader<'_>) -> Result<KeyChanges, DecodeError> {
         changes.push(KeyChange {
             revision: from.count("revision")?,
             key: take_key(from)?,
-            value: match from.flag("has value")? {
-                true => Some(take_value(from, "value")?),
-                false => None,
-            },
+            value: if from.flag("has value")? { Some(take_value(from, "value")?) } else { None },
         });
     }
     Ok(KeyChanges { revision, age_ms, changes })
@@ -348,10 +345,7 @@ fn take_page(from: &mut Reader<'_>) -> Result<Page, DecodeError> {
         removed,
         count: from.count("count")?,
         is_compacted: from.flag("compacted")?,
-        next: match from.flag("has next")? {
-            true => Some(take_key(from)?),
-            false => None,
-        },
+        next: if from.flag("has next")? { Some(take_key(from)?) } else { None },
     })
 }
 
@@ -383,8 +377,5 @@ fn put_optional(versioned: Option<&Versioned>, out: &mut Writer<'_>) {
 }
 
 fn take_optional(from: &mut Reader<'_>) -> Result<Option<Versioned>, DecodeError> {
-    match from.flag("present")? {
-        true => take_versioned(from).map(Some),
-        false => Ok(None),
-    }
+    if from.flag("present")? { take_versioned(from).map(Some) } else { Ok(None) }
 }

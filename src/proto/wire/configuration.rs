@@ -123,10 +123,7 @@ impl Field for Announcement {
             voters: take_nodes(from, "voter count", "voters")?,
             learners: take_nodes(from, "learner count", "learners")?,
         };
-        match announcement.voters.is_empty() {
-            true => Err(no_voters()),
-            false => Ok(announcement),
-        }
+        if announcement.voters.is_empty() { Err(no_voters()) } else { Ok(announcement) }
     }
 }
 

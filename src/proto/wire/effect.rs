@@ -271,10 +271,8 @@ pub(super) fn take_effects<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Resu
     let is_conditional = from.flag("conditional")?;
     let encoded: B = take_value(from, "effects")?;
     check_all(encoded.as_ref())?;
-    let reply = match from.flag("has reply")? {
-        true => Some(take_at_most(from, PROGRAM_REPLY_BYTES_MAX, "reply")?),
-        false => None,
-    };
+    let reply =
+        if from.flag("has reply")? { Some(take_at_most(from, PROGRAM_REPLY_BYTES_MAX, "reply")?) } else { None };
     Ok(Effects { base, is_conditional, encoded, reply })
 }
 

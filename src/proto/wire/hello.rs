@@ -357,9 +357,10 @@ fn take_node_hello(features: u64, version_max: u16, from: &mut Reader<'_>) -> Re
         node,
         incarnation: Incarnation::take(from, "incarnation")?,
         start: Start::take(from, "start")?,
-        remembered: match from.flag("remembered")? {
-            true => Some((Incarnation::take(from, "remembered incarnation")?, Start::take(from, "remembered start")?)),
-            false => None,
+        remembered: if from.flag("remembered")? {
+            Some((Incarnation::take(from, "remembered incarnation")?, Start::take(from, "remembered start")?))
+        } else {
+            None
         },
         founded: from.flag("founded")?,
         advertise: from.text8(ADDRESS_BYTES_MAX, "advertise")?,
@@ -369,24 +370,24 @@ fn take_node_hello(features: u64, version_max: u16, from: &mut Reader<'_>) -> Re
         roster: take_roster(from)?,
         lease_ms: take_lease_ms(features, from)?,
         version: if has_more { from.u16("version")? } else { 1 },
-        log_time: match has_more {
-            true => LogTime::take(from, "log time")?,
-            false => LogTime(0),
-        },
-        redis: match has_more && from.left() > 0 {
-            true => RedisAddresses {
+        log_time: if has_more { LogTime::take(from, "log time")? } else { LogTime(0) },
+        redis: if has_more && from.left() > 0 {
+            RedisAddresses {
                 store: from.text8(ADDRESS_BYTES_MAX, "redis")?,
                 sentinel: from.text8(ADDRESS_BYTES_MAX, "sentinel")?,
-            },
-            false => RedisAddresses::default(),
+            }
+        } else {
+            RedisAddresses::default()
         },
-        config: match Capability::Members.is_in(version_max) && from.flag("has configuration")? {
-            true => Some(Announcement::take(from, "configuration")?),
-            false => None,
+        config: if Capability::Members.is_in(version_max) && from.flag("has configuration")? {
+            Some(Announcement::take(from, "configuration")?)
+        } else {
+            None
         },
-        receiver: match Capability::Members.is_in(version_max) {
-            true => Some(NodeId::take(from, "receiver")?).filter(|node| node.0 > 0),
-            false => None,
+        receiver: if Capability::Members.is_in(version_max) {
+            Some(NodeId::take(from, "receiver")?).filter(|node| node.0 > 0)
+        } else {
+            None
         },
     })
 }

@@ -310,8 +310,5 @@ pub(super) fn put_ttl_ms(ttl_ms: Option<u64>, out: &mut Writer<'_>) {
 }
 
 pub(super) fn take_ttl_ms(from: &mut Reader<'_>) -> Result<Option<u64>, DecodeError> {
-    match from.flag("has ttl")? {
-        true => from.count("ttl_ms").map(Some),
-        false => Ok(None),
-    }
+    if from.flag("has ttl")? { from.count("ttl_ms").map(Some) } else { Ok(None) }
 }

@@ -35,10 +35,7 @@ fn find(name: &[u8]) -> Option<&'static Description> {
 
 /// The commands with these names, or all.
 fn named(names: &[Bytes]) -> Vec<Option<&'static Description>> {
-    match names.is_empty() {
-        true => ROOTS.iter().map(Some).collect(),
-        false => names.iter().map(|name| find(name)).collect(),
-    }
+    if names.is_empty() { ROOTS.iter().map(Some).collect() } else { names.iter().map(|name| find(name)).collect() }
 }
 
 /// The subcommands of a command.
@@ -85,9 +82,12 @@ pub(crate) fn keys(words: &[Bytes], with_flags: bool) -> Result<Reply, Error> {
     if lacks_keys && command.group != "scripting" {
         return Err(Error::new("ERR Invalid arguments specified for command"));
     }
-    let items = keys.into_iter().map(|named| match with_flags {
-        true => Reply::Array(vec![Reply::Bulk(named.key.clone()), key_flags(named.is_written)]),
-        false => Reply::Bulk(named.key.clone()),
+    let items = keys.into_iter().map(|named| {
+        if with_flags {
+            Reply::Array(vec![Reply::Bulk(named.key.clone()), key_flags(named.is_written)])
+        } else {
+            Reply::Bulk(named.key.clone())
+        }
     });
     Ok(Reply::Array(items.collect()))
 }

@@ -86,12 +86,11 @@ pub(super) fn client_setname(words: Words<'_>) -> Parsed {
 
 /// A name that stays one word in CLIENT LIST.
 pub(super) fn client_name(name: &Bytes) -> Parsed<Bytes> {
-    match name.iter().all(u8::is_ascii_graphic) {
-        true => Ok(name.clone()),
-        false => {
-            let text = "ERR Client names cannot contain spaces, newlines or special characters.";
-            Err(Error::new(text))
-        }
+    if name.iter().all(u8::is_ascii_graphic) {
+        Ok(name.clone())
+    } else {
+        let text = "ERR Client names cannot contain spaces, newlines or special characters.";
+        Err(Error::new(text))
     }
 }
 
@@ -122,8 +121,9 @@ pub(super) fn client_reply(words: Words<'_>) -> Parsed {
 
 /// CLIENT NO-EVICT and NO-TOUCH: this store has no `maxmemory` for clients, and keeps no time of the last access.
 pub(super) fn client_switch(words: Words<'_>) -> Parsed {
-    match is(&words[0], "ON") || is(&words[0], "OFF") {
-        true => Ok(ConnectionCommand::Accepted.into()),
-        false => Err(error::SYNTAX),
+    if is(&words[0], "ON") || is(&words[0], "OFF") {
+        Ok(ConnectionCommand::Accepted.into())
+    } else {
+        Err(error::SYNTAX)
     }
 }

@@ -67,9 +67,10 @@ pub(super) fn command_docs(words: Words<'_>) -> Parsed {
 
 /// Limits the number of command names, because each short name can add some kilobytes to the reply.
 fn command_names(words: Words<'_>) -> Parsed<Vec<Bytes>> {
-    match words.len() <= COMMAND_NAMES_MAX {
-        true => Ok(words.to_vec()),
-        false => Err(Error::new(format!("ERR at most {COMMAND_NAMES_MAX} commands can be named"))),
+    if words.len() <= COMMAND_NAMES_MAX {
+        Ok(words.to_vec())
+    } else {
+        Err(Error::new(format!("ERR at most {COMMAND_NAMES_MAX} commands can be named")))
     }
 }
 

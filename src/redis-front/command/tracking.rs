@@ -35,9 +35,10 @@ pub(super) fn tracking(words: Words<'_>) -> Parsed {
 }
 
 pub(super) fn caching(words: Words<'_>) -> Parsed {
-    match is(&words[0], "YES") || is(&words[0], "NO") {
-        true => command(TrackingCommand::Caching(is(&words[0], "YES"))),
-        false => Err(error::SYNTAX),
+    if is(&words[0], "YES") || is(&words[0], "NO") {
+        command(TrackingCommand::Caching(is(&words[0], "YES")))
+    } else {
+        Err(error::SYNTAX)
     }
 }
 

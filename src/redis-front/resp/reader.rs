@@ -205,10 +205,7 @@ impl Reader {
         let is_too_large = self.is_too_large;
         let last_bytes = (!self.has_long_word).then_some(self.held);
         *self = Reader { is_stranger: self.is_stranger, bytes_max: self.bytes_max, last_bytes, ..Reader::default() };
-        match is_too_large {
-            true => Request::TooLarge,
-            false => Request::Words(words),
-        }
+        if is_too_large { Request::TooLarge } else { Request::Words(words) }
     }
 
     /// How the next word is read: kept, or dropped with the rest of its request.
@@ -277,10 +274,7 @@ fn short_number(input: &[u8], kind: u8) -> Option<(usize, &[u8])> {
 fn take_number(input: &mut BytesMut, too_long: ProtocolError) -> Result<Option<Option<i64>>, ProtocolError> {
     let searched = &input[..input.len().min(LINE_BYTES_MAX)];
     let Some(end) = searched.iter().position(|byte| *byte == b'\r') else {
-        return match input.len() > LINE_BYTES_MAX {
-            true => Err(too_long),
-            false => Ok(None),
-        };
+        return if input.len() > LINE_BYTES_MAX { Err(too_long) } else { Ok(None) };
     };
     if input.len() < end + 2 {
         return Ok(None);
@@ -294,10 +288,7 @@ fn take_number(input: &mut BytesMut, too_long: ProtocolError) -> Result<Option<O
 fn take_inline(input: &mut BytesMut) -> Result<Option<Vec<Bytes>>, ProtocolError> {
     let searched = &input[..input.len().min(LINE_BYTES_MAX)];
     let Some(end) = searched.iter().position(|byte| *byte == b'\n') else {
-        return match input.len() > LINE_BYTES_MAX {
-            true => Err(ProtocolError::LongLine),
-            false => Ok(None),
-        };
+        return if input.len() > LINE_BYTES_MAX { Err(ProtocolError::LongLine) } else { Ok(None) };
     };
     let line = input.split_to(end + 1);
     if inline::is_http(&line) {
@@ -388,34 +379,35 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn a_request_that_is_read_in_place_has_the_same_words_and_length(
-            input in "\\*[0-3]{1,2}\r\n([$*](0?[0-2]|-1|)\r[\nx][a\r]{0,2}\r\n){0,4}",
-        ) {
-            let mut rest = input.as_bytes();
-            let mut words = [&[][..]; WHOLE_WORDS_MAX];
-            let whole = Reader::default().whole(&mut rest, &mut words);
-            prop_assert!(whole.is_some() || rest == input.as_bytes());
-            if let Some(words) = whole {
-                let mut buffer = BytesMut::from(input.as_bytes());
-                let expected = Request::Words(words.iter().copied().map(Bytes::copy_from_slice).collect());
-                prop_assert_eq!((Reader::default().next(&mut buffer), &buffer[..]), (Ok(Some(expected)), rest));
+            #[test]
+            fn a_request_that_is_read_in_place_has_the_same_words_and_length(
+                input in "\\*[0-3]{1,2}\r\n([$*](0?[0-2]|-1|)\r[\nx][a\r]{0,2}\r\n){0,4}",
+            ) {
+                let mut rest = input.as_bytes();
+                let mut words = [&[][..]; WHOLE_WORDS_MAX];
+                let whole = Reader::default().whole(&mut rest, &mut words);
+                prop_assert!(whole.is_some() || rest == input.as_bytes());
+                if let Some(words) = whole {
+                    let mut buffer = BytesMut::from(input.as_bytes());
+                    let expected = Request::Words(words.iter().copied().map(Bytes::copy_from_slice).collect());
+                    prop_assert_eq!((Reader::default().next(&mut buffer), &buffer[..]), (Ok(Some(expected)), rest));
+                }
             }
-        }
 
-        #[test]
-        fn words_arrive_as_they_were_sent(sent: Vec<Vec<u8>>, piece in 1_usize..50) {
-            let mut input = format!("*{}\r\n", sent.len()).into_bytes();
-            for word in &sent {
-                input.extend(format!("${}\r\n", word.len()).as_bytes());
-                input.extend(word);
-                input.extend(b"\r\n");
+            #[test]
+            fn words_arrive_as_they_were_sent(sent: Vec<Vec<u8>>, piece in 1_usize..50) {
+                let mut input = format!("*{}\r\n", sent.len()).into_bytes();
+                for word in &sent {
+                    input.extend(format!("${}\r\n", word.len()).as_bytes());
+                    input.extend(word);
+                    input.extend(b"\r\n");
+                }
+                let expected = if sent.is_empty() {
+    vec![]
+    } else {
+    vec![Request::Words(sent.into_iter().map(Bytes::from).collect())]
+    };
+                prop_assert_eq!(read(Reader::default(), &input, piece), (expected, None));
             }
-            let expected = match sent.is_empty() {
-                true => vec![],
-                false => vec![Request::Words(sent.into_iter().map(Bytes::from).collect())],
-            };
-            prop_assert_eq!(read(Reader::default(), &input, piece), (expected, None));
         }
-    }
 }

@@ -163,9 +163,10 @@ impl Units {
 
     /// The bytes of the first `count` units, which are sealed.
     pub(super) fn first(&self, count: usize) -> &[u8] {
-        match count == self.list.len() {
-            true => &self.sealed,
-            false => &self.sealed[..self.list[..count].iter().map(|unit| unit.length).sum()],
+        if count == self.list.len() {
+            &self.sealed
+        } else {
+            &self.sealed[..self.list[..count].iter().map(|unit| unit.length).sum()]
         }
     }
 

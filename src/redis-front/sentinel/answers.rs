@@ -77,10 +77,7 @@ fn master(place: &Place, view: &View) -> Reply {
 }
 
 fn other_sentinel(place: &Place) -> Reply {
-    let flags = match place.is_connected {
-        true => "sentinel",
-        false => "s_down,sentinel,disconnected",
-    };
+    let flags = if place.is_connected { "sentinel" } else { "s_down,sentinel,disconnected" };
     map(instance(run_id(place.node.into()), place.node, &place.addresses.sentinel, flags))
 }
 
@@ -108,11 +105,10 @@ fn map(fields: Vec<(&'static str, String)>) -> Reply {
 
 fn quorum(view: &View) -> Reply {
     let usable = view.connected();
-    match view.has_leader {
-        true => Reply::Line(format!("OK {usable} usable Sentinels. Quorum and failover authorization can be reached")),
-        false => {
-            Error::new(format!("NOQUORUM {usable} usable Sentinels. This node has no contact with a leader")).into()
-        }
+    if view.has_leader {
+        Reply::Line(format!("OK {usable} usable Sentinels. Quorum and failover authorization can be reached"))
+    } else {
+        Error::new(format!("NOQUORUM {usable} usable Sentinels. This node has no contact with a leader")).into()
     }
 }
 

@@ -75,9 +75,10 @@ impl Pipeline {
             return (error.clone(), error);
         }
         let error = self.error_of(failure);
-        let rest = match failure.is_unknown {
-            true => Error::new("NOTDONE a command before this one is uncertain, nothing was done"),
-            false => error.clone(),
+        let rest = if failure.is_unknown {
+            Error::new("NOTDONE a command before this one is uncertain, nothing was done")
+        } else {
+            error.clone()
         };
         self.has_changed_keys |= failure.is_unknown;
         self.refusal = Some((rest.clone(), now + REFUSAL_TIME_MAX));

@@ -136,13 +136,12 @@ impl Pubsub {
         protocol: Protocol,
         context: &mut ProcessorContext<'_>,
     ) {
-        let topics: Vec<Topic> = match names.is_empty() {
-            true => {
-                // A turn can run thousands of these commands, so none may visit the topics of other kinds.
-                let from_first = self.topics.range(Topic { kind, name: Bytes::new() }..);
-                from_first.take_while(|topic| topic.kind == kind).cloned().collect()
-            }
-            false => names.into_iter().map(|name| Topic { kind, name }).collect(),
+        let topics: Vec<Topic> = if names.is_empty() {
+            // A turn can run thousands of these commands, so none may visit the topics of other kinds.
+            let from_first = self.topics.range(Topic { kind, name: Bytes::new() }..);
+            from_first.take_while(|topic| topic.kind == kind).cloned().collect()
+        } else {
+            names.into_iter().map(|name| Topic { kind, name }).collect()
         };
         if topics.is_empty() {
             return self.push(&self.confirmation("unsubscribe", kind, Reply::Null), protocol, context);
@@ -348,9 +347,10 @@ impl Pubsub {
         if !replies.has_ended() && (is_over_budget || unread_bytes > UNREAD_BYTES_MAX + self.burst_bytes) {
             // Close the connection without an error message, which the client would not read either.
             context.shared.killed.push(self.connection);
-            let detail = match is_over_budget {
-                true => "its messages do not fit into --buffer-bytes, and are lost",
-                false => "did not read its messages, which are lost",
+            let detail = if is_over_budget {
+                "its messages do not fit into --buffer-bytes, and are lost"
+            } else {
+                "did not read its messages, which are lost"
             };
             replies.drop_client(DropReason::SlowReader, detail);
         }

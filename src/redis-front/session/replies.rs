@@ -127,10 +127,7 @@ impl Replies {
 
     /// Writes a reply after those that are still due.
     pub(super) fn reply(&mut self, reply: &Reply, context: &mut ProcessorContext<'_>) {
-        match self.pending.is_empty() {
-            true => self.write(reply, context),
-            false => self.push(Pending::Ready(reply.clone())),
-        }
+        if self.pending.is_empty() { self.write(reply, context) } else { self.push(Pending::Ready(reply.clone())) }
     }
 
     /// Writes the replies that have waited only for a unit which has ended.

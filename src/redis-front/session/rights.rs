@@ -145,9 +145,10 @@ impl ProcessorContext<'_> {
     /// Notes for the log that a command was denied, and returns the error for the client.
     pub(crate) fn deny(&mut self, command: &str, why: &str) -> Error {
         self.note_denial(command, why);
-        match self.needs_login() {
-            true => Error::new("NOAUTH Authentication required."),
-            false => Error::new(format!("NOPERM {why}")),
+        if self.needs_login() {
+            Error::new("NOAUTH Authentication required.")
+        } else {
+            Error::new(format!("NOPERM {why}"))
         }
     }
 

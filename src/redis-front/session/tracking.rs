@@ -167,9 +167,12 @@ impl Tracking {
         context: &ProcessorContext<'_>,
     ) -> bool {
         let must_report_changes = self.options.is_no_loop || self.has_observed && !is_first;
-        let hides_keys = |command: &RedisCommand| match command.spec.is_call() {
-            true => !self.options.is_broadcast || must_report_changes,
-            false => must_report_changes && command.spec.keys(&command.words).iter().any(|named| named.is_written),
+        let hides_keys = |command: &RedisCommand| {
+            if command.spec.is_call() {
+                !self.options.is_broadcast || must_report_changes
+            } else {
+                must_report_changes && command.spec.keys(&command.words).iter().any(|named| named.is_written)
+            }
         };
         Capability::KeyReports.is_in(context.node.version()) && commands.iter().any(hides_keys)
     }

@@ -209,10 +209,7 @@ fn field_steps(mut words: &[Bytes]) -> Result<Vec<FieldStep>, Error> {
             [name, kind, offset, number, rest @ ..] if is(name, "SET") || is(name, "INCRBY") => {
                 let field = field(kind, offset)?;
                 let number = integer(number)?;
-                let change = match is(name, "SET") {
-                    true => FieldChange::Set(number),
-                    false => FieldChange::Add(number),
-                };
+                let change = if is(name, "SET") { FieldChange::Set(number) } else { FieldChange::Add(number) };
                 steps.push(FieldStep { field, change, overflow });
                 rest
             }

@@ -109,9 +109,10 @@ impl Table {
         let mut table = Table { width, lengths: vec![0; (one.len() + 1) * width] };
         for (row, byte) in (1..).zip(one) {
             for (column, other) in (1..).zip(other) {
-                table.lengths[row * width + column] = match byte == other {
-                    true => table.at(row - 1, column - 1) + 1,
-                    false => table.at(row - 1, column).max(table.at(row, column - 1)),
+                table.lengths[row * width + column] = if byte == other {
+                    table.at(row - 1, column - 1) + 1
+                } else {
+                    table.at(row - 1, column).max(table.at(row, column - 1))
                 };
             }
         }
@@ -129,9 +130,10 @@ impl Table {
         let mut column = other.len();
         while row > 0 && column > 0 {
             if one[row - 1] != other[column - 1] {
-                match self.at(row - 1, column) > self.at(row, column - 1) {
-                    true => row -= 1,
-                    false => column -= 1,
+                if self.at(row - 1, column) > self.at(row, column - 1) {
+                    row -= 1;
+                } else {
+                    column -= 1;
                 }
                 continue;
             }

@@ -143,16 +143,14 @@ fn sorted<'t>(
         cx.spend(
             SORTING_STEPS + (item.len() + weight.iter().flatten().map(|text| text.len()).sum::<usize>()) as u64 / 8,
         )?;
-        weighted.push(match options.is_alphabetic {
-            true => (0.0, weight.flatten(), item),
-            false => {
-                let text = weight.as_ref().map_or(Some(item), |weight| weight.as_deref());
-                let score = text
-                    .filter(|text| !text.is_empty())
-                    .map_or(Ok(0.0), |text| number::double(text.trim_ascii_start()));
-                let score = score.map_err(|_| error::fixed("ERR One or more scores can't be converted into double"))?;
-                (score + 0.0, None, item)
-            }
+        weighted.push(if options.is_alphabetic {
+            (0.0, weight.flatten(), item)
+        } else {
+            let text = weight.as_ref().map_or(Some(item), |weight| weight.as_deref());
+            let score =
+                text.filter(|text| !text.is_empty()).map_or(Ok(0.0), |text| number::double(text.trim_ascii_start()));
+            let score = score.map_err(|_| error::fixed("ERR One or more scores can't be converted into double"))?;
+            (score + 0.0, None, item)
         });
     }
     // Items with equal alphabetic weights keep their order. All other ties are decided by the items.

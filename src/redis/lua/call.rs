@@ -108,9 +108,10 @@ pub(super) fn run(cx: &mut CommandContext<'_>, vm: &Vm, script: &Script, input: 
 /// The bytes that a script may allocate. One instruction can fill them all, as `string.rep` does, before the meter can stop
 /// it. So a short attempt gets only what it has the time to fill.
 fn memory_for(cx: &CommandContext<'_>) -> usize {
-    match cx.is_short_attempt() {
-        true => (SHORT_MEMORY_BYTES_MIN + cx.steps_left() as usize * BYTES_PER_STEP).min(cx.heap_bytes()),
-        false => cx.heap_bytes(),
+    if cx.is_short_attempt() {
+        (SHORT_MEMORY_BYTES_MIN + cx.steps_left() as usize * BYTES_PER_STEP).min(cx.heap_bytes())
+    } else {
+        cx.heap_bytes()
     }
 }
 

@@ -122,9 +122,10 @@ fn kinds(request: &str, answer: &str) -> Vec<(usize, String)> {
     let options = Vec::from_iter(request.split(' ').filter(is_name)).join(" ");
     let is_empty = [":0", ":-1", ":-2", "$-1", "*-1", "_", "*[]", "~[]", "%[]", "+QUEUED"].contains(&answer);
     let is_negative = request.contains(" -");
-    match is_empty {
-        true => vec![(SUCCESS_WEIGHT, format!("{command} is empty"))],
-        false => vec![(SUCCESS_WEIGHT, command), (OPTIONS_WEIGHT, format!("{options} {is_negative} {answer:.1}"))],
+    if is_empty {
+        vec![(SUCCESS_WEIGHT, format!("{command} is empty"))]
+    } else {
+        vec![(SUCCESS_WEIGHT, command), (OPTIONS_WEIGHT, format!("{options} {is_negative} {answer:.1}"))]
     }
 }
 

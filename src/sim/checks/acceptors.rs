@@ -21,9 +21,10 @@ impl Checks {
             return Ok(());
         }
         self.check_votes_are_kept(node, replica)?;
-        match machine.consensus().is_synced(machine.consensus().last_record()) {
-            true => self.check_all_is_durable(node, replica),
-            false => Ok(()),
+        if machine.consensus().is_synced(machine.consensus().last_record()) {
+            self.check_all_is_durable(node, replica)
+        } else {
+            Ok(())
         }
     }
 

@@ -53,9 +53,10 @@ impl Checks {
         let is_inside = self.part_in(slot).is_some_and(|part| slot < part.last)
             && self.is_unbroken(slot)
             && self.part_in(slot).is_some_and(|part| !self.configurations.begins_within(part.first.next()..=next));
-        match is_inside {
-            true => fail("snapshot-precedes-chain", format!("{node} has a snapshot of slot {slot}, inside a chain")),
-            false => Ok(()),
+        if is_inside {
+            fail("snapshot-precedes-chain", format!("{node} has a snapshot of slot {slot}, inside a chain"))
+        } else {
+            Ok(())
         }
     }
 

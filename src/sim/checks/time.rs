@@ -220,10 +220,7 @@ impl TimeCheck {
         let lifetime = |expiry, ttl: Duration, is_promised| Lifetime {
             expiry,
             slot,
-            until: match is_promised {
-                true => arrived + ttl * MILLION / (MILLION + rate) - ROUNDING,
-                false => Time::ZERO,
-            },
+            until: if is_promised { arrived + ttl * MILLION / (MILLION + rate) - ROUNDING } else { Time::ZERO },
             gone_by: created + ttl * MILLION / (MILLION - rate) + ROUNDING,
         };
         for key in &keys {

@@ -90,9 +90,10 @@ fn query(lease: String, rng: &mut Rng) -> Query {
 }
 
 fn condition(rng: &mut Rng) -> Condition {
-    match rng.bool() {
-        true => Condition::lease(lease(rng)),
-        false => Condition::number(key(rng), Comparison::ALL[rng.usize(0..6)], rng.i64(0..3)),
+    if rng.bool() {
+        Condition::lease(lease(rng))
+    } else {
+        Condition::number(key(rng), Comparison::ALL[rng.usize(0..6)], rng.i64(0..3))
     }
 }
 

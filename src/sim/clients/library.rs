@@ -257,10 +257,7 @@ impl Library {
         }
         let Some(name) = name else { return Ok(()) };
         let mut checks = cluster.shared.checks.borrow_mut();
-        match has_run {
-            true => checks.on_confirmed(&name),
-            false => checks.on_denied(&name),
-        }
+        if has_run { checks.on_confirmed(&name) } else { checks.on_denied(&name) }
     }
 
     /// Marks an operation whose outcome its client will never learn: copies of it may arrive at any time. Deletions are

@@ -133,10 +133,7 @@ pub(crate) fn ttl(rng: &mut Rng) -> Ttl {
 }
 
 fn range(rng: &mut Rng) -> Range {
-    let mut bound = || match rng.bool() {
-        true => any_key(rng),
-        false => Bytes::new(),
-    };
+    let mut bound = || if rng.bool() { any_key(rng) } else { Bytes::new() };
     let start = bound();
     let end = bound();
     Range {

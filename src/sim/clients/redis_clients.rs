@@ -194,10 +194,7 @@ impl RedisClients {
             (Some((_, Timer::Begin)), ..) => self.begin_conversation(cluster, client),
             (Some((_, Timer::Send)), Some(conversation), Some(connection)) => {
                 let chunk = conversation.send(cluster.now);
-                let percent = match conversation.has_committed() {
-                    true => CUT_AFTER_EXEC_PERCENT,
-                    false => CUT_PERCENT,
-                };
+                let percent = if conversation.has_committed() { CUT_AFTER_EXEC_PERCENT } else { CUT_PERCENT };
                 if conversation.is_sent() && state.cut_draw.is_some_and(|draw| draw < percent) {
                     let node = state.node;
                     cluster.cut_off_from_peers(node);
@@ -253,9 +250,10 @@ impl RedisClients {
             None => {
                 let node = state.node;
                 let must_be_served = state.must_be_served;
-                let patience = match must_be_served && cluster.majority().contains(&node) {
-                    true => 4 * cluster.nodes[node].redis_timeout,
-                    false => REPLY_TIMEOUT,
+                let patience = if must_be_served && cluster.majority().contains(&node) {
+                    4 * cluster.nodes[node].redis_timeout
+                } else {
+                    REPLY_TIMEOUT
                 };
                 self.set_timer(cluster, client, patience, Timer::ReplyTimeout);
             }

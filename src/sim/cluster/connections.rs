@@ -229,9 +229,10 @@ impl Cluster {
             self.close_connection(connection, dialler, self.now);
             return Ok(None);
         }
-        let (arrival, event) = match refused {
-            true => (Arrival::DialFailed(connection, DialFailure::Refused), ClientEvent::Refused),
-            false => (Arrival::Connected(connection), ClientEvent::Connected),
+        let (arrival, event) = if refused {
+            (Arrival::DialFailed(connection, DialFailure::Refused), ClientEvent::Refused)
+        } else {
+            (Arrival::Connected(connection), ClientEvent::Connected)
         };
         match dialler {
             Host::Node(node) => self.arrive(node, arrival).map(|()| None),

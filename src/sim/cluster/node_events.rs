@@ -275,9 +275,10 @@ impl Cluster {
 
     /// Begins or ends a duel at a node, if it is up. In a duel, the node campaigns without a pre-vote.
     pub(crate) fn set_duel(&mut self, node: usize, is_on: bool) -> Result<(), Violation> {
-        match self.nodes[node].is_up() {
-            true => self.arrive(node, Arrival::Input(Box::new(Input::Duel { is_on }))),
-            false => Ok(()),
+        if self.nodes[node].is_up() {
+            self.arrive(node, Arrival::Input(Box::new(Input::Duel { is_on })))
+        } else {
+            Ok(())
         }
     }
 

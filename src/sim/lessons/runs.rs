@@ -37,9 +37,10 @@ impl Lesson {
     /// The lesson with that run. `holds`: the seed succeeds with the rule kept. `is_whole`: with all lines of the run and
     /// a diagram, instead of only the violation.
     pub fn story(&self, smallest: &SmallestRun, holds: bool, is_whole: bool) -> String {
-        let run = match is_whole {
-            true => format!("{}\n\n```mermaid\n{}```", smallest.story(), smallest.mermaid()),
-            false => smallest.violation.to_string(),
+        let run = if is_whole {
+            format!("{}\n\n```mermaid\n{}```", smallest.story(), smallest.mermaid())
+        } else {
+            smallest.violation.to_string()
         };
         let kept = if holds { "holds" } else { "FAILS, too, which is a defect" };
         let text = self.text();

@@ -169,12 +169,11 @@ impl Sockets {
     fn probe(&mut self, now: Time, node: NodeId, own: &Hello) -> (Probe, Option<ConnectionId>) {
         let name = address_of(node);
         let address = address_of(node);
-        let (result, id) = match matches!(&own.kind, HelloKind::Node(own) if own.node == node) {
-            true => (Ok(own.clone().into()), None),
-            false => {
-                let state = State::new(Role::Dialling(ANYONE), now);
-                (Err("no answer".into()), Some(self.begin_dial(now, node, state)))
-            }
+        let (result, id) = if matches!(&own.kind, HelloKind::Node(own) if own.node == node) {
+            (Ok(own.clone().into()), None)
+        } else {
+            let state = State::new(Role::Dialling(ANYONE), now);
+            (Err("no answer".into()), Some(self.begin_dial(now, node, state)))
         };
         (Probe { name, address, result }, id)
     }

@@ -180,9 +180,10 @@ impl Reader {
             _ if self.must_abort => Err("the transaction must not run after a failed WATCH or a refused command"),
             Reply::Null if self.may_abort => Ok(None),
             Reply::Null => {
-                self.evidence.events.push(match self.has_rewatched {
-                    true => "Redis aborts, two WATCHes",
-                    false => "Redis aborts",
+                self.evidence.events.push(if self.has_rewatched {
+                    "Redis aborts, two WATCHes"
+                } else {
+                    "Redis aborts"
                 });
                 Ok(Some(Action::Abort { has_forgetful_node: self.has_forgetful_node }))
             }

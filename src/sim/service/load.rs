@@ -210,9 +210,10 @@ impl Load<'_> {
     /// Renews the TTL of the large value many times at once, through `node`.
     fn renew(&mut self, node: usize) -> Result<(), Violation> {
         self.world.cluster.shared.counts.borrow_mut().mark(EVENTS[3]);
-        let (dialect, command) = match self.rng.bool() {
-            true => (Dialect::Redis, resp(&["EXPIRE", &key("large"), "600"])),
-            false => (Dialect::Debug, format!("expire {} 600s\n", key("large"))),
+        let (dialect, command) = if self.rng.bool() {
+            (Dialect::Redis, resp(&["EXPIRE", &key("large"), "600"]))
+        } else {
+            (Dialect::Debug, format!("expire {} 600s\n", key("large")))
         };
         let begun = self.world.cluster.now;
         self.beside_small_writes(dialect, vec![(node, command); RENEWALS])?;
@@ -283,10 +284,7 @@ impl Load<'_> {
                 )?;
                 let is_due = !writer.is_waiting() && self.world.cluster.now >= writer.answered_at + SMALL_WRITE_EVERY;
                 if is_due && large.iter().any(Writer::is_waiting) {
-                    let command = match self.rng.bool() {
-                        true => self.set("small", 0),
-                        false => resp(&["INCR", &key("count")]),
-                    };
+                    let command = if self.rng.bool() { self.set("small", 0) } else { resp(&["INCR", &key("count")]) };
                     self.send(self.host, writer, command);
                 }
             }

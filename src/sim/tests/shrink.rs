@@ -14,9 +14,10 @@ fn strict(options: &Options, transcript: &Transcript) -> Result<Report, Violatio
     let report = attempt(options, transcript)?;
     let summary = transcript.summary();
     let has = |number| summary.faults.contains(&number);
-    match has(2) && has(5) && summary.ops.iter().any(|id| id.number == 3) {
-        true => Err(Violation { rule: "two", text: "as the test has it".into() }),
-        false => Ok(report),
+    if has(2) && has(5) && summary.ops.iter().any(|id| id.number == 3) {
+        Err(Violation { rule: "two", text: "as the test has it".into() })
+    } else {
+        Ok(report)
     }
 }
 

@@ -333,9 +333,10 @@ impl Search {
         let is_known = |(id, roster): &(u64, &[RosterEntry])| {
             self.founders(&world, roster).iter().all(|founder| founder.store == Some(*id))
         };
-        match !stores.is_empty() && stores.iter().all(is_known) {
-            true => Ok(()),
-            false => Err("liveness: repeating the commands does not finish the founding"),
+        if !stores.is_empty() && stores.iter().all(is_known) {
+            Ok(())
+        } else {
+            Err("liveness: repeating the commands does not finish the founding")
         }
     }
 

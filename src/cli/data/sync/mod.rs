@@ -96,9 +96,12 @@ pub(in crate::cli) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
     let mut written = Written::default();
     let outcome = match reason_to_stop(args, &steps, planned)? {
         Some(outcome) => Ok(outcome),
-        None => writes::write(&mut client, &writes, &mut written).map(|is_complete| match is_complete {
-            true => Outcome::Written,
-            false => Outcome::Differs("one of these keys has changed meanwhile; repeat the command to compare again"),
+        None => writes::write(&mut client, &writes, &mut written).map(|is_complete| {
+            if is_complete {
+                Outcome::Written
+            } else {
+                Outcome::Differs("one of these keys has changed meanwhile; repeat the command to compare again")
+            }
         }),
     };
     let code = match outcome {

@@ -49,9 +49,10 @@ impl Verdict {
 pub(super) fn steps(mut folder: Folder, entries: &[Entry], prefix: &[u8], may_delete: bool) -> Vec<Step> {
     let mut steps = Vec::new();
     for entry in entries {
-        match entry.key.strip_prefix(prefix).is_some_and(is_ignored) {
-            true => folder.ignored.push(entry.key.clone()),
-            false => steps.extend(compare(entry, folder.files.remove(&entry.key), may_delete)),
+        if entry.key.strip_prefix(prefix).is_some_and(is_ignored) {
+            folder.ignored.push(entry.key.clone())
+        } else {
+            steps.extend(compare(entry, folder.files.remove(&entry.key), may_delete))
         }
     }
     for (key, new) in folder.files {

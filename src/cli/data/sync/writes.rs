@@ -97,9 +97,10 @@ fn transaction(batch: &[&Step]) -> Txn {
     let mut txn = Txn::default();
     for step in batch {
         txn.conditions.push(Condition { key: step.key.clone(), test: Test::of_version(step.version) });
-        txn.then.push(match step.verdict == Verdict::Delete {
-            true => Action::del(step.key.clone()),
-            false => Action::put(step.key.clone(), step.new.clone()),
+        txn.then.push(if step.verdict == Verdict::Delete {
+            Action::del(step.key.clone())
+        } else {
+            Action::put(step.key.clone(), step.new.clone())
         });
     }
     txn

@@ -132,10 +132,7 @@ impl Writer<'_> {
                 Test::Lease => !ended.contains(&condition.key),
                 test => *test == Test::of_version(value.as_ref().map_or(0, |value| value.version)),
             };
-            match write.conditions.iter().all(holds) {
-                true => batch.push(write),
-                false => self.skip(write, CHANGED),
-            }
+            if write.conditions.iter().all(holds) { batch.push(write) } else { self.skip(write, CHANGED) }
         }
         Ok(batch.len() < before)
     }

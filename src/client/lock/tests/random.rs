@@ -246,10 +246,7 @@ impl World {
             };
             self.receive(index, pending.sent, now, end);
         }
-        match self.processes[index].hold.is_some() {
-            true => self.work(index, now),
-            false => self.claim(index, now),
-        }
+        if self.processes[index].hold.is_some() { self.work(index, now) } else { self.claim(index, now) }
     }
 
     fn claim(&mut self, index: usize, now: Time) {

@@ -68,9 +68,10 @@ impl ClientRecords {
     ) -> Admission<'_> {
         let first = self.records.get(id).and_then(|client| client.replies.get(0));
         if let Some(first) = first.filter(|_| rules.run_writes_once) {
-            return match first.mark == KEYED && first.number == number {
-                true => Admission::Repeat(first.done.clone()),
-                false => Admission::Refused(Refusal::NumberReused),
+            return if first.mark == KEYED && first.number == number {
+                Admission::Repeat(first.done.clone())
+            } else {
+                Admission::Refused(Refusal::NumberReused)
             };
         }
         let is_full = self.records.len() >= KEYED_CLIENTS_MAX || self.bytes() >= REPLIES_BYTES_MAX / 2;

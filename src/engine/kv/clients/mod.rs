@@ -214,9 +214,12 @@ impl ClientRecords {
 
     /// Removes records that no write can need any more, a bounded number of them. Returns their ids.
     pub(super) fn remove_expired(&mut self, now: LogTime, rules: Rules) -> Vec<u128> {
-        let is_over = |records: &Records<Client>, group: u64, id: u128| match rules.keep_client_records {
-            true => now.0 > ((group + 1) * GROUP_MS).saturating_add(GRACE_MS),
-            false => records.get(id).is_some_and(|client| now > client.until),
+        let is_over = |records: &Records<Client>, group: u64, id: u128| {
+            if rules.keep_client_records {
+                now.0 > ((group + 1) * GROUP_MS).saturating_add(GRACE_MS)
+            } else {
+                records.get(id).is_some_and(|client| now > client.until)
+            }
         };
         let mut removed = Vec::new();
         while removed.len() < EXPIRED_MAX

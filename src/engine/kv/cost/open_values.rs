@@ -74,9 +74,10 @@ impl OpenValues {
             self.short_bytes = self.short_bytes.max(longest);
             return;
         }
-        let length = match self.by_key.len() < KEYS_MAX {
-            true => self.by_key.entry(hash(key)).or_default(),
-            false => self.by_key.get_mut(&hash(key)).unwrap_or(&mut self.of_any),
+        let length = if self.by_key.len() < KEYS_MAX {
+            self.by_key.entry(hash(key)).or_default()
+        } else {
+            self.by_key.get_mut(&hash(key)).unwrap_or(&mut self.of_any)
         };
         *length = length.and(OpenLength { longest, appended });
     }

@@ -84,9 +84,10 @@ impl Expiry {
 
     /// The deadline or the lease.
     pub fn lifetime(self) -> Lifetime {
-        match self.is_leased() {
-            true => Lifetime::Leased(LeaseNumber(self.word() >> INDEX_BITS)),
-            false => Lifetime::Until(self.time()),
+        if self.is_leased() {
+            Lifetime::Leased(LeaseNumber(self.word() >> INDEX_BITS))
+        } else {
+            Lifetime::Until(self.time())
         }
     }
 

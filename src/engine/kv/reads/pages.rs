@@ -89,9 +89,12 @@ impl State {
         }
         let Some(bounds) = bounds_of(range) else { return };
         let entries = range_order(range, self.store().range(bounds));
-        filling.walk(range, entries, |filling, key, stored| match self.hides(stored) {
-            true => filling.skipped += 1,
-            false => filling.push(self, (key, stored), range.content, now),
+        filling.walk(range, entries, |filling, key, stored| {
+            if self.hides(stored) {
+                filling.skipped += 1;
+            } else {
+                filling.push(self, (key, stored), range.content, now)
+            }
         });
     }
 

@@ -55,15 +55,14 @@ impl Chain {
         ballot: Ballot,
         part: &Part<impl AsRef<[u8]>>,
     ) -> Option<Chain> {
-        let mut chain = match slot == part.first {
-            true => {
-                // All parts but the last are equally long. A buffer that doubles would take up to twice the memory.
-                let parts = part.last.0.saturating_sub(part.first.0).saturating_add(1);
-                let bytes = parts.saturating_mul(part.bytes.as_ref().len() as u64).min(RESERVED_BYTES_MAX);
-                let body = Vec::with_capacity(bytes as usize);
-                Chain { ballot, first: part.first, last: part.last, body, batch: None }
-            }
-            false => before.filter(|chain| chain.takes(ballot, part))?,
+        let mut chain = if slot == part.first {
+            // All parts but the last are equally long. A buffer that doubles would take up to twice the memory.
+            let parts = part.last.0.saturating_sub(part.first.0).saturating_add(1);
+            let bytes = parts.saturating_mul(part.bytes.as_ref().len() as u64).min(RESERVED_BYTES_MAX);
+            let body = Vec::with_capacity(bytes as usize);
+            Chain { ballot, first: part.first, last: part.last, body, batch: None }
+        } else {
+            before.filter(|chain| chain.takes(ballot, part))?
         };
         chain.body.extend_from_slice(part.bytes.as_ref());
         Some(chain)

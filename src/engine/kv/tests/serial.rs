@@ -98,9 +98,10 @@ fn native_write(rng: &mut Rng, model: &State) -> Op {
     let lease = LEASE.into();
     let ttl_ms = 60;
     let actions = vec![Action::Grant { lease, ttl_ms }, action];
-    Op::Txn(Box::new(match rng.bool() {
-        true => Txn::default().then(actions),
-        false => Txn::when([Condition::value("absent", "")]).otherwise(actions),
+    Op::Txn(Box::new(if rng.bool() {
+        Txn::default().then(actions)
+    } else {
+        Txn::when([Condition::value("absent", "")]).otherwise(actions)
     }))
 }
 
@@ -113,10 +114,7 @@ fn scan(view: &mut dyn View, start: &[u8], limit: usize) -> Result<Vec<String>, 
     let mut keys = Vec::new();
     view.scan((Bound::Included(start), Bound::Unbounded), &mut |key, found| {
         keys.push(describe(key, Some(found)));
-        match keys.len() < limit {
-            true => ControlFlow::Continue(()),
-            false => ControlFlow::Break(()),
-        }
+        if keys.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
     Ok(keys)
 }

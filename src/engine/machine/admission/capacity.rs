@@ -182,9 +182,10 @@ impl Capacity {
     pub(in crate::machine) fn measure(&mut self, memory: Memory, state: &State) -> Option<Note> {
         let usage = state.usage();
         let is_short = self.memory.measure(memory, (usage, state.history_bytes() as u64), self.quota.bytes)?;
-        Some(match is_short {
-            true => Note::MemoryShort { memory, usage, quota: self.own_quota_bytes() },
-            false => Note::MemoryAvailable,
+        Some(if is_short {
+            Note::MemoryShort { memory, usage, quota: self.own_quota_bytes() }
+        } else {
+            Note::MemoryAvailable
         })
     }
 

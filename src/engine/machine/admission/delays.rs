@@ -44,9 +44,10 @@ pub fn busy_for(wait: Duration) -> Outcome {
 /// `forward-is-recent`: a write that was delayed on its way must not run long after its client has given up. The next attempt
 /// names a newer heartbeat.
 pub(in crate::machine) fn check_forward(names_recent_heartbeat: bool) -> Result<(), Outcome> {
-    match names_recent_heartbeat {
-        true => Ok(()),
-        false => Err(refuse(Code::Busy, "the write was delayed on its way to the leader".into())),
+    if names_recent_heartbeat {
+        Ok(())
+    } else {
+        Err(refuse(Code::Busy, "the write was delayed on its way to the leader".into()))
     }
 }
 

@@ -42,9 +42,10 @@ pub(in crate::machine) fn check_watches(bytes: usize, memory_bytes: Option<u64>)
 /// Whether a connection with `own` of `all` reads at old revisions may begin another. It gets no more places than remain free,
 /// so that it cannot lock the others out.
 pub(in crate::machine) fn check_old_read(own: usize, all: usize) -> Result<(), Outcome> {
-    match own + all < OLD_READS_MAX {
-        true => Ok(()),
-        false => Err(refuse(Code::Busy, "too many reads at old revisions are in progress".into())),
+    if own + all < OLD_READS_MAX {
+        Ok(())
+    } else {
+        Err(refuse(Code::Busy, "too many reads at old revisions are in progress".into()))
     }
 }
 

@@ -49,9 +49,10 @@ impl QueueLimits {
 
     /// `uploads-are-bounded`: whether a peer may begin to send a write of `bytes` in parts, beside others of `reserved_bytes`.
     pub(in crate::machine) fn check_upload(self, bytes: usize, reserved_bytes: usize) -> Result<(), Outcome> {
-        match reserved_bytes == 0 || reserved_bytes + bytes <= self.bytes {
-            true => Ok(()),
-            false => Err(refuse(Code::Busy, "other large requests fill the leader's --queue-bytes".into())),
+        if reserved_bytes == 0 || reserved_bytes + bytes <= self.bytes {
+            Ok(())
+        } else {
+            Err(refuse(Code::Busy, "other large requests fill the leader's --queue-bytes".into()))
         }
     }
 }
@@ -59,9 +60,10 @@ impl QueueLimits {
 /// Refuses to forward a large read, because only writes can be forwarded in parts. A node forwards reads when it is
 /// behind, so it can serve the read itself once it has caught up.
 pub(in crate::machine) fn check_forwarded_read(op: &RequestOp) -> Result<(), Outcome> {
-    match op.write().is_none() && op.is_large() {
-        true => Err(refuse(Code::Busy, "the read is too large for a node that is behind to forward it".into())),
-        false => Ok(()),
+    if op.write().is_none() && op.is_large() {
+        Err(refuse(Code::Busy, "the read is too large for a node that is behind to forward it".into()))
+    } else {
+        Ok(())
     }
 }
 

@@ -110,12 +110,13 @@ impl QuotaCheck<'_> {
             0 => String::new(),
             _ => format!(" and a reserve of {}", round_size(reserve)),
         };
-        let advice = match is_lowered {
-            true => format!(
+        let advice = if is_lowered {
+            format!(
                 "{node} is short of memory and has lowered its quota: delete keys, restart it to defragment its memory, \
                  or give it more"
-            ),
-            false => "delete keys, or raise --quota".into(),
+            )
+        } else {
+            "delete keys, or raise --quota".into()
         };
         let [limit, used, growth] = [limit, used, growth].map(round_size);
         let words =

@@ -254,9 +254,10 @@ impl Clients {
         (agreement, state): (&Agreement<'_>, &State),
     ) -> Result<(), Outcome> {
         let bytes = request_bytes(&request);
-        match request.op.is_stale_read() {
-            true => self.queue_limits.check_stale_read(self.waiting().reads)?,
-            false => self.check_queues(bytes)?,
+        if request.op.is_stale_read() {
+            self.queue_limits.check_stale_read(self.waiting().reads)?
+        } else {
+            self.check_queues(bytes)?
         }
         if let RequestOp::Write(Op::Open) = request.op {
             places::check_session(state, request.session.id)?;

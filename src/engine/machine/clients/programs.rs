@@ -248,10 +248,13 @@ impl Programs {
             Effects { base: state.applied(), is_conditional: ran.is_conditional, encoded: ran.encoded, reply: None };
         let mut large_reply = None;
         match end {
-            End::Reply(reply) => match room.logs_reply(effects.encoded.len(), reply.len(), &runner.limits) {
-                true => effects.reply = Some(reply),
-                false => large_reply = Some(reply),
-            },
+            End::Reply(reply) => {
+                if room.logs_reply(effects.encoded.len(), reply.len(), &runner.limits) {
+                    effects.reply = Some(reply);
+                } else {
+                    large_reply = Some(reply);
+                }
+            }
             // The overlay has the effects of the finished units, so the log must have them too.
             _ if !effects.encoded.is_empty() => {}
             End::Later if needs_chain.get() && !call.attempt.is_full() => return Prepared::Slow(Attempt::Chain),

@@ -61,9 +61,10 @@ impl Clients {
     /// Whether this node has the memory to receive a request of this size. Its gateway asks before it reads on. The buffers
     /// have space for one that fits an ordinary frame.
     pub fn check_long_request(&self, bytes: usize) -> Result<(), Outcome> {
-        match bytes > HEADER_BYTES + FRAME_BYTES_MAX {
-            true => check_write(self.runner.limits.own_memory, bytes as u64, 0),
-            false => Ok(()),
+        if bytes > HEADER_BYTES + FRAME_BYTES_MAX {
+            check_write(self.runner.limits.own_memory, bytes as u64, 0)
+        } else {
+            Ok(())
         }
     }
 

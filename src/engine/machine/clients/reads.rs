@@ -210,10 +210,7 @@ impl Reads {
         out: &mut Outbox,
         directives: &mut Vec<Directive>,
     ) {
-        let confirmed = match self.rules.confirm_reads {
-            true => agreement.confirmed_round,
-            false => u64::MAX,
-        };
+        let confirmed = if self.rules.confirm_reads { agreement.confirmed_round } else { u64::MAX };
         let clocks = LazyCell::new(clocks);
         if let Role::Leader(ballot) = agreement.role {
             for (to, ask) in self.pending.take_ready(confirmed, state.applied()) {

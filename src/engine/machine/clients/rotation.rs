@@ -71,10 +71,7 @@ impl<T> Rotation<T> {
     pub(super) fn take_if(&mut self, is_taken: &impl Fn(&T) -> bool, taken: &mut Vec<T>) {
         let before = taken.len();
         for item in std::mem::take(&mut self.items) {
-            match is_taken(&item) {
-                true => taken.push(item),
-                false => self.items.push_back(item),
-            }
+            if is_taken(&item) { taken.push(item) } else { self.items.push_back(item) }
         }
         self.groups.retain(|name, group| {
             group.take_if(is_taken, taken);

@@ -97,9 +97,10 @@ impl WriteQueue {
         if !is_long && self.long > 0 {
             self.pass_first_long(write.service_since, write.bytes);
         }
-        match is_long || self.long == 0 {
-            true => self.queue.push_back(write),
-            false => self.queue.insert(self.len() - self.long, write),
+        if is_long || self.long == 0 {
+            self.queue.push_back(write)
+        } else {
+            self.queue.insert(self.len() - self.long, write)
         }
         self.long += usize::from(is_long);
     }

@@ -412,10 +412,13 @@ impl Writes {
                         None => self.large_replies.begin_logged(requester, &commands[index], done, waiter.deadline),
                     }
                 }
-                Applied::Done(mut done) => match state.restore_large_values(&commands[index].op, &mut done.answer) {
-                    true => Outcome::Done(Served::Done(done)),
-                    false => refuse(Code::TooLarge, LARGE_VALUE_LOST.into()),
-                },
+                Applied::Done(mut done) => {
+                    if state.restore_large_values(&commands[index].op, &mut done.answer) {
+                        Outcome::Done(Served::Done(done))
+                    } else {
+                        refuse(Code::TooLarge, LARGE_VALUE_LOST.into())
+                    }
+                }
                 Applied::Refused(refusal) => refused(refusal, &commands[index], state),
             };
             reply(requester, outcome, agreement, directives);

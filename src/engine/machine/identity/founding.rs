@@ -118,10 +118,7 @@ impl Founding {
         if !self.roster.is_empty() && self.roster != roster {
             self.replaced.insert(self.cluster_id);
         }
-        self.cluster_id = match roster.is_empty() {
-            true => 0,
-            false => cluster_id(&self.cluster_name, &roster),
-        };
+        self.cluster_id = if roster.is_empty() { 0 } else { cluster_id(&self.cluster_name, &roster) };
         self.roster = roster;
         self.roster_record = record;
         self.confirmed.clear();

@@ -113,9 +113,10 @@ impl Identity {
             return;
         }
         self.weakness = self.weakness.or(self.own_weakness(hello, peer));
-        match self.founding.has_founded() {
-            true => self.members.hear_of(&members::config_of(peer)),
-            false => self.excluded_by = Some(peer.node),
+        if self.founding.has_founded() {
+            self.members.hear_of(&members::config_of(peer))
+        } else {
+            self.excluded_by = Some(peer.node);
         }
     }
 }

@@ -130,9 +130,10 @@ impl Identity {
             // A founded node takes second-hand addresses only from founded peers, because only those have shown that
             // they belong to its cluster.
             hints.extend(answer.addresses.iter().filter(|_| peer.founded || !is_founded));
-            match !is_founded && peer.founded && config_of(peer).lists(own) {
-                true => drop(invited.insert(peer.node)),
-                false => self.on_excluded(&answer.hello),
+            if !is_founded && peer.founded && config_of(peer).lists(own) {
+                drop(invited.insert(peer.node))
+            } else {
+                self.on_excluded(&answer.hello)
             }
         }
         for (node, address) in hints {

@@ -222,9 +222,10 @@ impl Identity {
 
     /// The ids in the `--cluster` of this node, or of a peer that it has met. `None` for a node with `--join`.
     pub(super) fn listed_by(&self, node: NodeId) -> Option<Vec<NodeId>> {
-        match node == self.info.node {
-            true => self.join.is_none().then(|| self.announced_list()),
-            false => self.members.listed_by(node).map(<[NodeId]>::to_vec),
+        if node == self.info.node {
+            self.join.is_none().then(|| self.announced_list())
+        } else {
+            self.members.listed_by(node).map(<[NodeId]>::to_vec)
         }
     }
 
@@ -315,10 +316,7 @@ impl Identity {
 
     /// The address that a node advertises, or else the one that this node has for it; empty if there is none.
     pub(super) fn address_of(&self, node: NodeId) -> Arc<str> {
-        match node == self.info.node {
-            true => Arc::clone(&self.info.advertise),
-            false => self.members.address_of(node),
-        }
+        if node == self.info.node { Arc::clone(&self.info.advertise) } else { self.members.address_of(node) }
     }
 
     /// The id of the cluster; 0 without a roster.

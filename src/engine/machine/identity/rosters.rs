@@ -83,9 +83,10 @@ impl Identity {
         let NodeInfo { node, cluster_name, incarnation, .. } = &self.info;
         self.origin.check(cluster_name, roster, *node)?;
         // A member holds the backup of its cluster until its first own snapshot, also if its log is lost meanwhile.
-        match self.state_loss.mark_of_loss().is_some() {
-            true => Ok(()),
-            false => self.origin.check_founder(roster, (*node, *incarnation)),
+        if self.state_loss.mark_of_loss().is_some() {
+            Ok(())
+        } else {
+            self.origin.check_founder(roster, (*node, *incarnation))
         }
     }
 

@@ -161,9 +161,10 @@ impl StateLoss {
     /// recover, so any peer will do, if it still knows its cluster (`is_founded_learner`).
     pub(super) fn witnesses(&self, config: &Announcement, is_founded_learner: bool) -> (Vec<NodeId>, usize) {
         let reported = self.reported.iter().copied();
-        match is_founded_learner {
-            false => (reported.filter(|peer| config.voters.contains(peer)).collect(), witnesses_needed(config)),
-            true => (reported.collect(), 1),
+        if is_founded_learner {
+            (reported.collect(), 1)
+        } else {
+            (reported.filter(|peer| config.voters.contains(peer)).collect(), witnesses_needed(config))
         }
     }
 

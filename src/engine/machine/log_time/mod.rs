@@ -180,9 +180,10 @@ impl Timekeeper {
     /// not chosen can reappear later, so it must not be far ahead.
     fn run_limit(&self, state: &State) -> Duration {
         let is_open = |term: &Term| term.is_past_barrier && term.last_stamped.0 > state.applied();
-        match state.has(Capability::Timeline) && (state.has_ttls() || self.term.as_ref().is_some_and(is_open)) {
-            true => Duration::MAX,
-            false => IDLE_ENTRY_EVERY + self.election_timeout,
+        if state.has(Capability::Timeline) && (state.has_ttls() || self.term.as_ref().is_some_and(is_open)) {
+            Duration::MAX
+        } else {
+            IDLE_ENTRY_EVERY + self.election_timeout
         }
     }
 
@@ -363,9 +364,10 @@ impl Timekeeper {
     fn propose_barrier(&mut self, now: Time, ballot: Ballot, replica: &mut Replica, state: &State, out: &mut Outbox) {
         let has_timeline = state.has(Capability::Timeline);
         let stamp = Stamp { ballot: if has_timeline { ballot } else { Ballot::ZERO }, ..Stamp::default() };
-        let slot = match self.has_barriers {
-            true => replica.propose(now, body::stamped_noop(stamp, 0), out).expect("this node leads"),
-            false => replica.first_open().prev(),
+        let slot = if self.has_barriers {
+            replica.propose(now, body::stamped_noop(stamp, 0), out).expect("this node leads")
+        } else {
+            replica.first_open().prev()
         };
         let term = self.term.get_or_insert_with(|| Term {
             ballot,
@@ -429,10 +431,7 @@ impl Timekeeper {
         let is_idle = self.idle_entry_at(state).is_some_and(|at| now >= at);
         let wanted = due.div_ceil(keys_per_entry).max(is_idle.into());
         let open = (replica.first_open().0 - 1 - state.applied().0) as usize + usize::from(demand.has_writes);
-        let free_bytes = match demand.is_awaited && due > 0 {
-            true => AWAITED_NOOP_BYTES,
-            false => self.reserve_for_votes,
-        };
+        let free_bytes = if demand.is_awaited && due > 0 { AWAITED_NOOP_BYTES } else { self.reserve_for_votes };
         for _ in open..wanted {
             if !replica.hears_quorum(now) || !replica.has_room_at_quorum(free_bytes) {
                 return;

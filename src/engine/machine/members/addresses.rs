@@ -49,9 +49,10 @@ impl Addresses<'_> {
     /// works on one machine only.
     fn moved_to(&self, member: &Member) -> Option<Arc<str>> {
         let advertised = self.advertised_by(member.node).filter(|at| **at != member.address)?;
-        let works = match member.node == self.settings.node {
-            true => self.is_dialled_by_lists_at(&advertised),
-            false => self.identity.members.reached_at(member.node) == Some(&advertised),
+        let works = if member.node == self.settings.node {
+            self.is_dialled_by_lists_at(&advertised)
+        } else {
+            self.identity.members.reached_at(member.node) == Some(&advertised)
         };
         (works && (!is_loopback(&advertised) || is_loopback(&member.address))).then_some(advertised)
     }

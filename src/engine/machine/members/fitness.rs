@@ -71,10 +71,7 @@ impl Fitness<'_> {
             None if is_older => "runs an older build".into(),
             None => NOT_CONNECTED.into(),
         })?;
-        let since = match node == self.settings.node {
-            true => Some(self.started),
-            false => self.reports.keeps_up_since(node),
-        };
+        let since = if node == self.settings.node { Some(self.started) } else { self.reports.keeps_up_since(node) };
         // A voter leaves slow peers out of its report, so a missing peer may be slow and not down.
         let is_slow = |voter| self.delays.is_slow(voter) && self.report(voter).is_some();
         let may_omit = |voter| [node, self.settings.node].contains(&voter) || is_slow(voter);
@@ -100,9 +97,10 @@ impl Fitness<'_> {
                 report.free_bytes >> 20,
                 self.settings.disk_reserve >> 20
             )),
-            Some(report) if self.lacks_memory(node) => Err(match report.quota().is_lowered() {
-                true => format!("{node} is short of memory"),
-                false => format!("the data exceeds the --quota of {node}"),
+            Some(report) if self.lacks_memory(node) => Err(if report.quota().is_lowered() {
+                format!("{node} is short of memory")
+            } else {
+                format!("the data exceeds the --quota of {node}")
             }),
             _ if current_for < span.max(self.identity.read_lease_length()) => {
                 Err(format!("{node} has only just caught up"))
@@ -147,10 +145,7 @@ impl Fitness<'_> {
     pub(super) fn check_change(&self, members: &[Member], next: &[Member]) -> Result<(), String> {
         let voters = plan::voters(next);
         self.check_majority(&voters)?;
-        match voters == plan::voters(members) {
-            true => Ok(()),
-            false => self.check_lists(next),
-        }
+        if voters == plan::voters(members) { Ok(()) } else { self.check_lists(next) }
     }
 
     /// `change-needs-current-majority`. A voter that lags cannot vote before it has applied the old configuration's slots.

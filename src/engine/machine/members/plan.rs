@@ -46,10 +46,7 @@ pub(super) fn change(before: &[Member], add: &[NewMember], remove: &[NodeId]) ->
     if before.iter().any(is_joining) && targets(before) != targets(&members) {
         return Err(Refusal::InProgress);
     }
-    Ok(match members.iter().any(is_joining) {
-        true => members,
-        false => finish(&members),
-    })
+    Ok(if members.iter().any(is_joining) { members } else { finish(&members) })
 }
 
 /// Refuses a replacement whose "new" node is already a member with that role. The request would then only remove a

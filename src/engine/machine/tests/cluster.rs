@@ -232,10 +232,9 @@ impl Cluster {
         while self.now < until {
             self.deliver();
             let awake = self.nodes.iter().filter(|(id, _)| !self.paused.contains(id));
-            let deadlines = awake.filter_map(|(_, Node { machine, .. })| match machine.is_pausing() {
-                true => Some(self.now),
-                false => machine.deadline(),
-            });
+            let deadlines = awake.filter_map(
+                |(_, Node { machine, .. })| if machine.is_pausing() { Some(self.now) } else { machine.deadline() },
+            );
             let next = deadlines.min().unwrap_or(until).min(until);
             self.now = next.max(self.now + Duration::from_millis(1));
             for id in self.nodes.keys().copied().collect::<Vec<_>>() {
@@ -370,9 +369,10 @@ impl Cluster {
         if is_cut_off || !is_linked(&from, &to) || !self.nodes.contains_key(&to) {
             return;
         }
-        match self.holds.as_ref().is_some_and(|holds| holds(to, &input)) {
-            true => self.held.push((to, input)),
-            false => self.inputs.push_back((to, input)),
+        if self.holds.as_ref().is_some_and(|holds| holds(to, &input)) {
+            self.held.push((to, input))
+        } else {
+            self.inputs.push_back((to, input))
         }
     }
 

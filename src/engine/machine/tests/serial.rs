@@ -50,9 +50,10 @@ fn a_leader_with_open_slots_gives_the_replies_of_a_serial_run() {
                 let is_program = rng.bool();
                 let key = rng.char('a'..='d');
                 let value = rng.alphabetic();
-                let op = match is_program {
-                    true => Op::Program(format!("append {key} {value}").into()),
-                    false => put_of(key.to_string(), value.to_string()),
+                let op = if is_program {
+                    Op::Program(format!("append {key} {value}").into())
+                } else {
+                    put_of(key.to_string(), value.to_string())
                 };
                 writes.push(Write { request: cluster.write(leader, op), is_program, key, value });
             }
@@ -69,9 +70,10 @@ fn a_leader_with_open_slots_gives_the_replies_of_a_serial_run() {
         let mut model = BTreeMap::<char, String>::new();
         for write in &writes {
             let value = model.entry(write.key).or_default();
-            match write.is_program {
-                true => assert_eq!(done(&cluster, write).answer, Answer::Program(format!("{value};").into())),
-                false => value.clear(),
+            if write.is_program {
+                assert_eq!(done(&cluster, write).answer, Answer::Program(format!("{value};").into()))
+            } else {
+                value.clear()
             }
             value.push(write.value);
         }

@@ -32,9 +32,10 @@ pub(super) fn changes_after<'a>(
     range: &Range,
     state: &'a State,
 ) -> Option<Box<dyn Iterator<Item = Source<'a>> + 'a>> {
-    Some(match range.content.has_previous() {
-        true => Box::new(state.past_changes(revision)?.map(Source::Past)),
-        false => Box::new(state.changes_after(revision)?.map(Source::Recent)),
+    Some(if range.content.has_previous() {
+        Box::new(state.past_changes(revision)?.map(Source::Past))
+    } else {
+        Box::new(state.changes_after(revision)?.map(Source::Recent))
     })
 }
 

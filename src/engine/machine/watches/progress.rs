@@ -85,10 +85,7 @@ impl Progress {
     /// When a report or a round is due.
     pub(super) fn deadline(&self) -> Option<Time> {
         let first = self.first_at().into_iter().chain(self.retry_at()).min()?;
-        Some(match self.needs_round {
-            true => first.min(self.round_at + ROUND_PAUSE),
-            false => first,
-        })
+        Some(if self.needs_round { first.min(self.round_at + ROUND_PAUSE) } else { first })
     }
 
     fn retry_at(&self) -> Option<Time> {

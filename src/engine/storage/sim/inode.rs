@@ -26,10 +26,7 @@ pub(super) struct Inode {
 
 /// The blocks that contain any of these bytes.
 fn blocks(bytes: Range<u64>) -> Range<u64> {
-    match bytes.is_empty() {
-        true => 0..0,
-        false => bytes.start / BLOCK_BYTES..bytes.end.div_ceil(BLOCK_BYTES),
-    }
+    if bytes.is_empty() { 0..0 } else { bytes.start / BLOCK_BYTES..bytes.end.div_ceil(BLOCK_BYTES) }
 }
 
 impl Inode {

@@ -88,9 +88,10 @@ fn a_crash_at_any_step_of_a_restore_leaves_all_keys_or_a_refused_directory() {
                 assert!(step > 8, "a restore takes some operations");
                 break;
             }
-            match seed % 8 < 2 {
-                true => target.kill(),
-                false => target.crash(),
+            if seed % 8 < 2 {
+                target.kill()
+            } else {
+                target.crash()
             }
             if step > STEPS_OF_MARKING || !target.list().unwrap().is_empty() {
                 backup.check_after_failure(&target, &format!("seed {seed}, step {step}"));

@@ -157,13 +157,15 @@ fn a_damaged_segment_ahead_is_repaired_without_a_write_to_it() {
         let mut node = Node::with_writes(10);
         let ahead = "wal-0000000002.log";
         assert!(node.turn.storage.wal().is_ahead(2));
-        match is_cut {
-            true => node.disk.open(ahead).unwrap().truncate(5_000).unwrap(),
-            false => node.disk.overwrite(ahead, 0, &[0; 512]),
+        if is_cut {
+            node.disk.open(ahead).unwrap().truncate(5_000).unwrap()
+        } else {
+            node.disk.overwrite(ahead, 0, &[0; 512])
         }
-        match is_ending {
-            true => node.turn.finish(&mut node.env).unwrap(),
-            false => node.run_for(2),
+        if is_ending {
+            node.turn.finish(&mut node.env).unwrap()
+        } else {
+            node.run_for(2)
         }
         let damage = node.turn.snapshots.damage();
         assert_eq!((damage.found(), damage.repaired()), (1, 1));

@@ -91,10 +91,7 @@ pub(super) enum Freshness {
 impl Freshness {
     /// The first read of a request, by its parameter `stale`.
     pub(super) fn of(is_stale: bool) -> Freshness {
-        match is_stale {
-            true => Freshness::AtLeast(Slot::ZERO),
-            false => Freshness::Linearizable,
-        }
+        if is_stale { Freshness::AtLeast(Slot::ZERO) } else { Freshness::Linearizable }
     }
 }
 

@@ -171,9 +171,10 @@ mod tests {
         for byte in 0..=u8::MAX {
             let mut out = Vec::new();
             Object::write(&mut out, |object| object.bytes("key", &[b'a', byte]));
-            let expected = match byte.is_ascii() {
-                true => serde_json::json!({ "key": format!("a{}", char::from(byte)) }),
-                false => serde_json::json!({ "key_base64": STANDARD.encode([b'a', byte]) }),
+            let expected = if byte.is_ascii() {
+                serde_json::json!({ "key": format!("a{}", char::from(byte)) })
+            } else {
+                serde_json::json!({ "key_base64": STANDARD.encode([b'a', byte]) })
             };
             assert_eq!(out, expected.to_string().as_bytes());
         }

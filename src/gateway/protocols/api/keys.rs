@@ -119,9 +119,10 @@ impl Tags {
 }
 
 fn key_of(arguments: &Arguments<'_>) -> Result<Bytes, ApiError> {
-    match arguments.subject.is_empty() {
-        true => Err(ApiError::bad_request("the path names no key; GET /v1/keys lists keys")),
-        false => Ok(arguments.subject.clone()),
+    if arguments.subject.is_empty() {
+        Err(ApiError::bad_request("the path names no key; GET /v1/keys lists keys"))
+    } else {
+        Ok(arguments.subject.clone())
     }
 }
 
@@ -149,9 +150,10 @@ pub(super) fn get(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> 
 
 impl Get {
     fn read(&self) -> Progress {
-        let query = match self.is_raw {
-            true => Query::Keys(vec![self.key.clone()]),
-            false => Query::Range(Range::of_key(self.key.clone()).with_details()),
+        let query = if self.is_raw {
+            Query::Keys(vec![self.key.clone()])
+        } else {
+            Query::Range(Range::of_key(self.key.clone()).with_details())
         };
         Progress::read(query.at(self.at.revision()), self.freshness)
     }

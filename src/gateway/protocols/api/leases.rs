@@ -42,9 +42,10 @@ pub(super) fn revoke(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiErro
 }
 
 fn id_of(arguments: &Arguments<'_>) -> Result<Bytes, ApiError> {
-    match arguments.subject.is_empty() {
-        true => Err(ApiError::bad_request("the path names no lease; GET /v1/leases lists them")),
-        false => Ok(arguments.subject.clone()),
+    if arguments.subject.is_empty() {
+        Err(ApiError::bad_request("the path names no lease; GET /v1/leases lists them"))
+    } else {
+        Ok(arguments.subject.clone())
     }
 }
 

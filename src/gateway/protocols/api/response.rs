@@ -201,10 +201,7 @@ impl ApiError {
 
     /// The error for an operation that was refused, or whose outcome is unknown.
     pub(super) fn of_code(code: Code, detail: String) -> ApiError {
-        let message = match detail.is_empty() {
-            true => Cause::Code(code).words().into(),
-            false => detail,
-        };
+        let message = if detail.is_empty() { Cause::Code(code).words().into() } else { detail };
         let status = match code {
             _ if code.is_unknown() => {
                 let advice = "the write may have run, or may still run; repeat it only under its Idempotency-Key";

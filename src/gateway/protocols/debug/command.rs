@@ -221,9 +221,10 @@ pub(super) fn parse(line: &[u8]) -> Result<Option<Line>, ParseError> {
         None => return Ok(None),
         Some(first) => first == "json",
     };
-    let (words, line) = match json {
-        true => (&words[1..], line.trim_ascii_start().strip_prefix(b"json").unwrap_or(line)),
-        false => (&words[..], line),
+    let (words, line) = if json {
+        (&words[1..], line.trim_ascii_start().strip_prefix(b"json").unwrap_or(line))
+    } else {
+        (&words[..], line)
     };
     let command = match words.first() {
         Some(verb) if verb == "on" => parse_on(line, json)?,

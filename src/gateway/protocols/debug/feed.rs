@@ -15,20 +15,17 @@ pub(super) struct Follower {
 pub(super) fn write_since(event_log: &EventLog, follower: Follower, out: &mut Vec<u8>) {
     let (missed, events) = event_log.since(follower.position);
     if missed > 0 {
-        let line = match follower.json {
-            true => json!({ "missed": missed }).to_string(),
-            false => format!("missed {missed} events"),
-        };
+        let line =
+            if follower.json { json!({ "missed": missed }).to_string() } else { format!("missed {missed} events") };
         push_line(out, &line);
     }
     for event in events {
-        let line = match follower.json {
-            true => {
-                let mut line = String::new();
-                event.report().write(&mut line);
-                line
-            }
-            false => event.to_string(),
+        let line = if follower.json {
+            let mut line = String::new();
+            event.report().write(&mut line);
+            line
+        } else {
+            event.to_string()
         };
         push_line(out, &line);
     }

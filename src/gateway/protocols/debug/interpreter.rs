@@ -199,10 +199,13 @@ impl Interpreter {
                 self.follower = Some(Follower { position, json });
                 context.shared.followers.insert(context.client.id);
             }
-            Command::Trace { events } => match context.ask_for_reports(node, events, false) {
-                true => self.is_tracing = true,
-                false => self.show_trace(Err(TOO_MANY_QUESTIONS)),
-            },
+            Command::Trace { events } => {
+                if context.ask_for_reports(node, events, false) {
+                    self.is_tracing = true;
+                } else {
+                    self.show_trace(Err(TOO_MANY_QUESTIONS))
+                }
+            }
             Command::Quit => {
                 reply::ok(&mut self.out, "bye");
                 self.has_quit = true;
@@ -231,10 +234,7 @@ impl Interpreter {
     fn ready(&mut self, context: &Context<'_>, node: &Node<'_>) {
         let (view, is_ready) = views::ready(context, node);
         reply::show(&mut self.out, self.json, &view);
-        match is_ready {
-            true => reply::ok(&mut self.out, ""),
-            false => reply::err(&mut self.out, AnswerKind::NotReady.name(), ""),
-        }
+        if is_ready { reply::ok(&mut self.out, "") } else { reply::err(&mut self.out, AnswerKind::NotReady.name(), "") }
     }
 
     /// The connection belongs to the user with this secret from now on.
@@ -359,9 +359,10 @@ impl Interpreter {
         }
         if let Outcome::Done(Served::Changes(changes)) = &reply.outcome {
             for change in &changes.changes {
-                let line = match self.json {
-                    true => render::typed_change_json(change).to_string(),
-                    false => render::typed_change_line(change),
+                let line = if self.json {
+                    render::typed_change_json(change).to_string()
+                } else {
+                    render::typed_change_line(change)
                 };
                 push_line(out, &line);
             }

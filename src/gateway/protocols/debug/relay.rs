@@ -60,9 +60,10 @@ pub(super) fn begin(
         Ok(Some(Line { command: Command::Data(_), .. })) => RELAY_TIMEOUT + context.shared.config.request_timeout,
         _ => RELAY_TIMEOUT,
     };
-    match context.ask_nodes(node, &[to], line, (Purpose::Debug, timeout)) {
-        true => Ok(relay),
-        false => Err((Code::Busy.name(), TOO_MANY_QUESTIONS.into())),
+    if context.ask_nodes(node, &[to], line, (Purpose::Debug, timeout)) {
+        Ok(relay)
+    } else {
+        Err((Code::Busy.name(), TOO_MANY_QUESTIONS.into()))
     }
 }
 

@@ -124,9 +124,10 @@ fn busiest_keys(sample: &[Request]) -> Vec<KeyLoad> {
     for request in sample {
         let Some(key) = key_of(request) else { continue };
         let (reads, writes) = counts.entry(key).or_default();
-        match is_read(&request.op) {
-            true => *reads += 1,
-            false => *writes += 1,
+        if is_read(&request.op) {
+            *reads += 1;
+        } else {
+            *writes += 1;
         }
     }
     let mut counts = Vec::from_iter(counts);

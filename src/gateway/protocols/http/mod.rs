@@ -83,9 +83,10 @@ impl ProtocolSession for HttpSession {
             None => {
                 let redactor = context.redactor();
                 let form = trace_form(context, node, redactor.as_ref());
-                match context.shared.queries.joiner.begin(context.client.id, answers, form, redactor) {
-                    true => return,
-                    false => Response::unavailable(TOO_MANY_QUESTIONS),
+                if context.shared.queries.joiner.begin(context.client.id, answers, form, redactor) {
+                    return;
+                } else {
+                    Response::unavailable(TOO_MANY_QUESTIONS)
                 }
             }
         };
@@ -228,9 +229,10 @@ fn trace_form(context: &Context<'_>, node: &Node<'_>, redactor: Option<&Redactor
     let address = |member: &NodeRecord| Some((member.node, page_address(member, own?)?.to_string()));
     let may_use_api = context.shared.users.is_some() || context.check_channel().is_ok();
     let shows_values = config.allow_faults || config.api_listen.is_some() && may_use_api;
-    let entries = match redactor.is_none_or(Redactor::reads_all_keys) {
-        true => page::entries::newest(node.machine, PAGE_SLOTS, shows_values),
-        false => json!([]),
+    let entries = if redactor.is_none_or(Redactor::reads_all_keys) {
+        page::entries::newest(node.machine, PAGE_SLOTS, shows_values)
+    } else {
+        json!([])
     };
     TraceForm::Page {
         pages: members.iter().filter_map(address).collect(),
@@ -272,10 +274,7 @@ fn observe(context: &Context<'_>, node: &Node<'_>, page: Page) -> Response {
         Page::Live | Page::Started { .. } => (readiness.alive.holds, &readiness.alive),
         _ => (readiness.is_ready(), readiness.decisive()),
     };
-    match is_ok {
-        true => Response::ok(&format!("ok: {}", part.reason)),
-        false => Response::unavailable(&part.reason),
-    }
+    if is_ok { Response::ok(&format!("ok: {}", part.reason)) } else { Response::unavailable(&part.reason) }
 }
 
 fn index(config: &Config) -> Response {

@@ -47,9 +47,10 @@ fn large_requests_share_their_memory_and_small_ones_need_none_of_it() {
         assert!(first.session.held_bytes() > 5 * MIB);
         assert!(send(&mut second, &mut store, &large).starts_with("-OOM nothing was done: other large requests"));
         assert_eq!(send(&mut second, &mut store, &request(7)), ":0");
-        match closes {
-            true => first.session.close(&mut store.shared),
-            false => assert_eq!(send(&mut first, &mut store, end), ":0"),
+        if closes {
+            first.session.close(&mut store.shared)
+        } else {
+            assert_eq!(send(&mut first, &mut store, end), ":0")
         }
         assert_eq!(send(&mut second, &mut store, &large), ":0");
     }

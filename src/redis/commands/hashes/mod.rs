@@ -146,10 +146,10 @@ fn hincrbyfloat(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Er
     }
     let key = cx.key(&args[0])?;
     let sum = number::add_floats(Hash::at(cx, &key)?.get(cx, &args[1])?.unwrap_or(b"0"), &args[2]);
-    let sum = sum.map_err(|error| match error == error::NOT_A_FLOAT {
-        true => error::fixed("ERR hash value is not a float"),
-        false => error,
-    })?;
+    let sum =
+        sum.map_err(
+            |error| if error == error::NOT_A_FLOAT { error::fixed("ERR hash value is not a float") } else { error },
+        )?;
     store_sum(cx, &key, args, &sum, Event::Hincrbyfloat)?;
     Ok(Reply::text(sum))
 }

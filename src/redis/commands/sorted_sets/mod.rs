@@ -304,9 +304,10 @@ fn add_scored(
     if changed > 0 {
         cx.notify(&key, if options.is_increment { Event::Zincr } else { Event::Zadd })?;
     }
-    Ok(match options.is_increment {
-        true => last.map_or(Reply::Null, Reply::Double),
-        false => Reply::count(if options.counts_changes { changed } else { added }),
+    Ok(if options.is_increment {
+        last.map_or(Reply::Null, Reply::Double)
+    } else {
+        Reply::count(if options.counts_changes { changed } else { added })
     })
 }
 

@@ -146,9 +146,10 @@ impl<'a> Query<'a> {
         if by == By::Lex && with_scores {
             return Err(error::fixed("ERR syntax error, WITHSCORES not supported in combination with BYLEX"));
         }
-        let bounds = match from == End::Last && by != By::Rank {
-            true => Bounds::parse(by, &args[1], &args[0])?,
-            false => Bounds::parse(by, &args[0], &args[1])?,
+        let bounds = if from == End::Last && by != By::Rank {
+            Bounds::parse(by, &args[1], &args[0])?
+        } else {
+            Bounds::parse(by, &args[0], &args[1])?
         };
         let offset = if by == By::Rank { 0 } else { offset };
         Ok(Query { bounds, from, offset, limit, with_scores })

@@ -27,11 +27,14 @@ struct Request<'a> {
 
 impl<'a> Request<'a> {
     fn parse(mut words: &'a [Bytes], is_group_read: bool) -> Result<Request<'a>, Error> {
-        let only_for_groups = |option: &str| match is_group_read {
-            true => Ok(()),
-            false => Err(Error::new(format!(
-                "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
-            ))),
+        let only_for_groups = |option: &str| {
+            if is_group_read {
+                Ok(())
+            } else {
+                Err(Error::new(format!(
+                    "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
+                )))
+            }
         };
         let mut request =
             Request { member: None, count: usize::MAX, may_block: false, needs_ack: true, names: &[], ids: &[] };

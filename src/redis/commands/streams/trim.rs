@@ -57,9 +57,10 @@ impl Options {
                     let has_mark = rest.len() > 1 && matches!(&rest[0][..], b"~" | b"=");
                     options.is_approximate = has_mark && rest[0] == "~";
                     let rest = &rest[usize::from(has_mark)..];
-                    options.threshold = Some(match is(name, "maxlen") {
-                        true => Threshold::MaxLength(not_negative(&rest[0], "MAXLEN")?),
-                        false => Threshold::MinId(ids::strict(&rest[0])?),
+                    options.threshold = Some(if is(name, "maxlen") {
+                        Threshold::MaxLength(not_negative(&rest[0], "MAXLEN")?)
+                    } else {
+                        Threshold::MinId(ids::strict(&rest[0])?)
                     });
                     &rest[1..]
                 }

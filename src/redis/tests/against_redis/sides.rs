@@ -102,9 +102,10 @@ impl Synod {
         if request[0].starts_with("SORT") && has("BY") {
             let kind = self.store.ask(&format!("TYPE {key}"));
             let by = request.iter().skip_while(|word| **word != "BY").nth(1);
-            return match by.is_some_and(|pattern| pattern.contains('*')) {
-                true => !has("ALPHA") || kind == "+list" && !has("LIMIT"),
-                false => kind != "+set" || has("STORE") && !has("ALPHA"),
+            return if by.is_some_and(|pattern| pattern.contains('*')) {
+                !has("ALPHA") || kind == "+list" && !has("LIMIT")
+            } else {
+                kind != "+set" || has("STORE") && !has("ALPHA")
             };
         }
         // Whether an entry has been idle for a millisecond or two is a race.

@@ -108,11 +108,11 @@ impl Expected {
             Expires::WithEndedLease(id) => Expires::WithLease(id),
             other => other,
         });
-        match expected
-            .is_some_and(|it| it.provenance == found.provenance && (expires.is_none() || expires == it.expires))
+        if expected.is_some_and(|it| it.provenance == found.provenance && (expires.is_none() || expires == it.expires))
         {
-            true => Ok(()),
-            false => Err(format!("{key:?} at revision {revision} has {found:?}, it should be {expected:?}")),
+            Ok(())
+        } else {
+            Err(format!("{key:?} at revision {revision} has {found:?}, it should be {expected:?}"))
         }
     }
 

@@ -172,10 +172,7 @@ impl Moment<'_> {
 /// The time of the history before which a TTL that was requested at `call` does not end.
 pub(super) fn earliest_end(call: u64, ttl_ms: u64, has_exact_ttls: bool) -> u64 {
     let nanos = ttl_ms.saturating_mul(1_000_000);
-    let early = match has_exact_ttls {
-        true => ROUNDING_NANOS,
-        false => EARLY_NANOS_BEFORE_VERSION_3,
-    };
+    let early = if has_exact_ttls { ROUNDING_NANOS } else { EARLY_NANOS_BEFORE_VERSION_3 };
     call.saturating_add((nanos - nanos / CLOCK_RATE).saturating_sub(early))
 }
 

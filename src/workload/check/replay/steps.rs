@@ -204,10 +204,7 @@ fn write(operation: &Operation, value: &Value) -> Deed {
 }
 
 fn delete(operation: &Operation, was_present: Option<bool>) -> Deed {
-    let answer = was_present.map(|present| match present {
-        true => ActionAnswer::Done,
-        false => ActionAnswer::Absent,
-    });
+    let answer = was_present.map(|present| if present { ActionAnswer::Done } else { ActionAnswer::Absent });
     let key = key_of(operation);
     Deed {
         steps: vec![Step::Ran { action: Action::Del { key }, answer }],
