@@ -105,7 +105,11 @@ impl Load {
     }
 
     pub(crate) fn nodes(self) -> u16 {
-        if matches!(self, Load::Native(..) | Load::Library(_) | Load::Delete) { 3 } else { 1 }
+        if matches!(self, Load::Native(..) | Load::Library(_) | Load::Delete) {
+            3
+        } else {
+            1
+        }
     }
 
     /// The flag of the port that this load needs at the API's address. The proxies of three nodes take the Redis port.

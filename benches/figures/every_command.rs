@@ -197,7 +197,11 @@ pub(crate) fn every_command(settings: &Settings, driver: &mut Driver) {
                 values.uses += 1;
                 let [before, charge, after] =
                     [load.before, load.command, load.after].map(|part| charge_us(&mut store, values.expand(part)));
-                let count = if before + charge + after > COSTLY_US { CONNECTIONS } else { CONNECTIONS * PIPELINE };
+                let count = if before + charge + after > COSTLY_US {
+                    CONNECTIONS
+                } else {
+                    CONNECTIONS * PIPELINE
+                };
                 let name = format!("`{}`, S={elements}, N={arguments}", load.command);
                 subjects.iter_mut().for_each(|(_, server)| server.reconnect());
                 let measured = driver.row(settings.rounds_or(9), &mut subjects, (&name, &[]), |server| {
@@ -233,7 +237,11 @@ fn summarize(driver: &mut Driver, name: &str, ratios: Vec<f64>) {
 
 fn check_charge(driver: &mut Driver, name: &str, cpu_us: f64, charge_us: f64) {
     if cpu_us.max(charge_us) > COMPARED_CHARGE_US.max(CHARGE_FACTOR * cpu_us.min(charge_us)) {
-        let bound = if charge_us > cpu_us { AtMost(CHARGE_FACTOR) } else { AtLeast(1.0 / CHARGE_FACTOR) };
+        let bound = if charge_us > cpu_us {
+            AtMost(CHARGE_FACTOR)
+        } else {
+            AtLeast(1.0 / CHARGE_FACTOR)
+        };
         driver.check(format!("{name}: charge / CPU time"), charge_us / cpu_us, bound);
     }
 }

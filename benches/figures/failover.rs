@@ -54,7 +54,11 @@ fn under_load<T>(cluster: &mut Cluster, event: impl FnOnce(&mut Cluster) -> T) -
 /// Ends a node under load, and starts it again.
 pub(crate) fn fail(cluster: &mut Cluster, failure: Failure) -> Figures {
     let (writes, [calm, failed, gone, started, back]) = under_load(cluster, |cluster| {
-        let node = if failure == Failure::FollowerKilled { cluster.follower() } else { cluster.wait_for_leader() };
+        let node = if failure == Failure::FollowerKilled {
+            cluster.follower()
+        } else {
+            cluster.wait_for_leader()
+        };
         let calm = now();
         cluster.rest(QUIET);
         let failed = now();

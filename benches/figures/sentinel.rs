@@ -96,7 +96,11 @@ impl Machine {
         let host = master.ip();
         let master_port = master.port();
         let common = format!("bind {host}\nbind-source-addr {SERVERS}\nprotected-mode no");
-        let role = if self.announced == master { String::new() } else { format!("replicaof {host} {master_port}") };
+        let role = if self.announced == master {
+            String::new()
+        } else {
+            format!("replicaof {host} {master_port}")
+        };
         let server = format!(
             "{common}\nport {}\nappendonly yes\nappendfsync always\nsave \"\"\nrepl-diskless-sync-delay 0\n\
              replica-announce-ip {host}\nreplica-announce-port {}\n{role}\n",

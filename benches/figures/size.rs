@@ -50,7 +50,11 @@ pub(crate) fn memory(settings: &Settings, driver: &mut Driver) {
                 servers.cluster.rest(Duration::from_millis(500));
                 info(address, "used_memory_rss")
             });
-            let counted = if address == synod { servers.cluster.highest("quota_used_bytes") } else { f64::NAN };
+            let counted = if address == synod {
+                servers.cluster.highest("quota_used_bytes")
+            } else {
+                f64::NAN
+            };
             Figures::of("resident bytes", (after - before) * 2.0 / count as f64).and("quota", counted / count as f64)
         });
     }

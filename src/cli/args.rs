@@ -468,7 +468,11 @@ mod tests {
     #[test]
     fn the_advice_for_habits_parses() {
         for advice in habits::suggested() {
-            let line = if advice.starts_with("--") { format!("synod status {advice}") } else { advice.into() };
+            let line = if advice.starts_with("--") {
+                format!("synod status {advice}")
+            } else {
+                advice.into()
+            };
             let line = line.replace("TIME", "1s").replace("PORT", "1").replace("ID", "1").replace("REV", "1");
             if let Err(error) = parse(&words(&line)) {
                 assert_eq!(error.exit_code(), 0, "{advice}: {error}");

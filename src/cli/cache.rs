@@ -51,7 +51,11 @@ fn mistake(status: &StatusView) -> Option<Eviction> {
     let advice_for = |value: &String| value.parse::<CachePrefix>().ok()?.mistake();
     let (value, advice) = status.evict.iter().find_map(|value| Some((value, advice_for(value)?)))?;
     // The builds that ignore such a value are those that report their disk's capacity.
-    let effect = if status.disk_capacity_bytes.is_some() { "ignores it" } else { "evicts the keys that begin with it" };
+    let effect = if status.disk_capacity_bytes.is_some() {
+        "ignores it"
+    } else {
+        "evicts the keys that begin with it"
+    };
     Some(Eviction::Mistake(format!("--evict {value} looks like a mistake; n{} {effect}", status.id), advice))
 }
 

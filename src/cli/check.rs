@@ -105,7 +105,11 @@ fn read_from(input: impl Read) -> Result<String, ReadError> {
 fn check_history(history: &History, args: &CheckArgs, as_json: bool) -> Exit {
     let method = args.method.unwrap_or_else(|| Method::of(history));
     let verdict = check_by(method, history, args.max_time);
-    let text = if as_json { escape::json_line(verdict_json(&verdict)) } else { verdict_text(&verdict, args.max_time) };
+    let text = if as_json {
+        escape::json_line(verdict_json(&verdict))
+    } else {
+        verdict_text(&verdict, args.max_time)
+    };
     // The exit code reports the verdict, even if it could not be printed.
     let _ = print(text.as_bytes());
     if let (Verdict::Violation(_, violation), Some(path)) = (&verdict, &args.svg)

@@ -82,8 +82,11 @@ impl DataFile {
     pub(super) fn open(path: &Path) -> Result<DataFile, String> {
         let name = synod_command::text::name(path);
         let failed = |error: io::Error| format!("cannot read {name}: {error}");
-        let source =
-            if is_stdin(path) { io::stdin().as_fd().try_clone_to_owned().map(File::from) } else { File::open(path) };
+        let source = if is_stdin(path) {
+            io::stdin().as_fd().try_clone_to_owned().map(File::from)
+        } else {
+            File::open(path)
+        };
         let mut source = source.map_err(failed)?;
         let is_seekable =
             source.metadata().map_err(failed)?.is_file() && source.stream_position().map_err(failed)? == 0;

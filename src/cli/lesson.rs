@@ -34,7 +34,11 @@ pub(super) fn execute(args: &LessonArgs) -> CliResult {
         let failed = |error| CliError::new(Exit::No, format!("the script of {} does not play: {error}", lesson.name));
         lessons.push(Played::new(lesson).map_err(failed)?);
     }
-    let text = if args.page { page(&lessons) } else { lessons.iter().map(|played| played.story(args.whole)).collect() };
+    let text = if args.page {
+        page(&lessons)
+    } else {
+        lessons.iter().map(|played| played.story(args.whole)).collect()
+    };
     print(text.as_bytes())?;
     Ok(if lessons.iter().all(Played::is_shown) { Exit::Done } else { Exit::No })
 }

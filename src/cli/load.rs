@@ -246,8 +246,11 @@ pub(super) fn run_program(
     }
     let verdict = report.history.as_ref().map(|history| check::check(history, flags.check_time));
     // Expectations are not checked for a run that ended early.
-    let unmet =
-        if report.stop.is_some() || report.is_interrupted { Vec::new() } else { report.summary.unmet(&expectations) };
+    let unmet = if report.stop.is_some() || report.is_interrupted {
+        Vec::new()
+    } else {
+        report.summary.unmet(&expectations)
+    };
     let figures = match global.output {
         Output::Json => escape::json_line(json(&report, seed, &unmet, verdict.as_ref())),
         Output::Text => table(&report, flags),
@@ -272,7 +275,11 @@ pub(super) fn run_program(
     let code = code(&report, expects_results, !unmet.is_empty(), verdict.as_ref());
     // An interruption by the other program counts as a success, which an undecided check is not.
     let failed_check = verdict.as_ref().map(check::exit_code).map(Exit::from).filter(|code| *code != Exit::Done);
-    Ok(if stop.is_some() && code == Exit::Interrupted { failed_check.unwrap_or(code) } else { code })
+    Ok(if stop.is_some() && code == Exit::Interrupted {
+        failed_check.unwrap_or(code)
+    } else {
+        code
+    })
 }
 
 fn check_program(program: &Program, is_recorded: bool, has_nodes: bool) -> Result<(), ScriptError> {

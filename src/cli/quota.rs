@@ -60,7 +60,11 @@ impl Usage {
         };
         let percent = self.percent();
         let node = self.node;
-        let cause = if self.is_lowered { ", which is lowered to what its real memory can hold" } else { "" };
+        let cause = if self.is_lowered {
+            ", which is lowered to what its real memory can hold"
+        } else {
+            ""
+        };
         let share = if percent > SHOWN_PERCENT_MAX {
             "far more than fits the".into()
         } else {

@@ -106,7 +106,11 @@ pub(super) fn collect(global: &Global, survey: &mut Survey, events: usize) -> Cl
     if errors.is_empty() {
         survey.complete().map_err(failure_of)?; // names the cluster that has answered instead of the pinned one
     }
-    let code = if errors.iter().any(DebugError::is_refusal) { Exit::NotDone } else { Exit::Unreachable };
+    let code = if errors.iter().any(DebugError::is_refusal) {
+        Exit::NotDone
+    } else {
+        Exit::Unreachable
+    };
     let mut problems: Vec<String> = errors.iter().map(DebugError::to_string).collect();
     problems.extend(survey.silent_endpoints());
     if errors.is_empty() {

@@ -284,7 +284,11 @@ fn as_text(args: &SalvageArgs, salvaged: &Salvaged, written: &Written) -> String
         let upto = source.chosen_upto;
         let more = source.later_entries;
         let entries = if more == 1 { "entry" } else { "entries" };
-        let role = if source.is_voter || salvaged.coverage.voters.is_empty() { "" } else { "; not a voter" };
+        let role = if source.is_voter || salvaged.coverage.voters.is_empty() {
+            ""
+        } else {
+            "; not a voter"
+        };
         format!("{node}: configuration {config}, chosen up to slot {upto}, {more} more accepted {entries}{role}\n")
     };
     let mut text: String = salvaged.sources.iter().map(line).collect();
@@ -356,7 +360,11 @@ fn warnings(args: &SalvageArgs, salvaged: &Salvaged) -> Vec<String> {
     // Say that nothing is lost only if the coverage is complete. Otherwise a damaged or missing log may lack what a
     // damaged snapshot held.
     let is_replaced = salvaged.coverage.is_complete();
-    let effect = if is_replaced { "; other files have this data, so nothing is lost" } else { "" };
+    let effect = if is_replaced {
+        "; other files have this data, so nothing is lost"
+    } else {
+        ""
+    };
     let damage = salvaged.harmless_damage.iter().take(DAMAGE_SHOWN_MAX);
     warnings.extend(damage.map(|damage| format!("{damage}{effect}")));
     if !salvaged.gaps.is_empty() {
@@ -382,7 +390,11 @@ fn warnings(args: &SalvageArgs, salvaged: &Salvaged) -> Vec<String> {
     } else if !salvaged.coverage.is_complete() {
         let mut missing: Vec<String> = salvaged.coverage.missing.iter().map(NodeId::to_string).collect();
         let last = missing.pop().unwrap_or_default();
-        let missing = if missing.is_empty() { last } else { format!("{} and {last}", missing.join(", ")) };
+        let missing = if missing.is_empty() {
+            last
+        } else {
+            format!("{} and {last}", missing.join(", "))
+        };
         let read = voters_read(&salvaged.coverage);
         warnings.push(format!("{read}. Writes that only {missing} stored are missing"));
     }

@@ -16,7 +16,11 @@ pub(super) fn align(rows: &[Vec<String>], has_numbers: impl Fn(usize) -> bool) -
     let widths = Vec::from_iter((0..rows.first().map_or(0, Vec::len)).map(width));
     let pad = |(column, cell): (usize, &String)| {
         let width = widths[column];
-        if has_numbers(column) { format!("{cell:>width$}  ") } else { format!("{cell:<width$}  ") }
+        if has_numbers(column) {
+            format!("{cell:>width$}  ")
+        } else {
+            format!("{cell:<width$}  ")
+        }
     };
     rows.iter().map(|row| String::from_iter(row.iter().enumerate().map(pad)).trim_end().into()).collect()
 }

@@ -151,7 +151,11 @@ pub(super) fn spawn(name: &str, then: impl FnOnce(String, Addresses) + Send + 's
 
 fn addresses(name: &str) -> Addresses {
     let addresses: Vec<SocketAddr> = name.to_socket_addrs().map_err(|error| error.to_string())?.collect();
-    if addresses.is_empty() { Err("the name has no address".into()) } else { Ok(addresses) }
+    if addresses.is_empty() {
+        Err("the name has no address".into())
+    } else {
+        Ok(addresses)
+    }
 }
 
 #[cfg(test)]

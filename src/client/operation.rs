@@ -205,7 +205,11 @@ impl Operation {
         match (&self.op, self.name.and_then(|name| name.valid_until)) {
             (RequestOp::Write(op), Some(valid_until)) => RequestOp::WriteOnce {
                 valid_until,
-                op: if self.settles_at().is_some_and(|at| now >= at) { Op::Settle } else { op.clone() },
+                op: if self.settles_at().is_some_and(|at| now >= at) {
+                    Op::Settle
+                } else {
+                    op.clone()
+                },
             },
             (op, _) => op.clone(),
         }
@@ -298,7 +302,11 @@ impl Operation {
             Some(_) | None => otherwise,
         };
         failure.tries = self.tries;
-        if self.fate_open || in_flight { End::Unknown(failure) } else { End::NotDone(failure) }
+        if self.fate_open || in_flight {
+            End::Unknown(failure)
+        } else {
+            End::NotDone(failure)
+        }
     }
 
     /// The outcome of a write that has not run and never will.

@@ -241,13 +241,21 @@ fn lease_request(command: LeaseCommand) -> Result<(RequestOp, Form), ParseError>
 fn get(key: Bytes, more: Vec<Bytes>, stale: bool, at_least: Option<Bytes>) -> Result<(RequestOp, Form), ParseError> {
     let at_least = at_least.map_or(Ok(0), |slot| whole_number(&slot)).map(Slot)?;
     if more.is_empty() {
-        let op = if stale { RequestOp::GetStale { key, at_least } } else { RequestOp::Get { key } };
+        let op = if stale {
+            RequestOp::GetStale { key, at_least }
+        } else {
+            RequestOp::Get { key }
+        };
         return Ok((op, Form::Plain));
     }
     let keys: Vec<Bytes> = [key].into_iter().chain(more).collect();
     let form = Form::Get(keys.len() as u64);
     let query = Query::Keys(keys);
-    let op = if stale { RequestOp::QueryStale { query, at_least } } else { RequestOp::Query(query) };
+    let op = if stale {
+        RequestOp::QueryStale { query, at_least }
+    } else {
+        RequestOp::Query(query)
+    };
     Ok((op, form))
 }
 

@@ -51,8 +51,13 @@ fn deleted_range(op: &RequestOp) -> Option<String> {
     if !txn.conditions.is_empty() || !txn.then.windows(2).all(ascends) {
         return None;
     }
-    let shown =
-        |key: &[u8]| if key.len() > KEY_BYTES_SHOWN { quote(&key[..KEY_BYTES_SHOWN]) + "…" } else { quote(key) };
+    let shown = |key: &[u8]| {
+        if key.len() > KEY_BYTES_SHOWN {
+            quote(&key[..KEY_BYTES_SHOWN]) + "…"
+        } else {
+            quote(key)
+        }
+    };
     let prefix = match first.iter().zip(last).take_while(|(a, b)| a == b).count() {
         0 => String::new(),
         common => format!(" that begin with {}", shown(&first[..common])),

@@ -223,7 +223,11 @@ impl Driver<'_> {
     fn output_deadline(&self) -> Option<Time> {
         let Context { client, shared, now, .. } = &self.context;
         let deadline = client.buffers.output_deadline()? + self.session.reader_patience()?;
-        Some(if shared.budget.is_short(*now) { deadline } else { deadline.max(*now + SLOW_READER_CHECK_EVERY) })
+        Some(if shared.budget.is_short(*now) {
+            deadline
+        } else {
+            deadline.max(*now + SLOW_READER_CHECK_EVERY)
+        })
     }
 
     /// A client may pause in a short line or between two words of a Redis command, unless others need its memory.

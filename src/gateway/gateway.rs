@@ -188,7 +188,11 @@ impl Gateway {
         now: Time,
     ) -> Result<(), &'static [u8]> {
         if let Err(refusal) = protocols::room(&self.shared, port, has_descriptors) {
-            let why = if has_descriptors { &format!("the {port} port is at its limit") } else { NO_DESCRIPTORS };
+            let why = if has_descriptors {
+                &format!("the {port} port is at its limit")
+            } else {
+                NO_DESCRIPTORS
+            };
             self.shared.monitor.refuse_connection(&remote.to_string(), why, now);
             self.front.on_event(Event::Refused(port));
             return Err(refusal);

@@ -293,7 +293,11 @@ impl LocalClient {
     fn withhold(&mut self, now: Now, request_id: u64) -> LocalStep {
         let outcome = not_done(Code::Busy, "slow commands, a stall or an outage have delayed this write".into());
         let next = self.on_reply(now, request_id, Reply { outcome, leader: None });
-        if self.settle_doubtful_write(now) { next } else { self.give_up().unwrap_or(next) }
+        if self.settle_doubtful_write(now) {
+            next
+        } else {
+            self.give_up().unwrap_or(next)
+        }
     }
 
     fn settle_doubtful_write(&mut self, now: Now) -> bool {

@@ -85,7 +85,11 @@ pub fn write_failure(words: &str) {
 
 /// A line that shows no time and no level.
 fn bare_line(level: Level, words: &str) -> String {
-    if logs_to_journal() { journal_lines(level, words) } else { format!("{words}\n") }
+    if logs_to_journal() {
+        journal_lines(level, words)
+    } else {
+        format!("{words}\n")
+    }
 }
 
 impl QueuedLog {

@@ -54,7 +54,11 @@ impl Syncer {
 
     /// The result of the sync; `None` while it runs. `wait`: waits for it.
     pub(crate) fn take(&self, wait: bool) -> Option<Synced<File>> {
-        let taken = if wait { self.synced.recv().map_err(TryRecvError::from) } else { self.synced.try_recv() };
+        let taken = if wait {
+            self.synced.recv().map_err(TryRecvError::from)
+        } else {
+            self.synced.try_recv()
+        };
         match taken {
             Ok(synced) => Some(synced),
             Err(TryRecvError::Empty) => None,

@@ -94,7 +94,11 @@ impl Membership {
     /// Whether this number of distinct voters is a quorum. More than a majority is one, too
     /// (`more-than-majority`).
     pub fn suffice(&self, voters: usize) -> bool {
-        if self.rules.more_than_majority { voters >= self.quorum() } else { voters == self.quorum() }
+        if self.rules.more_than_majority {
+            voters >= self.quorum()
+        } else {
+            voters == self.quorum()
+        }
     }
 
     /// Whether `votes` are a majority, and so intersect every other quorum. Always true if the `majority` rule is

@@ -134,7 +134,11 @@ pub fn round_size(bytes: u64) -> String {
 /// A number from 1 on, with a decimal place if it would have only one digit.
 fn two_digits(number: f64) -> String {
     let rounded = (number * 10.0).round() / 10.0;
-    if rounded < 10.0 && rounded.fract() != 0.0 { format!("{rounded:.1}") } else { format!("{number:.0}") }
+    if rounded < 10.0 && rounded.fract() != 0.0 {
+        format!("{rounded:.1}")
+    } else {
+        format!("{number:.0}")
+    }
 }
 
 /// A count with its noun, which must have a regular plural: `1 key`, `2 keys`.

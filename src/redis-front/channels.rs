@@ -50,7 +50,11 @@ impl Channel {
     pub fn judge<E>(&self, has_publish: bool, mut judge: impl FnMut(Right<'_>) -> Result<(), E>) -> Result<(), E> {
         let beginning = self.beginning();
         let mut judge_keys = |keys: &[u8], is_prefix: bool| {
-            if is_prefix { judge(Right::ReadRange(&Range::of_prefix(keys.to_vec()))) } else { judge(Right::Read(keys)) }
+            if is_prefix {
+                judge(Right::ReadRange(&Range::of_prefix(keys.to_vec())))
+            } else {
+                judge(Right::Read(keys))
+            }
         };
         if let Some(key) = stored_key(&beginning) {
             return judge_keys(&key, self.is_pattern);
@@ -80,7 +84,11 @@ impl Channel {
 
     /// Whether a message on `channel` belongs to this subscription.
     pub(super) fn matches(&self, channel: &[u8]) -> bool {
-        if self.is_pattern { glob::matches(&self.name, channel) } else { self.name == channel }
+        if self.is_pattern {
+            glob::matches(&self.name, channel)
+        } else {
+            self.name == channel
+        }
     }
 
     /// The bytes with which all channels of the pattern begin.

@@ -485,7 +485,11 @@ fn front<'a>(context: &'a mut Context<'_>) -> &'a mut RedisFront {
 fn await_input(commands: &CommandProcessor, context: &mut Context<'_>) -> Step {
     let buffers = &mut context.client.buffers;
     // A client with less input is read even near the memory limit, so it must not get the memory for all of its word yet.
-    let missing = if buffers.held_bytes() > TYPED_BYTES_MAX { commands.missing(buffers.input.len()) } else { 0 };
+    let missing = if buffers.held_bytes() > TYPED_BYTES_MAX {
+        commands.missing(buffers.input.len())
+    } else {
+        0
+    };
     buffers.settle(context.now, missing);
     Step::NeedsInput
 }

@@ -440,7 +440,11 @@ impl Exchange {
                     let vouched =
                         |other: &Contact| if other.copies.contains(&unknown(**node)) { 0 } else { other.current };
                     let vouches = |voter: &&NodeId| {
-                        if **voter == self.peers.own { !contact.is_unknown } else { self.at(**voter, vouched) >= stamp }
+                        if **voter == self.peers.own {
+                            !contact.is_unknown
+                        } else {
+                            self.at(**voter, vouched) >= stamp
+                        }
                     };
                     let has_majority = 2 * self.peers.voters.iter().filter(vouches).count() > self.peers.voters.len();
                     // The majority knows of a read replica's new subscribers, but not that its last ones have left.

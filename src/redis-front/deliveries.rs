@@ -195,7 +195,11 @@ impl Deliveries {
     }
 
     fn judge_silent_workers(&mut self, gateway: &Shared, now: Time) {
-        let patience = if self.drains_until.is_some() { GRACE } else { gateway.config.redis_timeout + SILENCE };
+        let patience = if self.drains_until.is_some() {
+            GRACE
+        } else {
+            gateway.config.redis_timeout + SILENCE
+        };
         self.unconfirmed.retain(|_, Unconfirmed { receipts, closed_at }| {
             let is_gone = closed_at.is_some_and(|at| now.since(at) >= AFTER_CLOSE);
             for (receipt, replied_at) in receipts.extract_if(.., |(_, at)| is_gone || now.since(*at) >= patience) {

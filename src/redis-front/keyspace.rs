@@ -199,8 +199,11 @@ impl Task {
             }
             Kind::Flush { ranges: Ranges::Known(_), must_announce, .. } => *must_announce = false,
             Kind::Flush { ranges, .. } => {
-                *ranges =
-                    Ranges::Known(if page_of(done)?.count == 0 { vec![Range::default()] } else { first_database() });
+                *ranges = Ranges::Known(if page_of(done)?.count == 0 {
+                    vec![Range::default()]
+                } else {
+                    first_database()
+                });
             }
         }
         self.begin_next_range();

@@ -68,8 +68,11 @@ impl Flags {
 
 impl fmt::Display for Flags {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (all, letters) =
-            if self.has(b'A') { ("A", &LETTERS[ALL.count_ones() as usize..]) } else { ("", &LETTERS[..]) };
+        let (all, letters) = if self.has(b'A') {
+            ("A", &LETTERS[ALL.count_ones() as usize..])
+        } else {
+            ("", &LETTERS[..])
+        };
         let letters = letters.iter().filter(|letter| self.has(**letter));
         write!(f, "{all}{}", letters.map(|letter| char::from(*letter)).collect::<String>())
     }

@@ -336,7 +336,11 @@ impl<'a> CommandContext<'a> {
 
     /// Fails until the cluster has `capability`.
     pub(crate) fn require(&self, capability: Capability) -> Result<(), Error> {
-        if self.has(capability) { Ok(()) } else { Err(Error::needs_version(capability.version())) }
+        if self.has(capability) {
+            Ok(())
+        } else {
+            Err(Error::needs_version(capability.version()))
+        }
     }
 
     /// The Unix time at [`CommandContext::now`], in milliseconds.
@@ -497,7 +501,11 @@ impl CommandContext<'_> {
         let stored_prefix = [database::prefix(db), prefix].concat();
         self.program.user.as_ref().map_or(Ok(()), |user| user.may_scan(&stored_prefix))?;
         let range = synod_proto::kv::Range::of_prefix(Bytes::from(stored_prefix));
-        let end = if range.end.is_empty() { Bound::Unbounded } else { Bound::Excluded(&range.end[..]) };
+        let end = if range.end.is_empty() {
+            Bound::Unbounded
+        } else {
+            Bound::Excluded(&range.end[..])
+        };
         let mut next = Some([database::prefix(db), prefix.max(from)].concat());
         while let Some(start) = next.take().filter(|start| range.contains(start)) {
             let mut visit_stored = |stored: &[u8], found: Found<'_>| match database::split(stored) {

@@ -285,6 +285,10 @@ impl Builder {
             self.counters.last_id = self.counters.last_id.max(last);
             self.tree.insert(stream::COUNTERS, &self.counters.encode());
         }
-        if self.tree.is_empty() { Err(format!("the {} has no elements", self.kind.name())) } else { Ok(self.tree) }
+        if self.tree.is_empty() {
+            Err(format!("the {} has no elements", self.kind.name()))
+        } else {
+            Ok(self.tree)
+        }
     }
 }

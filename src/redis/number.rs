@@ -22,7 +22,11 @@ pub fn parse(text: &[u8]) -> Option<i64> {
         let digit = digit.checked_sub(b'0').filter(|digit| *digit < 10)?;
         let sum = sum.checked_mul(10)?;
         // The lowest number has no positive counterpart.
-        if is_negative { sum.checked_sub(digit.into()) } else { sum.checked_add(digit.into()) }
+        if is_negative {
+            sum.checked_sub(digit.into())
+        } else {
+            sum.checked_add(digit.into())
+        }
     })
 }
 
@@ -99,7 +103,11 @@ pub fn format_double(value: f64) -> String {
     let exponent: i32 = exponent.parse().expect("an exponent is an integer");
     // The zeros between the last digit and the point; negative: the digits after the point.
     let zeros = exponent + 1 - digits.bytes().filter(u8::is_ascii_digit).count() as i32;
-    if (-6..=7).contains(&zeros) || exponent.abs() < 4 { value.to_string() } else { format!("{digits}e{exponent:+}") }
+    if (-6..=7).contains(&zeros) || exponent.abs() < 4 {
+        value.to_string()
+    } else {
+        format!("{digits}e{exponent:+}")
+    }
 }
 
 /// Shows `take` the text of [`format_double`]. The usual scores need no allocation.
@@ -142,7 +150,11 @@ pub fn format_general(value: f64, precision: usize) -> String {
 }
 
 fn trim_fraction(text: &str) -> &str {
-    if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }
+    if text.contains('.') {
+        text.trim_end_matches('0').trim_end_matches('.')
+    } else {
+        text
+    }
 }
 
 /// The sum for INCRBYFLOAT and HINCRBYFLOAT, with at most 17 digits after the point. Redis adds in extended precision, so
@@ -203,7 +215,12 @@ mod tests {
         let special = [0.0, -0.0, 1e-3, 1e4, 1e15, f64::INFINITY, f64::NAN];
         let random = (0..30_000).map(|_| {
             let digits = (rng.i64(..) >> rng.u32(..64)) as f64;
-            digits / if rng.bool() { 10_f64.powi(rng.i32(0..20)) } else { 2_f64.powi(rng.i32(0..30)) }
+            digits
+                / if rng.bool() {
+                    10_f64.powi(rng.i32(0..20))
+                } else {
+                    2_f64.powi(rng.i32(0..30))
+                }
         });
         for value in special.into_iter().chain(random) {
             with_double(value, |text| assert_eq!(str::from_utf8(text).unwrap(), format_double(value)));

@@ -31,8 +31,13 @@ pub(crate) fn announce(units: &[RedisUnit], view: &dyn View) {
     let mut members: Vec<(Cow<'_, [u8]>, [Subkey; 2])> = Vec::new();
     for unit in units {
         let Body::Command(words) = &unit.body else { continue };
-        let stored =
-            |key| if unit.db == 0 { Cow::Borrowed(key) } else { [database::prefix(unit.db), key].concat().into() };
+        let stored = |key| {
+            if unit.db == 0 {
+                Cow::Borrowed(key)
+            } else {
+                [database::prefix(unit.db), key].concat().into()
+            }
+        };
         match &words[..] {
             [_, key, ..] if key.len() > WORD_BYTES_MAX => {}
             [name, key, subkey, ..] if BY_SUBKEY.iter().any(|known| is(name, known)) => {

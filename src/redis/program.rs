@@ -332,7 +332,11 @@ impl OutcomeWriter {
 
     /// The reply, with little spare capacity; `None`: it has no outcome.
     pub(crate) fn finish(&mut self) -> Option<Vec<u8>> {
-        let mut reply = if self.0.capacity() > KEPT_REPLY_BYTES { std::mem::take(&mut self.0) } else { self.0.clone() };
+        let mut reply = if self.0.capacity() > KEPT_REPLY_BYTES {
+            std::mem::take(&mut self.0)
+        } else {
+            self.0.clone()
+        };
         synod_proto::heap::trim(&mut reply);
         (reply.len() > OutcomeWriter::EMPTY_BYTES).then_some(reply)
     }

@@ -28,7 +28,11 @@ impl User {
 
     /// Checks the right to write a key, or all keys that begin with it.
     pub fn may_write(&self, key: &[u8]) -> Result<(), Error> {
-        if covers(&self.writable, key) { Ok(()) } else { Err(self.refusal("write", key)) }
+        if covers(&self.writable, key) {
+            Ok(())
+        } else {
+            Err(self.refusal("write", key))
+        }
     }
 
     /// Checks the right to publish, which is that to write a key of the channel's name. The locks of Spring Integration

@@ -126,8 +126,11 @@ fn draw_change(newest: &Configuration, machines: usize, rng: &mut Rng) -> Member
     let mut add = Vec::new();
     let mut remove = Vec::new();
     for (place, node) in nodes.into_iter().enumerate() {
-        let role =
-            if place < voters { Some(MemberRole::Voter) } else { (rng.u8(0..4) == 0).then_some(MemberRole::Learner) };
+        let role = if place < voters {
+            Some(MemberRole::Voter)
+        } else {
+            (rng.u8(0..4) == 0).then_some(MemberRole::Learner)
+        };
         let address = format!("{node}:7001");
         match role {
             _ if role == newest.member(node).map(|member| member.role) => {}

@@ -134,7 +134,11 @@ impl Preset {
     pub fn script(&self) -> String {
         let Preset { name, about, keys, value_bytes, loads, mix } = self;
         let load = if *loads { "load k v\n" } else { "" };
-        let lengths = if mix.contains("$lengths") { "keys lengths uniform 100 prefix ''\n" } else { "" };
+        let lengths = if mix.contains("$lengths") {
+            "keys lengths uniform 100 prefix ''\n"
+        } else {
+            ""
+        };
         let mix: String = mix.lines().map(|line| format!("      {line}\n")).collect();
         format!(
             "# {name}: {about}\n\

@@ -34,7 +34,11 @@ pub(crate) fn repair_frames(stream: &mut [u8]) {
     while stream.len() - at >= HEADER_BYTES {
         let rest = stream.len() - at - PREFIX_BYTES;
         let stated = BigEndian::read_u32(&stream[at..at + 4]) as usize;
-        let length = if (HEADER_BYTES - PREFIX_BYTES..=rest).contains(&stated) { stated } else { rest };
+        let length = if (HEADER_BYTES - PREFIX_BYTES..=rest).contains(&stated) {
+            stated
+        } else {
+            rest
+        };
         let (prefix, content) = stream[at..at + PREFIX_BYTES + length].split_at_mut(PREFIX_BYTES);
         BigEndian::write_u32(&mut prefix[..4], length as u32);
         let mut crc = crc32fast::Hasher::new();

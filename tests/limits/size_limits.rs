@@ -235,7 +235,11 @@ impl Node {
 
     fn debug(&self, line: &str) -> Result<(), String> {
         let response = exchange(self.debug, format!("{line}\nquit\n"));
-        if response.contains("ERR") || !response.contains("OK") { Err(response) } else { Ok(()) }
+        if response.contains("ERR") || !response.contains("OK") {
+            Err(response)
+        } else {
+            Ok(())
+        }
     }
 }
 

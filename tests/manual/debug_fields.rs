@@ -68,7 +68,11 @@ fn items(source: &'static str, opening: &str) -> Option<Vec<Item>> {
             item.attributes += line;
         } else if !line.is_empty() {
             assert!(!item.meaning.is_empty(), "`{line}` needs a comment for the manual");
-            let missing = if item.attributes.contains("skip_serializing_if") { "Absent" } else { "`null`" };
+            let missing = if item.attributes.contains("skip_serializing_if") {
+                "Absent"
+            } else {
+                "`null`"
+            };
             item.meaning = item.meaning.trim().replace("`None`", missing);
             item.declaration = line;
             items.push(std::mem::take(&mut item));

@@ -92,7 +92,11 @@ impl SickHosts<'_> {
 
     /// Drops packets between `sick` and its peers where they arrive, so that the sender sees only silence.
     fn drop_packets(&self, sick: usize, at: usize, condition: &str) {
-        let source = if at == sick { format!("!= {}", self.client.ip()) } else { self.hosts[sick].ip() };
+        let source = if at == sick {
+            format!("!= {}", self.client.ip())
+        } else {
+            self.hosts[sick].ip()
+        };
         let rules = format!(
             "add table ip sick; add chain ip sick input {{ type filter hook input priority 0; }}; \
              add rule ip sick input iifname eth0 ip saddr {source} {condition} drop"

@@ -91,7 +91,11 @@ pub(super) fn run(
         // One more round follows the signal, so that the archive has every write from before it.
         let is_last = is_stopped.load(Ordering::Relaxed);
         let stepped = archiver.step(is_last);
-        let pause = if stepped.is_ok() { ROUND_EVERY.saturating_sub(began.elapsed()) } else { RETRY_AFTER };
+        let pause = if stepped.is_ok() {
+            ROUND_EVERY.saturating_sub(began.elapsed())
+        } else {
+            RETRY_AFTER
+        };
         if is_last {
             return archiver.end(stepped);
         }

@@ -140,7 +140,11 @@ impl Writer {
 
     /// Finishes the file, unless it would say nothing new.
     pub(super) fn finish_file(&mut self) -> io::Result<()> {
-        if self.end == self.stored { Ok(()) } else { self.finish_into(&self.folder.clone()) }
+        if self.end == self.stored {
+            Ok(())
+        } else {
+            self.finish_into(&self.folder.clone())
+        }
     }
 
     fn finish_into(&mut self, folder: &Path) -> io::Result<()> {

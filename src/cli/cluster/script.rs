@@ -59,14 +59,22 @@ impl Processes {
     }
 
     fn check(&self, node: NodeId) -> Result<u16, String> {
-        if self.cluster.ids().contains(&node.0) { Ok(node.0) } else { Err(format!("there is no node {}", node.0)) }
+        if self.cluster.ids().contains(&node.0) {
+            Ok(node.0)
+        } else {
+            Err(format!("there is no node {}", node.0))
+        }
     }
 }
 
 impl NodeControl for Processes {
     fn kill(&mut self, node: NodeId) -> Result<(), String> {
         let id = self.check(node)?;
-        if self.cluster.kill_node(id) { Ok(()) } else { Err(format!("node {id} is not running")) }
+        if self.cluster.kill_node(id) {
+            Ok(())
+        } else {
+            Err(format!("node {id} is not running"))
+        }
     }
 
     fn start(&mut self, node: NodeId) -> Result<(), String> {

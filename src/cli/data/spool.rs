@@ -98,8 +98,11 @@ impl Spool {
         let end = file.stream_position()?;
         file.rewind()?;
         let mut file = BufReader::new(file.take(end));
-        let mut changed: Box<dyn Iterator<Item = (Bytes, Option<Vec<u8>>)>> =
-            if self.is_reverse { Box::new(self.changed.into_iter().rev()) } else { Box::new(self.changed.into_iter()) };
+        let mut changed: Box<dyn Iterator<Item = (Bytes, Option<Vec<u8>>)>> = if self.is_reverse {
+            Box::new(self.changed.into_iter().rev())
+        } else {
+            Box::new(self.changed.into_iter())
+        };
         let mut next_change = changed.next();
         while let Some((key, text)) = next_text(&mut file)? {
             let is_before = |change: &Bytes| if self.is_reverse { *change > key } else { *change < key };

@@ -131,7 +131,11 @@ impl<'a> Listing<'a> {
         if self.output.is_ok() && self.is_wanted(RestorePoint::of(&replay.state)) {
             self.output = self.print_entry(replay, progress);
         }
-        if self.output.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        if self.output.is_ok() {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
     }
 
     fn print_entry(&mut self, replay: &Replay, progress: &mut Progress) -> io::Result<()> {

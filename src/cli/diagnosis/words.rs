@@ -354,7 +354,11 @@ impl Copies {
     /// Where data is known to be left, as the end of a finding.
     fn places(&self) -> String {
         let places = Vec::from_iter(self.found.iter().map(|(id, address)| format!("{id} at {address}")));
-        if places.is_empty() { String::new() } else { format!("; data is left on {}", and(&places)) }
+        if places.is_empty() {
+            String::new()
+        } else {
+            format!("; data is left on {}", and(&places))
+        }
     }
 
     /// The step that gives up the old cluster.

@@ -294,7 +294,11 @@ fn queues(members: &[&Facts]) -> Option<Finding> {
     let voters = members.iter().map(|node| &node.status).filter(|status| !status.is_learner());
     let describe = |status: &StatusView| {
         let prefixes = BTreeSet::from_iter(status.redis_redeliver.iter().map(|prefix| format!("{prefix:?}")));
-        if prefixes.is_empty() { "none".into() } else { Vec::from_iter(prefixes).join(", ") }
+        if prefixes.is_empty() {
+            "none".into()
+        } else {
+            Vec::from_iter(prefixes).join(", ")
+        }
     };
     if BTreeSet::<String>::from_iter(voters.clone().map(describe)).len() < 2 {
         return None;

@@ -298,7 +298,11 @@ impl Explainer<'_> {
         let slot = self.request.slot.map_or(String::new(), |slot| format!(" in slot {slot}"));
         let proposed = short_time(proposed_us - self.request.at_us);
         let chosen = short_time(chosen_us - proposed_us);
-        let by = if leader == last { "its own disk".to_string() } else { format!("node {}", last.0) };
+        let by = if leader == last {
+            "its own disk".to_string()
+        } else {
+            format!("node {}", last.0)
+        };
         Some(format!(
             "Node {} proposed it{slot} after {proposed}. {needed} of {all} nodes had to store it, which took {chosen}: the last \
              that was needed was {by}.",

@@ -127,7 +127,11 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
     }
     let mut input = Input::new(file, args.skip_unsupported, Gate::new(global)).map_err(refuse)?;
     let unit = input.unit();
-    let mut writer = if args.merge { Writer::for_merge(global)? } else { Writer::new(global, args.if_absent)? };
+    let mut writer = if args.merge {
+        Writer::for_merge(global)?
+    } else {
+        Writer::new(global, args.if_absent)?
+    };
     let mut merger = args.merge.then(|| Merger::new(global, args)).transpose()?;
     let open_line = on_interrupt(Advice::new(global, args), args.from_line, progress.eraser())?;
     let mut namesake = None;

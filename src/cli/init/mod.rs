@@ -87,7 +87,11 @@ pub(super) fn execute(global: &Global, args: &InitArgs) -> CliResult {
     let list = list.map_err(|why: String| io::Error::new(ErrorKind::InvalidInput, why))?;
     global.security()?;
     let began = Instant::now();
-    let patience = if global.has_timeout_flag { global.timeout } else { global.timeout.max(PATIENCE) };
+    let patience = if global.has_timeout_flag {
+        global.timeout
+    } else {
+        global.timeout.max(PATIENCE)
+    };
     let mut init = Init { global, args, list, deadline: began + patience, authorised: None, has_reached_node: false };
     let mut noted = String::new();
     loop {

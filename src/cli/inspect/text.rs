@@ -44,7 +44,11 @@ fn string(text: &str) -> String {
         }
         return format!("{}… ({} bytes)", quote(&text.as_bytes()[..cut]), text.len());
     }
-    if !text.is_empty() && text.bytes().all(is_plain) { text.into() } else { quote(text.as_bytes()) }
+    if !text.is_empty() && text.bytes().all(is_plain) {
+        text.into()
+    } else {
+        quote(text.as_bytes())
+    }
 }
 
 #[cfg(test)]

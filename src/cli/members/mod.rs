@@ -111,7 +111,11 @@ fn parse_id(text: &str) -> Result<NodeId, String> {
 }
 
 fn parse_named(text: &str) -> Result<Named, String> {
-    if text.contains(['=', ':']) { text.parse().map(Named::New) } else { parse_id(text).map(Named::Old) }
+    if text.contains(['=', ':']) {
+        text.parse().map(Named::New)
+    } else {
+        parse_id(text).map(Named::Old)
+    }
 }
 
 fn parse_preferred(text: &str) -> Result<Preferred, String> {

@@ -55,7 +55,11 @@ struct Partial {
 impl Completion {
     pub(super) fn new(global: &Global) -> Completion {
         let client = global.options().and_then(|mut options| {
-            options.timeout = if global.has_timeout_flag { global.timeout } else { TIMEOUT.min(global.timeout) };
+            options.timeout = if global.has_timeout_flag {
+                global.timeout
+            } else {
+                TIMEOUT.min(global.timeout)
+            };
             Client::connect_with(&global.endpoints, options, global.security()?.clone())
         });
         Completion { definition: definition(), client: client.ok().map(RefCell::new) }
@@ -187,7 +191,11 @@ fn pairs(words: Vec<String>) -> Vec<Pair> {
     let are_plain = words.iter().all(|word| !word.is_empty() && word.chars().all(is_plain));
     let end = if words.len() == 1 { " " } else { "" };
     let pair = |word: String| {
-        let text = if are_plain { word.clone() } else { format!("'{}'", word.replace('\'', r"'\''")) };
+        let text = if are_plain {
+            word.clone()
+        } else {
+            format!("'{}'", word.replace('\'', r"'\''"))
+        };
         Pair { display: word, replacement: text + end }
     };
     words.into_iter().map(pair).collect()

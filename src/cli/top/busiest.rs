@@ -154,7 +154,11 @@ impl Busiest {
 
 /// A table below an empty line and its title. An empty table has neither.
 fn titled(title: &str, table: Vec<String>) -> Vec<String> {
-    if table.is_empty() { table } else { [vec![String::new(), title.into()], table].concat() }
+    if table.is_empty() {
+        table
+    } else {
+        [vec![String::new(), title.into()], table].concat()
+    }
 }
 
 fn cause(error: DebugError) -> String {

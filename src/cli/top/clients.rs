@@ -213,7 +213,11 @@ impl Sum {
     fn cells(&self, address: &str) -> [String; 10] {
         let load = &self.busiest.load;
         let size = |per_s: f64| round_size(per_s.ceil() as u64);
-        let closed = if self.closed > 0 { format!(" ({} closed)", self.closed) } else { String::new() };
+        let closed = if self.closed > 0 {
+            format!(" ({} closed)", self.closed)
+        } else {
+            String::new()
+        };
         [
             figure(self.rates.requests),
             size(self.rates.bytes_in),

@@ -60,7 +60,11 @@ released!(pub fn run(global: &Global, args: &TopArgs) => execute);
 pub(super) fn execute(global: &Global, args: &TopArgs) -> CliResult {
     let is_smart = std::env::var_os("TERM").is_some_and(|term| !term.is_empty() && term != "dumb");
     let is_live = !args.once && global.output == Output::Text && is_smart && io::stdout().is_terminal();
-    if is_live { show(global.clone(), args.interval) } else { print_once(global, args.interval) }
+    if is_live {
+        show(global.clone(), args.interval)
+    } else {
+        print_once(global, args.interval)
+    }
 }
 
 fn print_once(global: &Global, interval: Duration) -> CliResult {

@@ -48,7 +48,11 @@ impl Screen {
     /// Draws the lines over the old ones. They are cut to the size of the terminal.
     pub(super) fn draw(&self, lines: &[String]) -> io::Result<()> {
         let state = lock(&self.0);
-        if state.is_shown { print_all(picture(lines, size()).as_bytes()) } else { Ok(()) }
+        if state.is_shown {
+            print_all(picture(lines, size()).as_bytes())
+        } else {
+            Ok(())
+        }
     }
 }
 

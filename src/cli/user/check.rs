@@ -76,7 +76,11 @@ impl State {
 pub(super) fn run(global: &Global, path: &Path) -> CliResult {
     let bytes = read(path).map_err(|error| io::Error::other(format!("{}: {error}", text::name(path))))?;
     let (_, hash) = users_file::parse(path, bytes).map_err(io::Error::other)?;
-    let patience = if global.has_timeout_flag { global.timeout } else { global.timeout.max(RELOAD_WAIT) };
+    let patience = if global.has_timeout_flag {
+        global.timeout
+    } else {
+        global.timeout.max(RELOAD_WAIT)
+    };
     #[expect(clippy::disallowed_methods, reason = "a tool lives in real time")]
     let began = Instant::now();
     loop {
@@ -103,7 +107,11 @@ pub(super) fn run(global: &Global, path: &Path) -> CliResult {
 
 /// The bytes as they are, because nodes hash their file before they decode it.
 fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let input: Box<dyn Read> = if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
+    let input: Box<dyn Read> = if path == Path::new("-") {
+        Box::new(io::stdin())
+    } else {
+        Box::new(File::open(path)?)
+    };
     let mut bytes = Vec::new();
     if input.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
         return Err(io::Error::other(format!("it is larger than {} MiB", FILE_BYTES_MAX >> 20)));

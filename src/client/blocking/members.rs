@@ -261,7 +261,11 @@ impl<'a> Goal<'a> {
         }
         // After more than one step, a change may have been made and undone.
         let is_unchanged = view.config == config + 1 && roles(view).eq(roles(self.before));
-        if is_unchanged && (changes_roles || !may_have_run) { AfterRefusal::Repeat } else { AfterRefusal::Fail }
+        if is_unchanged && (changes_roles || !may_have_run) {
+            AfterRefusal::Repeat
+        } else {
+            AfterRefusal::Fail
+        }
     }
 
     /// The members of `view` that the request adds, or gives another address or role.

@@ -267,7 +267,11 @@ impl Links {
         let mut ready = order.filter(|place| self.endpoints[*place].may_dial(now));
         let first = ready.next()?;
         let is_promising = |place: &usize| self.endpoints[*place].is_promising(now);
-        if self.endpoints[first].is_unproven() { ready.find(is_promising).or(Some(first)) } else { Some(first) }
+        if self.endpoints[first].is_unproven() {
+            ready.find(is_promising).or(Some(first))
+        } else {
+            Some(first)
+        }
     }
 
     /// The next endpoint in use. A configured one always is.

@@ -166,7 +166,11 @@ impl ClientMachine {
         // The last attempt of a write may have been a `settle`. The answer `Never` then means that the write was not
         // done.
         let is_never = matches!(&served, Served::Done(done) if done.answer == Answer::Never);
-        let end = if is_never && !operation.is_settle() { operation.never() } else { End::Done(served) };
+        let end = if is_never && !operation.is_settle() {
+            operation.never()
+        } else {
+            End::Done(served)
+        };
         if operation.purpose == Purpose::Open
             && let End::Done(Served::Done(done)) = &end
             && let Answer::Opened { opened } = done.answer

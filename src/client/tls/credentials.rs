@@ -196,7 +196,11 @@ impl Credentials {
 
     /// `is_old_welcome`: TLS 1.2 will do.
     pub(super) fn to_accept(&self, is_old_welcome: bool) -> Arc<ServerConfig> {
-        if is_old_welcome { self.shared.server_of_old.clone() } else { self.shared.server.clone() }
+        if is_old_welcome {
+            self.shared.server_of_old.clone()
+        } else {
+            self.shared.server.clone()
+        }
     }
 }
 

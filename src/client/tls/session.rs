@@ -193,7 +193,11 @@ impl Session {
         if count > 0 {
             return Ok(count);
         }
-        let when = if self.is_handshaking() { "during the TLS handshake" } else { "without a TLS close_notify" };
+        let when = if self.is_handshaking() {
+            "during the TLS handshake"
+        } else {
+            "without a TLS close_notify"
+        };
         let why = format!("the other side closed the connection {when}");
         Err(io::Error::new(ErrorKind::UnexpectedEof, why))
     }

@@ -136,7 +136,11 @@ struct Interrupting {
 impl Read for Interrupting {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         self.has_interrupted = !self.has_interrupted;
-        if self.has_interrupted { Err(ErrorKind::Interrupted.into()) } else { self.socket.read(out) }
+        if self.has_interrupted {
+            Err(ErrorKind::Interrupted.into())
+        } else {
+            self.socket.read(out)
+        }
     }
 }
 
@@ -311,8 +315,11 @@ fn text_is_recognised_on_both_sides() {
     let credentials = authority.credentials(NODE_2);
     for dials in [true, false] {
         let mut pair = Pair::new(&credentials, node(2), &credentials);
-        let (side, other) =
-            if dials { (&mut pair.dialled, &mut pair.accepted.1) } else { (&mut pair.accepted, &mut pair.dialled.1) };
+        let (side, other) = if dials {
+            (&mut pair.dialled, &mut pair.accepted.1)
+        } else {
+            (&mut pair.accepted, &mut pair.dialled.1)
+        };
         other.write_all(b"ERR no_tls this is the binary port\n").unwrap();
         let error = step(side).unwrap();
         assert_eq!(Failure::of(&error), Some(&Failure::Protocol("the other side speaks no TLS".into())));

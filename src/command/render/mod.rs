@@ -125,7 +125,11 @@ fn node_lines(list: &NodeList) -> Vec<String> {
         let role = node.role.name();
         let advertise = or_none(&node.advertise);
         let debug = or_none(&node.debug);
-        let redis = if node.redis.is_empty() { String::new() } else { format!(" redis {}", node.redis) };
+        let redis = if node.redis.is_empty() {
+            String::new()
+        } else {
+            format!(" redis {}", node.redis)
+        };
         format!("node {} {role} {advertise} debug {debug}{redis}", node.node.0)
     });
     let head = [

@@ -28,7 +28,11 @@ fn read(state: &State, op: &RequestOp, now: LogTime) -> Option<Outcome> {
 
 /// `totals-match-contents`: the name of an index of `state` that differs from its table. It reads the whole state.
 pub fn wrong_index(state: &State) -> Option<&'static str> {
-    if state.clients().is_indexed() { state.store().wrong_index() } else { Some("client records") }
+    if state.clients().is_indexed() {
+        state.store().wrong_index()
+    } else {
+        Some("client records")
+    }
 }
 
 pub fn not_done(code: Code, detail: &str) -> Outcome {

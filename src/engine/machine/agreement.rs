@@ -61,6 +61,10 @@ impl<'a> Agreement<'a> {
     /// The error code for a client while [`Agreement::reachable_leader`] is `None`. It is `no_quorum` if this node
     /// reaches less than a quorum, because it then cannot expect to learn of a leader.
     pub(super) fn why_no_leader(&self) -> Code {
-        if self.identity.reachable_voters().count() < self.quorum { Code::NoQuorum } else { Code::NoLeader }
+        if self.identity.reachable_voters().count() < self.quorum {
+            Code::NoQuorum
+        } else {
+            Code::NoLeader
+        }
     }
 }

@@ -85,7 +85,11 @@ impl BatchWait {
     pub(super) fn update(&mut self, now: Time, chosen_upto: Slot, queued: usize) {
         let arrived = self.proposed + queued as u64;
         if let Some(clients) = self.clients.take_if(|clients| arrived >= clients.writes || now >= clients.until) {
-            self.clients_in_time = if arrived >= clients.writes { self.clients_in_time.saturating_add(1) } else { 0 };
+            self.clients_in_time = if arrived >= clients.writes {
+                self.clients_in_time.saturating_add(1)
+            } else {
+                0
+            };
         }
         if let Some(votes) = self.votes.take_if(|votes| votes.slot <= chosen_upto || now >= votes.until) {
             self.were_votes_in_time = now < votes.until;

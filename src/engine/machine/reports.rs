@@ -143,7 +143,11 @@ impl Reports {
 
     /// How much more than this node a peer counts for `state`, bytes.
     pub(super) fn surplus(&self, peer: NodeId, state: &State) -> u64 {
-        if self.last.get(&peer).is_some_and(|report| !report.is_compact) { state.surplus() } else { 0 }
+        if self.last.get(&peer).is_some_and(|report| !report.is_compact) {
+            state.surplus()
+        } else {
+            0
+        }
     }
 
     /// Since when all reports of a peer show it healthy, with everything applied that was chosen an election timeout

@@ -44,7 +44,11 @@ pub(super) fn take_forwarded(
 #[inline]
 pub(super) fn check(request: &Request, availability: &Availability<'_>, upgrade: Upgrade<'_>) -> Result<(), Outcome> {
     availability.check_request(request)?;
-    if availability.state.has(request.needs()) { Ok(()) } else { upgrade.refusal(request).map_or(Ok(()), Err) }
+    if availability.state.has(request.needs()) {
+        Ok(())
+    } else {
+        upgrade.refusal(request).map_or(Ok(()), Err)
+    }
 }
 
 /// `dates-by-majority`: turns a relative time in a request, such as "five minutes ago", into a date. It counts back

@@ -93,6 +93,10 @@ impl From<Hello> for Answer {
 
 impl Probe {
     pub(super) fn place(&self) -> String {
-        if self.name == self.address { self.name.clone() } else { format!("{} ({})", self.name, self.address) }
+        if self.name == self.address {
+            self.name.clone()
+        } else {
+            format!("{} ({})", self.name, self.address)
+        }
     }
 }

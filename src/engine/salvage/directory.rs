@@ -281,7 +281,11 @@ impl<Fs: Files> Directory<Fs> {
         let last = other.identity.starts.last().map_or(0, |start| start.counter);
         let known = self.records.peers.get(&other.identity.node);
         known.is_some_and(|(incarnation, start)| {
-            if *incarnation == own { start.counter > last } else { incarnation.generation > own.generation }
+            if *incarnation == own {
+                start.counter > last
+            } else {
+                incarnation.generation > own.generation
+            }
         })
     }
 }

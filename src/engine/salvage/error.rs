@@ -79,7 +79,11 @@ pub enum SalvageError {
 /// Names missing slots: `slot 7`, `slots 7 to 9, 12`.
 pub fn describe_gaps(gaps: &[RangeInclusive<Slot>]) -> String {
     let one = |gap: &RangeInclusive<Slot>| {
-        if gap.start() == gap.end() { gap.start().to_string() } else { format!("{} to {}", gap.start(), gap.end()) }
+        if gap.start() == gap.end() {
+            gap.start().to_string()
+        } else {
+            format!("{} to {}", gap.start(), gap.end())
+        }
     };
     let listed: Vec<String> = gaps.iter().take(GAPS_SHOWN_MAX).map(one).collect();
     let noun = match gaps {

@@ -120,7 +120,11 @@ impl Replay {
         {
             self.later_ms = Some(unix_ms);
             let nearest = Nearest { before: None, after: Some(RestorePoint { unix_ms, ..before }) };
-            return if self.unix_ms == 0 { Err(SalvageError::OutOfReach { target, nearest }) } else { Ok(()) };
+            return if self.unix_ms == 0 {
+                Err(SalvageError::OutOfReach { target, nearest })
+            } else {
+                Ok(())
+            };
         }
         self.unix_ms = self.unix_ms.max(unix_ms);
         if self.may_lack_entries {

@@ -220,7 +220,11 @@ fn take_collection(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
             kind: from.u8("collection kind")?,
             created: from.count("created")?,
             version: from.count("version")?,
-            expiry: if from.flag("expires")? { Some(Expiry::from_word(from.u64("expiry")?)) } else { None },
+            expiry: if from.flag("expires")? {
+                Some(Expiry::from_word(from.u64("expiry")?))
+            } else {
+                None
+            },
             elements: from.count("element count")?,
         },
     })

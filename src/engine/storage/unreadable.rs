@@ -60,7 +60,11 @@ pub(crate) fn read<F: File>(
     retry: Retry,
 ) -> Result<Result<(), Damage>, Failure> {
     let count = read_prefix(file, buffer, offset, retry).map_err(|source| Failure::new("read", path, source))?;
-    Ok(if count == buffer.len() { Ok(()) } else { Err(damage(path, offset + count as u64)) })
+    Ok(if count == buffer.len() {
+        Ok(())
+    } else {
+        Err(damage(path, offset + count as u64))
+    })
 }
 
 /// Fills `buffer` up to the first unreadable block, and returns the number of bytes before it.

@@ -510,7 +510,11 @@ impl<Fs: Files> Wal<Fs> {
         }
         let segment = u64::from(self.segment_bytes);
         let free = self.files.free_bytes().map_err(failed)?.saturating_add(self.spare_bytes());
-        let segments = if self.ahead.is_paused() { 0 } else { free.saturating_add(self.ahead.written()) / segment };
+        let segments = if self.ahead.is_paused() {
+            0
+        } else {
+            free.saturating_add(self.ahead.written()) / segment
+        };
         Ok(self.sure_bytes().saturating_add(segments * segment))
     }
 

@@ -89,7 +89,11 @@ impl<F: Files> Turn<F> {
         let now = env.now();
         env.event(now, Event::Synced { records, up_to, took });
         self.machine.note_sync_time(took);
-        let up_to = if self.machine.settings().rules.sync_covers_its_unit { up_to } else { self.records.last() };
+        let up_to = if self.machine.settings().rules.sync_covers_its_unit {
+            up_to
+        } else {
+            self.records.last()
+        };
         Ok(Input::Synced { up_to })
     }
 

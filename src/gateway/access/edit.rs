@@ -25,8 +25,13 @@ pub fn without_user(text: &str, name: &str) -> Option<String> {
 
 /// The text in which `new` replaces the line of its user.
 pub fn with_line(text: &str, new: &UserLine) -> String {
-    let replace =
-        |line| if is_line_of(&new.user.name, line) { format!("{new}{}", after_words(line)) } else { line.to_owned() };
+    let replace = |line| {
+        if is_line_of(&new.user.name, line) {
+            format!("{new}{}", after_words(line))
+        } else {
+            line.to_owned()
+        }
+    };
     text.split_inclusive('\n').map(replace).collect()
 }
 

@@ -104,7 +104,11 @@ impl Buffers {
 
     /// Memory of a large input block that holds no input. Most of it waits for the rest of a request.
     pub(crate) fn unused_bytes(&self) -> usize {
-        if self.is_large() { self.allocated_bytes.saturating_sub(self.input.len()) } else { 0 }
+        if self.is_large() {
+            self.allocated_bytes.saturating_sub(self.input.len())
+        } else {
+            0
+        }
     }
 
     /// Whether the rest of the unfinished request is known, and needs no further memory.

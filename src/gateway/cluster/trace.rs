@@ -97,7 +97,11 @@ pub(crate) fn read_report(node: NodeId, answer: &Answer) -> Report {
     let read = || {
         let view: Value = serde_json::from_str(view_of(answer)?).map_err(|error| error.to_string())?;
         let report = Report::from_json(&view).map_err(|error| error.to_string())?;
-        if report.node == node { Ok(report) } else { Err(format!("it reports as node {}", report.node.0)) }
+        if report.node == node {
+            Ok(report)
+        } else {
+            Err(format!("it reports as node {}", report.node.0))
+        }
     };
     read().unwrap_or_else(|problem: String| Report::missing(node, problem))
 }

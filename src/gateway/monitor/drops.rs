@@ -52,7 +52,11 @@ impl Monitor {
         let kind = DROP_REASONS[reason as usize];
         let user = client.user.as_ref().map(|user| format!(" of user {user}")).unwrap_or_default();
         let name = client.name.as_ref().map(|name| format!(" {}", quote(name.as_bytes()))).unwrap_or_default();
-        let level = if is_ending || reason == DropReason::Killed { Level::Info } else { Level::Warn };
+        let level = if is_ending || reason == DropReason::Killed {
+            Level::Info
+        } else {
+            Level::Warn
+        };
         self.log(level, kind, now, &format!("{}: {kind}: {detail}; dropped the client{name}{user}", client.address));
         self.count_drop(reason);
         if reason == DropReason::SlowReader {

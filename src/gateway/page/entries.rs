@@ -58,7 +58,11 @@ fn writes(entry: &Entry, shows_values: bool) -> Vec<String> {
 /// A write in words, such as `color=blue` or `del color`. For a transaction or a program, it names the first key.
 fn describe(op: &Op<&[u8]>, shows_values: bool) -> String {
     let put = |key: &[u8], value: &[u8]| {
-        if shows_values { format!("{}={}", shown(key), shown(value)) } else { format!("put {}", shown(key)) }
+        if shows_values {
+            format!("{}={}", shown(key), shown(value))
+        } else {
+            format!("put {}", shown(key))
+        }
     };
     let other = |name: &str, key: &[u8]| format!("{name} {}", shown(key));
     match op {

@@ -234,7 +234,11 @@ impl BinarySession {
         let buffers = &mut context.client.buffers;
         let bytes = buffers.input.len() + frame::bytes_missing(&buffers.input);
         // Check only once per frame. When `missing` is set, the memory for the frame has already been reserved.
-        let checked = if buffers.missing() == 0 { node.machine.clients().check_long_request(bytes) } else { Ok(()) };
+        let checked = if buffers.missing() == 0 {
+            node.machine.clients().check_long_request(bytes)
+        } else {
+            Ok(())
+        };
         match (checked, frame::peek_header(&buffers.input)) {
             (Err(refusal), Some(Ok(Header { frame_type: FrameType::Request, request_id, .. }))) => {
                 self.unwanted_bytes = bytes;

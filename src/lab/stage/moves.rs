@@ -19,8 +19,11 @@ impl Stage {
     /// The commands of `Write` and `Read` lack their key.
     pub(crate) fn moves_of(&self, id: NodeId) -> Vec<Move> {
         let node = &self.nodes[&id];
-        let link =
-            if self.is_cut_off(id) { ("Reconnect", format!("heal {id}")) } else { ("Cut off", format!("cut {id}")) };
+        let link = if self.is_cut_off(id) {
+            ("Reconnect", format!("heal {id}"))
+        } else {
+            ("Cut off", format!("cut {id}"))
+        };
         let Some(machine) = &node.machine else {
             return vec![("Restart", format!("start {id}")), link];
         };

@@ -36,7 +36,11 @@ impl Replica {
             // can lead, this one could not serve either.
             return self.election.wait_for_leader(now);
         }
-        let reason = if self.lose_silent_leader(out) { "the leader is silent" } else { "no leader is heard" };
+        let reason = if self.lose_silent_leader(out) {
+            "the leader is silent"
+        } else {
+            "no leader is heard"
+        };
         if let Some(left) = self.own_lease_left() {
             // The leader that was heard last may still read by its lease, and a quorum is probably bound by it, too.
             return self.election.campaign_after(now, left);

@@ -76,8 +76,11 @@ impl Replica {
         if round <= leader.held.round || self.grants.length().is_zero() {
             return;
         }
-        let from =
-            if self.config.rules.lease_from_sending { leader.rounds.confirmed_clock() } else { self.grants.clock() };
+        let from = if self.config.rules.lease_from_sending {
+            leader.rounds.confirmed_clock()
+        } else {
+            self.grants.clock()
+        };
         leader.held.round = round;
         if let Some(from) = from {
             assert!(

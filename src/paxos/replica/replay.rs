@@ -85,6 +85,10 @@ impl Replica {
         }
         let vote = self.acceptor()?.vote(slot)?.clone();
         let Vote { ballot, entry, is_copy } = vote;
-        Some(if is_copy { Write::Copied { slot, ballot, entry } } else { Write::Accepted { slot, ballot, entry } })
+        Some(if is_copy {
+            Write::Copied { slot, ballot, entry }
+        } else {
+            Write::Accepted { slot, ballot, entry }
+        })
     }
 }

@@ -221,7 +221,11 @@ pub fn end_of_prefix(prefix: &[u8]) -> Bytes {
 
 /// The next possible key; empty if there is none.
 pub fn next_key(key: &[u8]) -> Bytes {
-    if key.len() < KEY_BYTES_MAX { [key, b"\0"].concat().into() } else { end_of_prefix(key) }
+    if key.len() < KEY_BYTES_MAX {
+        [key, b"\0"].concat().into()
+    } else {
+        end_of_prefix(key)
+    }
 }
 
 /// The keys that are left to read, from `next` on. The first key is always dropped, so that paging makes progress. A

@@ -125,7 +125,11 @@ impl EffectWriter {
             }
             Effect::Publish { channel, message } | Effect::ShardPublish { channel, message } => {
                 let mut out = Writer::new(&mut self.bytes);
-                out.u8(if matches!(effect, Effect::Publish { .. }) { TAG_PUBLISH } else { TAG_SHARD_PUBLISH });
+                out.u8(if matches!(effect, Effect::Publish { .. }) {
+                    TAG_PUBLISH
+                } else {
+                    TAG_SHARD_PUBLISH
+                });
                 put_value(channel, &mut out);
                 put_value(message, &mut out);
             }
@@ -271,8 +275,11 @@ pub(super) fn take_effects<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Resu
     let is_conditional = from.flag("conditional")?;
     let encoded: B = take_value(from, "effects")?;
     check_all(encoded.as_ref())?;
-    let reply =
-        if from.flag("has reply")? { Some(take_at_most(from, PROGRAM_REPLY_BYTES_MAX, "reply")?) } else { None };
+    let reply = if from.flag("has reply")? {
+        Some(take_at_most(from, PROGRAM_REPLY_BYTES_MAX, "reply")?)
+    } else {
+        None
+    };
     Ok(Effects { base, is_conditional, encoded, reply })
 }
 

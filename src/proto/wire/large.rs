@@ -91,7 +91,11 @@ impl WriteBody {
 
     /// The write whose body is `bytes`. Its byte strings share their memory.
     pub fn decode(&self, bytes: &Bytes) -> Result<RequestOp, DecodeError> {
-        let op = if self.is_program { Op::Program(bytes.clone()) } else { command::take_op_alone(Reader::new(bytes))? };
+        let op = if self.is_program {
+            Op::Program(bytes.clone())
+        } else {
+            command::take_op_alone(Reader::new(bytes))?
+        };
         Ok(match self.valid_until {
             LogTime(0) => RequestOp::Write(op),
             valid_until => RequestOp::WriteOnce { valid_until, op },

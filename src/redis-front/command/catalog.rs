@@ -35,7 +35,11 @@ fn find(name: &[u8]) -> Option<&'static Description> {
 
 /// The commands with these names, or all.
 fn named(names: &[Bytes]) -> Vec<Option<&'static Description>> {
-    if names.is_empty() { ROOTS.iter().map(Some).collect() } else { names.iter().map(|name| find(name)).collect() }
+    if names.is_empty() {
+        ROOTS.iter().map(Some).collect()
+    } else {
+        names.iter().map(|name| find(name)).collect()
+    }
 }
 
 /// The subcommands of a command.

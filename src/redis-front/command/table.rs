@@ -199,7 +199,11 @@ pub fn parse(words: Vec<Bytes>) -> Parsed<Request> {
 
 #[inline]
 pub(super) fn fits_arity(arity: i8, words: usize) -> bool {
-    if arity < 0 { words >= usize::from(arity.unsigned_abs()) } else { words == arity as usize }
+    if arity < 0 {
+        words >= usize::from(arity.unsigned_abs())
+    } else {
+        words == arity as usize
+    }
 }
 
 impl LastRow {

@@ -288,7 +288,11 @@ fn take_number(input: &mut BytesMut, too_long: ProtocolError) -> Result<Option<O
 fn take_inline(input: &mut BytesMut) -> Result<Option<Vec<Bytes>>, ProtocolError> {
     let searched = &input[..input.len().min(LINE_BYTES_MAX)];
     let Some(end) = searched.iter().position(|byte| *byte == b'\n') else {
-        return if input.len() > LINE_BYTES_MAX { Err(ProtocolError::LongLine) } else { Ok(None) };
+        return if input.len() > LINE_BYTES_MAX {
+            Err(ProtocolError::LongLine)
+        } else {
+            Ok(None)
+        };
     };
     let line = input.split_to(end + 1);
     if inline::is_http(&line) {

@@ -72,8 +72,11 @@ impl Sentinel {
         let text = format!("{service} {old_host} {old_port} {host} {port}");
         let mut out = Vec::new();
         for channel in self.channels.iter().filter(|channel| channel.matches(SWITCH_CHANNEL.as_bytes())) {
-            let head =
-                if channel.is_pattern { vec!["pmessage".into(), channel.name.clone()] } else { vec!["message".into()] };
+            let head = if channel.is_pattern {
+                vec!["pmessage".into(), channel.name.clone()]
+            } else {
+                vec!["message".into()]
+            };
             let words = head.into_iter().chain([SWITCH_CHANNEL.into(), text.clone().into()]);
             Reply::Push(words.map(Reply::Bulk).collect()).write(self.session.protocol(), &mut out);
         }
@@ -131,8 +134,11 @@ impl Sentinel {
         let is_pattern = command.starts_with(b"p");
         let is_new = !command.ends_with(b"unsubscribe");
         let of_kind = self.channels.iter().filter(|channel| channel.is_pattern == is_pattern);
-        let names =
-            if names.is_empty() { of_kind.map(|channel| channel.name.clone()).collect() } else { names.to_vec() };
+        let names = if names.is_empty() {
+            of_kind.map(|channel| channel.name.clone()).collect()
+        } else {
+            names.to_vec()
+        };
         let confirmation =
             |name, count| Reply::Push(vec![Reply::Bulk(Bytes::copy_from_slice(command)), name, Reply::count(count)]);
         // UNSUBSCRIBE alone ends all subscriptions, and has a reply even if there is none.
@@ -147,7 +153,11 @@ impl Sentinel {
             }
             // A copy, so that it does not keep the rest of the request.
             let channel = Channel { is_pattern, name: Bytes::copy_from_slice(&name) };
-            _ = if is_new { self.channels.insert(channel) } else { self.channels.remove(&channel) };
+            _ = if is_new {
+                self.channels.insert(channel)
+            } else {
+                self.channels.remove(&channel)
+            };
             self.session.reply(&confirmation(Reply::Bulk(name), self.channels.len()), context);
         }
     }

@@ -82,7 +82,11 @@ impl Blocking {
     /// When the command should stop waiting for memory: at its timeout, or at once if it was unblocked or dismissed.
     pub(super) fn end_of_wait(&self, is_dismissed: bool) -> Option<Time> {
         let blocked = self.0.as_ref()?;
-        if blocked.unblocked.is_some() || is_dismissed { Some(Time::ZERO) } else { blocked.until }
+        if blocked.unblocked.is_some() || is_dismissed {
+            Some(Time::ZERO)
+        } else {
+            blocked.until
+        }
     }
 
     /// The current request must wait for memory.

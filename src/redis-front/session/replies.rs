@@ -110,7 +110,11 @@ impl Replies {
 
     /// The command that runs in steps, if its reply is the next one.
     pub(super) fn split(&self) -> Option<&Split> {
-        if let Some(Pending::Split(split)) = self.pending.front() { Some(split) } else { None }
+        if let Some(Pending::Split(split)) = self.pending.front() {
+            Some(split)
+        } else {
+            None
+        }
     }
 
     /// Keeps a place for the reply of a unit that has joined the batch.
@@ -127,7 +131,11 @@ impl Replies {
 
     /// Writes a reply after those that are still due.
     pub(super) fn reply(&mut self, reply: &Reply, context: &mut ProcessorContext<'_>) {
-        if self.pending.is_empty() { self.write(reply, context) } else { self.push(Pending::Ready(reply.clone())) }
+        if self.pending.is_empty() {
+            self.write(reply, context)
+        } else {
+            self.push(Pending::Ready(reply.clone()))
+        }
     }
 
     /// Writes the replies that have waited only for a unit which has ended.

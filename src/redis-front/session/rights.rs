@@ -57,7 +57,11 @@ fn judge_data(command: &CommandRef<'_>, db: u8, context: &ProcessorContext<'_>) 
         return keyspace::judge(&command.keep(), db, |needed| context.judge(needed));
     }
     for named in command.spec.keys(command.words) {
-        let key = if db == 0 { Cow::Borrowed(*named.key) } else { [database::prefix(db), named.key].concat().into() };
+        let key = if db == 0 {
+            Cow::Borrowed(*named.key)
+        } else {
+            [database::prefix(db), named.key].concat().into()
+        };
         context.judge(if named.is_written { Right::Write(&key) } else { Right::Read(&key) })?;
     }
     // Even a command without keys takes space in the log.

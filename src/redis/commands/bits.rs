@@ -209,7 +209,11 @@ fn field_steps(mut words: &[Bytes]) -> Result<Vec<FieldStep>, Error> {
             [name, kind, offset, number, rest @ ..] if is(name, "SET") || is(name, "INCRBY") => {
                 let field = field(kind, offset)?;
                 let number = integer(number)?;
-                let change = if is(name, "SET") { FieldChange::Set(number) } else { FieldChange::Add(number) };
+                let change = if is(name, "SET") {
+                    FieldChange::Set(number)
+                } else {
+                    FieldChange::Add(number)
+                };
                 steps.push(FieldStep { field, change, overflow });
                 rest
             }

@@ -213,7 +213,11 @@ pub(super) fn sample(cx: &mut CommandContext<'_>, length: usize, count: i64) -> 
     if length == 0 {
         return Ok(Vec::new());
     }
-    let wanted = if count < 0 { count.unsigned_abs() as usize } else { length.min(count as usize) };
+    let wanted = if count < 0 {
+        count.unsigned_abs() as usize
+    } else {
+        length.min(count as usize)
+    };
     cx.spend(LOOKUP_STEPS.saturating_mul(wanted as u64))?;
     let mut rng = fastrand::Rng::with_seed(cx.random());
     if count < 0 {

@@ -75,7 +75,11 @@ impl TimeUnit {
         let ms = integer(number)?.checked_mul(self.milliseconds() as i64);
         let ms = ms.filter(|ms| self.is_date() || *ms <= DURATION_MS_MAX);
         let ms = u64::try_from(ms.ok_or_else(|| Error::expire_time(command))?).unwrap_or(0);
-        Ok(if self.is_date() || ms == 0 { Ttl::At(ms.min(DATE_MS_MAX)) } else { Ttl::After(ms.min(TTL_MS_MAX)) })
+        Ok(if self.is_date() || ms == 0 {
+            Ttl::At(ms.min(DATE_MS_MAX))
+        } else {
+            Ttl::After(ms.min(TTL_MS_MAX))
+        })
     }
 
     pub(super) fn is_date(self) -> bool {

@@ -106,7 +106,11 @@ fn chunk(
     let mut keys = Vec::new();
     cx.scan(db, prefix, from, &mut |name, found| {
         keys.push((Bytes::copy_from_slice(name), type_name(found.value)));
-        if keys.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        if keys.len() < count {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
     })?;
     cx.spend_bytes(keys.iter().map(|(name, _)| name.len()).sum())?;
     if let Some((last, _)) = keys.last() {

@@ -101,7 +101,11 @@ fn drop_end(cx: &mut CommandContext<'_>, key: &Key, end: End, count: usize, leng
         return Ok(());
     }
     cx.notify(key, if end == First { Event::Lpop } else { Event::Rpop })?;
-    if count == length { cx.delete(key) } else { cx.cut(key, end.take(0..length, count)) }
+    if count == length {
+        cx.delete(key)
+    } else {
+        cx.cut(key, end.take(0..length, count))
+    }
 }
 
 fn multi_pop(cx: &mut CommandContext<'_>, pop: &MultiPop<'_>) -> Result<Reply, Error> {
@@ -295,5 +299,9 @@ fn lpos(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let ranks = occurrences(cx, &list, &args[1], if nth < 0 { Last } else { First }, wanted, searched)?;
     cx.spend(4 * ranks.len() as u64)?;
     let mut found = ranks.into_iter().skip(skipped).map(Reply::count);
-    Ok(if count.is_some() { Reply::Array(found.collect()) } else { found.next().unwrap_or(Reply::Null) })
+    Ok(if count.is_some() {
+        Reply::Array(found.collect())
+    } else {
+        found.next().unwrap_or(Reply::Null)
+    })
 }

@@ -66,8 +66,11 @@ pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind
         }
     };
     let (items, next) = read(cx, &elements, ranks, kind, &options, has_values, with_due_fields.as_ref())?;
-    let cursor =
-        if next < length { cx.caches.cursors.issue(&key, next, common::element(&elements, next).0) } else { 0 };
+    let cursor = if next < length {
+        cx.caches.cursors.issue(&key, next, common::element(&elements, next).0)
+    } else {
+        0
+    };
     Ok(page(cursor, items))
 }
 
@@ -86,7 +89,11 @@ fn read(
     let mut bytes = 0;
     let mut next = ranks.start;
     for (subkey, value) in elements.ranks(ranks) {
-        let (name, score) = if kind == Kind::SortedSet { sorted_set::decode((subkey, value)) } else { (subkey, 0.0) };
+        let (name, score) = if kind == Kind::SortedSet {
+            sorted_set::decode((subkey, value))
+        } else {
+            (subkey, 0.0)
+        };
         let is_due = with_due_fields.map_or(Ok(false), |hash| hash.is_due(cx, name))?;
         if !is_due && options.pattern.as_ref().map_or(Ok(true), |pattern| cx.matches(pattern, name))? {
             items.bulk(cx, name)?;

@@ -111,7 +111,11 @@ pub(super) fn unpack(env: Env<'_>, arguments: &[Value]) -> Result<Vec<Value>, Fa
         }
         values.push(env.build(reader.rest.len(), || reader.value(0))?);
     }
-    values[0] = Value::Number(if reader.rest.is_empty() { -1.0 } else { (bytes.len() - reader.rest.len()) as f64 });
+    values[0] = Value::Number(if reader.rest.is_empty() {
+        -1.0
+    } else {
+        (bytes.len() - reader.rest.len()) as f64
+    });
     Ok(values)
 }
 

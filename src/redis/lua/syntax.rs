@@ -156,7 +156,11 @@ impl Parser<'_> {
     }
 
     fn expect(&mut self, text: &str) -> Parsed {
-        if self.accept(text)? { Ok(()) } else { Err(self.lexer.error(&format!("'{text}' expected"))) }
+        if self.accept(text)? {
+            Ok(())
+        } else {
+            Err(self.lexer.error(&format!("'{text}' expected")))
+        }
     }
 
     fn close(&mut self, text: &str, opener: &str, line: usize) -> Parsed {

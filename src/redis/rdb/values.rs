@@ -373,8 +373,11 @@ fn read_group<R: BufRead>(
     for _ in 0..source.length()? {
         let owner = source.string()?;
         let seen_ms = source.time_ms()?;
-        let active_ms =
-            if version >= 3 { source.array().map(i64::from_le_bytes)?.try_into().ok() } else { Some(seen_ms) };
+        let active_ms = if version >= 3 {
+            source.array().map(i64::from_le_bytes)?.try_into().ok()
+        } else {
+            Some(seen_ms)
+        };
         add(source, builder, &Element::Consumer(&name, &owner, Activity { seen_ms, active_ms }))?;
         read_owned(source, builder, &owner)?;
     }

@@ -78,8 +78,13 @@ fn sort(list: &mut Value, width: usize) {
 
 /// Replaces the text of each double that has more digits than a distance.
 fn reprint_doubles(value: &mut Value, print: fn(f64) -> String) {
-    let reprinted =
-        |text: &str| if text.len() > 13 && text.contains('.') { text.parse().ok().map(print) } else { None };
+    let reprinted = |text: &str| {
+        if text.len() > 13 && text.contains('.') {
+            text.parse().ok().map(print)
+        } else {
+            None
+        }
+    };
     match value {
         Value::Bulk(_, bytes) => {
             if let Some(text) = str::from_utf8(bytes).ok().and_then(reprinted) {

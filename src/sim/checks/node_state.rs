@@ -163,7 +163,11 @@ impl Checks {
             let before = usage_of(&self.reference);
             let is_whole = entry.kind == EntryKind::Part && !matches!(content, EntryContent::Part(_));
             if self.reference.complete_chain(entry).map(|batch| batch.is_some()) != Ok(is_whole) {
-                let what = if is_whole { "ends a whole chain, which is dropped" } else { "applies a broken chain" };
+                let what = if is_whole {
+                    "ends a whole chain, which is dropped"
+                } else {
+                    "applies a broken chain"
+                };
                 return fail("chain-is-atomic", format!("slot {slot} {what}"));
             }
             self.reference.apply_entry(slot, *stamp, content, &mut outcomes);

@@ -220,7 +220,11 @@ impl TimeCheck {
         let lifetime = |expiry, ttl: Duration, is_promised| Lifetime {
             expiry,
             slot,
-            until: if is_promised { arrived + ttl * MILLION / (MILLION + rate) - ROUNDING } else { Time::ZERO },
+            until: if is_promised {
+                arrived + ttl * MILLION / (MILLION + rate) - ROUNDING
+            } else {
+                Time::ZERO
+            },
             gone_by: created + ttl * MILLION / (MILLION - rate) + ROUNDING,
         };
         for key in &keys {

@@ -219,7 +219,11 @@ impl Lockers {
             let op = hold.renewal();
             return self.request_lock(library, cluster, client, Request::Renewal, op);
         }
-        let next = if locker.renews && !locker.is_ending { hold.renew_at() } else { locker.done_at };
+        let next = if locker.renews && !locker.is_ending {
+            hold.renew_at()
+        } else {
+            locker.done_at
+        };
         let next = next.min(locker.done_at).min(now + LOOK_EVERY);
         lock_later(cluster, client, next);
         Ok(())

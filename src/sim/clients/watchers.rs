@@ -232,7 +232,11 @@ fn range(rng: &mut Rng) -> KeyRange {
     let content =
         [RangeContent::Values, RangeContent::Tagged, RangeContent::Keys, RangeContent::Transitions][rng.usize(0..4)];
     let range = KeyRange { content, ..range };
-    if content != RangeContent::Values && rng.clone().u8(0..4) > 0 { range.with_details() } else { range }
+    if content != RangeContent::Values && rng.clone().u8(0..4) > 0 {
+        range.with_details()
+    } else {
+        range
+    }
 }
 
 /// A history has plain values, in which a collection is empty.

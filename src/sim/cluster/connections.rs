@@ -289,7 +289,11 @@ impl Cluster {
         let Some((from, to)) = self.ends(connection, to_acceptor) else {
             return Ok(None);
         };
-        let told = if self.network.reaches(from, to) { self.close_at(connection, to)? } else { None };
+        let told = if self.network.reaches(from, to) {
+            self.close_at(connection, to)?
+        } else {
+            None
+        };
         if !self.is_open_at(connection, from) && !self.is_open_at(connection, to) {
             self.connections.remove(&connection);
         }

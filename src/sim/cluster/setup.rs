@@ -150,7 +150,11 @@ fn pace(kinds: FaultSet, prng: Prng) -> Pace {
 /// The number of nodes that found the cluster.
 pub(crate) fn founders(options: &Options) -> usize {
     let mut rng = Prng::new(options.seed).stream(Stream::Operator, 0, 1);
-    if options.changes_members() { [1, 2, 3, 3, 3, 4][rng.usize(0..6)].min(options.size()) } else { options.size() }
+    if options.changes_members() {
+        [1, 2, 3, 3, 3, 4][rng.usize(0..6)].min(options.size())
+    } else {
+        options.size()
+    }
 }
 
 /// The settings of a cluster whose members change. A small α makes the window matter under little load. Most chains

@@ -68,7 +68,11 @@ pub(crate) fn flip_bit_at_rest(cluster: &mut Cluster, node: usize, rng: &mut Rng
         segment_of(name)
             .is_some_and(|segment| last_unit(segment, &sim_node.disk.contents(name).unwrap_or_default()) > 0)
     };
-    let segment = if rng.bool() { names.iter().find(has_units) } else { names.iter().rfind(has_units) };
+    let segment = if rng.bool() {
+        names.iter().find(has_units)
+    } else {
+        names.iter().rfind(has_units)
+    };
     let (Some(name), begin) = (match newest.filter(|_| is_of_snapshot) {
         Some(name) => (Some(name), 0),
         None => (segment, UNITS_BEGIN),
@@ -146,7 +150,11 @@ pub(crate) fn zero_log(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
         let contents = disk.contents(name).unwrap_or_default();
         // The last unit may not be synced, so the one before it is lost as well.
         let before_last = last_unit(segment, &contents[..last_unit(segment, &contents)]);
-        let from = if index == 0 && rng.bool() { before_last.max(UNITS_BEGIN) } else { UNITS_BEGIN };
+        let from = if index == 0 && rng.bool() {
+            before_last.max(UNITS_BEGIN)
+        } else {
+            UNITS_BEGIN
+        };
         disk.overwrite(name, from as u64, &vec![0; contents.len() - from]);
     }
     cluster.shared.checks.borrow_mut().on_disk_loss(*id);

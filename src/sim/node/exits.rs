@@ -68,7 +68,11 @@ impl SimNode {
 
     /// How the process is to end during the current file operation, if it is.
     fn exit_in_operation(&self) -> Option<Exit> {
-        let ending = if self.is_killed_in_operation { Exit::KilledInOperation } else { Exit::PowerCut };
+        let ending = if self.is_killed_in_operation {
+            Exit::KilledInOperation
+        } else {
+            Exit::PowerCut
+        };
         self.disk.is_cut().then_some(ending)
     }
 

@@ -84,7 +84,11 @@ impl Generator<'_> {
     /// Most of them use the last key, so that it often holds a list.
     fn list_command(&mut self) -> DataCommand {
         let key = self.rng.usize(0..2 * KEYS).min(KEYS - 1);
-        if self.rng.bool() { DataCommand::Push(key, self.value()) } else { DataCommand::Pop(key) }
+        if self.rng.bool() {
+            DataCommand::Push(key, self.value())
+        } else {
+            DataCommand::Pop(key)
+        }
     }
 
     /// Before version 3, a node runs RENAME, COPY and a conditional SET with GET by reading the keys and then writing them,

@@ -83,7 +83,11 @@ fn message(said: &Message) -> Option<String> {
 fn promise(said: &Promise) -> String {
     let head = format!("PROMISE ballot {}", said.ballot);
     let upto = said.chosen_upto;
-    let known = if upto > Slot::ZERO { format!(", knows all up to slot {upto} as chosen") } else { String::new() };
+    let known = if upto > Slot::ZERO {
+        format!(", knows all up to slot {upto} as chosen")
+    } else {
+        String::new()
+    };
     let accepted = |accepted: &AcceptedEntry| {
         let AcceptedEntry { slot, ballot, chosen, entry: what } = accepted;
         let known = if *chosen { " (chosen)" } else { "" };
@@ -96,7 +100,11 @@ fn promise(said: &Promise) -> String {
 }
 
 fn slots(first: Slot, last: Slot) -> String {
-    if first == last { format!("slot {first}") } else { format!("slots {first} to {last}") }
+    if first == last {
+        format!("slot {first}")
+    } else {
+        format!("slots {first} to {last}")
+    }
 }
 
 /// The contents of an entry.

@@ -116,7 +116,11 @@ pub(crate) fn of_served(served: &Served) -> String {
         }
         Served::Stale { slot, age_ms, found, .. } => {
             let found = found.as_ref().map_or("not_found".into(), versioned);
-            let age = if *age_ms == u32::MAX { "of unknown age".into() } else { format!("at most {age_ms}ms old") };
+            let age = if *age_ms == u32::MAX {
+                "of unknown age".into()
+            } else {
+                format!("at most {age_ms}ms old")
+            };
             format!("{found}, slot={slot}, {age}")
         }
         Served::Changes(list) => {

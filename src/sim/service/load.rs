@@ -284,7 +284,11 @@ impl Load<'_> {
                 )?;
                 let is_due = !writer.is_waiting() && self.world.cluster.now >= writer.answered_at + SMALL_WRITE_EVERY;
                 if is_due && large.iter().any(Writer::is_waiting) {
-                    let command = if self.rng.bool() { self.set("small", 0) } else { resp(&["INCR", &key("count")]) };
+                    let command = if self.rng.bool() {
+                        self.set("small", 0)
+                    } else {
+                        resp(&["INCR", &key("count")])
+                    };
                     self.send(self.host, writer, command);
                 }
             }

@@ -173,7 +173,11 @@ impl Service<'_> {
         refusals.sort_by_key(|refusal| refusal.cause != Cause::OldVersion); // the others need a newer version
         refusals.into_iter().try_for_each(|refusal| self.meet(refusal))?;
         let is_upgraded = self.world.cluster.shared.checks.borrow().version() == PROTOCOL_VERSION_MAX;
-        if is_upgraded { Ok(()) } else { await_health(self.world, PROTOCOL_VERSION_MAX) }
+        if is_upgraded {
+            Ok(())
+        } else {
+            await_health(self.world, PROTOCOL_VERSION_MAX)
+        }
     }
 
     /// Every resident meets a refusal, and goes on.

@@ -50,7 +50,11 @@ impl Method {
     pub fn of(history: &History) -> Method {
         let mut ends = history.operations.iter().map(|operation| &operation.end);
         let has_places = ends.any(|end| matches!(end, End::Ok { place: Some(_), .. }));
-        if has_places && replay::is_ordered(history) { Method::Replay } else { Method::Search }
+        if has_places && replay::is_ordered(history) {
+            Method::Replay
+        } else {
+            Method::Search
+        }
     }
 
     /// Whether the method can judge every operation of a history.

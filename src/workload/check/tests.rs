@@ -308,7 +308,11 @@ fn simulated(seed: u64, operations: usize, keys: usize, clients: usize, unknown:
             key: json!(key),
             argument,
             invoked,
-            end: if lost { End::Unknown } else { End::Ok { value: result, time: end, place: None } },
+            end: if lost {
+                End::Unknown
+            } else {
+                End::Ok { value: result, time: end, place: None }
+            },
         });
     }
     history.operations.sort_by_key(|op| op.invoked);

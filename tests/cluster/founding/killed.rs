@@ -52,7 +52,11 @@ impl Proxy {
             read_frames(client, |id, frame| {
                 is_stuck |= Step::of(node, &frame) == Some(self.held) && self.is_holding.load(Ordering::SeqCst);
                 self.is_reached.fetch_or(is_stuck, Ordering::SeqCst);
-                if is_stuck { ControlFlow::Continue(()) } else { write_frame(&server, id, &frame) }
+                if is_stuck {
+                    ControlFlow::Continue(())
+                } else {
+                    write_frame(&server, id, &frame)
+                }
             });
             drop(server.shutdown(Shutdown::Both));
         });

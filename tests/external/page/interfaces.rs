@@ -260,8 +260,11 @@ fn every_cell_of_the_table_has_the_result_of_its_row() {
             let cell = at.fill_in(row[column]);
             let words = at.fill_in(words);
             let parts = marked(&cell, '`');
-            let last_word =
-                if cell.contains("&prev") { Some("red") } else { name.starts_with("watch").then_some("blue") };
+            let last_word = if cell.contains("&prev") {
+                Some("red")
+            } else {
+                name.starts_with("watch").then_some("blue")
+            };
             let mut shown = match interface {
                 "synod" => {
                     let mut synod = cluster.synod(["--timeout", "30s"].into_iter().chain(parts[0].split(' ')));

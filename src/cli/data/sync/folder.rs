@@ -121,7 +121,11 @@ impl Walk {
     /// The real path of an entry, which may be a symbolic link.
     fn resolve(&self, path: &Path) -> Result<PathBuf, String> {
         let real = path.canonicalize().map_err(|error| {
-            if path.is_symlink() { format!("the link is broken: {error}") } else { error.to_string() }
+            if path.is_symlink() {
+                format!("the link is broken: {error}")
+            } else {
+                error.to_string()
+            }
         })?;
         let target = match real.strip_prefix(&self.open[0]) {
             Err(_) => "out of the folder",

@@ -32,7 +32,11 @@ pub(in crate::cli) fn print_command(
     if let Ok(Served::Compacted { after }) = client.call(RequestOp::Query(Query::Keys(Vec::new()).at(revisions[0] - 1)))
     {
         revisions.retain(|revision| *revision > after);
-        let lost = if revisions.is_empty() { "it cannot be undone" } else { "undo takes back only its last part" };
+        let lost = if revisions.is_empty() {
+            "it cannot be undone"
+        } else {
+            "undo takes back only its last part"
+        };
         print_error(&format!("the history (--history-bytes) does not hold this whole change, so {lost}; {SALVAGE}"));
         if revisions.is_empty() {
             return false;

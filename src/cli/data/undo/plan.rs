@@ -198,7 +198,11 @@ impl State {
                 return Err(format!("it was a {name}, and the history keeps no elements; {SALVAGE}"));
             }
         };
-        let shown = if value.len() <= SHOWN_BYTES_MAX { quote(&value) } else { format!("{} bytes", value.len()) };
+        let shown = if value.len() <= SHOWN_BYTES_MAX {
+            quote(&value)
+        } else {
+            format!("{} bytes", value.len())
+        };
         let words = format!("{shown} of version {}", self.version);
         Ok(match self.expires {
             Some(Expires::Never) => (Action::Put { key, value, ttl: Ttl::Never }, words),

@@ -132,7 +132,11 @@ impl Writer<'_> {
                 Test::Lease => !ended.contains(&condition.key),
                 test => *test == Test::of_version(value.as_ref().map_or(0, |value| value.version)),
             };
-            if write.conditions.iter().all(holds) { batch.push(write) } else { self.skip(write, CHANGED) }
+            if write.conditions.iter().all(holds) {
+                batch.push(write)
+            } else {
+                self.skip(write, CHANGED)
+            }
         }
         Ok(batch.len() < before)
     }

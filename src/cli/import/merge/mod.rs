@@ -164,7 +164,11 @@ impl Merger {
         }
         writer.finish()?;
         self.merge_existing(writer)?;
-        if writer.failure().is_some() { Ok(()) } else { self.merge(writer, line, &entry) }
+        if writer.failure().is_some() {
+            Ok(())
+        } else {
+            self.merge(writer, line, &entry)
+        }
     }
 
     /// Merges the entries whose keys `writer` has found to exist.
@@ -277,7 +281,11 @@ impl Merger {
             }
             Some(live) => saved.next_part(&live.page.elements, live.is_last),
         };
-        let added = if part.added == 0 { Some(0) } else { self.add_part(entry, saved, live.as_ref(), &part)? };
+        let added = if part.added == 0 {
+            Some(0)
+        } else {
+            self.add_part(entry, saved, live.as_ref(), &part)?
+        };
         let Some(added) = added else { return Ok(None) };
         self.merged.elements += added as u64;
         self.differing += part.differing as u64;
@@ -338,7 +346,11 @@ impl Merger {
     /// Adds a part where the saved hash or the live one has TTLs. Returns the number of fields that the key has gained.
     fn add_fields(&mut self, entry: &Entry, mut load: Load) -> Result<usize, MergeError> {
         for (field, value) in &mut load.elements {
-            let ttl = if let Content::ExpiringHash(hash) = &entry.content { hash.ttl(field) } else { Ttl::Never };
+            let ttl = if let Content::ExpiringHash(hash) = &entry.content {
+                hash.ttl(field)
+            } else {
+                Ttl::Never
+            };
             *value = leader_load::with_ttl(ttl, value);
         }
         let mut added = 0;

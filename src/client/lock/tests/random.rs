@@ -246,7 +246,11 @@ impl World {
             };
             self.receive(index, pending.sent, now, end);
         }
-        if self.processes[index].hold.is_some() { self.work(index, now) } else { self.claim(index, now) }
+        if self.processes[index].hold.is_some() {
+            self.work(index, now)
+        } else {
+            self.claim(index, now)
+        }
     }
 
     fn claim(&mut self, index: usize, now: Time) {

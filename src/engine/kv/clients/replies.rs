@@ -158,7 +158,11 @@ impl Replies {
             Mark::Fingerprint(_) => SESSION_LIMITS,
             Mark::ValidUntil(_) => CLIENT_LIMITS,
         };
-        let limit = if number == self.low { limits.kept_bytes } else { limits.kept_bytes - limits.lowest_reserve };
+        let limit = if number == self.low {
+            limits.kept_bytes
+        } else {
+            limits.kept_bytes - limits.lowest_reserve
+        };
         self.bytes + reply_bytes(done) <= limit
     }
 

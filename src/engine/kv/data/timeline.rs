@@ -81,7 +81,11 @@ impl Timeline {
 /// `restore-raises-revision`: the revision of a cluster that was restored at `unix_ms` from a backup of `revision`.
 pub(in crate::kv) fn revision_after_restore(revision: u64, unix_ms: u64) -> u64 {
     let micros = unix_ms.saturating_mul(1_000);
-    if revision < micros && micros < DATED_REVISION_MAX { micros } else { revision + REVISION_GAP }
+    if revision < micros && micros < DATED_REVISION_MAX {
+        micros
+    } else {
+        revision + REVISION_GAP
+    }
 }
 
 #[cfg(test)]

@@ -238,7 +238,11 @@ impl Changes {
         block.has_entry |= is_part;
         self.bytes += bytes;
         self.copied_bytes = self.copied_bytes.saturating_add(if is_part { 0 } else { bytes });
-        if is_part { self.entry.slice_ref(value) } else { shared.unwrap_or_else(|| Bytes::copy_from_slice(value)) }
+        if is_part {
+            self.entry.slice_ref(value)
+        } else {
+            shared.unwrap_or_else(|| Bytes::copy_from_slice(value))
+        }
     }
 
     /// Forgets the oldest changes until the rest is within the bound, and whole revisions only.

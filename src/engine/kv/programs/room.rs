@@ -75,7 +75,11 @@ impl UnitLimits {
 
     /// `units-fit-memory`: whether a reply may grow to this many bytes. It is copied several times on its way to the client.
     pub(super) fn check_reply(&self, bytes: usize) -> Result<(), Stop> {
-        if bytes <= self.working_bytes() { Ok(()) } else { Err(self.own_memory.refusal()) }
+        if bytes <= self.working_bytes() {
+            Ok(())
+        } else {
+            Err(self.own_memory.refusal())
+        }
     }
 
     /// The limit of a script's heap.

@@ -114,7 +114,11 @@ fn scan(view: &mut dyn View, start: &[u8], limit: usize) -> Result<Vec<String>, 
     let mut keys = Vec::new();
     view.scan((Bound::Included(start), Bound::Unbounded), &mut |key, found| {
         keys.push(describe(key, Some(found)));
-        if keys.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        if keys.len() < limit {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
     })?;
     Ok(keys)
 }

@@ -275,7 +275,11 @@ impl Limits<'_> {
         let bytes = (free / FREE_MEMORY_PER_UNIT).max(scaled(MEASURED_UNIT_BYTES_MIN));
         let measured = UnitMemory { bytes, node, is_measured: true };
         // An absent member cannot take back a low report, and will probably start with a compact heap.
-        if is_connected || node == self.capacity.node { measured } else { measured.max(by_quota) }
+        if is_connected || node == self.capacity.node {
+            measured
+        } else {
+            measured.max(by_quota)
+        }
     }
 
     /// The last measurement of this node's memory.

@@ -163,7 +163,11 @@ impl<'a> Disks<'a> {
     /// formed only when all open entries have been sent, so all of them are already subtracted.
     pub(in crate::machine) fn of(replica: &'a Replica, disk_reserve: u64, reserve_bytes: u64) -> Disks<'a> {
         let plenty = BODY_BYTES_MAX as u64;
-        let sure_bytes = if replica.has_reported_room(reserve_bytes.saturating_add(plenty)) { plenty } else { 0 };
+        let sure_bytes = if replica.has_reported_room(reserve_bytes.saturating_add(plenty)) {
+            plenty
+        } else {
+            0
+        };
         Disks { replica, votes_bytes: disk_reserve / RESERVE_FOR_VOTES, reserve_bytes, sure_bytes }
     }
 }

@@ -55,7 +55,11 @@ pub(in crate::machine) fn check_forward(names_recent_heartbeat: bool) -> Result<
 /// all of that queue.
 #[inline]
 pub(in crate::machine) fn check_queue_wait(wait: Duration, fits_window: impl FnOnce() -> bool) -> Result<(), Outcome> {
-    if wait <= QUEUE_WAIT_MAX || fits_window() { Ok(()) } else { Err(busy_for(wait)) }
+    if wait <= QUEUE_WAIT_MAX || fits_window() {
+        Ok(())
+    } else {
+        Err(busy_for(wait))
+    }
 }
 
 /// Whether a write may still be proposed. After `queued_max` in real time, its client may have lost the connection, and be

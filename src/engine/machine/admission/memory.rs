@@ -96,7 +96,11 @@ pub(in crate::machine) fn check_write(spare: UnitMemory, bytes: u64, rebuilt_byt
 /// key. The first attempt of such a write may have run without the sender knowing, so it must not be told that nothing
 /// was done.
 pub(in crate::machine) fn refusal_unless(is_keyed_repeat: bool, refusal: Outcome) -> Outcome {
-    if is_keyed_repeat { Outcome::Unknown { code: Code::DeadlinePassed } } else { refusal }
+    if is_keyed_repeat {
+        Outcome::Unknown { code: Code::DeadlinePassed }
+    } else {
+        refusal
+    }
 }
 
 /// Whether a node has lowered this quota because of its real memory.

@@ -27,7 +27,11 @@ pub(in crate::machine) fn check_session(state: &State, id: u128) -> Result<(), O
 /// Whether the client `id` has a record, or can get one.
 #[inline]
 pub(in crate::machine) fn check_client_record(state: &State, id: u128) -> Result<(), Outcome> {
-    if state.clients().has_place_for(id) { Ok(()) } else { Err(no_place_for_client()) }
+    if state.clients().has_place_for(id) {
+        Ok(())
+    } else {
+        Err(no_place_for_client())
+    }
 }
 
 pub(super) fn no_place_for_client() -> Outcome {
@@ -36,7 +40,11 @@ pub(super) fn no_place_for_client() -> Outcome {
 
 /// Whether all watches may take `bytes`, at a node with this much memory.
 pub(in crate::machine) fn check_watches(bytes: usize, memory_bytes: Option<u64>) -> Result<(), Outcome> {
-    if bytes <= Share::Watches.bytes(memory_bytes) { Ok(()) } else { Err(not_done(Code::Busy)) }
+    if bytes <= Share::Watches.bytes(memory_bytes) {
+        Ok(())
+    } else {
+        Err(not_done(Code::Busy))
+    }
 }
 
 /// Whether a connection with `own` of `all` reads at old revisions may begin another. It gets no more places than remain free,

@@ -44,7 +44,11 @@ impl QueueLimits {
 
     /// Whether the slow queue has a place beside this many jobs.
     pub(in crate::machine) fn check_slow_job(self, jobs: usize) -> Result<(), Outcome> {
-        if jobs < self.requests.div_ceil(2) { Ok(()) } else { Err(no_turn(SLOW_RETRY_AFTER_MS)) }
+        if jobs < self.requests.div_ceil(2) {
+            Ok(())
+        } else {
+            Err(no_turn(SLOW_RETRY_AFTER_MS))
+        }
     }
 
     /// `uploads-are-bounded`: whether a peer may begin to send a write of `bytes` in parts, beside others of `reserved_bytes`.
@@ -71,5 +75,9 @@ pub(in crate::machine) fn check_forwarded_read(op: &RequestOp) -> Result<(), Out
 /// and can run it itself once it has caught up.
 pub(in crate::machine) fn check_reply_to_forwarded_read(bytes: usize) -> Result<(), Outcome> {
     let words = "the reply is too large for a node that is behind to get it from the leader";
-    if bytes <= BODY_BYTES_MAX { Ok(()) } else { Err(refuse(Code::Busy, words.into())) }
+    if bytes <= BODY_BYTES_MAX {
+        Ok(())
+    } else {
+        Err(refuse(Code::Busy, words.into()))
+    }
 }

@@ -89,7 +89,11 @@ impl QuotaCheck<'_> {
     /// The usage that counts. A lowered quota is what real memory can hold, so cached replies count against it too.
     #[inline]
     pub(in crate::machine) fn used_bytes(&self) -> u64 {
-        if self.limit.0.is_lowered() { self.state.usage() } else { self.state.data_usage() }
+        if self.limit.0.is_lowered() {
+            self.state.usage()
+        } else {
+            self.state.data_usage()
+        }
     }
 
     fn check(&self, growth: u64, pending: u64, allowance: Allowance) -> Result<(), String> {

@@ -291,7 +291,11 @@ impl Reads {
 
     fn next_program(&mut self, runner: &mut Runner) -> Option<ReadyProgram> {
         let needs_pause = runner.slow.due(Kind::Read) == Some(Attempt::Full);
-        let slow = if needs_pause && !runner.may_pause() { None } else { runner.slow.pop(Kind::Read) };
+        let slow = if needs_pause && !runner.may_pause() {
+            None
+        } else {
+            runner.slow.pop(Kind::Read)
+        };
         match slow {
             Some(Job::Read(ready)) => Some(ready),
             _ if runner.has_time(Kind::Read) => self.queue.programs.pop_front(),

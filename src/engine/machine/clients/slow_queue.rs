@@ -431,8 +431,11 @@ impl Lane {
     fn begin_rest(&mut self, now: Time) {
         if let Some(began) = self.unmeasured.take() {
             let usual = now + now.since(began).min(REST_MAX);
-            let end =
-                if self.was_undone { now + now.since(began).min(self.attempt_max) * UNDONE_REST_FACTOR } else { usual };
+            let end = if self.was_undone {
+                now + now.since(began).min(self.attempt_max) * UNDONE_REST_FACTOR
+            } else {
+                usual
+            };
             self.not_before = self.not_before.max(end);
             self.chains_not_before = self.chains_not_before.max(if self.was_chain { end } else { usual });
         }

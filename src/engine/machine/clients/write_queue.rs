@@ -85,8 +85,11 @@ impl WriteQueue {
     /// About how long a write that arrives now would wait: as long as the first of its size has. Pauses do not count.
     pub(super) fn wait(&self, service_time: Time, is_long: bool) -> Duration {
         let short = self.len() - self.long;
-        let first =
-            if is_long { self.queue.get(short).or(self.queue.front()) } else { self.queue.range(..short).next() };
+        let first = if is_long {
+            self.queue.get(short).or(self.queue.front())
+        } else {
+            self.queue.range(..short).next()
+        };
         first.map_or(Duration::ZERO, |first| service_time.since(first.service_since))
     }
 

@@ -153,7 +153,11 @@ impl Evictor {
             return;
         }
         // Without a timeline, an entry of an earlier leader may take effect after the barrier.
-        self.relief = if state.has(Capability::Timeline) { Relief::Below(u64::MAX) } else { Relief::Off };
+        self.relief = if state.has(Capability::Timeline) {
+            Relief::Below(u64::MAX)
+        } else {
+            Relief::Off
+        };
     }
 
     /// The eviction that `slot` must take, if any.

@@ -316,7 +316,11 @@ impl Identity {
 
     /// The address that a node advertises, or else the one that this node has for it; empty if there is none.
     pub(super) fn address_of(&self, node: NodeId) -> Arc<str> {
-        if node == self.info.node { Arc::clone(&self.info.advertise) } else { self.members.address_of(node) }
+        if node == self.info.node {
+            Arc::clone(&self.info.advertise)
+        } else {
+            self.members.address_of(node)
+        }
     }
 
     /// The id of the cluster; 0 without a roster.

@@ -74,7 +74,11 @@ impl Identity {
     /// How many more peers must confirm the durable state of this node before the status shows it as a voter.
     pub(in crate::machine) fn unconfirmed_by(&self) -> usize {
         let voters = &self.members.own().voters;
-        if voters.contains(&self.info.node) { self.state_loss.unconfirmed_by(voters) } else { 0 }
+        if voters.contains(&self.info.node) {
+            self.state_loss.unconfirmed_by(voters)
+        } else {
+            0
+        }
     }
 
     /// `new-incarnation-is-highest`: takes the next generation, once enough peers have reported which one they

@@ -92,7 +92,11 @@ impl Leadership {
 
     pub(super) fn hand_over_to(&mut self, now: Time, to: NodeId, cause: Cause) {
         // A shutdown has already waited for the open writes, and a full disk may have no space for them.
-        let until = if matches!(cause, Cause::Shutdown | Cause::FullDisk) { now } else { now + self.election_timeout };
+        let until = if matches!(cause, Cause::Shutdown | Cause::FullDisk) {
+            now
+        } else {
+            now + self.election_timeout
+        };
         self.transfer = Some(Transfer { to, cause, until, announced: None });
     }
 

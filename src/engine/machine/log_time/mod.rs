@@ -431,7 +431,11 @@ impl Timekeeper {
         let is_idle = self.idle_entry_at(state).is_some_and(|at| now >= at);
         let wanted = due.div_ceil(keys_per_entry).max(is_idle.into());
         let open = (replica.first_open().0 - 1 - state.applied().0) as usize + usize::from(demand.has_writes);
-        let free_bytes = if demand.is_awaited && due > 0 { AWAITED_NOOP_BYTES } else { self.reserve_for_votes };
+        let free_bytes = if demand.is_awaited && due > 0 {
+            AWAITED_NOOP_BYTES
+        } else {
+            self.reserve_for_votes
+        };
         for _ in open..wanted {
             if !replica.hears_quorum(now) || !replica.has_room_at_quorum(free_bytes) {
                 return;

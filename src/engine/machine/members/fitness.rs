@@ -71,7 +71,11 @@ impl Fitness<'_> {
             None if is_older => "runs an older build".into(),
             None => NOT_CONNECTED.into(),
         })?;
-        let since = if node == self.settings.node { Some(self.started) } else { self.reports.keeps_up_since(node) };
+        let since = if node == self.settings.node {
+            Some(self.started)
+        } else {
+            self.reports.keeps_up_since(node)
+        };
         // A voter leaves slow peers out of its report, so a missing peer may be slow and not down.
         let is_slow = |voter| self.delays.is_slow(voter) && self.report(voter).is_some();
         let may_omit = |voter| [node, self.settings.node].contains(&voter) || is_slow(voter);

@@ -79,7 +79,11 @@ impl Planner<'_> {
             config,
             is_complete: has_begun && !is_changing,
             leader: self.consensus.replica.role().keeps_clients().then_some(self.consensus.node),
-            waits_for: if is_changing { fitness.obstacles_to_targets(&members).join("; ") } else { String::new() },
+            waits_for: if is_changing {
+                fitness.obstacles_to_targets(&members).join("; ")
+            } else {
+                String::new()
+            },
             members: members.iter().map(view).collect(),
         }
     }

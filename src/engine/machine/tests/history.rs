@@ -23,7 +23,11 @@ fn after_writes(count: usize, op: &Op) -> (Cluster, NodeId) {
 
 fn ask(cluster: &mut Cluster, node: NodeId, revisions: &[u64], is_stale: bool) -> Vec<String> {
     let query = Query::Range(Range::of_key("k"));
-    let op = if is_stale { RequestOp::QueryStale { query, at_least: Slot::ZERO } } else { RequestOp::Query(query) };
+    let op = if is_stale {
+        RequestOp::QueryStale { query, at_least: Slot::ZERO }
+    } else {
+        RequestOp::Query(query)
+    };
     let requests = Vec::from_iter(revisions.iter().map(|revision| cluster.request(node, op.clone().at(*revision))));
     cluster.run(10 * SOON);
     let outcomes = requests.iter().map(|request| match &cluster.reply(*request).unwrap().outcome {

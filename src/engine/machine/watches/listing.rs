@@ -23,7 +23,11 @@ pub(super) enum Listed<'a> {
 
 /// The revision after which the node has all that a watch of `range` reports.
 pub(super) fn known_after(range: &Range, state: &State) -> u64 {
-    if range.content.has_previous() { state.oldest_revision() } else { state.changes_known_after() }
+    if range.content.has_previous() {
+        state.oldest_revision()
+    } else {
+        state.changes_known_after()
+    }
 }
 
 /// The changes of all keys after `revision`; `None`: it is before [`known_after`].

@@ -548,8 +548,11 @@ impl Watch {
         reports.changes_left = reports.changes_left.saturating_sub(1);
         let mut found = Vec::new();
         let mut bytes = 0;
-        let revision_bytes_max =
-            if state.has(Capability::LargeValues) { LARGE_REVISION_BYTES_MAX } else { REVISION_BYTES_MAX };
+        let revision_bytes_max = if state.has(Capability::LargeValues) {
+            LARGE_REVISION_BYTES_MAX
+        } else {
+            REVISION_BYTES_MAX
+        };
         // The revision that is being read, the changes found before it, and its bytes.
         let mut revision = position;
         let mut whole = 0;

@@ -26,7 +26,11 @@ pub(super) struct Inode {
 
 /// The blocks that contain any of these bytes.
 fn blocks(bytes: Range<u64>) -> Range<u64> {
-    if bytes.is_empty() { 0..0 } else { bytes.start / BLOCK_BYTES..bytes.end.div_ceil(BLOCK_BYTES) }
+    if bytes.is_empty() {
+        0..0
+    } else {
+        bytes.start / BLOCK_BYTES..bytes.end.div_ceil(BLOCK_BYTES)
+    }
 }
 
 impl Inode {

@@ -492,7 +492,11 @@ impl File for SimFile {
         }
         let end = (offset as usize) + count;
         let inode = &inner.inodes[self.inode];
-        let copied = if inner.copies_on_write { inode.bytes_to_copy(offset as usize..end) } else { 0 };
+        let copied = if inner.copies_on_write {
+            inode.bytes_to_copy(offset as usize..end)
+        } else {
+            0
+        };
         let missing = match (end.saturating_sub(inode.length()) + copied) as u64 {
             0 => 0, // most writes: the log is preallocated
             needed => needed.saturating_sub(inner.free_bytes()),
@@ -642,7 +646,11 @@ impl Inner {
     }
 
     fn free_bytes(&self) -> u64 {
-        let copies: usize = if self.copies_on_write { self.inodes.iter().map(Inode::unsynced_bytes).sum() } else { 0 };
+        let copies: usize = if self.copies_on_write {
+            self.inodes.iter().map(Inode::unsynced_bytes).sum()
+        } else {
+            0
+        };
         self.capacity.saturating_sub(self.used_bytes() + copies as u64)
     }
 }

@@ -160,7 +160,11 @@ impl<Fs: Files> Wal<Fs> {
         let Some(end) = self.end() else { return 0 };
         let behind = self.segments.range(from.segment..end.segment);
         let whole: u64 = behind.map(|(_, size)| u64::from(*size)).sum();
-        let begun = if self.segments.contains_key(&from.segment) { u64::from(from.offset) } else { 0 };
+        let begun = if self.segments.contains_key(&from.segment) {
+            u64::from(from.offset)
+        } else {
+            0
+        };
         (whole + u64::from(end.offset)).saturating_sub(begun)
     }
 

@@ -105,7 +105,11 @@ impl Elements {
         if entries < page.elements.len() {
             *high = (self.rank + entries as u64).min(*high);
         }
-        let next = if *high == page.total { high.saturating_sub(STREAM_TAIL) } else { low.midpoint(*high) };
+        let next = if *high == page.total {
+            high.saturating_sub(STREAM_TAIL)
+        } else {
+            low.midpoint(*high)
+        };
         (low < high).then(|| next.max(*low))
     }
 }

@@ -61,7 +61,11 @@ impl Call for DeletePrefix {
     }
 
     fn on_refused(&mut self, code: Code, detail: String) -> Result<Progress, ApiError> {
-        Err(if self.removal.removed() == 0 { ApiError::of_code(code, detail) } else { self.on_unknown(code) })
+        Err(if self.removal.removed() == 0 {
+            ApiError::of_code(code, detail)
+        } else {
+            self.on_unknown(code)
+        })
     }
 
     fn on_unknown(&mut self, code: Code) -> ApiError {

@@ -43,7 +43,11 @@ pub(super) fn watch(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError
             return Err(ApiError::bad_request(message));
         }
     };
-    range.content = if arguments.flag("keys_only")? { RangeContent::Keys } else { RangeContent::Details };
+    range.content = if arguments.flag("keys_only")? {
+        RangeContent::Keys
+    } else {
+        RangeContent::Details
+    };
     let wrong = || ApiError::bad_request("Last-Event-ID must be the id of an event, which is a revision");
     let last_id = arguments.headers.last_event_id.filter(|id| !id.is_empty());
     let last_id = last_id.map(|id| decimal(id.as_bytes()).ok_or_else(wrong)).transpose()?;

@@ -15,8 +15,11 @@ pub(super) struct Follower {
 pub(super) fn write_since(event_log: &EventLog, follower: Follower, out: &mut Vec<u8>) {
     let (missed, events) = event_log.since(follower.position);
     if missed > 0 {
-        let line =
-            if follower.json { json!({ "missed": missed }).to_string() } else { format!("missed {missed} events") };
+        let line = if follower.json {
+            json!({ "missed": missed }).to_string()
+        } else {
+            format!("missed {missed} events")
+        };
         push_line(out, &line);
     }
     for event in events {

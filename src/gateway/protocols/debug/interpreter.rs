@@ -234,7 +234,11 @@ impl Interpreter {
     fn ready(&mut self, context: &Context<'_>, node: &Node<'_>) {
         let (view, is_ready) = views::ready(context, node);
         reply::show(&mut self.out, self.json, &view);
-        if is_ready { reply::ok(&mut self.out, "") } else { reply::err(&mut self.out, AnswerKind::NotReady.name(), "") }
+        if is_ready {
+            reply::ok(&mut self.out, "")
+        } else {
+            reply::err(&mut self.out, AnswerKind::NotReady.name(), "")
+        }
     }
 
     /// The connection belongs to the user with this secret from now on.

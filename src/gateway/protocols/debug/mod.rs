@@ -85,7 +85,11 @@ impl LineReader {
 
 /// The longest line of this client.
 pub(super) fn line_bytes_max(context: &Context<'_>) -> usize {
-    if context.authorize(Right::User).is_ok() { LINE_BYTES_MAX } else { STRANGER_LINE_BYTES_MAX }
+    if context.authorize(Right::User).is_ok() {
+        LINE_BYTES_MAX
+    } else {
+        STRANGER_LINE_BYTES_MAX
+    }
 }
 
 /// Whether a connection must pause for its memory. Operators can examine a node even at its memory limit.

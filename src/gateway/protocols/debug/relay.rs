@@ -44,7 +44,11 @@ pub(super) fn begin(
         Some((redactor, (kind, json))) if kind != Diagnostic::Public => Relay::Redacted { redactor, kind, json },
         _ => Relay::Verbatim,
     };
-    let prefix: &[u8] = if matches!(relay, Relay::Redacted { json: false, .. }) { b"json " } else { b"" };
+    let prefix: &[u8] = if matches!(relay, Relay::Redacted { json: false, .. }) {
+        b"json "
+    } else {
+        b""
+    };
     let line = &[prefix, line].concat();
     let own = context.shared.config.node;
     if line.len() > DEBUG_LINE_BYTES_MAX {

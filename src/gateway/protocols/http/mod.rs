@@ -274,7 +274,11 @@ fn observe(context: &Context<'_>, node: &Node<'_>, page: Page) -> Response {
         Page::Live | Page::Started { .. } => (readiness.alive.holds, &readiness.alive),
         _ => (readiness.is_ready(), readiness.decisive()),
     };
-    if is_ok { Response::ok(&format!("ok: {}", part.reason)) } else { Response::unavailable(&part.reason) }
+    if is_ok {
+        Response::ok(&format!("ok: {}", part.reason))
+    } else {
+        Response::unavailable(&part.reason)
+    }
 }
 
 fn index(config: &Config) -> Response {

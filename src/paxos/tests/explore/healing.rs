@@ -69,7 +69,11 @@ fn works_beyond(world: &World, slot: Slot) -> bool {
     world.nodes.0.iter().all(|node| {
         let replica = &node.live.replica;
         let has_applied = replica.learner().applied() > slot;
-        if voters.contains_key(&node.id()) { has_applied && replica.votes() } else { has_applied || !has_learners }
+        if voters.contains_key(&node.id()) {
+            has_applied && replica.votes()
+        } else {
+            has_applied || !has_learners
+        }
     })
 }
 

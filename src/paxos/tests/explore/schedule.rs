@@ -184,7 +184,11 @@ impl Player<'_> {
         let first = if is_reordered { self.random.usize(..=packets.len()) } else { 0 };
         let index = (first..packets.len()).chain(0..first).find(|index| scene.delivers(&packets[*index]))?;
         let (to, address) = self.world.network.address(index);
-        let step = if one_in(self.random, 20) { Step::ReceiveCopy(address) } else { Step::Receive(address) };
+        let step = if one_in(self.random, 20) {
+            Step::ReceiveCopy(address)
+        } else {
+            Step::Receive(address)
+        };
         Some((to, step))
     }
 

@@ -130,7 +130,11 @@ pub(super) fn range(bytes: usize, part: Option<Part>) -> Range<usize> {
     let place = |at: i64| if at < 0 { at.saturating_add(length).max(0) } else { at };
     let start = place(start);
     let end = place(end).min(length - 1);
-    if start <= end { start as usize * unit..(end as usize + 1) * unit } else { 0..0 }
+    if start <= end {
+        start as usize * unit..(end as usize + 1) * unit
+    } else {
+        0..0
+    }
 }
 
 /// Combines `result` with `value`. The shorter one continues with bits that are 0.

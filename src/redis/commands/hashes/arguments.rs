@@ -32,7 +32,11 @@ pub(super) fn deadline(cx: &CommandContext<'_>, unit: TimeUnit, word: &[u8], com
         return Err(error::fixed("ERR invalid expire time, must be >= 0"));
     };
     let date = number.saturating_mul(unit.milliseconds()).saturating_add(if unit.is_date() { 0 } else { cx.unix_ms() });
-    if date > DATE_MS_MAX { Err(Error::expire_time(command)) } else { Ok(expiry::deadline(cx, Ttl::At(date))) }
+    if date > DATE_MS_MAX {
+        Err(Error::expire_time(command))
+    } else {
+        Ok(expiry::deadline(cx, Ttl::At(date)))
+    }
 }
 
 /// The words after the time of HEXPIRE: its fields, and whether NX, XX, GT and LT are given.
@@ -72,7 +76,11 @@ pub(super) struct Options<'a> {
 impl<'a> Options<'a> {
     pub(super) fn parse(cx: &CommandContext<'_>, mut args: &'a [Bytes], command: &str) -> Result<Options<'a>, Error> {
         let has_values = command == "hsetex";
-        let (flag, of_flag) = if has_values { ("KEEPTTL", Deadline::Keep) } else { ("PERSIST", Deadline::Never) };
+        let (flag, of_flag) = if has_values {
+            ("KEEPTTL", Deadline::Keep)
+        } else {
+            ("PERSIST", Deadline::Never)
+        };
         let only_one = |names: &str| Error::new(format!("ERR Only one of {names} arguments can be specified"));
         let mut options = Options::default();
         while let Some(word) = args.split_off_first() {

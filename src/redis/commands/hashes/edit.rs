@@ -91,10 +91,18 @@ impl<'a> Edit<'a> {
             Entry::Vacant(vacant) => vacant,
         };
         let ttls = self.before.ttls();
-        let deadline_rank = if ttls.is_some() { find(cx, &self.before.elements, &by_field(name))? } else { None };
+        let deadline_rank = if ttls.is_some() {
+            find(cx, &self.before.elements, &by_field(name))?
+        } else {
+            None
+        };
         let deadline = deadline_rank.and_then(|rank| ttls?.deadline_at(rank));
         let is_index = ttls.is_some() && is_reserved(name);
-        let stored_rank = if is_index || deadline.is_some() { None } else { find(cx, &self.before.elements, name)? };
+        let stored_rank = if is_index || deadline.is_some() {
+            None
+        } else {
+            find(cx, &self.before.elements, name)?
+        };
         let is_present = deadline.is_some() || stored_rank.is_some();
         let field = vacant.insert(Field {
             is_present,

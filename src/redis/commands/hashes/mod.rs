@@ -80,7 +80,11 @@ pub(super) fn hdel(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply,
 
 fn hsetnx(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let exists = Hash::open(cx, &args[0])?.get(cx, &args[1])?.is_some();
-    if exists { Ok(Reply::Number(0)) } else { set(cx, args, "hsetnx").map(Reply::count) }
+    if exists {
+        Ok(Reply::Number(0))
+    } else {
+        set(cx, args, "hsetnx").map(Reply::count)
+    }
 }
 
 fn hget(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -146,10 +150,13 @@ fn hincrbyfloat(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Er
     }
     let key = cx.key(&args[0])?;
     let sum = number::add_floats(Hash::at(cx, &key)?.get(cx, &args[1])?.unwrap_or(b"0"), &args[2]);
-    let sum =
-        sum.map_err(
-            |error| if error == error::NOT_A_FLOAT { error::fixed("ERR hash value is not a float") } else { error },
-        )?;
+    let sum = sum.map_err(|error| {
+        if error == error::NOT_A_FLOAT {
+            error::fixed("ERR hash value is not a float")
+        } else {
+            error
+        }
+    })?;
     store_sum(cx, &key, args, &sum, Event::Hincrbyfloat)?;
     Ok(Reply::text(sum))
 }

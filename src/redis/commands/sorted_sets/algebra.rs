@@ -144,7 +144,11 @@ impl Request {
 
     /// The result, in the order of the members' bytes.
     fn evaluate(&self, cx: &mut CommandContext<'_>) -> Result<Vec<Scored<'_>>, Error> {
-        if self.operation == Operation::Union { self.union(cx) } else { self.filter(cx) }
+        if self.operation == Operation::Union {
+            self.union(cx)
+        } else {
+            self.filter(cx)
+        }
     }
 
     fn union(&self, cx: &mut CommandContext<'_>) -> Result<Vec<Scored<'_>>, Error> {

@@ -54,7 +54,11 @@ pub(super) fn xpending(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Re
         }
         let id = Id::of_subkey(subkey);
         cx.spend(1)?;
-        let pending = if owned.is_some() { handle.pending(cx, &stream, id)? } else { Some(Pending::decode(value)) };
+        let pending = if owned.is_some() {
+            handle.pending(cx, &stream, id)?
+        } else {
+            Some(Pending::decode(value))
+        };
         if let Some(pending) = pending.filter(|pending| idle_ms(cx, pending) >= min_idle_ms) {
             cx.spend(ITEM_STEPS)?;
             items.nest(4);

@@ -150,7 +150,11 @@ fn register<'t>(cx: &mut CommandContext<'_>, vm: &Vm, text: &'t [u8]) -> Result<
 
 /// Stores all of these libraries, or none if a name is taken.
 fn store(cx: &mut CommandContext<'_>, new: &[Library<'_>], policy: Policy) -> Result<(), Error> {
-    let old = if policy == Policy::Flush { Libraries::default() } else { Libraries::read(cx)? };
+    let old = if policy == Policy::Flush {
+        Libraries::default()
+    } else {
+        Libraries::read(cx)?
+    };
     let mut names = BTreeSet::new();
     for library in new {
         if !names.insert(library.name) || policy == Policy::Append && old.text(library.name).is_some() {

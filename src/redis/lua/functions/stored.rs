@@ -153,7 +153,11 @@ pub(super) fn add(cx: &mut CommandContext<'_>, library: &Library<'_>) -> Result<
 /// Removes the key, whatever it holds.
 pub(super) fn remove_all(cx: &mut CommandContext<'_>) -> Result<(), Error> {
     let key = key(cx)?;
-    if cx.get(&key)?.is_some() { cx.emit(Effect::Remove { key: &key }) } else { Ok(()) }
+    if cx.get(&key)?.is_some() {
+        cx.emit(Effect::Remove { key: &key })
+    } else {
+        Ok(())
+    }
 }
 
 fn key(cx: &mut CommandContext<'_>) -> Result<Key, Error> {

@@ -191,7 +191,11 @@ impl Counter {
             return wrong("api-error-states-outcome", format!("\"{}\" answers no request", bytes.escape_ascii()));
         }
         self.input.extend_from_slice(bytes);
-        let verdict = if self.is_streaming { self.take_events()? } else { self.take_response(version, rng)? };
+        let verdict = if self.is_streaming {
+            self.take_events()?
+        } else {
+            self.take_response(version, rng)?
+        };
         self.is_sent = verdict.is_none();
         Ok(verdict)
     }

@@ -236,7 +236,11 @@ impl Run {
                 return Ok(());
             }
         }
-        let what = if self.has_ttls() { "fields with a TTL are still stored" } else { "the log does not rest" };
+        let what = if self.has_ttls() {
+            "fields with a TTL are still stored"
+        } else {
+            "the log does not rest"
+        };
         Err(Violation { rule: "due-fields-are-swept", text: format!("{what} after {PATIENCE:?}") })
     }
 }

@@ -84,7 +84,11 @@ impl Site {
         }
         scenario.run_for(PAUSE_MAX);
         for id in absent {
-            if shape.are_absent_paused { scenario.pause(id, NO_END) } else { scenario.kill(id) }
+            if shape.are_absent_paused {
+                scenario.pause(id, NO_END)
+            } else {
+                scenario.kill(id)
+            }
         }
         scenario.run_for(FREE_SPACE_EVERY);
         let crowded = if shape.crowdings > 0 { scenario.leader() } else { None };

@@ -81,8 +81,11 @@ fn of_range<K>(range: &Range, page: &Page, known: &BTreeMap<Bytes, K>, after: Op
         (Bound::Included(from), Bound::Excluded(to)) => from >= to,
         _ => false,
     };
-    let covered: Vec<Bytes> =
-        if is_empty { Vec::new() } else { known.range((start, end)).map(|(key, _)| key.clone()).collect() };
+    let covered: Vec<Bytes> = if is_empty {
+        Vec::new()
+    } else {
+        known.range((start, end)).map(|(key, _)| key.clone()).collect()
+    };
     if range.content == RangeContent::Count {
         let counted = Counted { keys: covered, count: page.count, is_cut };
         return Coverage {

@@ -98,7 +98,11 @@ impl Layer {
             _ => self.pieces.len(),
         };
         if self.pieces[..next].last().is_some_and(|last| !is_before(last)) {
-            next = if is_before(&self.pieces[0]) { self.pieces[..next].partition_point(is_before) } else { 0 };
+            next = if is_before(&self.pieces[0]) {
+                self.pieces[..next].partition_point(is_before)
+            } else {
+                0
+            };
         }
         let index = match self.pieces.get(next).filter(|piece| piece.below == rank).map(|piece| piece.own) {
             Some(Some(own)) if self.element(own).0 == key => return Ok(self.starts[next]),

@@ -229,7 +229,11 @@ impl<'a> Run<'_, 'a> {
         let deadline = |expiry: Expiry| self.changes.leases.deadline(self.store.leases(), expiry.lifetime());
         let ttl_ms = current.expiry.map(|expiry| deadline(expiry).0.saturating_sub(now));
         let bytes = current.value.len();
-        let fits = if bytes > SMALL_VALUE_BYTES_MAX { self.only_reads } else { bytes <= self.bytes_left };
+        let fits = if bytes > SMALL_VALUE_BYTES_MAX {
+            self.only_reads
+        } else {
+            bytes <= self.bytes_left
+        };
         if !fits {
             return Err(ActionError::TooLarge);
         }

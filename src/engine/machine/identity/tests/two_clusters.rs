@@ -114,8 +114,11 @@ fn a_slow_founder_joins_its_founding_although_the_old_cluster_has_reported_a_los
         node.recover(Record::Roster(new.roster.clone()));
         Cluster::new(0xa, 5, &[1, 2, 3], &[]).greet(3, &mut node);
         assert!(node.lost_state().is_some());
-        let written =
-            if is_told_in_hello { new.greet(1, &mut node) } else { node.on_roster(NodeId(1), true, &new.roster, 0) };
+        let written = if is_told_in_hello {
+            new.greet(1, &mut node)
+        } else {
+            node.on_roster(NodeId(1), true, &new.roster, 0)
+        };
         assert_eq!((written, node.lost_state()), (vec![Record::Founded], None));
     }
 }
