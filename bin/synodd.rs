@@ -37,7 +37,9 @@ fn main() -> ExitCode {
                 return fail(EXIT_SYSTEM, &format!("cannot create a thread or file descriptor: {error}"));
             }
         };
-    flags::unknown_variables(std::env::vars_os()).iter().for_each(|warning| log::warn!("{warning}"));
+    for warning in &flags::unknown_variables(std::env::vars_os()) {
+        log::warn!("{warning}");
+    }
     let mut node = match Node::open_when_there_is_space(&config) {
         Ok(Some(node)) => node,
         Ok(None) => {

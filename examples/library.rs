@@ -70,7 +70,9 @@ fn stream(client: &mut Client) -> Result<(), Box<dyn Error>> {
     for update in updates.by_ref() {
         match update? {
             Update::Read(page) | Update::Changed(page) => {
-                page.removed.iter().for_each(|key| _ = table.remove(key));
+                for key in &page.removed {
+                    table.remove(key);
+                }
                 table.extend(page.entries.into_iter().map(|entry| (entry.key, entry.value.value)));
             }
             Update::Restart => table.clear(),

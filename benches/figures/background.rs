@@ -44,7 +44,9 @@ pub(crate) fn answer_all(pool: &mut Pool, requests: impl ExactSizeIterator<Item 
     while completions.len() < count {
         pool.turn(None, &mut completions).expect("the poll works");
     }
-    completions.iter().for_each(|Completion { end, .. }| assert!(matches!(end, End::Done(_)), "{end}"));
+    for Completion { end, .. } in &completions {
+        assert!(matches!(end, End::Done(_)), "{end}");
+    }
 }
 
 /// The history of a write load that tolerates failures.

@@ -51,7 +51,9 @@ fn hit_rates(settings: &Settings, driver: &mut Driver) {
 fn limit_redis(address: SocketAddr, keys: usize) {
     let socket = connect(address);
     ask(&socket, "CONFIG SET appendonly no");
-    (0..keys).for_each(|key| drop(ask(&socket, &set(key))));
+    for key in 0..keys {
+        ask(&socket, &set(key));
+    }
     let bytes = info(address, "used_memory");
     ask(&socket, &format!("FLUSHALL\nCONFIG SET maxmemory {bytes} maxmemory-policy allkeys-lru"));
 }

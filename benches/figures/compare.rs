@@ -109,7 +109,9 @@ fn start(settings: &Settings, delays: Delays) -> Vec<(&'static str, Box<dyn Serv
             Store::Synod | Store::Redis => continue,
         });
     }
-    servers.iter_mut().for_each(|(_, server)| generator::fill(&mut *server.connect(Role::Leader, 64)));
+    for (_, server) in &mut servers {
+        generator::fill(&mut *server.connect(Role::Leader, 64));
+    }
     servers
 }
 

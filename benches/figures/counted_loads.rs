@@ -163,7 +163,9 @@ pub(crate) fn prepare(cluster: &mut Lockstep, load: Load) -> Box<dyn Batch> {
                 let line = clients.expand(&format!("{command}{}", format!(" {element}").repeat(200)));
                 ask(&clients.sockets[0], &line);
             }
-            clients.sockets.iter().for_each(|socket| socket.set_nonblocking(true).expect("the socket is open"));
+            for socket in &clients.sockets {
+                socket.set_nonblocking(true).expect("the socket is open");
+            }
             Box::new(clients)
         }
     }
@@ -189,8 +191,10 @@ impl Batch for NativeBatch {
     }
 
     fn send(&mut self) {
-        (0..self.size).for_each(|client| self.pool.begin(client, self.operation, key((self.sent + client) % KEYS)));
-        self.sent = self.sent + self.size;
+        for client in 0..self.size {
+            self.pool.begin(client, self.operation, key((self.sent + client) % KEYS));
+        }
+        self.sent += self.size;
         self.open = self.size;
         self.is_answered();
     }

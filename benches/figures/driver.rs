@@ -143,7 +143,9 @@ impl Driver {
                 }
             }
         }
-        rows.iter().zip(&all).for_each(|(row, measured)| self.report(&row.name, row.targets, measured));
+        for (row, measured) in rows.iter().zip(&all) {
+            self.report(&row.name, row.targets, measured);
+        }
         all
     }
 

@@ -59,9 +59,13 @@ impl Server {
         }
         server.run(&format!("script load {SCRIPT}"), 1..2);
         // A node that has run for a while has filled its caches, and reuses their memory.
-        (0..WARMUP_WRITES).for_each(|_| server.run("setrange warm 1000000 V; bitop not warm warm", 1..2));
+        for _ in 0..WARMUP_WRITES {
+            server.run("setrange warm 1000000 V; bitop not warm warm", 1..2);
+        }
         for key in 0..=CONNECTIONS * PIPELINE {
-            command_loads::fills().for_each(|commands| server.run(commands, key..key + 1));
+            for commands in command_loads::fills() {
+                server.run(commands, key..key + 1);
+            }
         }
         server
     }
@@ -164,7 +168,9 @@ fn local_store(elements: usize) -> (Store, Values) {
     let mut values = Values { elements, uses: 1, ..Values::default() };
     for key in 0..2 {
         values.key = key;
-        command_loads::fills().for_each(|commands| _ = charge_us(&mut store, values.expand(commands)));
+        for commands in command_loads::fills() {
+            charge_us(&mut store, values.expand(commands));
+        }
     }
     let string = |reply: Value| reply.strings().remove(0);
     values.dump = string(store.call(words("dump h0")));
@@ -203,7 +209,9 @@ pub(crate) fn every_command(settings: &Settings, driver: &mut Driver) {
                     CONNECTIONS * PIPELINE
                 };
                 let name = format!("`{}`, S={elements}, N={arguments}", load.command);
-                subjects.iter_mut().for_each(|(_, server)| server.reconnect());
+                for (_, server) in &mut subjects {
+                    server.reconnect();
+                }
                 let measured = driver.row(settings.rounds_or(9), &mut subjects, (&name, &[]), |server| {
                     server.values.arguments = arguments;
                     Figures::of(CPU, server.measure(load, count)).and("Synod's charge, µs", charge)

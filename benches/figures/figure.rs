@@ -66,7 +66,9 @@ impl Latencies {
 impl FromIterator<Duration> for Latencies {
     fn from_iter<I: IntoIterator<Item = Duration>>(all: I) -> Latencies {
         let mut latencies = Latencies::new();
-        all.into_iter().for_each(|took| latencies.add(took));
+        for took in all {
+            latencies.add(took);
+        }
         latencies
     }
 }

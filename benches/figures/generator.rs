@@ -96,7 +96,9 @@ fn repeat((clients, operation): &mut Group, start: Instant, end: Instant) -> Vec
         clients.begin(client, *operation, keys[fastrand::usize(..KEYS)].clone());
     };
     let mut begun = vec![now(); clients.count()];
-    (0..begun.len()).for_each(|client| begin(&mut **clients, client));
+    for client in 0..begun.len() {
+        begin(&mut **clients, client);
+    }
     let mut open = begun.len();
     let mut ended = Vec::new();
     let mut took = Vec::new();

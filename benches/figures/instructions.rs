@@ -279,7 +279,9 @@ pub(crate) fn instructions(settings: &Settings, driver: &mut Driver) {
             for (load, roles) in loads.iter().map(|load| load.name()).zip(counts) {
                 for (role, calls) in ["leader", "followers"].iter().zip(roles) {
                     let frequent = calls.iter().filter(|(_, count)| **count >= 0.01);
-                    frequent.for_each(|(call, count)| driver.note(format!("{build}, {load}, {role}: {call}"), *count));
+                    for (call, count) in frequent {
+                        driver.note(format!("{build}, {load}, {role}: {call}"), *count);
+                    }
                 }
             }
         }

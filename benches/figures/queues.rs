@@ -142,10 +142,14 @@ impl Subject {
 
     /// Lets all loads send and complete new jobs, and pauses them again.
     fn make_progress(&mut self) {
-        self.applications.iter().for_each(|application| application.set_paused(false));
+        for application in &self.applications {
+            application.set_paused(false);
+        }
         let goals = self.applications.each_ref().map(Application::future_job);
         self.supervise("all loads go on", |all| all.iter().zip(goals).all(|(load, goal)| load.has_reached(goal)));
-        self.applications.iter().for_each(|application| application.set_paused(true));
+        for application in &self.applications {
+            application.set_paused(true);
+        }
     }
 
     /// Fails this Synod node, or the master of Redis, once the last fault has left no suspicion.
@@ -155,7 +159,9 @@ impl Subject {
         self.store.gather_at(node);
         self.make_progress();
         let leader = self.store.wait_until_whole();
-        self.applications.iter().for_each(|application| application.set_paused(false));
+        for application in &self.applications {
+            application.set_paused(false);
+        }
         // Sentinel checks once a second, so the fault must not keep step with it.
         self.rest(Duration::from_millis(fastrand::u64(1000..2000)));
 
@@ -181,7 +187,9 @@ impl Subject {
             }
             gaps.iter().all(Option::is_some)
         });
-        self.gaps.iter_mut().zip(gaps).for_each(|(all, gap)| all.extend(gap));
+        for (all, gap) in self.gaps.iter_mut().zip(gaps) {
+            all.extend(gap);
+        }
         if fault == Fault::Kill {
             self.store.set_failed(fault, leader, false);
         }
@@ -220,7 +228,9 @@ fn start_synod(settings: &Settings, synodd: &Path, redelivers: bool) -> TestClus
 /// The figures of each load after all turns of one subject.
 fn suffer(settings: &Settings, setup: Setup, program: &Path, fault: Fault, turns: usize) -> [Figures; 3] {
     let mut subject = Subject::start(Store::start(settings, setup, program, fault));
-    VOTERS.into_iter().cycle().take(turns).for_each(|node| subject.take_turn(fault, node));
+    for node in VOTERS.into_iter().cycle().take(turns) {
+        subject.take_turn(fault, node);
+    }
     subject.settle();
     [0, 1, 2].map(|load| subject.figures(load))
 }

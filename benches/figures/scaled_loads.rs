@@ -122,7 +122,9 @@ pub(crate) struct Commands {
 
 impl Commands {
     pub(crate) fn new(sockets: Vec<TcpStream>, request: String, lines: usize) -> Commands {
-        sockets.iter().for_each(|socket| socket.set_nonblocking(true).expect("the socket is open"));
+        for socket in &sockets {
+            socket.set_nonblocking(true).expect("the socket is open");
+        }
         Commands { sockets, request, lines, input: BytesMut::new() }
     }
 }
@@ -138,7 +140,9 @@ impl Batch for Commands {
     }
 
     fn is_answered(&mut self) -> bool {
-        self.sockets.iter().for_each(|socket| receive(socket, &mut self.input));
+        for socket in &self.sockets {
+            receive(socket, &mut self.input);
+        }
         let text = String::from_utf8_lossy(&self.input);
         assert!(!text.lines().any(|line| line.starts_with('-')), "{}: {text}", self.request);
         text.matches('\n').count() == self.lines
@@ -184,7 +188,7 @@ impl Batch for Watches {
         {
             match frame::decode(header, body).expect("the frame is valid") {
                 Frame::Reply(Reply { outcome: Outcome::Done(Served::Changes(list)), .. }) => {
-                    self.open -= list.changes.len()
+                    self.open -= list.changes.len();
                 }
                 Frame::Hello(_) => {}
                 other => panic!("a watch has ended: {other:?}"),

@@ -34,7 +34,9 @@ const COMMANDS: [&str; 7] = [
 fn fill(address: SocketAddr, command: &str, numbers: Range<usize>, all: usize) {
     let socket = connect(address);
     let commands = Vec::from_iter(numbers.map(|n| command.replace('#', &format!("{:012}", n * 7_919 % all))));
-    commands.chunks(1_000).for_each(|some| drop(ask(&socket, &some.join("\n"))));
+    for some in commands.chunks(1_000) {
+        ask(&socket, &some.join("\n"));
+    }
 }
 
 /// Measures what the second half of the items adds. The caches are small, so that the first half fills them.

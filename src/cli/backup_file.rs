@@ -83,9 +83,9 @@ pub(super) fn target(file: &Path, force: bool, command: &str) -> CliResult<Targe
 /// Prints the report about a backup: to standard error if the backup itself went to standard output.
 pub(super) fn report_on(file: &Path, words: &str) {
     if file == Path::new(STDOUT) {
-        print_note(words.trim_end())
+        print_note(words.trim_end());
     } else {
-        report(words.as_bytes())
+        report(words.as_bytes());
     }
 }
 

@@ -181,9 +181,8 @@ fn exchange(mut port: DebugPort, line: &[u8]) -> Result<(ReplyEnd, io::Result<()
             Err(DebugError::NoReply { error, .. }) if is_feed && error.kind == io::ErrorKind::WouldBlock => {
                 if is_output_closed() {
                     return Ok((ReplyEnd::Ok, printed));
-                } else {
-                    continue;
                 }
+                continue;
             }
             reply => reply?,
         };

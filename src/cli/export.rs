@@ -304,7 +304,9 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> Cli
     summarize(keys, prefix, &format!("{}{}", header.summary.revision, restore::taken_words(&header)));
     for key in &wanted {
         print_error(&format!("the backup has no key {}", quote(key)));
-        namesakes.get(key).into_iter().for_each(|hint| print_error(hint));
+        if let Some(hint) = namesakes.get(key) {
+            print_error(hint);
+        }
     }
     Ok(if wanted.is_empty() { Exit::Done } else { Exit::No })
 }

@@ -268,7 +268,9 @@ pub(super) fn run_program(
     if let Some(stop) = &report.stop {
         print_error(&stop.to_string());
     }
-    unmet.iter().for_each(|line| print_error(line));
+    for line in &unmet {
+        print_error(line);
+    }
     if let Some(verdict) = &verdict {
         print_note(check::verdict_text(verdict, flags.check_time).trim_end());
     }

@@ -104,7 +104,9 @@ pub fn main() -> ExitCode {
         return ExitCode::from(exit.code());
     }
     let cli = args::parse(&words).unwrap_or_else(|error| error.exit());
-    args::mistyped_flags(&cli, &words).iter().for_each(|hint| print_error(hint));
+    for hint in &args::mistyped_flags(&cli, &words) {
+        print_error(hint);
+    }
     let exit = run(&cli).unwrap_or_else(CliError::report);
     inherit::report(&cli.global);
     if exit == Exit::Interrupted {

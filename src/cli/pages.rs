@@ -116,7 +116,9 @@ fn render(definition: Command) -> io::Result<Vec<u8>> {
     {
         let mut roff = Roff::new();
         roff.control("SH", [heading]).control("nf", []);
-        lines.lines().for_each(|line| _ = roff.text([roman(line)]));
+        for line in lines.lines() {
+            roff.text([roman(line)]);
+        }
         page.extend(roff.control("fi", []).to_roff().bytes());
     }
     Ok(page)

@@ -156,7 +156,9 @@ fn from_archive(
 }
 
 fn warn(warnings: &[String]) {
-    warnings.iter().for_each(|warning| print_note(format_args!("warning: {warning}")));
+    for warning in warnings {
+        print_note(format_args!("warning: {warning}"));
+    }
 }
 
 /// Without a cluster to ask, a time ago counts from this machine's clock.

@@ -242,7 +242,9 @@ impl SeedRuns {
     }
 
     fn print_transcript(&self, transcript: &Transcript) {
-        transcript.lines().iter().for_each(|line| self.print_line(format_args!("{line}")));
+        for line in &transcript.lines() {
+            self.print_line(format_args!("{line}"));
+        }
     }
 
     fn report_failure(&self, args: &SimArgs, options: &Options, violation: &Violation, replay: &str) {

@@ -187,7 +187,9 @@ impl Operations {
     /// The operations whose backoff has ended join the queue.
     pub(super) fn end_backoffs(&mut self, now: Time) {
         let over = self.find(|operation| matches!(operation.wait, Wait::Backoff(until) if until <= now));
-        over.into_iter().for_each(|serial| self.make_ready(serial));
+        for serial in over {
+            self.make_ready(serial);
+        }
     }
 }
 

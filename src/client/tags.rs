@@ -62,7 +62,11 @@ impl Tags {
             // Leave the reply unchanged, so that the caller sees that the tags are missing and retries in a simpler
             // form.
             _ if self.asked == RangeContent::Tagged && are_missing(served) => {}
-            Served::Changes(list) => list.changes.iter_mut().for_each(|it| it.value = self.completed(it.value.take())),
+            Served::Changes(list) => {
+                for it in &mut list.changes {
+                    it.value = self.completed(it.value.take());
+                }
+            }
             Served::Done(done) | Served::StaleDone { done, .. } => {
                 if let Answer::Page(page) = &mut done.answer {
                     for value in page.entries.iter_mut().map(|it| &mut it.value.value) {
@@ -78,7 +82,11 @@ impl Tags {
         let mut out = Vec::new();
         match self.wanted {
             RangeContent::Details => Details::default().encode(&mut out),
-            RangeContent::DetailedTransitions => (0..2).for_each(|_| Details::default().encode(&mut out)),
+            RangeContent::DetailedTransitions => {
+                for _ in 0..2 {
+                    Details::default().encode(&mut out);
+                }
+            }
             _ => {}
         }
         match value {

@@ -77,7 +77,9 @@ mod tests {
     #[test]
     fn findings_are_bounded() {
         let mut log = DamageLog::default();
-        (0..100).for_each(|offset| assert!(log.add(finding(offset))));
+        for offset in 0..100 {
+            assert!(log.add(finding(offset)));
+        }
         assert_eq!((log.findings().len(), log.found()), (FINDINGS_MAX, 100));
     }
 }

@@ -544,7 +544,7 @@ impl<F: Files> Turn<F> {
                 }
                 Directive::WatchReply { id, reply } => env.reply_to_watch(id, reply),
                 Directive::ReadChosen { to, first, last, bytes_max } => {
-                    self.reads.push(self.records.last(), Read::Chosen { to, first, last, bytes_max })
+                    self.reads.push(self.records.last(), Read::Chosen { to, first, last, bytes_max });
                 }
                 Directive::Reread { restart } => self.reads.push(self.records.last(), Read::Reread { restart }),
                 Directive::Refuse { peer, code, detail } => env.refuse(peer, code, &detail),

@@ -108,7 +108,7 @@ impl Faults {
                 self.pause = None;
             }
             FaultCommand::AcceptorUp => {
-                self.active.retain(|fault| !matches!(fault.command, FaultCommand::AcceptorDown { .. }))
+                self.active.retain(|fault| !matches!(fault.command, FaultCommand::AcceptorDown { .. }));
             }
             FaultCommand::Pause { duration } => self.pause = self.pause.max(Some(*duration)),
             FaultCommand::AcceptorDown { duration }

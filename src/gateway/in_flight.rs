@@ -44,9 +44,9 @@ impl InFlight {
         let (Ok(place) | Err(place)) = self.place(id);
         let request = OpenRequest { id, answer_bytes, is_read, arrival };
         if place == self.requests.len() {
-            self.requests.push_back(request)
+            self.requests.push_back(request);
         } else {
-            self.requests.insert(place, request)
+            self.requests.insert(place, request);
         }
         self.bytes += answer_bytes;
     }

@@ -82,7 +82,9 @@ impl Port {
         let requires_tls = config.tls.as_ref().is_some_and(|tls| tls.mode == TlsMode::Require);
         match self {
             _ if address.ip().is_loopback() => {
-                self.loopback_warning(given, address).iter().for_each(|text| log::warn!("{text}"))
+                if let Some(text) = &self.loopback_warning(given, address) {
+                    log::warn!("{text}");
+                }
             }
             Port::Debug if !config.debug_allow_remote => return Err(NotLoopback(given.into())),
             Port::Binary | Port::Api | Port::Redis | Port::Sentinel if !requires_tls => log::warn!(

@@ -277,7 +277,9 @@ mod tests {
     #[test]
     fn sources_are_bounded() {
         let mut traffic = Traffic::default();
-        (0..3000).for_each(|host| traffic.on_close(&mut client(host, 1), &Lingering, None));
+        for host in 0..3000 {
+            traffic.on_close(&mut client(host, 1), &Lingering, None);
+        }
         assert_eq!(traffic.closed_rows().count(), SOURCES_MAX + 1);
         assert_eq!(traffic.closed_rows().map(|row| row.tally.requests).sum::<u64>(), 3000);
     }

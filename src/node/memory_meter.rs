@@ -118,7 +118,9 @@ mod tests {
         meter.limits = MemoryLimits { resident: None, data: Some(full), mapped: None };
         let mut used_after_keeping_every = |nth: usize| {
             let freed = values.iter_mut().rev().enumerate().filter(|(index, _)| index % nth > 0);
-            freed.for_each(|(_, value)| *value = Vec::new());
+            for (_, value) in freed {
+                *value = Vec::new();
+            }
             meter.measure(Time::ZERO).unwrap().used
         };
         assert!(used_after_keeping_every(5) >= full, "gaps of 400 kB");

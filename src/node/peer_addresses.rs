@@ -108,7 +108,9 @@ impl PeerAddresses {
         mut ask: impl FnMut(&str) -> io::Result<()>,
     ) -> io::Result<SocketAddr> {
         if self.current.is_none() {
-            self.listed.iter_mut().for_each(|address| address.look_up(now, true, &mut ask));
+            for address in &mut self.listed {
+                address.look_up(now, true, &mut ask);
+            }
             if self.untried(incoming).is_none() {
                 self.begin_round();
             }
@@ -175,7 +177,9 @@ impl PeerAddresses {
     /// peer there, which changes [`PeerAddresses::dialled`].
     pub(crate) fn watch_names(&mut self, now: Time, mut ask: impl FnMut(&str) -> io::Result<()>) {
         let leads_elsewhere = |address: &&mut Address| self.link.is_some_and(|link| !address.known().contains(&link));
-        self.listed.iter_mut().take_while(leads_elsewhere).for_each(|address| address.look_up(now, true, &mut ask));
+        for address in self.listed.iter_mut().take_while(leads_elsewhere) {
+            address.look_up(now, true, &mut ask);
+        }
     }
 
     /// Takes the result of a look-up. Returns whether it has a new address, for which the next dial need not wait.

@@ -46,7 +46,9 @@ mod tests {
         for number in [7, 7, 3, 7, 1] {
             marks.note(number);
         }
-        [3, 5].into_iter().for_each(|id| marks.note(id));
+        for id in [3, 5] {
+            marks.note(id);
+        }
         marks.take(&mut taken);
         assert_eq!(taken, [1, 3, 5, 7]);
         assert!(marks.is_empty());

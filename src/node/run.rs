@@ -63,9 +63,9 @@ fn log_quota(machine: &Machine) {
     let used = round_size(quota.usage);
     let own = round_size(quota.own);
     if quota.usage > quota.own {
-        log::warn!("the data takes {used}, above the memory quota of {own}: delete keys, or raise --quota")
+        log::warn!("the data takes {used}, above the memory quota of {own}: delete keys, or raise --quota");
     } else {
-        log::info!("the data takes {used} of the memory quota of {own}")
+        log::info!("the data takes {used} of the memory quota of {own}");
     }
 }
 

@@ -301,8 +301,9 @@ mod tests {
     #[test]
     fn full_acceptor_takes_only_lower_slots() {
         let mut acceptor = Acceptor::default();
-        (2..2 + AHEAD_SLOTS_MAX as u64)
-            .for_each(|slot| acceptor.recover_accepted(Slot(slot), ballot(1, 1), entry(b"a")));
+        for slot in 2..2 + AHEAD_SLOTS_MAX as u64 {
+            acceptor.recover_accepted(Slot(slot), ballot(1, 1), entry(b"a"));
+        }
         assert!(acceptor.has_room_for(Slot(1)) && !acceptor.has_room_for(Slot(9000)));
     }
 }

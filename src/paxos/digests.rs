@@ -254,7 +254,9 @@ mod tests {
     /// A node that has applied ten slots, with digests 101 to 110.
     fn applied() -> Digests {
         let mut digests = Digests::default();
-        (1..=10).for_each(|slot| digests.note(Slot(slot), 100 + slot));
+        for slot in 1..=10 {
+            digests.note(Slot(slot), 100 + slot);
+        }
         digests
     }
 
@@ -275,7 +277,9 @@ mod tests {
     #[test]
     fn only_recent_consecutive_digests_are_kept() {
         let mut digests = Digests::default();
-        (1..=DIGESTS_KEPT as u64 + 5).for_each(|slot| digests.note(Slot(slot), slot));
+        for slot in 1..=DIGESTS_KEPT as u64 + 5 {
+            digests.note(Slot(slot), slot);
+        }
         assert_eq!((digests.first(), digests.digest_at(Slot(5)), digests.digest_at(Slot(6))), (Slot(6), None, Some(6)));
         digests.note(Slot(9000), 1);
         assert_eq!((digests.first(), digests.newest()), (Slot(9000), (Slot(9000), 1)));
@@ -296,8 +300,12 @@ mod tests {
         assert_eq!((leader.health(), leader.agreed()), (Health::Sound, (Slot(9), 109)));
         // n3, which applied something else in slot 8, receives the digests.
         let mut n3 = Digests::default();
-        (1..=7).for_each(|slot| n3.note(Slot(slot), 100 + slot));
-        (8..=10).for_each(|slot| n3.note(Slot(slot), 200 + slot));
+        for slot in 1..=7 {
+            n3.note(Slot(slot), 100 + slot);
+        }
+        for slot in 8..=10 {
+            n3.note(Slot(slot), 200 + slot);
+        }
         n3.on_peer_digest(N1, Slot(10), 110);
         assert_eq!(n3.health(), Health::Suspect { slot: Slot(10), peer: N1 });
         n3.on_quorum_digest(Slot(9), 109);

@@ -92,7 +92,9 @@ mod tests {
     fn after_ballots(times_ms: &[u64]) -> ElectionTimeout {
         let mut timeout = ElectionTimeout::new(Duration::from_millis(100));
         timeout.on_contact(Time::ZERO);
-        times_ms.iter().for_each(|ms| timeout.on_ballot(Time::from_millis(*ms)));
+        for ms in times_ms {
+            timeout.on_ballot(Time::from_millis(*ms));
+        }
         timeout
     }
 
@@ -106,7 +108,9 @@ mod tests {
     #[test]
     fn timeout_grows_before_the_first_leader() {
         let mut timeout = ElectionTimeout::new(Duration::from_millis(100));
-        [0, 150, 300].into_iter().for_each(|ms| timeout.on_ballot(Time::from_millis(ms)));
+        for ms in [0, 150, 300] {
+            timeout.on_ballot(Time::from_millis(ms));
+        }
         assert_eq!(timeout.get().as_millis(), 300);
     }
 
@@ -114,7 +118,9 @@ mod tests {
     fn only_regular_heartbeats_restore_the_timeout() {
         for (interval_ms, timeout_ms) in [(20, 100), (90, 300)] {
             let mut timeout = after_ballots(&[150, 300]);
-            (300..4_000).step_by(interval_ms).for_each(|ms| timeout.on_contact(Time::from_millis(ms)));
+            for ms in (300..4_000).step_by(interval_ms) {
+                timeout.on_contact(Time::from_millis(ms));
+            }
             assert_eq!(timeout.get().as_millis(), timeout_ms);
         }
     }

@@ -278,7 +278,9 @@ mod tests {
     #[test]
     fn cache_size_excludes_unapplied_entries() {
         let mut learner = Learner::new(Slot::ZERO, 12, Rules::KEPT);
-        (1..=4).for_each(|slot| _ = learner.learn(Slot(slot), &entry(b"abc")));
+        for slot in 1..=4 {
+            learner.learn(Slot(slot), &entry(b"abc"));
+        }
         learner.next_to_apply();
         assert_eq!((learner.recent_bytes(), learner.cached_bytes()), (12, 3));
         learner.skip_to(Slot(2), LogTime(0));

@@ -108,7 +108,9 @@ impl Promises {
                     report.chosen_upto = part.chosen_upto;
                     report.chosen_upto_at = Some(*node);
                 }
-                part.accepted.iter().for_each(|accepted| report.add(accepted, rules));
+                for accepted in &part.accepted {
+                    report.add(accepted, rules);
+                }
             }
         }
         report

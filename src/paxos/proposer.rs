@@ -281,7 +281,9 @@ impl Phase2 {
 
     /// Drops the votes of `node`, which lost the state that gave them.
     pub(crate) fn forget(&mut self, members: &Membership, node: NodeId) {
-        self.open.values_mut().for_each(|open| members.remove(&mut open.votes, node));
+        for open in self.open.values_mut() {
+            members.remove(&mut open.votes, node);
+        }
     }
 }
 

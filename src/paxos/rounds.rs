@@ -222,9 +222,9 @@ impl LastHeard {
     /// Members that were heard after `since`.
     pub(crate) fn after(&self, members: &Membership, since: Time) -> VoterSet {
         let mut set = VoterSet::EMPTY;
-        self.0.iter().filter(|(_, heard)| heard.at() > since).for_each(|(node, _)| {
+        for (node, _) in self.0.iter().filter(|(_, heard)| heard.at() > since) {
             members.add(&mut set, *node);
-        });
+        }
         set
     }
 
@@ -378,7 +378,9 @@ mod tests {
         assert_eq!(heard.quorum_until(&members, timeout), ms(120));
         let most = Membership::founding((1..=64).map(NodeId));
         let mut heard = LastHeard::default();
-        (1..=64).for_each(|node| heard.hear(NodeId(node), ms(u64::from(node) * 37 % 64)));
+        for node in 1..=64 {
+            heard.hear(NodeId(node), ms(u64::from(node) * 37 % 64));
+        }
         assert_eq!(heard.quorum_until(&most, timeout), ms(131), "33 of 64 were heard at 31 ms or later");
     }
 

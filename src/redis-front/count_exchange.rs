@@ -362,7 +362,9 @@ impl Exchange {
 
     /// Notes new links, and drops the copies whose subscribers must be gone.
     fn update_contacts(&mut self, now: Time, is_young: bool) {
-        self.peers.links.keys().for_each(|node| _ = self.contacts.entry(*node).or_insert_with(Contact::unheard));
+        for node in self.peers.links.keys() {
+            self.contacts.entry(*node).or_insert_with(Contact::unheard);
+        }
         self.contacts.retain(|node, contact| {
             let link = self.peers.links.get(node).copied();
             if std::mem::replace(&mut contact.link, link.unwrap_or_default()) != contact.link {

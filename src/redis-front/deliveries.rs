@@ -111,7 +111,7 @@ impl Deliveries {
         let prefixes = self.queues.iter().filter_map(|queue| queue.within(db));
         let due_after_ms = (timeout + SILENCE + CONFIRMING).as_millis() as u64;
         let mut requests = Vec::new();
-        for list in command.spec.keys(&command.words).iter() {
+        for list in &command.spec.keys(&command.words) {
             if prefixes.clone().any(|prefix| list.key.starts_with(prefix)) {
                 requests.push(ReceiptRequest { list: list.key, id: id.as_bytes(), due_after_ms }.encode());
             }

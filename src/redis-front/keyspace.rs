@@ -195,7 +195,7 @@ impl Task {
                 if let Answer::Page(page) = &mut done.answer {
                     page.entries.retain(|entry| entry.key != database::LIBRARIES);
                 }
-                removal.receive(Served::Done(done)).map_err(|_| Unexpected)?
+                removal.receive(Served::Done(done)).map_err(|_| Unexpected)?;
             }
             Kind::Flush { ranges: Ranges::Known(_), must_announce, .. } => *must_announce = false,
             Kind::Flush { ranges, .. } => {

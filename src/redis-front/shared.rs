@@ -166,7 +166,9 @@ impl Shared {
         }
         if !self.tracking.is_empty() {
             if self.trackers.take_flush(state) {
-                self.tracking.iter().for_each(|connection| self.trackers.invalidate_all(*connection));
+                for connection in &self.tracking {
+                    self.trackers.invalidate_all(*connection);
+                }
                 noticed.extend(&self.tracking);
             }
             noticed.extend(self.trackers.advance(state));

@@ -58,7 +58,9 @@ impl SlowLogCommand {
         }
         entries.extend(log.entries());
         if !shows_arguments {
-            entries.iter_mut().for_each(|entry| entry.words.truncate(1));
+            for entry in &mut entries {
+                entry.words.truncate(1);
+            }
         }
         entries.sort_by_key(|entry| Reverse(entry.unix_ms));
         match self {

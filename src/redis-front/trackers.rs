@@ -159,9 +159,9 @@ impl Trackers {
 
     fn check_late_interests(&mut self, state: &State) {
         let mut late = std::mem::take(&mut self.late);
-        late.iter_mut().for_each(|(key, connections)| {
+        for (key, connections) in &mut late {
             connections.retain(|connection, _| self.keys.get(key).is_some_and(|all| all.contains_key(connection)));
-        });
+        }
         let Some(after) = late.values().flat_map(Connections::values).min() else { return };
         let Some(changes) = state.changes_after(*after) else {
             return late.values().flat_map(Connections::keys).for_each(|connection| self.invalidate_all(*connection));
@@ -210,9 +210,11 @@ impl Trackers {
                 concerned.extend((change.revision() > *since).then_some(*connection));
                 work += 1;
             }
-            concerned.drain(..).for_each(|connection| self.report(connection, change.key(), change.revision()));
-            work = work + 1;
-            position.1 = position.1 + 1;
+            for connection in concerned.drain(..) {
+                self.report(connection, change.key(), change.revision());
+            }
+            work += 1;
+            position.1 += 1;
         }
         self.own_changes.retain(|(revision, _), _| *revision > self.position.0);
         self.stale.keys().copied().collect()

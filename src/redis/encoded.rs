@@ -52,7 +52,9 @@ pub struct Outcomes<'a> {
 pub fn put_command(db: u8, words: &[&[u8]], out: &mut BytesMut) {
     let [a, b, c, d] = length(words.len());
     out.extend_from_slice(&[db, UNIT_COMMAND, a, b, c, d]);
-    words.iter().for_each(|word| put_string(word, out));
+    for word in words {
+        put_string(word, out);
+    }
 }
 
 /// Appends the unit of a transaction. `watched`: stored keys, each with the revision after which it must not have changed.
@@ -116,7 +118,9 @@ impl Commands {
     pub fn push(&mut self, words: &[&[u8]]) {
         self.count += 1;
         self.bytes.extend_from_slice(&length(words.len()));
-        words.iter().for_each(|word| put_string(word, &mut self.bytes));
+        for word in words {
+            put_string(word, &mut self.bytes);
+        }
     }
 
     /// The number of commands.
@@ -216,7 +220,9 @@ mod tests {
         let mut commands = Commands::default();
         put_command(15, &words, &mut units);
         assert!(words_of(&units).eq(words));
-        (0..2).for_each(|_| commands.push(&words));
+        for _ in 0..2 {
+            commands.push(&words);
+        }
         put_transaction(3, [(&b"k"[..], 7)].into_iter(), &commands, &mut units);
         let body = Body::Transaction { watched: vec![("k".into(), 7)], commands: commands.to_words().collect() };
         assert_eq!(commands.to_words().collect::<Vec<_>>(), [owned.clone(), owned.clone()]);

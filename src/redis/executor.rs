@@ -59,13 +59,17 @@ impl program::Executor for Executor {
         keys.update(first.as_ref().map(|unit| unit.db).as_slice());
         for words in commands {
             let spec = table::find(words).ok();
-            spec.iter().flat_map(|spec| spec.keys(words)).for_each(|named| keys.update(named.key));
+            for named in spec.iter().flat_map(|spec| spec.keys(words)) {
+                keys.update(named.key);
+            }
             let name = words.iter().take(match spec {
                 Some(spec) if spec.is_call() => 2,
                 Some(spec) if spec.name.starts_with("function|") => words.len(), // with the code of a library
                 _ => 1,
             });
-            name.for_each(|word| script.update(word));
+            for word in name {
+                script.update(word);
+            }
         }
         let user = program.user.map_or(0, |user| crc32fast::hash(user.name.as_bytes()));
         keys.update(&user.to_be_bytes());

@@ -36,8 +36,8 @@ pub fn matches_within<E>(pattern: &[u8], text: &[u8], spend: &mut dyn FnMut(u64)
         let (length, is_match) = one(&pattern[at..], *byte);
         compared += length as u64;
         if is_match {
-            at = at + length;
-            read = read + 1;
+            at += length;
+            read += 1;
             continue;
         }
         let Some((after, covered)) = star else {

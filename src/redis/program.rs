@@ -178,7 +178,9 @@ impl Program {
     /// The bytes that the engine carries.
     pub fn encode(&self) -> Bytes {
         let mut units = Vec::with_capacity(self.units.iter().map(RedisUnit::encoded_bytes).sum());
-        self.units.iter().for_each(|unit| put_unit(unit, &mut Writer::new(&mut units)));
+        for unit in &self.units {
+            put_unit(unit, &mut Writer::new(&mut units));
+        }
         self.encode_with(self.units.len(), &units)
     }
 
@@ -400,7 +402,9 @@ fn put_unit(unit: &RedisUnit, out: &mut Writer<'_>) {
                 out.u64(*revision);
             }
             out.length32(commands.len());
-            commands.iter().for_each(|words| put_strings(words, out));
+            for words in commands {
+                put_strings(words, out);
+            }
         }
     }
 }
@@ -429,7 +433,9 @@ fn put_string(bytes: &[u8], out: &mut Writer<'_>) {
 
 fn put_strings(strings: &[Bytes], out: &mut Writer<'_>) {
     out.length32(strings.len());
-    strings.iter().for_each(|bytes| put_string(bytes, out));
+    for bytes in strings {
+        put_string(bytes, out);
+    }
 }
 
 #[inline(always)]
@@ -504,7 +510,9 @@ mod tests {
             Outcome::NeedsSpace(70_001),
         ];
         let mut bytes = Vec::new();
-        outcomes.iter().for_each(|outcome| outcome.append_to(&mut bytes));
+        for outcome in &outcomes {
+            outcome.append_to(&mut bytes);
+        }
         let bytes = Bytes::from(bytes);
         assert_eq!(bytes.len(), 1 + outcomes.iter().map(Outcome::encoded_bytes).sum::<usize>());
         assert_eq!(Outcome::decode_all(&bytes), Ok(outcomes));

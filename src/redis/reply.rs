@@ -159,9 +159,9 @@ impl Reply {
             Reply::Push(items) => list(out, if is_new { b'>' } else { b'*' }, items, protocol),
             Reply::Map(pairs) => {
                 if is_new {
-                    head(out, b'%', pairs.len())
+                    head(out, b'%', pairs.len());
                 } else {
-                    head(out, b'*', 2 * pairs.len())
+                    head(out, b'*', 2 * pairs.len());
                 }
                 for (key, value) in pairs {
                     key.write(protocol, out);
@@ -215,7 +215,9 @@ fn verbatim(out: &mut Vec<u8>, format: &[u8; 3], bytes: &[u8]) {
 
 fn list(out: &mut Vec<u8>, kind: u8, items: &[Reply], protocol: Protocol) {
     head(out, kind, items.len());
-    items.iter().for_each(|item| item.write(protocol, out));
+    for item in items {
+        item.write(protocol, out);
+    }
 }
 
 #[cfg(test)]

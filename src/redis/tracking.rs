@@ -101,8 +101,10 @@ pub(crate) fn note_command(cx: &mut CommandContext<'_>, spec: &Spec, words: &[By
     }
     for named in spec.keys(words) {
         cx.charge(ACCESS_STEPS);
-        if let (Ok(key), Some(accesses)) = (cx.key(named.key), &mut cx.accesses) {
-            accesses.flags_of(&key).into_iter().for_each(|flags| *flags |= WAS_READ);
+        if let (Ok(key), Some(accesses)) = (cx.key(named.key), &mut cx.accesses)
+            && let Some(flags) = accesses.flags_of(&key)
+        {
+            *flags |= WAS_READ;
         }
     }
 }

@@ -162,7 +162,9 @@ impl Cluster {
     /// Lists all machines in every node's `--cluster`. Returns the nodes that still run with a shorter list.
     pub(super) fn extend_lists(&mut self) -> Vec<usize> {
         let machines = self.nodes.len();
-        self.nodes.iter_mut().for_each(|node| node.set_list(machines));
+        for node in &mut self.nodes {
+            node.set_list(machines);
+        }
         let is_outdated = |node: &usize| self.nodes[*node].is_up() && self.nodes[*node].started_with < machines;
         (0..machines).filter(is_outdated).collect()
     }

@@ -124,7 +124,9 @@ impl Run {
                 // Every node that records a store loses its disk. Only the nodes that missed the end of the founding
                 // keep theirs.
                 let lost = Vec::from_iter((0..size).filter(|node| self.stores[*node].is_some()));
-                lost.into_iter().for_each(|node| self.lose_disk(node));
+                for node in lost {
+                    self.lose_disk(node);
+                }
             }
             _ => {}
         }

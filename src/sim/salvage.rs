@@ -59,7 +59,9 @@ fn stop(world: &World, outvoted: Option<NodeId>, rng: &mut Rng, counts: &mut Cou
             && !node.has_foreign_data
     });
     let mut copies: Vec<(NodeId, SimDisk)> = intact.map(|node| (node.id, node.disk.fork())).collect();
-    copies.iter().filter(|_| rng.bool()).for_each(|(_, disk)| disk.crash());
+    for (_, disk) in copies.iter().filter(|_| rng.bool()) {
+        disk.crash();
+    }
     rng.shuffle(&mut copies);
     copies.sort_by_key(|(node, _)| Some(*node) != outvoted);
     for copy in &copies {

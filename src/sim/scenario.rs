@@ -174,7 +174,9 @@ impl Scenario {
         }
         let asked: Vec<usize> =
             (0..self.world.cluster.nodes.len()).filter(|node| self.world.cluster.nodes[*node].is_up()).collect();
-        asked.iter().for_each(|client| start_lanes(&mut self.world.cluster, *client));
+        for client in &asked {
+            start_lanes(&mut self.world.cluster, *client);
+        }
         let usual_pause_us = self.world.cluster.clients[0].mix.pause_us;
         let took = loop {
             let clients = &mut self.world.cluster.clients;
@@ -192,7 +194,9 @@ impl Scenario {
             }
             self.run_for(LOOK_EVERY);
         };
-        self.world.cluster.clients.iter_mut().for_each(|client| client.mix.pause_us = usual_pause_us);
+        for client in &mut self.world.cluster.clients {
+            client.mix.pause_us = usual_pause_us;
+        }
         self.stop_clients();
         took
     }
@@ -321,17 +325,23 @@ impl Scenario {
 
     /// Changes the settings of the nodes that start from now on. Otherwise the seed draws their sizes.
     pub fn change_settings(&mut self, change: impl Fn(&mut Settings)) {
-        self.world.cluster.nodes.iter_mut().for_each(|node| change(&mut node.settings));
+        for node in &mut self.world.cluster.nodes {
+            change(&mut node.settings);
+        }
     }
 
     /// Sets the thresholds of the nodes that start from now on.
     pub fn set_thresholds(&mut self, thresholds: Thresholds) {
-        self.world.cluster.nodes.iter_mut().for_each(|node| node.thresholds = thresholds);
+        for node in &mut self.world.cluster.nodes {
+            node.thresholds = thresholds;
+        }
     }
 
     /// The nodes that start from now on scrub their files at this pace. Otherwise they never do.
     pub fn set_scrub(&mut self, pace: Pace) {
-        self.world.cluster.nodes.iter_mut().for_each(|node| node.pace = pace);
+        for node in &mut self.world.cluster.nodes {
+            node.pace = pace;
+        }
     }
 
     /// Flips a bit in the first unit of a node's oldest segment.
@@ -349,7 +359,9 @@ impl Scenario {
 
     /// Sets `--redis-timeout` for the nodes that start from now on.
     pub fn set_redis_timeout(&mut self, timeout: Duration) {
-        (self.world.cluster.nodes.iter_mut()).for_each(|node| node.redis_timeout = timeout);
+        for node in &mut self.world.cluster.nodes {
+            node.redis_timeout = timeout;
+        }
     }
 
     /// Sets two limits for the nodes that start from now on: the number of waiting requests, and the bytes of records
@@ -385,7 +397,9 @@ impl Scenario {
 
     /// The nodes that start from now on tell followers of a chosen entry only with the next proposal or regular heartbeat.
     pub fn omit_early_heartbeats(&mut self) {
-        self.world.cluster.nodes.iter_mut().for_each(|node| node.has_early_heartbeats = false);
+        for node in &mut self.world.cluster.nodes {
+            node.has_early_heartbeats = false;
+        }
     }
 
     /// From now on, every client reads its watches at once. Otherwise the seed makes some of them slow.
@@ -502,7 +516,9 @@ impl Scenario {
 
     /// The same until `is_done`. Returns whether that happened within `limit`.
     pub fn write_until(&mut self, limit: Duration, is_done: impl Fn(&Scenario) -> bool) -> bool {
-        (0..self.world.cluster.clients.len()).for_each(|client| start_lanes(&mut self.world.cluster, client));
+        for client in 0..self.world.cluster.clients.len() {
+            start_lanes(&mut self.world.cluster, client);
+        }
         let took = self.run_until(limit, is_done);
         self.stop_clients();
         took.is_some()

@@ -49,7 +49,9 @@ impl World {
         let cluster = &mut world.cluster;
         super::thresholds::lower(cluster);
         let entry_bytes = super::cluster::setup::entry_bytes(options, cluster.clients[0].mix.padding, cluster.prng);
-        cluster.nodes.iter_mut().for_each(|node| node.entry_bytes = entry_bytes);
+        for node in &mut cluster.nodes {
+            node.entry_bytes = entry_bytes;
+        }
         cluster.shared.checks.borrow_mut().reply_room.bytes =
             super::cluster::setup::reply_room_bytes(options, cluster.prng);
         world.clients.begin(cluster, kinds);
@@ -130,7 +132,9 @@ impl World {
         }
         cluster.shared.counts.borrow_mut().events += 1;
         cluster.shared.transcript.advance(now);
-        [now.0, text.0, text.1].into_iter().for_each(|word| digest.word(word));
+        for word in [now.0, text.0, text.1] {
+            digest.word(word);
+        }
         let mut told = None;
         match event {
             Event::Wake(node) => cluster.wake(node)?,
@@ -138,7 +142,7 @@ impl World {
             Event::Connect(connection) => cluster.on_connect(connection),
             Event::Connected { connection, refused } => told = cluster.on_connected(connection, refused)?,
             Event::Frame { connection, to_acceptor, bytes, sent } => {
-                told = cluster.on_frame((connection, to_acceptor), bytes, sent)?
+                told = cluster.on_frame((connection, to_acceptor), bytes, sent)?;
             }
             Event::Closed { connection, to_acceptor } => told = cluster.on_closed(connection, to_acceptor)?,
             Event::ClientWake(client) => clients.wake(cluster, client)?,

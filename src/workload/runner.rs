@@ -265,7 +265,9 @@ impl Runner<'_, '_> {
     /// Carries out an action that names the leader, which is now known.
     fn act_on_leader(&mut self, worker: usize, leader: NodeId, mut action: Action, now: Time) -> Result<(), RunError> {
         let mut nodes = action.nodes_mut();
-        nodes.iter_mut().filter(|node| ***node == LEADER).for_each(|node| **node = leader);
+        for node in nodes.iter_mut().filter(|node| ***node == LEADER) {
+            **node = leader;
+        }
         // A script cannot know who wins an election, so this is no error.
         if matches!(&nodes[..], [node, peer] if node == peer) {
             self.print(&format!("node {} is the leader itself, so the fault on its link is skipped", leader.0));

@@ -225,7 +225,9 @@ impl Summary {
     /// The figures of all operations together.
     pub fn all(&self) -> Figures {
         let mut all = Figures::default();
-        self.kinds.iter().for_each(|figures| all.merge(figures));
+        for figures in &self.kinds {
+            all.merge(figures);
+        }
         all
     }
 

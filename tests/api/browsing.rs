@@ -110,8 +110,8 @@ pub(super) fn searches(api: &mut Api<'_>) {
             let page = api.get(&format!("/v1/keys?prefix=s/&contains={part}&limit={limit}&start={start}")).ok();
             let entries = page["entries"].as_array().unwrap();
             assert!(entries.len() <= limit && entries.iter().all(|entry| entry["value"] == "v"), "{page}");
-            found = found + entries.len();
-            searched = searched + page["searched"].as_u64().unwrap();
+            found += entries.len();
+            searched += page["searched"].as_u64().unwrap();
             next = page["next"].as_str().map(|next| next.replace('Ä', "%C3%84"));
         }
         assert_eq!((found, searched), (count, 3002), "{part}");

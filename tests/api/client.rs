@@ -77,7 +77,11 @@ impl<'a> Api<'a> {
 /// A key, or a list of changes, without the fields that say when and why.
 pub(super) fn without_times(mut value: Value) -> Value {
     match &mut value {
-        Value::Array(items) => items.iter_mut().for_each(|item| *item = without_times(item.take())),
+        Value::Array(items) => {
+            for item in items.iter_mut() {
+                *item = without_times(item.take());
+            }
+        }
         Value::Object(fields) => fields.retain(|name, _| name != "time" && name != "cause"),
         _ => {}
     }

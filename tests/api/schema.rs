@@ -44,7 +44,7 @@ impl Document {
         }
         match response.headers.get("content-type").map(String::as_str) {
             Some(json @ "application/json") => {
-                self.validate(&described["content"][json]["schema"], &response.json(), id)
+                self.validate(&described["content"][json]["schema"], &response.json(), id);
             }
             Some(other) => assert!(described["content"].get(other).is_some(), "{line}: {other}"),
             None => assert!(described["content"].is_null(), "{line}: no body"),

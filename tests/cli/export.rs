@@ -190,7 +190,9 @@ fn collections_move_from_a_redis_dump_through_exports_and_backups() {
         assert!(code == Some(0) && note.starts_with("17 keys as of revision "), "{note}");
         let parse = |line| serde_json::from_str::<serde_json::Value>(line).expect("JSON");
         let mut lines: Vec<_> = text.lines().map(parse).collect();
-        lines.iter_mut().for_each(|line| line["ttl_ms"] = line["ttl_ms"].is_u64().into());
+        for line in &mut lines {
+            line["ttl_ms"] = line["ttl_ms"].is_u64().into();
+        }
         (text, lines)
     };
     let (text, lines) = export(&old, &["export"]);

@@ -29,7 +29,9 @@ impl Site {
         let cluster = start_cluster(1, flags);
         let client = support::client(&cluster.addresses(), PATIENCE);
         let site = Site { client, cluster, folder: support::directory() };
-        names.iter().for_each(|name| site.write(name, "file"));
+        for name in names {
+            site.write(name, "file");
+        }
         site
     }
 
@@ -114,7 +116,9 @@ fn leased_keys_and_collections_stay() {
     assert_eq!(Redis::connect(site.cluster.redis_address(1)).ask("RPUSH app/jobs 1"), ":1");
     site.run("sync . app/ --delete").shows(0, "its TTL is removed");
     site.run("ttl app/timed").shows(0, "never");
-    ["jobs", "leased", "new"].iter().for_each(|name| site.write(name, "file"));
+    for name in &["jobs", "leased", "new"] {
+        site.write(name, "file");
+    }
     site.run("sync . app/").shows(1, "conflict\tapp/jobs\tit is a list\nconflict\tapp/leased\tit belongs to a lease");
     assert_eq!(site.keys(), "app/jobs app/leased app/timed");
 }
@@ -170,7 +174,9 @@ fn change_must_fit_one_revision() {
         large.set_len(bytes).unwrap();
         site.run("sync large app/").shows(2, words);
     }
-    (0..1024).for_each(|number| site.write(&format!("many/{number}"), ""));
+    for number in 0..1024 {
+        site.write(&format!("many/{number}"), "");
+    }
     site.run("sync many app/").shows(0, "in revision 1");
     site.write("many/last", "");
     site.run("sync many other/").shows(2, "too large for one revision");
@@ -316,14 +322,18 @@ mod slow {
         let site = Site::with_flags(&["--quota", "592KiB"], &[]);
         site.write("old/0", vec![0; 300_000]);
         site.run("sync old app/").ok();
-        (1..2100).for_each(|number| site.write(&format!("new/{number}"), [0; 80]));
+        for number in 1..2100 {
+            site.write(&format!("new/{number}"), [0; 80]);
+        }
         let line = "sync new app/ --delete --split --timeout 2s";
         let ran = site.run(line).shows(3, "1024 of 2100 keys were already written");
         site.run(ran.stderr.split_once("to take it back: synod ").unwrap().1.trim_end()).ok();
         assert_eq!(site.keys(), "app/0");
 
         site.run(&format!("put other {}", "x".repeat(100_000))).ok();
-        (1501..2100).for_each(|number| site.remove(&format!("new/{number}")));
+        for number in 1501..2100 {
+            site.remove(&format!("new/{number}"));
+        }
         site.run(line).shows(0, "added 1500, changed 0 and deleted 1 in 2 revisions");
     }
 
@@ -332,7 +342,9 @@ mod slow {
     fn renamed_files_keep_a_key_at_a_full_quota() {
         let site = Site::with_flags(&["--quota", "1MiB", "--redis-listen", REDIS_ADDRESS], &[]);
         for (folder, bytes) in [("first/old", 300), ("second/new", 290)] {
-            (0..1500).for_each(|number| site.write(&format!("{folder}/{number}"), vec![0; bytes]));
+            for number in 0..1500 {
+                site.write(&format!("{folder}/{number}"), vec![0; bytes]);
+            }
         }
         site.run("sync first app/ --split").ok();
         // This goes past the quota, into its reserve.

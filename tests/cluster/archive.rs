@@ -292,7 +292,9 @@ mod slow {
         replace_directory(&mut cluster, |path| fs::rename(&copy, path).unwrap());
         assert_eq!(put(&cluster, "k", "other"), revision);
         // These take slots and no revisions, so that only the digest shows the loss.
-        (0..5).for_each(|_| drop(cluster.synod(["del", "absent"]).run()));
+        for _ in 0..5 {
+            cluster.synod(["del", "absent"]).run();
+        }
         Archiver::start(&mut cluster, root.path(), &[]).stop();
         assert!(!has_confirmed(&cluster), "the alert must fire");
 
@@ -315,7 +317,7 @@ mod slow {
         let old = put(&cluster, "k", "old cluster");
         wait_for_revision(&mut cluster, root.path());
         replace_directory(&mut cluster, |path| {
-            drop(synod(["restore"]).arg(&backup).arg("--data-dir").arg(path).run().ok())
+            drop(synod(["restore"]).arg(&backup).arg("--data-dir").arg(path).run().ok());
         });
         put(&cluster, "k", "new cluster");
         cluster.wait_for("the archiver follows", |_| files(root.path(), "snap").len() == 2);

@@ -36,7 +36,9 @@ fn backup(cluster: &TestCluster, file: &Path, more: &[&str]) -> Ran {
 
 fn restore(file: &Path, directories: &[&Path]) -> Ran {
     let mut words = vec!["restore", text(file)];
-    directories.iter().for_each(|directory| words.extend(["--data-dir", text(directory)]));
+    for directory in directories {
+        words.extend(["--data-dir", text(directory)]);
+    }
     synod(&words)
 }
 

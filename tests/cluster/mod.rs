@@ -61,7 +61,9 @@ impl Writers {
 
     /// Waits until `more` further writes are acknowledged.
     fn wait_for_more(&self, cluster: &mut TestCluster, more: u64) {
-        self.threads.iter().for_each(|thread| thread.wait_for_more(cluster, more.div_ceil(self.threads.len() as u64)));
+        for thread in &self.threads {
+            thread.wait_for_more(cluster, more.div_ceil(self.threads.len() as u64));
+        }
     }
 
     fn failed(&self) -> usize {
@@ -70,7 +72,9 @@ impl Writers {
 
     /// Stops all writers, and checks that every acknowledged write is present. Returns their number.
     fn finish(self, cluster: &mut TestCluster) -> usize {
-        self.threads.into_iter().for_each(|thread| _ = thread.finish());
+        for thread in self.threads {
+            thread.finish();
+        }
         let mut acknowledged = std::mem::take(&mut *self.written.lock().expect("no writer panics"));
         acknowledged.retain(|_, value| value.is_some());
         let found =
@@ -92,16 +96,24 @@ fn acknowledged_writes_survive_crashes_of_two_and_of_all_nodes() {
         let leader = cluster.wait_for_leader();
         // The leader is always one of the victims.
         let victims = if pair.contains(&leader) { pair } else { [pair[0], leader] };
-        victims.iter().for_each(|id| assert!(cluster.kill_node(*id)));
+        for id in &victims {
+            assert!(cluster.kill_node(*id));
+        }
         writers.wait_for_more(&mut cluster, 30);
-        victims.iter().for_each(|id| cluster.start_node(*id).expect("it starts again"));
+        for id in &victims {
+            cluster.start_node(*id).expect("it starts again");
+        }
         writers.wait_for_more(&mut cluster, 30);
         // All nodes must be back before the next two are killed, so that there is always a majority.
-        cluster.ids().into_iter().for_each(|id| cluster.wait_for_quorum(id));
+        for id in cluster.ids() {
+            cluster.wait_for_quorum(id);
+        }
     }
     assert_eq!(writers.failed(), 0, "operations failed though a majority lived all the time");
     cluster.kill_all();
-    cluster.ids().into_iter().for_each(|id| cluster.start_node(id).expect("it starts again"));
+    for id in cluster.ids() {
+        cluster.start_node(id).expect("it starts again");
+    }
     writers.wait_for_more(&mut cluster, 50);
     let count = writers.finish(&mut cluster);
     assert!(count >= 340, "{count} writes acknowledged and found");

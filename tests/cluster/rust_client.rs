@@ -69,8 +69,12 @@ fn scans_show_whole_transactions_and_each_runs_once_while_leaders_are_killed() {
     let writers = [transfer(&endpoints), transfer(&endpoints)];
     let auditors = [audit(&endpoints, ReadsFrom::Leader), audit(&endpoints, ReadsFrom::Any)];
     let wait_for_progress = |cluster: &mut TestCluster| {
-        writers.iter().for_each(|writer| writer.wait_for_more(cluster, 10));
-        auditors.iter().for_each(|auditor| auditor.wait_for_more(cluster, 2));
+        for writer in &writers {
+            writer.wait_for_more(cluster, 10);
+        }
+        for auditor in &auditors {
+            auditor.wait_for_more(cluster, 2);
+        }
     };
     for _ in 0..3 {
         wait_for_progress(&mut cluster);

@@ -126,7 +126,9 @@ impl<'a> Engine<'a> {
                 }
             }
             ("stop" | "down", []) => {
-                Vec::from_iter(self.running.keys().cloned()).iter().for_each(|name| self.stop(name))
+                for name in Vec::from_iter(self.running.keys().cloned()).iter() {
+                    self.stop(name);
+                }
             }
             ("stop", [name]) => self.stop(name),
             ("exec", [name, command @ ..]) => return Ok(as_shell_code(&self.running[*name].container.exec(command))),
@@ -160,7 +162,9 @@ impl<'a> Engine<'a> {
         let (tasks, daemons): (Vec<_>, Vec<_>) = started.partition(completes);
         daemons.iter().try_for_each(|name| self.up(services, name))?;
         tasks.iter().try_for_each(|name| self.complete(services, name))?;
-        daemons.iter().for_each(|name| self.wait_until_healthy(name));
+        for name in daemons.iter() {
+            self.wait_until_healthy(name);
+        }
         Ok(())
     }
 
@@ -184,7 +188,9 @@ impl<'a> Engine<'a> {
             }
         }
         let awaited = dependencies().filter(|(_, dependency)| dependency["condition"] == "service_healthy");
-        awaited.for_each(|(other, _)| self.wait_until_healthy(other));
+        for (other, _) in awaited {
+            self.wait_until_healthy(other);
+        }
         Ok(())
     }
 

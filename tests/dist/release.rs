@@ -53,7 +53,9 @@ fn the_archive_runs_a_cluster_in_a_bare_system() {
     let user = 1000;
     let libraries = root.join("lib64");
     let prefix = root.join("usr/local");
-    [&libraries, &prefix].into_iter().for_each(|path| fs::create_dir_all(path).unwrap());
+    for path in [&libraries, &prefix] {
+        fs::create_dir_all(path).unwrap();
+    }
     std::os::unix::fs::symlink("lib64", root.join("lib")).unwrap();
     let sysroot = Path::new(REPOSITORY).join(format!("target/portable/toolchain/{ARCH}-conda-linux-gnu/sysroot/lib64"));
     assert!(sysroot.join(format!("libc-{GLIBC}.so")).exists());

@@ -38,7 +38,9 @@ pub(crate) fn redis(from: &Host, to: &Host, port: u16, commands: &[&[&str]]) -> 
     stream.set_read_timeout(Some(timeout)).unwrap();
     for words in commands {
         write!(stream, "*{}\r\n", words.len()).unwrap();
-        words.iter().for_each(|word| write!(stream, "${}\r\n{word}\r\n", word.len()).unwrap());
+        for word in words.iter() {
+            write!(stream, "${}\r\n{word}\r\n", word.len()).unwrap();
+        }
     }
     BufReader::new(stream).lines().take(commands.len()).map(Result::unwrap).collect()
 }

@@ -97,7 +97,7 @@ fn boundary_values_of_the_redis_port_are_applied_or_refused() {
         }
         for (input, version) in cases {
             run_case((&input, version), || {
-                assert!(replies(input.as_bytes(), input.len(), version).ends_with(b"PONG\r\n"))
+                assert!(replies(input.as_bytes(), input.len(), version).ends_with(b"PONG\r\n"));
             });
         }
     }

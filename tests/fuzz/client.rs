@@ -139,9 +139,9 @@ fn play(scene: &mut Scene, stream: &[u8], deadline: Time) {
                 Ok(frame) => scene.arrive(number, header.request_id, frame),
                 Err(error) => {
                     let detail = error.to_string();
-                    endpoint
-                        .into_iter()
-                        .for_each(|endpoint| scene.step(Input::Garbled { endpoint, detail: detail.clone() }));
+                    if let Some(endpoint) = endpoint {
+                        scene.step(Input::Garbled { endpoint, detail: detail.clone() });
+                    }
                 }
             },
             Err(error) => {

@@ -90,7 +90,10 @@ fn describe_frame(header: Header, body: Bytes, taken: &[u8]) -> String {
                 "{decoded:?} says other bytes:\n{again:02x?}\n{taken:02x?}"
             );
             if let Frame::Reply(Reply { outcome: Outcome::Done(Served::Changes(list)), .. }) = &decoded {
-                list.changes.iter().for_each(|change| drop((change.transition(), change.detailed_transition())));
+                for change in &list.changes {
+                    _ = change.transition();
+                    _ = change.detailed_transition();
+                }
             }
             decoded.name().into()
         }
@@ -317,7 +320,9 @@ fn describe_entry(bytes: &[u8]) -> String {
             let mut again = body::Batch::new(stamp, content.unix_ms(), 0);
             for (index, command) in commands.iter().enumerate() {
                 again.push(command);
-                content.authors().get(index).into_iter().for_each(|author| again.set_author(author));
+                if let Some(author) = content.authors().get(index) {
+                    again.set_author(author);
+                }
             }
             assert!(!is_batch || is_same_but_clamped(&again.seal().body, bytes), "{commands:?} say other bytes");
             format!("{:?} of {}", entry.kind, commands.len())

@@ -107,7 +107,9 @@ fn hot_key(cluster: &TestCluster, port: &str) {
     let mut app = App::connect(cluster, port);
     assert!(app.put("visits", 1));
     wait_for("top names the hot key and its client", || {
-        (0..100).for_each(|_| app.get("visits"));
+        for _ in 0..100 {
+            app.get("visits");
+        }
         let top = top(cluster);
         let client = busiest(&top, "requests_per_s");
         top["keys"][0]["key"] == "visits" && client["port"] == port && client["last_key"] == "visits"
@@ -118,8 +120,12 @@ fn hot_key(cluster: &TestCluster, port: &str) {
 fn huge_reads(cluster: &TestCluster, port: &str, other: &mut App) {
     let mut reader = App::connect(cluster, port);
     wait_for("top names the reader", || {
-        (0..10).for_each(|_| reader.get("report"));
-        (0..20).for_each(|_| other.get("shop/config/currency"));
+        for _ in 0..10 {
+            reader.get("report");
+        }
+        for _ in 0..20 {
+            other.get("shop/config/currency");
+        }
         let top = top(cluster);
         let client = busiest(&top, "bytes_out_per_s");
         let has_address = client["address"].as_str().is_some_and(|address| address.starts_with("127."));
@@ -135,7 +141,7 @@ fn unread_queue(cluster: &mut TestCluster, app: &mut App) {
     assert_eq!(sizes["folders"][0]["prefix"], "queue:");
     match app {
         App::Redis(_) => {
-            assert!(sizes["keys"][0]["key"] == "queue:mail" && sizes["keys"][0]["length"] == jobs, "{sizes}")
+            assert!(sizes["keys"][0]["key"] == "queue:mail" && sizes["keys"][0]["length"] == jobs, "{sizes}");
         }
         _ => assert_eq!(sizes["folders"][0]["keys"], jobs),
     }
@@ -284,7 +290,11 @@ fn busy_pool(secured: &Secured) {
     let mut workers = connect("mail", "worker", 8);
     wait_for("top ranks the pool first", || {
         for (connections, requests) in [(&mut pool, 1), (&mut workers, 4)] {
-            connections.iter_mut().for_each(|redis| (0..requests).for_each(|_| drop(redis.ask("GET item"))));
+            for redis in connections.iter_mut() {
+                for _ in 0..requests {
+                    redis.ask("GET item");
+                }
+            }
         }
         let first = &monitor_top(secured, "json").json()["client_sums"][0];
         first["name"] == "crawler" && first["connections"] == 100 && first["last_key"] == "item"

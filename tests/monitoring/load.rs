@@ -31,7 +31,9 @@ fn top_lists_clients_of_every_port() {
     wait_for("top shows all three clients", || {
         cluster.synod(["put", "color", "blue"]).run().ok();
         exchange(cluster.api_address(3), "GET /v1/keys/page HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-        (0..10).for_each(|_| drop(redis.ask("INCR hot")));
+        for _ in 0..10 {
+            redis.ask("INCR hot");
+        }
         let endpoint = &cluster.addresses()[0];
         let top = cluster.synod(["--endpoints", endpoint, "--output", "json", "top", "--interval", "1ms"]).run().json();
         expected.iter().all(|fields| has_row(&top["clients"], fields))

@@ -46,7 +46,9 @@ fn fail_leaders(cluster: &mut TestCluster, applications: &mut [Application], fau
     assert!(cluster.wait_until(PROGRESS_MAX, |_| applications.iter().all(Application::has_started)));
     for fault in faults {
         let leader = wait_until_whole(cluster);
-        applications.iter().for_each(|application| application.set_paused(false));
+        for application in applications.iter() {
+            application.set_paused(false);
+        }
         cluster.rest(RUN_UP);
         fault.begin(cluster, leader);
         wait_for_progress(cluster, applications, &format!("during {fault:?} of node {leader}"));
@@ -145,7 +147,9 @@ fn through_one_address_no_job_is_lost_while_that_node_is_killed() {
         wait_until_whole(&mut cluster);
         transfer_leadership(&mut cluster, 2);
         assert!(cluster.ask(1, "fault delay 2 100ms").unwrap().contains("delay"));
-        applications.iter().for_each(|application| application.set_paused(false));
+        for application in &applications {
+            application.set_paused(false);
+        }
         cluster.rest(2 * RUN_UP);
         Fault::Kill.begin(&mut cluster, 1);
         Fault::Kill.end(&mut cluster, 1);
@@ -236,7 +240,9 @@ fn wait_until_heard(cluster: &mut TestCluster, proxy: SocketAddr, message: &str)
 
 /// Does one step of maintenance under load.
 fn maintain(cluster: &mut TestCluster, applications: &mut [Application], step: impl FnOnce(&mut TestCluster)) {
-    applications.iter().for_each(|application| application.set_paused(false));
+    for application in applications.iter() {
+        application.set_paused(false);
+    }
     cluster.rest(RUN_UP);
     step(cluster);
     wait_for_progress(cluster, applications, "after a step of the maintenance");
@@ -289,8 +295,12 @@ fn applications_live_through_a_maintenance_window() {
     }
 
     // The workers have ended, so all nodes may stop together.
-    remaining.iter().for_each(|id| Fault::Stop.begin(&mut cluster, *id));
-    remaining.iter().for_each(|id| Fault::Stop.end(&mut cluster, *id));
+    for id in &remaining {
+        Fault::Stop.begin(&mut cluster, *id);
+    }
+    for id in &remaining {
+        Fault::Stop.end(&mut cluster, *id);
+    }
     wait_until_heard(&mut cluster, proxy.address, "last");
 }
 

@@ -84,13 +84,17 @@ fn stopping_node_waits_for_a_slow_command() {
     for attempt in 0..10 {
         let client = connect(cluster.redis_address(1));
         assert_eq!(ask_on(&client, &format!("INCR count{attempt}")).as_deref(), Some(":1"));
-        [2, 3].into_iter().for_each(|id| Fault::Pause.begin(&mut cluster, id));
+        for id in [2, 3] {
+            Fault::Pause.begin(&mut cluster, id);
+        }
         // The reply to PING shows that the node has read both commands.
         assert_eq!(ask_on(&client, &format!("PING\r\nINCR count{attempt}")).as_deref(), Some("+PONG"));
         let began = now();
         assert!(cluster.signal(1, Signal::TERM));
         std::thread::sleep(Duration::from_millis(900)); // longer than a shutdown without a drain
-        [2, 3].into_iter().for_each(|id| Fault::Pause.end(&mut cluster, id));
+        for id in [2, 3] {
+            Fault::Pause.end(&mut cluster, id);
+        }
         let reply = BufReader::new(client).lines().next().and_then(Result::ok);
         let waited = now() - began;
         assert!(cluster.wait_for_end(1).success());

@@ -127,7 +127,9 @@ fn a_node_without_a_leader_refuses_clients_until_there_is_one() {
         start_cluster(3, &[&REDIS_FLAGS[..], &SHORT_ELECTION_TIMEOUT, &["--redis-timeout", "5s"]].concat());
     let addresses = [cluster.redis_address(1), cluster.sentinel_address(1)];
     let mut idle = addresses.map(Redis::connect);
-    idle.iter_mut().for_each(|client| assert_eq!(client.talk("PING"), "+PONG"));
+    for client in &mut idle {
+        assert_eq!(client.talk("PING"), "+PONG");
+    }
     for id in [2, 3] {
         cluster.kill_node(id);
     }

@@ -73,7 +73,9 @@ impl Cluster {
     fn reset(&self) -> NodeId {
         let mut nodes = self.nodes.borrow_mut();
         let down = nodes.ids().into_iter().find(|node| nodes.machine(*node).is_none());
-        down.into_iter().for_each(|node| nodes.start(node));
+        if let Some(node) = down {
+            nodes.start(node);
+        }
         let is_ready = |nodes: &Scenario| nodes.ids().into_iter().all(|node| nodes.readiness(node).is_ready());
         nodes.run_until(PATIENCE, |nodes| nodes.leader().is_some() && is_ready(nodes)).unwrap();
         let leader = nodes.leader().unwrap();
@@ -155,7 +157,9 @@ impl Client<'_> {
         let bytes = pipeline(&Vec::from_iter(requests.iter().map(String::as_str)));
         println!("{}", requests.join(" | ")); // shown if the simulator's checker fails
         let (first, second) = bytes.split_at(rng.usize(1..=2 * bytes.len()).min(bytes.len()));
-        [first, second].into_iter().filter(|piece| !piece.is_empty()).for_each(|piece| nodes.send(self.socket, piece));
+        for piece in [first, second].into_iter().filter(|piece| !piece.is_empty()) {
+            nodes.send(self.socket, piece);
+        }
         if let Some((leader, _)) = self.victim.take_if(|(_, left)| *left < requests.len()) {
             nodes.run_for(Duration::from_micros(rng.u64(..2_000)));
             nodes.kill(leader);

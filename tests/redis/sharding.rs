@@ -98,13 +98,19 @@ fn no_acknowledged_write_is_lost_or_repeated_behind_the_proxies_while_nodes_are_
         for id in cluster.ids() {
             cluster.kill_node(id);
             cluster.wait_for_leader();
-            writers.iter().for_each(|writer| writer.wait_for_more(cluster, 25));
+            for writer in &writers {
+                writer.wait_for_more(cluster, 25);
+            }
             cluster.start_node(id).unwrap();
             cluster.wait_for_quorum(id);
-            writers.iter().for_each(|writer| writer.wait_for_more(cluster, 25));
+            for writer in &writers {
+                writer.wait_for_more(cluster, 25);
+            }
         }
     }
-    writers.into_iter().for_each(|writer| _ = writer.finish());
+    for writer in writers {
+        writer.finish();
+    }
 
     let mut client = Redis::connect(proxies.address);
     let replies = replies.lock().unwrap();

@@ -37,7 +37,9 @@ fn stalled_subscribers_cost_a_reading_one_nothing() {
     let mut publisher = Redis::connect(cluster.redis_address(1));
     let _stalled = Vec::from_iter((0..12).map(|_| subscribe(cluster.redis_address(1), "news")));
     let mut reading = subscribe(cluster.redis_address(1), "news");
-    (0..120).for_each(|_| expect(&mut reading, &publish(&mut publisher, "news")));
+    for _ in 0..120 {
+        expect(&mut reading, &publish(&mut publisher, "news"));
+    }
 }
 
 #[test]
@@ -55,7 +57,9 @@ fn stalled_subscribers_make_space_for_a_burst() {
     let cluster = start_cluster(1, &FLAGS);
     let mut publisher = Redis::connect(cluster.redis_address(1));
     let _stalled = [(); 3].map(|()| subscribe(cluster.redis_address(1), "news"));
-    (0..90).for_each(|_| drop(publish(&mut publisher, "news")));
+    for _ in 0..90 {
+        publish(&mut publisher, "news");
+    }
     let mut reading = subscribe(cluster.redis_address(1), "sports");
     let burst = String::from_iter((0..100).map(|_| publish(&mut publisher, "sports")));
     expect(&mut reading, &burst);

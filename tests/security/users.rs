@@ -82,7 +82,9 @@ fn users_do_what_they_may_and_a_removed_one_loses_its_watch_under_load() {
     let mut lines = BufReader::new(watching.0.stdout.take().expect("it is piped")).lines();
     assert!(lines.next().expect("a line").expect("text").contains("shop/1"));
     user(&file, &["remove", "guest"]);
-    cluster.nodes.ids().into_iter().for_each(|id| assert!(cluster.nodes.signal(id, Signal::HUP)));
+    for id in cluster.nodes.ids() {
+        assert!(cluster.nodes.signal(id, Signal::HUP));
+    }
     let mut written = 0;
     let ended = cluster.wait_until(PATIENCE, |_| {
         written += 1;
@@ -214,7 +216,9 @@ mod slow {
         fs::copy(&file, &installed).expect("a copy");
         let mut cluster = start_cluster(3, &[TLS, "--users", installed.to_str().expect("text")]);
         let fails_with = |cluster: &mut TestCluster, parts: &[&str]| {
-            (1..=3).for_each(|id| _ = cluster.signal(id, Signal::HUP));
+            for id in 1..=3 {
+                cluster.signal(id, Signal::HUP);
+            }
             cluster.wait_for(parts[0], |cluster| {
                 let ran = check(cluster, &file, "500ms").args(["--endpoints", &cluster.addresses()[0]]).run();
                 assert_ne!(ran.code, Some(0), "{ran:?}");

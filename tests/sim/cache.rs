@@ -26,7 +26,9 @@ mod slow {
             total += &run(&options).counts;
             count >= runs && events.clone().all(|event| total.marked(event) > 0)
         });
-        events.for_each(|event| eprintln!("{event}: {}", total.marked(event)));
+        for event in events {
+            eprintln!("{event}: {}", total.marked(event));
+        }
         assert!(is_reached);
     }
 }

@@ -44,7 +44,9 @@ fn fill_and_delete(seed: u64, free_bytes: [u64; 3]) {
     cluster.run_for(2 * SECOND);
     assert!(cluster.leader().is_some(), "{case}");
     let nodes = cluster.ids();
-    nodes.iter().zip(free_bytes).for_each(|(node, bytes)| cluster.set_free_bytes(*node, bytes));
+    for (node, bytes) in nodes.iter().zip(free_bytes) {
+        cluster.set_free_bytes(*node, bytes);
+    }
     let socket = cluster.connect(NodeId(3), Port::Debug);
     let mut keys = Vec::new();
     let mut refusals = 0;
@@ -91,17 +93,23 @@ fn seeds() -> std::ops::Range<u64> {
 
 #[test]
 fn deletes_free_equal_disks() {
-    seeds().for_each(|seed| fill_and_delete(seed, [SMALL; 3]));
+    for seed in seeds() {
+        fill_and_delete(seed, [SMALL; 3]);
+    }
 }
 
 #[test]
 fn deletes_free_a_node_that_cannot_log_them() {
-    seeds().for_each(|seed| fill_and_delete(seed, [SMALL, LARGE, LARGE]));
+    for seed in seeds() {
+        fill_and_delete(seed, [SMALL, LARGE, LARGE]);
+    }
 }
 
 #[test]
 fn deletes_free_the_only_full_disk() {
-    seeds().for_each(|seed| fill_and_delete(seed, [SMALL, UNLIMITED, UNLIMITED]));
+    for seed in seeds() {
+        fill_and_delete(seed, [SMALL, UNLIMITED, UNLIMITED]);
+    }
 }
 
 fn passes(seed: u64) -> Reached {

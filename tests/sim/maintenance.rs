@@ -89,7 +89,9 @@ fn automatic_hand_over_runs_each_job_once() {
         let busy = Vec::from_iter(nodes.iter().map(|node| take_job(cluster, *node)));
         let producer = cluster.connect(nodes[1], Port::Redis);
         let workers = Vec::from_iter(nodes.repeat(2).into_iter().map(|node| cluster.connect(node, Port::Redis)));
-        workers.iter().for_each(|worker| cluster.send(*worker, b"BLPOP jobs 0\n"));
+        for worker in &workers {
+            cluster.send(*worker, b"BLPOP jobs 0\n");
+        }
         let mut pushed = Vec::new();
         let mut run: Vec<u32> = Vec::new();
         let mut steps_since_hand_over = 0;
@@ -116,7 +118,9 @@ fn automatic_hand_over_runs_each_job_once() {
             }
         }
         assert!(steps_since_hand_over >= 1_000 && cluster.leader() != Some(nodes[0]), "seed {seed}: no hand-over");
-        workers.into_iter().chain(busy).for_each(|worker| cluster.close(worker));
+        for worker in workers.into_iter().chain(busy) {
+            cluster.close(worker);
+        }
         assert_eq!(returned_jobs(cluster, nodes[1]), "*0", "seed {seed}");
         run.sort_unstable();
         assert_eq!(run, pushed, "seed {seed}");
@@ -190,7 +194,9 @@ fn only_voter_removes_members_that_die_while_they_leave() {
     let (mut cluster, [_, others @ ..]) = start();
     remove(&mut cluster, &others);
     cluster.run_for(SECOND);
-    others.into_iter().for_each(|node| cluster.kill(node));
+    for node in others {
+        cluster.kill(node);
+    }
     cluster.run_for(3 * SECOND);
     assert_eq!(cluster.configuration().members.len(), 1);
 }

@@ -210,7 +210,9 @@ fn no_store_is_founded_without_an_init_of_its_own() {
         total += &sim::founding::run(seed, &Transcript::default()).unwrap_or_else(|violation| {
             let transcript = Transcript::whole();
             drop(sim::founding::run(seed, &transcript));
-            transcript.lines().iter().for_each(|line| eprintln!("{line}"));
+            for line in &transcript.lines() {
+                eprintln!("{line}");
+            }
             panic!("seed {seed}: {violation}")
         });
     }

@@ -46,7 +46,9 @@ fn truncation_keeps_the_votes_of_a_node_that_is_far_behind() {
         let mut cluster = Scenario::new(3, seed);
         cluster.use_real_limits();
         cluster.change_settings(|settings| settings.part_bytes = 1 << 10);
-        cluster.ids().into_iter().for_each(|node| cluster.set_log_sizes(node, 1 << 14, NO_SNAPSHOT));
+        for node in cluster.ids() {
+            cluster.set_log_sizes(node, 1 << 14, NO_SNAPSHOT);
+        }
         let [leader, behind, _] = roles(&mut cluster, seed);
         let padding = "+".repeat(500);
         for number in 0..250 {
@@ -84,7 +86,9 @@ fn repair_of_the_log_keeps_open_votes() {
         cluster.use_real_limits();
         cluster.set_thresholds(thresholds);
         cluster.set_scrub(Pace { bytes_per_second: 1 << 24, rest: 200 * MILLISECOND });
-        cluster.ids().into_iter().for_each(|node| cluster.set_log_sizes(node, 1 << 16, NO_SNAPSHOT));
+        for node in cluster.ids() {
+            cluster.set_log_sizes(node, 1 << 16, NO_SNAPSHOT);
+        }
         let [leader, voter, unaware] = roles(&mut cluster, seed);
         cluster.isolate(unaware);
         cluster.cut(voter, leader);

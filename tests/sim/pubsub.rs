@@ -310,7 +310,9 @@ fn under_faults_a_subscriber_that_stays_is_counted_and_gets_every_message() {
             cluster.heal();
             let killed: Vec<NodeId> =
                 cluster.ids().into_iter().filter(|node| cluster.machine(*node).is_none()).collect();
-            killed.into_iter().for_each(|node| cluster.start(node));
+            for node in killed {
+                cluster.start(node);
+            }
             subscribers.retain(|(socket, first)| {
                 let output = talk(&mut cluster, *socket, "UNSUBSCRIBE").unwrap_or_default();
                 let Some((messages, _)) = output.split_once("unsubscribe") else { return false };
@@ -323,8 +325,8 @@ fn under_faults_a_subscriber_that_stays_is_counted_and_gets_every_message() {
                 let least = subscribers.iter().filter(|(_, first)| *first <= index).count();
                 assert!(*count >= least, "seed {seed}: {what} counts {count} of {least}");
             }
-            counted = counted + events.len();
-            stayed = stayed + subscribers.len();
+            counted += events.len();
+            stayed += subscribers.len();
             assert!(cluster.served(Served::ByAll, 30 * SECOND).is_some(), "seed {seed}");
         }
     }

@@ -120,7 +120,9 @@ fn assert_close_is_suspected(nodes: usize, fail: fn(&mut Queue)) {
     for (steps, jobs) in [(&[fail, Queue::close][..], 1), (&[Queue::close, fail], 1), (&[fail], 0)] {
         let mut queue = Queue::new(nodes);
         queue.take_job(POP);
-        steps.iter().for_each(|step| step(&mut queue));
+        for step in steps {
+            step(&mut queue);
+        }
         queue.assert_settles_with(jobs);
     }
 }

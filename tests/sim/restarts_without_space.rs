@@ -77,15 +77,21 @@ fn assert_all_serve(cluster: &mut Scenario) {
 fn cluster_restarts_on_disks_that_its_data_has_filled() {
     for seed in 0..2 {
         let (mut cluster, nodes) = started(seed);
-        nodes.iter().for_each(|node| cluster.set_free_bytes(*node, 400 << 10));
+        for node in &nodes {
+            cluster.set_free_bytes(*node, 400 << 10);
+        }
         let keys = (0..200).take_while(|key| put(&mut cluster, nodes[0], *key)).count();
         assert!((10..200).contains(&keys), "{keys} keys fit");
         for round in seed..seed + 2 {
-            nodes.iter().for_each(|node| restart(&mut cluster, *node, round));
+            for node in &nodes {
+                restart(&mut cluster, *node, round);
+            }
             cluster.run_for(2 * SECOND);
             assert!(is_done(&mut cluster, nodes[0], &format!("get data{}", keys - 1)), "round {round}");
         }
-        nodes.iter().for_each(|node| cluster.set_free_bytes(*node, UNLIMITED));
+        for node in &nodes {
+            cluster.set_free_bytes(*node, UNLIMITED);
+        }
         assert_all_serve(&mut cluster);
     }
 }

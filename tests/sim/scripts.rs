@@ -92,7 +92,9 @@ fn play(path: &Path, script: &str) -> String {
             path.display(),
             index + 1
         );
-        lines.into_iter().for_each(|line| played += &format!("{line}\n"));
+        for line in lines {
+            played += &format!("{line}\n");
+        }
     }
     played
 }
@@ -118,8 +120,8 @@ fn diff(old: &str, new: &str) -> String {
     while i < old.len() || j < new.len() {
         if i < old.len() && j < new.len() && old[i] == new[j] {
             lines.push((' ', old[i]));
-            i = i + 1;
-            j = j + 1;
+            i += 1;
+            j += 1;
         } else if j == new.len() || (i < old.len() && common[i + 1][j] >= common[i][j + 1]) {
             lines.push(('-', old[i]));
             i += 1;

@@ -145,7 +145,9 @@ fn choose() -> String {
     for place in (0..chosen.len()).rev() {
         let report = chosen.remove(place);
         let mut others = Counts::default();
-        chosen.iter().for_each(|other| others += &other.counts);
+        for other in &chosen {
+            others += &other.counts;
+        }
         let only_here = Vec::from_iter(missed(&others));
         if !only_here.is_empty() {
             lines.push(format!("{} # {}\n", report.seed, only_here.join(", ")));

@@ -52,7 +52,9 @@ fn overloaded_links_cause_few_ballots() {
     for seed in 0..2 {
         let mut cluster = SickCluster::new(3, seed, Duration::ZERO);
         let nodes = cluster.settle();
-        nodes.iter().for_each(|node| cluster.sicken(*node, Illness::Link(LinkIllness::Thin(8_000))));
+        for node in &nodes {
+            cluster.sicken(*node, Illness::Link(LinkIllness::Thin(8_000)));
+        }
         let before = cluster.scenario.campaigns();
         for _ in 0..3 {
             let chosen = cluster.scenario.status(nodes[1]).chosen;
@@ -128,11 +130,15 @@ mod slow {
             let mut cluster = SickCluster::new(3, seed, Duration::ZERO);
             let nodes = cluster.settle();
             let thin = Illness::Link(LinkIllness::Thin(LINK_BYTES_PER_SECOND as u64));
-            nodes.iter().for_each(|node| cluster.sicken(*node, thin));
+            for node in &nodes {
+                cluster.sicken(*node, thin);
+            }
             let scenario = &mut cluster.scenario;
             let mut writes = (0..).map(|number| format!("SET k {number:_<value_bytes$}\r\n"));
             let sockets = Vec::from_iter((0..writers).map(|_| scenario.connect(nodes[1], Port::Redis)));
-            sockets.iter().for_each(|socket| scenario.send(*socket, writes.next().unwrap().as_bytes()));
+            for socket in &sockets {
+                scenario.send(*socket, writes.next().unwrap().as_bytes());
+            }
             let mut revision_after = |seconds| {
                 for _ in 0..10 * seconds {
                     scenario.run_for(100 * MILLISECOND);

@@ -65,7 +65,9 @@ fn with_a_longer_timeout_every_kind_of_command_outlasts_a_stall_of_the_majority(
         let waiting = ["BLPOP zjobs 0", "SUBSCRIBE other"].map(|line| redis(&mut cluster, alone, line));
         cluster.run_for(SECOND);
 
-        paused.into_iter().for_each(|node| cluster.pause(node, 6 * SECOND));
+        for node in paused {
+            cluster.pause(node, 6 * SECOND);
+        }
         let sockets = exchanges.map(|(lines, _)| redis(&mut cluster, alone, lines));
         cluster.run_for(SECOND * 11 / 2);
         let late = redis(&mut cluster, alone, "RPUSH zjobs job");
@@ -84,7 +86,9 @@ fn with_a_longer_timeout_every_kind_of_command_outlasts_a_stall_of_the_majority(
 #[test]
 fn a_stall_that_outlasts_the_timeout_ends_commands_and_closes_the_port() {
     let (mut cluster, [leader, alone, other]) = started(0, 10 * SECOND);
-    [leader, other].into_iter().for_each(|node| cluster.pause(node, 20 * SECOND));
+    for node in [leader, other] {
+        cluster.pause(node, 20 * SECOND);
+    }
     let sockets = ["INCR zn", "GET zn"].map(|line| redis(&mut cluster, alone, line));
     cluster.run_for(9 * SECOND);
     assert_eq!(sockets.map(|socket| replies(&mut cluster, socket)), ["", ""]);
@@ -235,7 +239,9 @@ fn a_node_that_is_paused_during_a_pop_delivers_the_job_or_leaves_it_in_the_queue
         let worker = redis(&mut cluster, paused, "BRPOP zjobs 0");
         cluster.run_for(Duration::from_millis(3 + seed));
         // Whatever is sent to the node during its pause is lost, so it has to ask for the outcome.
-        nodes[1..].iter().for_each(|node| cluster.cut(*node, paused));
+        for node in &nodes[1..] {
+            cluster.cut(*node, paused);
+        }
         cluster.pause(paused, [2, 4, 9][seed as usize % 3] * SECOND);
         cluster.run_for(SECOND * 3 / 2);
         cluster.heal();

@@ -24,14 +24,19 @@ fn snapshot_arrives_although_its_requests_and_pieces_are_dropped() {
         settings.piece_bytes = 1 << 10;
         settings.cache_bytes = 1 << 10;
     });
-    cluster.ids().into_iter().for_each(|node| cluster.set_log_sizes(node, 1 << 14, 1 << 11));
+    for node in cluster.ids() {
+        cluster.set_log_sizes(node, 1 << 14, 1 << 11);
+    }
     let [leader, behind, _] = roles(&mut cluster, seed);
     cluster.kill(behind);
     let padding = "+".repeat(500);
-    (0..200)
-        .for_each(|number| set(&mut cluster, leader, &format!("old{}", number % 20), &format!("{number}{padding}")));
+    for number in 0..200 {
+        set(&mut cluster, leader, &format!("old{}", number % 20), &format!("{number}{padding}"));
+    }
 
-    cluster.ids().into_iter().for_each(|node| cluster.set_sync_time(node, 20 * MILLISECOND));
+    for node in cluster.ids() {
+        cluster.set_sync_time(node, 20 * MILLISECOND);
+    }
     cluster.set_sync_time(behind, 100 * MILLISECOND);
     cluster.start(behind);
     let missing = |cluster: &Scenario| Vec::from_iter(CROSSED.into_iter().filter(|event| cluster.count(event) == 0));

@@ -81,7 +81,9 @@ fn waiting_clients_wake_within_two_milliseconds() {
                 let key = format!("{kind}-at-{role}-from-{writing_node}");
                 let (port, requests, command) = waiter(kind, &key, cluster.status(leader).revision);
                 let waiting = cluster.connect(node, port);
-                requests.iter().for_each(|request| cluster.send(waiting, request));
+                for request in &requests {
+                    cluster.send(waiting, request);
+                }
                 cluster.run_for(20 * MILLISECOND);
                 cluster.receive(waiting);
 
@@ -108,7 +110,9 @@ fn waiting_clients_wake_at_every_heartbeat_phase() {
     for (kind, next) in [("watch", 0), ("subscriber", 1)] {
         let (port, requests, command) = waiter(kind, kind, cluster.status(leader).revision);
         let waiting = cluster.connect(NodeId((leader.0 + next) % 3 + 1), port);
-        requests.iter().for_each(|request| cluster.send(waiting, request));
+        for request in &requests {
+            cluster.send(waiting, request);
+        }
         cluster.run_for(20 * MILLISECOND);
 
         let rests = (0..).map(|steps| 4 * steps * STEP).take_while(|rest| *rest <= heartbeat + 2 * MILLISECOND);

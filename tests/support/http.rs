@@ -32,7 +32,9 @@ impl Request {
 
     /// Adds headers of the form `Name: value`.
     pub fn headers(mut self, headers: impl IntoIterator<Item: AsRef<str>>) -> Request {
-        headers.into_iter().for_each(|header| self.headers.extend([header.as_ref(), "\r\n"]));
+        for header in headers {
+            self.headers.extend([header.as_ref(), "\r\n"]);
+        }
         self
     }
 

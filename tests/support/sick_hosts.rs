@@ -82,8 +82,16 @@ impl SickHosts<'_> {
     /// Runs `work` while `node` is sick. A sick link stays so afterwards.
     pub fn with_illness<T>(&self, node: usize, illness: Illness, work: impl FnOnce() -> T) -> T {
         match illness {
-            Illness::LargePacketsLost => (0..3).for_each(|at| self.drop_packets(node, at, "ip length > 1400")),
-            Illness::LossyLink => (0..3).for_each(|at| self.drop_packets(node, at, "numgen random mod 100 < 10")),
+            Illness::LargePacketsLost => {
+                for at in 0..3 {
+                    self.drop_packets(node, at, "ip length > 1400");
+                }
+            }
+            Illness::LossyLink => {
+                for at in 0..3 {
+                    self.drop_packets(node, at, "numgen random mod 100 < 10");
+                }
+            }
             Illness::PolicedInbound => self.drop_packets(node, node, "limit rate over 100 kbytes/second"),
             Illness::Starved(period) => return starve(Pid::from_child(&self.nodes[node].0), period, work),
         }

@@ -169,7 +169,9 @@ fn upgrade(from: Release) {
         refuse_release(&mut cluster, &release, &present);
     } else {
         // With the same protocol and formats, a rollback works even now.
-        (1..=3).for_each(|id| restart(&mut cluster, id, &release));
+        for id in 1..=3 {
+            restart(&mut cluster, id, &release);
+        }
     }
     assert_eq!(versions(&cluster), [NEWEST; 3]);
     for load in loads {

@@ -57,7 +57,7 @@ pub(super) fn lock(root: &Path) -> io::Result<Vec<File>> {
         Ok(file) => locks.push(file),
         Err(TryLockError::WouldBlock) => return Err(taken()),
         Err(TryLockError::Error(error)) => {
-            print_note(format_args!("warning: archivers on other machines are not kept out of {name}: {error}"))
+            print_note(format_args!("warning: archivers on other machines are not kept out of {name}: {error}"));
         }
     }
     for name in files::names(&unfinished)?.iter().filter(|name| name.ends_with(".tmp")) {

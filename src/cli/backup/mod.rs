@@ -301,7 +301,7 @@ fn copy_from(global: &Global, source: &mut Source, copy: &mut PartialFile, floor
                 }
             }
             Some(Transfer::Chunk { slot, offset, crc, bytes }) if slot == offer.slot => {
-                copy.put(offset, crc, &bytes)?
+                copy.put(offset, crc, &bytes)?;
             }
             Some(_) => {}
         }

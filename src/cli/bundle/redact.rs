@@ -32,13 +32,19 @@ impl Names {
 
     fn collect(&mut self, value: &Value) {
         match value {
-            Value::Array(values) => values.iter().for_each(|value| self.collect(value)),
+            Value::Array(values) => {
+                for value in values {
+                    self.collect(value);
+                }
+            }
             Value::Object(fields) => {
                 if let Some(key) = key_of(fields) {
                     let next = format!("key-{}", self.0.len() + 1);
                     self.0.entry(key).or_insert(next);
                 }
-                fields.values().for_each(|value| self.collect(value));
+                for value in fields.values() {
+                    self.collect(value);
+                }
             }
             _ => {}
         }
@@ -54,7 +60,11 @@ impl Names {
 
     fn redact_with(&self, value: &mut Value, forms: &[(String, &str)]) {
         match value {
-            Value::Array(values) => values.iter_mut().for_each(|value| self.redact_with(value, forms)),
+            Value::Array(values) => {
+                for value in values.iter_mut() {
+                    self.redact_with(value, forms);
+                }
+            }
             Value::Object(fields) => {
                 if let Some(key) = key_of(fields) {
                     fields.remove(KEY_BASE64);
@@ -62,7 +72,9 @@ impl Names {
                     fields.insert(KEY.into(), name.into());
                 }
                 let others = fields.iter_mut().filter(|(name, _)| *name != KEY);
-                others.for_each(|(_, value)| self.redact_with(value, forms));
+                for (_, value) in others {
+                    self.redact_with(value, forms);
+                }
             }
             Value::String(text) if text.contains(' ') => *text = replace_words(text, forms),
             _ => {}

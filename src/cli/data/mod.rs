@@ -122,7 +122,9 @@ fn run_prepared(
                 Some(revision) => history::get(global, client, (op, &form), revision)?,
                 None => run_request(global, client, op, &form)?,
             };
-            hint.iter().filter(|_| code == Exit::No).for_each(|hint| print_error(hint));
+            for hint in hint.iter().filter(|_| code == Exit::No) {
+                print_error(hint);
+            }
             Ok(code)
         }
     }

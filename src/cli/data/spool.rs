@@ -57,9 +57,13 @@ impl Spool {
                         entries.try_for_each(|entry| self.push(&entry.key, &render(entry)))?;
                     }
                     Ok(Update::Changed(page)) => {
-                        page.removed.into_iter().for_each(|key| self.change(key, None));
+                        for key in page.removed {
+                            self.change(key, None);
+                        }
                         let entries = page.entries.iter();
-                        entries.for_each(|entry| self.change(entry.key.clone(), Some(render(entry))));
+                        for entry in entries {
+                            self.change(entry.key.clone(), Some(render(entry)));
+                        }
                     }
                     Ok(Update::Restart) => *self = Spool::new(self.is_reverse),
                     Err(failure) => return Ok(Err(failure)),

@@ -65,7 +65,9 @@ impl<'a> Listing<'a> {
             }
         }
         progress.end();
-        findings.iter().for_each(|finding| warn(&finding.words));
+        for finding in &findings {
+            warn(&finding.words);
+        }
         let is_damaged = self.end.is_none() || Finding::code(&findings) == Exit::DAMAGED;
         Ok(if is_damaged { Exit::DAMAGED } else { Exit::Done })
     }
@@ -97,7 +99,9 @@ impl<'a> Listing<'a> {
             }
         };
         self.end = Some(RestorePoint::of(&salvaged.state));
-        salvaged.damaged_logs.iter().for_each(|directory| warn(&format!("{directory} has a damaged log")));
+        for directory in &salvaged.damaged_logs {
+            warn(&format!("{directory} has a damaged log"));
+        }
         if !salvaged.coverage.is_complete() {
             warn("the latest changes may be missing, because too few voters were read");
         }

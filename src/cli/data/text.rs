@@ -93,7 +93,7 @@ fn answer(reply: &Reply, answer: &Answer, revision: u64, is_raw: bool) -> Vec<u8
             match failed.count() {
                 0 => {}
                 failed => {
-                    print_error(&format!("{} failed; the others were not undone", counted(failed as u64, "command")))
+                    print_error(&format!("{} failed; the others were not undone", counted(failed as u64, "command")));
                 }
             }
             answer.answers.iter().flat_map(action_line).collect()
@@ -120,7 +120,9 @@ fn not_written(reply: &Reply, why: &str, current: Option<&Versioned>) -> Vec<u8>
     if !is_terminal {
         // Scripts read these lines. The first has the current value, the second the version that the next cas needs.
         let lines = render::lines(&reply.served);
-        lines.iter().take(if current.is_some() { 2 } else { 1 }).for_each(|line| print_error(line));
+        for line in lines.iter().take(if current.is_some() { 2 } else { 1 }) {
+            print_error(line);
+        }
     }
     let current = current.filter(|_| is_terminal).map(|current| {
         let value = render::quote(&current.value);

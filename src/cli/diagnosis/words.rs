@@ -138,7 +138,7 @@ impl Diagnosis {
             }
             Diagnosis::NoLeader => "the nodes are connected, but have no leader".into(),
             Diagnosis::NotAMember { node, was_member, .. } => {
-                if was_member {
+                if *was_member {
                     format!("{node} has been removed from the cluster")
                 } else {
                     format!("{node} has not been added to the cluster")
@@ -164,22 +164,24 @@ impl Diagnosis {
                  stop that member and keep its directory: one at a time, and only if a majority stays up"
             ),
             Diagnosis::MixedFlags { listed } => format!("restart {} with --join in place of --cluster", and(listed)),
-            Diagnosis::NodesMissing { missing, joins, has_begun } => format!(
-                "start {}, or repair the network. Use the old data if there is any: it may be the only copy. Do not initialize \
-                 a cluster before all nodes answer. If a machine is gone for good, take it out of --endpoints, and restart the nodes \
-                 without it in {}{}",
-                and(missing),
-                if joins {
-"--join"
-} else {
-"--cluster. If the cluster had data, first restore a backup on each, or they initialize an empty store"
-},
-                if has_begun {
-". Initialization has begun with it, so first move their directories aside, and repeat any restore"
-} else {
-""
-}
-            ),
+            Diagnosis::NodesMissing { missing, joins, has_begun } => {
+                let flag = if *joins {
+                    "--join"
+                } else {
+                    "--cluster. If the cluster had data, first restore a backup on each, or they initialize an empty store"
+                };
+                let warning = if *has_begun {
+                    ". Initialization has begun with it, so first move their directories aside, and repeat any restore"
+                } else {
+                    ""
+                };
+                format!(
+                    "start {}, or repair the network. Use the old data if there is any: it may be the only copy. Do not initialize \
+                     a cluster before all nodes answer. If a machine is gone for good, take it out of --endpoints, and restart the nodes \
+                     without it in {flag}{warning}",
+                    and(missing)
+                )
+            }
             Diagnosis::CopiesMissing { missing, copies } => format!(
                 "start {} with the old data, which may be the only copy, or repair the network. Only if that data is gone for \
                  good, {}",
@@ -330,11 +332,11 @@ impl Diagnosis {
                 was_member,
             } => {
                 let add = format!("`synod members add {}={address}`", node.0);
-                if was_member {
-format!("stop {node} and take it out of --endpoints, or add it again with {add}")
-} else {
-format!("run {add}, or use `synod members replace` if it replaces a node")
-}
+                if *was_member {
+                    format!("stop {node} and take it out of --endpoints, or add it again with {add}")
+                } else {
+                    format!("run {add}, or use `synod members replace` if it replaces a node")
+                }
             }
             Diagnosis::UnusedEndpoint { address } => format!("take {address} out of --endpoints, or start its node"),
         }

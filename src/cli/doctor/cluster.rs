@@ -421,7 +421,9 @@ mod tests {
     #[test]
     fn a_removed_node_is_neither_cut_off_nor_behind() {
         let found = findings(|all| {
-            all.iter_mut().for_each(|node| node.status.peers_up = vec![1, 2]);
+            for node in all.iter_mut() {
+                node.status.peers_up = vec![1, 2];
+            }
             let status = &mut all[2].status;
             status.role = "removed".into();
             status.peers_up = Vec::new();
@@ -445,7 +447,9 @@ mod tests {
     fn small_quota_of_a_voter_gets_a_hint() {
         let with_third = |role: &str, bytes: u64| {
             findings(|all| {
-                all.iter_mut().for_each(|node| node.status.own_quota_bytes = Some(12 << 30));
+                for node in all.iter_mut() {
+                    node.status.own_quota_bytes = Some(12 << 30);
+                }
                 all[2].status.own_quota_bytes = Some(bytes);
                 all[2].status.role = role.into();
             })
@@ -460,7 +464,9 @@ mod tests {
     fn only_voters_must_agree_on_their_queues() {
         let with_third = |role: &str, prefixes: &[&str]| {
             findings(|all| {
-                all.iter_mut().for_each(|node| node.status.redis_redeliver = vec!["a".into(), "b".into()]);
+                for node in all.iter_mut() {
+                    node.status.redis_redeliver = vec!["a".into(), "b".into()];
+                }
                 all[2].status.redis_redeliver = prefixes.iter().map(ToString::to_string).collect();
                 all[2].status.role = role.into();
             })

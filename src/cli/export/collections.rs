@@ -70,7 +70,9 @@ impl Reader {
             let mut text = Vec::new();
             let mut rank = 0;
             loop {
-                page.elements.iter().for_each(|(subkey, value)| lines.push(subkey, value, &mut text));
+                for (subkey, value) in &page.elements {
+                    lines.push(subkey, value, &mut text);
+                }
                 rank += page.elements.len() as u64;
                 if rank >= page.total {
                     lines.finish(&mut text);

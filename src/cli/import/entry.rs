@@ -117,7 +117,9 @@ impl Entry {
     /// Reads an object as `synod export` writes it. `line` is its text.
     fn of_object(mut object: Map<String, Value>, line: &str) -> Result<Entry, String> {
         let names = object.len();
-        IGNORED.iter().for_each(|name| _ = object.swap_remove(*name));
+        for name in &IGNORED {
+            object.swap_remove(*name);
+        }
         if let Some(other) = object.swap_remove("type").filter(|name| name != "string") {
             return Err(format!("`type` is {other}, but only a string has a `value`; a collection has `elements`"));
         }

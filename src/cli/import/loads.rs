@@ -106,7 +106,9 @@ mod tests {
 
     fn built<'a>(kind: Kind, elements: impl Iterator<Item = Element<'a>>) -> Tree {
         let mut builder = Builder::new(kind);
-        elements.for_each(|element| builder.add(&element).unwrap());
+        for element in elements {
+            builder.add(&element).unwrap();
+        }
         builder.finish().unwrap()
     }
 
@@ -157,7 +159,9 @@ mod tests {
             let entry = Entry { key: "k".into(), content, ttl: Ttl::Never };
             assert_eq!(entry.check(), Ok(()), "{kind:?}");
             assert_eq!(has_indexed_load(&entry), kind != Kind::List);
-            Loads::of(&entry).for_each(|load| assert_eq!(write(load).check(), Ok(()), "{kind:?}"));
+            for load in Loads::of(&entry) {
+                assert_eq!(write(load).check(), Ok(()), "{kind:?}");
+            }
         }
     }
 }

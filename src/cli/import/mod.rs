@@ -146,7 +146,9 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
     let stopped = written
         .map_err(|error| CliError::new(Exit::Unknown, format!("unknown, further lines may be written: {error}")))?;
     if writer.written() > 0 || stopped.is_none() {
-        input.warnings(args.file.is_dir()).iter().for_each(|warning| print_error(warning));
+        for warning in &input.warnings(args.file.is_dir()) {
+            print_error(warning);
+        }
     }
     let merged = merger.map(Merger::close).unwrap_or_default();
     writer.cache.warn();

@@ -355,7 +355,9 @@ impl Writer {
         let mut completions = Vec::new();
         let until = is_quick.then(|| self.pool.now());
         self.pool.turn(until, &mut completions)?;
-        completions.into_iter().for_each(|completion| self.on_end(completion));
+        for completion in completions {
+            self.on_end(completion);
+        }
         Ok(())
     }
 
@@ -389,14 +391,18 @@ impl Writer {
             End::NotDone(failure) if batch.is_unknown => self.fail_at(batch.line, End::Unknown(failure)),
             end => self.fail_at(batch.line, end),
         }
-        batch.entries.iter().for_each(|entry| _ = self.open_keys.remove(&entry.key));
+        for entry in &batch.entries {
+            self.open_keys.remove(&entry.key);
+        }
     }
 
     /// `revision` counts only for strings.
     fn on_written(&mut self, batch: &Batch, revision: u64) {
         self.written += batch.entries.len() as u64;
         self.changes.add(batch, revision);
-        batch.entries.iter().for_each(|entry| self.cache.count(&entry.key));
+        for entry in &batch.entries {
+            self.cache.count(&entry.key);
+        }
     }
 
     /// The batch has one entry, whose key exists and must not be overwritten.

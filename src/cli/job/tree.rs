@@ -114,9 +114,13 @@ impl Tree {
         match self.group {
             // As without `synod`, a key does not reach a process that has left the terminal's session.
             Group::Shared(shared) if is_key => {
-                members.iter_mut().for_each(|all| all.retain(|it| it.session == self.session));
+                if let Some(all) = &mut members {
+                    all.retain(|it| it.session == self.session);
+                }
                 let missed = members.iter().flatten().filter(|it| it.group != Some(shared));
-                missed.for_each(|process| ask(process.pid, signal));
+                for process in missed {
+                    ask(process.pid, signal);
+                }
             }
             _ => {
                 self.send(signal, members.as_deref());
@@ -198,9 +202,13 @@ pub(super) fn kill_adopted(supervisor: Option<Process>, command: Option<Pid>) {
         if members.is_empty() {
             return;
         }
-        members.iter().for_each(|it| _ = kill_process(it.pid, Signal::KILL));
+        for it in &members {
+            _ = kill_process(it.pid, Signal::KILL);
+        }
         thread::sleep(KILL_PAUSE);
-        members.iter().for_each(|it| _ = waitpid(Some(it.pid), WaitOptions::NOHANG));
+        for it in &members {
+            _ = waitpid(Some(it.pid), WaitOptions::NOHANG);
+        }
         table = platform::processes().unwrap_or_default();
     }
 }

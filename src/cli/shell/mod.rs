@@ -184,7 +184,9 @@ impl Shell<'_> {
         };
         let code = match &cli.command {
             Command::Data(command) if is_one_request(command) && input.is_none() => {
-                args::mistyped_flags(cli, line).iter().for_each(|hint| print_error(hint));
+                for hint in &args::mistyped_flags(cli, line) {
+                    print_error(hint);
+                }
                 data::run_with(&cli.global, self.client(&cli.global)?, command, &cli.more)
             }
             _ => self.run_process(&line[1..], input, self.shared_security(&cli.global)),

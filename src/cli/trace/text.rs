@@ -44,7 +44,9 @@ pub(super) fn reasons(scene: &Scene) -> Vec<String> {
 fn row(event: &Event, lanes: usize, width: usize) -> String {
     let place = |lane: usize| lane * width + width / 2;
     let mut row = vec![' '; lanes * width];
-    (0..lanes).for_each(|lane| row[place(lane)] = '│');
+    for lane in 0..lanes {
+        row[place(lane)] = '│';
+    }
     let from = place(event.from);
     let to = place(event.to);
     match event.kind {

@@ -61,7 +61,9 @@ impl Driver {
         let mut was_closing = false;
         loop {
             let (commands, is_closing) = self.mailbox.take_commands();
-            commands.into_iter().for_each(|command| self.on_command(command));
+            for command in commands {
+                self.on_command(command);
+            }
             self.admit_calls();
             if is_closing && !mem::replace(&mut was_closing, true) {
                 self.jobs.wake_all();
@@ -72,7 +74,9 @@ impl Driver {
             let deadlines = [self.mailbox.first_deadline(), self.jobs.fire_timers(now())];
             let wait = deadlines.into_iter().flatten().min().map(|until| until.since(now()));
             self.pool.turn(wait.map(|wait| self.pool.now() + wait), &mut completions)?;
-            completions.drain(..).for_each(|ended| self.on_completion(ended));
+            for ended in completions.drain(..) {
+                self.on_completion(ended);
+            }
         }
         for token in self.watches.keys() {
             self.pool.unwatch(WATCHES, *token);

@@ -53,7 +53,9 @@ impl Jobs {
     }
 
     pub(super) fn wake_all(&self) {
-        self.running.values().for_each(|(_, waker)| waker.wake_by_ref());
+        for (_, waker) in self.running.values() {
+            waker.wake_by_ref();
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -221,7 +221,9 @@ impl Mailbox {
         let calls = mem::take(&mut mail.calls);
         let commands = mem::take(&mut mail.commands);
         drop(mail);
-        calls.into_values().for_each(|call| call.refuse(closed()));
+        for call in calls.into_values() {
+            call.refuse(closed());
+        }
         commands
     }
 }

@@ -137,7 +137,9 @@ impl Client {
         };
         match changes.next_within(timeout) {
             Ok(change) => {
-                change.iter().for_each(|change| claim.on_change(change));
+                if let Some(change) = &change {
+                    claim.on_change(change);
+                }
                 *watch = Some((key, changes));
             }
             Err(_) => claim.on_watch_ended(now()),

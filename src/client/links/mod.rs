@@ -409,7 +409,9 @@ impl Links {
     pub(super) fn served(&mut self, endpoint: usize) {
         self.endpoints[endpoint].served();
         let foreign = self.endpoints.iter_mut().filter_map(|other| other.foreign.as_mut());
-        foreign.for_each(|foreign| *foreign = Foreign::Stray);
+        for foreign in foreign {
+            *foreign = Foreign::Stray;
+        }
     }
 
     /// The meaning of an ERROR frame from this endpoint.

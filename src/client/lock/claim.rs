@@ -361,7 +361,7 @@ impl Claim {
     fn search(&mut self) {
         match self.place.as_ref().zip(self.ticket()) {
             Some((place, ticket)) => {
-                self.state = State::Searching(Search::new(&place.key, ticket, self.shortlist.as_ref()))
+                self.state = State::Searching(Search::new(&place.key, ticket, self.shortlist.as_ref()));
             }
             None => self.begin(),
         }

@@ -355,7 +355,9 @@ impl ClientMachine {
         {
             // The session was refused for good. The operations that wait for it were never sent, so they end, too.
             let waiting = self.operations.find(|operation| operation.wait == Wait::Session);
-            waiting.into_iter().for_each(|waiting| self.give_up(waiting, effects));
+            for waiting in waiting {
+                self.give_up(waiting, effects);
+            }
         }
         self.finish(serial, end, effects);
     }

@@ -282,7 +282,9 @@ impl Pool {
         let mut events = std::mem::replace(&mut self.events, Events::with_capacity(0));
         let polled = self.poll.poll(&mut events, timeout);
         if polled.is_ok() {
-            events.iter().for_each(|event| self.on_event(event));
+            for event in &events {
+                self.on_event(event);
+            }
         }
         self.events = events;
         self.take_names();

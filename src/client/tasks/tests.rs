@@ -42,7 +42,9 @@ impl Cluster {
             forgotten: 0,
             operations: 0,
         };
-        (0..keys).for_each(|number| cluster.put(number * 2));
+        for number in 0..keys {
+            cluster.put(number * 2);
+        }
         cluster
     }
 
@@ -284,7 +286,9 @@ fn a_level_has_each_key_and_folder_once() {
         let mut rng = Rng::with_seed(seed);
         let mut word = |most| Bytes::from_iter((0..rng.usize(..=most)).map(|_| b"ab/\xff"[rng.usize(..4)]));
         let mut keys = Vec::from_iter((0..300).map(|_| word(7)).filter(|key| !key.is_empty()));
-        keys.iter().for_each(|key| drop(cluster.log.write(put_of(key.clone(), "v"))));
+        for key in &keys {
+            cluster.log.write(put_of(key.clone(), "v"));
+        }
         let prefix = word(1);
         let delimiter = word(2);
 

@@ -326,7 +326,9 @@ fn many_clients_share_one_loop_and_every_operation_ends_once() {
         now
     };
     let mut begun = Vec::new();
-    (0..CLIENTS).for_each(|client| begun.push(submit(&mut pool, client, 1)));
+    for client in 0..CLIENTS {
+        begun.push(submit(&mut pool, client, 1));
+    }
     let mut ended = vec![0; CLIENTS];
     let mut completions: Vec<Completion> = Vec::new();
     while ended.iter().any(|count| *count < EACH) {

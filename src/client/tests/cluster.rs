@@ -49,7 +49,9 @@ impl Script {
         assert!(self.client.needs_census());
         let mut effects = Vec::new();
         self.client.on_census(self.now, verdict, &mut effects);
-        effects.into_iter().for_each(|effect| self.note(effect));
+        for effect in effects {
+            self.note(effect);
+        }
         self.step(Input::Deadline);
     }
 

@@ -88,7 +88,9 @@ impl FakeNode {
                     Err(_) => thread::sleep(Duration::from_millis(1)),
                 }
             }
-            served.into_iter().for_each(|thread| thread.join().expect("a serving thread"));
+            for thread in served {
+                thread.join().expect("a serving thread");
+            }
         });
         FakeNode { address, state, conduct, thread: Some(thread) }
     }

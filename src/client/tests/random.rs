@@ -117,7 +117,7 @@ impl World {
             Effect::Close { endpoint } => self.lives[endpoint] = 0,
             Effect::Send { frame: Frame::Request(request), .. } if request.op == RequestOp::Nodes => {}
             Effect::Send { endpoint, request_id, frame: Frame::Request(request) } => {
-                self.on_request(endpoint, request_id, request)
+                self.on_request(endpoint, request_id, request);
             }
             Effect::Send { endpoint, .. } => {
                 let input = Input::Frame {

@@ -109,9 +109,9 @@ fn a_write_drops_the_time_limit_from_a_node_without_data_unless_it_may_have_run(
         hello.cluster_id = CLUSTER;
         script.frame("a", 0, Frame::Hello(hello));
         if is_lost {
-            script.lost("a")
+            script.lost("a");
         } else {
-            script.answer("a", not_done(Code::NotFounded))
+            script.answer("a", not_done(Code::NotFounded));
         }
         script.up_2("b", 2);
         script.wait(200);

@@ -19,7 +19,9 @@ impl Notes {
         let (lines, queue) = mpsc::channel::<String>();
         let (done, written) = mpsc::channel();
         let write = move || {
-            queue.iter().for_each(|line| print_error(&line));
+            for line in &queue {
+                print_error(&line);
+            }
             drop(done);
         };
         thread::Builder::new().name("notes".into()).spawn(write)?;

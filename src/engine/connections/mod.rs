@@ -280,7 +280,7 @@ impl Connections {
             }
             (Role::Greeting(ANYONE), _) => actions.extend(self.on_probe_hello(now, (id, state), hello)),
             (Role::Fresh, HelloKind::Client { .. }) => {
-                actions.push(self.greet_client(now, (id, state), &hello, identity))
+                actions.push(self.greet_client(now, (id, state), &hello, identity));
             }
             (Role::Greeting(_), _) if identity.is_early_for(&hello) => {
                 actions.push(Action::Close(id, "it has --join, and waits for `synod init`"));

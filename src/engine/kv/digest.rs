@@ -254,7 +254,9 @@ impl Digest {
                 Test::Lease => self.word(6),
             }
         }
-        txn.actions().for_each(|action| self.action(action));
+        for action in txn.actions() {
+            self.action(action);
+        }
     }
 
     fn action<B: AsRef<[u8]>>(&mut self, action: &Action<B>) {

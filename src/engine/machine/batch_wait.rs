@@ -126,7 +126,7 @@ mod tests {
             if chosen < sizes.len() && tick == syncing_since + 100 {
                 let again = think.map(|think| (1..=sizes[chosen] as u64).map(move |client| tick + client * think));
                 arrivals.extend(again.into_iter().flatten());
-                chosen = chosen + 1;
+                chosen += 1;
                 syncing_since = tick;
             }
             queued += arrivals.iter().filter(|at| **at == tick).count();

@@ -206,7 +206,9 @@ mod tests {
         let mut batcher = Batcher::new(&parts.settings);
         let leadership = Leadership::new(&parts.settings);
         assert!(stamps(&batcher, &parts, &leadership).is_none(), "nothing waits");
-        (1..=3).for_each(|id| parts.queue(open_session(id)));
+        for id in 1..=3 {
+            parts.queue(open_session(id));
+        }
         let quota = QuotaLimit::configured(u64::MAX);
         let terms = BatchTerms {
             data_reserve: 0,

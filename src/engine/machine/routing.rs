@@ -195,7 +195,7 @@ impl Machine {
             Input::FreeMemory { .. } => return,
             Input::Memory(memory) => return self.on_memory(memory, directives),
             Input::ChosenRead { to, first, entries } => {
-                consensus.replica.send_chosen(to, first, entries, &mut consensus.out)
+                consensus.replica.send_chosen(to, first, entries, &mut consensus.out);
             }
             Input::Reread { records, more } => consensus.on_reread(records, more),
             Input::AcceptorDown => consensus.replica.fail_acceptor(&mut consensus.out),
@@ -355,7 +355,7 @@ impl Machine {
                 clients.reads.on_read_index(ask, chosen_upto, log_time);
             }
             Message::Pause { ms } => {
-                clients.runner.pauses.on_pause(now, from, Duration::from_millis(ms.into()), consensus)
+                clients.runner.pauses.on_pause(now, from, Duration::from_millis(ms.into()), consensus);
             }
             _ => {}
         }

@@ -44,7 +44,9 @@ mod tests {
     fn a_disk_is_slow_by_its_median_or_for_nine_syncs_after_a_long_one() {
         let mut times = SyncTimes::default();
         let mut are_fast_after = |micros: &[u64]| {
-            micros.iter().for_each(|took| times.push(Duration::from_micros(*took)));
+            for took in micros {
+                times.push(Duration::from_micros(*took));
+            }
             times.are_fast(Duration::from_micros(500), Duration::from_millis(50))
         };
         assert!(are_fast_after(&[]));

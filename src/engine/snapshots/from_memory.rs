@@ -167,7 +167,9 @@ impl Window {
 impl File for Window {
     fn write_at(&mut self, buffers: &[IoSlice<'_>], offset: u64) -> io::Result<usize> {
         assert!(offset == self.end(), "a snapshot is written in order");
-        buffers.iter().for_each(|buffer| self.bytes.extend_from_slice(buffer));
+        for buffer in buffers {
+            self.bytes.extend_from_slice(buffer);
+        }
         Ok((self.end() - offset) as usize)
     }
 

@@ -91,7 +91,7 @@ impl<Fs: Files> Snapshots<Fs> {
             Ok(()) => self.clear_damage(|found| found.file == file, context),
             // `full-disk-never-ends-node`: the next check finds the damage again.
             Err(StorageError::Failed(failure)) if failure.may_pass() => {
-                log::warn!("{failure}; retrying the repair")
+                log::warn!("{failure}; retrying the repair");
             }
             Err(error) => return Err(Fatal::Storage(error)),
         }

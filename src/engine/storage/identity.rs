@@ -91,7 +91,9 @@ impl Identity {
             out.u64(self.log_id);
             out.text8(&self.cluster_name);
             out.length32(self.starts.len());
-            self.starts.iter().for_each(|start| start.put(out));
+            for start in &self.starts {
+                start.put(out);
+            }
         })
     }
 

@@ -116,7 +116,9 @@ mod tests {
     fn up_to_a_slot_everything_is_forgotten_and_nothing_behind_it() {
         let mut index = SlotIndex::default();
         let at = Position { segment: 1, offset: 1 };
-        (1..=2000).for_each(|slot| index.put(Slot(slot), Place { at, bytes: 1 }));
+        for slot in 1..=2000 {
+            index.put(Slot(slot), Place { at, bytes: 1 });
+        }
         index.forget_upto(Slot(1023));
         assert_eq!((index.get(Slot(1)), index.get(Slot(1023))), (None, None));
         index.forget_upto(Slot(1024));

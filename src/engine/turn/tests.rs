@@ -201,7 +201,9 @@ fn node_of_version(
     let proposal_bytes = settings.window_bytes as u64;
     let mut machine = Machine::new(settings);
     storage.recover(|record| machine.recover(record).unwrap()).unwrap();
-    roster.into_iter().chain(known).for_each(|record| machine.recover(record).unwrap());
+    for record in roster.into_iter().chain(known) {
+        machine.recover(record).unwrap();
+    }
     let mut turn = Turn::new(machine, storage, None, proposal_bytes, 64 << 20).unwrap();
     let mut env = RecordingEnvironment::default();
     turn.start(&mut env).unwrap();
@@ -532,7 +534,9 @@ fn a_log_that_has_no_room_to_be_written_waits_for_it_and_claims_nothing_meanwhil
     env.arrivals.push_back(vec![open(1)]);
     turn.run(&mut env).unwrap();
     env.lines.clear();
-    (1..=5).for_each(|nth| disk.fail(DiskOp::Write, nth, Fault::NoSpace));
+    for nth in 1..=5 {
+        disk.fail(DiskOp::Write, nth, Fault::NoSpace);
+    }
     let session = SessionRef { id: 1, opened: env.opened };
     env.arrivals.push_back(vec![from_client(1, session, 1, put("k", "v"))]);
     turn.run(&mut env).unwrap();

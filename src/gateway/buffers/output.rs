@@ -72,7 +72,9 @@ impl Output {
 
     /// Appends several pieces.
     pub fn push_all(&mut self, pieces: impl IntoIterator<Item = Bytes>) {
-        pieces.into_iter().for_each(|piece| self.push(piece));
+        for piece in pieces {
+            self.push(piece);
+        }
     }
 
     /// Appends a copy of some bytes.
@@ -270,7 +272,9 @@ mod tests {
     #[test]
     fn unread_small_replies_take_little_more_memory_than_is_counted() {
         let mut output = Output::default();
-        (0..1_100).for_each(|_| output.push_copy(&[7; 1_000]));
+        for _ in 0..1_100 {
+            output.push_copy(&[7; 1_000]);
+        }
         let pieces = output.pieces.drain(..).map(|piece| piece.try_into_mut().unwrap().capacity());
         let allocated = pieces.sum::<usize>() + output.tail.capacity();
         assert!(allocated < 1_300_000, "{allocated}");

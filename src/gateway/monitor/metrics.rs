@@ -300,7 +300,7 @@ impl Metrics {
         for metric in METRICS {
             match *metric {
                 Metric::Both(name, _, read, _) | Metric::DebugPort(name, read) => {
-                    list.push((name.into(), read(self, now)))
+                    list.push((name.into(), read(self, now)));
                 }
                 Metric::Group(group, _, _, read, _) | Metric::DebugGroup(group, read) => {
                     let counted = read(self, now).into_iter().filter(|(_, count)| *count > 0);

@@ -169,7 +169,9 @@ impl ProtocolSession for BinarySession {
         if let Some(place) = self.pages.iter().position(|page| *page == request) {
             self.pages.swap_remove(place);
         }
-        self.version_3.iter_mut().for_each(|client| client.on_reply(request, &mut reply.outcome));
+        if let Some(client) = &mut self.version_3 {
+            client.on_reply(request, &mut reply.outcome);
+        }
         if self.is_version_1
             && let Outcome::NotDone { code: code @ (Code::Forbidden | Code::WrongType), .. } = &mut reply.outcome
         {
@@ -303,7 +305,9 @@ impl BinarySession {
         }
         self.version_zero.on_request(id, &mut request);
         translate_leader_load(context, &mut request.op);
-        self.version_3.iter_mut().for_each(|client| client.on_request(id, &request.op));
+        if let Some(client) = &mut self.version_3 {
+            client.on_request(id, &request.op);
+        }
         if is_page(&request.op) {
             self.pages.push(id);
         }

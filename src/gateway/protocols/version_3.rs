@@ -92,7 +92,9 @@ fn screen(answer: &mut Answer, tag_bytes: usize) -> Option<String> {
         }
         Answer::Txn(txn) => {
             let is_large = |it: &&mut ActionAnswer| it.carried().is_some_and(|it| large(&it.value, 0).is_some());
-            txn.answers.iter_mut().filter(is_large).for_each(|it| *it = ActionAnswer::Failed(ActionError::TooLarge));
+            for it in txn.answers.iter_mut().filter(is_large) {
+                *it = ActionAnswer::Failed(ActionError::TooLarge);
+            }
             None
         }
         other => large(&other.carried()?.value, 0),

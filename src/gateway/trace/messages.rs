@@ -56,7 +56,9 @@ pub(super) struct Messages<'a> {
 impl<'a> Messages<'a> {
     pub(super) fn of(reports: &[&'a Report]) -> Messages<'a> {
         let mut messages = Messages { ends: BTreeMap::new(), dropped: Vec::new() };
-        reports.iter().for_each(|report| messages.add(report));
+        for report in reports {
+            messages.add(report);
+        }
         messages
     }
 

@@ -64,8 +64,8 @@ fn run(seed: u64, max_drift: Micros, events_max: usize) -> Run {
         let mut arrived_us = 0;
         let mut breaks_us = rng.i64(RUN_US / 4..RUN_US * 2);
         while at_us < RUN_US {
-            number = number + 1;
-            slot = slot + 1;
+            number += 1;
+            slot += 1;
             // TCP keeps the order.
             let slowest = rng.i64(31..3000);
             arrived_us = (at_us + rng.i64(30..=slowest)).max(arrived_us + 1);
@@ -164,7 +164,9 @@ fn no_message_goes_back_in_time_beyond_the_error_although_clocks_drift() {
 #[test]
 fn nodes_that_no_message_connects_are_aligned_by_the_time_of_day() {
     let mut reports = run(1, 0, 3000).reports;
-    reports.iter_mut().for_each(|report| report.events.clear());
+    for report in &mut reports {
+        report.events.clear();
+    }
     let trace = Trace::join(&reports, NodeId(1));
     let errors: Vec<Option<u64>> = trace.nodes.iter().map(|node| node.clock_error_us).collect();
     assert_eq!(errors, [Some(0), None, None, None]);

@@ -440,9 +440,9 @@ impl LocalCluster {
     fn flags(&self, id: u16) -> Vec<String> {
         let mut flags = vec!["--id".into(), id.to_string()];
         if self.uses_join {
-            flags.extend(["--join".into(), self.endpoints(), "--listen".into(), self.address(id).to_string()])
+            flags.extend(["--join".into(), self.endpoints(), "--listen".into(), self.address(id).to_string()]);
         } else {
-            flags.extend(["--cluster".into(), self.members(&self.listed)])
+            flags.extend(["--cluster".into(), self.members(&self.listed)]);
         }
         flags.extend(["--data-dir".into(), self.data_dir(id).display().to_string()]);
         if let Some(folder) = &self.certificates {

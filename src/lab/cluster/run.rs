@@ -185,13 +185,15 @@ pub fn wait_quietly(
     let mut held = Vec::new();
     let started = cluster.wait_for_nodes(&ids, LEADER_TIMEOUT, is_interrupted, |id, line| {
         if is_routine(line, is_fixture) && held.len() < HELD_LINES_MAX {
-            held.push((id, line.to_string()))
+            held.push((id, line.to_string()));
         } else {
-            log.print(id, line)
+            log.print(id, line);
         }
     });
     if !matches!(started, Ok(_) | Err(ClusterError::Interrupted)) {
-        held.iter().for_each(|(id, line)| log.print(*id, line));
+        for (id, line) in &held {
+            log.print(*id, line);
+        }
     }
     started
 }

@@ -160,11 +160,13 @@ fn diagram(journal: &Journal) -> String {
     }));
     let across = format!("client,{}", name(nodes.last().copied().unwrap_or_default()));
     let mut out = Diagram::default();
-    nodes.iter().for_each(|node| out.participant(name(*node), None));
+    for node in &nodes {
+        out.participant(name(*node), None);
+    }
     for (_, event) in events {
         match event {
             Event::Message(message @ MessageRecord { from, to, fate: Fate::Lost(_), .. }) => {
-                out.lost(name(*from), name(*to), &label(message))
+                out.lost(name(*from), name(*to), &label(message));
             }
             Event::Message(message) => out.message(name(message.from), name(message.to), &label(message)),
             Event::Note(note) if note.tone == Tone::Conflict => out.note(&across, &["VIOLATION", &note.text]),

@@ -132,7 +132,7 @@ impl Stage {
             ("open", [id]) => self.send_request(self.running(id)?, RequestOp::Write(Op::Open)),
             ("finish-upgrade", [id]) => self.send_request(self.running(id)?, RequestOp::FinishUpgrade),
             ("put" | "get" | "del" | "cas" | "expire" | "incr" | "list" | "lease", [id, arguments @ ..]) => {
-                self.request_from_text(self.running(id)?, verb, arguments)?
+                self.request_from_text(self.running(id)?, verb, arguments)?;
             }
             ("txn", [id, clauses @ ..]) => self.transaction(self.running(id)?, clauses)?,
             ("watch", [id, prefix]) => {
@@ -327,7 +327,9 @@ impl Stage {
         self.start(id)?;
         if self.is_founded(id) {
             let peers = self.ids().into_iter().filter(|peer| *peer != id);
-            peers.for_each(|peer| self.meet_again(id, peer));
+            for peer in peers {
+                self.meet_again(id, peer);
+            }
         }
         Ok(())
     }
@@ -349,7 +351,9 @@ impl Stage {
     }
 
     fn show_status(&mut self) {
-        self.ids().into_iter().for_each(|id| self.report(self.status_line(id)));
+        for id in self.ids() {
+            self.report(self.status_line(id));
+        }
     }
 
     fn show_disk(&mut self, id: NodeId) {
@@ -357,7 +361,9 @@ impl Stage {
         let is_shown = |record: &&Record| self.shown.founding || !words::is_of_founding(record);
         let records: Vec<String> =
             node.disk.records().iter().filter(is_shown).map(|record| self.of_record(record)).collect();
-        records.into_iter().for_each(|record| self.say(format!("{id} holds {record}")));
+        for record in records {
+            self.say(format!("{id} holds {record}"));
+        }
     }
 
     fn show_waiting(&mut self) {
@@ -367,7 +373,9 @@ impl Stage {
                 format!("{} -> {}  {}", message.from, message.to, self.of_input(message.kind, &message.input))
             })
             .collect();
-        lines.into_iter().for_each(|line| self.say(line));
+        for line in lines {
+            self.say(line);
+        }
     }
 
     fn set_shown(&mut self, what: &str, is_shown: bool) -> StageResult {

@@ -120,7 +120,9 @@ impl Stage {
     /// Continues after the founding of a cluster, which is not recorded.
     pub(super) fn resume_journal(&mut self, journal: Option<Journal>) {
         self.journal = journal;
-        self.ids().into_iter().for_each(|id| self.journal_chosen(id));
+        for id in self.ids() {
+            self.journal_chosen(id);
+        }
         if let Some(journal) = &mut self.journal {
             journal.notes.clear();
         }

@@ -332,7 +332,9 @@ impl Stage {
     fn restore(&mut self, id: NodeId) -> StageResult {
         let (settings, records) = self.saved.get(&id).ok_or(format!("{id} was not saved"))?.clone();
         self.add(settings);
-        records.into_iter().for_each(|record| self.node(id).disk.push(record));
+        for record in records {
+            self.node(id).disk.push(record);
+        }
         Ok(())
     }
 
@@ -362,7 +364,9 @@ impl Stage {
         }
         refusals.sort();
         refusals.dedup();
-        refusals.into_iter().for_each(|line| self.report(line));
+        for line in refusals {
+            self.report(line);
+        }
     }
 
     fn meet_all(&mut self) {
@@ -524,7 +528,7 @@ impl Stage {
                     self.send(id, to, "FORWARD_REPLY", input.into(), first_line);
                 }
                 Effect::Reply { id: request, reply } | Effect::WatchReply { id: request, reply, .. } => {
-                    self.on_reply(id, request, &reply)
+                    self.on_reply(id, request, &reply);
                 }
                 Effect::ReadChosen { to, first, last, .. } => {
                     self.say(format!("{id} reads slots {first}..{last} from its log for {to}"));

@@ -127,7 +127,9 @@ impl Stage {
         }
         for (id, inbox) in inboxes {
             self.update_clock(id);
-            inbox.into_iter().for_each(|message| self.receive(message));
+            for message in inbox {
+                self.receive(message);
+            }
             self.step(id, Input::Gathered);
             self.end_turn(id);
         }

@@ -85,7 +85,9 @@ impl Stage {
         let shown = (state.applied(), state.timeline().ballot);
         let node = self.node(id);
         (node.shown_applied, node.shown_ballot) = shown;
-        lines.into_iter().for_each(|line| self.say(line));
+        for line in lines {
+            self.say(line);
+        }
     }
 
     pub(super) fn show_record(&mut self, id: NodeId, record: &Record) {

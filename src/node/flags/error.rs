@@ -41,12 +41,12 @@ pub enum UsageError {
     )]
     DataDirectory { given: PathBuf },
     /// `--users` without `--tls-mode require`: whoever says HELLO as a node could do everything.
-    #[error("--users needs {}", if has_tls {
-"--tls-mode require: with allow, anybody can connect as a node and do everything"
-} else {
-"--tls-cert, --tls-key and --tls-ca, or anybody can connect as a node and do everything; `synod certs \
-                  init` makes the certificates"
-})]
+    #[error("--users needs {}", if *has_tls {
+        "--tls-mode require: with allow, anybody can connect as a node and do everything"
+    } else {
+        "--tls-cert, --tls-key and --tls-ca, or anybody can connect as a node and do everything; `synod certs \
+         init` makes the certificates"
+    })]
     Users { has_tls: bool },
     /// A number or size is out of range.
     #[error("{flag} must be {must}")]

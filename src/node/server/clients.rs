@@ -34,7 +34,9 @@ struct Round {
 
 impl Rounds {
     pub(super) fn begin_turn(&mut self) {
-        self.0.iter_mut().for_each(|round| round.spent = Duration::ZERO);
+        for round in &mut self.0 {
+            round.spent = Duration::ZERO;
+        }
     }
 }
 
@@ -95,7 +97,7 @@ impl Server {
                 let ended = *began.insert(self.time());
                 let round = &mut self.rounds.0[class as usize];
                 round.served_last = number;
-                round.spent = round.spent + ended.since(since);
+                round.spent += ended.since(since);
             }
             self.rounds.0[class as usize].ready = ready; // with its memory
         }

@@ -43,7 +43,9 @@ impl Server {
             self.tls.plain_seen = Some(now);
         }
         self.arm(number);
-        actions.into_iter().for_each(|action| self.carry_out(action, now));
+        for action in actions {
+            self.carry_out(action, now);
+        }
         if is_client && let Some(connection) = self.detach(number, "", now) {
             self.gateway.adopt(connection, channel, &hello, now);
             if let Some(link) = self.links.get_mut(number) {
@@ -75,7 +77,9 @@ impl Server {
         let received_at = link.connection.received_at();
         if let Some(state) = link.state() {
             let action = self.connections.on_deadline(now, (number, state), received_at, machine.identity());
-            action.into_iter().for_each(|action| self.carry_out(action, now));
+            if let Some(action) = action {
+                self.carry_out(action, now);
+            }
         }
     }
 
@@ -183,7 +187,9 @@ impl Server {
             Ok(true) => {
                 let hello = self.connections.connected(now, state, machine.identity());
                 self.arm(number);
-                hello.iter().for_each(|hello| self.push_frame(number, 0, hello));
+                if let Some(hello) = &hello {
+                    self.push_frame(number, 0, hello);
+                }
                 true
             }
             Ok(false) => false,

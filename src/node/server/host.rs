@@ -54,7 +54,9 @@ impl Server {
                 Action::Read(id) => self.ready.note(id),
                 Action::Write(id) => self.dirty.note(id),
                 Action::ShutWrite(id) => {
-                    self.links.get_mut(id).into_iter().for_each(|link| link.connection.shut_write())
+                    if let Some(link) = self.links.get_mut(id) {
+                        link.connection.shut_write();
+                    }
                 }
                 Action::Close(id) => self.forget(id),
                 Action::Send(id, request_id, frame) => {

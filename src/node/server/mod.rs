@@ -203,7 +203,9 @@ impl Server {
         let listeners = Listeners::open(config, poll.registry())?;
         let new_front = |shared: &mut _| RedisFront::new(shared, Some(host::process_figures));
         let mut gateway = Gateway::new(config.clone(), users, (seed, unix_us()), new_front);
-        listeners.addresses().for_each(|(port, address)| gateway.listening(port, address));
+        for (port, address) in listeners.addresses() {
+            gateway.listening(port, address);
+        }
         // Clients can connect from now on. So the time in which the node reads its data counts as a stall.
         gateway.on_polled(Time::ZERO, Time::ZERO, |_| false);
         let mut connections = Connections::new([], config.max_connections, Time::ZERO, fastrand::u64(..));
@@ -386,9 +388,9 @@ impl Server {
         for number in &ready {
             let link = self.links.get(*number);
             if link.is_some_and(|link| link.peer().is_some() || link.is_new_from_member()) {
-                self.serve(*number, machine, now)
+                self.serve(*number, machine, now);
             } else {
-                self.ready_clients.note(*number)
+                self.ready_clients.note(*number);
             }
         }
         self.taken = ready;
@@ -428,7 +430,9 @@ impl Server {
             }
             let now = self.read_clock();
             let events = std::mem::replace(&mut self.events, Events::with_capacity(0));
-            events.iter().for_each(|event| self.note(&Ready::of(event), now));
+            for event in &events {
+                self.note(&Ready::of(event), now);
+            }
             let is_full = events.iter().count() == EVENTS_PER_POLL;
             self.events = events; // put it back, so that its allocation is reused
             if !is_full {

@@ -152,7 +152,9 @@ impl Server {
             },
             Frame::Pong { .. } => {
                 let state = self.links.get_mut(number).and_then(|link| link.state());
-                state.into_iter().for_each(|state| state.on_pong());
+                if let Some(state) = state {
+                    state.on_pong();
+                }
                 self.inputs.extend(role.peer_input(0, frame));
             }
             Frame::Error { code, detail } => self.on_error_frame(number, code, &detail, now),
@@ -165,7 +167,7 @@ impl Server {
             | Frame::Forward { .. }
             | Frame::ForwardReply(_) => self.on_peer_frame((number, role), header.request_id, frame, now),
             Frame::Debug { line } => {
-                self.with_node(machine, |gateway, node| gateway.on_peer_command(asked, &line, node, now))
+                self.with_node(machine, |gateway, node| gateway.on_peer_command(asked, &line, node, now));
             }
             Frame::Subscribers(report) => {
                 if let Some(peer) = role.peer() {

@@ -217,7 +217,9 @@ impl Server {
             state.restart(now); // the time for its HELLO starts now
             state.secured(name);
             let hello = self.connections.connected(now, state, machine.identity());
-            hello.iter().for_each(|hello| self.push_frame(number, 0, hello));
+            if let Some(hello) = &hello {
+                self.push_frame(number, 0, hello);
+            }
         } else {
             self.gateway.secured(number, name);
         }

@@ -234,7 +234,9 @@ fn run(seed: u64) {
     let mut cluster = Cluster::new(seed);
 
     println!("\nThree nodes start, on a network that loses {LOSS_PERCENT}% of all messages.");
-    NODES.into_iter().for_each(|id| cluster.start(id));
+    for id in NODES {
+        cluster.start(id);
+    }
     cluster.put(grass.0, grass.1);
     cluster.put(snow.0, snow.1);
 
@@ -249,8 +251,12 @@ fn run(seed: u64) {
     cluster.put(sun.0, sun.1);
 
     println!("\nThe power fails, so only the disks are left.");
-    NODES.into_iter().for_each(|id| cluster.crash(id));
-    NODES.into_iter().for_each(|id| cluster.start(id));
+    for id in NODES {
+        cluster.crash(id);
+    }
+    for id in NODES {
+        cluster.start(id);
+    }
     cluster.put(coal.0, coal.1);
 
     // Followers learn what is chosen a little later than the leader. Maps can only be compared at the same slot.

@@ -396,7 +396,7 @@ impl Replica {
             // The leader is older than this candidate. This node's acceptor is down, or it would have refused above.
             Proposer::Candidate { phase1, .. } if phase1.ballot > ballot => return false,
             Proposer::Candidate { .. } | Proposer::PreCandidate(_) | Proposer::Follower => {
-                self.proposer = Proposer::Follower
+                self.proposer = Proposer::Follower;
             }
         }
         if self.election.follow(ballot, now) {

@@ -349,7 +349,9 @@ impl Replica {
             // A slot that this leader has open is chosen only by votes at its ballot.
             if self.open_entry(slot).is_none() && (!self.is_in_reach(slot) || !self.learn_from_peer(slot, entry, out)) {
                 // The rest is dropped like a lost message. The open request waits for its deadline, but the next one no longer.
-                self.catch_up.request.iter_mut().for_each(|asked| asked.since = asked.until);
+                if let Some(asked) = &mut self.catch_up.request {
+                    asked.since = asked.until;
+                }
                 return self.after_learning(now, out);
             }
             slot = slot.next();
@@ -375,7 +377,9 @@ mod tests {
     #[test]
     fn only_sources_in_later_configurations_are_kept() {
         let mut catch_up = CatchUp::default();
-        (2..=4).for_each(|config| catch_up.add_source(NodeId(config), config.into()));
+        for config in 2..=4 {
+            catch_up.add_source(NodeId(config), config.into());
+        }
         catch_up.forget_sources_upto(3);
         assert_eq!(catch_up.ahead, [(NodeId(4), 4)].into());
     }

@@ -191,14 +191,18 @@ mod tests {
         let mut followers = Followers::default();
         followers.on_proposed(10);
         followers.on_applied(500);
-        (1..=2).for_each(|round| followers.on_full_round(round));
+        for round in 1..=2 {
+            followers.on_full_round(round);
+        }
         assert_eq!([1, 2].map(|round| followers.proposed.mark_of(round).bytes), [10, 510]);
     }
 
     #[test]
     fn lowered_threshold_keeps_fewer_marks() {
         let mut followers = Followers::with_marks(2);
-        (1..=3).for_each(|round| followers.on_full_round(round));
+        for round in 1..=3 {
+            followers.on_full_round(round);
+        }
         assert_eq!(followers.proposed.marks.len(), 2);
     }
 }

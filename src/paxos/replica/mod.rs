@@ -358,7 +358,7 @@ impl Replica {
             // The engine's `Machine` answers the reads that wait for this position. The replica only uses the
             // watermark, as it would that of a heartbeat.
             Message::ReadPositionAnswer { ballot, chosen_upto, .. } => {
-                self.on_position(now, from, ballot, chosen_upto, out)
+                self.on_position(now, from, ballot, chosen_upto, out);
             }
             // The engine's `Machine` handles these, because they concern identities or clients.
             Message::Recover { .. } | Message::Forgotten { .. } | Message::ReadPosition { .. } => {}
@@ -665,7 +665,9 @@ impl Replica {
         }
         let mut outdated = Vec::new();
         let counts = self.incarnations.counts(from, voter, &mut outdated);
-        outdated.into_iter().for_each(|node| self.drop_votes_of(node));
+        for node in outdated {
+            self.drop_votes_of(node);
+        }
         counts
     }
 

@@ -129,7 +129,9 @@ impl Replica {
         let ballot = phase2.ballot;
         self.grants.release(ballot);
         let others: Vec<NodeId> = self.others().collect();
-        others.into_iter().for_each(|node| out.send(node, Message::Release { ballot }));
+        for node in others {
+            out.send(node, Message::Release { ballot });
+        }
     }
 
     /// Reports when a leader begins to read by its lease, and when the lease ends before its ballot.

@@ -70,7 +70,9 @@ impl Replica {
         if !self.config.rules.recover_before_votes {
             return self.close_recovery(out);
         }
-        self.others().for_each(|node| self.send_recover(node, out));
+        for node in self.others() {
+            self.send_recover(node, out);
+        }
     }
 
     /// Asks one peer, unless there are enough answers.

@@ -66,7 +66,9 @@ pub fn encode_transition(previous: Option<KeyState<'_>>, current: Option<KeyStat
     out.put_u64(previous.map_or(0, |state| state.value.created));
     out.put_u64(previous.map_or(0, |state| state.value.version));
     out.put_u32(previous.map_or(0, |state| 1 + state.collection.map_or(state.value.value.len(), |_| 1)) as u32);
-    states().for_each(|state| push_tagged(state.collection, state.value.value, &mut out));
+    for state in states() {
+        push_tagged(state.collection, state.value.value, &mut out);
+    }
     out.into()
 }
 

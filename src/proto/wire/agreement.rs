@@ -68,7 +68,9 @@ pub(super) fn put_message(message: &Message, out: &mut Writer<'_>) {
             first.put(out);
             chosen_upto.put(out);
             out.length32(entries.len());
-            entries.iter().for_each(|entry| entry.put(out));
+            for entry in entries {
+                entry.put(out);
+            }
         }
         Message::HandOver { ballot } | Message::Release { ballot } => ballot.put(out),
         Message::Pause { ms } => out.u32(*ms),
@@ -83,7 +85,9 @@ pub(super) fn put_message(message: &Message, out: &mut Writer<'_>) {
             ask.put(out);
             ballot.put(out);
             chosen_upto.put(out);
-            log_time.iter().for_each(|log_time| log_time.put(out));
+            if let Some(log_time) = log_time {
+                log_time.put(out);
+            }
         }
         Message::Recover { incarnation, nonce, attempt, from_slot, config } => {
             incarnation.put(out);

@@ -321,7 +321,9 @@ fn put_page(page: &Page, out: &mut Writer<'_>) {
         put_ttl_ms(*ttl_ms, out);
     }
     out.length32(page.removed.len());
-    page.removed.iter().for_each(|key| put_key(key, out));
+    for key in &page.removed {
+        put_key(key, out);
+    }
     out.u64(page.count);
     out.flag(page.is_compacted);
     out.flag(page.next.is_some());

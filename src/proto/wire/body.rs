@@ -136,7 +136,9 @@ impl Batch {
     }
 
     fn add_authors(&mut self, count: u32, author: &Author) {
-        (0..count).for_each(|_| author.put(&mut Writer::new(&mut self.authors)));
+        for _ in 0..count {
+            author.put(&mut Writer::new(&mut self.authors));
+        }
         self.authored += count;
     }
 
@@ -168,7 +170,9 @@ impl Batch {
 /// An entry of format 1 with these commands, in order.
 pub fn batch(stamp: LogTime, commands: &[Command]) -> Entry {
     let mut batch = Batch::new(stamp, None, commands.iter().map(command_bytes).sum());
-    commands.iter().for_each(|command| batch.push(command));
+    for command in commands {
+        batch.push(command);
+    }
     batch.seal()
 }
 

@@ -486,7 +486,9 @@ fn put_query(query: &Query, out: &mut Writer<'_>) {
 
 fn put_keys(keys: &[Bytes], out: &mut Writer<'_>) {
     out.length16(keys.len());
-    keys.iter().for_each(|key| put_key(key, out));
+    for key in keys {
+        put_key(key, out);
+    }
 }
 
 fn take_keys(from: &mut Reader<'_>) -> Result<Vec<Bytes>, DecodeError> {

@@ -20,7 +20,9 @@ impl Field for Configuration {
         out.u64(self.number);
         self.first.put(out);
         out.length8(self.members.len());
-        self.members.iter().for_each(|member| member.put(out));
+        for member in &self.members {
+            member.put(out);
+        }
     }
 
     fn take(from: &mut Reader<'_>, field: &'static str) -> Result<Self, DecodeError> {

@@ -257,7 +257,9 @@ fn put_body(frame: &Frame, out: &mut Writer<'_>) {
             out.length16(principal.len());
             out.slice(principal);
             command::put_request(request, out);
-            heartbeat.iter().for_each(|heartbeat| heartbeat.put(out));
+            if let Some(heartbeat) = heartbeat {
+                heartbeat.put(out);
+            }
         }
         Frame::ForwardReply(reply) | Frame::Reply(reply) => answer::put_reply(reply, out),
         Frame::Request(request) => command::put_request(request, out),

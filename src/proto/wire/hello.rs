@@ -342,7 +342,9 @@ fn put_node_hello(hello: &NodeHello, of: &Hello, out: &mut Writer<'_>) {
     }
     if Capability::Members.is_in(of.version_max) {
         out.flag(hello.config.is_some());
-        hello.config.iter().for_each(|config| config.put(out));
+        if let Some(config) = &hello.config {
+            config.put(out);
+        }
         hello.receiver.unwrap_or_default().put(out);
     }
 }
@@ -405,7 +407,9 @@ fn take_lease_ms(features: u64, from: &mut Reader<'_>) -> Result<u32, DecodeErro
 /// Node ids after their count.
 pub(super) fn put_nodes(nodes: &[NodeId], out: &mut Writer<'_>) {
     out.length8(nodes.len());
-    nodes.iter().for_each(|node| node.put(out));
+    for node in nodes {
+        node.put(out);
+    }
 }
 
 /// Node ids in ascending order, after their count.

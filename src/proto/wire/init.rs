@@ -48,7 +48,9 @@ impl Field for InitRequest {
     fn put(&self, out: &mut Writer<'_>) {
         out.flag(self.is_trial);
         put_roster(&self.roster(), out);
-        self.founders.iter().for_each(|(_, address)| out.text8(address));
+        for (_, address) in &self.founders {
+            out.text8(address);
+        }
     }
 
     fn take(from: &mut Reader<'_>, field: &'static str) -> Result<Self, DecodeError> {

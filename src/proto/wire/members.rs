@@ -193,7 +193,9 @@ impl Field for MembersRequest {
             MembersOp::Change { add, remove } => {
                 out.u8(OP_CHANGE);
                 out.length8(add.len());
-                add.iter().for_each(|new| new.put(out));
+                for new in add {
+                    new.put(out);
+                }
                 put_nodes(remove, out);
             }
             MembersOp::Cancel => out.u8(OP_CANCEL),
@@ -245,7 +247,9 @@ impl Field for MembersView {
         self.leader.unwrap_or_default().put(out);
         out.words16(&self.waits_for, WORDS_BYTES_MAX);
         out.length8(self.members.len());
-        self.members.iter().for_each(|member| member.put(out));
+        for member in &self.members {
+            member.put(out);
+        }
     }
 
     fn take(from: &mut Reader<'_>, field: &'static str) -> Result<Self, DecodeError> {

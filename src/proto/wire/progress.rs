@@ -106,7 +106,9 @@ pub(super) fn put_progress(progress: &Progress, out: &mut Writer<'_>) {
     out.u64(progress.quota_bytes);
     out.u32(progress.sync_median_us);
     put_nodes(&progress.connected, out);
-    progress.config.iter().for_each(|config| config.put(out));
+    if let Some(config) = &progress.config {
+        config.put(out);
+    }
 }
 
 pub(super) fn take_progress(from: &mut Reader<'_>) -> Result<Progress, DecodeError> {

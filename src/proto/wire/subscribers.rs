@@ -66,7 +66,9 @@ pub struct SubscriberCount {
 
 pub(super) fn put_report(report: &SubscriberReport, out: &mut Writer<'_>) {
     let SubscriberReport { run, stamp, heard_run, heard_stamp, held, base, version, .. } = *report;
-    [run, stamp, heard_run, heard_stamp, held, base, version].into_iter().for_each(|number| out.u64(number));
+    for number in [run, stamp, heard_run, heard_stamp, held, base, version] {
+        out.u64(number);
+    }
     let flags = [(report.wants_answer, WANTS_ANSWER), (report.has_gap, HAS_GAP), (report.is_partial, IS_PARTIAL)];
     out.u8(flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, bit)| bit).sum());
     out.u32(report.lease_ms);

@@ -101,7 +101,9 @@ proptest! {
         commands in vec(prop_oneof![command(), command_of_client()], 0..20),
     ) {
         let mut batch = body::Batch::new(stamp, Some(unix_ms), 0);
-        commands.iter().for_each(|command| batch.push(command));
+        for command in &commands {
+batch.push(command);
+}
         let entry = batch.seal();
         let bytes: usize = commands.iter().map(body::command_bytes).sum();
         let origin = if stamp.ballot == Ballot::ZERO { 8 } else { 10 + 8 + 8 };

@@ -75,10 +75,14 @@ pub(super) fn txn_bytes(txn: &Txn) -> usize {
 
 pub(super) fn put_txn(txn: &Txn, out: &mut Writer<'_>) {
     out.length16(txn.conditions.len());
-    txn.conditions.iter().for_each(|condition| put_condition(condition, out));
+    for condition in &txn.conditions {
+        put_condition(condition, out);
+    }
     for actions in [&txn.then, &txn.otherwise] {
         out.length16(actions.len());
-        actions.iter().for_each(|action| put_action(action, out));
+        for action in actions {
+            put_action(action, out);
+        }
     }
 }
 

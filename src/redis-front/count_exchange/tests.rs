@@ -96,7 +96,9 @@ fn confirmed_counts_are_seen_at_every_node_despite_lost_frames_and_restarts() {
                 network.frames.retain(|(from, to, _)| ![*from, *to].contains(&node));
                 network.nodes[node] = start(node, step);
                 model[node] = [0; 4];
-                (0..300).for_each(|_| network.tick());
+                for _ in 0..300 {
+                    network.tick();
+                }
             }
             model[node][name] = count;
             network.nodes[node].set(&channel(name), count);
@@ -108,7 +110,9 @@ fn confirmed_counts_are_seen_at_every_node_despite_lost_frames_and_restarts() {
             assert!(network.count(reader, &channel(name)) >= expected, "seed {seed}, step {step}");
         }
         network.loss_percent = 0;
-        (0..100).for_each(|_| network.tick());
+        for _ in 0..100 {
+            network.tick();
+        }
         for (node, name) in (0..3).flat_map(|node| (0..4).map(move |name| (node, name))) {
             let expected: usize = model.iter().map(|counts| counts[name]).sum();
             assert_eq!(network.count(node, &channel(name)), expected, "seed {seed}");
@@ -126,7 +130,9 @@ fn the_exchange_comes_to_rest_without_subscribers() {
     assert_eq!(network.ask(2), Verdict::Done);
     network.tick();
     let sent = network.sent;
-    (0..2_100).for_each(|_| network.tick());
+    for _ in 0..2_100 {
+        network.tick();
+    }
     assert_eq!(network.sent, sent);
     assert!(network.nodes.iter().all(|node| node.deadline().is_none()));
 }
@@ -135,7 +141,9 @@ fn the_exchange_comes_to_rest_without_subscribers() {
 fn names_beyond_the_limit_of_a_table_are_not_counted_as_absent() {
     let mut network = Network::new(1, 0);
     let topics: Vec<Topic> = (0..800).map(|number| channel(format!("{number:4096}"))).collect();
-    topics.iter().for_each(|topic| network.nodes[1].set(topic, 2));
+    for topic in &topics {
+        network.nodes[1].set(topic, 2);
+    }
     network.confirm(1);
     assert_eq!([&topics[0], &topics[799]].map(|topic| network.count(0, topic)), [2, 0]);
     assert_eq!(network.nodes[0].totals.receivers(Kind::Channel, &topics[799].name), 1);
@@ -143,7 +151,9 @@ fn names_beyond_the_limit_of_a_table_are_not_counted_as_absent() {
     network.nodes[1].prefer(&topics[798]);
     network.confirm(1);
     assert_eq!(network.count(0, &topics[798]), 2);
-    topics[..799].iter().for_each(|topic| network.nodes[1].set(topic, 0));
+    for topic in &topics[..799] {
+        network.nodes[1].set(topic, 0);
+    }
     network.confirm(1);
     assert_eq!(network.ask(2), Verdict::Done);
     assert_eq!(network.nodes[2].totals.names(Kind::Channel), [topics[799].name.clone()]);
@@ -174,7 +184,9 @@ fn a_node_that_has_just_started_vouches_for_no_silent_peer() {
         network.frames.clear();
         network.link(1, 0, Link::Down);
         assert_eq!(network.ask(reader), Verdict::Unreachable(NodeId(1)));
-        (0..1_125).for_each(|_| network.tick());
+        for _ in 0..1_125 {
+            network.tick();
+        }
         assert_eq!(network.ask(reader), Verdict::Done);
     }
 }
@@ -182,7 +194,9 @@ fn a_node_that_has_just_started_vouches_for_no_silent_peer() {
 #[test]
 fn a_silent_read_replica_delays_no_subscription_and_no_count() {
     let mut network = Network::new(1, 0);
-    network.nodes.iter_mut().for_each(|node| node.peers.voters.truncate(2));
+    for node in &mut network.nodes {
+        node.peers.voters.truncate(2);
+    }
     network.nodes[2].set(&channel("a"), 1);
     network.confirm(2);
     assert_eq!((network.ask(1), network.count(1, &channel("a"))), (Verdict::Done, 1));
@@ -190,7 +204,9 @@ fn a_silent_read_replica_delays_no_subscription_and_no_count() {
     network.confirm(2);
     assert_eq!((network.ask(1), network.count(1, &channel("a"))), (Verdict::Done, 0));
 
-    network.nodes[2].peers.links.values_mut().for_each(|link| *link = Link::Down);
+    for link in network.nodes[2].peers.links.values_mut() {
+        *link = Link::Down;
+    }
     let began = network.now;
     network.nodes[1].set(&channel("b"), 1);
     network.confirm(1);

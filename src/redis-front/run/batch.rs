@@ -343,7 +343,7 @@ impl Batch {
             }
             OutcomeRef::NeedsScript(_) if !self.run.sends_scripts => {
                 self.run.sends_scripts = true;
-                count = count - 1;
+                count -= 1;
             }
             _ if count < self.run.part => self.run.resent_max = Some(RESENT_FACTOR * count),
             _ => {}
@@ -387,7 +387,9 @@ impl Batch {
             version2::Step::Ask(part, op) => self.ask_version2(part, op, unix_ms),
             version2::Step::Ended(outcomes) => {
                 let mut reply = Vec::new();
-                outcomes.iter().for_each(|outcome| outcome.append_to(&mut reply));
+                for outcome in &outcomes {
+                    outcome.append_to(&mut reply);
+                }
                 self.on_reply(reply.into(), unix_ms)
             }
             version2::Step::Conflict => {
@@ -449,11 +451,15 @@ mod tests {
         let spec = synod_redis::table::find(&words).unwrap();
         let script = None;
         let command = RedisCommand { spec, words, script };
-        (0..1_000).for_each(|_| batch.push(0, command.clone()));
+        for _ in 0..1_000 {
+            batch.push(0, command.clone());
+        }
         let sent = [1, 1, 32, 966].map(|ran| {
             batch.begin(0);
             let mut reply = Vec::new();
-            (0..ran).for_each(|_| program::Outcome::Aborted.append_to(&mut reply));
+            for _ in 0..ran {
+                program::Outcome::Aborted.append_to(&mut reply);
+            }
             batch.on_reply(reply.into(), 0);
             batch.part()
         });

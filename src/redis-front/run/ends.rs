@@ -44,11 +44,19 @@ impl Ends {
     #[inline]
     pub(crate) fn for_each(self, mut take: impl FnMut(EndedRef<'_>)) {
         match self {
-            Ends::Same(reply, count) => (0..count).for_each(|_| take(EndedRef::Reply(&reply))),
-            Ends::Values(values) => values.into_iter().for_each(|value| match value {
-                Some(value) => take(EndedRef::Reply(&Reply::Bulk(value))),
-                None => take(EndedRef::Reply(&Reply::Null)),
-            }),
+            Ends::Same(reply, count) => {
+                for _ in 0..count {
+                    take(EndedRef::Reply(&reply));
+                }
+            }
+            Ends::Values(values) => {
+                for value in values {
+                    match value {
+                        Some(value) => take(EndedRef::Reply(&Reply::Bulk(value))),
+                        None => take(EndedRef::Reply(&Reply::Null)),
+                    }
+                }
+            }
             Ends::Program(reply, count) => {
                 for outcome in Outcomes::of(&reply).expect("it has been checked").take(count) {
                     take(EndedRef::Program(outcome.expect("it has been checked")));

@@ -28,7 +28,9 @@ impl Batch {
     /// Adds a transaction that runs only if the watched keys have not changed.
     pub fn push_transaction(&mut self, db: u8, commands: Vec<RedisCommand>, watched: &[Watched]) {
         let mut queued = Queued::default();
-        commands.iter().for_each(|command| command.lend(|command| queued.push(&command)));
+        for command in &commands {
+            command.lend(|command| queued.push(&command));
+        }
         self.add_transaction(db, queued, watched);
     }
 

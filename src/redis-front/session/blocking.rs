@@ -91,12 +91,16 @@ impl Blocking {
 
     /// The current request must wait for memory.
     pub(super) fn note_lack_of_space(&mut self) {
-        self.0.iter_mut().for_each(|blocked| blocked.has_waited = true);
+        if let Some(blocked) = &mut self.0 {
+            blocked.has_waited = true;
+        }
     }
 
     /// The cluster has answered a request at this revision.
     pub(super) fn note_revision(&mut self, revision: u64) {
-        self.0.iter_mut().for_each(|blocked| blocked.revision = revision);
+        if let Some(blocked) = &mut self.0 {
+            blocked.revision = revision;
+        }
     }
 
     /// Blocks a command. Returns whether its first attempt is due now.

@@ -156,7 +156,9 @@ impl Pubsub {
 
     /// Ends all subscriptions without a confirmation, and the wait for them.
     pub(super) fn clear(&mut self, shared: &mut Shared) {
-        self.topics.iter().for_each(|topic| shared.subscribers.remove(self.connection, topic));
+        for topic in &self.topics {
+            shared.subscribers.remove(self.connection, topic);
+        }
         shared.subscribers.forget(self.connection);
         *self = Pubsub { burst_bytes: self.burst_bytes, ..Pubsub::new(self.connection) };
     }

@@ -132,9 +132,9 @@ impl Replies {
     /// Writes a reply after those that are still due.
     pub(super) fn reply(&mut self, reply: &Reply, context: &mut ProcessorContext<'_>) {
         if self.pending.is_empty() {
-            self.write(reply, context)
+            self.write(reply, context);
         } else {
-            self.push(Pending::Ready(reply.clone()))
+            self.push(Pending::Ready(reply.clone()));
         }
     }
 
@@ -194,7 +194,7 @@ impl Replies {
             EndedRef::Program(OutcomeRef::Aborted | OutcomeRef::Blocked(_)) => self.write(&Reply::NullArray, context),
             EndedRef::Program(OutcomeRef::NeedsScript(_)) => self.write(&error::NO_SCRIPT.into(), context),
             EndedRef::Program(OutcomeRef::Committed(_) | OutcomeRef::NeedsSpace(_)) => {
-                self.write(&WRONG_REPLY.into(), context)
+                self.write(&WRONG_REPLY.into(), context);
             }
         }
     }

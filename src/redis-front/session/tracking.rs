@@ -83,14 +83,18 @@ impl Tracking {
         self.connection = connection;
         self.target = target;
         self.options = options;
-        prefixes.into_iter().for_each(|prefix| self.add(Interest::Prefix(prefix), context));
+        for prefix in prefixes {
+            self.add(Interest::Prefix(prefix), context);
+        }
         Ok(())
     }
 
     /// Ends it, and forgets all keys.
     pub(super) fn turn_off(&mut self, shared: &mut Shared) {
         if let Tracking { is_on: true, connection, interests, .. } = std::mem::take(self) {
-            interests.iter().for_each(|interest| shared.trackers.remove(connection, interest));
+            for interest in &interests {
+                shared.trackers.remove(connection, interest);
+            }
             shared.trackers.take(connection);
             shared.tracking.remove(&connection);
         }

@@ -157,7 +157,9 @@ impl Transaction {
             self.bytes += bytes;
             self.has_local_commands |= slot.is_local();
             self.slots.push(slot);
-            command.into_iter().for_each(|command| self.commands.push(command));
+            if let Some(command) = command {
+                self.commands.push(command);
+            }
         }
         Reply::Status("QUEUED")
     }

@@ -66,7 +66,9 @@ fn slow_uploads_stay_within_the_limit_on_every_port() {
         let (mut bench, mut uploads) = begin(port, write, CLIENTS);
         // The first pieces announce the size. Later ones bring all but the end.
         for kept_bytes in [length - 80_000, 1] {
-            (0..100).for_each(|_| turn(&mut bench, &mut uploads, 20_000, kept_bytes));
+            for _ in 0..100 {
+                turn(&mut bench, &mut uploads, 20_000, kept_bytes);
+            }
             let memory = |upload: &Upload| {
                 bench.gateway.buffers(upload.id).unwrap().input.capacity().max(length - upload.rest.len())
             };
@@ -98,9 +100,13 @@ fn short_requests_pass_slow_uploads_on_every_port() {
     let tiny_words = resp(&[&["RPUSH", "k"], &["v"; 6_000][..]].concat());
     for (port, write) in writes(60_000).into_iter().chain([(Port::Redis, tiny_words)]) {
         let (mut bench, mut uploads) = begin(Port::Redis, resp(&["SET", "k", &"v".repeat(VALUE_BYTES)]), CLIENTS);
-        (0..40).for_each(|_| turn(&mut bench, &mut uploads, 20_000, VALUE_BYTES - 90_000));
+        for _ in 0..40 {
+            turn(&mut bench, &mut uploads, 20_000, VALUE_BYTES - 90_000);
+        }
         let mut short = [Upload { id: bench.connect(port, "alice"), rest: write.into() }];
-        (0..20).for_each(|_| turn(&mut bench, &mut short, usize::MAX, 0));
+        for _ in 0..20 {
+            turn(&mut bench, &mut short, usize::MAX, 0);
+        }
         assert_eq!(bench.requests().len(), 1, "{port}");
     }
 }
@@ -110,7 +116,9 @@ fn short_requests_reserve_no_memory_near_the_limit() {
     for (port, write) in writes(60_000) {
         let (mut bench, mut uploads) = begin(port, write, 1);
         bench.hold(BUDGET_BYTES / 8 * 7);
-        (0..3).for_each(|_| turn(&mut bench, &mut uploads, 200, 0));
+        for _ in 0..3 {
+            turn(&mut bench, &mut uploads, 200, 0);
+        }
         assert!(bench.held().unused < 2_000, "{port}: {:?}", bench.held());
     }
 }
@@ -124,9 +132,13 @@ fn deadlines_stand_still_while_the_node_does_not_read() {
         bench.pass(FRAME_TIMEOUT / 2);
         bench.hold(BUDGET_BYTES);
         assert_eq!([begun, unread].map(|id| bench.gateway.read_allowance(id)), [None; 2], "{port}");
-        (0..2).for_each(|_| bench.pass(API_IDLE_TIMEOUT));
+        for _ in 0..2 {
+            bench.pass(API_IDLE_TIMEOUT);
+        }
         bench.hold(5 << 20);
-        (0..2).for_each(|_| bench.pass(FRAME_TIMEOUT / 4));
+        for _ in 0..2 {
+            bench.pass(FRAME_TIMEOUT / 4);
+        }
         assert!([begun, unread].iter().all(|id| bench.is_open(*id) && !bench.gateway.is_lingering(*id)), "{port}");
         bench.pass(FRAME_TIMEOUT / 4);
         assert!(bench.gateway.is_lingering(begun), "{port}: the rest of its time has passed");
@@ -136,7 +148,9 @@ fn deadlines_stand_still_while_the_node_does_not_read() {
 #[test]
 fn commands_that_wait_for_a_slow_cluster_stop_further_uploads() {
     let (mut bench, mut uploads) = begin(Port::Redis, resp(&["SET", "k", &"v".repeat(VALUE_BYTES)]), CLIENTS);
-    (0..1_000).for_each(|_| turn(&mut bench, &mut uploads, 70_000, 0));
+    for _ in 0..1_000 {
+        turn(&mut bench, &mut uploads, 70_000, 0);
+    }
     let received = uploads.iter().filter(|upload| upload.rest.is_empty()).count();
     assert!((1..=BUDGET_BYTES / VALUE_BYTES + 1).contains(&received), "{received} commands");
 }
@@ -147,7 +161,9 @@ fn a_pause_between_two_words_ends_a_connection_only_near_the_limit() {
         let (mut bench, mut uploads) = begin(Port::Redis, many_words(VALUE_BYTES), 1);
         turn(&mut bench, &mut uploads, 200_000, 0);
         bench.hold(if is_crowded { 5 << 20 } else { 0 });
-        (0..2).for_each(|_| turn(&mut bench, &mut uploads, 1_000, 0));
+        for _ in 0..2 {
+            turn(&mut bench, &mut uploads, 1_000, 0);
+        }
         bench.pass(FRAME_TIMEOUT);
         assert_eq!(bench.text(uploads[0].id).contains("not finished in time"), is_crowded);
     }
@@ -156,7 +172,9 @@ fn a_pause_between_two_words_ends_a_connection_only_near_the_limit() {
 /// Clients whose short beginnings of a command fill the whole limit.
 fn filled_by_short_beginnings() -> (Bench, Vec<Upload>) {
     let (mut bench, mut uploads) = begin(Port::Redis, resp(&["ECHO", &"v".repeat(60_000)]), 200);
-    (0..15).for_each(|_| turn(&mut bench, &mut uploads, usize::MAX, 10_000));
+    for _ in 0..15 {
+        turn(&mut bench, &mut uploads, usize::MAX, 10_000);
+    }
     assert!(bench.gateway.budget().is_full());
     (bench, uploads)
 }

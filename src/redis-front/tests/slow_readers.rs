@@ -37,7 +37,9 @@ fn slow_reader_stays_while_memory_is_spare() {
         let mut bench = node();
         let id = stalled(&mut bench, *reader, "blue");
         bench.hold(15 << 20);
-        (0..10).for_each(|_| bench.pass(HOUR));
+        for _ in 0..10 {
+            bench.pass(HOUR);
+        }
         !bench.text(id).contains(if reader.0 == Port::Api { "\"paths\"" } else { "blue" })
     });
     assert_eq!(Vec::from_iter(dropped), []);

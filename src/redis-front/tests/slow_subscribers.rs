@@ -12,7 +12,9 @@ const SECOND: Duration = Duration::from_secs(1);
 fn stalled(bench: &mut Bench, kibibytes: usize) -> u64 {
     let id = bench.connect(Port::Redis, "alice");
     bench.watch(id, Port::Redis);
-    (0..kibibytes / 50).for_each(|_| bench.send(id, &resp(&["PING", &"m".repeat(50 << 10)])));
+    for _ in 0..kibibytes / 50 {
+        bench.send(id, &resp(&["PING", &"m".repeat(50 << 10)]));
+    }
     bench.block(id);
     id
 }

@@ -138,8 +138,8 @@ impl Table {
                 continue;
             }
             let before = parts.last_mut().filter(|part| part.at == (row, column));
-            row = row - 1;
-            column = column - 1;
+            row -= 1;
+            column -= 1;
             match before {
                 Some(part) => *part = Part { at: (row, column), length: part.length + 1 },
                 None => parts.push(Part { at: (row, column), length: 1 }),

@@ -116,7 +116,11 @@ impl Sketch {
         bytes[ENCODING_AT] = u8::from(!self.is_dense());
         bytes[HEADER_BYTES - 1] |= STALE;
         match &self.body {
-            Body::Sparse(runs, _) => runs.iter().for_each(|run| run.encode(&mut bytes)),
+            Body::Sparse(runs, _) => {
+                for run in runs {
+                    run.encode(&mut bytes);
+                }
+            }
             Body::Dense(packed) => bytes.extend_from_slice(packed),
         }
         bytes
@@ -176,7 +180,9 @@ impl Sketch {
         match &self.body {
             Body::Sparse(runs, _) => {
                 for run in runs.iter().filter(|run| run.value > 0) {
-                    (run.start..run.end()).for_each(|index| raise(index.into(), run.value));
+                    for index in run.start..run.end() {
+                        raise(index.into(), run.value);
+                    }
                 }
             }
             Body::Dense(packed) => {
@@ -187,7 +193,9 @@ impl Sketch {
                     let spread = SPREADS.iter().fold(word, |word, (mask, shift)| word & !mask | (word & mask) << shift);
                     *eight = spread.to_le_bytes();
                 }
-                own.as_flattened().iter().enumerate().for_each(|(index, value)| raise(index, *value));
+                for (index, value) in own.as_flattened().iter().enumerate() {
+                    raise(index, *value);
+                }
             }
         }
     }
@@ -290,7 +298,9 @@ fn murmur64a(bytes: &[u8]) -> u64 {
 pub(crate) fn for_each_used(registers: &[u8; REGISTERS], mut visit: impl FnMut(usize, u8)) {
     for (group, eight) in registers.as_chunks::<8>().0.iter().enumerate() {
         if *eight != [0; 8] {
-            (0..8).for_each(|index| visit(8 * group + index, eight[index]));
+            for (index, value) in eight.iter().enumerate() {
+                visit(8 * group + index, *value);
+            }
         }
     }
 }
@@ -316,7 +326,7 @@ fn sigma(mut x: f64) -> f64 {
     let mut weight = 0.5;
     converge(x, || {
         x = x * x;
-        weight = weight * 2.0;
+        weight *= 2.0;
         x * weight
     })
 }
@@ -329,7 +339,7 @@ fn tau(mut x: f64) -> f64 {
     let mut weight = 1.0;
     let sum = converge(1.0 - x, || {
         x = x.sqrt();
-        weight = weight / 2.0;
+        weight /= 2.0;
         -(1.0 - x) * (1.0 - x) * weight
     });
     sum / 3.0

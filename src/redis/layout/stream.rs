@@ -174,7 +174,9 @@ impl Activity {
 /// The value of an entry with these fields and values, in turn.
 pub fn encode_fields(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(words.iter().map(|word| 4 + word.as_ref().len()).sum());
-    words.iter().for_each(|word| push_counted(&mut bytes, word.as_ref()));
+    for word in words {
+        push_counted(&mut bytes, word.as_ref());
+    }
     bytes
 }
 
@@ -216,7 +218,9 @@ pub fn all_owned_prefix(group: &[u8]) -> Vec<u8> {
 fn prefix(tag: u8, names: &[&[u8]]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(64);
     bytes.push(tag);
-    names.iter().for_each(|name| push_counted(&mut bytes, name));
+    for name in names {
+        push_counted(&mut bytes, name);
+    }
     bytes
 }
 

@@ -88,7 +88,7 @@ impl Encoder<'_> {
                 // Redis counts in 32 bits, and takes a table with a larger key for an object.
                 Value::Integer(index @ 1..=0x7fff_ffff) => {
                     last = last.max(index as usize);
-                    items = items + 1;
+                    items += 1;
                 }
                 _ => return Ok(0),
             }

@@ -70,8 +70,7 @@ fn shebang(text: &[u8]) -> Result<(Flags, &[u8]), Error> {
     let (line, body) = text.split_at(end.ok_or(error::fixed("ERR Invalid script shebang"))?);
     let line = String::from_utf8_lossy(line);
     let mut words = line.split_ascii_whitespace();
-    let mut flags = Flags::default();
-    flags.at_quota = AtQuota::Denied;
+    let mut flags = Flags { at_quota: AtQuota::Denied, ..Flags::default() };
     if let Some(engine) = words.next().filter(|engine| *engine != "#!lua") {
         return Err(Error::new(format!("ERR Unexpected engine in script shebang: {engine}")));
     }

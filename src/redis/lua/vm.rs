@@ -143,7 +143,9 @@ impl Vm {
             chunk.set_environment(builtins.clone()).call::<()>((&natives, &shared))?;
         }
         let globals: [Table; 2] = [shared.get("globals")?, shared.get("library_globals")?];
-        globals.iter().for_each(|globals| globals.set_safeenv(true));
+        for globals in &globals {
+            globals.set_safeenv(true);
+        }
         let pacing = Rc::new(Cell::new(None));
         let interrupted = meter.clone();
         let paced = Rc::clone(&pacing);

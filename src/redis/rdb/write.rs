@@ -171,13 +171,19 @@ fn node(entries: &[(Id, &[u8])]) -> Vec<u8> {
     let base = entries[0].0;
     let mut pack = super::packed::Listpack::default();
     // Live entries, deleted entries, shared fields, and the end of this header.
-    [entries.len() as i64, 0, 0, 0].into_iter().for_each(|number| pack.number(number));
+    for number in [entries.len() as i64, 0, 0, 0] {
+        pack.number(number);
+    }
     for (id, fields) in entries {
         let words = stream::decode_fields(fields).count() as i64;
         let ms = id.ms().wrapping_sub(base.ms()) as i64;
         let sequence = id.sequence().wrapping_sub(base.sequence()) as i64;
-        [0, ms, sequence, words / 2].into_iter().for_each(|number| pack.number(number));
-        stream::decode_fields(fields).for_each(|word| pack.text(word));
+        for number in [0, ms, sequence, words / 2] {
+            pack.number(number);
+        }
+        for word in stream::decode_fields(fields) {
+            pack.text(word);
+        }
         pack.number(4 + words);
     }
     pack.finish()

@@ -50,7 +50,9 @@ pub trait Comparison: Sized {
     fn check_recordings(pipeline: usize) -> Vec<String> {
         let recordings = recordings::<Self>();
         let name = format!("Synod, {pipeline} at a time");
-        recordings.iter().for_each(|file| file.check(&name, &|requests| section(Self::synod(), requests, pipeline)));
+        for file in &recordings {
+            file.check(&name, &|requests| section(Self::synod(), requests, pipeline));
+        }
         recordings.iter().flat_map(Recording::successes).map(String::from).collect()
     }
 

@@ -38,8 +38,11 @@ impl Grammar {
             match *token {
                 "[" if rng.bool() => self.expand(rng, &form[1..end], words),
                 "[" => {}
-                "{" => (0..announced.take().unwrap_or(rng.usize(1..=3)))
-                    .for_each(|_| self.expand(rng, &form[1..end], words)),
+                "{" => {
+                    for _ in 0..announced.take().unwrap_or(rng.usize(1..=3)) {
+                        self.expand(rng, &form[1..end], words);
+                    }
+                }
                 "%count" => words.push(announced.insert(rng.usize(1..=3)).to_string()),
                 choices => words.push(self.choose(rng, choices)),
             }

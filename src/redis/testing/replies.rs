@@ -34,7 +34,9 @@ pub(super) fn make_canonical(request: &str, reply: &mut Value, unix_ms: u64) {
         ("XINFO", all) => round_times(all, unix_ms),
         (name @ ("TTL" | "PTTL" | "EXPIRETIME" | "PEXPIRETIME"), time) => round_expiry(name, time, unix_ms),
         (name @ ("HTTL" | "HPTTL" | "HEXPIRETIME" | "HPEXPIRETIME"), Value::Many(_, times)) => {
-            times.iter_mut().for_each(|time| round_expiry(&name[1..], time, unix_ms));
+            for time in times.iter_mut() {
+                round_expiry(&name[1..], time, unix_ms);
+            }
         }
         // The last bit of a stored distance depends on the platform's trigonometry.
         ("ZRANGE", all) if request.starts_with("ZRANGE distances ") => reprint_doubles(all, |it| format!("{it:.9e}")),
@@ -96,7 +98,11 @@ fn reprint_doubles(value: &mut Value, print: fn(f64) -> String) {
                 *line = format!(",{text}");
             }
         }
-        Value::Many(_, items) => items.iter_mut().for_each(|item| reprint_doubles(item, print)),
+        Value::Many(_, items) => {
+            for item in items.iter_mut() {
+                reprint_doubles(item, print);
+            }
+        }
     }
 }
 

@@ -93,11 +93,11 @@ impl Elections {
     pub(super) fn on_send(&mut self, node: NodeId, to: NodeId, message: &Message, now: Time, members: &Configurations) {
         match message {
             Message::PreVoteAnswer { attempt, granted: true, .. } => {
-                *self.candidacy(to).granted_by.entry(*attempt).or_default() |= 1 << node.0
+                *self.candidacy(to).granted_by.entry(*attempt).or_default() |= 1 << node.0;
             }
             Message::HandOver { .. } => self.candidacy(to).is_handed_over = true,
             Message::Prepare { ballot, .. } if !self.prepared.contains_key(ballot) => {
-                self.prepares(node, *ballot, members.quorum(*ballot))
+                self.prepares(node, *ballot, members.quorum(*ballot));
             }
             Message::HeartbeatAck(ack) => self.candidacy(node).followed = (ack.ballot, now),
             _ => {}

@@ -149,7 +149,7 @@ impl HttpClients {
             return true;
         }
         let id = OpId { client: state.name as u32, lane: 0, number: state.operations };
-        state.operations = state.operations + 1;
+        state.operations += 1;
         state.begun = None;
         if !is_calm && !cluster.options.keeps_op(id) {
             return false;

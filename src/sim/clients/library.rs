@@ -146,7 +146,7 @@ impl Library {
                     cluster.connect(client, endpoint, (node, Port::Binary));
                 }
                 Effect::Send { endpoint, request_id, frame } => {
-                    self.client_sends(cluster, client, endpoint, request_id, &frame)
+                    self.client_sends(cluster, client, endpoint, request_id, &frame);
                 }
                 Effect::Close { endpoint } => cluster.disconnect(client, endpoint),
                 Effect::Finished { token, end } => program.on_finished(self, cluster, client, token, &end)?,
@@ -267,7 +267,9 @@ impl Library {
             return;
         }
         let same = |old: &&mut SentWrite| old.client == client && old.request.op.write() == op.write();
-        self.sent_writes.iter_mut().filter(same).for_each(|old| old.is_unknown = true);
+        for old in self.sent_writes.iter_mut().filter(same) {
+            old.is_unknown = true;
+        }
     }
 
     /// The write that a client has sent for an operation, if it needs no session: another client can settle it.

@@ -189,7 +189,9 @@ impl ChangingUsers {
     /// Users who may do everything, except one who may only read.
     pub(crate) fn new(clients: usize, reader: Option<usize>, prng: Prng) -> ChangingUsers {
         let mut permissions = vec![Permission::Everything; clients];
-        reader.into_iter().for_each(|reader| permissions[reader] = Permission::Read);
+        if let Some(reader) = reader {
+            permissions[reader] = Permission::Read;
+        }
         ChangingUsers {
             present: Rc::new(UsersVersion::new(permissions)),
             barred: BTreeMap::new(),

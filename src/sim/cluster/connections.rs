@@ -111,8 +111,10 @@ impl Cluster {
         let is_between_nodes = matches!(link.dialler, Host::Node(_));
         let frame_type =
             is_between_nodes.then(|| FrameType::from_byte(bytes[TYPE_AT]).expect("what was encoded has a type"));
-        if let (Host::Node(node), Some(FrameType::SnapshotChunk)) = (from, frame_type) {
-            self.nodes[node].process.iter_mut().for_each(|process| process.sent_snapshot_at = Some(at));
+        if let (Host::Node(node), Some(FrameType::SnapshotChunk)) = (from, frame_type)
+            && let Some(process) = &mut self.nodes[node].process
+        {
+            process.sent_snapshot_at = Some(at);
         }
         if is_between_nodes && let Some(time) = self.network.transmit((from, to), bytes.len()) {
             link.stall(to_acceptor, at.max(link.stalled_until[usize::from(!to_acceptor)]) + time);

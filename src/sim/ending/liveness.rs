@@ -22,7 +22,9 @@ use synod_paxos::{Member, Slot};
 pub(crate) fn begin(cluster: &mut Cluster, lanes: &mut Lanes) -> Result<(), Violation> {
     cluster.shared.transcript.faults_ended();
     let mut rng = cluster.prng.stream(Stream::LivenessPhase, 0, 0);
-    (0..cluster.nodes.len()).for_each(|node| empty_foreign_directory(cluster, node));
+    for node in 0..cluster.nodes.len() {
+        empty_foreign_directory(cluster, node);
+    }
     let majority = draw_majority(cluster, &mut rng);
     cluster.log(|| {
         let names: Vec<String> = majority.iter().map(|node| format!("n{}", node + 1)).collect();

@@ -124,7 +124,9 @@ pub(crate) fn delete_files(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
         log.truncate(rng.usize(0..=log.len()));
         others.retain(|_| rng.bool());
     }
-    log.iter().chain(&others).for_each(|name| sim_node.disk.delete(name));
+    for name in log.iter().chain(&others) {
+        sim_node.disk.delete(name);
+    }
     sim_node.deleted_after = Some(process.turn.presence_checks());
     sim_node.has_lost_block = true; // a deleted file of the simulated disk cannot be read to its end
     cluster.log_at(Host::Node(node), || format!("loses {log:?} and {others:?}"));

@@ -145,7 +145,9 @@ impl Nemesis {
             Fault::LateDuplicate => clients.library.repeat_old_write(cluster, node, rng),
             Fault::PowerCutOfAll => {
                 cluster.fault(kind);
-                (0..size).for_each(|node| lose_power(cluster, node));
+                for node in 0..size {
+                    lose_power(cluster, node);
+                }
             }
             Fault::WrongCluster | Fault::OldVersion | Fault::RepeatedHello | Fault::CutOffHello | Fault::Impostor => {
                 bad_hello::greet_badly(cluster, kind, (node, other), rng)?;

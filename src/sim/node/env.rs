@@ -399,7 +399,7 @@ impl SimEnvironment {
             Arrival::Accepted(..) | Arrival::Users(_) => {}
             Arrival::Connected(connection) => self.sockets.connected(local, connection, machine.identity()),
             Arrival::DialFailed(connection, failure) => {
-                inputs.extend(self.sockets.closed(local, connection, failure).map(Into::into))
+                inputs.extend(self.sockets.closed(local, connection, failure).map(Into::into));
             }
             Arrival::Frame(connection, bytes) => match self.gateway.port(connection) {
                 Some(port) => {
@@ -467,7 +467,7 @@ impl SimEnvironment {
                     let node = Node { machine, host: &self.sockets };
                     match frame {
                         Frame::Subscribers(report) => {
-                            gateway.front::<RedisFront>().on_peer_subscribers(from, *report, local)
+                            gateway.front::<RedisFront>().on_peer_subscribers(from, *report, local);
                         }
                         Frame::Debug { line } => {
                             self.shared.counts.borrow_mut().mark("questions of peers");
@@ -744,7 +744,7 @@ impl Environment<SimFile> for SimEnvironment {
     fn worked(&mut self, steps: u64) {
         let time = Duration::from_nanos(steps * STEP_NANOS);
         self.now = self.now + time;
-        self.worked = self.worked + time;
+        self.worked += time;
     }
 
     fn sliced(&mut self, _: Duration) {}

@@ -34,7 +34,9 @@ impl Executor for BeforeReceipts {
         for unit in &mut program.units {
             if let Body::Transaction { commands, .. } = &mut unit.body {
                 let requeues = commands.iter_mut().filter(|words| words[0] == receipts::REQUEUE.name);
-                requeues.for_each(|words| words[0] = "synod.unknown".into());
+                for words in requeues {
+                    words[0] = "synod.unknown".into();
+                }
             }
         }
         self.0.run(&program.encode(), view)

@@ -45,7 +45,7 @@ impl Cache {
                     match &push[..] {
                         [_, Reply::Null] => self.entries.clear(),
                         [_, Reply::Array(keys)] => {
-                            self.entries.retain(|key, _| !keys.contains(&Reply::Bulk(key.clone())))
+                            self.entries.retain(|key, _| !keys.contains(&Reply::Bulk(key.clone())));
                         }
                         _ => return Err(wrong()),
                     }

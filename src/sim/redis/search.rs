@@ -93,7 +93,9 @@ impl Problem {
             if write.sent <= horizon && state.applied & 1 << index == 0 {
                 let mut next = state.clone();
                 next.applied |= 1 << index;
-                write.commands.iter().for_each(|command| drop(next.model.run(command)));
+                for command in &write.commands {
+                    next.model.run(command);
+                }
                 successors.push(next);
             }
         }

@@ -60,7 +60,7 @@ fn scene(out: &mut Diagram, scene: &LineKind, across: &str, why: &str) {
             Transit::Lost(reason) => out.lost(from, to, &format!("{} ({reason})", shortened(text))),
         },
         LineKind::Event { host: Some(host), text } | LineKind::Detail { host, text } => {
-            out.note(host, &folded(&shortened(text)))
+            out.note(host, &folded(&shortened(text)));
         }
         LineKind::Event { host: None, text } => out.note(across, &folded(&shortened(text))),
         LineKind::Violation { text } => out.note(across, &[folded(&format!("VIOLATION {text}")), folded(why)].concat()),

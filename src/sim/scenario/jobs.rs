@@ -363,7 +363,9 @@ impl Run {
         }
         let last = std::mem::take(&mut client.jobs).into_iter().rev().take(REPEATS_MAX);
         if self.has_faults() {
-            last.for_each(|job| *self.repeats_allowed.entry(job).or_default() += 1);
+            for job in last {
+                *self.repeats_allowed.entry(job).or_default() += 1;
+            }
         }
     }
 
@@ -408,7 +410,9 @@ fn violation(text: String) -> Violation {
 impl Scenario {
     /// Sets `--redis-redeliver` for the nodes that start from now on.
     pub fn set_redis_redeliver(&mut self, prefix: &str) {
-        self.world.cluster.nodes.iter_mut().for_each(|node| node.queues = vec![QueuePrefix::Name(prefix.into())]);
+        for node in &mut self.world.cluster.nodes {
+            node.queues = vec![QueuePrefix::Name(prefix.into())];
+        }
     }
 
     /// Closes the client's end of a connection.

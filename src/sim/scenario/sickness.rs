@@ -83,7 +83,9 @@ impl SickCluster {
             settings.part_bytes = PART_BYTES;
             settings.piece_bytes = PART_BYTES as u32;
         });
-        scenario.world.cluster.nodes.iter_mut().for_each(|node| node.byte_scale = SCALE as u64);
+        for node in &mut scenario.world.cluster.nodes {
+            node.byte_scale = SCALE as u64;
+        }
         SickCluster {
             scenario,
             periodic: BTreeMap::new(),

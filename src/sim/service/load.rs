@@ -85,7 +85,9 @@ impl Service<'_> {
         let has_slow_disks = self.is_rare(2);
         for node in &mut self.world.cluster.nodes {
             node.redis_timeout = TIMEOUT;
-            node.process.iter_mut().for_each(|process| process.env.set_redis_timeout(TIMEOUT));
+            if let Some(process) = &mut node.process {
+                process.env.set_redis_timeout(TIMEOUT);
+            }
         }
         let leader = self.world.cluster.leader().expect("the cluster is healthy");
         let bytes_per_second = self.scale.bytes(BYTES_PER_SECOND_MIN) * [1, 1, 2, 4][self.rng.usize(..4)];
@@ -232,7 +234,9 @@ impl Load<'_> {
         self.world.cluster.shared.counts.borrow_mut().mark(EVENTS[2]);
         for (_, node) in self.world.cluster.nodes.iter_mut().enumerate().filter(|(index, _)| *index != self.leader) {
             node.speed = DiskSpeed::between(SLOW_SYNC_US, SLOW_SYNC_US);
-            node.process.iter_mut().for_each(|process| process.turn.never_block());
+            if let Some(process) = &mut node.process {
+                process.turn.never_block();
+            }
         }
     }
 
@@ -259,7 +263,9 @@ impl Load<'_> {
             self.world.cluster.majority().iter().map(|node| self.connect(self.host, *node, Dialect::Redis)),
         );
         self.world.run_for(MOMENT)?;
-        large.iter_mut().zip(commands).for_each(|(writer, (_, command))| self.send(self.host + 1, writer, command));
+        for (writer, (_, command)) in large.iter_mut().zip(commands) {
+            self.send(self.host + 1, writer, command);
+        }
         while large.iter().chain(&small).any(Writer::is_waiting) {
             self.world.run_for(MOMENT)?;
             require(self.elections() == elections, "progress-is-no-timeout", || {
@@ -294,7 +300,9 @@ impl Load<'_> {
             }
         }
         for (host, writers) in [(self.host, small), (self.host + 1, large)] {
-            writers.iter().for_each(|writer| disconnect(&mut self.world.cluster, host, writer.connection));
+            for writer in &writers {
+                disconnect(&mut self.world.cluster, host, writer.connection);
+            }
         }
         Ok(())
     }

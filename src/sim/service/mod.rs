@@ -160,7 +160,9 @@ impl Service<'_> {
     /// Takes a step without the connections of earlier ones, whose commands would take the memory.
     fn step<T>(&mut self, name: &str, step: impl FnOnce(&mut Self) -> Result<T, Violation>) -> Result<T, Violation> {
         self.world.cluster.log(|| format!("the service phase goes on with {name}"));
-        [self.host, self.host + 1].into_iter().for_each(|host| self.world.cluster.disconnect_all(host));
+        for host in [self.host, self.host + 1] {
+            self.world.cluster.disconnect_all(host);
+        }
         self.world.cluster.sockets.clear();
         step(self)
     }
@@ -226,7 +228,11 @@ impl Service<'_> {
                 }
                 delay = STEADY;
             }
-            Cause::FullDisks => nodes.for_each(|node| world.cluster.nodes[node].free_disk()),
+            Cause::FullDisks => {
+                for node in nodes {
+                    world.cluster.nodes[node].free_disk();
+                }
+            }
             Cause::FullBuffers => {
                 for node in nodes {
                     world.cluster.arrive(node, Arrival::MemoryShortage(if is_on { 3 } else { 0 }, PATIENCE))?;
@@ -234,7 +240,9 @@ impl Service<'_> {
             }
             Cause::Cut { since } if is_on => {
                 for from in nodes.clone() {
-                    nodes.clone().for_each(|to| world.cluster.network.cut(from, to, world.cluster.now));
+                    for to in nodes.clone() {
+                        world.cluster.network.cut(from, to, world.cluster.now);
+                    }
                 }
                 delay = since;
             }

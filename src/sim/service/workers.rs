@@ -76,7 +76,9 @@ impl Service<'_> {
         let [producer, waiters @ ..] = self.connect_to([leader, leader, follower])?;
         let list = key("turns");
         let mut served = [0; 2];
-        waiters.into_iter().for_each(|waiter| self.send(waiter, &["BLPOP", &list, "0"]));
+        for waiter in waiters {
+            self.send(waiter, &["BLPOP", &list, "0"]);
+        }
         for _ in 0..TURNS {
             self.world.run_for(TURN_TIME)?;
             self.ask(producer, &["RPUSH", &list, "job"], ORDINARY)?;

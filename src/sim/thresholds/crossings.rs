@@ -173,6 +173,8 @@ impl Crossings {
             self.has_rewritten = true;
         }
         self.keys = turn.machine().state().keys();
-        self.crossed.drain(..).for_each(|name| counts.mark(name));
+        for name in self.crossed.drain(..) {
+            counts.mark(name);
+        }
     }
 }

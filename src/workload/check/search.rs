@@ -289,7 +289,7 @@ impl Search {
         }
         match precondition {
             Precondition::Is(wanted) => {
-                self.add_chains(index, earliest_end, wanted, &mut Vec::new(), &mut vec![wanted])
+                self.add_chains(index, earliest_end, wanted, &mut Vec::new(), &mut vec![wanted]);
             }
             // Only the current value does not fit, so any unknown operation that changes it is enough.
             Precondition::Not(_) => {

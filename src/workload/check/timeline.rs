@@ -75,7 +75,7 @@ impl fmt::Display for Violation {
             Some(why) if self.key.is_null() => writeln!(f, "{why}:")?,
             Some(why) => writeln!(f, "key {}: {why}:", short_value(&self.key))?,
             None => {
-                writeln!(f, "key {}: {needed} of its {all} operations contradict each other:", short_value(&self.key))?
+                writeln!(f, "key {}: {needed} of its {all} operations contradict each other:", short_value(&self.key))?;
             }
         }
         text(self, f)?;

@@ -76,7 +76,9 @@ const TABLE: [Row; 9] = [
         line: "sync files k/ --split",
         work: Work::WritesKeys,
         prepare: |site| {
-            (0..STRINGS).for_each(|number| site.write(&format!("files/{number:04}"), NEW));
+            for number in 0..STRINGS {
+                site.write(&format!("files/{number:04}"), NEW);
+            }
             keys_of(&(old_hash() + &strings(NEW)))
         },
         read: in_cluster,
@@ -310,7 +312,9 @@ mod slow {
     fn every_command_meets_every_disturbance() {
         let selected = std::env::var("DISTURBED").unwrap_or_default();
         for row in TABLE.iter().filter(|row| selected.split(',').any(|name| row.line.starts_with(name))) {
-            DISTURBANCES.into_iter().for_each(|disturbance| meet(row.line, disturbance));
+            for disturbance in DISTURBANCES {
+                meet(row.line, disturbance);
+            }
         }
     }
 }

@@ -118,7 +118,9 @@ fn an_undo_takes_back_what_the_model_does() {
     client.txn(Txn::of(Action::grant(LEASE, Duration::from_secs(3600)))).expect("granted");
     let mut model = Model(vec![Revision::default()]);
     for _ in 0..ROUNDS {
-        (0..rng.usize(1..5)).for_each(|_| model.write(&mut rng, &mut client));
+        for _ in 0..rng.usize(1..5) {
+            model.write(&mut rng, &mut client);
+        }
         // Earlier undos are among these revisions.
         let recent = model.last().saturating_sub(7) + 1..=model.last();
         let first = rng.usize(recent);

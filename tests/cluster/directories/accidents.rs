@@ -47,7 +47,9 @@ impl Before {
         put(&mut cluster, "old");
         for _ in 0..count {
             // Enough for several segments, so that the second snapshot truncates the log.
-            (0..70).for_each(|_| _ = debug(&mut cluster, FIRST, &format!("put filler {}", "x".repeat(1000))));
+            for _ in 0..70 {
+                debug(&mut cluster, FIRST, &format!("put filler {}", "x".repeat(1000)));
+            }
             debug(&mut cluster, VICTIM, "snapshot");
             cluster.run_for(ELECTS);
         }

@@ -61,10 +61,14 @@ impl Directories {
         let copy = |cluster: &Scenario| Vec::from_iter(ids().into_iter().map(|id| cluster.directory(id)));
         let mut own = Scenario::unchecked(SIZE.into(), 1);
         start_all(&mut own);
-        (0..10).for_each(|_| put(&mut own, "old"));
+        for _ in 0..10 {
+            put(&mut own, "old");
+        }
         let older_backup = restored(&mut own);
         let old = copy(&own);
-        ids().into_iter().for_each(|id| own.kill(id));
+        for id in ids() {
+            own.kill(id);
+        }
         start_all(&mut own);
         put(&mut own, "new");
         let newest_backup = restored(&mut own);
@@ -74,7 +78,9 @@ impl Directories {
         start_all(&mut other);
         put(&mut other, "foreign");
         let short_foreign_backup = restored(&mut other);
-        (0..30).for_each(|_| put(&mut other, "foreign"));
+        for _ in 0..30 {
+            put(&mut other, "foreign");
+        }
         let long_foreign_backup = restored(&mut other);
         let own = copy(&own);
         let foreign = copy(&other);
@@ -107,7 +113,9 @@ fn ids() -> Vec<NodeId> {
 }
 
 fn start_all(cluster: &mut Scenario) {
-    cluster.ids().into_iter().for_each(|id| cluster.start(id));
+    for id in cluster.ids() {
+        cluster.start(id);
+    }
     cluster.run_for(SETTLES);
 }
 
@@ -299,20 +307,26 @@ fn copies_from_before_the_founding_found_a_cluster_with_another_id() {
     for seed in [1, 2] {
         let mut cluster = Scenario::unchecked(3, seed);
         let copies = Vec::from_iter(cluster.ids().into_iter().map(|id| {
-            backup.iter().for_each(|backup| cluster.set_directory(id, backup.fork()));
+            for backup in &backup {
+                cluster.set_directory(id, backup.fork());
+            }
             cluster.start(id);
             cluster.kill(id);
             (id, cluster.directory(id))
         }));
         let [first, second] = [(); 2].map(|()| {
-            copies.iter().for_each(|(id, copy)| cluster.set_directory(*id, copy.fork()));
+            for (id, copy) in &copies {
+                cluster.set_directory(*id, copy.fork());
+            }
             start_all(&mut cluster);
             put(&mut cluster, "new");
             cluster.machine(FIRST).expect("it runs").identity().cluster_id()
         });
         assert_ne!(first, second, "seed {seed}");
         // The new incarnations are durable.
-        cluster.ids().into_iter().for_each(|id| cluster.kill(id));
+        for id in cluster.ids() {
+            cluster.kill(id);
+        }
         start_all(&mut cluster);
         assert_eq!((get(&mut cluster, FIRST, "").as_deref(), cluster.status(FIRST).generation), (Some("new"), 1));
         backup = Some(restored(&mut cluster));
@@ -345,7 +359,9 @@ fn an_unfounded_node_with_a_roster_keeps_its_members() {
     let mut cluster = Scenario::unchecked(3, 1);
     let latency = Duration::from_millis(20);
     cluster.set_latency(latency, latency);
-    cluster.ids().into_iter().for_each(|id| cluster.start(id));
+    for id in cluster.ids() {
+        cluster.start(id);
+    }
     let holds_roster =
         |cluster: &Scenario| cluster.machine(FIRST).is_some_and(|machine| machine.identity().cluster_id() != 0);
     cluster.run_until(SETTLES, holds_roster).expect("it meets its peers");

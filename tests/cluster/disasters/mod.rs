@@ -146,7 +146,9 @@ table! {
         cause: |site| {
             site.stop(&[1, 2]);
             site.run("rm -f /data/*/snap-*.snap");
-            (1..=2).for_each(|node| flip_bit(site, node));
+            for node in 1..=2 {
+flip_bit(site, node);
+}
             site.start_all();
         },
         steps: &[
@@ -163,7 +165,9 @@ table! {
             site.run("synod init --restored 1=db1:7001 2=db2:7001 3=db3:7001; synod put c 3");
             site.wait_until_healthy();
             site.stop(&[1, 2, 3]);
-            (1..=3).for_each(|node| flip_bit(site, node));
+            for node in 1..=3 {
+flip_bit(site, node);
+}
             site.start_all();
         },
         steps: &[

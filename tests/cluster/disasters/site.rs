@@ -84,7 +84,9 @@ impl Site {
 
     /// Starts nodes with the usual flags.
     pub(super) fn start(&mut self, ids: &[u16]) {
-        ids.iter().for_each(|id| self.start_with(*id, ""));
+        for id in ids {
+            self.start_with(*id, "");
+        }
     }
 
     pub(super) fn start_with(&mut self, id: u16, flags: &str) {

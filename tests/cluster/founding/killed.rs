@@ -111,10 +111,14 @@ fn kill_and_repeat(held: Step, restarted: &[u16]) {
 #[test]
 fn a_command_that_is_killed_after_any_step_is_finished_by_its_repeat() {
     let steps = [Step::Trial(2), Step::Trial(3), Step::Roster(1), Step::Roster(2), Step::Roster(3), Step::Count];
-    steps.into_iter().for_each(|held| kill_and_repeat(held, &[]));
+    for held in steps {
+        kill_and_repeat(held, &[]);
+    }
 }
 
 #[test]
 fn the_repeat_also_finishes_if_the_nodes_have_restarted_meanwhile() {
-    [Step::Roster(2), Step::Roster(3)].into_iter().for_each(|held| kill_and_repeat(held, &NODES));
+    for held in [Step::Roster(2), Step::Roster(3)] {
+        kill_and_repeat(held, &NODES);
+    }
 }

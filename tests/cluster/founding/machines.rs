@@ -52,7 +52,9 @@ impl Node {
 
     fn start(settings: Settings, origin: Origin, recovered: Vec<Record>) -> Node {
         let mut machine = Machine::new(settings.clone());
-        recovered.iter().for_each(|record| machine.recover(record.clone()).expect("the node has written it"));
+        for record in &recovered {
+            machine.recover(record.clone()).expect("the node has written it");
+        }
         machine.begin_from(origin).expect("the roster fits the data");
         let mut directives = Vec::new();
         machine.start(NOW, &mut directives);
@@ -224,7 +226,9 @@ impl Node {
 impl Clone for Node {
     fn clone(&self) -> Node {
         let mut copy = Node::start(self.settings.clone(), self.origin, self.recovered.clone());
-        self.inputs.iter().for_each(|input| drop(copy.step(input.clone())));
+        for input in &self.inputs {
+            copy.step(input.clone());
+        }
         Node { synced: self.synced, waiting: self.waiting.clone(), ..copy }
     }
 }

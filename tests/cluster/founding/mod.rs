@@ -35,7 +35,9 @@ fn waiting(all: u16, running: u16, join: &[u16], flags: &[&str]) -> TestCluster 
     let mut cluster = support::prepare(all, flags);
     cluster.set_uses_join(true);
     cluster.set_listed(join.to_vec());
-    (1..=running).for_each(|id| start(&mut cluster, id));
+    for id in 1..=running {
+        start(&mut cluster, id);
+    }
     cluster
 }
 
@@ -88,8 +90,12 @@ fn a_cluster_is_founded_once_and_waits_for_a_restore_when_all_data_is_lost() {
     start(&mut cluster, 1);
     wait_for_voter(&mut cluster, 1);
 
-    (1..=3).for_each(|id| empty(&mut cluster, id));
-    (1..=3).for_each(|id| start(&mut cluster, id));
+    for id in 1..=3 {
+        empty(&mut cluster, id);
+    }
+    for id in 1..=3 {
+        start(&mut cluster, id);
+    }
     synod(&cluster, &recorded).shows(3, "restore a backup and run `synod init --restored`");
     wait_for_reason(&mut cluster, 1, "waits for a cluster");
 
@@ -146,11 +152,17 @@ fn init_changes_nothing_until_the_list_is_right_and_every_join_address_answers()
 fn nodes_switch_from_cluster_to_join_with_one_address_for_all() {
     let mut cluster = support::start_default_cluster(3, &[]);
     synod(&cluster, "put color blue").shows(0, "OK");
-    (1..=3).for_each(|id| wait_for_voter(&mut cluster, id));
-    (1..=3).for_each(|id| _ = cluster.kill_node(id));
+    for id in 1..=3 {
+        wait_for_voter(&mut cluster, id);
+    }
+    for id in 1..=3 {
+        cluster.kill_node(id);
+    }
     cluster.set_uses_join(true);
     cluster.set_listed(vec![1]);
-    (1..=3).for_each(|id| start(&mut cluster, id));
+    for id in 1..=3 {
+        start(&mut cluster, id);
+    }
     // No directory has an address yet: nodes 2 and 3 learn each other's from node 1.
     cluster.wait_for_status(2, |status| status["peers_up"].as_array().is_some_and(|peers| peers.len() == 2));
     cluster.kill_node(1);
@@ -201,8 +213,12 @@ fn a_request_waits_for_a_new_look_up_of_a_name() {
 fn emptied_nodes_lead_to_a_survivor_that_is_in_no_list() {
     let mut cluster = waiting(3, 3, &[1, 2], &[]);
     synod(&cluster, &init(&cluster, &[1, 2, 3])).shows(0, "is initialized");
-    (1..=2).for_each(|id| empty(&mut cluster, id));
-    (1..=2).for_each(|id| start(&mut cluster, id));
+    for id in 1..=2 {
+        empty(&mut cluster, id);
+    }
+    for id in 1..=2 {
+        start(&mut cluster, id);
+    }
     wait_for_reason(&mut cluster, 1, "remembered by n3");
     cluster.wait_for("the advice to salvage", |cluster| synod(cluster, "status").text().contains("salvage"));
 }

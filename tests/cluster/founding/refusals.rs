@@ -34,7 +34,9 @@ fn assert_accepts(node: &mut Node, init: &InitRequest, join: &[&Node]) {
 fn recovering() -> Node {
     let mut nodes = [1, 2, 3].map(Node::waiting);
     let init = init_of(&nodes.each_ref());
-    nodes.iter_mut().for_each(|node| assert_accepts(node, &init, &[]));
+    for node in &mut nodes {
+        assert_accepts(node, &init, &[]);
+    }
     let [first, second, third] = &mut nodes;
     meet(second, first);
     meet(second, third);

@@ -42,13 +42,17 @@ impl Clients {
 
     /// Waits until every client is served again.
     pub(super) fn wait_for_progress(&self, cluster: &mut TestCluster) {
-        self.threads.iter().for_each(|thread| thread.wait_for_more(cluster, 2));
+        for thread in &self.threads {
+            thread.wait_for_more(cluster, 2);
+        }
     }
 
     /// No operation has failed, and every client has seen what it must.
     pub(super) fn finish(self, cluster: &mut TestCluster) {
         self.wait_for_progress(cluster);
-        self.threads.into_iter().for_each(|thread| _ = thread.finish());
+        for thread in self.threads {
+            thread.finish();
+        }
         self.load.finish();
     }
 }
@@ -110,7 +114,7 @@ fn redis(sentinels: Vec<SocketAddr>) -> impl FnMut() -> bool {
         };
         assert!((last + 1..=last + 1 + in_doubt).contains(&value), "{value} follows {last}");
         connection = Some(open);
-        in_doubt = in_doubt - (value - last - 1);
+        in_doubt -= value - last - 1;
         last = value;
         true
     }

@@ -112,7 +112,9 @@ fn nodes_that_advertise_a_wrong_address_keep_the_one_that_works() {
         operator.cluster.set_flags(flags.collect());
         operator.launch(&[id], &[1]);
     };
-    (1..=3).for_each(|id| launch(&mut operator, id));
+    for id in 1..=3 {
+        launch(&mut operator, id);
+    }
     operator.run("synod init 1=db1:7001 2=db2:7001");
     let replace = "synod members replace 2 3=db3:7001";
     let shown = operator.run(replace);

@@ -123,7 +123,9 @@ impl Operator {
 
     pub(super) fn stop_all_but(&mut self, kept: &[u16]) {
         let others = self.cluster.ids().into_iter().filter(|id| !kept.contains(id));
-        others.for_each(|id| self.stop(id));
+        for id in others {
+            self.stop(id);
+        }
     }
 
     pub(super) fn wait_until_ready(&mut self, id: u16) {

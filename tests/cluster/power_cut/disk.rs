@@ -72,7 +72,9 @@ impl Disk {
         let mut disk = Disk { root: id_of(&root.metadata().unwrap()), inodes: BTreeMap::new(), ignored, library };
         disk.add(root);
         disk.read();
-        disk.inodes.values_mut().for_each(|inode| inode.synced = inode.cached.clone());
+        for inode in disk.inodes.values_mut() {
+            inode.synced = inode.cached.clone();
+        }
         disk
     }
 

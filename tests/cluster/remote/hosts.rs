@@ -76,12 +76,16 @@ fn a_laptop_that_reaches_all_nodes_needs_one_endpoint() {
     site.shell(&site.hosts[1]).expect_all_tools_work();
 
     // The endpoint loses its peers, which the laptop still reaches.
-    site.hosts[1..].iter().for_each(|host| host.block(&site.hosts[0]));
+    for host in &site.hosts[1..] {
+        host.block(&site.hosts[0]);
+    }
     let status = shell.expect("status", 0, &["no quorum\n", " leader "]);
     assert!(!status.contains("down"), "{status}");
     shell.expect("doctor", 1, &["all nodes answer", "node 1: it cannot connect to node 2"]);
     shell.expect("verify", 0, &["equal: n1 n2 n3 agree"]);
-    site.hosts[1..].iter().for_each(|host| host.unblock(&site.hosts[0]));
+    for host in &site.hosts[1..] {
+        host.unblock(&site.hosts[0]);
+    }
 
     shell.expect_divergence_is_found();
     let diverged = site.shell(&site.laptop).with("SYNOD_ENDPOINTS", "10.0.0.3:7001");
@@ -120,7 +124,9 @@ fn behind_a_firewall_an_admin_reaches_all_nodes_through_one() {
         guest.expect(line, 3, &["requires the admin right"]);
     }
 
-    site.hosts[1..].iter().for_each(|host| host.block(&site.laptop));
+    for host in &site.hosts[1..] {
+        host.block(&site.laptop);
+    }
     admin.expect("status", 0, &["asked through n1"]);
     guest.expect("debug 2 status", 5, &["timed out", "requires the admin right"]);
     admin.expect_all_tools_work();

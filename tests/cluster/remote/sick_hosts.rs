@@ -8,7 +8,9 @@ use std::time::Duration;
 
 fn expect_sick_leader_is_replaced(illness: Illness) {
     let Some(cluster) = SickHosts::start(Store::Synod(Path::new(SYNODD))) else { return };
-    (0..3).for_each(|node| wait_for("a first write", || cluster.put(node, None, 1).is_some()));
+    for node in 0..3 {
+        wait_for("a first write", || cluster.put(node, None, 1).is_some());
+    }
     let sick = cluster.wait_for_leader();
     let healthy = (sick + 1) % 3;
     cluster.with_illness(sick, illness, || {

@@ -391,7 +391,9 @@ fn the_keyboard_steps_explains_and_takes_another_course_on_a_phone_with_a_slow_l
     playground.set_link(Some(200));
     playground.browser.eval("document.getElementById('scenario').focus()");
     let right = json!({ "type": "rawKeyDown", "key": "ArrowRight", "code": "ArrowRight", "windowsVirtualKeyCode": 39 });
-    (0..6).for_each(|_| drop(playground.browser.call("Input.dispatchKeyEvent", right.clone())));
+    for _ in 0..6 {
+        playground.browser.call("Input.dispatchKeyEvent", right.clone());
+    }
     playground.wait();
     playground.assert_shows("#position-text", "step 6 of 9");
     let are_in_view = "['[data-node=\"3\"]', '#waiting', '#network .primary', '#drawing .token'].every((selector) => {

@@ -386,7 +386,9 @@ fn the_services_outlast_an_outage() {
     scene.wait_until("all register", has_instances);
     scene.cluster.kill_all();
     scene.cluster.rest(Duration::from_secs(16));
-    (1..=3).for_each(|node| scene.cluster.start_node(node).expect("it starts"));
+    for node in 1..=3 {
+        scene.cluster.start_node(node).expect("it starts");
+    }
     scene.cluster.wait_for_leader();
 
     let invoices = |scene: &Scene| services.iter().map(|[_, leader, ..]| scene.numbers(*leader).len()).sum::<usize>();
@@ -497,7 +499,9 @@ fn the_audit_file_resumes_where_a_snapshot_ends() {
         backup.arg(scene.directory.path().join(format!("{node}.snap"))).run().ok();
     }
     scene.cluster.kill_all();
-    (1..=3).for_each(|node| scene.cluster.start_node(node).expect("it starts"));
+    for node in 1..=3 {
+        scene.cluster.start_node(node).expect("it starts");
+    }
     scene.client().put("b", "1").expect("the cluster answers");
     scene.start("audit log");
     scene.wait_until("the next change is written", |scene| scene.read("log").contains(r#""key":"b""#));

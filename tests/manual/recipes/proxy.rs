@@ -176,7 +176,9 @@ fn behind_nginx_no_write_runs_twice_or_is_wrongly_reported_as_not_done() {
     // reported as unknown.
     let until = now() + 3 * PATIENCE;
     for (round, id) in cluster.ids().into_iter().cycle().enumerate() {
-        writers.iter().for_each(|writer| writer.wait_for_more(&mut cluster, 3));
+        for writer in &writers {
+            writer.wait_for_more(&mut cluster, 3);
+        }
         if round >= 3 && check(&cluster, &writes).len() == KINDS.len() {
             break;
         }
@@ -185,11 +187,15 @@ fn behind_nginx_no_write_runs_twice_or_is_wrongly_reported_as_not_done() {
         for _ in 0..3 {
             assert_eq!(send(address, "GET /v1", &[], "").0, 200, "a read goes to the next node");
         }
-        writers.iter().for_each(|writer| writer.wait_for_more(&mut cluster, 3));
+        for writer in &writers {
+            writer.wait_for_more(&mut cluster, 3);
+        }
         cluster.start_node(id).unwrap();
         cluster.wait_for_quorum(id);
         cluster.rest(Duration::from_secs(3)); // until `fail_timeout` has passed, which nginx counts in whole seconds
     }
-    writers.into_iter().for_each(|writer| _ = writer.finish());
+    for writer in writers {
+        writer.finish();
+    }
     check(&cluster, &writes);
 }

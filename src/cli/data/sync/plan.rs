@@ -50,9 +50,9 @@ pub(super) fn steps(mut folder: Folder, entries: &[Entry], prefix: &[u8], may_de
     let mut steps = Vec::new();
     for entry in entries {
         if entry.key.strip_prefix(prefix).is_some_and(is_ignored) {
-            folder.ignored.push(entry.key.clone())
+            folder.ignored.push(entry.key.clone());
         } else {
-            steps.extend(compare(entry, folder.files.remove(&entry.key), may_delete))
+            steps.extend(compare(entry, folder.files.remove(&entry.key), may_delete));
         }
     }
     for (key, new) in folder.files {

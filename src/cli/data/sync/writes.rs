@@ -66,7 +66,9 @@ pub(super) fn write(client: &mut Client, writes: &[&Step], written: &mut Written
 /// The writes of the keys that are `left`, beginning with those that free the most. Both keys of a renamed file are in one group.
 fn freeing_first<'a>(writes: &[&'a Step], left: &BTreeSet<&Bytes>) -> VecDeque<Vec<&'a Step>> {
     let mut groups = moves::groups(writes);
-    groups.iter_mut().for_each(|group| group.retain(|step| left.contains(&step.key)));
+    for group in &mut groups {
+        group.retain(|step| left.contains(&step.key));
+    }
     groups.retain(|group| !group.is_empty());
     groups.sort_by_key(|group| growth_bytes(group));
     groups.into()

@@ -133,9 +133,9 @@ impl Writer<'_> {
                 test => *test == Test::of_version(value.as_ref().map_or(0, |value| value.version)),
             };
             if write.conditions.iter().all(holds) {
-                batch.push(write)
+                batch.push(write);
             } else {
-                self.skip(write, CHANGED)
+                self.skip(write, CHANGED);
             }
         }
         Ok(batch.len() < before)

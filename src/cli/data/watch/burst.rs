@@ -23,7 +23,7 @@ impl Burst {
 
     pub(super) fn add(&mut self, change: KeyChange) {
         self.last = change;
-        self.count = self.count + 1;
+        self.count += 1;
     }
 
     /// Adds changes until there was none for the time `quiet`. `wait` is the longest time between two calls of `is_stopped`.

@@ -33,7 +33,9 @@ fn shown(bytes: &[u8]) -> BTreeMap<String, String> {
             Content::Collection(kind, tree) => {
                 let mut lines = Lines::new(b"k", *kind as u8, None).unwrap();
                 let mut line = Vec::new();
-                tree.iter().for_each(|(subkey, value)| lines.push(subkey, value, &mut line));
+                for (subkey, value) in tree.iter() {
+                    lines.push(subkey, value, &mut line);
+                }
                 lines.finish(&mut line);
                 let line = String::from_utf8(line).unwrap();
                 let again = Entry::parse_line(&line, &mut Default::default(), &mut None);

@@ -36,7 +36,9 @@ impl Line {
             scans: 0,
         };
         // Later ones have lower ids, so the order of the keys is not that of the queue.
-        (0..count).for_each(|index| line.add(Claim::new(key(), "", count - index, TTL).queued()));
+        for index in 0..count {
+            line.add(Claim::new(key(), "", count - index, TTL).queued());
+        }
         line
     }
 
@@ -54,7 +56,9 @@ impl Line {
             // The last waiter is the fastest.
             for (index, slot) in self.claims.iter_mut().enumerate().rev() {
                 let Some(claim) = slot else { continue };
-                removed.iter().for_each(|change| claim.on_change(change));
+                for change in &removed {
+                    claim.on_change(change);
+                }
                 while let Step::Run(op) = claim.next(self.now) {
                     self.requests += 1;
                     self.scans += usize::from(matches!(op, RequestOp::Query(Query::Range(_))));
@@ -155,7 +159,9 @@ fn a_waiter_that_leaves_delays_nobody_and_a_silent_one_loses_its_place() {
 fn a_dead_waiter_with_a_long_ttl_blocks_the_lock_for_half_a_minute() {
     for version in [2, 3] {
         let mut line = Line::of(0, version);
-        (0..3).for_each(|id| line.add(Claim::new(key(), "", id, Duration::from_secs(3_600)).queued()));
+        for id in 0..3 {
+            line.add(Claim::new(key(), "", id, Duration::from_secs(3_600)).queued());
+        }
         line.pass(Duration::from_secs(60));
         line.claims[1] = None;
         assert_eq!(line.drain(), [0]);
@@ -181,7 +187,9 @@ fn a_first_waiter_whose_place_has_expired_does_not_overtake() {
 fn the_queue_waits_for_a_holder_that_ignores_it_and_moves_when_the_lock_is_broken() {
     let mut line = Line::of(0, 3);
     line.log.write(put_if_absent("lock/job", "other"));
-    (0..3).for_each(|id| line.add(Claim::new(key(), "", id, TTL).queued()));
+    for id in 0..3 {
+        line.add(Claim::new(key(), "", id, TTL).queued());
+    }
     assert!(line.holder.is_none());
     for next in 0..3 {
         line.run(RequestOp::Write(del("lock/job")));

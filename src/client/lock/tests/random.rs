@@ -175,7 +175,9 @@ impl World {
             mem::take(&mut self.messages).into_iter().partition(|message| message.arrives_at <= self.now_ms);
         self.messages = later;
         let arrived: Vec<Message> = arrived;
-        arrived.into_iter().for_each(|message| self.apply(message));
+        for message in arrived {
+            self.apply(message);
+        }
     }
 
     fn apply(&mut self, message: Message) {
@@ -247,9 +249,9 @@ impl World {
             self.receive(index, pending.sent, now, end);
         }
         if self.processes[index].hold.is_some() {
-            self.work(index, now)
+            self.work(index, now);
         } else {
-            self.claim(index, now)
+            self.claim(index, now);
         }
     }
 

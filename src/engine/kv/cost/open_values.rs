@@ -38,33 +38,39 @@ impl OpenValues {
     pub(crate) fn note(&mut self, op: &Op) {
         match op {
             Op::Put { key, value, .. } | Op::Cas { key, value, .. } => self.add(key, value.len(), 0),
-            Op::Txn(txn) => txn.actions().for_each(|action| {
-                let bytes = written_bytes_max(action).unwrap_or(0);
-                match action.describe().operation {
-                    Operation::WriteValue(Written::Suffix) => self.add(action.key(), 0, bytes),
-                    Operation::WriteValue(
-                        Written::Whole | Written::Part { .. } | Written::Sum { .. } | Written::DecimalSum,
-                    )
-                    | Operation::ReadKey
-                    | Operation::ChangeKey
-                    | Operation::CreateLease
-                    | Operation::ChangeLease => self.add(action.key(), bytes, 0),
+            Op::Txn(txn) => {
+                for action in txn.actions() {
+                    let bytes = written_bytes_max(action).unwrap_or(0);
+                    match action.describe().operation {
+                        Operation::WriteValue(Written::Suffix) => self.add(action.key(), 0, bytes),
+                        Operation::WriteValue(
+                            Written::Whole | Written::Part { .. } | Written::Sum { .. } | Written::DecimalSum,
+                        )
+                        | Operation::ReadKey
+                        | Operation::ChangeKey
+                        | Operation::CreateLease
+                        | Operation::ChangeLease => self.add(action.key(), bytes, 0),
+                    }
                 }
-            }),
-            Op::Effects(effects) => effects.iter().for_each(|effect| match effect {
-                Effect::Put { key, value, .. } => self.add(key, value.len(), 0),
-                Effect::Write { key, offset, part } => self.add(key, offset as usize + part.len(), 0),
-                Effect::Copy { to, .. } => self.add(to, SMALL_VALUE_BYTES_MAX, 0),
-                Effect::SetDeadline { .. }
-                | Effect::Remove { .. }
-                | Effect::Create { .. }
-                | Effect::SetKind { .. }
-                | Effect::Insert { .. }
-                | Effect::Cut { .. }
-                | Effect::Publish { .. }
-                | Effect::ShardPublish { .. }
-                | Effect::Event { .. } => {}
-            }),
+            }
+            Op::Effects(effects) => {
+                for effect in effects.iter() {
+                    match effect {
+                        Effect::Put { key, value, .. } => self.add(key, value.len(), 0),
+                        Effect::Write { key, offset, part } => self.add(key, offset as usize + part.len(), 0),
+                        Effect::Copy { to, .. } => self.add(to, SMALL_VALUE_BYTES_MAX, 0),
+                        Effect::SetDeadline { .. }
+                        | Effect::Remove { .. }
+                        | Effect::Create { .. }
+                        | Effect::SetKind { .. }
+                        | Effect::Insert { .. }
+                        | Effect::Cut { .. }
+                        | Effect::Publish { .. }
+                        | Effect::ShardPublish { .. }
+                        | Effect::Event { .. } => {}
+                    }
+                }
+            }
             Op::Open | Op::Close | Op::Settle | Op::Del { .. } | Op::Load(_) | Op::Program(_) => {}
         }
     }
@@ -139,7 +145,9 @@ mod tests {
     fn the_keys_take_bounded_memory_and_no_length_is_forgotten() {
         let mut values = OpenValues::default();
         let key = usize::to_be_bytes;
-        (0..KEYS_MAX + 100).for_each(|number| values.add(&key(number), 100 + number, 0));
+        for number in 0..KEYS_MAX + 100 {
+            values.add(&key(number), 100 + number, 0);
+        }
         assert_eq!(values.by_key.len(), KEYS_MAX);
         let longest = |number| OpenLength::of(&key(number), [&values]).bytes_max(0);
         assert_eq!([0, KEYS_MAX].map(longest), [100, KEYS_MAX + 199]);

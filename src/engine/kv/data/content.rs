@@ -150,7 +150,9 @@ pub(in crate::kv) fn of_reply(id: u128, number: u64, valid_until: Option<LogTime
     }
     if let Answer::Txn(txn) = &done.answer {
         let carried = txn.answers.iter().filter_map(ActionAnswer::carried);
-        carried.for_each(|carried| digest.bytes(&carried.value));
+        for carried in carried {
+            digest.bytes(&carried.value);
+        }
     }
     digest.value()
 }

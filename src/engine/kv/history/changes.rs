@@ -345,7 +345,9 @@ mod tests {
         changes.fit_memory(Some(80 << 20));
         changes.begin_after(0);
         for (revisions, value) in [(1..100_000, None), (100_000..100_100, Some(&value[..]))] {
-            revisions.for_each(|revision| changes.push((revision, Mark::NONE), key(b'k', 1), value, None));
+            for revision in revisions {
+                changes.push((revision, Mark::NONE), key(b'k', 1), value, None);
+            }
             let empty_bytes = (changes.recent.capacity() - changes.recent.len()) * size_of::<Recorded>();
             assert!((4 << 20..=5 << 20).contains(&changes.bytes), "{} bytes", changes.bytes);
             assert!(empty_bytes < changes.bytes / 4, "{empty_bytes} bytes are empty");
@@ -385,7 +387,9 @@ mod tests {
         let value = vec![b'v'; 1 << 20];
         for (revisions, value) in [(1..=1, &value[..1]), (2..=41, &value[..]), (42..=42, &value[..1])] {
             changes.share(&Bytes::from_static(b"entry"));
-            revisions.for_each(|revision| changes.push((revision, Mark::NONE), key(b'k', 1), Some(value), None));
+            for revision in revisions {
+                changes.push((revision, Mark::NONE), key(b'k', 1), Some(value), None);
+            }
         }
         changes.on_turn(Time(29_000_000_000));
         assert_eq!(revisions(&changes, 0), Some(Vec::from_iter(1..=42)));
@@ -398,7 +402,9 @@ mod tests {
         let mut changes = Changes::default();
         let value = vec![b'v'; 1 << 20];
         changes.share(&Bytes::from_static(b"entry"));
-        (1..=120).for_each(|revision| changes.push((revision, Mark::NONE), key(b'k', 1), Some(&value), None));
+        for revision in 1..=120 {
+            changes.push((revision, Mark::NONE), key(b'k', 1), Some(&value), None);
+        }
         assert!(changes.bytes <= (1 + COPIED_PER_BOUND) * CHANGES_BYTES_MAX + value.len());
         assert_eq!(revisions(&changes, 119), Some(vec![120]));
     }

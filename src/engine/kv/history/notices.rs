@@ -93,7 +93,9 @@ impl Notices {
     /// Gives the notices of a program their revision, which is known only after its last effect.
     pub(in crate::kv) fn end_program(&mut self, revision: u64) {
         let first = self.recent.len() - std::mem::take(&mut self.unfinished);
-        self.recent.range_mut(first..).for_each(|notice| notice.revision = revision);
+        for notice in self.recent.range_mut(first..) {
+            notice.revision = revision;
+        }
         self.forget(Slot::ZERO);
     }
 

@@ -108,7 +108,9 @@ impl Overlay {
     /// An empty overlay that frees the collections of this one in later turns.
     pub(crate) fn into_empty(mut self, seed: u64) -> Overlay {
         let mut garbage = self.garbage;
-        self.keys.drain().for_each(|(_, pending)| draft::retire(pending.draft, &mut garbage));
+        for (_, pending) in self.keys.drain() {
+            draft::retire(pending.draft, &mut garbage);
+        }
         Overlay { garbage, layer_bytes_max: self.layer_bytes_max, ..Overlay::new(seed, 0) }
     }
 
@@ -117,7 +119,11 @@ impl Overlay {
         match op {
             Op::Put { key, .. } | Op::Del { key, .. } | Op::Cas { key, .. } => self.mark_key(slot, key.as_ref()),
             Op::Load(load) => self.mark_key(slot, load.key.as_ref()),
-            Op::Txn(txn) => txn.actions().for_each(|action| self.mark_action(slot, action)),
+            Op::Txn(txn) => {
+                for action in txn.actions() {
+                    self.mark_action(slot, action);
+                }
+            }
             Op::Open | Op::Close | Op::Settle | Op::Program(_) | Op::Effects(_) => {}
         }
     }
@@ -171,7 +177,9 @@ impl Overlay {
         self.lease_mark.take_if(|slot| *slot <= applied);
         if self.changed.back().is_some_and(|(slot, _)| *slot <= applied) {
             self.changed.clear();
-            self.keys.drain().for_each(|(_, pending)| draft::retire(pending.draft, &mut self.garbage));
+            for (_, pending) in self.keys.drain() {
+                draft::retire(pending.draft, &mut self.garbage);
+            }
         }
         while let Some(key) = pop_applied(&mut self.changed, applied) {
             if let Some(place) = self.keys.find(&key).filter(|place| self.keys.at(*place).1.slot <= Some(applied)) {

@@ -294,7 +294,9 @@ impl Drafts for UnitKeys<'_> {
     }
 
     fn insert(&mut self, at: Located<'_>, run: &[Element<'_>]) {
-        run.iter().for_each(|(subkey, value)| self.overlay.garbage.note_element(subkey, value));
+        for (subkey, value) in run {
+            self.overlay.garbage.note_element(subkey, value);
+        }
         self.change_elements(at, 0, |elements, touched| elements.insert_all(run, touched));
     }
 

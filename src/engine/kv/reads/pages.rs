@@ -93,7 +93,7 @@ impl State {
             if self.hides(stored) {
                 filling.skipped += 1;
             } else {
-                filling.push(self, (key, stored), range.content, now)
+                filling.push(self, (key, stored), range.content, now);
             }
         });
     }
@@ -182,8 +182,8 @@ mod tests {
         while let Some(query) = next {
             let page = state.query(&query, LogTime(0));
             keys.extend(keys_of(&page));
-            pages = pages + 1;
-            count = count + page.count;
+            pages += 1;
+            count += page.count;
             next = query.after(&page);
         }
         (keys, pages, count)

@@ -247,8 +247,8 @@ impl State {
             && self.store.revision() < self.revision_max
             && let Some(expired) = self.store.expire_next(now, &mut self.digest)
         {
-            keys = keys + expired.keys.max(1);
-            bytes = bytes + expired.bytes;
+            keys += expired.keys.max(1);
+            bytes += expired.bytes;
             self.expired_keys += expired.keys;
         }
     }

@@ -202,7 +202,9 @@ impl<'a, B: AsRef<[u8]>> PendingChange<'a, B> {
                 if guards_keys {
                     let expiries = changes.keys.values().flatten().filter_map(|new| new.expiry);
                     let deadlines = expiries.filter_map(|expiry| expiry.lifetime().own_deadline());
-                    deadlines.for_each(|deadline| timeline.guard(deadline));
+                    for deadline in deadlines {
+                        timeline.guard(deadline);
+                    }
                 }
                 for (_, lease) in changes.leases.remaining() {
                     timeline.guard(lease.deadline);

@@ -93,8 +93,8 @@ impl Store {
             });
             self.commit_draft(&key, changed, was_removed, index == 0);
             self.recent.note_program();
-            index = index + 1;
-            bytes = bytes + size;
+            index += 1;
+            bytes += size;
         }
         keys.shrink(KEPT_KEYS);
         self.staging = keys;
@@ -130,7 +130,7 @@ impl Store {
                 self.set(key, &value, shared, expiry, is_new);
             }
             Some((Content::Collection(collection), expiry)) => {
-                self.set(key, b"", Some(stored::Content::Collection(collection)), expiry, is_new)
+                self.set(key, b"", Some(stored::Content::Collection(collection)), expiry, is_new);
             }
             None if self.remove(key, Calendar::mark_write) => {}
             // The program created the key and removed it. A transaction that watches it must notice that.
@@ -216,7 +216,9 @@ impl Drafts for Staged<'_> {
         if let Some(collection) = self.edit(at).and_then(Draft::collection) {
             collection.insert(run);
         }
-        run.iter().for_each(|(subkey, value)| self.store.garbage.note_element(subkey, value));
+        for (subkey, value) in run {
+            self.store.garbage.note_element(subkey, value);
+        }
     }
 
     fn cut(&mut self, at: Located<'_>, rank: usize, count: usize) {

@@ -43,7 +43,9 @@ fn set_drawn(store: &mut Store, model: &mut Model, rng: &mut Rng) {
     let mut entry = Entry { version: store.revision, expiry, value: Vec::new(), elements: Vec::new() };
     if let Some(collection) = &mut collection {
         entry.elements = (0..rng.u8(30..36)).map(|index| (vec![index], vec![rng.u8(..)])).collect();
-        entry.elements.iter().for_each(|(key, value)| collection.insert(&[(key, value)]));
+        for (key, value) in &entry.elements {
+            collection.insert(&[(key, value)]);
+        }
     } else {
         entry.value = vec![rng.u8(..); [0, 5, 5, 1024, 1025][rng.usize(..5)]];
     }
@@ -60,7 +62,7 @@ fn read_slice(store: &mut Store, read: &mut Vec<(Vec<u8>, Entry)>) -> bool {
             ItemRef::Key { key, value, expiry } => read.push((key.into(), entry(value.version, expiry, value.value))),
             ItemRef::Collection { key, head } => read.push((key.into(), entry(head.version, head.expiry, b""))),
             ItemRef::Element { subkey, value } => {
-                read.last_mut().unwrap().1.elements.push((subkey.into(), value.into()))
+                read.last_mut().unwrap().1.elements.push((subkey.into(), value.into()));
             }
             _ => {}
         }

@@ -92,7 +92,9 @@ impl Order {
             self.runs.push(Run::default());
             self.runs.len() as RunId - 1
         });
-        run.slots.iter().for_each(|(_, place)| self.by_place[*place as usize] = id);
+        for (_, place) in &run.slots {
+            self.by_place[*place as usize] = id;
+        }
         self.runs[id as usize] = run;
         self.by_floor.insert(floor(bound), id);
     }
@@ -208,7 +210,9 @@ impl Run {
         let [first, .., last] = self.slots[..] else { return };
         let prefix = Prefix::between(keys.key_at(first.1), keys.key_at(last.1));
         if std::mem::replace(&mut self.prefix, prefix) != prefix {
-            self.slots.iter_mut().for_each(|(head, place)| *head = prefix.head(keys.key_at(*place)));
+            for (head, place) in &mut self.slots {
+                *head = prefix.head(keys.key_at(*place));
+            }
         }
     }
 }

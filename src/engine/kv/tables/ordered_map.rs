@@ -443,7 +443,9 @@ mod tests {
         let keys = 40 * MANY_SHARDS as u64;
         let mut map = map_of([1, keys + 7].into_iter());
         let room = 2 * keys as usize; // no shard has more than twice its share
-        (0..=MANY_SHARDS).for_each(|part| map.reserve(part, room));
+        for part in 0..=MANY_SHARDS {
+            map.reserve(part, room);
+        }
         let capacities = |map: &OrderedMap<Entry>| map.index.iter().map(HashTable::capacity).collect::<Vec<_>>();
         let before = capacities(&map);
         assert!(before.iter().all(|capacity| *capacity >= 80), "{before:?}");

@@ -50,7 +50,9 @@ impl Model {
         for revision in self.copies.len() as u64..state.revision() {
             let mut copy = self.copies.last().unwrap().clone();
             let expired = state.changes_after(revision - 1).unwrap().filter(|change| change.revision() == revision);
-            expired.for_each(|change| drop(copy.remove(change.key())));
+            for change in expired {
+                copy.remove(change.key());
+            }
             self.copies.push(copy);
         }
         let entries = state.query(&Query::Range(Range::default().with_types()), log.now).entries;
@@ -124,7 +126,9 @@ fn old_reads_and_previous_values_are_those_of_the_model() {
                 assert_eq!(entries, expected, "seed {seed}: {query:?} at {revision}");
             }
         }
-        (0..model.log.state.revision()).for_each(|_| model.log.state.link_history(3));
+        for _ in 0..model.log.state.revision() {
+            model.log.state.link_history(3);
+        }
         let state = &model.log.state;
         let changes = Vec::from_iter(state.changes_after(state.oldest_revision()).unwrap());
         let listed = Vec::from_iter(state.past_changes(state.oldest_revision()).unwrap());
@@ -147,7 +151,9 @@ fn pages_are_bounded_among_many_deleted_and_newer_keys() {
     let keys =
         |prefix| Vec::from_iter((0..PAGE_KEYS_MAX + 5).map(|number| Bytes::from(format!("{prefix}{number:05}"))));
     let mut write = |prefix, action: fn(Bytes) -> Action| {
-        keys(prefix).chunks(1_000).for_each(|keys| transact(&mut log, keys.iter().cloned().map(action)));
+        for keys in keys(prefix).chunks(1_000) {
+            transact(&mut log, keys.iter().cloned().map(action));
+        }
         log.state.revision()
     };
     let revision = write("a", |key| Action::put(key, ""));
@@ -173,7 +179,9 @@ fn pages_are_bounded_among_many_deleted_and_newer_keys() {
 fn the_gap_of_a_restore_has_no_history() {
     let mut store = store::Store::default();
     store.history.set_budget(HISTORY_BYTES);
-    (0..2).for_each(|_| store.commit(store::single::Change::Set { key: b"k", value: b"v" }));
+    for _ in 0..2 {
+        store.commit(store::single::Change::Set { key: b"k", value: b"v" });
+    }
     store.set_revision(REVISION_GAP);
     assert_eq!(store.history.bytes(), 0);
     store.commit(store::single::Change::Remove { key: b"k" });

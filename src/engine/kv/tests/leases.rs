@@ -308,7 +308,9 @@ fn a_snapshot_has_the_leases_of_its_slot_and_continues_like_the_original() {
         println!("seed {seed}");
         let mut log = Programs::new();
         let mut rng = Rng::with_seed(seed);
-        (0..20).for_each(|_| random_step(&mut log, &mut rng));
+        for _ in 0..20 {
+            random_step(&mut log, &mut rng);
+        }
         let summary = log.state.summary();
         let still = snapshot(&mut log, |_| {});
         let mut loader = Loader::new(summary, State::new());
@@ -326,7 +328,9 @@ fn a_snapshot_has_the_leases_of_its_slot_and_continues_like_the_original() {
             steps += 1;
         });
         assert_eq!(changing, still);
-        (0..steps).for_each(|_| random_step(&mut copy, &mut same));
+        for _ in 0..steps {
+            random_step(&mut copy, &mut same);
+        }
         assert_eq!(copy.state.summary(), log.state.summary());
         assert_eq!(copy.state.usage(), log.state.usage());
     }

@@ -324,7 +324,9 @@ fn reload(replay: &mut Replay, meanwhile: &[(u64, Vec<Drawn>)]) -> (Summary, Sta
         }
     }
     let mut loader = Loader::new(summary, State::new());
-    items.into_iter().for_each(|item| loader.add(item).expect("in order"));
+    for item in items {
+        loader.add(item).expect("in order");
+    }
     (summary, loader.finish().expect("a snapshot can be loaded"))
 }
 
@@ -347,7 +349,9 @@ proptest! {
     fn a_state_that_is_loaded_from_a_snapshot_goes_on_in_the_same_way(log in any_log(), cut in 0..25usize) {
         let (before, after) = log.split_at(cut.min(log.len()));
         let mut replay = Replay::new();
-        before.iter().for_each(|(pause, drawn)| replay.entry(*pause, drawn));
+        for (pause, drawn) in before {
+replay.entry(*pause, drawn);
+}
         let model = replay.model.clone();
         let now = replay.now;
         let numbers = replay.numbers.clone();
@@ -355,7 +359,9 @@ proptest! {
         prop_assert_eq!(state.summary(), summary);
         let mut loaded = Replay { state, model, now, numbers };
         loaded.check_keys();
-        after.iter().for_each(|(pause, drawn)| loaded.entry(*pause, drawn));
+        for (pause, drawn) in after {
+loaded.entry(*pause, drawn);
+}
         loaded.check_keys();
         let left = Slot(before.len() as u64 + after.len() as u64);
         if replay.state.applied() == left {

@@ -169,7 +169,9 @@ fn the_overlay_predicts_the_state_whatever_the_effects() {
             for _ in 0..3 {
                 let before = dump(&mut run);
                 run.begin_unit().unwrap();
-                (0..rng.u8(..6)).for_each(|_| run.emit(random_effect(&mut rng, now)).unwrap());
+                for _ in 0..rng.u8(..6) {
+                    run.emit(random_effect(&mut rng, now)).unwrap();
+                }
                 if rng.u8(..4) == 0 {
                     run.undo_unit();
                     assert_eq!(dump(&mut run), before);
@@ -314,7 +316,9 @@ fn effects_decode_as_they_were_encoded_and_damaged_ones_never_panic() {
     for _ in 0..200 {
         let all: Vec<Effect> = (0..8).map(|_| random_effect(&mut rng, LogTime(100))).collect();
         let mut writer = EffectWriter::default();
-        all.iter().for_each(|effect| writer.push(*effect).unwrap());
+        for effect in &all {
+            writer.push(*effect).unwrap();
+        }
         let mut bytes = writer.finish().to_vec();
         assert_eq!(EffectReader::new(&bytes).collect::<Result<Vec<_>, _>>(), Ok(all));
         let at = rng.usize(..bytes.len().min(64));
@@ -364,7 +368,9 @@ fn five_thousand_keys_with_one_deadline_take_five_revisions_and_expire_in_one_or
     other.state = state;
     for log in [&mut *log, &mut other] {
         log.now.0 += 10;
-        (0..10).for_each(|_| drop(log.entry(&[])));
+        for _ in 0..10 {
+            log.entry(&[]);
+        }
         assert_eq!(log.state.keys(), 0);
     }
     assert_eq!(log.state.digest(), other.state.digest());
@@ -559,7 +565,9 @@ fn a_long_unit_is_undone_without_restoring_each_element() {
     keys.commit();
     let at = keys.locate(b"k");
     let before = format!("{:?}", keys.stored(at));
-    (0..4_000).for_each(|_| store::draft::apply(pop, keys.locate(b"k"), &mut keys));
+    for _ in 0..4_000 {
+        store::draft::apply(pop, keys.locate(b"k"), &mut keys);
+    }
     assert!(keys.overlay.journal.change_count() < 1_000);
     keys.undo();
     assert_eq!(format!("{:?}", keys.stored(at)), before);
@@ -592,7 +600,9 @@ fn a_program_may_return_to_any_of_its_many_keys() {
     let mut log = Programs::new();
     let predicted = log.run(|view| {
         for elements in [0..2, 2..3] {
-            (0..40).rev().for_each(|key| fill(view, &[key], elements.clone()));
+            for key in (0..40).rev() {
+                fill(view, &[key], elements.clone());
+            }
         }
         dump(view)
     });

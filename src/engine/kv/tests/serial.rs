@@ -285,9 +285,11 @@ fn programs_and_native_writes_in_open_slots_have_the_results_of_a_serial_run() {
                 leader.apply();
             }
         }
-        (0..leader.open.len()).for_each(|_| leader.apply());
-        waited = waited + leader.waited;
-        overlapped = overlapped + leader.overlapped;
+        for _ in 0..leader.open.len() {
+            leader.apply();
+        }
+        waited += leader.waited;
+        overlapped += leader.overlapped;
     }
     assert!(waited > 1_000 && overlapped > 1_000, "{waited} and {overlapped}");
 }

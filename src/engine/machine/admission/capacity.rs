@@ -327,7 +327,9 @@ mod tests {
     #[test]
     fn log_cache_yields_to_small_keys() {
         let mut log = crate::kv::testing::ClientLog::new();
-        (0..100).for_each(|key| _ = log.write(crate::kv::testing::put_of(key.to_string(), "1")));
+        for key in 0..100 {
+            log.write(crate::kv::testing::put_of(key.to_string(), "1"));
+        }
         let usage = log.state.usage();
         let mut capacity = Capacity::new(&Parts::of(3).settings);
         for (spare_bytes, is_explicit, expected) in

@@ -129,7 +129,7 @@ impl Clients {
             None => self.reads.refuse_all(agreement.why_no_leader(), agreement, directives),
             Some(_) if !self.reads.need_index(now) => {}
             Some(leader) if has_read_index(leader, agreement) => {
-                self.reads.request_index(now, leader, confirmation(), out)
+                self.reads.request_index(now, leader, confirmation(), out);
             }
             Some(_) => self.forward_reads(now, agreement, directives),
         }

@@ -255,9 +255,9 @@ impl Clients {
     ) -> Result<(), Outcome> {
         let bytes = request_bytes(&request);
         if request.op.is_stale_read() {
-            self.queue_limits.check_stale_read(self.waiting().reads)?
+            self.queue_limits.check_stale_read(self.waiting().reads)?;
         } else {
-            self.check_queues(bytes)?
+            self.check_queues(bytes)?;
         }
         if let RequestOp::Write(Op::Open) = request.op {
             places::check_session(state, request.session.id)?;

@@ -286,10 +286,14 @@ impl Programs {
     fn mark_native_writes(&mut self, batch: &Batch, slot: Slot) {
         for (slot, entry) in self.unmarked.drain(..) {
             let content = body::content::<&[u8]>(&entry).expect("entries-decode: this node has checked its entry");
-            content.commands().iter().for_each(|command| self.overlay.mark(slot, &command.op));
+            for command in content.commands() {
+                self.overlay.mark(slot, &command.op);
+            }
         }
         if let Some(bytes) = self.unmarked_from.take() {
-            batch.commands_since(bytes).for_each(|command| self.overlay.mark(slot, &command.op));
+            for command in batch.commands_since(bytes) {
+                self.overlay.mark(slot, &command.op);
+            }
         }
     }
 }

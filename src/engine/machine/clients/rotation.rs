@@ -64,7 +64,9 @@ impl<T> Rotation<T> {
     /// Shows `visit` all items, which keep their places.
     pub(super) fn for_each(&mut self, visit: &mut impl FnMut(&mut T)) {
         self.items.iter_mut().for_each(&mut *visit);
-        self.groups.values_mut().for_each(|group| group.for_each(visit));
+        for group in self.groups.values_mut() {
+            group.for_each(visit);
+        }
     }
 
     /// Moves the items that are `is_taken` to `taken`.

@@ -377,7 +377,9 @@ impl SlowQueue {
                 }
             }
         };
-        self.full.writes().for_each(|writes| writes.for_each(&mut |waiting| vacate(waiting, true)));
+        for writes in self.full.writes() {
+            writes.for_each(&mut |waiting| vacate(waiting, true));
+        }
         for others in self.second.waiting.iter_mut().chain([&mut self.full.waiting[Kind::Read as usize]]) {
             others.for_each(&mut |waiting| vacate(waiting, false));
         }

@@ -97,7 +97,7 @@ impl Node {
     fn end_turn(&mut self) -> Vec<Message> {
         let mut out = std::mem::take(&mut self.out);
         self.with(|clients, agreement, directives| {
-            clients.request_read_index(NOW, agreement, || None, &mut out, directives)
+            clients.request_read_index(NOW, agreement, || None, &mut out, directives);
         });
         let sent = out.drain().map(|output| match output {
             Output::Send { to: PEER, message } => message,
@@ -170,7 +170,7 @@ fn a_follower_forwards_a_write_and_reads_at_the_index_that_the_leader_sends() {
         let state = State::under(synod_paxos::rules::Rules::KEPT, 1);
         let mut out = Outbox::default();
         node.with(|clients, agreement, directives| {
-            clients.reads.answer(agreement, (&state, &mut clients.runner), || (None, LogTime(0)), &mut out, directives)
+            clients.reads.answer(agreement, (&state, &mut clients.runner), || (None, LogTime(0)), &mut out, directives);
         });
         node.outcomes()
     };
@@ -257,7 +257,7 @@ fn at_a_higher_ballot_of_the_same_leader_only_lost_batches_are_unknown() {
     }
     node.role = Role::Leader(Ballot { round: 2, node: OWN });
     node.with(|clients, agreement, directives| {
-        clients.on_agreement(NOW, agreement, |slot, _| slot == Slot(1), directives)
+        clients.on_agreement(NOW, agreement, |slot, _| slot == Slot(1), directives);
     });
     let code = Code::LeaderLost;
     assert_eq!(node.outcomes(), [Outcome::Unknown { code }]);
@@ -278,7 +278,7 @@ fn a_batch_is_unknown_if_another_entry_was_chosen_in_its_slot() {
         let applied = vec![Applied::Refused(crate::kv::Refusal::SessionExpired)];
         let state = State::under(synod_paxos::rules::Rules::KEPT, 1);
         node.with(|clients, agreement, directives| {
-            clients.writes.answer(batch, ((&chosen, &commands), applied), &state, agreement, directives)
+            clients.writes.answer(batch, ((&chosen, &commands), applied), &state, agreement, directives);
         });
         let unknown = node.outcomes().into_iter().find_map(|outcome| match outcome {
             Outcome::Unknown { code } => Some(code),
@@ -301,8 +301,12 @@ fn large_requests_leave_a_quarter_of_the_queue_to_small_ones() {
         node.clients.check_queues(request_bytes(&Request::without_session(put(16 << 20)))).is_ok(),
         "the largest fits"
     );
-    (0..4).for_each(|number| node.request(client(number), put(1_000_000)));
+    for number in 0..4 {
+        node.request(client(number), put(1_000_000));
+    }
     assert!(matches!(node.outcomes()[..], [Outcome::NotDone { code: Code::Busy, .. }]));
-    (4..100).for_each(|number| node.request(client(number), put(10_000)));
+    for number in 4..100 {
+        node.request(client(number), put(10_000));
+    }
     assert_eq!((node.outcomes(), node.clients.waiting().writes), (vec![], 99));
 }

@@ -101,9 +101,9 @@ impl WriteQueue {
             self.pass_first_long(write.service_since, write.bytes);
         }
         if is_long || self.long == 0 {
-            self.queue.push_back(write)
+            self.queue.push_back(write);
         } else {
-            self.queue.insert(self.len() - self.long, write)
+            self.queue.insert(self.len() - self.long, write);
         }
         self.long += usize::from(is_long);
     }
@@ -117,7 +117,7 @@ impl WriteQueue {
             *passed += bytes;
         } else {
             first.service_since = service_time; // otherwise its long wait would get short writes refused
-            self.long = self.long - 1;
+            self.long -= 1;
             self.passed = None;
         }
     }
@@ -269,7 +269,9 @@ mod tests {
         for (short, expected) in [(60_000, [3, 7]), (100, [11, 23])] {
             let mut queue = WriteQueue::default();
             let mut turns = Vec::new();
-            [LONG, LONG, short].into_iter().for_each(|bytes| queue.push(write(bytes, Time::ZERO), bytes == LONG));
+            for bytes in [LONG, LONG, short] {
+                queue.push(write(bytes, Time::ZERO), bytes == LONG);
+            }
             for turn in 1..100 {
                 let now = Time::from_millis(10 * turn);
                 queue.push(write(short, now), false);

@@ -323,7 +323,9 @@ impl Writes {
                 reply(requester, refusal, agreement, directives);
             }
         }
-        passed.into_iter().rev().for_each(|write| self.queue.push_front(write));
+        for write in passed.into_iter().rev() {
+            self.queue.push_front(write);
+        }
     }
 
     /// The next write that fits into the batch. A program whose turn in the slow queue has come goes first.

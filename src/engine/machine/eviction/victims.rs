@@ -113,7 +113,9 @@ impl Victims {
     /// The keys in order, as slices of one allocation.
     pub(super) fn names(&self) -> impl Iterator<Item = Bytes> {
         let mut joined = Vec::with_capacity(self.key_bytes);
-        self.keys.iter().for_each(|key| joined.extend_from_slice(key));
+        for key in &self.keys {
+            joined.extend_from_slice(key);
+        }
         let mut joined = Bytes::from(joined);
         self.keys.iter().map(move |key| joined.split_to(key.len()))
     }

@@ -114,7 +114,7 @@ impl Identity {
         }
         self.weakness = self.weakness.or(self.own_weakness(hello, peer));
         if self.founding.has_founded() {
-            self.members.hear_of(&members::config_of(peer))
+            self.members.hear_of(&members::config_of(peer));
         } else {
             self.excluded_by = Some(peer.node);
         }

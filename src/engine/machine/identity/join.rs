@@ -131,9 +131,9 @@ impl Identity {
             // they belong to its cluster.
             hints.extend(answer.addresses.iter().filter(|_| peer.founded || !is_founded));
             if !is_founded && peer.founded && config_of(peer).lists(own) {
-                drop(invited.insert(peer.node))
+                invited.insert(peer.node);
             } else {
-                self.on_excluded(&answer.hello)
+                self.on_excluded(&answer.hello);
             }
         }
         for (node, address) in hints {
@@ -189,7 +189,9 @@ impl Identity {
         survey: &Survey,
         written: u64,
     ) -> Result<Records, InitRefusal> {
-        self.join.iter_mut().for_each(|join| join.requested = None);
+        if let Some(join) = &mut self.join {
+            join.requested = None;
+        }
         let roster = request.roster();
         if self.founding.roster() == roster {
             return Ok(Records::new()); // a founded peer has supplied this roster meanwhile

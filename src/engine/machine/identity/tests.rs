@@ -16,7 +16,9 @@ const ALL: [NodeId; 3] = [OWN, PEER, NodeId(3)];
 /// A node of three, started with leases, after the recovery of these records.
 fn recovered(read_back: impl IntoIterator<Item = Record>) -> Identity {
     let mut identity = identity_of(OWN);
-    read_back.into_iter().for_each(|record| identity.recover(record));
+    for record in read_back {
+        identity.recover(record);
+    }
     identity
 }
 
@@ -65,7 +67,9 @@ fn a_hello_that_was_meant_for_another_node_is_refused_with_or_without_its_receiv
     let records = [Record::Lease(646), Record::Roster(founded.roster), Record::Founded];
     let mut peer = identity_of(PEER);
     let met = Record::Peer { node: meant, incarnation, start };
-    records.iter().cloned().chain([met]).for_each(|record| peer.recover(record));
+    for record in records.iter().cloned().chain([met]) {
+        peer.recover(record);
+    }
     for receiver in [Some(meant), None] {
         let mut hello = peer.hello_to(Some(meant));
         if let HelloKind::Node(node) = &mut hello.kind {

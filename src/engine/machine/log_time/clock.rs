@@ -59,7 +59,9 @@ mod tests {
     #[test]
     fn stamps_within_a_millisecond_of_each_other_do_not_slow_the_clock() {
         let mut clock = LogClock::new(LogTime(7), micros(0));
-        (1..=5_000).for_each(|step| clock.rebase(micros(300 * step), Duration::MAX));
+        for step in 1..=5_000 {
+            clock.rebase(micros(300 * step), Duration::MAX);
+        }
         assert_eq!(clock.read(micros(1_500_000), Duration::MAX), LogTime(1_507));
     }
 

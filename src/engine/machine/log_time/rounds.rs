@@ -44,7 +44,9 @@ mod tests {
     fn a_round_is_never_taken_for_younger_than_it_is_and_memory_is_bounded() {
         let ms = |ms: u64| Boottime(ms * 1_000_000);
         let mut rounds = RecentRounds::new(Duration::from_secs(1));
-        (1..=5_000).for_each(|round| rounds.on_heartbeat(round, ms(round)));
+        for round in 1..=5_000 {
+            rounds.on_heartbeat(round, ms(round));
+        }
         assert!(rounds.begun.len() <= 101, "{} records", rounds.begun.len());
         assert_eq!(rounds.begun(4_995, ms(5_000)), Some(ms(4_991)));
         assert_eq!(rounds.begun(4_005, ms(5_000)), Some(ms(4_001)));

@@ -168,7 +168,9 @@ fn a_unit_past_a_limit_has_no_effect_and_its_error_names_the_way_out() {
         );
     }
     let reserve = cluster.machine(leader).settings.disk_reserve;
-    (1..=3).for_each(|id| cluster.set_free_bytes(NodeId(id), reserve + (3 << 20)));
+    for id in 1..=3 {
+        cluster.set_free_bytes(NodeId(id), reserve + (3 << 20));
+    }
     cluster.run(SOON);
     assert_eq!(write(&mut cluster, leader, "spread k 40"), "the disks of a quorum are full;");
     assert_eq!(cluster.machine(leader).state().keys(), 0);
@@ -178,7 +180,9 @@ fn a_unit_past_a_limit_has_no_effect_and_its_error_names_the_way_out() {
 fn each_large_write_meets_the_disk_check_with_its_true_size() {
     let (mut cluster, leader) = started();
     let reserve = cluster.machine(leader).settings.disk_reserve;
-    (1..=3).for_each(|id| cluster.set_free_bytes(NodeId(id), reserve + 19_000_000));
+    for id in 1..=3 {
+        cluster.set_free_bytes(NodeId(id), reserve + 19_000_000);
+    }
     cluster.run(SOON);
     let puts = ["a", "b", "c"].map(|key| cluster.write(leader, put_of(key, vec![0; 8_000_000])));
     cluster.run(SOON);
@@ -186,7 +190,9 @@ fn each_large_write_meets_the_disk_check_with_its_true_size() {
 
     // Deletes may use most of the reserve, and writes that add data none of it.
     for (free_bytes, refusal) in [(reserve, None), (reserve / 4, Some(Code::NoSpace))] {
-        (1..=3).for_each(|id| cluster.set_free_bytes(NodeId(id), free_bytes));
+        for id in 1..=3 {
+            cluster.set_free_bytes(NodeId(id), free_bytes);
+        }
         cluster.run(SOON);
         let writes = [put_of("d", "x"), Op::Del { key: "a".into(), want_previous: false }];
         let writes = writes.map(|op| cluster.write(leader, op));
@@ -220,7 +226,9 @@ fn a_unit_is_limited_by_the_least_free_memory() {
     cluster.quotas.insert(small, Quota { bytes: 30 << 20, is_explicit: true });
     cluster.stop_node(small);
     cluster.start_node(small, 4);
-    (1..=3).for_each(|id| cluster.measure_memory(NodeId(id), memory(900)));
+    for id in 1..=3 {
+        cluster.measure_memory(NodeId(id), memory(900));
+    }
     cluster.run(SOON);
     assert_eq!(write(&mut cluster, leader, "stretch k 25"), ";");
 

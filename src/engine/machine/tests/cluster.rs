@@ -112,7 +112,9 @@ impl Cluster {
         self.carry_out(id, directives);
         self.sync(id);
         let others: Vec<NodeId> = self.nodes.keys().copied().filter(|other| *other != id).collect();
-        others.into_iter().for_each(|other| self.connect(id, other));
+        for other in others {
+            self.connect(id, other);
+        }
     }
 
     /// Ends the process of a node. Its records stay.
@@ -331,7 +333,7 @@ impl Cluster {
                 Directive::SendPing { to, nonce } => self.send(to, from, Input::Pong { from: to, nonce }),
                 Directive::AuthorOfForward(named) => author = Some(named),
                 Directive::SendFreeMemory { to, bytes, usage } => {
-                    self.send(from, to, Input::FreeMemory { from, bytes, usage })
+                    self.send(from, to, Input::FreeMemory { from, bytes, usage });
                 }
                 Directive::Forward { to, relay, request, heartbeat, .. } => {
                     let input = match author.take() {
@@ -370,9 +372,9 @@ impl Cluster {
             return;
         }
         if self.holds.as_ref().is_some_and(|holds| holds(to, &input)) {
-            self.held.push((to, input))
+            self.held.push((to, input));
         } else {
-            self.inputs.push_back((to, input))
+            self.inputs.push_back((to, input));
         }
     }
 

@@ -356,7 +356,9 @@ fn a_full_queue_takes_no_element_and_can_drain() {
     assert_eq!(write(&mut cluster, leader, "pop q; pop q"), "a;b;");
 
     let reserve = cluster.machine(leader).settings.disk_reserve;
-    (1..=3).for_each(|id| cluster.set_free_bytes(NodeId(id), reserve / 2));
+    for id in 1..=3 {
+        cluster.set_free_bytes(NodeId(id), reserve / 2);
+    }
     cluster.run(SOON);
     let leader = cluster.leader();
     assert_eq!(write(&mut cluster, leader, "add q e; pop q"), "the disks of a quorum are full;c;");

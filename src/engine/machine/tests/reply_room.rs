@@ -240,7 +240,9 @@ fn a_user_with_replies_of_mixed_sizes_leaves_room_for_the_large_ones_of_others()
 #[test]
 fn the_cost_of_a_batch_includes_its_authors() {
     let (mut cluster, leader) = started();
-    others(leader).into_iter().for_each(|node| cluster.stop_node(node));
+    for node in others(leader) {
+        cluster.stop_node(node);
+    }
     for (id, user) in [(1, None), (2, Some(1)), (3, None)] {
         let write = write(&cluster, id, FIRST, small());
         cluster.submit(leader, user, write);

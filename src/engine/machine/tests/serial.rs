@@ -61,7 +61,9 @@ fn a_leader_with_open_slots_gives_the_replies_of_a_serial_run() {
             cluster.deliver();
             let machine = cluster.machine(leader);
             open_most = open_most.max(machine.replica().first_open().0 - machine.state().applied().0 - 1);
-            (0..rng.u8(..6)).for_each(|_| cluster.release_oldest());
+            for _ in 0..rng.u8(..6) {
+                cluster.release_oldest();
+            }
         }
         cluster.release();
         cluster.run(Duration::from_millis(200));
@@ -71,9 +73,9 @@ fn a_leader_with_open_slots_gives_the_replies_of_a_serial_run() {
         for write in &writes {
             let value = model.entry(write.key).or_default();
             if write.is_program {
-                assert_eq!(done(&cluster, write).answer, Answer::Program(format!("{value};").into()))
+                assert_eq!(done(&cluster, write).answer, Answer::Program(format!("{value};").into()));
             } else {
-                value.clear()
+                value.clear();
             }
             value.push(write.value);
         }

@@ -142,7 +142,9 @@ fn beside_a_thousand_faulty_connections_new_ones_are_served() {
         // At the first burst, and when its requests are refused and come again.
         for pause_ms in [0, 600] {
             flood.run(pause_ms);
-            ordinary.iter().for_each(|ask| flood.assert_serves_newcomer(ask, 500));
+            for ask in &ordinary {
+                flood.assert_serves_newcomer(ask, 500);
+            }
         }
         assert_eq!(flood.cluster.leader(), flood.leader);
     }

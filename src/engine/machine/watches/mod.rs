@@ -237,7 +237,9 @@ impl Watches {
         let first = RequestId { connection, request: 0 };
         let last = last_of(connection);
         let ended: Vec<RequestId> = self.watches.range(first..=last).map(|(id, _)| *id).collect();
-        ended.into_iter().for_each(|id| self.end(id));
+        for id in ended {
+            self.end(id);
+        }
     }
 
     /// Ends all watches because the node shuts down.
@@ -358,7 +360,9 @@ impl Watches {
             }
             if count > TURN_CHANGES_MAX {
                 let busy = std::mem::take(&mut news).into_keys();
-                busy.for_each(|id| self.fall_behind(id, before));
+                for id in busy {
+                    self.fall_behind(id, before);
+                }
                 count = 0;
             }
         }
@@ -577,8 +581,8 @@ impl Watch {
                 return Next::Report(found, revision - 1);
             };
             let change_bytes = change.bytes();
-            bytes = bytes + change_bytes;
-            revision_bytes = revision_bytes + change_bytes;
+            bytes += change_bytes;
+            revision_bytes += change_bytes;
             if revision_bytes > revision_bytes_max {
                 if whole == 0 {
                     return Next::Compacted { after: revision };

@@ -102,7 +102,9 @@ mod tests {
             let missed = all.iter().find(|(range, id)| range.contains(key) && !found.contains(id));
             assert_eq!(missed, None, "{key:?}");
         }
-        all.iter().for_each(|(range, id)| ranges.remove(range, *id));
+        for (range, id) in &all {
+            ranges.remove(range, *id);
+        }
         assert!(ranges.by_prefix.is_empty() && ranges.lengths.is_empty());
     }
 

@@ -143,7 +143,9 @@ fn progress(revision: u64, age_ms: u32) -> Served {
 fn quiet_watch() -> (ClientLog, Watches) {
     let mut log = ClientLog::new();
     let mut watches = new_watches();
-    (0..10).for_each(|_| drop(log.write(put_of("k", "v"))));
+    for _ in 0..10 {
+        log.write(put_of("k", "v"));
+    }
     begin(&mut watches, id(1, 7), Range::of_key("other"), 10, &log.state);
     let told = report(&mut watches, Time::ZERO, &log.state, FRESH);
     assert_eq!(told, [(7, progress(10, 5))], "the watch is set");
@@ -204,7 +206,7 @@ fn a_quiet_watch_is_told_a_new_position_before_its_old_one_is_forgotten() {
         for (_, served) in report(&mut watches, Time::from_millis(100 * step), &log.state, FRESH) {
             let Served::Changes(list) = served else { panic!("{served:?}") };
             position = list.revision;
-            reports = reports + 1;
+            reports += 1;
         }
         assert!(position >= log.state.changes_known_after(), "step {step}");
     }
@@ -381,7 +383,9 @@ fn deleting_more_than_the_history_holds_ends_only_watches_with_previous_values()
     let mut log = ClientLog::new();
     let mut watches = new_watches();
     log.state.set_history_budget(crate::kv::HISTORY_BYTES);
-    (0..100).for_each(|key| drop(log.write(put_of(key.to_string(), vec![0; 1 << 20]))));
+    for key in 0..100 {
+        log.write(put_of(key.to_string(), vec![0; 1 << 20]));
+    }
     begin(&mut watches, id(1, 1), Range::default().with_previous(), 100, &log.state);
     report(&mut watches, Time::ZERO, &log.state, None);
     transact(&mut log, (0..100).map(|key| Action::del(key.to_string())).collect());
@@ -396,9 +400,13 @@ fn a_watch_with_previous_values_reaches_as_far_back_as_an_old_read() {
     let mut log = ClientLog::new();
     let mut watches = new_watches();
     log.state.set_history_budget(crate::kv::HISTORY_BYTES);
-    ["one", "two"].into_iter().for_each(|value| drop(log.write(put_of("k", value))));
+    for value in ["one", "two"] {
+        log.write(put_of("k", value));
+    }
     transact(&mut log, vec![Action::del("k")]);
-    (0..40).for_each(|key| drop(log.write(put_of(key.to_string(), vec![0; 1 << 20]))));
+    for key in 0..40 {
+        log.write(put_of(key.to_string(), vec![0; 1 << 20]));
+    }
     assert!(log.state.changes_known_after() > 3 && log.state.oldest_revision() == 0);
     begin(&mut watches, id(1, 1), Range::of_key("k").with_previous(), 0, &log.state);
     let mut values = Vec::new();
@@ -458,8 +466,9 @@ fn watches_that_keep_arriving_at_old_revisions_do_not_hold_back_earlier_ones() {
     log.write(put_of("k", "v"));
     let mut served = Vec::new();
     for turn in 0..3 {
-        (5 * turn..5 * turn + 5)
-            .for_each(|number| begin(&mut watches, id(1, number), Range::of_key("k"), 0, &log.state));
+        for number in 5 * turn..5 * turn + 5 {
+            begin(&mut watches, id(1, number), Range::of_key("k"), 0, &log.state);
+        }
         let told = report(&mut watches, Time::ZERO, &log.state, None).into_iter();
         served.extend(told.filter(|(_, told)| matches!(told, Served::Changes(list) if !list.changes.is_empty())));
     }

@@ -45,7 +45,7 @@ impl<'a> Window<'a> {
                 }
             }
             until = revision;
-            work = work + copies.max(1);
+            work += copies.max(1);
         }
         Some(Window { after, until: state.revision(), lists })
     }

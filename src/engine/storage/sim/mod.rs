@@ -182,7 +182,9 @@ impl SimDisk {
         self.kill();
         let mut inner = self.inner.borrow_mut();
         let Inner { rng, inodes, renames, .. } = &mut *inner;
-        inodes.iter_mut().for_each(|inode| inode.crash(rng));
+        for inode in inodes.iter_mut() {
+            inode.crash(rng);
+        }
         let kept = rng.usize(0..=renames.len());
         let in_order = rng.bool(); // a journal keeps names in order, other file systems do not
         let changes: Vec<NameChange> = renames
@@ -190,7 +192,9 @@ impl SimDisk {
             .enumerate()
             .filter_map(|(index, change)| (if in_order { index < kept } else { rng.bool() }).then_some(change))
             .collect();
-        changes.into_iter().for_each(|change| change.apply(&mut inner.names_durable));
+        for change in changes {
+            change.apply(&mut inner.names_durable);
+        }
         inner.names = inner.names_durable.clone();
         inner.drop_unnamed();
     }

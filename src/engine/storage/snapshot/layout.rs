@@ -77,7 +77,9 @@ impl Header {
                 out.u64(word);
             }
             out.length8(self.members.len());
-            self.members.iter().for_each(|member| member.put(out));
+            for member in &self.members {
+                member.put(out);
+            }
             if self.format() > FORMAT_1 {
                 out.u64(clients);
                 out.u16(version);

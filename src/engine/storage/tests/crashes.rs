@@ -75,9 +75,9 @@ fn three_lives(seed: u64, first: u64, second: u64) -> bool {
     disk.cut_power_after(second);
     model.live(&disk, &mut rng);
     if rng.bool() {
-        disk.crash()
+        disk.crash();
     } else {
-        disk.kill()
+        disk.kill();
     }
     assert!(model.live(&disk, &mut rng), "nothing stops the third life");
     was_whole

@@ -292,7 +292,7 @@ fn a_snapshot_of_every_format_is_loaded() {
 fn a_newer_format_of_each_file_is_refused_by_name() {
     let refused = |file: &str, error: OpenError| match error {
         OpenError::NewerFormat { file: named, found, .. } => {
-            assert!(named.ends_with(file) && found >= 3, "{named} {found}")
+            assert!(named.ends_with(file) && found >= 3, "{named} {found}");
         }
         other => panic!("{file}: {other}"),
     };

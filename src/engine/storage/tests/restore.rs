@@ -89,9 +89,9 @@ fn a_crash_at_any_step_of_a_restore_leaves_all_keys_or_a_refused_directory() {
                 break;
             }
             if seed % 8 < 2 {
-                target.kill()
+                target.kill();
             } else {
-                target.crash()
+                target.crash();
             }
             if step > STEPS_OF_MARKING || !target.list().unwrap().is_empty() {
                 backup.check_after_failure(&target, &format!("seed {seed}, step {step}"));

@@ -131,7 +131,9 @@ fn a_pass_reads_every_file_from_the_disk() {
     }
     let read_all = || {
         let names = disk.list().unwrap().into_iter();
-        names.for_each(|name| drop(std::fs::read(temp.path().join(name)).unwrap()));
+        for name in names {
+            std::fs::read(temp.path().join(name)).unwrap();
+        }
     };
     read_all();
     let Some(before) = fetched_bytes() else {

@@ -149,7 +149,9 @@ impl Node {
 
     /// Overwrites a few keys until there are two snapshots and spare files.
     fn churn(&mut self, keys: u64) {
-        (0..90).for_each(|number| assert!(self.put(format!("hot{}", number % keys))));
+        for number in 0..90 {
+            assert!(self.put(format!("hot{}", number % keys)));
+        }
         self.rest();
         assert_eq!(self.snapshots().len(), 2);
     }

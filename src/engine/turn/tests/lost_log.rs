@@ -144,7 +144,9 @@ fn a_node_that_has_grown_since_its_snapshot_recovers_even_after_a_crash_halfway(
 fn a_start_keeps_every_file_that_it_sets_aside() {
     let disk = with_snapshots();
     let mut names: Vec<String> = list(&disk).unwrap().into_iter().map(snapshot_name).collect();
-    names.iter().for_each(|name| assert!(disk.flip_bit(name, 30, 0)));
+    for name in &names {
+        assert!(disk.flip_bit(name, 30, 0));
+    }
     assert!(disk.flip_bit(SEGMENT, 4096 + 50, 0));
     let stale = format!("{}.damaged", snapshot_name(Slot(1)));
     disk.create(&stale).unwrap();

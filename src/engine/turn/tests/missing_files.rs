@@ -28,7 +28,9 @@ impl Node {
         env.arrivals.push_back(vec![open(1)]);
         turn.run(&mut env).unwrap();
         let mut node = Node { disk, turn, env, requests: 0, acknowledged: Vec::new() };
-        (0..count).for_each(|_| assert_eq!(node.write(), "done"));
+        for _ in 0..count {
+            assert_eq!(node.write(), "done");
+        }
         node
     }
 
@@ -53,7 +55,9 @@ impl Node {
 
     fn delete(&self, suffix: &str) {
         let names = self.disk.list().unwrap();
-        names.iter().filter(|name| name.ends_with(suffix)).for_each(|name| self.disk.delete(name));
+        for name in names.iter().filter(|name| name.ends_with(suffix)) {
+            self.disk.delete(name);
+        }
     }
 
     /// Cuts the power, and checks that the next start has every acknowledged write.
@@ -104,7 +108,9 @@ fn deleted_files_are_written_again_whatever_the_node_is_doing() {
             let case = format!("*{suffix} after {before} writes and before {after}");
             let mut node = Node::with_writes(before);
             node.delete(suffix);
-            (0..after).for_each(|_| _ = node.write());
+            for _ in 0..after {
+                node.write();
+            }
             node.run_for(2);
             assert_eq!(node.turn.snapshots.damage().findings(), [], "{case}");
             for name in [IDENTITY_NAME, "IDENTITY.spare", "SYNCED"] {
@@ -158,14 +164,14 @@ fn a_damaged_segment_ahead_is_repaired_without_a_write_to_it() {
         let ahead = "wal-0000000002.log";
         assert!(node.turn.storage.wal().is_ahead(2));
         if is_cut {
-            node.disk.open(ahead).unwrap().truncate(5_000).unwrap()
+            node.disk.open(ahead).unwrap().truncate(5_000).unwrap();
         } else {
-            node.disk.overwrite(ahead, 0, &[0; 512])
+            node.disk.overwrite(ahead, 0, &[0; 512]);
         }
         if is_ending {
-            node.turn.finish(&mut node.env).unwrap()
+            node.turn.finish(&mut node.env).unwrap();
         } else {
-            node.run_for(2)
+            node.run_for(2);
         }
         let damage = node.turn.snapshots.damage();
         assert_eq!((damage.found(), damage.repaired()), (1, 1));
@@ -186,7 +192,9 @@ impl Node {
             Loss::Deleted(suffix) => self.delete(suffix),
             Loss::Overwritten(suffix) => {
                 let names = self.disk.list().unwrap().into_iter().filter(|name| name.ends_with(suffix));
-                names.for_each(|name| self.disk.overwrite(&name, 0, &[0; 32]));
+                for name in names {
+                    self.disk.overwrite(&name, 0, &[0; 32]);
+                }
             }
         }
         self.env.requests.push(TurnInput::Scrub); // the check is not delayed, so that it meets this step
@@ -196,7 +204,9 @@ impl Node {
     fn repairing(loss: Loss, turns: usize) -> Option<Node> {
         let mut node = Node::with_writes(24);
         node.suffer(loss);
-        (0..turns).for_each(|_| assert_eq!(node.write_bytes(1), "done"));
+        for _ in 0..turns {
+            assert_eq!(node.write_bytes(1), "done");
+        }
         node.turn.snapshots.is_repairing().then_some(node)
     }
 

@@ -389,8 +389,12 @@ fn a_snapshot_of_a_founded_cluster_alone_is_no_beginning_of_another() {
     assert!(Writer::default().live(&disk, 40));
     assert!(!snapshots(&disk).is_empty());
     disk.crash();
-    ["IDENTITY", "SYNCED"].into_iter().for_each(|name| disk.delete(name));
-    segments(&disk).iter().for_each(|name| disk.remove(name).unwrap());
+    for name in ["IDENTITY", "SYNCED"] {
+        disk.delete(name);
+    }
+    for name in &segments(&disk) {
+        disk.remove(name).unwrap();
+    }
     let Err(RecoverError::Directory(why)) = begin(&disk) else {
         panic!("it started on {:?}", disk.list());
     };

@@ -12,7 +12,7 @@ pub(crate) fn render(now: &Observation<'_>) -> String {
             Metric::DebugPort(..) | Metric::DebugGroup(..) => {}
             Metric::Both(_, name, read, help) => page.single(name, help, NO_LABELS, read(now.metrics, now.gauges)),
             Metric::Group(_, name, label, read, help) => {
-                page.labelled(name, help, label, read(now.metrics, now.gauges))
+                page.labelled(name, help, label, read(now.metrics, now.gauges));
             }
             Metric::Scraped(name, read, help) => page.single(name, help, NO_LABELS, read(now)),
             Metric::Labelled(name, label, read, help) => page.labelled(name, help, label, read(now)),

@@ -123,7 +123,7 @@ impl Chunks {
                 return Err(malformed());
             }
             self.scanned = chunk.end;
-            self.content = self.content + chunk.content.len();
+            self.content += chunk.content.len();
         }
     }
 }

@@ -513,7 +513,7 @@ impl ApiSession {
                 self.on_outcome(context, outcome);
             }
             (LocalStep::Ask(id, request), Phase::Watching(_)) => {
-                context.admit(id, request, Cost::reserving(self.reply_bytes))
+                context.admit(id, request, Cost::reserving(self.reply_bytes));
             }
             (LocalStep::End(outcome), Phase::Watching(stream)) => {
                 stream.on_reply(context, outcome);

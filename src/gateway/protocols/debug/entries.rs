@@ -58,7 +58,9 @@ fn show_with_frame(out: &mut Vec<u8>, json: bool, view: &Value, base64: &str) {
         ("frame ".into(), "\n")
     };
     out.reserve(head.len() + base64.len() + tail.len() + "OK\n".len());
-    [&head, base64, tail].iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
+    for part in &[&head, base64, tail] {
+        out.extend_from_slice(part.as_bytes());
+    }
 }
 
 /// A CHOSEN frame with as many of these entries as fit. `None`: there are none, or the first has left the cache.

@@ -203,7 +203,7 @@ impl Interpreter {
                 if context.ask_for_reports(node, events, false) {
                     self.is_tracing = true;
                 } else {
-                    self.show_trace(Err(TOO_MANY_QUESTIONS))
+                    self.show_trace(Err(TOO_MANY_QUESTIONS));
                 }
             }
             Command::Quit => {
@@ -235,9 +235,9 @@ impl Interpreter {
         let (view, is_ready) = views::ready(context, node);
         reply::show(&mut self.out, self.json, &view);
         if is_ready {
-            reply::ok(&mut self.out, "")
+            reply::ok(&mut self.out, "");
         } else {
-            reply::err(&mut self.out, AnswerKind::NotReady.name(), "")
+            reply::err(&mut self.out, AnswerKind::NotReady.name(), "");
         }
     }
 
@@ -318,7 +318,9 @@ impl Interpreter {
                     reply::show(out, true, &render::reply_json(&answer));
                 } else {
                     let lines = render::reply_lines(&answer);
-                    lines.iter().for_each(|line| push_line(out, line));
+                    for line in &lines {
+                        push_line(out, line);
+                    }
                 }
                 match answer.no {
                     Some(kind) => reply::err(out, kind.name(), ""),
@@ -389,7 +391,9 @@ impl Interpreter {
         let redactor = context.redactor();
         let form = if self.json { TraceForm::Reports } else { TraceForm::Text };
         if let Some(relay) = self.relay.take() {
-            answers.values().for_each(|answer| relay::show(&mut self.out, &relay, answer));
+            for answer in answers.values() {
+                relay::show(&mut self.out, &relay, answer);
+            }
         } else if self.json && redactor.is_none() {
             push_line(&mut self.out, &trace::reports_json(&answers));
             self.show_trace(Ok(""));

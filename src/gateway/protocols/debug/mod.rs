@@ -123,7 +123,7 @@ impl ProtocolSession for DebugSession {
                 match node.machine.clients().check_long_request(buffers.input.len()) {
                     Err(Outcome::NotDone { code, detail, .. }) => {
                         context.note_drop(DropReason::Unavailable, "this node cannot take such a long line now");
-                        context.finish(format!("ERR {} {detail}\n", code.name()))
+                        context.finish(format!("ERR {} {detail}\n", code.name()));
                     }
                     _ => buffers.settle(context.now, 0),
                 }

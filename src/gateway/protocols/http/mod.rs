@@ -85,9 +85,8 @@ impl ProtocolSession for HttpSession {
                 let form = trace_form(context, node, redactor.as_ref());
                 if context.shared.queries.joiner.begin(context.client.id, answers, form, redactor) {
                     return;
-                } else {
-                    Response::unavailable(TOO_MANY_QUESTIONS)
                 }
+                Response::unavailable(TOO_MANY_QUESTIONS)
             }
         };
         self.respond(context, response);
@@ -142,7 +141,9 @@ impl HttpSession {
                 let response = self.deny(context, &request).or_else(|| self.answer(context, node, &request));
                 self.waiting = Some(request);
                 self.until = context.now + HTTP_TIMEOUT;
-                response.into_iter().for_each(|response| self.respond(context, response));
+                if let Some(response) = response {
+                    self.respond(context, response);
+                }
             }
         }
         true

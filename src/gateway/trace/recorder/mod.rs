@@ -64,7 +64,9 @@ impl Recorder {
 
     /// These records are about to be synced.
     pub fn append(&mut self, records: &[Record]) {
-        records.iter().for_each(|record| self.slots.append(record));
+        for record in records {
+            self.slots.append(record);
+        }
     }
 
     /// All records that were appended are on the disk.

@@ -55,7 +55,9 @@ fn no_job_is_popped_for_a_worker_whose_close_is_not_read_yet() {
     node.assert_serves();
     node.ask(|node| {
         let mut workers: Vec<_> = (0..WORKERS).map(|_| connect(node)).collect();
-        workers.iter_mut().for_each(|worker| worker.write_all(b"BRPOP jobs 0\r\n").unwrap());
+        for worker in &mut workers {
+            worker.write_all(b"BRPOP jobs 0\r\n").unwrap();
+        }
         let began = node.server().clock;
         turn_until(node, |server| server.gateway.redis_commands() == WORKERS as u64);
         turn_until(node, |server| server.clock > began + Duration::from_millis(200));

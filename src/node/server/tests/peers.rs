@@ -266,7 +266,9 @@ fn a_large_promise_waits_whole_and_unencoded_and_its_repetition_is_dropped_whole
         };
         [(); 2].map(|()| {
             let before = frames(server);
-            (1..=PARTS).for_each(|slot| server.send(NodeId(2), 0, Frame::Paxos(Message::Promise(part(slot)))));
+            for slot in 1..=PARTS {
+                server.send(NodeId(2), 0, Frame::Paxos(Message::Promise(part(slot))));
+            }
             server.send(NodeId(2), 0, Frame::Transfer(Transfer::chunk(Slot(1), 0, Bytes::from_static(b"bulk"))));
             frames(server) - before
         })

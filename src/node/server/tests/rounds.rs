@@ -38,7 +38,9 @@ fn a_turn_reads_pipelines_for_a_limited_time_and_others_pass_them() {
         turn_until(node, |server| server.address(Port::Redis).is_some());
         let address = node.server().address(Port::Redis).unwrap();
         let mut streams: Vec<_> = (0..CLIENTS + 2).map(|_| TcpStream::connect(address).unwrap()).collect();
-        streams.iter().for_each(|stream| stream.set_nonblocking(true).unwrap());
+        for stream in &streams {
+            stream.set_nonblocking(true).unwrap();
+        }
         turn_until(node, |server| server.gateway.clients(Port::Redis) == CLIENTS + 2);
         let mut newest = streams.pop().unwrap();
         let mut light = streams.pop().unwrap();
@@ -49,7 +51,9 @@ fn a_turn_reads_pipelines_for_a_limited_time_and_others_pass_them() {
         // The pipelines are new in the first round, and known to be heavy in the second.
         for bystander in [&mut newest, &mut light] {
             ping(bystander, 1);
-            streams.iter_mut().for_each(|stream| ping(stream, COMMANDS));
+            for stream in &mut streams {
+                ping(stream, COMMANDS);
+            }
             let first = turn_until(node, |_| is_answered(bystander));
             assert!(streams.iter().filter(|stream| is_answered(stream)).count() < CLIENTS / 2);
             let most = first.max(turn_until(node, |_| streams.iter().all(is_answered)));

@@ -140,7 +140,7 @@ fn clients_need_tls_and_the_certificate_of_a_user() {
         assert!(matches!(client.receive(), Some((_, Frame::Hello(_)))));
         match client.receive() {
             Some((_, Frame::Error { code, detail })) if detail.contains(words) => {
-                assert_eq!(code, ErrorCode::NotAllowed)
+                assert_eq!(code, ErrorCode::NotAllowed);
             }
             other => panic!("{other:?}, not {words}"),
         }

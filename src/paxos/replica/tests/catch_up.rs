@@ -6,7 +6,9 @@ use super::*;
 fn n3_behind(config: Config) -> Cluster {
     let mut cluster = Cluster::led(config);
     cluster.cut_off = vec![3];
-    [b"abc", b"def", b"ghi"].into_iter().for_each(|body| cluster.commit(1, body));
+    for body in [b"abc", b"def", b"ghi"] {
+        cluster.commit(1, body);
+    }
     cluster.cut_off.clear();
     cluster
 }

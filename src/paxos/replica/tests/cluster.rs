@@ -70,7 +70,9 @@ impl Cluster {
             config,
             changes: Vec::new(),
         };
-        ids.for_each(|id| cluster.start(id, disk.clone()));
+        for id in ids {
+            cluster.start(id, disk.clone());
+        }
         cluster
     }
 
@@ -96,8 +98,12 @@ impl Cluster {
         let (applied, configurations) = disk.snapshot.clone();
         replica.skip_to(applied, LogTime(0));
         replica.begin_incarnation(disk.incarnations[&id]);
-        disk.incarnations.iter().for_each(|(peer, incarnation)| replica.know(NodeId(*peer), *incarnation));
-        disk.records.iter().for_each(|record| replica.recover(record.clone()));
+        for (peer, incarnation) in &disk.incarnations {
+            replica.know(NodeId(*peer), *incarnation);
+        }
+        for record in &disk.records {
+            replica.recover(record.clone());
+        }
         self.checker.check_memory(&replica);
         let durable = replica.clone();
         replica.set_read_lease_length(self.config.read_lease_ppm.map_or(Duration::ZERO, |_| LEASE));
@@ -161,7 +167,9 @@ impl Cluster {
                 self.checker.check_reads(now, id, &mut self.nodes);
                 return result;
             }
-            outputs.into_iter().for_each(|output| self.carry_out(id, output));
+            for output in outputs {
+                self.carry_out(id, output);
+            }
             if !self.node(id).holds_syncs {
                 self.store(id);
             }
@@ -264,7 +272,9 @@ impl Cluster {
     pub(super) fn deliver(&mut self, path: &[u16]) {
         for link in path.windows(2) {
             let due: Vec<Packet> = self.network.extract_if(.., |packet| [packet.from, packet.to] == link).collect();
-            due.into_iter().for_each(|packet| self.receive(packet));
+            for packet in due {
+                self.receive(packet);
+            }
         }
     }
 
@@ -314,7 +324,9 @@ impl Cluster {
     pub(super) fn run(&mut self, span: Duration) {
         for _ in 0..span.as_millis() / 10 {
             self.skip(ms(10));
-            self.ids().for_each(|id| self.tick(id));
+            for id in self.ids() {
+                self.tick(id);
+            }
             self.settle();
         }
     }

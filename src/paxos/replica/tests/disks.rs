@@ -68,7 +68,9 @@ fn leader_subtracts_proposals_from_reported_space() {
 fn applied_entry_uses_space_on_each_disk() {
     for small_disks in [[1, 2], [2, 3]] {
         let mut cluster = Cluster::led(config(3));
-        small_disks.into_iter().for_each(|id| cluster[id].set_free_bytes(1000));
+        for id in small_disks {
+            cluster[id].set_free_bytes(1000);
+        }
         cluster.run(ms(150));
         cluster[1].use_disk_space(400);
         assert_eq!([600, 601].map(|bytes| cluster[1].has_reported_room(bytes)), [true, false], "{small_disks:?}");

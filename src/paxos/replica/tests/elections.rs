@@ -135,9 +135,9 @@ fn proposer_yields_only_to_a_higher_ballot() {
                 let mut cluster = Cluster::new(config(3));
                 cluster.fail_acceptor(2);
                 if wins {
-                    cluster.elect(2)
+                    cluster.elect(2);
                 } else {
-                    cluster.campaign(2)
+                    cluster.campaign(2);
                 }
                 cluster.restart_acceptor(2);
                 cluster.inject(rival.node.0, 2, message.clone());

@@ -12,7 +12,9 @@ fn small_window() -> Config {
 fn change(cluster: &mut Cluster, voters: &[u16], learners: &[u16]) {
     cluster.propose_members(1, voters, learners);
     cluster.settle();
-    cluster.ids().for_each(|id| cluster.announce(1, id, true));
+    for id in cluster.ids() {
+        cluster.announce(1, id, true);
+    }
     cluster.settle();
 }
 
@@ -52,7 +54,9 @@ fn learner_receives_entries_without_voting() {
     cluster.propose(1, entry(b"a"));
     cluster.settle();
     assert_eq!((cluster.applied(3), cluster[3].votes()), (4, false));
-    [2, 3, 4].into_iter().for_each(|peer| cluster.link_up(1, peer));
+    for peer in [2, 3, 4] {
+        cluster.link_up(1, peer);
+    }
     assert_eq!(cluster.receivers("HEARTBEAT"), [2, 3]);
     cluster.inject(1, 3, chosen(6, b"c"));
     assert!(!cluster[3].learner().knows(Slot(6)), "a learner keeps nothing after a gap");

@@ -11,7 +11,9 @@ fn chosen_at_third_ballot(slot: u64) -> Cluster {
     let mut cluster = Cluster::new(config(5));
     for (leader, promisers, body) in [(1, [2, 3], b"x"), (2, [3, 4], b"y")] {
         cluster.campaign(leader);
-        promisers.into_iter().for_each(|peer| cluster.deliver(&[leader, peer, leader]));
+        for peer in promisers {
+            cluster.deliver(&[leader, peer, leader]);
+        }
         for _ in 0..slot {
             cluster.propose(leader, entry(body));
         }

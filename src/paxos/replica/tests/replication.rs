@@ -66,7 +66,9 @@ fn replay_drops_votes_for_chosen_slots() {
     ];
     let mut cluster = Cluster::led(config(3));
     cluster.commit(1, b"a");
-    records.iter().for_each(|record| cluster[2].recover(record.clone()));
+    for record in &records {
+        cluster[2].recover(record.clone());
+    }
     assert_eq!((cluster[2].promised(), cluster[2].acceptor().unwrap().len()), (ballot(2, 1), 0));
     cluster.node(3).disk.records.extend(records);
     cluster.fail_acceptor(3);

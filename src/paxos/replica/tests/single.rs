@@ -83,7 +83,9 @@ fn watermark_scan_stops_at_a_known_slot() {
         };
         n2.on_message(MS(100), NodeId(1), message, &mut out);
     };
-    [2, 4, 5, 6].into_iter().for_each(|slot| accept(&mut n2, slot, slot - 1));
+    for slot in [2, 4, 5, 6] {
+        accept(&mut n2, slot, slot - 1);
+    }
     accept(&mut n2, 3, 2);
     accept(&mut n2, 7, 6);
     let known = Vec::from_iter((1..=7).filter(|slot| n2.learner.knows(Slot(*slot))));
@@ -512,7 +514,9 @@ fn watermark_below_the_recorded_one_panics() {
 fn lowered_threshold_keeps_fewer_digests() {
     let mut n1 = replica(1);
     n1.set_thresholds(Thresholds { digests: 2, ..Thresholds::REAL });
-    (1..=3).for_each(|slot| n1.note_digest(Slot(slot), 0));
+    for slot in 1..=3 {
+        n1.note_digest(Slot(slot), 0);
+    }
     assert_eq!(n1.digests().first(), Slot(2));
 }
 

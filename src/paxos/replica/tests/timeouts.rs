@@ -7,8 +7,12 @@ use crate::election_timeout::ElectionTimeout;
 /// A timeout of 100 ms that three ballots have raised to 900 ms. Heartbeats then arrive for `calm_ms`.
 fn after_calm(calm_ms: u64) -> ElectionTimeout {
     let mut timeout = ElectionTimeout::new(ms(100));
-    [0, 200, 400, 600].into_iter().for_each(|at| timeout.on_ballot(Time::from_millis(at)));
-    (600..=600 + calm_ms).step_by(50).for_each(|at| timeout.on_contact(Time::from_millis(at)));
+    for at in [0, 200, 400, 600] {
+        timeout.on_ballot(Time::from_millis(at));
+    }
+    for at in (600..=600 + calm_ms).step_by(50) {
+        timeout.on_contact(Time::from_millis(at));
+    }
     timeout
 }
 
@@ -31,8 +35,12 @@ fn election_timeout_shrinks_in_steps() {
 fn silence_after_regular_heartbeats_keeps_the_timeout() {
     for (calm_ms, timeout_ms) in [(150, 300), (200, 100)] {
         let mut timeout = ElectionTimeout::new(ms(100));
-        [0, 200].into_iter().for_each(|at| timeout.on_ballot(Time::from_millis(at)));
-        (200..=200 + calm_ms).step_by(50).for_each(|at| timeout.on_contact(Time::from_millis(at)));
+        for at in [0, 200] {
+            timeout.on_ballot(Time::from_millis(at));
+        }
+        for at in (200..=200 + calm_ms).step_by(50) {
+            timeout.on_contact(Time::from_millis(at));
+        }
         timeout.on_ballot(Time::from_millis(600));
         assert_eq!(timeout.get(), ms(timeout_ms), "after {calm_ms} ms");
     }

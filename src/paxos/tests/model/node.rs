@@ -427,7 +427,9 @@ fn replica(id: NodeId, world: &World) -> Replica {
         // A pre-vote changes nothing at other nodes. Without it a campaign is one step.
         rules: rules.without("pre-vote").expect("there is such a rule"),
     });
-    members.into_iter().for_each(|node| replica.know(node, Incarnation::default()));
+    for node in members {
+        replica.know(node, Incarnation::default());
+    }
     replica.set_may_vote(true);
     replica
 }

@@ -69,7 +69,9 @@ pub(super) fn entry() -> BoxedStrategy<Entry> {
     let batch_with_time = (count(), count(), vec(prop_oneof![command(), command_of_client()], 0..5)).prop_map(
         |(stamp, unix_ms, commands)| {
             let mut batch = body::Batch::new(LogTime(stamp), Some(unix_ms), 0);
-            commands.iter().for_each(|command| batch.push(command));
+            for command in &commands {
+                batch.push(command);
+            }
             batch.seal()
         },
     );

@@ -54,7 +54,9 @@ impl CommandProcessor {
                     return Err(HELLO_NEEDS_LOGIN);
                 }
                 self.replies.set_protocol(protocol.unwrap_or(self.protocol()));
-                name.iter().for_each(|name| self.profile.set_name(name));
+                if let Some(name) = &name {
+                    self.profile.set_name(name);
+                }
                 self.profile.hello(self.protocol(), context.redis_version())
             }
             ConnectionCommand::Auth(login) => context.log_in(&login).map(|()| OK)?,

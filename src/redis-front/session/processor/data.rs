@@ -87,7 +87,9 @@ impl CommandProcessor {
             return None;
         } else if let Some((split, steps)) = Split::of(&kept, has_programs) {
             self.replies.push(Pending::Split(Box::new(split)));
-            steps.iter().for_each(|step| step.lend(|step| self.batch.add(self.db, &step)));
+            for step in &steps {
+                step.lend(|step| self.batch.add(self.db, &step));
+            }
             self.batch.run_singly();
         } else {
             self.replies.push(Pending::Command);
@@ -252,7 +254,7 @@ impl CommandProcessor {
         match (pending, ended) {
             (Pending::Split(split), ended) => self.replies.write_step(split, ended, context),
             (Pending::Attempt, EndedRef::Program(OutcomeRef::Blocked(words))) => {
-                self.blocking.wait_again(words.map(Bytes::copy_from_slice).collect(), &mut self.replies, context)
+                self.blocking.wait_again(words.map(Bytes::copy_from_slice).collect(), &mut self.replies, context);
             }
             // The receipt may be what has failed, as beyond the quota. Workers must still be able to empty their queues.
             (Pending::Attempt, EndedRef::Program(OutcomeRef::Reply([b'-', ..]))) if self.receipt.is_some() => {

@@ -276,7 +276,7 @@ impl CommandProcessor {
             ),
             ConnectionCommand::ShardSubscribe { names } => {
                 let topics = names.into_iter().map(|name| Topic { kind: Kind::Shard, name });
-                self.pubsub.subscribe(topics.collect(), since, &mut self.replies, context)
+                self.pubsub.subscribe(topics.collect(), since, &mut self.replies, context);
             }
             ConnectionCommand::Unsubscribe { names, is_pattern } => self.pubsub.unsubscribe(
                 names,
@@ -285,7 +285,7 @@ impl CommandProcessor {
                 context,
             ),
             ConnectionCommand::ShardUnsubscribe { names } => {
-                self.pubsub.unsubscribe(names, Kind::Shard, protocol, context)
+                self.pubsub.unsubscribe(names, Kind::Shard, protocol, context);
             }
             command => {
                 let reply = self.answer(command, context);

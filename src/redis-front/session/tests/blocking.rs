@@ -128,7 +128,9 @@ fn a_blocking_command_does_not_wait_if_it_is_wrong_or_in_a_transaction() {
 /// Runs a step at the peer, and delivers the claims of both nodes before and after it.
 fn at_peer<T>(store: &mut Store, now: Time, step: impl FnOnce(&mut Store) -> T) -> T {
     let swap = |store: &mut Store, from: u16| {
-        [&mut store.shared, &mut store.peer].into_iter().for_each(|shared| shared.on_time(now));
+        for shared in [&mut store.shared, &mut store.peer] {
+            shared.on_time(now);
+        }
         if let Some(claims) = store.shared.waiters.claims.take_list(synod_paxos::NodeId(from)).map(Question::Claims) {
             store.peer.answer(&claims);
         }

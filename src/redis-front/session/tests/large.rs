@@ -48,9 +48,9 @@ fn large_requests_share_their_memory_and_small_ones_need_none_of_it() {
         assert!(send(&mut second, &mut store, &large).starts_with("-OOM nothing was done: other large requests"));
         assert_eq!(send(&mut second, &mut store, &request(7)), ":0");
         if closes {
-            first.session.close(&mut store.shared)
+            first.session.close(&mut store.shared);
         } else {
-            assert_eq!(send(&mut first, &mut store, end), ":0")
+            assert_eq!(send(&mut first, &mut store, end), ":0");
         }
         assert_eq!(send(&mut second, &mut store, &large), ":0");
     }

@@ -63,7 +63,9 @@ fn a_pop_takes_effect_only_with_memory_for_its_reply() {
 fn a_long_pipeline_of_pops_reserves_more_and_more() {
     let mut store = Store::new();
     let mut client = Client::new();
-    (0..100).for_each(|_| drop(client.talk(&mut store, &format!("RPUSH l {}", "j".repeat(10_000)))));
+    for _ in 0..100 {
+        client.talk(&mut store, &format!("RPUSH l {}", "j".repeat(10_000)));
+    }
     store.requests = 0;
     assert_eq!(client.talk(&mut store, &["LPOP l"; 100].join(" | ")).matches("$10000").count(), 100);
     assert!(store.requests <= 6, "{} requests", store.requests);

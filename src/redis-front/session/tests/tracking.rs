@@ -135,7 +135,9 @@ fn a_client_drops_its_cache_if_the_node_cannot_track_it() {
 fn the_changes_of_one_revision_are_spread_over_turns() {
     let mut store = Store::new();
     let mut clients: Vec<Client> = (2..102).map(Client::numbered).collect();
-    clients.iter_mut().for_each(|client| _ = client.talk(&mut store, "HELLO 3 | CLIENT TRACKING ON BCAST"));
+    for client in &mut clients {
+        client.talk(&mut store, "HELLO 3 | CLIENT TRACKING ON BCAST");
+    }
     let pairs: String = (0..1_000).map(|number| format!(" key{number} 1")).collect();
     let mut writer = Client::new();
     let ask = writer.step(&mut store, |session, _, context| {

@@ -72,7 +72,9 @@ impl Cacher {
                     None => self.cache.clear(),
                     Some(count) => {
                         assert!(count == 1 || self.mode.contains("BCAST"), "{output}");
-                        words.by_ref().take(count).for_each(|key| _ = self.cache.remove(key));
+                        for key in words.by_ref().take(count) {
+                            self.cache.remove(key);
+                        }
                     }
                 }
                 self.invalidated += before - self.cache.len();

@@ -144,12 +144,26 @@ pub(super) fn combine(operation: BitOperation, result: &mut Vec<u8>, value: &[u8
     let pairs = common.iter_mut().zip(value);
     match operation {
         BitOperation::And => {
-            pairs.for_each(|(result, byte)| *result &= byte);
+            for (result, byte) in pairs {
+                *result &= byte;
+            }
             rest.fill(0);
         }
-        BitOperation::Or => pairs.for_each(|(result, byte)| *result |= byte),
-        BitOperation::Xor => pairs.for_each(|(result, byte)| *result ^= byte),
-        BitOperation::Not => pairs.for_each(|(result, byte)| *result = !byte),
+        BitOperation::Or => {
+            for (result, byte) in pairs {
+                *result |= byte;
+            }
+        }
+        BitOperation::Xor => {
+            for (result, byte) in pairs {
+                *result ^= byte;
+            }
+        }
+        BitOperation::Not => {
+            for (result, byte) in pairs {
+                *result = !byte;
+            }
+        }
     }
 }
 

@@ -189,7 +189,9 @@ fn deliver_new(
     // After XGROUP SETID, entries may be delivered again that another consumer still has.
     let may_have_owners = !stream.ranks_after(&handle.pending_prefix, group.last_id).is_empty();
     drop(stream);
-    ids.iter().for_each(|id| history.advance(&mut group, *id));
+    for id in &ids {
+        history.advance(&mut group, *id);
+    }
     let pending = Pending { delivered_ms: cx.unix_ms(), deliveries: 1, owner };
     if request.needs_ack && may_have_owners {
         ids.iter().try_for_each(|id| handle.set_pending(cx, *id, pending))?;

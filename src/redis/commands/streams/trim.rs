@@ -128,10 +128,10 @@ fn whole_blocks(sizes: impl Iterator<Item = usize>) -> usize {
     let mut entries = 0;
     let mut bytes = 0;
     for size in sizes {
-        entries = entries + 1;
-        bytes = bytes + size;
+        entries += 1;
+        bytes += size;
         if entries == BLOCK_ENTRIES || bytes >= BLOCK_BYTES {
-            whole = whole + entries;
+            whole += entries;
             entries = 0;
             bytes = 0;
         }

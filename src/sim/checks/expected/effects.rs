@@ -13,7 +13,9 @@ impl Expected {
     /// Applies the effects of a program. The simulated ones change too little to need a second revision.
     pub(super) fn effects(&mut self, effects: &Effects) -> Answer {
         let mut changed = Changed::new();
-        effects.iter().for_each(|effect| self.apply(effect, &mut changed));
+        for effect in effects.iter() {
+            self.apply(effect, &mut changed);
+        }
         self.revision += u64::from(!changed.is_empty());
         for (index, (key, item)) in changed.into_iter().enumerate() {
             self.lease_events.effects += u64::from(self.lease_of(&key).is_some());

@@ -52,7 +52,9 @@ impl Expected {
         let expiry = Some((lease.deadline, 0));
         let ttl_ms = lease.ttl_ms;
         let items = self.present.values_mut().chain(changed.values_mut().flatten());
-        items.filter(|item| item.has_lease(id)).for_each(|item| item.expiry = expiry);
+        for item in items.filter(|item| item.has_lease(id)) {
+            item.expiry = expiry;
+        }
         for key in self.keys_of(id) {
             self.remember(&key, self.present.get(&key).cloned());
         }
@@ -89,7 +91,9 @@ impl Expected {
     pub(super) fn expire_lease(&mut self, id: &Bytes) {
         let keys = self.keys_of(id);
         self.revision += u64::from(!keys.is_empty());
-        keys.iter().for_each(|key| self.set(key, None));
+        for key in &keys {
+            self.set(key, None);
+        }
         self.leases.retain(|lease| lease.id != *id);
         self.lease_events.expiries += u64::from(keys.len() > 1);
     }

@@ -103,7 +103,7 @@ pub(crate) fn greet_from_foreign_replica(cluster: &mut Cluster, node: usize, see
     peer.config = Some(Announcement { number: FOREIGN_CONFIG, first: Slot(1), voters, learners });
     if peer.lease_ms == 0 && rng.bool() {
         peer.lease_ms = FOREIGN_LEASE_MS;
-        hello.features = hello.features | FEATURE_READ_LEASES;
+        hello.features |= FEATURE_READ_LEASES;
     }
     hello.cluster_id = cluster_id(&hello.cluster_name, &peer.roster);
 

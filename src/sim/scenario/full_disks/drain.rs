@@ -42,7 +42,7 @@ impl Run {
                 self.site.wait(Duration::from_secs(3));
             }
             Workload::Pops | Workload::Moves | Workload::Group => {
-                (0..self.queues).try_for_each(|queue| self.consume(&format!("jobs{queue}")))?
+                (0..self.queues).try_for_each(|queue| self.consume(&format!("jobs{queue}")))?;
             }
         }
         Ok(())

@@ -136,7 +136,9 @@ impl Run {
     fn fill(&mut self) -> Result<(), Violation> {
         self.must(vec![format!("SET {} 1 EX 9000", session_key())])?;
         self.add_ballast((self.shape.data_bytes() / 2).saturating_sub(ITEMS_MAX * self.shape.item_bytes()))?;
-        (0..self.shape.crowdings).for_each(|_| self.site.crowd());
+        for _ in 0..self.shape.crowdings {
+            self.site.crowd();
+        }
         while self.add_items()? {}
         if self.shape.has_deleting_producers {
             self.fill_reserve()?;

@@ -85,9 +85,9 @@ impl Site {
         scenario.run_for(PAUSE_MAX);
         for id in absent {
             if shape.are_absent_paused {
-                scenario.pause(id, NO_END)
+                scenario.pause(id, NO_END);
             } else {
-                scenario.kill(id)
+                scenario.kill(id);
             }
         }
         scenario.run_for(FREE_SPACE_EVERY);
@@ -168,7 +168,9 @@ impl Site {
 
     /// Lets at least this time pass.
     pub(super) fn wait(&mut self, span: Duration) {
-        (0..span.as_millis().div_ceil(PAUSE_MAX.as_millis())).for_each(|_| self.pause(PAUSE_MAX));
+        for _ in 0..span.as_millis().div_ceil(PAUSE_MAX.as_millis()) {
+            self.pause(PAUSE_MAX);
+        }
     }
 
     fn pause(&mut self, span: Duration) {
@@ -179,7 +181,9 @@ impl Site {
 
     fn note_free_space(&mut self) {
         let now = self.now();
-        self.disks().for_each(|(node, record)| record.note_free_space(node, now));
+        for (node, record) in self.disks() {
+            record.note_free_space(node, now);
+        }
     }
 
     /// Sends a pipeline, and repeats the commands that fail. Returns the replies in the order of their arrival. A

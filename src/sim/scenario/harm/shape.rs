@@ -89,9 +89,9 @@ impl Shape {
         };
         let has_branch = seed.is_multiple_of(8);
         if has_branch {
-            shape.sites[voters - 1..]
-                .iter_mut()
-                .for_each(|site| site.latency = Duration::from_millis(rng.u64(30..=150)));
+            for site in &mut shape.sites[voters - 1..] {
+                site.latency = Duration::from_millis(rng.u64(30..=150));
+            }
         }
         // The manual advises ten round trips. With only two, the safeguards act sooner.
         let farthest = shape.sites[..voters].iter().map(|site| site.latency).max().unwrap_or_default();

@@ -145,11 +145,15 @@ impl Run {
 
     /// In most runs, the other disks are below their reserve too, and have space only for deletes.
     fn full_disk(&mut self) -> Result<(), Violation> {
-        self.sick.iter().for_each(|node| self.cluster.scenario.set_free_bytes(*node, 0));
+        for node in &self.sick {
+            self.cluster.scenario.set_free_bytes(*node, 0);
+        }
         self.cluster.fill(self.client, MISSED_BYTES);
         self.cluster.deletes = self.rng.u8(..4) > 0;
         if self.cluster.deletes {
-            self.healthy.iter().for_each(|node| self.cluster.scenario.set_free_bytes(*node, 12 << 20));
+            for node in &self.healthy {
+                self.cluster.scenario.set_free_bytes(*node, 12 << 20);
+            }
         }
         self.cluster.serve(&[self.client], WINDOW / 5);
         self.cluster.elect(self.sick[0]);

@@ -364,9 +364,15 @@ fn without_versions(mut value: Value) -> Value {
     match &mut value {
         Value::Object(object) => {
             object.remove("version");
-            object.values_mut().for_each(|value| *value = without_versions(value.take()));
+            for value in object.values_mut() {
+                *value = without_versions(value.take());
+            }
         }
-        Value::Array(items) => items.iter_mut().for_each(|value| *value = without_versions(value.take())),
+        Value::Array(items) => {
+            for value in items.iter_mut() {
+                *value = without_versions(value.take());
+            }
+        }
         _ => {}
     }
     value

@@ -152,12 +152,16 @@ impl KeyState {
         for world in &self.worlds {
             let fitting = run(world);
             if needs_nothing_before && !fitting.is_empty() {
-                fitting.into_iter().for_each(|world| add(&mut next, world));
+                for world in fitting {
+                    add(&mut next, world);
+                }
                 continue;
             }
             let reachable = self.reachable(world, limits)?;
             let fitting = reachable.iter().flat_map(run);
-            fitting.for_each(|world| add(&mut next, world));
+            for world in fitting {
+                add(&mut next, world);
+            }
         }
         Ok(next)
     }
@@ -212,7 +216,9 @@ impl KeyState {
     fn rewrite(&mut self, limits: &Limits<'_>, rewrite: impl Fn(World) -> Option<World>) -> bool {
         let next = self.worlds.iter().try_fold(Vec::new(), |mut next, world| {
             let rewritten = self.reachable(world, limits)?.into_iter().filter_map(&rewrite);
-            rewritten.for_each(|world| add(&mut next, world));
+            for world in rewritten {
+                add(&mut next, world);
+            }
             Ok(next)
         });
         self.replace(next)

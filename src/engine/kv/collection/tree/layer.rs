@@ -138,7 +138,9 @@ impl Layer {
         self.bytes.extend_from_slice(value);
         let index = self.starts.partition_point(|start| *start < rank);
         // Without checks, the loop is vectorized.
-        self.starts[index..].iter_mut().for_each(|start| *start = start.wrapping_add(1));
+        for start in &mut self.starts[index..] {
+            *start = start.wrapping_add(1);
+        }
         self.starts.insert(index, rank);
         self.pieces.insert(index, Piece { below, own });
         self.len += 1;
@@ -151,7 +153,9 @@ impl Layer {
         let run = self.run(after - 1);
         let rest = (ranks.end < run.end)
             .then(|| Piece { below: self.pieces[after - 1].below + ranks.end - run.start, own: None });
-        self.starts[after..].iter_mut().for_each(|start| *start = start.wrapping_sub(ranks.len()));
+        for start in &mut self.starts[after..] {
+            *start = start.wrapping_sub(ranks.len());
+        }
         self.starts.splice(first..after, rest.map(|_| ranks.start));
         self.pieces.splice(first..after, rest);
         self.len -= ranks.len();

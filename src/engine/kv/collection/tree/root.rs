@@ -81,7 +81,9 @@ impl Root {
     pub(super) fn cut(&mut self, ranks: Range<usize>, removed: &mut dyn FnMut(&[u8], &[u8])) {
         match self {
             Root::Flat(flat) => {
-                ranks.clone().map(|index| flat.at(index)).for_each(|(key, value)| removed(key, value));
+                for (key, value) in ranks.clone().map(|index| flat.at(index)) {
+                    removed(key, value);
+                }
                 *flat = flat.spliced(ranks, None).expect("fewer elements fit too");
             }
             Root::Node(node) => {

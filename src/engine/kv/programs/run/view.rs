@@ -231,7 +231,9 @@ impl View for Run<'_> {
             if let Some(found) = found.filter(|found| !found.is_due(keys.absent_by)) {
                 meter.check_deadline(found.deadline)?;
                 let mut resting = open.filter(|_| matches!(found.value, Value::Collection { .. })).cloned();
-                resting.iter_mut().for_each(|pending| pending.rest(key, keys.state));
+                if let Some(pending) = &mut resting {
+                    pending.rest(key, keys.state);
+                }
                 let value =
                     resting.as_ref().and_then(|pending| pending.draft.as_ref()).map_or(found.value, Draft::value);
                 if visit(key, Found { value, ..found }).is_break() {

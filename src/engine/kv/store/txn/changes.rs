@@ -43,7 +43,7 @@ impl Store {
         for (key, change) in &changes.keys {
             match change {
                 Some(new) => {
-                    self.set(key, &new.value, new.collection.clone().map(Content::Collection), new.expiry, new.is_new)
+                    self.set(key, &new.value, new.collection.clone().map(Content::Collection), new.expiry, new.is_new);
                 }
                 None if !revoked.is_empty() && self.lease_of(key).is_some_and(|lease| revoked.contains(&lease)) => {
                     self.remove(key, Calendar::mark_revocation);
@@ -52,7 +52,9 @@ impl Store {
                 None => drop(self.remove(key, Calendar::mark_write)),
             }
         }
-        revoked.into_iter().for_each(|number| self.leases.remove(number));
+        for number in revoked {
+            self.leases.remove(number);
+        }
     }
 
     fn lease_of(&self, key: &[u8]) -> Option<LeaseNumber> {

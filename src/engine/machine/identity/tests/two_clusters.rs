@@ -129,7 +129,9 @@ fn a_node_keeps_a_bounded_number_of_hellos_and_those_of_the_followed_cluster_lon
     let mut node = unfounded(OWN, true);
     let crowd = |node: &mut Identity, token| Cluster::new(token, 5, &[1, 2, 3], &[7]).greet(7, node);
     new.greet(1, &mut node);
-    (0..10 * MEMBERS_MAX as u64).for_each(|token| assert_eq!(crowd(&mut node, 0x100 + token), []));
+    for token in 0..10 * MEMBERS_MAX as u64 {
+        assert_eq!(crowd(&mut node, 0x100 + token), []);
+    }
     assert!(format!("{:?}", node.candidates).matches("NodeHello").count() <= 4 * MEMBERS_MAX);
     assert!(new.greet(3, &mut node).contains(&Record::Roster(new.roster.clone())));
 }
@@ -138,7 +140,9 @@ fn a_node_keeps_a_bounded_number_of_hellos_and_those_of_the_followed_cluster_lon
 fn a_restored_directory_joins_only_as_a_founder() {
     let restored = |records: &[Record]| {
         let mut node = unfounded(OWN, true);
-        records.iter().for_each(|record| node.recover(record.clone()));
+        for record in records {
+            node.recover(record.clone());
+        }
         node.begin_from(Origin::Backup(BACKUP), true).expect("it starts");
         node
     };

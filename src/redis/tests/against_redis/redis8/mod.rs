@@ -44,7 +44,9 @@ impl Comparison for Redis8 {
     fn candidate(seed: u64) -> Vec<String> {
         let mut synod = Synod::new();
         let mut lines = sequence(seed);
-        lines.iter().for_each(|line| _ = synod.call(line));
+        for line in &lines {
+            synod.call(line);
+        }
         lines.push("KEYS *".into());
         lines.extend(synod.keys().iter().flat_map(|key| reads_of(&mut synod, key)));
         lines
