@@ -8,7 +8,7 @@
 //! closes may belong to redis-cli, which has its job, or to Celery, which drops a job if it cannot record it over a
 //! second connection. So closing confirms a job only while this node knows of no recent failure.
 //!
-//! Not here: the writes that follow from this (`clerk`).
+//! Not here: the writes that follow from this (`background_writer`).
 //!
 //! `docs/reference/redis.md` has the rules that users see.
 
@@ -77,7 +77,7 @@ pub(crate) struct Deliveries {
     issued: u64,
     /// By connection.
     unconfirmed: BTreeMap<u64, Unconfirmed>,
-    /// The confirmations and returns that the clerk has yet to make.
+    /// The confirmations and returns that the background writer has yet to make.
     pub(crate) writes: VecDeque<RedisUnit>,
     /// When a blocked command last took something, with or without a receipt.
     pub(crate) handed_out_at: Option<Time>,

@@ -1,6 +1,6 @@
 //! What the gateway and the event loop call: new connections, the work of each turn, and messages of peers.
 
-use super::clerk::Clerk;
+use super::background_writer::BackgroundWriter;
 use super::connection::{RedisSession, SentinelSession, describe_clients};
 use super::count_exchange::{Link, Peers};
 use super::notifications::Flags;
@@ -97,7 +97,7 @@ impl Front for RedisFront {
     }
 
     fn own_session(&self) -> Option<Box<dyn ProtocolSession>> {
-        Some(Box::new(Clerk::default()))
+        Some(Box::new(BackgroundWriter::default()))
     }
 
     fn on_event(&mut self, event: Event<'_>) {

@@ -8,8 +8,8 @@
 //! * [`session`]: one connection: its order, transactions, blocked command, subscriptions and settings.
 //! * [`run`]: data commands as requests to the cluster. [`keyspace`]: commands on all keys, page by page.
 //! * [`shared`]: what the connections of a node share: `waiters`, [`subscribers`], `trackers` and [`scripts`].
-//! * `deliveries`: which popped jobs have reached their workers. `clerk` confirms those, and returns the others.
-//! * `sweeper`: when the leader frees the expired fields of hashes, also through `clerk`.
+//! * `deliveries`: which popped jobs have reached their workers. `background_writer` confirms those, and returns the others.
+//! * `sweeper`: when the leader frees the expired fields of hashes, also through `background_writer`.
 //! * `count_table`, `count_exchange`: the numbers of subscribers, and how nodes keep each other informed of them.
 //! * [`channels`], [`notifications`]: channel names and keyspace notifications. [`questions`]: what a node asks its peers.
 //! * `clients`: the ids of connections, and which of them a CLIENT command concerns.
@@ -21,9 +21,9 @@
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone
 
+mod background_writer;
 pub mod channels;
 mod claims;
-mod clerk;
 mod clients;
 pub mod command;
 mod connection;

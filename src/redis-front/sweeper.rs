@@ -1,4 +1,4 @@
-//! When the leader frees the due fields of hashes. The [clerk](crate::clerk) sends each sweep, also on a node without a
+//! When the leader frees the due fields of hashes. The [background writer](crate::background_writer) sends each sweep, also on a node without a
 //! Redis port.
 //!
 //! `due-fields-are-swept`: A leader with due fields begins a sweep in any turn in which none is open. No timer delays
@@ -20,14 +20,14 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 pub(crate) enum Sweeper {
     #[default]
     Idle,
-    /// These units wait for the clerk.
+    /// These units wait for the background writer.
     Planned(Vec<RedisUnit>),
     Open,
     PausedUntil(Time),
 }
 
 impl Sweeper {
-    /// Returns whether a sweep waits for the clerk.
+    /// Returns whether a sweep waits for the background writer.
     pub(crate) fn on_turn(&mut self, machine: &Machine, now: Time) -> bool {
         if matches!(self, Sweeper::PausedUntil(end) if now >= *end) {
             *self = Sweeper::Idle;

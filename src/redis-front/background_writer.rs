@@ -24,14 +24,14 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// The front's own session. It gets a notice in each turn in which writes are due.
 #[derive(Debug, Default)]
-pub(crate) struct Clerk {
+pub(crate) struct BackgroundWriter {
     cluster: LocalClient,
     retry_at: Time,
     /// Whether the open request, or else the last one, is a sweep.
     is_sweep: bool,
 }
 
-impl Clerk {
+impl BackgroundWriter {
     fn follow(&mut self, context: &mut Context<'_>, next: LocalStep) {
         match next {
             LocalStep::Ask(id, request) => context.admit(id, request, Cost { has_memory: true, ..Cost::SMALL }),
@@ -49,7 +49,7 @@ impl Clerk {
     }
 }
 
-impl ProtocolSession for Clerk {
+impl ProtocolSession for BackgroundWriter {
     fn on_notice(&mut self, context: &mut Context<'_>) {
         let RedisFront { shared, cluster, sweeper, .. } = context.front.downcast();
         if self.cluster.is_busy() {
