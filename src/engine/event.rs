@@ -68,13 +68,13 @@ pub struct FrameSummary {
     pub place: Option<Place>,
     /// How long an injected fault holds the frame back on this node.
     pub delayed: Duration,
-    pub gist: Option<Gist>,
+    pub detail: Option<MessageDetail>,
 }
 
 /// What a Paxos message says beyond its ballot and slots. An entry is named by its checksum, so no value is recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say it")]
-pub enum Gist {
+pub enum MessageDetail {
     /// ACCEPT.
     Entry { checksum: u32 },
     /// PREVOTE_ANSWER.
@@ -87,18 +87,20 @@ pub enum Gist {
     Votes { count: u32, slot: Slot, ballot: Ballot, checksum: u32 },
 }
 
-impl Gist {
-    fn of(message: &Message) -> Option<Gist> {
+impl MessageDetail {
+    fn of(message: &Message) -> Option<MessageDetail> {
         Some(match message {
-            Message::Accept { entry, .. } => Gist::Entry { checksum: entry.crc },
-            Message::PreVoteAnswer { granted, .. } => Gist::Answer { granted: *granted },
-            Message::Nack { promised, .. } => Gist::Refusal { promised: *promised },
-            Message::Promise(promise) => promise.accepted.first().map_or(Gist::NoVotes, |vote| Gist::Votes {
-                count: u32::try_from(promise.accepted.len()).unwrap_or(u32::MAX),
-                slot: vote.slot,
-                ballot: vote.ballot,
-                checksum: vote.entry.crc,
-            }),
+            Message::Accept { entry, .. } => MessageDetail::Entry { checksum: entry.crc },
+            Message::PreVoteAnswer { granted, .. } => MessageDetail::Answer { granted: *granted },
+            Message::Nack { promised, .. } => MessageDetail::Refusal { promised: *promised },
+            Message::Promise(promise) => {
+                promise.accepted.first().map_or(MessageDetail::NoVotes, |vote| MessageDetail::Votes {
+                    count: u32::try_from(promise.accepted.len()).unwrap_or(u32::MAX),
+                    slot: vote.slot,
+                    ballot: vote.ballot,
+                    checksum: vote.entry.crc,
+                })
+            }
             _ => return None,
         })
     }
@@ -117,8 +119,10 @@ pub struct Place {
 impl FrameSummary {
     /// The summary of a frame. `request`: its request id.
     pub fn of(frame: &Frame, request: u64) -> FrameSummary {
-        let (ballot, slot, last_slot, gist) = match frame {
-            Frame::Paxos(message) => (message.ballot(), message.slot(), message.last_slot(), Gist::of(message)),
+        let (ballot, slot, last_slot, detail) = match frame {
+            Frame::Paxos(message) => {
+                (message.ballot(), message.slot(), message.last_slot(), MessageDetail::of(message))
+            }
             _ => (None, None, None, None),
         };
         FrameSummary {
@@ -129,7 +133,7 @@ impl FrameSummary {
             request,
             place: None,
             delayed: Duration::ZERO,
-            gist,
+            detail,
         }
     }
 }

@@ -41,7 +41,7 @@ fn every_released_field_is_read_and_written_again_in_its_order() {
 }
 
 /// The name of a diagnosis, and the nodes that its finding and its advice name. Unlike the sentences, these must stay.
-fn gist(diagnosis: &Value) -> (Option<&str>, [Vec<&str>; 2]) {
+fn kind_and_nodes(diagnosis: &Value) -> (Option<&str>, [Vec<&str>; 2]) {
     let nodes = |field: &str| {
         let words = diagnosis[field].as_str().unwrap_or_default().split(|char: char| !char.is_alphanumeric());
         words.filter(|word| ["n1", "n2", "n3"].contains(word)).collect()
@@ -54,6 +54,10 @@ fn the_nodes_of_each_release_get_the_diagnosis_that_they_always_got() {
     for (release, rows, recorded) in recordings() {
         let found = diagnose(&Vec::from_iter(rows.iter().map(Node::of)));
         let shown = added_to(json!({}), found.as_ref());
-        assert_eq!(gist(&shown["diagnosis"]), gist(&recorded), "{release}: {shown}, not {recorded}");
+        assert_eq!(
+            kind_and_nodes(&shown["diagnosis"]),
+            kind_and_nodes(&recorded),
+            "{release}: {shown}, not {recorded}"
+        );
     }
 }

@@ -139,7 +139,7 @@ fn report_frame(summary: &FrameSummary, peer: NodeId) -> event::Frame {
         request: summary.request,
         place: summary.place,
         delayed_us: micros(summary.delayed),
-        says: summary.gist.map(Into::into),
+        says: summary.detail.map(Into::into),
     }
 }
 

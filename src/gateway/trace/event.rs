@@ -7,7 +7,7 @@
 use super::json::{self, Form, Name, ReportError};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use synod_engine::event::Gist;
+use synod_engine::event::MessageDetail;
 pub use synod_engine::event::Place;
 use synod_paxos::{Ballot, NodeId, Slot};
 
@@ -96,15 +96,15 @@ pub struct Says {
     pub reported_ballot: Option<Ballot>,
 }
 
-impl From<Gist> for Says {
-    fn from(gist: Gist) -> Says {
+impl From<MessageDetail> for Says {
+    fn from(detail: MessageDetail) -> Says {
         let mut says = Says::default();
-        match gist {
-            Gist::Entry { checksum } => says.checksum = Some(checksum.into()),
-            Gist::Answer { granted } => says.granted = Some(granted),
-            Gist::Refusal { promised } => says.promised = Some(promised),
-            Gist::NoVotes => says.reported = Some(0),
-            Gist::Votes { count, slot, ballot, checksum } => {
+        match detail {
+            MessageDetail::Entry { checksum } => says.checksum = Some(checksum.into()),
+            MessageDetail::Answer { granted } => says.granted = Some(granted),
+            MessageDetail::Refusal { promised } => says.promised = Some(promised),
+            MessageDetail::NoVotes => says.reported = Some(0),
+            MessageDetail::Votes { count, slot, ballot, checksum } => {
                 says.reported = Some(count.into());
                 says.checksum = Some(checksum.into());
                 says.reported_slot = Some(slot);

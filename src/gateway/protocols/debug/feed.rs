@@ -59,7 +59,7 @@ mod tests {
             request: 0,
             place: Some(Place { dialled_by: NodeId(1), number: 9 }),
             delayed: Duration::ZERO,
-            gist: None,
+            detail: None,
         };
         event_log.push(Time::from_millis(3), Event::Sent(NodeId(2), summary));
         let synced = Event::Synced { records: 1, up_to: 4, took: Duration::from_micros(90) };
